@@ -1,11 +1,12 @@
-//! Cost of geo databases: time and memory to load a database of five million networks, and the time of a
-//! lookup.
+//! Cost of geo databases: time and memory to load a database of five million networks, and the time
+//! of a lookup.
 //!
-//! The database is made here: some hundred thousand cities, each in one of 250 countries, in networks of /22
-//! and /23 that cover all addresses; sixteen neighbours share a country. Memory is what the process holds
-//! (`Pss` of /proc/self/smaps_rollup). Times are CPU times (/proc/thread-self/schedstat), the least of
-//! several rounds, because other load on the machine can only add to them. Lookups use addresses in random
-//! order, so that caches that are too small for the database do not help.
+//! The database is made here: some hundred thousand cities, each in one of 250 countries, in
+//! networks of /22 and /23 that cover all addresses; sixteen neighbours share a country. Memory is
+//! what the process holds (`Pss` of /proc/self/smaps_rollup). Times are CPU times
+//! (/proc/thread-self/schedstat), the least of several rounds, because other load on the machine
+//! can only add to them. Lookups use addresses in random order, so that caches that are too small
+//! for the database do not help.
 //!
 //! `cargo bench --bench geo [-- --rounds N]`
 #![allow(clippy::print_stdout, reason = "a bench prints what it measured")]
@@ -26,7 +27,9 @@ const LOOKUPS: usize = 1 << 22;
 
 fn main() {
     let mut args = std::env::args().skip_while(|arg| arg != "--rounds").skip(1);
-    let rounds = args.next().map_or(3, |rounds| rounds.parse().expect("--rounds takes a number"));
+    let rounds = args
+        .next()
+        .map_or(3, |rounds| rounds.parse().expect("--rounds takes a number"));
     let before = pss();
     let bytes = database();
     println!("a database of {:.0} MB", bytes.len() as f64 / 1e6);
@@ -43,32 +46,51 @@ fn main() {
         let world = GeoWorld::build([layer]).expect("it is not too large");
         laid = laid.min(cpu().saturating_sub(started));
         let started = cpu();
-        let classes = Classes::build(&world, |facts| facts.country).expect("there are few countries").0;
+        let classes = Classes::build(&world, |facts| facts.country)
+            .expect("there are few countries")
+            .0;
         classed = classed.min(cpu().saturating_sub(started));
         kept = Some((world, classes));
     }
     let (world, by_country) = kept.expect("there was a round");
     drop(bytes);
     let seconds = |time: Duration| format!("{:.2} s", time.as_secs_f64());
-    println!("{} networks, {} distinct facts", world.networks().0, world.facts().len());
+    println!(
+        "{} networks, {} distinct facts",
+        world.networks().0,
+        world.facts().len()
+    );
     println!("  read                     {:>10}", seconds(read));
     println!("  laid over nothing        {:>10}", seconds(laid));
     println!("  classes by country       {:>10}", seconds(classed));
-    println!("  held by the process      {:>7.0} MB", pss().saturating_sub(before) as f64 / 1e6);
+    println!(
+        "  held by the process      {:>7.0} MB",
+        pss().saturating_sub(before) as f64 / 1e6
+    );
     println!("lookup                          ns      size");
-    let by_city = Classes::build(&world, |facts| facts.location.map(|at| (at.latitude * 100.0) as i64 / 2))
-        .expect("there are few latitudes")
-        .0;
-    for (what, classes) in [("by country", &by_country), ("by latitude, 0.02°", &by_city)] {
-        println!("  {what:<22} {:>9.1} {:>6.1} MB", lookup(classes, rounds), classes.size() as f64 / 1e6);
+    let by_city = Classes::build(&world, |facts| {
+        facts.location.map(|at| (at.latitude * 100.0) as i64 / 2)
+    })
+    .expect("there are few latitudes")
+    .0;
+    for (what, classes) in [
+        ("by country", &by_country),
+        ("by latitude, 0.02°", &by_city),
+    ] {
+        println!(
+            "  {what:<22} {:>9.1} {:>6.1} MB",
+            lookup(classes, rounds),
+            classes.size() as f64 / 1e6
+        );
     }
 }
 
 /// Nanoseconds per lookup, with addresses in random order.
 fn lookup(classes: &Classes, rounds: usize) -> f64 {
     let mut rng = fastrand::Rng::with_seed(1);
-    let clients: Vec<Prefix> =
-        (0..LOOKUPS).map(|_| Prefix::host(IpAddr::from(Ipv4Addr::from_bits(rng.u32(..))))).collect();
+    let clients: Vec<Prefix> = (0..LOOKUPS)
+        .map(|_| Prefix::host(IpAddr::from(Ipv4Addr::from_bits(rng.u32(..)))))
+        .collect();
     let mut best = Duration::MAX;
     for _ in 0..rounds {
         let started = cpu();
@@ -100,7 +122,10 @@ fn database() -> Vec<u8> {
             map(&mut data, 1);
             text(&mut data, "iso_code");
             let letter = |n: u32| char::from(b'A' + n as u8);
-            text(&mut data, &format!("{}{}", letter(country / 26), letter(country % 26)));
+            text(
+                &mut data,
+                &format!("{}{}", letter(country / 26), letter(country % 26)),
+            );
             text(&mut data, "location");
             map(&mut data, 2);
             text(&mut data, "latitude");

@@ -1,19 +1,29 @@
-//! The cost of coordinating several sites, with real daemons and a real etcd of three members, all on this machine.
+//! The cost of coordinating several sites, with real daemons and a real etcd of three members, all
+//! on this machine.
 //!
 //! - *order*: from a drain at a follower site until the response confirms that all sites have it.
-//! - *first dispatch*: from the refusal of a region's port to the first answer that a workflow has moved, minus the
-//!   hold-down.
-//! - *takeover*: from the death of the leader site until another site reports leadership, minus the lease.
+//! - *first dispatch*: from the refusal of a region's port to the first answer that a workflow has
+//!   moved, minus the hold-down.
+//! - *takeover*: from the death of the leader site until another site reports leadership, minus the
+//!   lease.
 //!
-//! The second part measures the load on etcd with a large configuration: the writes and bytes sent for a drain and its
-//! release, and for the loss of a region. Above the number of daemons that one machine can run, only the connections
-//! are real: each simulated site writes a report of the size that the daemons wrote, and finishes when it has read all
-//! reports.
+//! The second part measures the load on etcd with a large configuration: the writes and bytes sent
+//! for a drain and its release, and for the loss of a region. Above the number of daemons that one
+//! machine can run, only the connections are real: each simulated site writes a report of the size
+//! that the daemons wrote, and finishes when it has read all reports.
 //!
-//! `cargo bench --bench sites -- [SITES …]`; needs `etcd` and `etcdctl` (Debian's etcd-server and etcd-client).
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a bench prints what it measured")]
+//! `cargo bench --bench sites -- [SITES …]`; needs `etcd` and `etcdctl` (Debian's etcd-server and
+//! etcd-client).
+#![allow(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a bench prints what it measured"
+)]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
+#![allow(
+    clippy::unwrap_used,
+    reason = "a bench that cannot continue has failed"
+)]
 
 use std::collections::HashSet;
 use std::fs;
@@ -42,9 +52,17 @@ const HOLD: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(180);
 /// Maximum number of sites that run as real daemons.
 const DAEMONS_MAX: usize = 20;
-const SMALL: Size = Size { regions: 2, services: 1, look_every: Duration::from_millis(5) };
+const SMALL: Size = Size {
+    regions: 2,
+    services: 1,
+    look_every: Duration::from_millis(5),
+};
 /// Polled less often, because reading this status takes longer than the event being measured.
-const LARGE: Size = Size { regions: 50, services: 10_000, look_every: Duration::from_secs(1) };
+const LARGE: Size = Size {
+    regions: 50,
+    services: 10_000,
+    look_every: Duration::from_secs(1),
+};
 /// Settling time before and after each measurement.
 const SETTLES: Duration = Duration::from_secs(5);
 
@@ -57,8 +75,14 @@ struct Size {
 }
 
 fn main() {
-    let wanted: Vec<usize> = std::env::args().filter_map(|argument| argument.parse().ok()).collect();
-    let wanted = if wanted.is_empty() { vec![5, 10, 200] } else { wanted };
+    let wanted: Vec<usize> = std::env::args()
+        .filter_map(|argument| argument.parse().ok())
+        .collect();
+    let wanted = if wanted.is_empty() {
+        vec![5, 10, 200]
+    } else {
+        wanted
+    };
     times(&wanted);
     costs(&wanted);
 }
@@ -74,13 +98,20 @@ fn times(wanted: &[usize]) {
             let (middle, _) = median(times.iter().copied()).unwrap();
             format!("{:.0} ms", middle * 1000.0)
         };
-        println!("| {sites} | {} | {} | {} |", show(&orders), show(&takeovers), show(&[dispatch]));
+        println!(
+            "| {sites} | {} | {} | {} |",
+            show(&orders),
+            show(&takeovers),
+            show(&[dispatch])
+        );
     }
     println!("\nMedians of {ROUNDS} orders and 3 takeovers.");
 }
 
 fn costs(wanted: &[usize]) {
-    let Size { regions, services, .. } = LARGE;
+    let Size {
+        regions, services, ..
+    } = LARGE;
     println!("\nWith {regions} regions and {services} services:");
     println!("\n| sites | a drain and its release | a region is lost |\n|---|---|---|");
     let mut report = 0;
@@ -88,7 +119,8 @@ fn costs(wanted: &[usize]) {
         if sites > DAEMONS_MAX {
             let (took, sent) = connections(sites, report);
             println!(
-                "| {sites} connections | | {sites} writes, {sent:.1} MB sent, all know all after {took:.1} s |"
+                "| {sites} connections | | {sites} writes, {sent:.1} MB sent, all know all after \
+                 {took:.1} s |"
             );
             continue;
         }
@@ -101,8 +133,8 @@ fn costs(wanted: &[usize]) {
     println!("\nA site's report has {report} octets.");
 }
 
-/// Connects `sites` simulated sites to etcd, each of which writes a report of `report` bytes. Returns the seconds
-/// until every site has all reports, and the megabytes that etcd has sent.
+/// Connects `sites` simulated sites to etcd, each of which writes a report of `report` bytes.
+/// Returns the seconds until every site has all reports, and the megabytes that etcd has sent.
 fn connections(sites: usize, report: usize) -> (f64, f64) {
     let world = World::start(0, SMALL);
     pointsman_sys::name_site("s0".to_owned());
@@ -118,7 +150,11 @@ fn connections(sites: usize, report: usize) -> (f64, f64) {
         let task = async move {
             let mut store = SharedStore::connect(
                 options,
-                ProcessIdentity { site: name.clone(), instance: name.clone(), stored: name.clone() },
+                ProcessIdentity {
+                    site: name.clone(),
+                    instance: name.clone(),
+                    stored: name.clone(),
+                },
             );
             while !matches!(store.event().await, Some(SharedEvent::Joined(_))) {}
             begins.wait().await;
@@ -157,41 +193,62 @@ struct World {
 
 impl World {
     fn start(sites: usize, size: Size) -> Self {
-        let directory = std::env::temp_dir().join(format!("pointsman-sites-{}-{sites}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-sites-{}-{sites}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();
         let ports: Vec<u16> = (0..6).map(|_| free_port()).collect();
-        let cluster: Vec<_> = (0..3).map(|n| format!("m{n}=http://127.0.0.1:{}", ports[n + 3])).collect();
+        let cluster: Vec<_> = (0..3)
+            .map(|n| format!("m{n}=http://127.0.0.1:{}", ports[n + 3]))
+            .collect();
         let etcd = (0..3).map(|n| {
             let [client, peer] = [n, n + 3].map(|n| format!("http://127.0.0.1:{}", ports[n]));
             let mut command = Command::new("etcd");
             command
                 .args(["--name", &format!("m{n}"), "--data-dir"])
                 .arg(directory.join(format!("m{n}")))
-                .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+                .args([
+                    "--listen-client-urls",
+                    &client,
+                    "--advertise-client-urls",
+                    &client,
+                ])
+                .args([
+                    "--listen-peer-urls",
+                    &peer,
+                    "--initial-advertise-peer-urls",
+                    &peer,
+                ])
                 .args(["--initial-cluster", &cluster.join(",")]);
             spawn(command, &directory.join(format!("m{n}.log")))
         });
         let etcd = etcd.collect();
         let region = TcpListener::bind("127.0.0.1:0").unwrap();
-        // Otherwise the checks would fill the backlog, and the region would be lost before its time.
+        // Otherwise the checks would fill the backlog, and the region would be lost before its
+        // time.
         let accepting = region.try_clone().unwrap();
         std::thread::spawn(move || while accepting.accept().is_ok() {});
         let names: Vec<_> = (0..sites.max(1)).map(|n| format!("s{n}")).collect();
-        let up = format!("{{layers: {{reach: [{{tcp: {{address: \"127.0.0.1:{}\"}}}}]}}}}", ports[0]);
-        let others: String = (2..size.regions).map(|n| format!("  r{n}: {up}\n")).collect();
+        let up = format!(
+            "{{layers: {{reach: [{{tcp: {{address: \"127.0.0.1:{}\"}}}}]}}}}",
+            ports[0]
+        );
+        let others: String = (2..size.regions)
+            .map(|n| format!("  r{n}: {up}\n"))
+            .collect();
         let more = (1..size.services).map(|n| {
             let first = if n % 10 == 0 { "eu" } else { "us" };
             let second = format!("r{}", 2 + n % (size.regions - 2));
             format!(
-                "  a{n}: {{names: [a{n}.gtm.example.com], policy: {{failover: [{first}, {second}]}}, \
-                 answers: {{{first}: {{a: [192.0.2.3]}}, {second}: {{a: [192.0.2.4]}}}}}}\n"
+                "  a{n}: {{names: [a{n}.gtm.example.com], policy: {{failover: [{first}, \
+                 {second}]}}, answers: {{{first}: {{a: [192.0.2.3]}}, {second}: {{a: \
+                 [192.0.2.4]}}}}}}\n"
             )
         });
         let more: String = more.collect();
         fs::write(
             directory.join("zone"),
-            "@ IN SOA ns1 host.example.com. 1 3600 600 1209600 5\n  IN NS ns1\nns1 IN A 192.0.2.53\n",
+            "@ IN SOA ns1 host.example.com. 1 3600 600 1209600 5\n  IN NS ns1\n\
+             ns1 IN A 192.0.2.53\n",
         )
         .unwrap();
         fs::write(
@@ -199,8 +256,10 @@ impl World {
             "stages: {dial: {agent: dial, spec: {service: front, region: us}}}\n",
         )
         .unwrap();
-        let endpoints: Vec<_> =
-            ports[..3].iter().map(|port| format!("\"http://127.0.0.1:{port}\"")).collect();
+        let endpoints: Vec<_> = ports[..3]
+            .iter()
+            .map(|port| format!("\"http://127.0.0.1:{port}\""))
+            .collect();
         let text = format!(
             "version: 1
 mode: act
@@ -236,11 +295,17 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
             look_every: size.look_every,
         };
         for name in &names {
-            fs::write(world.directory.join(format!("{name}.yaml")), text.replace("SITE", name)).unwrap();
+            fs::write(
+                world.directory.join(format!("{name}.yaml")),
+                text.replace("SITE", name),
+            )
+            .unwrap();
             world.sites.push(None);
         }
         if sites == 0 {
-            world.until("etcd to run", |world| world.metric(world.clients[0], SENT).is_some());
+            world.until("etcd to run", |world| {
+                world.metric(world.clients[0], SENT).is_some()
+            });
             return world;
         }
         (0..sites).for_each(|site| world.launch(site));
@@ -256,7 +321,9 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
     fn launch(&mut self, site: usize) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_pointsman"));
         command.args(["--site", &format!("s{site}"), "--config"]);
-        command.arg(self.directory.join(format!("s{site}.yaml"))).args(["serve", "--log", "json"]);
+        command
+            .arg(self.directory.join(format!("s{site}.yaml")))
+            .args(["serve", "--log", "json"]);
         self.sites[site] = Some(spawn(command, &self.directory.join(format!("s{site}.log"))));
     }
 
@@ -267,17 +334,29 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         let sent = self.sent();
         let result = act(self);
         std::thread::sleep(SETTLES);
-        (format!("{} writes, {:.1} MB sent", self.revision() - revision, self.sent() - sent), result)
+        (
+            format!(
+                "{} writes, {:.1} MB sent",
+                self.revision() - revision,
+                self.sent() - sent
+            ),
+            result,
+        )
     }
 
     /// The length of a site's report.
     fn report(&self) -> usize {
-        self.etcdctl(&["get", "/pointsman/sites/s0", "--print-value-only"]).len()
+        self.etcdctl(&["get", "/pointsman/sites/s0", "--print-value-only"])
+            .len()
     }
 
     /// Megabytes that all members of etcd have sent to clients.
     fn sent(&self) -> f64 {
-        self.clients.iter().filter_map(|member| self.metric(*member, SENT)).sum::<f64>() / 1e6
+        self.clients
+            .iter()
+            .filter_map(|member| self.metric(*member, SENT))
+            .sum::<f64>()
+            / 1e6
     }
 
     fn metric(&self, member: u16, name: &str) -> Option<f64> {
@@ -285,13 +364,18 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
-        answer.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
+        answer
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
     }
 
     /// Drains and releases a region at a follower site. Returns how long the drain took.
     fn order(&mut self) -> f64 {
-        let site =
-            (self.leader().expect("a leader, unless the machine is overloaded") + 1) % self.sites.len();
+        let site = (self
+            .leader()
+            .expect("a leader, unless the machine is overloaded")
+            + 1)
+            % self.sites.len();
         let expires = pointsman_base::Timestamp::now() + Duration::from_secs(600);
         let drain = serde_json::json!({"override": {"region": "us", "kind": "drain", "expires": expires.to_string()}});
         let took = self.say(site, &drain);
@@ -300,7 +384,8 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
     }
 
     fn say(&self, site: usize, what: &Value) -> f64 {
-        let order = serde_json::json!({"owner": "bench", "reason": "measured", "what": what}).to_string();
+        let order =
+            serde_json::json!({"owner": "bench", "reason": "measured", "what": what}).to_string();
         let began = Instant::now();
         let answer = self.ask(site, "POST", "/v1/orders", &order).unwrap();
         let took = began.elapsed().as_secs_f64();
@@ -308,11 +393,20 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         took
     }
 
-    /// Closes a region's port; returns how long after the verdict and the hold-down its service has moved.
+    /// Closes a region's port; returns how long after the verdict and the hold-down its service has
+    /// moved.
     fn lose_a_region(&mut self) -> f64 {
-        assert_eq!(self.status(0)["regions"][0]["health"], "healthy", "the machine is overloaded");
-        socket2::SockRef::from(&self.region).shutdown(std::net::Shutdown::Both).unwrap();
-        self.until("the region to be lost", |world| world.status(0)["regions"][0]["health"] == "unreachable");
+        assert_eq!(
+            self.status(0)["regions"][0]["health"],
+            "healthy",
+            "the machine is overloaded"
+        );
+        socket2::SockRef::from(&self.region)
+            .shutdown(std::net::Shutdown::Both)
+            .unwrap();
+        self.until("the region to be lost", |world| {
+            world.status(0)["regions"][0]["health"] == "unreachable"
+        });
         let verdict = Instant::now();
         self.until("the service to be dialled", |world| {
             world.status(0)["services"][0]["answers"][0][0] == "us"
@@ -327,7 +421,9 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
         let killed = Instant::now();
         child.kill().unwrap();
         child.wait().unwrap();
-        self.until("another site to lead", |world| world.leader().is_some_and(|next| next != leader));
+        self.until("another site to lead", |world| {
+            world.leader().is_some_and(|next| next != leader)
+        });
         let took = killed.elapsed().saturating_sub(LEASE).as_secs_f64();
         self.launch(leader);
         self.until("it to be back", |world| {
@@ -345,22 +441,31 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
     }
 
     fn status(&self, site: usize) -> Value {
-        let running = if self.sites[site].is_some() { site } else { (site + 1) % self.sites.len() };
-        let answer = self.ask(running, "GET", "/v1/status", "").unwrap_or_default();
+        let running = if self.sites[site].is_some() {
+            site
+        } else {
+            (site + 1) % self.sites.len()
+        };
+        let answer = self
+            .ask(running, "GET", "/v1/status", "")
+            .unwrap_or_default();
         serde_json::from_str(&answer).unwrap_or_default()
     }
 
     fn ask(&self, site: usize, method: &str, path: &str, body: &str) -> Option<String> {
         let mut stream = UnixStream::connect(self.directory.join(format!("s{site}.sock"))).ok()?;
         let head = format!(
-            "{method} {path} HTTP/1.1\r\nhost: pointsman\r\nconnection: close\r\ncontent-type: application/json\r\n\
+            "{method} {path} HTTP/1.1\r\nhost: pointsman\r\nconnection: close\r\n\
+             content-type: application/json\r\n\
              content-length: {}\r\n\r\n",
             body.len()
         );
         stream.write_all((head + body).as_bytes()).ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
-        answer.split_once("\r\n\r\n").map(|(_, body)| body.to_owned())
+        answer
+            .split_once("\r\n\r\n")
+            .map(|(_, body)| body.to_owned())
     }
 
     /// The revision of etcd: it grows by one with each write.
@@ -373,7 +478,10 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
     fn etcdctl(&self, arguments: &[&str]) -> Vec<u8> {
         let endpoint = format!("http://127.0.0.1:{}", self.clients[0]);
         let mut command = Command::new("etcdctl");
-        command.env("ETCDCTL_API", "3").args(["--endpoints", &endpoint]).args(arguments);
+        command
+            .env("ETCDCTL_API", "3")
+            .args(["--endpoints", &endpoint])
+            .args(arguments);
         command.output().unwrap().stdout
     }
 
@@ -381,7 +489,11 @@ store: {{embedded: {{path: SITE}}, etcd: {{endpoints: [{}], lease: {}s}}}}
     fn until(&self, what: &str, done: impl Fn(&Self) -> bool) {
         let began = Instant::now();
         while !done(self) {
-            assert!(began.elapsed() < PATIENCE, "waited too long for {what}: {}", self.directory.display());
+            assert!(
+                began.elapsed() < PATIENCE,
+                "waited too long for {what}: {}",
+                self.directory.display()
+            );
             std::thread::sleep(self.look_every);
         }
     }
@@ -400,11 +512,24 @@ impl Drop for World {
 }
 
 fn spawn(mut command: Command, log: &Path) -> Child {
-    let log = fs::OpenOptions::new().create(true).append(true).open(log).unwrap();
-    command.stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-    command.spawn().unwrap_or_else(|why| panic!("{command:?}: {why}"))
+    let log = fs::OpenOptions::new()
+        .create(true)
+        .append(true)
+        .open(log)
+        .unwrap();
+    command
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().unwrap())
+        .stderr(log);
+    command
+        .spawn()
+        .unwrap_or_else(|why| panic!("{command:?}: {why}"))
 }
 
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .port()
 }

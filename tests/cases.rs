@@ -1,9 +1,12 @@
-//! Runs every scenario under `tests/cases/` on virtual time, through the daemon's own decisions, and compares
-//! the trace with the one that the file expects.
+//! Runs every scenario under `tests/cases/` on virtual time, through the daemon's own decisions,
+//! and compares the trace with the one that the file expects.
 //!
-//! `POINTSMAN_BLESS=1 cargo test --test cases` writes the actual traces into the files; read the difference
-//! before you commit it.
-#![allow(clippy::unwrap_used, reason = "a test that cannot read its files has failed")]
+//! `POINTSMAN_BLESS=1 cargo test --test cases` writes the actual traces into the files; read the
+//! difference before you commit it.
+#![allow(
+    clippy::unwrap_used,
+    reason = "a test that cannot read its files has failed"
+)]
 
 use std::path::{Path, PathBuf};
 
@@ -18,11 +21,22 @@ fn main() {
     let mut files: Vec<PathBuf> = std::fs::read_dir(&root)
         .unwrap()
         .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "yaml"))
-        .filter(|path| !path.file_stem().is_some_and(|stem| stem.to_string_lossy().starts_with('_')))
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == "yaml")
+        })
+        .filter(|path| {
+            !path
+                .file_stem()
+                .is_some_and(|stem| stem.to_string_lossy().starts_with('_'))
+        })
         .collect();
     files.sort();
-    assert!(!files.is_empty(), "there are no cases under {}", root.display());
+    assert!(
+        !files.is_empty(),
+        "there are no cases under {}",
+        root.display()
+    );
     let trials = files.into_iter().map(|file| {
         let name = file.file_stem().unwrap().to_string_lossy().into_owned();
         Trial::test(name, move || case(&file))
@@ -55,16 +69,23 @@ fn case(file: &Path) -> Result<(), Failed> {
 
 /// Writes the trace into the file's last key, `expect`.
 fn bless(file: &Path, text: &str, trace: &str) -> Result<(), Failed> {
-    let (head, _) = text.split_once("\nexpect:").ok_or("`expect:` must be the last key")?;
+    let (head, _) = text
+        .split_once("\nexpect:")
+        .ok_or("`expect:` must be the last key")?;
     let lines: String = trace.lines().map(|line| format!("  {line}\n")).collect();
-    std::fs::write(file, format!("{head}\nexpect: |\n{lines}")).map_err(|why| why.to_string().into())
+    std::fs::write(file, format!("{head}\nexpect: |\n{lines}"))
+        .map_err(|why| why.to_string().into())
 }
 
 /// Shows the expected and the actual trace side by side, from the first line that differs.
 fn difference(expected: &str, found: &str) -> String {
     let expected: Vec<_> = expected.lines().collect();
     let found: Vec<_> = found.lines().collect();
-    let same = expected.iter().zip(&found).take_while(|(a, b)| a.trim_end() == b.trim_end()).count();
+    let same = expected
+        .iter()
+        .zip(&found)
+        .take_while(|(a, b)| a.trim_end() == b.trim_end())
+        .count();
     let mut out = format!("the first {same} lines are as expected; then\n");
     for line in expected.iter().skip(same).take(12) {
         out.push_str(&format!("- {line}\n"));

@@ -31,19 +31,32 @@ pub struct Checker {
 
 impl Checker {
     fn start(name: &str, program: &str, args: &[&str], files: &[(&str, String)]) -> Self {
-        let directory = std::env::temp_dir().join(format!("pointsman-bench-{}-{name}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-bench-{}-{name}", std::process::id()));
         let _ = fs::remove_dir_all(&directory);
         for (file, text) in files {
             let path = directory.join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, text.replace("DIRECTORY", &directory.to_string_lossy())).unwrap();
+            fs::write(
+                path,
+                text.replace("DIRECTORY", &directory.to_string_lossy()),
+            )
+            .unwrap();
         }
         let mut command = Command::new("taskset");
         command.args(["-c", SERVER_CORE, program]);
-        command.args(args.iter().map(|arg| arg.replace("DIRECTORY", &directory.to_string_lossy())));
+        command.args(
+            args.iter()
+                .map(|arg| arg.replace("DIRECTORY", &directory.to_string_lossy())),
+        );
         command.current_dir(&directory).process_group(0);
-        command.stdout(Stdio::null()).stderr(fs::File::create(directory.join("log")).unwrap());
-        Self { child: command.spawn().expect("needs taskset(1)"), directory }
+        command
+            .stdout(Stdio::null())
+            .stderr(fs::File::create(directory.join("log")).unwrap());
+        Self {
+            child: command.spawn().expect("needs taskset(1)"),
+            directory,
+        }
     }
 
     /// `program`: a build of Pointsman.
@@ -53,16 +66,32 @@ impl Checker {
     }
 
     pub fn http(program: &str, port: u16) -> Self {
-        let check = |n| format!("{{http: {{url: 'http://{}:{port}{}'}}}}", address(n), PATHS[0]);
+        let check = |n| {
+            format!(
+                "{{http: {{url: 'http://{}:{port}{}'}}}}",
+                address(n),
+                PATHS[0]
+            )
+        };
         Self::regions(program, HTTP_CHECKS, HTTP_INTERVAL, check)
     }
 
-    fn regions(program: &str, checks: usize, interval: u32, check: impl Fn(usize) -> String) -> Self {
+    fn regions(
+        program: &str,
+        checks: usize,
+        interval: u32,
+        check: impl Fn(usize) -> String,
+    ) -> Self {
         let mut text = "regions:\n".to_owned();
         for region in 0..checks.div_ceil(PER_REGION) {
             let _ = write!(text, "  r{region}: {{layers: {{reach: [");
             for n in (region * PER_REGION..checks).take(PER_REGION) {
-                let _ = write!(text, "{}{}", if n % PER_REGION == 0 { "" } else { ", " }, check(n));
+                let _ = write!(
+                    text,
+                    "{}{}",
+                    if n % PER_REGION == 0 { "" } else { ", " },
+                    check(n)
+                );
             }
             text.push_str("]}}\n");
         }
@@ -81,23 +110,30 @@ impl Checker {
             );
         }
         text += "services:\n";
-        text.extend(
-            pools.map(|n| {
-                format!("  s{n}: {{names: [s{n}.test], policy: r, answers: {{r: {{pool: p{n}}}}}}}\n")
-            }),
-        );
+        text.extend(pools.map(|n| {
+            format!("  s{n}: {{names: [s{n}.test], policy: r, answers: {{r: {{pool: p{n}}}}}}}\n")
+        }));
         Self::configured(program, &text, TCP_INTERVAL)
     }
 
     fn configured(program: &str, sections: &str, interval: u32) -> Self {
         let zone = "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 127.0.0.1\n".to_owned();
         let mut text = format!(
-            "version: 1\nmode: observe\nsite: {{name: bench}}\nlisten: {{dns: [], control: control.sock}}\n\
+            "version: 1\nmode: observe\nsite: {{name: bench}}\n\
+             listen: {{dns: [], control: control.sock}}\n\
              store: {{embedded: {{path: state}}}}\n{sections}",
         );
-        let _ = writeln!(text, "defaults: {{check: {{interval: {interval}s, timeout: 1s}}}}");
+        let _ = writeln!(
+            text,
+            "defaults: {{check: {{interval: {interval}s, timeout: 1s}}}}"
+        );
         let args = ["serve", "--config", "pointsman.yaml"];
-        Self::start("checks", program, &args, &[("pointsman.yaml", text), ("zone", zone)])
+        Self::start(
+            "checks",
+            program,
+            &args,
+            &[("pointsman.yaml", text), ("zone", zone)],
+        )
     }
 
     pub fn gdnsd(port: u16) -> Self {
@@ -112,14 +148,14 @@ impl Checker {
         let config = format!(
             "options => {{ listen => [ 127.0.0.1:{} ], udp_threads => 1, tcp_threads => 1, \
              run_dir => DIRECTORY/run, state_dir => DIRECTORY/state }}\n\
-             service_types => {{ web => {{ plugin => http_status, port => {port}, url_path => \"{}\", \
-             interval => {HTTP_INTERVAL}, timeout => 1 }} }}\n\
+             service_types => {{ web => {{ plugin => http_status, port => {port}, url_path => \
+             \"{}\", interval => {HTTP_INTERVAL}, timeout => 1 }} }}\n\
              plugins => {{ multifo => {{\n{resources}}} }}\n",
             free_port(),
             PATHS[1]
         );
-        let zone =
-            "@ SOA ns1 hostmaster 1 1h 10m 2w 30\n@ NS ns1\nns1 A 192.0.2.53\nwww 60 DYNA multifo!r0\n";
+        let zone = "@ SOA ns1 hostmaster 1 1h 10m 2w 30\n@ NS ns1\nns1 A 192.0.2.53\n\
+                    www 60 DYNA multifo!r0\n";
         let files = [
             ("config", config),
             ("zones/example.com", zone.to_owned()),
@@ -154,5 +190,9 @@ impl Drop for Checker {
 }
 
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    TcpListener::bind("127.0.0.1:0")
+        .unwrap()
+        .local_addr()
+        .unwrap()
+        .port()
 }

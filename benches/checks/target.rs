@@ -1,4 +1,5 @@
-//! The server that the checks connect to. It runs in a process of its own: the bench, started with `--target`.
+//! The server that the checks connect to. It runs in a process of its own: the bench, started with
+//! `--target`.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
@@ -12,10 +13,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::common::CLIENT_CORE;
 
-/// Answers HTTP requests, and ignores connections without one. Counts connections by the server that makes
-/// them, and reports the counts on request.
+/// Answers HTTP requests, and ignores connections without one. Counts connections by the server
+/// that makes them, and reports the counts on request.
 pub fn serve() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     runtime.block_on(async {
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("0.0.0.0:0".parse().unwrap()).unwrap();
@@ -23,20 +27,28 @@ pub fn serve() {
         println!("{}", listener.local_addr().unwrap().port());
         let counts: Arc<[AtomicU64; 3]> = Arc::default();
         loop {
-            let Ok((mut stream, _)) = listener.accept().await else { continue };
+            let Ok((mut stream, _)) = listener.accept().await else {
+                continue;
+            };
             let counts = Arc::clone(&counts);
             tokio::spawn(async move {
                 let mut asked = [0; 1024];
-                let read = tokio::time::timeout(Duration::from_secs(5), stream.read(&mut asked)).await;
+                let read =
+                    tokio::time::timeout(Duration::from_secs(5), stream.read(&mut asked)).await;
                 let octets = read.map_or(0, |read| read.unwrap_or(0));
-                let who = PATHS
-                    .iter()
-                    .position(|path| asked[..octets].starts_with(format!("GET {path} ").as_bytes()));
+                let who = PATHS.iter().position(|path| {
+                    asked[..octets].starts_with(format!("GET {path} ").as_bytes())
+                });
                 counts[who.unwrap_or(SILENT)].fetch_add(1, Relaxed);
-                let body = counts.each_ref().map(|count| count.load(Relaxed).to_string()).join(" ");
+                let body = counts
+                    .each_ref()
+                    .map(|count| count.load(Relaxed).to_string())
+                    .join(" ");
                 let head = "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length:";
                 if octets > 0 {
-                    let _ = stream.write_all(format!("{head} {}\r\n\r\n{body}", body.len()).as_bytes()).await;
+                    let _ = stream
+                        .write_all(format!("{head} {}\r\n\r\n{body}", body.len()).as_bytes())
+                        .await;
                 }
             });
         }
@@ -57,10 +69,18 @@ impl Target {
         let exe = std::env::current_exe().unwrap();
         let mut command = Command::new("taskset");
         command.args(["-c", CLIENT_CORE]).arg(exe).arg("--target");
-        let mut child = command.stdout(Stdio::piped()).spawn().expect("needs taskset(1)");
+        let mut child = command
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("needs taskset(1)");
         let mut line = String::new();
-        BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        Self { child, port: line.trim().parse().expect("the target tells its port") }
+        BufReader::new(child.stdout.take().unwrap())
+            .read_line(&mut line)
+            .unwrap();
+        Self {
+            child,
+            port: line.trim().parse().expect("the target tells its port"),
+        }
     }
 
     pub fn signal(&self, signal: Signal) {
@@ -73,8 +93,18 @@ impl Target {
         stream.write_all(b"GET /counts HTTP/1.1\r\n\r\n").unwrap();
         let mut output = String::new();
         stream.read_to_string(&mut output).unwrap();
-        let mut counts = output.rsplit('\n').next().unwrap_or_default().split(' ').map(str::parse);
-        std::array::from_fn(|_| counts.next().and_then(Result::ok).expect("the target counts"))
+        let mut counts = output
+            .rsplit('\n')
+            .next()
+            .unwrap_or_default()
+            .split(' ')
+            .map(str::parse);
+        std::array::from_fn(|_| {
+            counts
+                .next()
+                .and_then(Result::ok)
+                .expect("the target counts")
+        })
     }
 }
 

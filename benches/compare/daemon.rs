@@ -20,7 +20,8 @@ const POLL: Duration = Duration::from_millis(1);
 pub struct Content {
     pub records: usize,
     pub services: usize,
-    /// How many of the services have [`CHANGED`] instead of [`EAST`] as their address in the first region.
+    /// How many of the services have [`CHANGED`] instead of [`EAST`] as their address in the first
+    /// region.
     pub changed: usize,
     pub is_signed: bool,
 }
@@ -42,18 +43,35 @@ struct Files {
 }
 
 impl Files {
-    fn configure(&self, Content { services, changed, is_signed, .. }: Content) {
+    fn configure(
+        &self,
+        Content {
+            services,
+            changed,
+            is_signed,
+            ..
+        }: Content,
+    ) {
         let address = self.address;
-        let dnssec = if is_signed { ", dnssec: {parent: {servers: []}}" } else { "" };
+        let dnssec = if is_signed {
+            ", dnssec: {parent: {servers: []}}"
+        } else {
+            ""
+        };
         let mut text = format!(
-            "version: 1\nmode: answer\nsite: {{name: a}}\nlisten: {{dns: ['{address}'], control: control.sock}}\n\
+            "version: 1\nmode: answer\nsite: {{name: a}}\n\
+             listen: {{dns: ['{address}'], control: control.sock}}\n\
              store: {{embedded: {{path: state}}}}\ndns: {{resolvers: ['127.0.0.1:9']}}\n\
-             zones: [{{name: x.test, file: x.zone{dnssec}}}]\nregions: {{east: {{}}, west: {{}}}}\nservices:\n"
+             zones: [{{name: x.test, file: x.zone{dnssec}}}]\nregions: {{east: {{}}, west: {{}}}}\n\
+             services:\n"
         );
         text.extend((0..services).map(|nth| {
             let east = if nth < changed { CHANGED } else { EAST };
             let answers = format!("{{east: {east}, west: {WEST}}}");
-            format!("  s{nth}: {{names: [s{nth}.x.test], policy: {{failover: [east, west]}}, answers: {answers}}}\n")
+            format!(
+                "  s{nth}: {{names: [s{nth}.x.test], policy: {{failover: [east, west]}}, answers: \
+                 {answers}}}\n"
+            )
         }));
         fs::write(self.directory.join("pointsman.yaml"), text).unwrap();
     }
@@ -61,20 +79,33 @@ impl Files {
 
 impl Daemon {
     pub fn start(program: &str, content: Content) -> Self {
-        let directory = std::env::temp_dir().join(format!("pointsman-compare-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-compare-{}", std::process::id()));
         let _ = fs::remove_dir_all(&directory);
         fs::create_dir_all(&directory).unwrap();
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let address = TcpListener::bind("127.0.0.1:0")
+            .unwrap()
+            .local_addr()
+            .unwrap();
         let files = Files { directory, address };
         files.configure(content);
-        let host = |nth: usize| format!("h{nth} A {}\n", Ipv4Addr::from_bits(10 << 24 | nth as u32));
+        let host =
+            |nth: usize| format!("h{nth} A {}\n", Ipv4Addr::from_bits(10 << 24 | nth as u32));
         let hosts: String = (0..content.records).map(host).collect();
         fs::write(files.directory.join("x.zone"), format!("{ZONE}{hosts}")).unwrap();
         let mut command = Command::new(program);
-        command.args(["serve", "--config", "pointsman.yaml"]).current_dir(&files.directory);
-        command.stdout(Stdio::null()).stderr(fs::File::create(files.directory.join("log")).unwrap());
+        command
+            .args(["serve", "--config", "pointsman.yaml"])
+            .current_dir(&files.directory);
+        command
+            .stdout(Stdio::null())
+            .stderr(fs::File::create(files.directory.join("log")).unwrap());
         let began = Instant::now();
-        let mut daemon = Self { child: command.spawn().unwrap(), files, started_in: Duration::ZERO };
+        let mut daemon = Self {
+            child: command.spawn().unwrap(),
+            files,
+            started_in: Duration::ZERO,
+        };
         daemon.until_answer("s0", EAST);
         daemon.started_in = began.elapsed();
         daemon
@@ -91,7 +122,9 @@ impl Daemon {
     fn socket(&self) -> UdpSocket {
         let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
         socket.connect(self.files.address).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+        socket
+            .set_read_timeout(Some(Duration::from_secs(1)))
+            .unwrap();
         socket
     }
 
@@ -100,11 +133,17 @@ impl Daemon {
         let began = Instant::now();
         let mut reply = [0; 512];
         // The query has no EDNS, so the address ends the reply.
-        while !(socket.send(&query(host)).and_then(|_| socket.recv(&mut reply)))
-            .is_ok_and(|len| reply[..len].ends_with(&address.octets()))
+        while !(socket
+            .send(&query(host))
+            .and_then(|_| socket.recv(&mut reply)))
+        .is_ok_and(|len| reply[..len].ends_with(&address.octets()))
         {
             let is_running = self.child.try_wait().unwrap().is_none();
-            assert!(is_running && began.elapsed() < PATIENCE, "no {address} for {host}:\n{}", self.log());
+            assert!(
+                is_running && began.elapsed() < PATIENCE,
+                "no {address} for {host}:\n{}",
+                self.log()
+            );
             std::thread::sleep(POLL);
         }
     }
@@ -119,7 +158,10 @@ impl Daemon {
             for socket in &sockets {
                 socket.send(&query).unwrap();
             }
-            answers += sockets.iter().filter(|socket| socket.recv(&mut [0; 512]).is_ok()).count() as u64;
+            answers += sockets
+                .iter()
+                .filter(|socket| socket.recv(&mut [0; 512]).is_ok())
+                .count() as u64;
         }
         answers
     }
@@ -128,13 +170,16 @@ impl Daemon {
     pub fn send(&self, method: &str, path: &str, body: &str) -> Request {
         let mut stream = UnixStream::connect(self.files.directory.join("control.sock")).unwrap();
         let head = "host: localhost\r\nconnection: close\r\ncontent-type: application/json";
-        let request =
-            format!("{method} {path} HTTP/1.1\r\n{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\n{head}\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
         stream.write_all(request.as_bytes()).unwrap();
         Request(stream)
     }
 
-    /// Runs `work`, and returns the longest time for which the control loop did not respond meanwhile.
+    /// Runs `work`, and returns the longest time for which the control loop did not respond
+    /// meanwhile.
     pub fn longest_stall(&self, work: impl FnOnce()) -> Duration {
         let is_done = AtomicBool::new(false);
         std::thread::scope(|scope| {
@@ -177,7 +222,12 @@ impl Drop for Daemon {
 }
 
 fn query(host: &str) -> Vec<u8> {
-    ask(1, &Name::parse(&format!("{host}.x.test")).unwrap(), RecordType::A, None)
+    ask(
+        1,
+        &Name::parse(&format!("{host}.x.test")).unwrap(),
+        RecordType::A,
+        None,
+    )
 }
 
 pub fn time(work: impl FnOnce()) -> Duration {

@@ -4,7 +4,10 @@
 //!
 //! `cargo bench --bench compare -- BASELINE [CASE…] [--rounds N] [--program PROGRAM]`
 #![allow(clippy::print_stdout, reason = "a bench prints what it measured")]
-#![allow(clippy::unwrap_used, reason = "a bench that cannot continue has failed")]
+#![allow(
+    clippy::unwrap_used,
+    reason = "a bench that cannot continue has failed"
+)]
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock")]
 
 use std::process::ExitCode;
@@ -40,20 +43,30 @@ fn main() -> ExitCode {
     }
     let names = CASES.map(|case| case.name);
     let is_known = |name: &String| names.contains(&name.as_str());
-    let Some((baseline, wanted)) =
-        operands.split_first().filter(|it| rounds > 1 && it.1.iter().all(is_known))
+    let Some((baseline, wanted)) = operands
+        .split_first()
+        .filter(|it| rounds > 1 && it.1.iter().all(is_known))
     else {
         println!("usage: compare BASELINE [CASE…] [--rounds N] [--program PROGRAM]");
-        println!("BASELINE is a program, N is at least 2, and the cases are {}", names.join(", "));
+        println!(
+            "BASELINE is a program, N is at least 2, and the cases are {}",
+            names.join(", ")
+        );
         return ExitCode::FAILURE;
     };
     let programs = [&program, baseline].map(|path| {
         let path = std::fs::canonicalize(path).unwrap_or_else(|why| panic!("{path}: {why}"));
         path.to_string_lossy().into_owned()
     });
-    println!("Medians of {rounds} rounds. Below 1, this build is better; the range is a 95 % interval.\n");
+    println!(
+        "Medians of {rounds} rounds. Below 1, this build is better; the range is a 95 % \
+         interval.\n"
+    );
     println!("| measurement | this build | baseline | ratio | |\n|---|---|---|---|---|");
-    for case in CASES.iter().filter(|case| wanted.is_empty() || wanted.iter().any(|it| it == case.name)) {
+    for case in CASES
+        .iter()
+        .filter(|case| wanted.is_empty() || wanted.iter().any(|it| it == case.name))
+    {
         compare(case, &programs, rounds);
     }
     ExitCode::SUCCESS
@@ -68,7 +81,9 @@ fn compare(case: &Case, programs: &[String; 2], rounds: usize) {
         }
     }
     for (nth, Figure { name, unit, .. }) in runs[0][0].iter().enumerate() {
-        let [ours, theirs] = runs.each_ref().map(|runs| runs.iter().map(move |run| run[nth].value));
+        let [ours, theirs] = runs
+            .each_ref()
+            .map(|runs| runs.iter().map(move |run| run[nth].value));
         // Logarithms make "twice" and "half" cancel out.
         let (mean, margin) = spread(ours.clone().zip(theirs.clone()).map(|(a, b)| (a / b).ln()));
         let [low, ratio, high] = [mean - margin, mean, mean + margin].map(f64::exp);
@@ -79,7 +94,8 @@ fn compare(case: &Case, programs: &[String; 2], rounds: usize) {
         };
         let [ours, theirs] = [ours, theirs].map(|values| median(values).unwrap().0);
         println!(
-            "| {name} | {ours:.1} {unit} | {theirs:.1} {unit} | {ratio:.2} ({low:.2} to {high:.2}) | {verdict} |"
+            "| {name} | {ours:.1} {unit} | {theirs:.1} {unit} | {ratio:.2} ({low:.2} to {high:.2}) \
+             | {verdict} |"
         );
     }
 }

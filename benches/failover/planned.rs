@@ -1,8 +1,10 @@
-//! The longest time without a commit in a planned move of a PostgreSQL writer, and the transactions that fail.
+//! The longest time without a commit in a planned move of a PostgreSQL writer, and the transactions
+//! that fail.
 //!
-//! Pointsman has the default TTL. One client resolves the name through Unbound before every connection. Another, in a move of
-//! its own, uses PgBouncer with the files in `config/proxies`. Patroni has its default timing, and its client tries both
-//! servers in turn, so that no DNS or proxy adds to its time.
+//! Pointsman has the default TTL. One client resolves the name through Unbound before every
+//! connection. Another, in a move of its own, uses PgBouncer with the files in `config/proxies`.
+//! Patroni has its default timing, and its client tries both servers in turn, so that no DNS or
+//! proxy adds to its time.
 
 use std::thread::{sleep, spawn};
 use std::time::Duration;
@@ -47,9 +49,21 @@ pub fn run(rounds: usize) {
 }
 
 fn longest_gap(attempts: &[Attempt]) -> f64 {
-    assert!(attempts[0].result.is_ok() && attempts[attempts.len() - 1].result.is_ok(), "{attempts:?}");
-    let commits: Vec<_> = attempts.iter().filter(|it| it.result.is_ok()).map(|it| it.ended).collect();
-    commits.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap().as_secs_f64()
+    assert!(
+        attempts[0].result.is_ok() && attempts[attempts.len() - 1].result.is_ok(),
+        "{attempts:?}"
+    );
+    let commits: Vec<_> = attempts
+        .iter()
+        .filter(|it| it.result.is_ok())
+        .map(|it| it.ended)
+        .collect();
+    commits
+        .windows(2)
+        .map(|pair| pair[1] - pair[0])
+        .max()
+        .unwrap()
+        .as_secs_f64()
 }
 
 fn moved(
@@ -71,8 +85,13 @@ fn with_unbound(lead: Duration) -> Vec<Attempt> {
     let resolver = unbound.address;
     let port = followed.fra.port;
     moved(&followed, lead, || {
-        let address = client::addresses(resolver, SHOP).pop().ok_or("no address")?;
-        query(&format!("host={address} port={port} user=app password=apples dbname=postgres"), INSERT)
+        let address = client::addresses(resolver, SHOP)
+            .pop()
+            .ok_or("no address")?;
+        query(
+            &format!("host={address} port={port} user=app password=apples dbname=postgres"),
+            INSERT,
+        )
     })
 }
 
@@ -86,16 +105,35 @@ fn with_patroni(lead: Duration) -> Vec<Attempt> {
     let (scene, logins, old) = patroni_pair();
     scene.net.host(CLIENT).enter();
     let ask = |method, path, body: &str| {
-        http::request(&format!("{}:8008", scene.net.address(old)), method, path, "", body)
+        http::request(
+            &format!("{}:8008", scene.net.address(old)),
+            method,
+            path,
+            "",
+            body,
+        )
     };
     let listed = || ask("GET", "/cluster", "").unwrap().1;
-    until("Patroni to know its standby", PATIENCE, || listed().matches("\"running\"").count() == 2);
+    until("Patroni to know its standby", PATIENCE, || {
+        listed().matches("\"running\"").count() == 2
+    });
     let cluster: serde_json::Value = serde_json::from_str(&listed()).unwrap();
-    let leader = cluster["members"].as_array().unwrap().iter().find(|it| it["role"] == "leader").unwrap();
+    let leader = cluster["members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["role"] == "leader")
+        .unwrap();
     let commit = || query(&logins[1 - old], INSERT).or_else(|_| query(&logins[old], INSERT));
     during(1, commit, || {
         sleep(lead);
-        ask("POST", "/switchover", &format!(r#"{{"leader": {}}}"#, leader["name"]));
-        until("a commit on the new leader", PATIENCE, || query(&logins[1 - old], INSERT).is_ok());
+        ask(
+            "POST",
+            "/switchover",
+            &format!(r#"{{"leader": {}}}"#, leader["name"]),
+        );
+        until("a commit on the new leader", PATIENCE, || {
+            query(&logins[1 - old], INSERT).is_ok()
+        });
     })
 }

@@ -1,4 +1,5 @@
-//! Time from the death of one of eight web servers in a pool until a signed zone answers without it, with the default checks.
+//! Time from the death of one of eight web servers in a pool until a signed zone answers without
+//! it, with the default checks.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -15,7 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const SERVERS: u8 = 8;
 
 pub fn run(rounds: usize) {
-    let times = (0..rounds).map(|round| one_death(INTERVAL + random_point(INTERVAL, round, rounds)));
+    let times =
+        (0..rounds).map(|round| one_death(INTERVAL + random_point(INTERVAL, round, rounds)));
     let times = times.collect();
     println!("\n| | median | least | most |\n|---|---|---|---|");
     print_row("until the answer lacks the server", times);
@@ -24,7 +26,10 @@ pub fn run(rounds: usize) {
 fn one_death(lead: Duration) -> f64 {
     let port = ports::free();
     let hosts = Vec::from_iter((1..=SERVERS).map(Host::loopback));
-    let mut servers: Vec<_> = hosts.iter().map(|host| WebServer::start(host, &[(port, "")], "")).collect();
+    let mut servers: Vec<_> = hosts
+        .iter()
+        .map(|host| WebServer::start(host, &[(port, "")], ""))
+        .collect();
     let mut addresses = Vec::from_iter(hosts.into_iter().map(|host| host.address));
     let mut site = Deployment::new("pool", &["eu"]);
     site.configure(&format!(

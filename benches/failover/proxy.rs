@@ -1,7 +1,8 @@
 //! Time from the death of a web server to the last failed request behind HAProxy.
 //!
-//! Three proxies watch the same death: the two recipes in `config/proxies`, and HAProxy with only its own checks at their
-//! default timing. Retries are off, because they would hide when a proxy stops using the dead server.
+//! Three proxies watch the same death: the two recipes in `config/proxies`, and HAProxy with only
+//! its own checks at their default timing. Retries are off, because they would hide when a proxy
+//! stops using the dead server.
 
 use std::net::SocketAddr;
 use std::thread::{scope, sleep};
@@ -22,7 +23,10 @@ pub fn run(rounds: usize) {
     let all = (0..rounds).map(|round| one_death(INTERVAL + random_point(INTERVAL, round, rounds)));
     let all: Vec<_> = all.collect();
     println!("\n| until the last failed request | median | least | most |\n|---|---|---|---|");
-    for (at, name) in ["agent check", "resolvers", "HAProxy's own checks"].into_iter().enumerate() {
+    for (at, name) in ["agent check", "resolvers", "HAProxy's own checks"]
+        .into_iter()
+        .enumerate()
+    {
         print_row(name, all.iter().map(|times| times[at]).collect());
     }
 }
@@ -33,7 +37,10 @@ fn without_retries(recipe: String) -> String {
 
 /// Only the `backup` servers are left, which HAProxy uses in their order.
 fn without_pointsman(recipe: String) -> String {
-    without_retries(recipe).split_inclusive('\n').filter(|line| !line.contains("agent-")).collect()
+    without_retries(recipe)
+        .split_inclusive('\n')
+        .filter(|line| !line.contains("agent-"))
+        .collect()
 }
 
 fn one_death(lead: Duration) -> [f64; 3] {
@@ -63,7 +70,11 @@ services:
     scope(|scope| {
         let clients = proxies.each_ref().map(|proxy| {
             scope.spawn(move || {
-                during(1, || proxy.get("/").ok_or_else(String::new), || sleep(lead + INTERVAL * 2))
+                during(
+                    1,
+                    || proxy.get("/").ok_or_else(String::new),
+                    || sleep(lead + INTERVAL * 2),
+                )
             })
         });
         sleep(lead);
@@ -71,7 +82,10 @@ services:
         west.kill();
         clients.map(|client| {
             let attempts = client.join().unwrap();
-            assert!(attempts.last().unwrap().result.is_ok(), "the proxy has not moved");
+            assert!(
+                attempts.last().unwrap().result.is_ok(),
+                "the proxy has not moved"
+            );
             attempts
                 .iter()
                 .rfind(|it| it.result.is_err())

@@ -22,26 +22,49 @@ pub(super) struct Account {
 
 impl Account {
     pub(super) fn named(name: &str) -> Option<Self> {
-        let [_, _, uid, gid] = entries("/etc/passwd").into_iter().find(|[known, ..]| known == name)?;
-        Some(Self { uid: uid.parse().ok()?, gid: gid.parse().ok()?, process: None })
+        let [_, _, uid, gid] = entries("/etc/passwd")
+            .into_iter()
+            .find(|[known, ..]| known == name)?;
+        Some(Self {
+            uid: uid.parse().ok()?,
+            gid: gid.parse().ok()?,
+            process: None,
+        })
     }
 
     /// The user who listens on the control socket, or else that of the unit.
     pub(super) async fn of_service(socket: &Path) -> Option<Self> {
-        let Ok(peer) = tokio::net::UnixStream::connect(socket).await.and_then(|it| it.peer_cred()) else {
+        let Ok(peer) = tokio::net::UnixStream::connect(socket)
+            .await
+            .and_then(|it| it.peer_cred())
+        else {
             return Self::named(SERVICE_USER);
         };
         let process = peer.pid().map(|pid| format!("/proc/{pid}").into());
-        Some(Self { uid: peer.uid(), gid: peer.gid(), process })
+        Some(Self {
+            uid: peer.uid(),
+            gid: peer.gid(),
+            process,
+        })
     }
 
     pub(super) fn of_process(id: i32) -> Option<Self> {
         let process = PathBuf::from(format!("/proc/{id}"));
         let status = fs::read_to_string(process.join("status")).ok()?;
         let number = |key| {
-            status.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
+            status
+                .lines()
+                .find_map(|line| line.strip_prefix(key))?
+                .split_whitespace()
+                .next()?
+                .parse()
+                .ok()
         };
-        Some(Self { uid: number("Uid:")?, gid: number("Gid:")?, process: Some(process) })
+        Some(Self {
+            uid: number("Uid:")?,
+            gid: number("Gid:")?,
+            process: Some(process),
+        })
     }
 
     /// Becomes the owner of a file.
@@ -63,12 +86,14 @@ impl Account {
         name_in("/etc/group", self.gid)
     }
 
-    /// The root directory as the daemon sees it. systemd hides some directories from it, and opens others.
+    /// The root directory as the daemon sees it. systemd hides some directories from it, and opens
+    /// others.
     pub(super) fn root(&self) -> Option<fs::File> {
         fs::File::open(self.process.as_ref()?.join("root")).ok()
     }
 
-    /// Runs `work` on a thread that has this user's IDs, so that the kernel decides on access, ACLs included.
+    /// Runs `work` on a thread that has this user's IDs, so that the kernel decides on access, ACLs
+    /// included.
     pub(super) fn run<T: Send>(&self, work: impl FnOnce() -> T + Send) -> io::Result<T> {
         if geteuid().as_raw() == self.uid {
             return Ok(work());
@@ -81,20 +106,29 @@ impl Account {
             Ok(work())
         };
         std::thread::scope(|scope| {
-            scope.spawn(as_user).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            scope
+                .spawn(as_user)
+                .join()
+                .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
 
     fn groups(&self) -> Vec<u32> {
-        let status = self.process.as_ref().and_then(|it| fs::read_to_string(it.join("status")).ok());
-        if let Some(ids) =
-            status.iter().flat_map(|it| it.lines()).find_map(|line| line.strip_prefix("Groups:"))
+        let status = self
+            .process
+            .as_ref()
+            .and_then(|it| fs::read_to_string(it.join("status")).ok());
+        if let Some(ids) = status
+            .iter()
+            .flat_map(|it| it.lines())
+            .find_map(|line| line.strip_prefix("Groups:"))
         {
             return ids.split_whitespace().flat_map(str::parse).collect();
         }
         let user = self.user();
-        let own =
-            entries("/etc/group").into_iter().filter(|[.., members]| members.split(',').any(|it| it == user));
+        let own = entries("/etc/group")
+            .into_iter()
+            .filter(|[.., members]| members.split(',').any(|it| it == user));
         own.flat_map(|[_, _, id, _]| id.parse()).collect()
     }
 }
@@ -103,11 +137,18 @@ impl Account {
 fn entries(file: &str) -> Vec<[String; 4]> {
     let text = fs::read_to_string(file).unwrap_or_default();
     text.lines()
-        .filter_map(|line| Vec::from_iter(line.split(':').take(4).map(str::to_owned)).try_into().ok())
+        .filter_map(|line| {
+            Vec::from_iter(line.split(':').take(4).map(str::to_owned))
+                .try_into()
+                .ok()
+        })
         .collect()
 }
 
 fn name_in(file: &str, id: u32) -> String {
     let id = id.to_string();
-    entries(file).into_iter().find(|[_, _, known, _]| *known == id).map_or(id, |[name, ..]| name)
+    entries(file)
+        .into_iter()
+        .find(|[_, _, known, _]| *known == id)
+        .map_or(id, |[name, ..]| name)
 }

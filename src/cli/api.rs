@@ -1,4 +1,5 @@
-//! `api`: creates and revokes tokens, shows a credential's permissions, and prints the OpenAPI document.
+//! `api`: creates and revokes tokens, shows a credential's permissions, and prints the OpenAPI
+//! document.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -30,19 +31,35 @@ pub(super) fn run(common: &Common, command: ApiCommand) -> Done {
     }
 }
 
-fn change_access(common: &Common, arguments: AccessArguments, order: fn(Revocable) -> OrderKind) -> Done {
-    let AccessArguments { credential, person, why } = arguments;
-    let target =
-        person.map_or_else(|| Revocable::Credential(credential.unwrap_or_default()), Revocable::Person);
+fn change_access(
+    common: &Common,
+    arguments: AccessArguments,
+    order: fn(Revocable) -> OrderKind,
+) -> Done {
+    let AccessArguments {
+        credential,
+        person,
+        why,
+    } = arguments;
+    let target = person.map_or_else(
+        || Revocable::Credential(credential.unwrap_or_default()),
+        Revocable::Person,
+    );
     order::give(common, why, order(target))
 }
 
 fn revoked(common: &Common) -> Done {
     let records: Vec<AccessRecord> = client::get(common, "/v1/revocations", &[])?;
     let row = |it: &AccessRecord| {
-        [it.target.kind(), &legible(it.target.name()), &moment(it.at), &it.owner, &it.reason]
-            .map(Into::into)
-            .into()
+        [
+            it.target.kind(),
+            &legible(it.target.name()),
+            &moment(it.at),
+            &it.owner,
+            &it.reason,
+        ]
+        .map(Into::into)
+        .into()
     };
     match common.output {
         Output::Json => print_json(&records),
@@ -56,20 +73,40 @@ fn revoked(common: &Common) -> Done {
 }
 
 fn token(common: &Common, arguments: TokenArguments) -> Done {
-    let TokenArguments { name, person, program, roles, expires, file } = arguments;
+    let TokenArguments {
+        name,
+        person,
+        program,
+        roles,
+        expires,
+        file,
+    } = arguments;
     let NewToken { token, sha256 } = admin::new_token().map_err(Exit::Missing)?;
     if let Some(path) = &file {
-        let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        let opened = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path);
         opened
             .and_then(|mut file| writeln!(file, "{token}"))
             .map_err(|why| Exit::Missing(format!("cannot create {}: {why}", path.display())))?;
     }
-    let kind = if person.is_some() { "person" } else { "program" };
+    let kind = if person.is_some() {
+        "person"
+    } else {
+        "program"
+    };
     let holder = person.or(program).unwrap_or_default();
-    let expires = order::from_now(expires).strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+    let expires = order::from_now(expires)
+        .strftime("%Y-%m-%dT%H:%M:%SZ")
+        .to_string();
     if common.output == Output::Json {
-        let entry = json!({kind: holder, "token_sha256": sha256, "expires": expires, "roles": roles});
-        print_json(&json!({"name": name, "token": file.is_none().then_some(token), "credential": entry}));
+        let entry =
+            json!({kind: holder, "token_sha256": sha256, "expires": expires, "roles": roles});
+        print_json(
+            &json!({"name": name, "token": file.is_none().then_some(token), "credential": entry}),
+        );
         return Ok(());
     }
     let place = match file {
@@ -78,8 +115,10 @@ fn token(common: &Common, arguments: TokenArguments) -> Done {
     };
     let roles = roles.join(", ");
     print(&format!(
-        "{place}\n\nAdd this entry to `api.credentials` at every site, and run `pointsman reload`:\n\n    \
-         {name}:\n      {kind}: {holder}\n      token_sha256: \"{sha256}\"\n      expires: {expires}\n      \
+        "{place}\n\n\
+         Add this entry to `api.credentials` at every site, and run `pointsman reload`:\n\n    \
+         {name}:\n      {kind}: {holder}\n      token_sha256: \"{sha256}\"\n      \
+         expires: {expires}\n      \
          roles: [{roles}]\n"
     ));
     Ok(())
@@ -91,16 +130,24 @@ fn whoami(common: &Common) -> Done {
         print_json(&holder);
         return Ok(());
     }
-    let until = holder.expires.map(|expires| format!(", valid until {expires}")).unwrap_or_default();
+    let until = holder
+        .expires
+        .map(|expires| format!(", valid until {expires}"))
+        .unwrap_or_default();
     let mut lines = vec![format!("{}{until}", holder.owner)];
     for (name, role) in &holder.roles {
         let actions: Vec<_> = role.allow.iter().map(|action| action.as_str()).collect();
         lines.push(format!("role {name}: {}", actions.join(", ")));
-        for (kind, scope) in
-            [("services", &role.services), ("regions", &role.regions), ("workflows", &role.workflows)]
-        {
+        for (kind, scope) in [
+            ("services", &role.services),
+            ("regions", &role.regions),
+            ("workflows", &role.workflows),
+        ] {
             if let Scope::Only(names) = scope {
-                lines.push(format!("  only {kind}: {}", Vec::from_iter(names.iter().cloned()).join(", ")));
+                lines.push(format!(
+                    "  only {kind}: {}",
+                    Vec::from_iter(names.iter().cloned()).join(", ")
+                ));
             }
         }
     }

@@ -22,7 +22,13 @@ use super::{check_sites, client, promotion};
 const ANY_SERVICE: &str = "SERVICE";
 
 pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
-    let CheckArguments { ref file, secrets, resolve, all_services, fail_on } = *arguments;
+    let CheckArguments {
+        ref file,
+        secrets,
+        resolve,
+        all_services,
+        fail_on,
+    } = *arguments;
     let file = file.as_ref().unwrap_or(&common.config);
     let loaded = if secrets {
         sys::load(file).map(|(setup, warnings)| (vec![setup], warnings))
@@ -34,12 +40,18 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
         Err(diagnostics) if diagnostics.is_unreadable() => return Err(diagnostics.into()),
         Err(diagnostics) => {
             let count = count(diagnostics.errors(), "error");
-            return Err(Exit::unusable(&diagnostics, format!("{}: {count}", file.display())));
+            return Err(Exit::unusable(
+                &diagnostics,
+                format!("{}: {count}", file.display()),
+            ));
         }
     };
     if fail_on == CheckFailOn::Warning && !warnings.is_empty() {
         let count = count(warnings.iter().len(), "warning");
-        return Err(Exit::unusable(&warnings, format!("{}: {count}", file.display())));
+        return Err(Exit::unusable(
+            &warnings,
+            format!("{}: {count}", file.display()),
+        ));
     }
     let setup = &setups[0];
     complain(&warnings.render(colour(true)));
@@ -47,9 +59,14 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
     if secrets {
         read_secrets(&setup.config)?;
         // `serve` also checks their content, for example that a TSIG secret is Base64.
-        sys::load_to_serve(file).map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
+        sys::load_to_serve(file)
+            .map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
     }
-    let resolved = if resolve { Some(resolve_aliases(setup)?) } else { None };
+    let resolved = if resolve {
+        Some(resolve_aliases(setup)?)
+    } else {
+        None
+    };
     let guarantees = setup.guarantees();
     match common.output {
         Output::Json => print_json(&promotion::with_waits(setup, &guarantees)),
@@ -67,15 +84,31 @@ pub(super) fn run(common: &Common, arguments: &CheckArguments) -> Done {
     Ok(())
 }
 
-/// Names the stored updates that conflict with these files. They come from the running daemon, or else from its store.
+/// Names the stored updates that conflict with these files. They come from the running daemon, or
+/// else from its store.
 fn warn_of_updates(common: &Common, setup: &Setup) {
     let config = &setup.config;
     if config.zones.iter().all(|zone| zone.updates.is_empty()) {
         return;
     }
-    let control = common.control.clone().or_else(|| Some(config.listen.control.clone()));
-    let asked = client::get(&Common { control, ..common.local() }, "/v1/updates", &[]).ok();
-    let state = asked.or_else(|| Reader::open(config.state_directory()).and_then(|store| store.state()).ok());
+    let control = common
+        .control
+        .clone()
+        .or_else(|| Some(config.listen.control.clone()));
+    let asked = client::get(
+        &Common {
+            control,
+            ..common.local()
+        },
+        "/v1/updates",
+        &[],
+    )
+    .ok();
+    let state = asked.or_else(|| {
+        Reader::open(config.state_directory())
+            .and_then(|store| store.state())
+            .ok()
+    });
     let updates = match state.as_deref().map(decide::read_updates) {
         Some(Ok(updates)) => updates,
         // This machine is not a site, or the daemon has never run here.
@@ -103,17 +136,29 @@ fn read_secrets(config: &Config) -> Done {
         .collect();
     match places.len() {
         0 => Ok(()),
-        1 => Err(Exit::No(format!("{}1 secret cannot be read", String::from_iter(places)))),
-        count => Err(Exit::No(format!("{}{count} secrets cannot be read", String::from_iter(places)))),
+        1 => Err(Exit::No(format!(
+            "{}1 secret cannot be read",
+            String::from_iter(places)
+        ))),
+        count => Err(Exit::No(format!(
+            "{}{count} secrets cannot be read",
+            String::from_iter(places)
+        ))),
     }
 }
 
 /// Asks for the addresses of all alias targets. Fails if one has none.
 fn resolve_aliases(setup: &Setup) -> Result<Vec<Lookup>, Exit> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     let runtime = runtime.map_err(|why| Exit::Missing(format!("cannot ask resolvers: {why}")))?;
     let mut lookups = Vec::new();
-    runtime.block_on(control::resolve(setup.alias_targets(), &setup.config, &mut lookups));
+    runtime.block_on(control::resolve(
+        setup.alias_targets(),
+        &setup.config,
+        &mut lookups,
+    ));
     lookups.sort_by(|one, other| one.target.cmp(&other.target));
     let without = lookups.iter().filter_map(|lookup| {
         let target = setup.config.describe_target(&lookup.target);
@@ -122,12 +167,22 @@ fn resolve_aliases(setup: &Setup) -> Result<Vec<Lookup>, Exit> {
     let without: Vec<String> = without.collect();
     match without.len() {
         0 => Ok(lookups),
-        1 => Err(Exit::No(format!("{}no address was found for 1 alias target", without.concat()))),
-        count => Err(Exit::No(format!("{}no address was found for {count} alias targets", without.concat()))),
+        1 => Err(Exit::No(format!(
+            "{}no address was found for 1 alias target",
+            without.concat()
+        ))),
+        count => Err(Exit::No(format!(
+            "{}no address was found for {count} alias targets",
+            without.concat()
+        ))),
     }
 }
 
-fn inventory(Setup { config, workflows, .. }: &Setup) -> String {
+fn inventory(
+    Setup {
+        config, workflows, ..
+    }: &Setup,
+) -> String {
     let pools = match config.pools.len() {
         0 => String::new(),
         pools => format!("{}, ", count(pools, "pool")),
@@ -137,7 +192,14 @@ fn inventory(Setup { config, workflows, .. }: &Setup) -> String {
         count(config.regions.len(), "region"),
         count(config.checks.len(), "check"),
         count(config.clusters.len(), "cluster"),
-        count(config.groups.values().map(|group| group.members.len()).sum(), "member"),
+        count(
+            config
+                .groups
+                .values()
+                .map(|group| group.members.len())
+                .sum(),
+            "member"
+        ),
         count(config.zones.len(), "zone"),
         count(config.services.len(), "service"),
         count(workflows.len(), "workflow"),
@@ -155,9 +217,14 @@ fn report(
 ) -> String {
     let setup = &*setups[0];
     let config = &setup.config;
-    let mut out = format!("{path} is {}: {}\n", paint("valid", Paint::Good, colour(false)), inventory(setup));
-    for other in
-        setups[1..].iter().filter(|it| inventory(it) != inventory(setup) || it.guarantees() != guarantees)
+    let mut out = format!(
+        "{path} is {}: {}\n",
+        paint("valid", Paint::Good, colour(false)),
+        inventory(setup)
+    );
+    for other in setups[1..]
+        .iter()
+        .filter(|it| inventory(it) != inventory(setup) || it.guarantees() != guarantees)
     {
         let site = &other.config.site.name;
         out.push_str(&format!(
@@ -166,9 +233,15 @@ fn report(
             inventory(other)
         ));
     }
-    let absent = config.tls.iter().chain(&config.api.tls).filter(|files| !files.key.exists());
+    let absent = config
+        .tls
+        .iter()
+        .chain(&config.api.tls)
+        .filter(|files| !files.key.exists());
     for key in absent.map(|files| files.key.display()) {
-        out.push_str(&format!("{key} is not on this machine, so its certificate was not checked\n"));
+        out.push_str(&format!(
+            "{key} is not on this machine, so its certificate was not checked\n"
+        ));
     }
     if !config.secrets.is_empty() {
         let description = if secrets_read {
@@ -176,13 +249,18 @@ fn report(
         } else {
             "named, and not read: `check --secrets` reads them"
         };
-        out.push_str(&format!("{} {description}\n", count(config.secrets.len(), "secret")));
+        out.push_str(&format!(
+            "{} {description}\n",
+            count(config.secrets.len(), "secret")
+        ));
     }
     match (resolved, setup.alias_targets().len()) {
         (_, 0) => {}
         (None, targets) => {
             let targets = count(targets, "alias target");
-            out.push_str(&format!("{targets} named, and not looked up: `check --resolve` does that\n"));
+            out.push_str(&format!(
+                "{targets} named, and not looked up: `check --resolve` does that\n"
+            ));
         }
         (Some(lookups), _) => {
             for lookup in lookups {
@@ -195,9 +273,12 @@ fn report(
     if !guarantees.is_empty() {
         let jitter = (JITTER * 100.0).round();
         let together = together_max(config);
-        let together =
-            together.map_or(String::new(), |max| format!(", while no more than {max} targets fail together"));
-        out.push_str(&format!("\nguaranteed times, including {jitter} % jitter{together}\n"));
+        let together = together.map_or(String::new(), |max| {
+            format!(", while no more than {max} targets fail together")
+        });
+        out.push_str(&format!(
+            "\nguaranteed times, including {jitter} % jitter{together}\n"
+        ));
     }
     out.push_str(&services(setup, guarantees, all_services));
     out.push_str(&capacity(setup));
@@ -219,13 +300,15 @@ fn report(
             let name = config.clusters.name(id);
             let system = cluster.kind.profile().name;
             out.push_str(&format!(
-                "  {name}: `{system}` is experimental: it was never tested against the real system\n"
+                "  {name}: `{system}` is experimental: it was never tested against the real \
+                 system\n"
             ));
         }
         if let Some(description) = cluster.kind.profile().misses_silence {
             let name = config.clusters.name(id);
             out.push_str(&format!(
-                "  {name}: members that stop responding are detected later than shown above: {description}\n"
+                "  {name}: members that stop responding are detected later than shown above: \
+                 {description}\n"
             ));
         }
     }
@@ -237,11 +320,16 @@ fn report(
 /// How many sites each trigger can lose, and who compacts etcd.
 fn sites(setup: &Setup) -> String {
     let config = &setup.config;
-    let Some(etcd) = &config.store.etcd else { return String::new() };
+    let Some(etcd) = &config.store.etcd else {
+        return String::new();
+    };
     let mut workflows: BTreeMap<_, BTreeSet<&str>> = BTreeMap::new();
     for (workflow, use_) in setup.workflows.iter().zip(&config.workflows) {
         for trigger in &use_.when {
-            workflows.entry(trigger.region).or_default().insert(&workflow.name);
+            workflows
+                .entry(trigger.region)
+                .or_default()
+                .insert(&workflow.name);
         }
     }
     let mut out = String::new();
@@ -265,9 +353,11 @@ fn sites(setup: &Setup) -> String {
             "  the leader compacts the whole etcd cluster, and keeps {} of history\n",
             show_span(retain)
         ),
-        None => "  Pointsman does not compact etcd: start etcd with `--auto-compaction-retention`, or set \
-                 `store.etcd.compaction`, or its history will fill its quota\n"
-            .to_owned(),
+        None => {
+            "  Pointsman does not compact etcd: start etcd with `--auto-compaction-retention`, or \
+             set `store.etcd.compaction`, or its history will fill its quota\n"
+                .to_owned()
+        }
     });
     out
 }
@@ -276,43 +366,72 @@ fn sites(setup: &Setup) -> String {
 fn orders(config: &Config) -> String {
     let mut out = String::new();
     let mut cooldowns: BTreeMap<(Duration, bool), BTreeSet<String>> = BTreeMap::new();
-    for (use_, trigger) in
-        config.workflows.iter().flat_map(|use_| use_.when.iter().map(move |when| (use_, when)))
+    for (use_, trigger) in config
+        .workflows
+        .iter()
+        .flat_map(|use_| use_.when.iter().map(move |when| (use_, when)))
     {
-        let file = use_.file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        cooldowns.entry((trigger.cooldown, trigger.has_own_cooldown)).or_default().insert(file);
+        let file = use_
+            .file
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
+        cooldowns
+            .entry((trigger.cooldown, trigger.has_own_cooldown))
+            .or_default()
+            .insert(file);
     }
     let differ = cooldowns.len() > 1;
     for ((cooldown, is_own), files) in cooldowns {
-        let exception = if is_own { "" } else { ", except after a planned move" };
+        let exception = if is_own {
+            ""
+        } else {
+            ", except after a planned move"
+        };
         let by = if differ {
             format!("{}: ", files.into_iter().collect::<Vec<_>>().join(", "))
         } else {
             String::new()
         };
         out.push_str(&if cooldown.is_zero() {
-format!("  {by}workflows may move back automatically at any time (`cooldown: 0s`)\n")
-} else {
-format!(
-                "  {by}moving back to a region that was left less than {} ago needs an operator (`cooldown`){exception}\n",
+            format!("  {by}workflows may move back automatically at any time (`cooldown: 0s`)\n")
+        } else {
+            format!(
+                "  {by}moving back to a region that was left less than {} ago needs an operator \
+                 (`cooldown`){exception}\n",
                 show_span(cooldown)
             )
-});
+        });
     }
-    if config.services.values().any(|service| service.switched_by == SwitchedBy::Workflow) {
-        out.push_str("  `dial`, `workflow run` and `approve` are refused to a region that is not fit, or to a standby: `--even-if-unfit` and `--even-if-standby` override that\n");
+    if config
+        .services
+        .values()
+        .any(|service| service.switched_by == SwitchedBy::Workflow)
+    {
+        out.push_str(
+            "  `dial`, `workflow run` and `approve` are refused to a region that is not fit, or to \
+             a standby: `--even-if-unfit` and `--even-if-standby` override that\n",
+        );
     }
     out
 }
 
-/// The guarantees of all services. Unless `separately` is set, services with the same guarantees share one entry.
+/// The guarantees of all services. Unless `separately` is set, services with the same guarantees
+/// share one entry.
 fn services(setup: &Setup, guarantees: &[Guarantee], separately: bool) -> String {
     let mut groups: Vec<Vec<&Guarantee>> = Vec::new();
     let mut positions = HashMap::new();
     for guarantee in guarantees {
-        let name = if separately { &guarantee.service } else { ANY_SERVICE };
+        let name = if separately {
+            &guarantee.service
+        } else {
+            ANY_SERVICE
+        };
         let key = bounds(setup, guarantee, name);
-        let position = *positions.entry((key, separately.then_some(name))).or_insert(groups.len());
+        let position = *positions
+            .entry((key, separately.then_some(name)))
+            .or_insert(groups.len());
         match groups.get_mut(position) {
             Some(group) => group.push(guarantee),
             None => groups.push(vec![guarantee]),
@@ -320,10 +439,16 @@ fn services(setup: &Setup, guarantees: &[Guarantee], separately: bool) -> String
     }
     let mut out = String::new();
     for group in &groups {
-        let names: Vec<&str> = group.iter().map(|guarantee| guarantee.service.as_str()).collect();
+        let names: Vec<&str> = group
+            .iter()
+            .map(|guarantee| guarantee.service.as_str())
+            .collect();
         let (title, name) = match names[..] {
             [name] => (name.to_owned(), name),
-            _ => (format!("{}: {}", count(names.len(), "service"), listed(&names)), ANY_SERVICE),
+            _ => (
+                format!("{}: {}", count(names.len(), "service"), listed(&names)),
+                ANY_SERVICE,
+            ),
         };
         out.push_str(&format!("  {title} {}", bounds(setup, group[0], name)));
     }
@@ -333,7 +458,8 @@ fn services(setup: &Setup, guarantees: &[Guarantee], separately: bool) -> String
     out
 }
 
-/// What follows the name of a service in its entry. `name` replaces the service's name in the names of its own checks.
+/// What follows the name of a service in its entry. `name` replaces the service's name in the names
+/// of its own checks.
 fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
     let promotion = promotion::wait(setup, guarantee);
     let mut out = match guarantee.switched_by {
@@ -342,7 +468,11 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
     }
     .to_owned();
     let mut line = |what: &str, value: String, note: &str| {
-        let note = if note.is_empty() { String::new() } else { format!("  {note}") };
+        let note = if note.is_empty() {
+            String::new()
+        } else {
+            format!("  {note}")
+        };
         out.push_str(&format!("    {what:<46} {value:>10}{note}\n"));
     };
     for (region, detection) in &guarantee.detection {
@@ -352,23 +482,42 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             _ => detection.check.clone(),
         };
         let note = format!("{refused} if connections are refused; slowest check: {check}");
-        line(&format!("a broken {region} is known within"), rounded_up_span(detection.within), &note);
+        line(
+            &format!("a broken {region} is known within"),
+            rounded_up_span(detection.within),
+            &note,
+        );
     }
     match (guarantee.switched_by, guarantee.hold) {
         (SwitchedBy::Workflow, Some(hold)) => {
-            line("then its workflow waits", rounded_up_span(hold), "and takes the time of its stages");
+            line(
+                "then its workflow waits",
+                rounded_up_span(hold),
+                "and takes the time of its stages",
+            );
         }
-        (SwitchedBy::Workflow, None) => line("no workflow moves it automatically", "-".to_owned(), ""),
+        (SwitchedBy::Workflow, None) => {
+            line("no workflow moves it automatically", "-".to_owned(), "")
+        }
         (SwitchedBy::Health, _) => {}
     }
     let waits = promotion.as_ref().map_or(Duration::ZERO, |(wait, _)| *wait);
     if let Some((wait, cluster)) = &promotion {
-        let failover = setup.config.clusters.get(cluster).and_then(|cluster| cluster.kind.failover());
+        let failover = setup
+            .config
+            .clusters
+            .get(cluster)
+            .and_then(|cluster| cluster.kind.failover());
         let setting = failover.map_or("the timeout", |failover| failover.receiver_timeout);
         let note = format!(
-            "if the old writer does not respond: {setting} of the standbys of {cluster}, assuming its default"
+            "if the old writer does not respond: {setting} of the standbys of {cluster}, assuming \
+             its default"
         );
-        line("the promotion may have to wait", rounded_up_span(*wait), &note);
+        line(
+            "the promotion may have to wait",
+            rounded_up_span(*wait),
+            &note,
+        );
     }
     line(
         "answers may be cached (TTL) for at most",
@@ -377,7 +526,11 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
     );
     match guarantee.switched_by {
         SwitchedBy::Health => {
-            line("the last client has left within", rounded_up_span(guarantee.staleness_max), "");
+            line(
+                "the last client has left within",
+                rounded_up_span(guarantee.staleness_max),
+                "",
+            );
         }
         SwitchedBy::Workflow => line(
             "the last client has left within",
@@ -392,8 +545,13 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
             "assuming that its standbys give up after 60 s",
         );
         if times.asks_first {
-            let note = "unless a guard has stopped the writer; `silent_means: no_quorum` omits this";
-            line("then an operator must confirm the loss", "-".to_owned(), note);
+            let note =
+                "unless a guard has stopped the writer; `silent_means: no_quorum` omits this";
+            line(
+                "then an operator must confirm the loss",
+                "-".to_owned(),
+                note,
+            );
         }
         if let Some(outage) = times.guarded_outage_max {
             line(
@@ -421,14 +579,26 @@ fn bounds(setup: &Setup, guarantee: &Guarantee, name: &str) -> String {
 /// The capacity that is left if one region fails, for each region.
 fn capacity(setup: &Setup) -> String {
     let config = &setup.config;
-    let total: u64 = config.regions.values().filter_map(|region| region.capacity).map(u64::from).sum();
-    let all_known = config.regions.values().all(|region| region.capacity.is_some());
+    let total: u64 = config
+        .regions
+        .values()
+        .filter_map(|region| region.capacity)
+        .map(u64::from)
+        .sum();
+    let all_known = config
+        .regions
+        .values()
+        .all(|region| region.capacity.is_some());
     if total == 0 || !all_known || config.regions.len() < 2 {
         return String::new();
     }
     let each = config.regions.iter().map(|(id, region)| {
         let left = total - u64::from(region.capacity.unwrap_or(0));
-        format!("without {}: {left} of {total} ({} %)", config.regions.name(id), left * 100 / total)
+        format!(
+            "without {}: {left} of {total} ({} %)",
+            config.regions.name(id),
+            left * 100 / total
+        )
     });
     let each: Vec<_> = each.collect();
     format!("  capacity: {}\n", each.join(", "))

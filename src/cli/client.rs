@@ -20,8 +20,8 @@ use super::remote::{self, Outgoing, exchange};
 
 /// How long to wait for an answer: a little longer than the daemon's own limit for an order.
 const ANSWER_WAIT: Duration = Duration::from_secs(35);
-/// How long to wait for an upgrade: a little longer than the daemon's own limits for its successor's
-/// preparation and first round of checks together.
+/// How long to wait for an upgrade: a little longer than the daemon's own limits for its
+/// successor's preparation and first round of checks together.
 const UPGRADE_WAIT: Duration = Duration::from_secs(180);
 
 /// Path of the daemon's control socket, from `--control` or from the configuration.
@@ -50,7 +50,10 @@ pub(super) fn get<T: DeserializeOwned>(
 
 /// Gives an order, and returns the daemon's answer.
 pub(super) fn order(common: &Common, request: &OrderRequest) -> Result<OrderAnswer, Exit> {
-    if matches!(request.order.what, OrderKind::Adopt | OrderKind::AdoptCopy { .. } | OrderKind::StartEmpty) {
+    if matches!(
+        request.order.what,
+        OrderKind::Adopt | OrderKind::AdoptCopy { .. } | OrderKind::StartEmpty
+    ) {
         remote::ensure_one_site(&common.remote)?;
     }
     ask(common, Method::POST, "/v1/orders", &[], Some(request))
@@ -63,8 +66,17 @@ pub(super) fn backup(common: &Common) -> Result<Vec<u8>, Exit> {
 }
 
 /// Asks what an order would change.
-pub(super) fn preview(common: &Common, request: &OrderRequest) -> Result<pointsman_diff::Preview, Exit> {
-    ask(common, Method::POST, "/v1/orders/preview", &[], Some(request))
+pub(super) fn preview(
+    common: &Common,
+    request: &OrderRequest,
+) -> Result<pointsman_diff::Preview, Exit> {
+    ask(
+        common,
+        Method::POST,
+        "/v1/orders/preview",
+        &[],
+        Some(request),
+    )
 }
 
 /// Asks the daemon to do something that may take as long as loading its configuration.
@@ -77,20 +89,30 @@ pub(super) fn post<T: DeserializeOwned>(
     ask_for(UPGRADE_WAIT, common, Method::POST, path, query, None::<&()>)
 }
 
-/// Has the daemon test a workflow, or all, and waits for that. Returns whether the test has ended in time.
+/// Has the daemon test a workflow, or all, and waits for that. Returns whether the test has ended
+/// in time.
 pub(super) fn test_readiness(common: &Common, workflow: Option<&str>) -> Result<bool, Exit> {
-    let query: Vec<_> = workflow.iter().map(|workflow| ("workflow", *workflow)).collect();
+    let query: Vec<_> = workflow
+        .iter()
+        .map(|workflow| ("workflow", *workflow))
+        .collect();
     ask(common, Method::POST, "/v1/readiness", &query, None::<&()>)
 }
 
-/// Asks the daemon to hand over to a new process, and returns its answer. `wait`: how long the daemon may wait for
-/// running stages.
+/// Asks the daemon to hand over to a new process, and returns its answer. `wait`: how long the
+/// daemon may wait for running stages.
 pub(super) fn upgrade(common: &Common, wait: Duration) -> Result<String, Exit> {
     remote::ensure_one_site(&common.remote)?;
     let seconds = wait.as_secs().to_string();
     let query = [("wait", seconds.as_str())];
-    let answer: OrderAnswer =
-        ask_for(wait + UPGRADE_WAIT, common, Method::POST, "/v1/upgrade", &query, None::<&()>)?;
+    let answer: OrderAnswer = ask_for(
+        wait + UPGRADE_WAIT,
+        common,
+        Method::POST,
+        "/v1/upgrade",
+        &query,
+        None::<&()>,
+    )?;
     Ok(answer.message)
 }
 
@@ -124,15 +146,22 @@ fn body_of((status, answer): (StatusCode, Vec<u8>)) -> Result<Vec<u8>, Exit> {
             Some(detail) => detail.to_owned(),
             None => String::from_utf8_lossy(&answer).into_owned(),
         };
-        let exit = if status.is_client_error() { Exit::No(detail) } else { Exit::Missing(detail) };
+        let exit = if status.is_client_error() {
+            Exit::No(detail)
+        } else {
+            Exit::Missing(detail)
+        };
         let fields = ["diagnostics", "kind", "changes", "hazards", "hash"];
-        let fields = fields.into_iter().filter_map(|name| Some((name, problem.get(name)?.clone())));
+        let fields = fields
+            .into_iter()
+            .filter_map(|name| Some((name, problem.get(name)?.clone())));
         return Err(fields.fold(exit, |exit, (name, value)| exit.with_field(name, value)));
     }
     Ok(answer)
 }
 
-/// Fetches a view whose HTTP status is part of the result. The inner error says why the daemon cannot be reached.
+/// Fetches a view whose HTTP status is part of the result. The inner error says why the daemon
+/// cannot be reached.
 pub(super) fn poll<T: DeserializeOwned>(
     common: &Common,
     path: &str,
@@ -160,7 +189,8 @@ fn deliver(
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     if common.remote.is_used() && common.control.is_some() {
         return Err(Exit::No(
-            "`--server` and `--control` both name a daemon: leave one out, or unset its variable".to_owned(),
+            "`--server` and `--control` both name a daemon: leave one out, or unset its variable"
+                .to_owned(),
         ));
     }
     let answered = if common.remote.is_used() {
@@ -177,12 +207,13 @@ fn deliver(
 /// Earlier releases answer an unknown route without a body.
 fn is_unknown_route(answer: &[u8]) -> bool {
     answer.is_empty()
-        || serde_json::from_slice::<serde_json::Value>(answer).is_ok_and(|it| it["kind"] == "unknown_route")
+        || serde_json::from_slice::<serde_json::Value>(answer)
+            .is_ok_and(|it| it["kind"] == "unknown_route")
 }
 
 pub(super) fn too_old() -> Exit {
-    let why =
-        "the daemon is too old for this command or option, so nothing was done; run `pointsman upgrade`";
+    let why = "the daemon is too old for this command or option, so nothing was done; run \
+               `pointsman upgrade`";
     Exit::Missing(why.to_owned())
 }
 
@@ -195,7 +226,11 @@ fn parse<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Exit> {
 }
 
 /// Sends one request over the socket, and returns status and body of the answer.
-async fn send(socket: &Path, request: Outgoing, timeout: Duration) -> Result<(StatusCode, Vec<u8>), Exit> {
+async fn send(
+    socket: &Path,
+    request: Outgoing,
+    timeout: Duration,
+) -> Result<(StatusCode, Vec<u8>), Exit> {
     let mut may_have_acted = false;
     let exchanged = async {
         let stream = UnixStream::connect(socket).await.map_err(|why| match why.kind() {
@@ -208,12 +243,17 @@ async fn send(socket: &Path, request: Outgoing, timeout: Duration) -> Result<(St
         exchange(stream, request).await
     };
     let exchanged = tokio::time::timeout(timeout, exchanged).await;
-    exchanged.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|why| {
-        if may_have_acted {
-            return Exit::outcome_unknown(socket.display(), &why);
-        }
-        Exit::Missing(format!("the daemon cannot be reached at {}: {why}\nis it running?", socket.display()))
-    })
+    exchanged
+        .unwrap_or_else(|_| Err("no answer in time".to_owned()))
+        .map_err(|why| {
+            if may_have_acted {
+                return Exit::outcome_unknown(socket.display(), &why);
+            }
+            Exit::Missing(format!(
+                "the daemon cannot be reached at {}: {why}\nis it running?",
+                socket.display()
+            ))
+        })
 }
 
 fn request(
@@ -244,9 +284,16 @@ fn request(
         .map_err(|why| why.to_string())
 }
 
-/// The owner that a request claims. Over the API it is empty unless it was given, because the credential decides.
+/// The owner that a request claims. Over the API it is empty unless it was given, because the
+/// credential decides.
 pub(super) fn owner(common: &Common, given: Option<String>) -> String {
-    given.unwrap_or_else(|| if common.remote.is_used() { String::new() } else { whoami() })
+    given.unwrap_or_else(|| {
+        if common.remote.is_used() {
+            String::new()
+        } else {
+            whoami()
+        }
+    })
 }
 
 /// Default owner of an order: the user who ran `sudo`, or who is logged in.

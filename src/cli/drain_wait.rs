@@ -21,9 +21,9 @@ const ARRIVAL_WAIT: Duration = Duration::from_secs(5);
 /// Fails unless the daemon can measure the region's load.
 pub(super) fn require_load(common: &Common, region: &str) -> Done {
     fetch(common, region).map(drop).map_err(|exit| match exit {
-        Exit::No(why) => {
-            Exit::No(format!("nothing was drained, because `--wait` cannot measure the load: {why}"))
-        }
+        Exit::No(why) => Exit::No(format!(
+            "nothing was drained, because `--wait` cannot measure the load: {why}"
+        )),
         other => other,
     })
 }
@@ -33,7 +33,9 @@ fn fetch(common: &Common, region: &str) -> Result<LoadView, Exit> {
 }
 
 fn drain(load: &LoadView) -> Option<&Drain> {
-    load.drain.as_ref().filter(|drain| drain.cause == DrainCause::Drained)
+    load.drain
+        .as_ref()
+        .filter(|drain| drain.cause == DrainCause::Drained)
 }
 
 /// How many percent of the load have left; `None` if that is unknown.
@@ -44,9 +46,17 @@ fn percent_left(load: &LoadView) -> Option<f64> {
 fn describe(fetched: &Result<LoadView, Exit>) -> String {
     let load = match fetched {
         Ok(load) => load,
-        Err(exit) => return format!("the load is unknown: {}", exit.message().replace('\n', "; ")),
+        Err(exit) => {
+            return format!(
+                "the load is unknown: {}",
+                exit.message().replace('\n', "; ")
+            );
+        }
     };
-    match (percent_left(load), drain(load).and_then(|drain| drain.baseline)) {
+    match (
+        percent_left(load),
+        drain(load).and_then(|drain| drain.baseline),
+    ) {
         (Some(left), Some(baseline)) => {
             format!(
                 "{} % of the load of {} has left; it is {}",
@@ -61,9 +71,18 @@ fn describe(fetched: &Result<LoadView, Exit>) -> String {
 }
 
 /// Waits until `percent` of the load has left. `answer`: the daemon's answer to the order.
-pub(super) fn run(common: &Common, region: &str, answer: &str, percent: f64, timeout: Duration) -> Done {
+pub(super) fn run(
+    common: &Common,
+    region: &str,
+    answer: &str,
+    percent: f64,
+    timeout: Duration,
+) -> Done {
     complain(answer);
-    complain(&format!("waiting up to {} for {percent} % of the load to leave {region}", show_span(timeout)));
+    complain(&format!(
+        "waiting up to {} for {percent} % of the load to leave {region}",
+        show_span(timeout)
+    ));
     let began = Clock.mono();
     let mut last_drained = began;
     let mut printed: Option<(bool, Mono)> = None;
@@ -80,12 +99,15 @@ pub(super) fn run(common: &Common, region: &str, answer: &str, percent: f64, tim
             }
             Ok(load) if drain(load).is_none() => {
                 if now.since(last_drained) > ARRIVAL_WAIT {
-                    let why = "the drain has expired or was released; `pointsman history` shows which";
+                    let why =
+                        "the drain has expired or was released; `pointsman history` shows which";
                     return Err(Exit::No(format!("{region} is not drained any more: {why}")));
                 }
             }
             Err(Exit::No(why)) => {
-                return Err(Exit::No(format!("{region} is drained, but `--wait` cannot continue: {why}")));
+                return Err(Exit::No(format!(
+                    "{region} is drained, but `--wait` cannot continue: {why}"
+                )));
             }
             // The daemon may be restarting, and the measurement survives that.
             Ok(_) | Err(_) => last_drained = now,
@@ -97,8 +119,13 @@ pub(super) fn run(common: &Common, region: &str, answer: &str, percent: f64, tim
             ));
             return Err(exit.with_field("load", json!(fetched.ok())));
         }
-        if printed.is_none_or(|(was_known, at)| was_known != left.is_some() || now.since(at) >= PRINT_EVERY) {
-            complain(&format!("  {}: {progress}", rounded_span(Duration::from_secs(waited.as_secs()))));
+        if printed.is_none_or(|(was_known, at)| {
+            was_known != left.is_some() || now.since(at) >= PRINT_EVERY
+        }) {
+            complain(&format!(
+                "  {}: {progress}",
+                rounded_span(Duration::from_secs(waited.as_secs()))
+            ));
             printed = Some((left.is_some(), now));
         }
         std::thread::sleep(POLL_EVERY);
@@ -108,7 +135,9 @@ pub(super) fn run(common: &Common, region: &str, answer: &str, percent: f64, tim
 fn print_result(common: &Common, region: &str, answer: &str, load: &LoadView) {
     let result = format!("{region} is drained: {}", describe(&Ok(load.clone())));
     match common.output {
-        Output::Json => print_json(&json!({"message": format!("{answer}\n{result}"), "load": load})),
+        Output::Json => {
+            print_json(&json!({"message": format!("{answer}\n{result}"), "load": load}))
+        }
         Output::Text => print_message(common.output, &result),
     }
 }

@@ -38,26 +38,44 @@ pub(super) type Done = Result<(), Exit>;
 impl Exit {
     /// The exit for a file that has errors or cannot be read.
     pub(super) fn unusable(diagnostics: &Diagnostics, message: String) -> Self {
-        let exit = if diagnostics.is_unreadable() { Self::Missing(message) } else { Self::No(message) };
+        let exit = if diagnostics.is_unreadable() {
+            Self::Missing(message)
+        } else {
+            Self::No(message)
+        };
         exit.caused_by(diagnostics)
     }
 
     /// Adds the errors in files. They need no message.
     pub(super) fn caused_by(self, diagnostics: &Diagnostics) -> Self {
         let field = ("diagnostics", json!(diagnostics.located()));
-        Self::Detailed(Box::new(self), Box::new(Details { text: diagnostics.render(colour(true)), field }))
+        Self::Detailed(
+            Box::new(self),
+            Box::new(Details {
+                text: diagnostics.render(colour(true)),
+                field,
+            }),
+        )
     }
 
     /// Adds facts that the text output has already shown.
     pub(super) fn with_field(self, name: &'static str, value: Value) -> Self {
-        Self::Detailed(Box::new(self), Box::new(Details { text: String::new(), field: (name, value) }))
+        Self::Detailed(
+            Box::new(self),
+            Box::new(Details {
+                text: String::new(),
+                field: (name, value),
+            }),
+        )
     }
 
     /// Rewrites the message of a negative result.
     pub(super) fn map_refusal(self, rewrite: impl Fn(&str) -> String) -> Self {
         match self {
             Self::No(message) => Self::No(rewrite(&message)),
-            Self::Detailed(exit, details) => Self::Detailed(Box::new(exit.map_refusal(rewrite)), details),
+            Self::Detailed(exit, details) => {
+                Self::Detailed(Box::new(exit.map_refusal(rewrite)), details)
+            }
             other => other,
         }
     }
@@ -80,14 +98,29 @@ impl Exit {
         }
     }
 
-    /// Prints the failure. The text goes to standard error in both formats, because people read the logs of scripts.
+    /// Prints the failure. The text goes to standard error in both formats, because people read the
+    /// logs of scripts.
     pub(super) fn report(self, common: &Common) -> ExitCode {
         let (code, message, details) = self.into_parts(common);
-        complain(&(details.iter().map(|it| it.text.as_str()).collect::<String>() + &message));
+        complain(
+            &(details
+                .iter()
+                .map(|it| it.text.as_str())
+                .collect::<String>()
+                + &message),
+        );
         if common.output == Output::Json && !(message.is_empty() && details.is_empty()) {
-            let message = if message.is_empty() { "a file has errors or cannot be read" } else { &message };
+            let message = if message.is_empty() {
+                "a file has errors or cannot be read"
+            } else {
+                &message
+            };
             let mut error = json!({"error": message.trim_end()});
-            for Details { field: (name, value), .. } in details {
+            for Details {
+                field: (name, value),
+                ..
+            } in details
+            {
                 error[name] = value;
             }
             print_json(&error);

@@ -28,16 +28,24 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         let ttl = service.ttl;
         let rule = &service.rule;
         let targets = aliases(&service.aliases, Clock.now().wall, true);
-        print(&format!("{name} is answered with TTL {ttl} s: {rule}\n\n{targets}"));
+        print(&format!(
+            "{name} is answered with TTL {ttl} s: {rule}\n\n{targets}"
+        ));
         return Ok(());
     }
     let mut out = format!(
-        "{} answers {} with TTL {} s: {}\n  names        {}\n  switched by  {}\n  policy       {}\n",
+        "{} answers {} with TTL {} s: {}\n  names        {}\n  switched by  {}\n  \
+         policy       {}\n",
         service.name,
         describe_answers(&service.answers),
         service.ttl,
         service.rule,
-        service.names.iter().map(|name| text::both_ways(name)).collect::<Vec<_>>().join(", "),
+        service
+            .names
+            .iter()
+            .map(|name| text::both_ways(name))
+            .collect::<Vec<_>>()
+            .join(", "),
         switched_by_name(service.switched_by),
         service.policy,
     );
@@ -49,14 +57,22 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
     }
     match &service.client {
         Some(client) => {
-            out.push_str(&format!("  client       {}: {}\n", client.network, client.known));
+            out.push_str(&format!(
+                "  client       {}: {}\n",
+                client.network, client.known
+            ));
             for (nth, step) in client.branch.iter().enumerate() {
-                out.push_str(&format!("  {:<12} {step}\n", if nth == 0 { "branch" } else { "" }));
+                out.push_str(&format!(
+                    "  {:<12} {step}\n",
+                    if nth == 0 { "branch" } else { "" }
+                ));
             }
             out.push_str(&format!("  scope        /{}\n", client.scope));
         }
         None if !service.elsewhere.is_empty() => {
-            out.push_str("  client       location unknown; use --client ADDRESS for a specific client\n");
+            out.push_str(
+                "  client       location unknown; use --client ADDRESS for a specific client\n",
+            );
         }
         None => {}
     }
@@ -69,7 +85,10 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         ));
     }
     if let Some(more) = service.elsewhere.len().checked_sub(ELSEWHERE_MAX + 1) {
-        out.push_str(&format!("               and {} more; --output json has them all\n", more + 1));
+        out.push_str(&format!(
+            "               and {} more; --output json has them all\n",
+            more + 1
+        ));
     }
     out.push('\n');
     let rows: Vec<_> = service
@@ -99,7 +118,10 @@ pub(super) fn run(common: &Common, name: &str, client: Option<Prefix>) -> Done {
         out.push_str(&format!("\n{}", super::status_pools::addresses(pool)));
     }
     if !service.aliases.is_empty() {
-        out.push_str(&format!("\n{}", aliases(&service.aliases, Clock.now().wall, true)));
+        out.push_str(&format!(
+            "\n{}",
+            aliases(&service.aliases, Clock.now().wall, true)
+        ));
     }
     print(&out);
     Ok(())

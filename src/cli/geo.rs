@@ -22,11 +22,17 @@ pub(super) fn run(common: &Common, addresses: &[IpAddr]) -> Done {
     }
     match common.output {
         Output::Json => {
-            let each: Vec<Value> = addresses.iter().map(|address| object(*address, &world)).collect();
+            let each: Vec<Value> = addresses
+                .iter()
+                .map(|address| object(*address, &world))
+                .collect();
             print_json(&json!({"databases": world.databases(), "addresses": each}));
         }
         Output::Text => {
-            let each: Vec<String> = addresses.iter().map(|address| text(*address, &world)).collect();
+            let each: Vec<String> = addresses
+                .iter()
+                .map(|address| text(*address, &world))
+                .collect();
             print(&format!("{}\n{}", each.join("\n"), databases(&world)));
         }
     }
@@ -42,17 +48,33 @@ fn rows(facts: &NetworkFacts) -> Vec<(&'static str, String)> {
         ("country", country.clone()),
         (
             "subdivision",
-            facts.subdivision.map(|part| format!("{}-{part}", country.as_deref().unwrap_or("?"))),
+            facts
+                .subdivision
+                .map(|part| format!("{}-{part}", country.as_deref().unwrap_or("?"))),
         ),
         ("asn", facts.asn.map(|asn| asn.to_string())),
-        ("location", facts.location.map(|at| format!("{}, {}", at.latitude, at.longitude))),
-        ("networks", Some(facts.networks.join(", ")).filter(|labels| !labels.is_empty())),
+        (
+            "location",
+            facts
+                .location
+                .map(|at| format!("{}, {}", at.latitude, at.longitude)),
+        ),
+        (
+            "networks",
+            Some(facts.networks.join(", ")).filter(|labels| !labels.is_empty()),
+        ),
     ];
-    rows.into_iter().filter_map(|(what, value)| Some((what, value?))).collect()
+    rows.into_iter()
+        .filter_map(|(what, value)| Some((what, value?)))
+        .collect()
 }
 
 fn text(address: IpAddr, world: &GeoWorld) -> String {
-    let AddressFacts { facts, network, embedded } = world.lookup(address);
+    let AddressFacts {
+        facts,
+        network,
+        embedded,
+    } = world.lookup(address);
     let mut out = format!("{address}\n");
     let mut row = |what: &str, value: &str| out.push_str(&format!("  {what:<12} {value}\n"));
     if let Some(embedded) = embedded {
@@ -66,22 +88,39 @@ fn text(address: IpAddr, world: &GeoWorld) -> String {
     }
     rows.iter().for_each(|(what, value)| row(what, value));
     if let Some(entry) = measured {
-        let times: Vec<_> = entry.times().map(|(region, time)| format!("{region} {time} ms")).collect();
-        row("latency", &format!("{} ({}, {} samples)", times.join(", "), entry.group, entry.samples));
+        let times: Vec<_> = entry
+            .times()
+            .map(|(region, time)| format!("{region} {time} ms"))
+            .collect();
+        row(
+            "latency",
+            &format!(
+                "{} ({}, {} samples)",
+                times.join(", "),
+                entry.group,
+                entry.samples
+            ),
+        );
     }
     out
 }
 
 fn databases(world: &GeoWorld) -> String {
     let each = world.databases().iter().map(|database| {
-        let built = database.built.map_or(String::new(), |at| format!(", built {}", at.strftime("%Y-%m-%d")));
+        let built = database.built.map_or(String::new(), |at| {
+            format!(", built {}", at.strftime("%Y-%m-%d"))
+        });
         format!("by {} ({}{built})\n", database.file, database.kind)
     });
     each.collect()
 }
 
 fn object(address: IpAddr, world: &GeoWorld) -> Value {
-    let AddressFacts { facts, network, embedded } = world.lookup(address);
+    let AddressFacts {
+        facts,
+        network,
+        embedded,
+    } = world.lookup(address);
     let mut object = json!({"address": address, "network": network});
     if let Some(embedded) = embedded {
         object["stands_for"] = json!(embedded);
@@ -95,8 +134,10 @@ fn object(address: IpAddr, world: &GeoWorld) -> Value {
         };
     }
     if let Some(entry) = world.measured(address) {
-        let regions: Value =
-            entry.times().map(|(region, time)| json!({"region": region, "milliseconds": time})).collect();
+        let regions: Value = entry
+            .times()
+            .map(|(region, time)| json!({"region": region, "milliseconds": time}))
+            .collect();
         object["latency"] =
             json!({"group": entry.group.to_string(), "samples": entry.samples, "regions": regions});
     }

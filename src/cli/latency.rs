@@ -74,33 +74,54 @@ pub(super) fn run(common: &Common, LatencyCommand::Build(arguments): &LatencyCom
     let configured = config.geo.latency.take().map(|file| file.path);
     let target = arguments.to.clone().or(configured).ok_or_else(|| {
         let config = common.config.display();
-        Exit::No(format!("{config} names no latency map: add `geo: {{latency: FILE}}`, or use `--to FILE`"))
+        Exit::No(format!(
+            "{config} names no latency map: add `geo: {{latency: FILE}}`, or use `--to FILE`"
+        ))
     })?;
     let previous = read_previous(&target)?;
     let (world, warnings) = sys::load_world(&config.geo)?;
     complain(&warnings.render(colour(true)));
     if !world.any_facts(|facts| facts.country.is_some()) {
         complain(
-            "warning: no database under `geo:` has countries, so the map has only networks and resolvers",
+            "warning: no database under `geo:` has countries, so the map has only networks and \
+             resolvers",
         );
     }
 
     let now = arguments.at.unwrap_or_else(|| Clock.now().wall);
     let now = Timestamp::from_second(now.as_second()).unwrap_or(now);
-    let regions = config.regions.ids().map(|region| &**config.regions.name(region));
+    let regions = config
+        .regions
+        .ids()
+        .map(|region| &**config.regions.name(region));
     let mut samples = Samples::new(regions, usize::from(arguments.memory) << 20);
     let lines = read_all(arguments, now, &mut samples)?;
     let locate = |address| world.lookup(address).facts.place();
-    let map = build(&samples, arguments.min_samples, previous.as_ref(), locate, now);
+    let map = build(
+        &samples,
+        arguments.min_samples,
+        previous.as_ref(),
+        locate,
+        now,
+    );
     if let Some(why) = refusal(arguments, &lines, &map) {
-        return Err(Exit::No(format!("{} was not written: {why}", target.display()))
-            .with_field("lines", json!(lines)));
+        return Err(
+            Exit::No(format!("{} was not written: {why}", target.display()))
+                .with_field("lines", json!(lines)),
+        );
     }
     if !arguments.dry_run {
         sys::write_latency_map(&target, &map)
             .map_err(|why| Exit::No(format!("cannot write {}: {why}", target.display())))?;
     }
-    let report = Report::new(&target, !arguments.dry_run, lines, &samples, &map, previous.as_ref());
+    let report = Report::new(
+        &target,
+        !arguments.dry_run,
+        lines,
+        &samples,
+        &map,
+        previous.as_ref(),
+    );
     match common.output {
         Output::Json => print_json(&report),
         Output::Text => print(&report.text()),
@@ -114,26 +135,42 @@ fn read_previous(path: &Path) -> Result<Option<Map>, Exit> {
     match sys::read_latency_map(path) {
         Ok(map) => Ok(Some(map)),
         Err(MapUnusable::Unreadable(why)) if why.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(MapUnusable::Unreadable(why)) => Err(Exit::Missing(format!("cannot read {name}: {why}"))),
-        Err(MapUnusable::Invalid(MapError::NotAMap)) if fs::metadata(path).is_ok_and(|it| it.len() > 0) => {
+        Err(MapUnusable::Unreadable(why)) => {
+            Err(Exit::Missing(format!("cannot read {name}: {why}")))
+        }
+        Err(MapUnusable::Invalid(MapError::NotAMap))
+            if fs::metadata(path).is_ok_and(|it| it.len() > 0) =>
+        {
             Err(Exit::No(format!(
-                "{name} is not a latency map, so it is not replaced: remove it, or name another file"
+                "{name} is not a latency map, so it is not replaced: remove it, or name another \
+                 file"
             )))
         }
         Err(MapUnusable::Invalid(why)) => {
-            complain(&format!("warning: {name}: {why}; the new map does not keep its orders"));
+            complain(&format!(
+                "warning: {name}: {why}; the new map does not keep its orders"
+            ));
             Ok(None)
         }
     }
 }
 
-fn read_all(arguments: &BuildArguments, now: Timestamp, samples: &mut Samples) -> Result<Lines, Exit> {
+fn read_all(
+    arguments: &BuildArguments,
+    now: Timestamp,
+    samples: &mut Samples,
+) -> Result<Lines, Exit> {
     let age_max = i64::try_from(arguments.window.as_secs()).unwrap_or(i64::MAX);
     let window = now.as_second().saturating_sub(age_max)..=now.as_second() + CLOCK_SKEW;
     let mut lines = Lines::default();
     let mut read = |path: &PathBuf| {
         if path.as_os_str() == "-" {
-            lines.read("standard input", plain(io::stdin().lock())?, &window, samples)
+            lines.read(
+                "standard input",
+                plain(io::stdin().lock())?,
+                &window,
+                samples,
+            )
         } else {
             lines.read(
                 &path.display().to_string(),
@@ -144,7 +181,8 @@ fn read_all(arguments: &BuildArguments, now: Timestamp, samples: &mut Samples) -
         }
     };
     for path in &arguments.files {
-        read(path).map_err(|why| Exit::Missing(format!("cannot read {}: {why}", path.display())))?;
+        read(path)
+            .map_err(|why| Exit::Missing(format!("cannot read {}: {why}", path.display())))?;
     }
     for Malformed { file, line, error } in &lines.first_malformed {
         complain(&format!("warning: {file}:{line}: {error}"));
@@ -173,7 +211,12 @@ impl Lines {
         let mut line = 0;
         loop {
             text.clear();
-            if input.by_ref().take(LINE_MAX as u64).read_until(b'\n', &mut text)? == 0 {
+            if input
+                .by_ref()
+                .take(LINE_MAX as u64)
+                .read_until(b'\n', &mut text)?
+                == 0
+            {
                 return Ok(());
             }
             line += 1;
@@ -181,7 +224,9 @@ impl Lines {
                 input.skip_until(b'\n')?;
                 Err(SampleError::Fields)
             } else {
-                columns.parse(&text).and_then(|sample| self.add(sample, window, samples))
+                columns
+                    .parse(&text)
+                    .and_then(|sample| self.add(sample, window, samples))
             };
             if let Err(why) = added {
                 self.malformed += 1;
@@ -208,7 +253,11 @@ impl Lines {
             Some(sample) => {
                 let client = without_embedding(sample.client);
                 let resolver = sample.resolver.map(without_embedding);
-                samples.add(&RoundTrip { client, resolver, ..sample })?;
+                samples.add(&RoundTrip {
+                    client,
+                    resolver,
+                    ..sample
+                })?;
                 self.valid += 1;
                 self.instant += usize::from(sample.milliseconds == 0);
             }
@@ -219,25 +268,34 @@ impl Lines {
 
 /// Why a map must not replace the previous one.
 fn refusal(arguments: &BuildArguments, lines: &Lines, map: &Map) -> Option<String> {
-    let Lines { valid, instant, outside_window, malformed, .. } = *lines;
+    let Lines {
+        valid,
+        instant,
+        outside_window,
+        malformed,
+        ..
+    } = *lines;
     let total = valid + outside_window + malformed;
     if malformed > total / 2 {
         Some(format!(
-            "{malformed} of {total} lines are malformed; check the log format, and decompress files that are not gzip"
+            "{malformed} of {total} lines are malformed; check the log format, and decompress \
+             files that are not gzip"
         ))
     } else if valid == 0 {
         let window = rounded_span(arguments.window);
-        Some(format!("no sample is from the last {window} ({outside_window} are older, or in the future)"))
+        Some(format!(
+            "no sample is from the last {window} ({outside_window} are older, or in the future)"
+        ))
     } else if instant > valid / 2 {
         Some(format!(
-            "{instant} of {valid} round trips are below 0.5 ms, so they seem to be seconds; write milliseconds, or \
-             add the unit, as in 0.023s"
+            "{instant} of {valid} round trips are below 0.5 ms, so they seem to be seconds; write \
+             milliseconds, or add the unit, as in 0.023s"
         ))
     } else if map.entries().len() == 0 {
         let needed = arguments.min_samples;
         Some(format!(
-            "no group of clients has {needed} samples for each of two regions; collect more than these {valid}, \
-             or lower `--min-samples`"
+            "no group of clients has {needed} samples for each of two regions; collect more than \
+             these {valid}, or lower `--min-samples`"
         ))
     } else {
         None
@@ -257,7 +315,9 @@ impl Report {
         let mut fastest = BTreeMap::<&str, usize>::new();
         for entry in map.entries() {
             *groups.entry(entry.group.kind()).or_default() += 1;
-            *fastest.entry(entry.first().unwrap_or_default()).or_default() += 1;
+            *fastest
+                .entry(entry.first().unwrap_or_default())
+                .or_default() += 1;
         }
         Self {
             file: file.display().to_string(),
@@ -267,33 +327,63 @@ impl Report {
             networks: samples.networks(),
             networks_kept_one_in: samples.kept_one_in(),
             groups,
-            fastest: fastest.into_iter().map(|(region, groups)| (region.to_owned(), groups)).collect(),
+            fastest: fastest
+                .into_iter()
+                .map(|(region, groups)| (region.to_owned(), groups))
+                .collect(),
             previous: previous.map(|previous| {
                 let (removed, moved) = previous.removed_and_moved(map);
-                Comparison { groups: previous.entries().len(), removed, moved }
+                Comparison {
+                    groups: previous.entries().len(),
+                    removed,
+                    moved,
+                }
             }),
         }
     }
 
     fn text(&self) -> String {
-        let Lines { valid, outside_window, malformed, .. } = self.lines;
+        let Lines {
+            valid,
+            outside_window,
+            malformed,
+            ..
+        } = self.lines;
         let verb = if self.written { "wrote" } else { "would write" };
-        let mut out = format!("{verb} {} with {}\n", self.file, count(self.groups.values().sum(), "group"));
+        let mut out = format!(
+            "{verb} {} with {}\n",
+            self.file,
+            count(self.groups.values().sum(), "group")
+        );
         let mut row = |label: &str, text: &str| out.push_str(&format!("  {label:<10} {text}\n"));
-        row("lines", &format!("{valid} valid, {outside_window} outside the window, {malformed} malformed"));
+        row(
+            "lines",
+            &format!("{valid} valid, {outside_window} outside the window, {malformed} malformed"),
+        );
         row(
             "networks",
             &match self.networks_kept_one_in {
                 1 => self.networks.to_string(),
-                all => format!("{}, only 1 in {all}: raise `--memory` to use all", self.networks),
+                all => format!(
+                    "{}, only 1 in {all}: raise `--memory` to use all",
+                    self.networks
+                ),
             },
         );
         row("groups", &counts(&self.groups));
         row("fastest", &counts(&self.fastest));
-        if let Some(Comparison { groups, removed, moved }) = self.previous {
+        if let Some(Comparison {
+            groups,
+            removed,
+            moved,
+        }) = self.previous
+        {
             row(
                 "previous",
-                &format!("{}: {moved} moved to another region, {removed} removed", count(groups, "group")),
+                &format!(
+                    "{}: {moved} moved to another region, {removed} removed",
+                    count(groups, "group")
+                ),
             );
         }
         out
@@ -301,6 +391,9 @@ impl Report {
 }
 
 fn counts(by_name: &BTreeMap<impl AsRef<str>, usize>) -> String {
-    let each: Vec<_> = by_name.iter().map(|(name, number)| format!("{} {number}", name.as_ref())).collect();
+    let each: Vec<_> = by_name
+        .iter()
+        .map(|(name, number)| format!("{} {number}", name.as_ref()))
+        .collect();
     each.join(", ")
 }

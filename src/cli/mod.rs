@@ -9,9 +9,9 @@ mod change;
 mod channel;
 mod check;
 mod check_sites;
-mod diff;
 mod client;
 mod convert;
+mod diff;
 mod doctor;
 mod drain_wait;
 mod evacuation;
@@ -86,24 +86,64 @@ pub fn run() -> ExitCode {
         Command::Geo { addresses } => geo::run(&common, &addresses),
         Command::Latency(command) => latency::run(&common, &command),
         Command::Probe { names } => probe::run(&common, &names),
-        Command::Status { names, problems, team } => {
-            status::run(&common, &status_filter::Filter { names, problems, team })
-        }
+        Command::Status {
+            names,
+            problems,
+            team,
+        } => status::run(
+            &common,
+            &status_filter::Filter {
+                names,
+                problems,
+                team,
+            },
+        ),
         Command::Top => top::run(&common),
-        Command::Explain { name, client, at: None } => explain::run(&common, &name, client),
-        Command::Explain { name, client, at: Some(at) } => explain_at::run(&common, &name, client, at),
+        Command::Explain {
+            name,
+            client,
+            at: None,
+        } => explain::run(&common, &name, client),
+        Command::Explain {
+            name,
+            client,
+            at: Some(at),
+        } => explain_at::run(&common, &name, client, at),
         Command::History(arguments) => history::run(&common, arguments),
         Command::Region(region) => region::run(&common, region),
         Command::Address(address) => region::address(&common, address),
-        Command::Dial { service, release: true, why, dry_run, .. } => order::give_or_preview(
+        Command::Dial {
+            service,
+            release: true,
+            why,
+            dry_run,
+            ..
+        } => order::give_or_preview(
             &common,
             why,
             dry_run,
             pointsman_decide::OrderKind::ReleaseDial { service },
         ),
-        Command::Dial { service, shares, expires, even_if, even_if_unapproved, why, dry_run, .. } => {
-            let even_if = pointsman_decide::EvenIf { unapproved: even_if_unapproved, ..even_if.into() };
-            order::give_or_preview(&common, why, dry_run, order::dial(service, shares, expires, even_if))
+        Command::Dial {
+            service,
+            shares,
+            expires,
+            even_if,
+            even_if_unapproved,
+            why,
+            dry_run,
+            ..
+        } => {
+            let even_if = pointsman_decide::EvenIf {
+                unapproved: even_if_unapproved,
+                ..even_if.into()
+            };
+            order::give_or_preview(
+                &common,
+                why,
+                dry_run,
+                order::dial(service, shares, expires, even_if),
+            )
         }
         Command::Automation(automation) => order::automation(&common, automation),
         Command::Channel(command) => channel::run(&common, command),
@@ -114,21 +154,32 @@ pub fn run() -> ExitCode {
         Command::Api(command) => api::run(&common, command),
         Command::Keys(command) => keys::run(&common, command),
         Command::Zone(command) => zone::run(&common, command),
-        Command::Database(args::DatabaseCommand::Confirm { cluster, standby, why }) => order::give(
+        Command::Database(args::DatabaseCommand::Confirm {
+            cluster,
+            standby,
+            why,
+        }) => order::give(
             &common,
             why,
-            pointsman_decide::OrderKind::ConfirmStandby { cluster, server: standby },
+            pointsman_decide::OrderKind::ConfirmStandby {
+                cluster,
+                server: standby,
+            },
         ),
-        Command::Database(args::DatabaseCommand::Move { cluster, from, parallel, dry_run, why }) => {
-            evacuation::give(
-                &common,
-                &from,
-                pointsman_decide::Goal::Database(cluster),
-                parallel,
-                why,
-                dry_run,
-            )
-        }
+        Command::Database(args::DatabaseCommand::Move {
+            cluster,
+            from,
+            parallel,
+            dry_run,
+            why,
+        }) => evacuation::give(
+            &common,
+            &from,
+            pointsman_decide::Goal::Database(cluster),
+            parallel,
+            why,
+            dry_run,
+        ),
         Command::Evacuation(command) => evacuation::run(&common, command),
         Command::Store(command) => store::run(&common, command),
         Command::Backup { file } => backup::backup(&common, &file),

@@ -12,14 +12,14 @@ use pointsman_workflow::quoted;
 use serde_json::{Value, json};
 
 use super::args::{
-    self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, DryRun, OWNER_VARIABLE,
-    Output, Why,
+    self, AutomationCommand, CONFIG, CONFIG_VARIABLE, CONTROL_VARIABLE, Common, DryRun,
+    OWNER_VARIABLE, Output, Why,
 };
 use super::exit::{Done, Exit};
 use super::{client, text};
 
-const REPEATED: &str = "nothing was done, because the order was given before with this idempotency key. This is the \
-                        first answer; `pointsman status` shows what is in force now:";
+const REPEATED: &str = "nothing was done, because the order was given before with this idempotency \
+     key. This is the first answer; `pointsman status` shows what is in force now:";
 
 pub(super) fn dial(
     service: String,
@@ -28,14 +28,23 @@ pub(super) fn dial(
     even_if: EvenIf,
 ) -> OrderKind {
     let shares = shares.into_iter().collect();
-    OrderKind::Dial { service, shares, expires: expires.map(from_now), even_if }
+    OrderKind::Dial {
+        service,
+        shares,
+        expires: expires.map(from_now),
+        even_if,
+    }
 }
 
 pub(super) fn automation(common: &Common, automation: AutomationCommand) -> Done {
     match automation {
-        AutomationCommand::Off { expires, why } => {
-            give(common, why, OrderKind::AutomationOff { expires: from_now(expires) })
-        }
+        AutomationCommand::Off { expires, why } => give(
+            common,
+            why,
+            OrderKind::AutomationOff {
+                expires: from_now(expires),
+            },
+        ),
         AutomationCommand::On { why } => give(common, why, OrderKind::AutomationOn),
     }
 }
@@ -80,7 +89,8 @@ pub(super) fn give_or_preview(
         return give(common, why, what);
     }
     let preview = client::preview(common, &request(common, why, what))?;
-    let refused = |why: &String| Exit::No(paste(common, &format!("the order would be refused: {why}")));
+    let refused =
+        |why: &String| Exit::No(paste(common, &format!("the order would be refused: {why}")));
     match (common.output, preview.refusal.as_ref().map(refused)) {
         (Output::Json, Some(exit)) => return Err(exit.with_field("preview", json!(preview))),
         (Output::Json, None) => text::print_json(&preview),
@@ -94,8 +104,16 @@ pub(super) fn give_or_preview(
 }
 
 fn request(common: &Common, why: Why, what: OrderKind) -> OrderRequest {
-    let order = Order { owner: client::owner(common, why.owner), reason: why.reason, what };
-    OrderRequest { order, idempotency_key: why.idempotency_key, received: None }
+    let order = Order {
+        owner: client::owner(common, why.owner),
+        reason: why.reason,
+        what,
+    };
+    OrderRequest {
+        order,
+        idempotency_key: why.idempotency_key,
+        received: None,
+    }
 }
 
 /// An earlier release would carry out the order, and ignore the option.
@@ -111,14 +129,27 @@ pub(super) fn ask(common: &Common, why: Why, what: OrderKind) -> Result<String, 
 /// Gives an order, and returns the daemon's answer.
 pub(super) fn send(common: &Common, why: Why, what: OrderKind) -> Result<OrderAnswer, Exit> {
     let options = options(common);
-    let owner = why.owner.clone().filter(|owner| !is_set(OWNER_VARIABLE, owner.as_ref()));
+    let owner = why
+        .owner
+        .clone()
+        .filter(|owner| !is_set(OWNER_VARIABLE, owner.as_ref()));
     let pasted = |message: &str| pasted(message, &options, owner.as_deref());
-    if matches!(what, OrderKind::Steer { question: Some(_), .. }) || why.idempotency_key.is_some() {
+    if matches!(
+        what,
+        OrderKind::Steer {
+            question: Some(_),
+            ..
+        }
+    ) || why.idempotency_key.is_some()
+    {
         require_support(common)?;
     }
-    let answer =
-        client::order(common, &request(common, why, what)).map_err(|exit| exit.map_refusal(pasted))?;
-    Ok(OrderAnswer { message: pasted(&answer.message), ..answer })
+    let answer = client::order(common, &request(common, why, what))
+        .map_err(|exit| exit.map_refusal(pasted))?;
+    Ok(OrderAnswer {
+        message: pasted(&answer.message),
+        ..answer
+    })
 }
 
 /// Completes the commands in a text so that they can be pasted into a shell.
@@ -126,39 +157,59 @@ pub(super) fn paste(common: &Common, text: &str) -> String {
     pasted(text, &options(common), None)
 }
 
-/// The beginning of a command that reaches the same daemon: this program's name as it was called, and its
-/// options.
+/// The beginning of a command that reaches the same daemon: this program's name as it was called,
+/// and its options.
 fn options(common: &Common) -> String {
-    let mut arguments = vec![std::env::args().next().unwrap_or_else(|| "pointsman".to_owned())];
-    let mut say =
-        |option: &str, path: &Path| arguments.extend([option.to_owned(), path.display().to_string()]);
+    let mut arguments = vec![
+        std::env::args()
+            .next()
+            .unwrap_or_else(|| "pointsman".to_owned()),
+    ];
+    let mut say = |option: &str, path: &Path| {
+        arguments.extend([option.to_owned(), path.display().to_string()])
+    };
     if common.config != Path::new(CONFIG) && !is_set(CONFIG_VARIABLE, common.config.as_ref()) {
         say("--config", &common.config);
     }
-    if let Some(control) = common.control.as_ref().filter(|path| !is_set(CONTROL_VARIABLE, path.as_ref())) {
+    if let Some(control) = common
+        .control
+        .as_ref()
+        .filter(|path| !is_set(CONTROL_VARIABLE, path.as_ref()))
+    {
         say("--control", control);
     }
     arguments.extend(common.remote.words());
-    arguments.iter().map(|verb| quoted(verb)).collect::<Vec<_>>().join(" ")
+    arguments
+        .iter()
+        .map(|verb| quoted(verb))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn is_set(variable: &str, value: &OsStr) -> bool {
     std::env::var_os(variable).is_some_and(|set| set == value)
 }
 
-/// Completes the commands in the daemon's answer, each of which is on a line of its own or in backquotes.
+/// Completes the commands in the daemon's answer, each of which is on a line of its own or in
+/// backquotes.
 fn pasted(message: &str, options: &str, owner: Option<&str>) -> String {
     let owner = owner.map_or(String::new(), |owner| format!(" --owner {}", quoted(owner)));
-    let lines = message.split('\n').map(|line| match line.strip_prefix("  pointsman ") {
-        Some(command) => format!("  {options} {command}{owner}"),
-        None => line.replace("`pointsman ", &format!("`{options} ")),
-    });
+    let lines = message
+        .split('\n')
+        .map(|line| match line.strip_prefix("  pointsman ") {
+            Some(command) => format!("  {options} {command}{owner}"),
+            None => line.replace("`pointsman ", &format!("`{options} ")),
+        });
     lines.collect::<Vec<_>>().join("\n")
 }
 
 impl From<args::EvenIf> for EvenIf {
     fn from(given: args::EvenIf) -> Self {
-        Self { unfit: given.even_if_unfit, standby: given.even_if_standby, ..Self::default() }
+        Self {
+            unfit: given.even_if_unfit,
+            standby: given.even_if_standby,
+            ..Self::default()
+        }
     }
 }
 

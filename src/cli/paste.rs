@@ -1,4 +1,5 @@
-//! Completes commands in messages, so that they reach the same daemon when pasted into the same shell.
+//! Completes commands in messages, so that they reach the same daemon when pasted into the same
+//! shell.
 
 use std::path::Path;
 
@@ -18,7 +19,10 @@ pub(super) fn options(common: &Common) -> String {
         options.push_str(&format!("-c {} ", quoted(&common.config.to_string_lossy())));
     }
     if let Some(control) = &common.control {
-        options.push_str(&format!("--control {} ", quoted(&control.to_string_lossy())));
+        options.push_str(&format!(
+            "--control {} ",
+            quoted(&control.to_string_lossy())
+        ));
     }
     for word in common.remote.words() {
         options.push_str(&format!("{} ", quoted(&word)));

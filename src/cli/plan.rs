@@ -35,27 +35,37 @@ pub(super) fn run(
     let config = &setup.config;
     let known = &setup.workflows;
     let mut uses = known.iter().zip(&config.workflows);
-    let (workflow, use_) = uses.find(|(known, _)| known.name == workflow).ok_or_else(|| {
-        let names: Vec<&str> = known.iter().map(|known| known.name.as_str()).collect();
-        Exit::Missing(no_such("workflow", workflow, &names))
-    })?;
+    let (workflow, use_) = uses
+        .find(|(known, _)| known.name == workflow)
+        .ok_or_else(|| {
+            let names: Vec<&str> = known.iter().map(|known| known.name.as_str()).collect();
+            Exit::Missing(no_such("workflow", workflow, &names))
+        })?;
     let workflow = &workflow.with(parameters, use_, config).map_err(Exit::No)?;
     let plan = plan(config, workflow, from, to).map_err(Exit::No)?;
     let executions = executions(common, config);
-    let earlier: Vec<Option<Earlier>> =
-        plan.all_stages().map(|stage| earlier(&executions, &workflow.name, &stage.name)).collect();
+    let earlier: Vec<Option<Earlier>> = plan
+        .all_stages()
+        .map(|stage| earlier(&executions, &workflow.name, &stage.name))
+        .collect();
     let total = total(&plan, &earlier);
     super::ready::refresh(common, Some(&plan.workflow));
     let obstacles = obstacles(common, &plan, parameters);
     let notes = notes(common, &plan);
     if common.output == Output::Json {
-        let json = |stages: &[PlannedStage], earlier: &[Option<Earlier>]| -> Vec<serde_json::Value> {
-            let each = stages.iter().zip(earlier);
-            each.map(|(stage, earlier)| as_json(stage, stages, earlier.as_ref())).collect()
-        };
+        let json =
+            |stages: &[PlannedStage], earlier: &[Option<Earlier>]| -> Vec<serde_json::Value> {
+                let each = stages.iter().zip(earlier);
+                each.map(|(stage, earlier)| as_json(stage, stages, earlier.as_ref()))
+                    .collect()
+            };
         let (main, rest) = earlier.split_at(plan.stages.len());
         let (undos, last) = rest.split_at(plan.rollback.len());
-        let rollback: Vec<PlannedStage> = plan.rollback.iter().map(|undo| undo.stage.clone()).collect();
+        let rollback: Vec<PlannedStage> = plan
+            .rollback
+            .iter()
+            .map(|undo| undo.stage.clone())
+            .collect();
         print_json(&json!({
             "workflow": plan.workflow, "from": plan.deactivate, "to": plan.activate,
             "stages": json(&plan.stages, main),
@@ -72,20 +82,31 @@ pub(super) fn run(
             Ok(obstacles) if obstacles.is_empty() => {
                 "It could start now, and its agents are ready.\n".to_owned()
             }
-            Ok(obstacles) => format!("\nIt could not be carried out now:\n  {}\n", obstacles.join("\n  ")),
+            Ok(obstacles) => format!(
+                "\nIt could not be carried out now:\n  {}\n",
+                obstacles.join("\n  ")
+            ),
             Err(_) => {
-                "Whether it could start now can only be tested by a running daemon that has this workflow.\n"
+                "Whether it could start now can only be tested by a running daemon that has this \
+                 workflow.\n"
                     .to_owned()
             }
         });
         if !notes.is_empty() {
-            print(&format!("\nNotes that do not stop it:\n  {}\n", notes.join("\n  ")));
+            print(&format!(
+                "\nNotes that do not stop it:\n  {}\n",
+                notes.join("\n  ")
+            ));
         }
     }
     Ok(())
 }
 
-fn as_json(stage: &PlannedStage, stages: &[PlannedStage], earlier: Option<&Earlier>) -> serde_json::Value {
+fn as_json(
+    stage: &PlannedStage,
+    stages: &[PlannedStage],
+    earlier: Option<&Earlier>,
+) -> serde_json::Value {
     json!({
         "name": stage.name,
         "agent": stage.op.agent(),
@@ -98,16 +119,28 @@ fn as_json(stage: &PlannedStage, stages: &[PlannedStage], earlier: Option<&Earli
     })
 }
 
-fn plan(config: &Config, workflow: &Workflow, from: &str, to: Option<&str>) -> Result<Plan, String> {
+fn plan(
+    config: &Config,
+    workflow: &Workflow,
+    from: &str,
+    to: Option<&str>,
+) -> Result<Plan, String> {
     let region = |name: &str| -> Result<RegionId, String> {
         let names: Vec<&str> = config.regions.names().collect();
-        config
-            .regions
-            .id(name)
-            .ok_or_else(|| format!("there is no region `{name}`; there are {}", names.join(", ")))
+        config.regions.id(name).ok_or_else(|| {
+            format!(
+                "there is no region `{name}`; there are {}",
+                names.join(", ")
+            )
+        })
     };
-    let wish = Wish { activate: to.map(region).transpose()?, deactivate: Some(region(from)?) };
-    let ends = workflow.ends(config, wish, &|_| true).map_err(|why| why.to_string())?;
+    let wish = Wish {
+        activate: to.map(region).transpose()?,
+        deactivate: Some(region(from)?),
+    };
+    let ends = workflow
+        .ends(config, wish, &|_| true)
+        .map_err(|why| why.to_string())?;
     workflow.plan(config, ends).map_err(|why| why.to_string())
 }
 
@@ -117,23 +150,38 @@ fn obstacles(
     plan: &Plan,
     parameters: &BTreeMap<String, String>,
 ) -> Result<Vec<String>, Exit> {
-    let set: Vec<_> =
-        parameters.iter().map(|(name, value)| (format!("set.{name}"), value.as_str())).collect();
-    let mut query = vec![("from", plan.deactivate.as_str()), ("to", plan.activate.as_str())];
+    let set: Vec<_> = parameters
+        .iter()
+        .map(|(name, value)| (format!("set.{name}"), value.as_str()))
+        .collect();
+    let mut query = vec![
+        ("from", plan.deactivate.as_str()),
+        ("to", plan.activate.as_str()),
+    ];
     query.extend(set.iter().map(|(key, value)| (key.as_str(), *value)));
-    client::get(common, &format!("/v1/workflows/{}/obstacles", plan.workflow), &query)
+    client::get(
+        common,
+        &format!("/v1/workflows/{}/obstacles", plan.workflow),
+        &query,
+    )
 }
 
 /// The findings of the last readiness test that concern this move and do not stop it.
 fn notes(common: &Common, plan: &Plan) -> Vec<String> {
-    let readiness =
-        client::get(common, "/v1/status", &[]).map(|status: Status| status.readiness).unwrap_or_default();
+    let readiness = client::get(common, "/v1/status", &[])
+        .map(|status: Status| status.readiness)
+        .unwrap_or_default();
     let own = readiness.iter().filter(|of| of.workflow == plan.workflow);
-    let notes = own.flat_map(|of| of.towards(plan.writer_target())).filter(|finding| !finding.stops);
-    notes.map(|finding| format!("{}: {}", finding.stage, finding.what)).collect()
+    let notes = own
+        .flat_map(|of| of.towards(plan.writer_target()))
+        .filter(|finding| !finding.stops);
+    notes
+        .map(|finding| format!("{}: {}", finding.stage, finding.what))
+        .collect()
 }
 
-/// Earlier executions, from the daemon or else from its journal. Without either, nothing is known of earlier runs.
+/// Earlier executions, from the daemon or else from its journal. Without either, nothing is known
+/// of earlier runs.
 fn executions(common: &Common, config: &Config) -> Vec<ExecutionView> {
     let asked: Result<Vec<ExecutionView>, Exit> = client::get(common, "/v1/executions", &[]);
     asked.unwrap_or_else(|_| {
@@ -142,14 +190,20 @@ fn executions(common: &Common, config: &Config) -> Vec<ExecutionView> {
 }
 
 fn earlier(executions: &[ExecutionView], workflow: &str, stage: &str) -> Option<Earlier> {
-    let of_workflow = executions.iter().filter(|execution| execution.workflow == workflow);
+    let of_workflow = executions
+        .iter()
+        .filter(|execution| execution.workflow == workflow);
     let stages = of_workflow.flat_map(|execution| &execution.stages);
     let done = stages.filter(|known| known.name == stage && known.state == StageState::Applied);
-    let took = done.filter_map(|known| Duration::try_from(known.ended?.duration_since(known.began?)).ok());
+    let took =
+        done.filter_map(|known| Duration::try_from(known.ended?.duration_since(known.began?)).ok());
     let mut took: Vec<Duration> = took.collect();
     took.sort_unstable();
     let median = *took.get(took.len() / 2)?;
-    Some(Earlier { median, runs: took.len() })
+    Some(Earlier {
+        median,
+        runs: took.len(),
+    })
 }
 
 /// The time until the last stage is over, if none fails; `None` unless each has run before.
@@ -161,16 +215,25 @@ fn total(plan: &Plan, earlier: &[Option<Earlier>]) -> Option<Duration> {
 
 /// How long these stages take together.
 fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duration> {
-    let took = stages.iter().zip(earlier).map(|(stage, known)| match stage.left_out {
-        Some(_) => Some(Duration::ZERO),
-        None => Some(known.as_ref()?.median),
-    });
+    let took = stages
+        .iter()
+        .zip(earlier)
+        .map(|(stage, known)| match stage.left_out {
+            Some(_) => Some(Duration::ZERO),
+            None => Some(known.as_ref()?.median),
+        });
     let took: Vec<Duration> = took.collect::<Option<_>>()?;
     let mut ends = took.clone();
-    // A stage may need a later stage in the file. No chain of needs is longer than the number of stages.
+    // A stage may need a later stage in the file. No chain of needs is longer than the number of
+    // stages.
     for _ in &took {
         for (at, stage) in stages.iter().enumerate() {
-            let begins = stage.needs.iter().map(|need| ends[*need]).max().unwrap_or_default();
+            let begins = stage
+                .needs
+                .iter()
+                .map(|need| ends[*need])
+                .max()
+                .unwrap_or_default();
             ends[at] = begins + took[at];
         }
     }
@@ -180,7 +243,11 @@ fn lasts(stages: &[PlannedStage], earlier: &[Option<Earlier>]) -> Option<Duratio
 fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> String {
     let (main, rest) = earlier.split_at(plan.stages.len());
     let (undos, last) = rest.split_at(plan.rollback.len());
-    let rollback: Vec<PlannedStage> = plan.rollback.iter().map(|undo| undo.stage.clone()).collect();
+    let rollback: Vec<PlannedStage> = plan
+        .rollback
+        .iter()
+        .map(|undo| undo.stage.clone())
+        .collect();
     let time = match total {
         Some(total) => format!("It would take about {}, as before.", rounded_span(total)),
         None => "The total time is unknown, because not every stage has run before.".to_owned(),
@@ -193,11 +260,16 @@ fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> St
         rows(&plan.stages, main, plan),
     );
     if !plan.finally.is_empty() {
-        text.push_str(&format!("At the end, whatever the outcome:\n\n{}\n", rows(&plan.finally, last, plan)));
+        text.push_str(&format!(
+            "At the end, whatever the outcome:\n\n{}\n",
+            rows(&plan.finally, last, plan)
+        ));
     }
     if !rollback.is_empty() {
         let rows = rows(&rollback, undos, plan);
-        text.push_str(&format!("If a failed stage causes a rollback, in this order:\n\n{rows}\n"));
+        text.push_str(&format!(
+            "If a failed stage causes a rollback, in this order:\n\n{rows}\n"
+        ));
     }
     text.push_str(&format!(
         "{time} If the workflow takes longer than {}, it waits for an operator.\n",
@@ -208,11 +280,19 @@ fn text(plan: &Plan, earlier: &[Option<Earlier>], total: Option<Duration>) -> St
 
 fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> String {
     let row = |(stage, earlier): (&PlannedStage, &Option<Earlier>)| {
-        let needs: Vec<&str> = stage.needs.iter().map(|need| stages[*need].name.as_str()).collect();
+        let needs: Vec<&str> = stage
+            .needs
+            .iter()
+            .map(|need| stages[*need].name.as_str())
+            .collect();
         let took = match (&stage.left_out, earlier) {
             (Some(_), _) => "nothing".to_owned(),
-            (None, Some(Earlier { median, runs: 1 })) => format!("{} last time", rounded_span(*median)),
-            (None, Some(Earlier { median, runs })) => format!("{} (median of {runs})", rounded_span(*median)),
+            (None, Some(Earlier { median, runs: 1 })) => {
+                format!("{} last time", rounded_span(*median))
+            }
+            (None, Some(Earlier { median, runs })) => {
+                format!("{} (median of {runs})", rounded_span(*median))
+            }
             (None, None) => format!("at most {}", show_span(stage.policy.timeout)),
         };
         let does = match &stage.left_out {
@@ -223,7 +303,12 @@ fn rows(stages: &[PlannedStage], earlier: &[Option<Earlier>], plan: &Plan) -> St
                 format!("{} ({only})", stage.op.describe())
             }
         };
-        vec![stage.name.as_str().into(), needs.join(", ").into(), took.into(), does.into()]
+        vec![
+            stage.name.as_str().into(),
+            needs.join(", ").into(),
+            took.into(),
+            does.into(),
+        ]
     };
     let rows: Vec<_> = stages.iter().zip(earlier).map(row).collect();
     table(&["STAGE", "AFTER", "TAKES", "WHAT IT DOES"], &rows)

@@ -52,7 +52,9 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
             }
         }
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     let runtime = runtime.map_err(|why| Exit::Missing(format!("cannot probe: {why}")))?;
     let mut worst = End::Passed;
     let mut objects = Vec::new();
@@ -61,13 +63,24 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
     let status = LazyCell::new(|| client::get::<Status>(common, "/v1/status", &[]).ok());
     for (n, one) in wanted.into_iter().enumerate() {
         let (end, text, object) = match one {
-            Wanted::Check(id) if config.checks[id].kind.is_passive() => reported_verdict(common, &config, id),
+            Wanted::Check(id) if config.checks[id].kind.is_passive() => {
+                reported_verdict(common, &config, id)
+            }
             Wanted::Check(id) => {
                 let result = runtime.block_on(check(&net, &config, id));
-                compared(result, status.as_ref().and_then(|status| view_of(status, config.checks.name(id))))
+                compared(
+                    result,
+                    status
+                        .as_ref()
+                        .and_then(|status| view_of(status, config.checks.name(id))),
+                )
             }
             Wanted::Group(id) => runtime.block_on(group(&net, &config, id)),
-            Wanted::Load(id) => load(&config, id, probe_load::measure(common, &runtime, &net, &config, id)),
+            Wanted::Load(id) => load(
+                &config,
+                id,
+                probe_load::measure(common, &runtime, &net, &config, id),
+            ),
         };
         worst = worst.max(end);
         match common.output {
@@ -90,15 +103,25 @@ pub(super) fn run(common: &Common, names: &[String]) -> Done {
 
 /// Finds a check or all checks below a name, or a cluster or one of its groups.
 fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
-    let below =
-        |other: &str| other == name || other.strip_prefix(name).is_some_and(|rest| rest.starts_with('/'));
+    let below = |other: &str| {
+        other == name
+            || other
+                .strip_prefix(name)
+                .is_some_and(|rest| rest.starts_with('/'))
+    };
     let mut found = Vec::new();
-    for (id, check) in config.checks.iter().filter(|(id, _)| below(config.checks.name(*id))) {
+    for (id, check) in config
+        .checks
+        .iter()
+        .filter(|(id, _)| below(config.checks.name(*id)))
+    {
         match check.kind {
             CheckKind::Cluster(cluster) => {
                 let groups = config.clusters[cluster].groups.iter().copied();
                 let is_near = |group: &GroupId| {
-                    config.groups[*group].inside.is_none_or(|region| Some(region) == check.region)
+                    config.groups[*group]
+                        .inside
+                        .is_none_or(|region| Some(region) == check.region)
                 };
                 found.extend(groups.filter(is_near).map(Wanted::Group));
             }
@@ -112,19 +135,36 @@ fn find(config: &Config, name: &str) -> Result<Vec<Wanted>, Exit> {
             .filter(|(id, _)| below(config.groups.name(*id)))
             .map(|(id, _)| Wanted::Group(id)),
     );
-    let loads = config.regions.ids().filter(|id| config.regions[*id].load.is_some());
-    found.extend(loads.filter(|id| below(&probe_load::name(config, *id))).map(Wanted::Load));
+    let loads = config
+        .regions
+        .ids()
+        .filter(|id| config.regions[*id].load.is_some());
+    found.extend(
+        loads
+            .filter(|id| below(&probe_load::name(config, *id)))
+            .map(Wanted::Load),
+    );
     if !found.is_empty() {
         return Ok(found);
     }
-    let names: Vec<String> = (config.checks.iter().map(|(id, _)| config.checks.name(id).to_string()))
-        .chain(config.clusters.iter().map(|(id, _)| config.clusters.name(id).to_string()))
-        .collect();
+    let names: Vec<String> = (config
+        .checks
+        .iter()
+        .map(|(id, _)| config.checks.name(id).to_string()))
+    .chain(
+        config
+            .clusters
+            .iter()
+            .map(|(id, _)| config.clusters.name(id).to_string()),
+    )
+    .collect();
     let meant = match nearest(name, names.iter().map(String::as_str)) {
         Some(meant) => format!("; did you mean `{meant}`?"),
         None => format!("; there are {}", names.join(", ")),
     };
-    Err(Exit::No(format!("there is no check or cluster `{name}`{meant}")))
+    Err(Exit::No(format!(
+        "there is no check or cluster `{name}`{meant}"
+    )))
 }
 
 // ── one check ──
@@ -137,7 +177,14 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
     let (Sample { finding, took, .. }, notes) = probed.unwrap_or_else(|| {
         let finding = Finding::Unknown("this kind of check cannot be run on its own".to_owned());
         (
-            Sample { check: id, finding, heard: false, dated: false, replied: false, took: Duration::ZERO },
+            Sample {
+                check: id,
+                finding,
+                heard: false,
+                dated: false,
+                replied: false,
+                took: Duration::ZERO,
+            },
             Vec::new(),
         )
     });
@@ -163,34 +210,51 @@ async fn check(net: &Net, config: &Config, id: CheckId) -> (End, String, Value) 
 /// The notes of a probe, as lines and as JSON.
 fn phases(notes: &[ContactNote]) -> (String, Vec<Value>) {
     let mut text = String::new();
-    for ContactNote { at, phase, description: detail } in notes {
+    for ContactNote {
+        at,
+        phase,
+        description: detail,
+    } in notes
+    {
         // Further lines of a note are indented below its first one.
         let detail = detail.replace('\n', &format!("\n{:24}", ""));
         text.push_str(&format!("  {:>9}  {phase:<10} {detail}\n", show(*at)));
     }
-    let objects = notes
-        .iter()
-        .map(|note| json!({"at_ms": millis(note.at), "phase": note.phase, "words": note.description}));
+    let objects = notes.iter().map(
+        |note| json!({"at_ms": millis(note.at), "phase": note.phase, "words": note.description}),
+    );
     (text, objects.collect())
 }
 
 // ── the load of a region ──
 
 fn load(config: &Config, region: RegionId, measured: probe_load::Measured) -> (End, String, Value) {
-    let probe_load::Measured { value, description, notes } = measured;
+    let probe_load::Measured {
+        value,
+        description,
+        notes,
+    } = measured;
     let (end, verdict, colours) = match value {
         Some(_) => (End::Passed, "load", Paint::Good),
         None => (End::Unmeasured, "unknown", Paint::Warn),
     };
     let name = probe_load::name(config, region);
     let (text, phases) = phases(&notes);
-    let text = format!("{name}\n{text}  {}: {description}\n", paint(verdict, colours, colour(false)));
-    (end, text, json!({"load": name, "value": value, "words": description, "phases": phases}))
+    let text = format!(
+        "{name}\n{text}  {}: {description}\n",
+        paint(verdict, colours, colour(false))
+    );
+    (
+        end,
+        text,
+        json!({"load": name, "value": value, "words": description, "phases": phases}),
+    )
 }
 
 // ── checks that wait for reports ──
 
-/// The daemon's verdict for a check that gets reports from others: only the daemon has received them.
+/// The daemon's verdict for a check that gets reports from others: only the daemon has received
+/// them.
 fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, String, Value) {
     let name: &str = config.checks.name(id);
     let kind = &config.checks[id].kind;
@@ -198,7 +262,10 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
     let view = status.map(|status| view_of(&status, name));
     let (verdict, description) = match view {
         Ok(Some(view)) => (view.verdict, view.newest.unwrap_or(view.reason)),
-        Ok(None) => (Verdict::Unknown, "the running daemon has a different configuration".to_owned()),
+        Ok(None) => (
+            Verdict::Unknown,
+            "the running daemon has a different configuration".to_owned(),
+        ),
         Err(exit) => (Verdict::Unknown, exit.message().replace('\n', "; ")),
     };
     let (end, colours) = match verdict {
@@ -207,15 +274,21 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
         Verdict::Unknown => (End::Unmeasured, Paint::Warn),
     };
     let how = match kind {
-        CheckKind::Push(push) => format!("the target reports itself, as POST /v1/push/{}", push.name),
+        CheckKind::Push(push) => {
+            format!("the target reports itself, as POST /v1/push/{}", push.name)
+        }
         CheckKind::Alertmanager(alerts) => {
-            format!("Alertmanager reports its alerts, as POST /v1/alertmanager/{}", alerts.from)
+            format!(
+                "Alertmanager reports its alerts, as POST /v1/alertmanager/{}",
+                alerts.from
+            )
         }
         _ => "others report on it".to_owned(),
     };
     let label = paint(verdict.as_str(), colours, colour(false));
-    let text =
-        format!("{name}\n  not probed: {how}; the running daemon's verdict is\n  {label}: {description}\n");
+    let text = format!(
+        "{name}\n  not probed: {how}; the running daemon's verdict is\n  {label}: {description}\n"
+    );
     let object = json!({
         "check": name,
         "kind": kind.as_str(),
@@ -229,10 +302,14 @@ fn reported_verdict(common: &Common, config: &Config, id: CheckId) -> (End, Stri
 fn view_of(status: &Status, name: &str) -> Option<CheckView> {
     let of_regions = status.regions.iter().flat_map(|region| &region.checks);
     let places = status.services.iter().flat_map(|service| &service.places);
-    of_regions.chain(places.flat_map(|place| &place.checks)).find(|check| check.name == name).cloned()
+    of_regions
+        .chain(places.flat_map(|place| &place.checks))
+        .find(|check| check.name == name)
+        .cloned()
 }
 
-/// Adds the daemon's verdict if only one of the two passes. The daemon has another user, environment and sandbox.
+/// Adds the daemon's verdict if only one of the two passes. The daemon has another user,
+/// environment and sandbox.
 fn compared(
     (end, mut text, mut object): (End, String, Value),
     daemon: Option<CheckView>,
@@ -241,7 +318,8 @@ fn compared(
         let verdict = view.verdict.as_str();
         let words = view.newest.unwrap_or(view.reason);
         text += &format!(
-            "  the running daemon, with its own user and sandbox, has another result\n  {verdict}: {words}\n"
+            "  the running daemon, with its own user and sandbox, has another result\n  \
+             {verdict}: {words}\n"
         );
         object["daemon"] = json!({"finding": verdict, "words": words});
     }
@@ -263,7 +341,11 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
     let views = probe::cluster::views(&net, cluster, of, cluster.schedule.timeout).await;
     let took = Clock.mono().since(started);
     let linearizable = linearize(&net, config, id, &views).await;
-    let round = Round { linearizable, took, ..Round::of(id, views) };
+    let round = Round {
+        linearizable,
+        took,
+        ..Round::of(id, views)
+    };
     // A single round: there are no earlier rounds that could soften its result.
     let mut memory = Memory::default();
     let now = Clock.mono();
@@ -303,15 +385,28 @@ async fn group(net: &Net, config: &Arc<Config>, id: GroupId) -> (End, String, Va
 }
 
 /// Sends a request that needs a quorum, through a member that has answered if there is one.
-async fn linearize(net: &Net, config: &Config, id: GroupId, views: &[NodeView]) -> Option<Linearizable> {
+async fn linearize(
+    net: &Net,
+    config: &Config,
+    id: GroupId,
+    views: &[NodeView],
+) -> Option<Linearizable> {
     let group = &config.groups[id];
     let kind = &config.clusters[group.cluster].kind;
     let budget = probe::cluster::linearizable_budget(kind)?;
-    let answered = views.iter().position(|view| matches!(view, NodeView::Answered(_)));
+    let answered = views
+        .iter()
+        .position(|view| matches!(view, NodeView::Answered(_)));
     let member = answered.unwrap_or_default();
     let asked = probe::cluster::linearizable(net, kind, group.members.get(member)?);
-    let result = tokio::time::timeout(budget, asked).await.unwrap_or(LinearizableResult::Hung);
-    Some(Linearizable { at: Clock.mono(), member, result })
+    let result = tokio::time::timeout(budget, asked)
+        .await
+        .unwrap_or(LinearizableResult::Hung);
+    Some(Linearizable {
+        at: Clock.mono(),
+        member,
+        result,
+    })
 }
 
 fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement) -> String {
@@ -320,7 +415,11 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
     let mut text = format!("{} ({kind})\n", config.groups.name(id));
     let rows: Vec<_> = (group.members.iter().zip(&round.views))
         .map(|(member, view)| {
-            let paint = if matches!(view, NodeView::Answered(_)) { Paint::Plain } else { Paint::Warn };
+            let paint = if matches!(view, NodeView::Answered(_)) {
+                Paint::Plain
+            } else {
+                Paint::Warn
+            };
             vec![
                 format!("  {}", member.endpoint).into(),
                 config.regions.name(member.region).to_string().into(),
@@ -331,7 +430,10 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
         .collect();
     text.push_str(&table(&["  VOTER", "REGION", "SAYS", "IN FULL"], &rows));
     if let Some(probe) = &round.linearizable {
-        text.push_str(&format!("  a request that needs a quorum {}\n", describe_linearizable(group, probe)));
+        text.push_str(&format!(
+            "  a request that needs a quorum {}\n",
+            describe_linearizable(group, probe)
+        ));
     }
     let colours = match judgement.verdict {
         Standing::Quorum => Paint::Good,
@@ -339,7 +441,11 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
         _ => Paint::Warn,
     };
     let standing = |standing: Standing| paint(standing.as_str(), colours, colour(false));
-    text.push_str(&format!("  {}: {}\n", standing(judgement.verdict), judgement.reason));
+    text.push_str(&format!(
+        "  {}: {}\n",
+        standing(judgement.verdict),
+        judgement.reason
+    ));
     for (region, (of_region, reason)) in &judgement.regions {
         if *of_region != judgement.verdict {
             let region = config.regions.name(*region);
@@ -350,7 +456,10 @@ fn group_text(config: &Config, id: GroupId, round: &Round, judgement: &Judgement
 }
 
 fn describe_linearizable(group: &pointsman_config::Group, probe: &Linearizable) -> String {
-    let through = group.members.get(probe.member).map_or(String::new(), |member| member.endpoint.to_string());
+    let through = group
+        .members
+        .get(probe.member)
+        .map_or(String::new(), |member| member.endpoint.to_string());
     let description = match &probe.result {
         LinearizableResult::Passed => format!("passes through {through}"),
         LinearizableResult::NoQuorum(description) => {

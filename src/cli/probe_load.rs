@@ -33,11 +33,17 @@ pub(super) fn measure(
     config: &Config,
     region: RegionId,
 ) -> Measured {
-    let Some((sample, contact)) = runtime.block_on(probe::load(net, config, region, Contact::noting)) else {
+    let Some((sample, contact)) =
+        runtime.block_on(probe::load(net, config, region, Contact::noting))
+    else {
         return pushed(common, config.regions.name(region));
     };
     let settings = &config.regions[region];
-    let stale_after = settings.load.as_ref().map(|load| load.stale_after).unwrap_or_default();
+    let stale_after = settings
+        .load
+        .as_ref()
+        .map(|load| load.stale_after)
+        .unwrap_or_default();
     let (value, description) = match sample.result {
         Ok(Reading { value, age }) if age <= stale_after => {
             let load = show_load(value);
@@ -45,27 +51,42 @@ pub(super) fn measure(
             let percent = 100.0 * value / f64::from(capacity);
             (
                 Some(value),
-                format!("{load} of {capacity} ({percent:.0} %), measured {} ago", rounded_span(age)),
+                format!(
+                    "{load} of {capacity} ({percent:.0} %), measured {} ago",
+                    rounded_span(age)
+                ),
             )
         }
         Ok(Reading { value, age }) => {
             let load = show_load(value);
             let age = rounded_span(age);
             let limit = show_span(stale_after);
-            (None, format!("the last load, {load}, is {age} old (`stale_after` is {limit})"))
+            (
+                None,
+                format!("the last load, {load}, is {age} old (`stale_after` is {limit})"),
+            )
         }
         Err(why) => (None, why),
     };
-    Measured { value, description, notes: contact.notes() }
+    Measured {
+        value,
+        description,
+        notes: contact.notes(),
+    }
 }
 
 /// Only the running daemon has received the reports.
 fn pushed(common: &Common, region: &str) -> Measured {
-    let (value, description) = match client::get::<LoadView>(common, &format!("/v1/load/{region}"), &[]) {
-        Ok(load) => (load.value, load.describe()),
-        Err(exit) => (None, exit.message().replace('\n', "; ")),
-    };
+    let (value, description) =
+        match client::get::<LoadView>(common, &format!("/v1/load/{region}"), &[]) {
+            Ok(load) => (load.value, load.describe()),
+            Err(exit) => (None, exit.message().replace('\n', "; ")),
+        };
     let description =
         format!("{description} (from the running daemon, which gets it as POST /v1/load/{region})");
-    Measured { value, description, notes: Vec::new() }
+    Measured {
+        value,
+        description,
+        notes: Vec::new(),
+    }
 }

@@ -1,4 +1,5 @@
-//! Shows on a terminal what a slow command is doing, and for how long. The line is erased before any other output.
+//! Shows on a terminal what a slow command is doing, and for how long. The line is erased before
+//! any other output.
 
 use std::io::{Write as _, stderr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -48,9 +49,10 @@ fn activity(command: &Command) -> Option<&'static str> {
         Command::Probe { .. } => "probing",
         Command::Reload(_) => "the daemon is reloading",
         Command::Upgrade { .. } => "the daemon is upgrading",
-        Command::Status { .. } | Command::Explain { .. } | Command::History(_) | Command::Dial { .. } => {
-            "waiting for the daemon"
-        }
+        Command::Status { .. }
+        | Command::Explain { .. }
+        | Command::History(_)
+        | Command::Dial { .. } => "waiting for the daemon",
         _ => "working",
     })
 }
@@ -58,7 +60,9 @@ fn activity(command: &Command) -> Option<&'static str> {
 pub(super) fn start(command: &Command) {
     let is_watched = || tcgetpgrp(stderr()).is_ok_and(|foreground| foreground == getpgrp());
     let can_erase = std::env::var_os("TERM").is_some_and(|name| name != "dumb");
-    let Some(activity) = activity(command) else { return };
+    let Some(activity) = activity(command) else {
+        return;
+    };
     if !can_erase || !is_watched() {
         return;
     }
@@ -69,7 +73,11 @@ pub(super) fn start(command: &Command) {
             let mut line = line();
             if *line != Line::Taken && is_watched() {
                 *line = Line::Shown;
-                let _ = write!(stderr(), "{ERASE}{activity} ({} s)", Clock.mono().since(began).as_secs());
+                let _ = write!(
+                    stderr(),
+                    "{ERASE}{activity} ({} s)",
+                    Clock.mono().since(began).as_secs()
+                );
             }
         }
     });

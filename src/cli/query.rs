@@ -1,5 +1,5 @@
-//! `query`: answers a query with the daemon's own code but without a socket, and prints the answer as dig
-//! does.
+//! `query`: answers a query with the daemon's own code but without a socket, and prints the answer
+//! as dig does.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -17,7 +17,8 @@ use pointsman_query::{Asker, Transport, WorkerState, answer};
 use pointsman_sys as sys;
 use pointsman_table::{Image, Table};
 use pointsman_wire::{
-    AskEdns, Message, MessageRecord, Name, RecordType, ShowName, ShowRdata, ask_by_edns, option_code,
+    AskEdns, Message, MessageRecord, Name, RecordType, ShowName, ShowRdata, ask_by_edns,
+    option_code,
 };
 use serde_json::{Value, json};
 
@@ -36,23 +37,32 @@ const RETRIED: &str = ";; Truncated, retrying in TCP mode.\n";
 const UNSIGNED: &str = ";; without signatures: only the daemon signs answers\n";
 
 /// Printed for an ALIAS record of a single zone file.
-const ALONE: &str =
-    ";; the addresses of an ALIAS record are looked up with a configuration only: ask without --zone\n";
+const ALONE: &str = ";; the addresses of an ALIAS record are looked up with a configuration only: \
+                     ask without --zone\n";
 
 /// Printed for the name of a service: only the daemon knows the health of regions.
-const AS_IF: &str = ";; as if every region were healthy; `pointsman explain NAME` asks the daemon which one is answered now\n";
+const AS_IF: &str = ";; as if every region were healthy; `pointsman explain NAME` asks the daemon \
+                     which one is answered now\n";
 
 /// Printed for the name of a service with a pool.
-const POOLED: &str = ";; as if every region and address were healthy; `pointsman explain NAME` asks the daemon which ones are answered now\n";
+const POOLED: &str = ";; as if every region and address were healthy; `pointsman explain NAME` \
+                      asks the daemon which ones are answered now\n";
 
 pub(super) fn run(common: &Common, query: &Query) -> Done {
     let name = Name::parse(&query.name)
         .map_err(|why| Exit::No(format!("`{}` is not a domain name: {why}", query.name)))?;
     let rtype = RecordType::parse(query.qtype.as_bytes()).ok_or_else(|| {
-        Exit::No(format!("`{}` is not a record type; write A, AAAA, SOA … or TYPE65280", query.qtype))
+        Exit::No(format!(
+            "`{}` is not a record type; write A, AAAA, SOA … or TYPE65280",
+            query.qtype
+        ))
     })?;
     let (table, assumption, latency) = match &query.zone {
-        Some(file) => (zone_table(file, query.origin.as_deref(), &name)?, "", Vec::new()),
+        Some(file) => (
+            zone_table(file, query.origin.as_deref(), &name)?,
+            "",
+            Vec::new(),
+        ),
         None => config_table(&common.config, &name, query)?,
     };
     let over_tcp = query.tcp;
@@ -74,7 +84,13 @@ pub(super) fn run(common: &Common, query: &Query) -> Done {
     }
     print(&answered.message.to_string());
     print(&format!("\n;; MSG SIZE  rcvd: {}\n", answered.octets));
-    if query.zone.is_some() && table.image().aliases().iter().any(|alias| alias.name == name) {
+    if query.zone.is_some()
+        && table
+            .image()
+            .aliases()
+            .iter()
+            .any(|alias| alias.name == name)
+    {
         print(ALONE);
     }
     // A zone file without a configuration has no keys.
@@ -109,24 +125,39 @@ fn exchange(
     });
     let asked = ask_by_edns(1, name, rtype, edns.as_ref());
     let mut out = vec![0; ANSWER_OCTETS_MAX];
-    let transport = if over_tcp { Transport::Tcp } else { Transport::Udp };
-    let asker = Asker { client: query.client, transport };
+    let transport = if over_tcp {
+        Transport::Tcp
+    } else {
+        Transport::Udp
+    };
+    let asker = Asker {
+        client: query.client,
+        transport,
+    };
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), Clock.seconds());
     let octets = answer(&asked, &mut out, table, &asker, &mut worker)
         .ok_or_else(|| Exit::No("the server would not answer this at all".to_owned()))?;
     let message = Message::read(&out[..octets])
         .map_err(|why| Exit::No(format!("the answer cannot be parsed: {why}")))?;
-    Ok(Answered { message, octets, over_tcp })
+    Ok(Answered {
+        message,
+        octets,
+        over_tcp,
+    })
 }
 
-/// The option's family, prefix length, scope 0, and the octets that the prefix covers (RFC 7871 §6).
+/// The option's family, prefix length, scope 0, and the octets that the prefix covers (RFC 7871
+/// §6).
 fn subnet_option(subnet: &Prefix) -> (u16, Vec<u8>) {
     let (family, octets) = match subnet.first() {
         IpAddr::V4(v4) => (1, v4.octets().to_vec()),
         IpAddr::V6(v6) => (2, v6.octets().to_vec()),
     };
     let counted = usize::from(subnet.len().div_ceil(8));
-    (option_code::CLIENT_SUBNET, [&[0, family, subnet.len(), 0], &octets[..counted]].concat())
+    (
+        option_code::CLIENT_SUBNET,
+        [&[0, family, subnet.len(), 0], &octets[..counted]].concat(),
+    )
 }
 
 impl Answered {
@@ -136,24 +167,41 @@ impl Answered {
 
     /// The answer as JSON, with dig's names for its parts.
     fn json(&self) -> Value {
-        let Message { id, sections, opt, questions, .. } = &self.message;
+        let Message {
+            id,
+            sections,
+            opt,
+            questions,
+            ..
+        } = &self.message;
         let [answer, authority, additional] = sections.each_ref().map(|section| {
-            let records = section.iter().map(|MessageRecord { owner, rtype, class, ttl, rdata }| {
-                json!({
-                    "name": ShowName(owner).to_string(),
-                    "ttl": ttl,
-                    "class": class.to_string(),
-                    "type": rtype.to_string(),
-                    "data": ShowRdata { rtype: *rtype, rdata }.to_string(),
-                })
-            });
+            let records = section.iter().map(
+                |MessageRecord {
+                     owner,
+                     rtype,
+                     class,
+                     ttl,
+                     rdata,
+                 }| {
+                    json!({
+                        "name": ShowName(owner).to_string(),
+                        "ttl": ttl,
+                        "class": class.to_string(),
+                        "type": rtype.to_string(),
+                        "data": ShowRdata { rtype: *rtype, rdata }.to_string(),
+                    })
+                },
+            );
             records.collect::<Value>()
         });
         let question = questions.first().map(|(name, rtype, class)| {
             json!({"name": ShowName(name).to_string(), "class": class.to_string(), "type": rtype.to_string()})
         });
         let edns = opt.as_ref().map(|opt| {
-            let options = opt.options.iter().map(|(code, value)| json!({"code": code, "data": hex(value)}));
+            let options = opt
+                .options
+                .iter()
+                .map(|(code, value)| json!({"code": code, "data": hex(value)}));
             json!({
                 "version": opt.version,
                 "dnssec_ok": opt.flags >> 15 != 0,
@@ -177,8 +225,8 @@ impl Answered {
     }
 }
 
-/// The table that the configuration gives while nothing is known about its regions, the remark on that
-/// if the name belongs to a service, and the reasons of that service's `fastest` policies.
+/// The table that the configuration gives while nothing is known about its regions, the remark on
+/// that if the name belongs to a service, and the reasons of that service's `fastest` policies.
 fn config_table(
     path: &Path,
     name: &Name,
@@ -193,37 +241,74 @@ fn config_table(
     };
     let latency = setup.service_of(name).map_or_else(Vec::new, |id| {
         let service = &setup.config.services[id];
-        let subnet = query.subnet.filter(|subnet| service.ecs && !query.no_edns && subnet.len() > 0);
-        explain_fastest(&service.policy, &setup.world, subnet.map_or(query.client, |subnet| subnet.first()))
+        let subnet = query
+            .subnet
+            .filter(|subnet| service.ecs && !query.no_edns && subnet.len() > 0);
+        explain_fastest(
+            &service.policy,
+            &setup.world,
+            subnet.map_or(query.client, |subnet| subnet.first()),
+        )
     });
     let lookups = resolve_aliases(&setup, name)?;
-    let mut daemon = Daemon::new(setup, Restored::nothing(), storeless, fastrand::Rng::with_seed(1));
+    let mut daemon = Daemon::new(
+        setup,
+        Restored::nothing(),
+        storeless,
+        fastrand::Rng::with_seed(1),
+    );
     daemon.resolved(lookups, Clock.now());
     // The TTL depends on how soon an answer could change, and that on results of checks.
     let checks: Vec<CheckId> = daemon.setup().config.checks.ids().collect();
     for check in checks {
         let finding = Finding::Pass(String::new());
-        let pass = Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
+        let pass = Sample {
+            check,
+            finding,
+            heard: true,
+            dated: false,
+            replied: false,
+            took: Duration::ZERO,
+        };
         (0..PASSES).for_each(|_| daemon.sample(&pass, Clock.now()));
     }
     let effects = daemon.conclude(Clock.now());
-    Ok((effects.publish.expect("the first conclusion always compiles a table"), assumption, latency))
+    Ok((
+        effects
+            .publish
+            .expect("the first conclusion always compiles a table"),
+        assumption,
+        latency,
+    ))
 }
 
 /// Asks for the addresses of the alias targets that a name is answered with.
 fn resolve_aliases(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
     let services = setup.service_of(name).map(|id| &setup.config.services[id]);
-    let given = services.into_iter().flat_map(|service| service.aliases.values()).map(|(target, _)| target);
+    let given = services
+        .into_iter()
+        .flat_map(|service| service.aliases.values())
+        .map(|(target, _)| target);
     // The services after those of the configuration answer for ALIAS records.
-    let nth = setup.image.service(name).and_then(|id| id.position().checked_sub(setup.config.services.len()));
-    let records = nth.and_then(|nth| setup.image.aliases().get(nth)).map(|alias| &alias.target);
+    let nth = setup
+        .image
+        .service(name)
+        .and_then(|id| id.position().checked_sub(setup.config.services.len()));
+    let records = nth
+        .and_then(|nth| setup.image.aliases().get(nth))
+        .map(|alias| &alias.target);
     let resolvable = setup.alias_targets();
-    let targets: BTreeSet<Name> =
-        given.chain(records).filter(|name| resolvable.contains(*name)).cloned().collect();
+    let targets: BTreeSet<Name> = given
+        .chain(records)
+        .filter(|name| resolvable.contains(*name))
+        .cloned()
+        .collect();
     if targets.is_empty() {
         return Ok(Vec::new());
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
     let runtime = runtime.map_err(|why| Exit::Missing(format!("cannot ask resolvers: {why}")))?;
     let mut lookups = Vec::new();
     runtime.block_on(control::resolve(targets, &setup.config, &mut lookups));
@@ -236,21 +321,27 @@ fn resolve_aliases(setup: &Setup, name: &Name) -> Result<Vec<Lookup>, Exit> {
     Ok(lookups)
 }
 
-/// The table of a single zone file, without services. The zone's apex is `origin`, or the one that the file
-/// states, or the first parent of the queried name under which the file can be parsed.
+/// The table of a single zone file, without services. The zone's apex is `origin`, or the one that
+/// the file states, or the first parent of the queried name under which the file can be parsed.
 fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Table>, Exit> {
     let (stated, guessed) = match origin {
-        Some(origin) => {
-            (Some(Name::parse(origin).map_err(|why| Exit::No(format!("`{origin}`: {why}")))?), None)
-        }
+        Some(origin) => (
+            Some(Name::parse(origin).map_err(|why| Exit::No(format!("`{origin}`: {why}")))?),
+            None,
+        ),
         None => {
             let octets = std::fs::read(file)
                 .map_err(|why| Exit::Missing(format!("cannot read {}: {why}", file.display())))?;
-            (stated_origin(&String::from_utf8_lossy(&octets)), Some(name.clone()))
+            (
+                stated_origin(&String::from_utf8_lossy(&octets)),
+                Some(name.clone()),
+            )
         }
     };
     let is_open = stated.is_none();
-    let candidates = stated.into_iter().chain(std::iter::successors(guessed, Name::parent));
+    let candidates = stated
+        .into_iter()
+        .chain(std::iter::successors(guessed, Name::parent));
     let mut troubles: Vec<Diagnostics> = Vec::new();
     for apex in candidates {
         match sys::load_zone(file, &apex) {
@@ -258,7 +349,11 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
                 complain(&warnings.render(colour(true)));
                 let (image, _) = Image::with_services(&[zone], &Named::default())
                     .map_err(|diagnostics| Exit::No(String::new()).caused_by(&diagnostics))?;
-                return Ok(Arc::new(Table::new(pointsman_base::Generation(1), image, Vec::new())));
+                return Ok(Arc::new(Table::new(
+                    pointsman_base::Generation(1),
+                    image,
+                    Vec::new(),
+                )));
             }
             Err(diagnostics) => troubles.push(diagnostics),
         }
@@ -277,12 +372,20 @@ fn zone_table(file: &Path, origin: Option<&str>, name: &Name) -> Result<Arc<Tabl
 /// The apex that a file states by `$ORIGIN` before any record, or by the owner of its SOA.
 fn stated_origin(text: &str) -> Option<Name> {
     for line in text.lines() {
-        let mut words = line.split(';').next().unwrap_or_default().split_whitespace();
+        let mut words = line
+            .split(';')
+            .next()
+            .unwrap_or_default()
+            .split_whitespace();
         match (words.next(), words.next()) {
             (Some("$ORIGIN"), Some(origin)) => return Name::parse(origin).ok(),
             (Some(directive), _) if directive.starts_with('$') => {}
-            (Some(owner), Some(_)) if owner.ends_with('.') && !line.starts_with(char::is_whitespace) => {
-                let soa = line.split_whitespace().any(|word| word.eq_ignore_ascii_case("SOA"));
+            (Some(owner), Some(_))
+                if owner.ends_with('.') && !line.starts_with(char::is_whitespace) =>
+            {
+                let soa = line
+                    .split_whitespace()
+                    .any(|word| word.eq_ignore_ascii_case("SOA"));
                 return soa.then(|| Name::parse(owner).ok()).flatten();
             }
             (Some(_), _) => return None,

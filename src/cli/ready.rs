@@ -15,7 +15,9 @@ use super::text::{Paint, ago, colour, complain, paint, painted, print, print_jso
 /// Has the daemon test now, and warns if the result that it has is an earlier one.
 pub(super) fn refresh(common: &Common, workflow: Option<&str>) {
     match client::test_readiness(common, workflow) {
-        Ok(false) => complain("the test has not ended in time; this is the result of the previous one"),
+        Ok(false) => {
+            complain("the test has not ended in time; this is the result of the previous one")
+        }
         // Daemons of release 0.1 do not know the request.
         Err(Exit::No(_)) => {
             complain("this daemon cannot test on request; this is the result of its last test");
@@ -28,7 +30,10 @@ pub(super) fn refresh(common: &Common, workflow: Option<&str>) {
 pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
     refresh(common, workflow);
     let status: Status = client::get(common, "/v1/status", &[])?;
-    let known = status.workflows.iter().map(|workflow| workflow.name.as_str());
+    let known = status
+        .workflows
+        .iter()
+        .map(|workflow| workflow.name.as_str());
     if let Some(name) = workflow
         && !known.clone().any(|known| known == name)
     {
@@ -42,18 +47,25 @@ pub(super) fn run(common: &Common, workflow: Option<&str>) -> Done {
     } else if ready.is_empty() && status.workflows.is_empty() {
         print("there are no workflows\n");
     } else if ready.is_empty() {
-        return Err(Exit::No("no readiness test has finished yet: try again in a moment".to_owned()));
+        return Err(Exit::No(
+            "no readiness test has finished yet: try again in a moment".to_owned(),
+        ));
     } else {
         print(&show(&ready, status.at, status.mode));
         for fault in &status.site_faults {
-            let Some(channel) = &fault.channel else { continue };
+            let Some(channel) = &fault.channel else {
+                continue;
+            };
             complain(&format!(
                 "warning: {} cannot notify the channel `{channel}`: {}",
                 fault.site, fault.why
             ));
         }
     }
-    if ready.iter().all(|of| would_work(of) && of.postponed.is_none()) {
+    if ready
+        .iter()
+        .all(|of| would_work(of) && of.postponed.is_none())
+    {
         Ok(())
     } else {
         Err(Exit::No(String::new()))
@@ -74,11 +86,27 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
         } else {
             paint("not ready", Paint::Bad, colour(false))
         };
-        out.push_str(&format!("{}  {state}  tested {} ago\n", of.workflow, ago(of.at, now)));
-        out.extend(of.postponed.iter().map(|why| format!("  it cannot be tested now: {why}\n")));
-        out.extend(of.rehearsals.iter().map(|it| format!("  {}\n", legible_in_full(&it.to_string()))));
+        out.push_str(&format!(
+            "{}  {state}  tested {} ago\n",
+            of.workflow,
+            ago(of.at, now)
+        ));
+        out.extend(
+            of.postponed
+                .iter()
+                .map(|why| format!("  it cannot be tested now: {why}\n")),
+        );
+        out.extend(
+            of.rehearsals
+                .iter()
+                .map(|it| format!("  {}\n", legible_in_full(&it.to_string()))),
+        );
         let trusted = BTreeSet::from_iter(of.rehearsals.iter().flat_map(|it| &it.trusted));
-        out.extend(trusted.iter().map(|what| format!("  taken on trust: {}\n", legible_in_full(what))));
+        out.extend(
+            trusted
+                .iter()
+                .map(|what| format!("  taken on trust: {}\n", legible_in_full(what))),
+        );
     }
     if mode != Mode::Act {
         out.push_str("no workflow runs yet: that needs `mode: act` in the configuration\n");
@@ -87,8 +115,11 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
         .iter()
         .flat_map(|of| of.findings.iter().map(move |finding| (of, finding)))
         .map(|(of, finding)| {
-            let weight =
-                if finding.stops { painted("obstacle", Paint::Bad) } else { painted("advice", Paint::Warn) };
+            let weight = if finding.stops {
+                painted("obstacle", Paint::Bad)
+            } else {
+                painted("advice", Paint::Warn)
+            };
             vec![
                 of.workflow.as_str().into(),
                 finding.stage.as_str().into(),
@@ -103,7 +134,9 @@ fn show(ready: &[Readiness], now: Timestamp, mode: Mode) -> String {
     }
     let script = script(ready.iter().flat_map(|of| &of.findings));
     if !script.is_empty() {
-        out.push_str(&format!("\nto be pasted into the database's SQL client:\n\n{script}"));
+        out.push_str(&format!(
+            "\nto be pasted into the database's SQL client:\n\n{script}"
+        ));
     }
     out
 }

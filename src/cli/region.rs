@@ -9,10 +9,26 @@ use super::{drain_wait, evacuation, order};
 
 pub(super) fn run(common: &Common, region: Region) -> Done {
     let mut waits = None;
-    let even_if_overloaded = matches!(region, Region::Drain { even_if_overloaded: true, .. });
+    let even_if_overloaded = matches!(
+        region,
+        Region::Drain {
+            even_if_overloaded: true,
+            ..
+        }
+    );
     let (kind, target) = match region {
-        Region::Drain { target, service: Some(service), .. } => {
-            let RegionOverride { region, expires, even_if_empty, why, dry_run } = target;
+        Region::Drain {
+            target,
+            service: Some(service),
+            ..
+        } => {
+            let RegionOverride {
+                region,
+                expires,
+                even_if_empty,
+                why,
+                dry_run,
+            } = target;
             let what = OrderKind::DrainPart {
                 target: DrainTarget::of_place(&service, &region),
                 expires: order::from_now(expires),
@@ -20,11 +36,23 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
             };
             return order::give_or_preview(common, why, dry_run, what);
         }
-        Region::Release { region, service: Some(service), why, dry_run, .. } => {
+        Region::Release {
+            region,
+            service: Some(service),
+            why,
+            dry_run,
+            ..
+        } => {
             let target = DrainTarget::of_place(&service, &region);
             return order::give_or_preview(common, why, dry_run, OrderKind::ReleasePart { target });
         }
-        Region::Drain { target, moves, parallel, wait: DrainWait { wait, timeout }, .. } => {
+        Region::Drain {
+            target,
+            moves,
+            parallel,
+            wait: DrainWait { wait, timeout },
+            ..
+        } => {
             if let Some(percent) = wait {
                 drain_wait::require_load(common, &target.region)?;
                 waits = Some((target.region.clone(), percent, timeout));
@@ -35,10 +63,15 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
                     Goal::DrainFor(target.expires.as_secs_f64().ceil() as u64),
                     parallel,
                 );
-                for (guard, is_given) in
-                    [(OrderGuard::Empty, target.even_if_empty), (OrderGuard::Overloaded, even_if_overloaded)]
-                {
-                    what = if is_given { what.overriding(guard) } else { what };
+                for (guard, is_given) in [
+                    (OrderGuard::Empty, target.even_if_empty),
+                    (OrderGuard::Overloaded, even_if_overloaded),
+                ] {
+                    what = if is_given {
+                        what.overriding(guard)
+                    } else {
+                        what
+                    };
                 }
                 return evacuation::drain(common, target, what, DrainWait { wait, timeout });
             }
@@ -49,14 +82,33 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         }
         Region::Force(target) => (OverrideKind::Force, target),
         Region::Hold(target) => (OverrideKind::Hold, target),
-        Region::Release { region, moves: true, parallel, why, dry_run, .. } => {
+        Region::Release {
+            region,
+            moves: true,
+            parallel,
+            why,
+            dry_run,
+            ..
+        } => {
             return evacuation::give(common, &region, Goal::Return, parallel, why, dry_run);
         }
-        Region::Release { region, service: None, why, dry_run, .. } => {
+        Region::Release {
+            region,
+            service: None,
+            why,
+            dry_run,
+            ..
+        } => {
             return order::give_or_preview(common, why, dry_run, OrderKind::Release { region });
         }
     };
-    let RegionOverride { region, expires, even_if_empty, why, dry_run } = target;
+    let RegionOverride {
+        region,
+        expires,
+        even_if_empty,
+        why,
+        dry_run,
+    } = target;
     let what = OrderKind::Override {
         region,
         kind,
@@ -65,16 +117,26 @@ pub(super) fn run(common: &Common, region: Region) -> Done {
         even_if_overloaded,
     };
     match waits {
-        Some((region, percent, timeout)) => {
-            drain_wait::run(common, &region, &order::ask(common, why, what)?, percent, timeout)
-        }
+        Some((region, percent, timeout)) => drain_wait::run(
+            common,
+            &region,
+            &order::ask(common, why, what)?,
+            percent,
+            timeout,
+        ),
         None => order::give_or_preview(common, why, dry_run, what),
     }
 }
 
 pub(super) fn address(common: &Common, command: Address) -> Done {
     match command {
-        Address::Drain { address, expires, even_if_empty, why, dry_run } => {
+        Address::Drain {
+            address,
+            expires,
+            even_if_empty,
+            why,
+            dry_run,
+        } => {
             let what = OrderKind::DrainPart {
                 target: DrainTarget::of_address(address),
                 expires: order::from_now(expires),
@@ -82,7 +144,11 @@ pub(super) fn address(common: &Common, command: Address) -> Done {
             };
             order::give_or_preview(common, why, dry_run, what)
         }
-        Address::Release { address, why, dry_run } => {
+        Address::Release {
+            address,
+            why,
+            dry_run,
+        } => {
             let target = DrainTarget::of_address(address);
             order::give_or_preview(common, why, dry_run, OrderKind::ReleasePart { target })
         }

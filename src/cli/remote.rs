@@ -1,6 +1,7 @@
 //! Sends a request to the API, at the first of several addresses that works.
 //!
-//! A request that changes something is sent at most once: the next address is tried only if nothing was sent.
+//! A request that changes something is sent at most once: the next address is tried only if nothing
+//! was sent.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -25,8 +26,8 @@ use super::exit::Exit;
 /// How long to wait for a connection, including its TLS handshake.
 const CONNECT_WAIT: Duration = Duration::from_secs(5);
 
-/// The position of the address that has answered last. A command's later requests start there, so that they see the
-/// same site and do not wait for a dead one again.
+/// The position of the address that has answered last. A command's later requests start there, so
+/// that they see the same site and do not wait for a dead one again.
 static PREFERRED: AtomicUsize = AtomicUsize::new(0);
 
 pub(super) type Outgoing = Request<Full<Bytes>>;
@@ -35,7 +36,9 @@ pub(super) type Outgoing = Request<Full<Bytes>>;
 pub(super) fn ensure_one_site(remote: &Remote) -> Result<(), Exit> {
     match remote.servers.len() {
         0 | 1 => Ok(()),
-        _ => Err(Exit::No("this command acts on one site only: give `--server` a single address".to_owned())),
+        _ => Err(Exit::No(
+            "this command acts on one site only: give `--server` a single address".to_owned(),
+        )),
     }
 }
 
@@ -52,10 +55,18 @@ pub(super) async fn send(
     }
     let is_read = request.method().is_safe();
     let mut failures = Vec::new();
-    let in_turn = remote.servers.iter().enumerate().cycle().skip(PREFERRED.load(Ordering::Relaxed));
+    let in_turn = remote
+        .servers
+        .iter()
+        .enumerate()
+        .cycle()
+        .skip(PREFERRED.load(Ordering::Relaxed));
     for (position, server) in in_turn.take(remote.servers.len()) {
-        let connected =
-            timeout(CONNECT_WAIT, connect(&connector, server, remote.server_name.as_deref())).await;
+        let connected = timeout(
+            CONNECT_WAIT,
+            connect(&connector, server, remote.server_name.as_deref()),
+        )
+        .await;
         let stream = match connected.unwrap_or_else(|_| Err("no connection in time".to_owned())) {
             Ok(stream) => stream,
             Err(why) => {
@@ -63,11 +74,15 @@ pub(super) async fn send(
                 continue;
             }
         };
-        request.headers_mut().extend(HeaderValue::try_from(server.to_string()).map(|host| (HOST, host)));
+        request
+            .headers_mut()
+            .extend(HeaderValue::try_from(server.to_string()).map(|host| (HOST, host)));
         let exchanged = timeout(wait, exchange(stream, request.clone())).await;
         match exchanged.unwrap_or_else(|_| Err("no answer in time".to_owned())) {
             Ok((StatusCode::SERVICE_UNAVAILABLE, _)) if is_read && remote.servers.len() > 1 => {
-                failures.push(format!("  {server}: the daemon is stopping, or does not respond"));
+                failures.push(format!(
+                    "  {server}: the daemon is stopping, or does not respond"
+                ));
             }
             Ok(answer) => {
                 PREFERRED.store(position, Ordering::Relaxed);
@@ -77,18 +92,31 @@ pub(super) async fn send(
             Err(why) => return Err(Exit::outcome_unknown(server, &why)),
         }
     }
-    Err(Exit::Missing(format!("the API cannot be reached:\n{}", failures.join("\n"))))
+    Err(Exit::Missing(format!(
+        "the API cannot be reached:\n{}",
+        failures.join("\n")
+    )))
 }
 
 async fn connector(remote: &Remote) -> Result<TlsConnector, Exit> {
     let identity = match (remote.client_certificate.clone(), remote.client_key.clone()) {
-        (None, Some(_)) => return Err(Exit::No("`--client-key` needs `--client-certificate`".to_owned())),
+        (None, Some(_)) => {
+            return Err(Exit::No(
+                "`--client-key` needs `--client-certificate`".to_owned(),
+            ));
+        }
         (None, None) => None,
         (Some(certificate), key) => Some((certificate.clone(), key.unwrap_or(certificate))),
     };
-    let files = TrustFiles { ca: remote.server_ca.clone(), identity };
+    let files = TrustFiles {
+        ca: remote.server_ca.clone(),
+        identity,
+    };
     let trust = Net::new().trust(&files, Clock.deadline(CONNECT_WAIT)).await;
-    Ok(trust.map_err(|why| Exit::Missing(why.to_string()))?.config().into())
+    Ok(trust
+        .map_err(|why| Exit::Missing(why.to_string()))?
+        .config()
+        .into())
 }
 
 fn authorization(remote: &Remote) -> Result<Option<HeaderValue>, Exit> {
@@ -96,18 +124,26 @@ fn authorization(remote: &Remote) -> Result<Option<HeaderValue>, Exit> {
         (Some(path), _) => {
             let place = path.display().to_string();
             let read = std::fs::read_to_string(path);
-            (read.map_err(|why| Exit::Missing(format!("cannot read the token in {place}: {why}")))?, place)
+            (
+                read.map_err(|why| {
+                    Exit::Missing(format!("cannot read the token in {place}: {why}"))
+                })?,
+                place,
+            )
         }
         (None, Ok(token)) => (token, TOKEN_VARIABLE.to_owned()),
         (None, Err(_)) if remote.client_certificate.is_some() => return Ok(None),
         (None, Err(_)) => {
             return Err(Exit::Missing(format!(
-                "`--server` needs a credential: `--token-file`, {TOKEN_VARIABLE} or `--client-certificate`"
+                "`--server` needs a credential: `--token-file`, {TOKEN_VARIABLE} or \
+                 `--client-certificate`"
             )));
         }
     };
     let header = HeaderValue::try_from(format!("Bearer {}", token.trim()));
-    header.map(Some).map_err(|_| Exit::Missing(format!("{place} must contain only the token")))
+    header
+        .map(Some)
+        .map_err(|_| Exit::Missing(format!("{place} must contain only the token")))
 }
 
 async fn connect(
@@ -116,9 +152,11 @@ async fn connect(
     name: Option<&str>,
 ) -> Result<TlsStream<TcpStream>, String> {
     let name = name.unwrap_or(&address.host);
-    let name = ServerName::try_from(name.to_owned()).map_err(|_| format!("`{name}` is not a server name"))?;
-    let stream =
-        TcpStream::connect((address.host.as_str(), address.port)).await.map_err(|why| why.to_string())?;
+    let name = ServerName::try_from(name.to_owned())
+        .map_err(|_| format!("`{name}` is not a server name"))?;
+    let stream = TcpStream::connect((address.host.as_str(), address.port))
+        .await
+        .map_err(|why| why.to_string())?;
     let connected = connector.connect(name, stream).await;
     connected.map_err(|why| format!("TLS failed: {why}; check `--server-ca` and `--server-name`"))
 }
@@ -128,11 +166,19 @@ pub(super) async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     request: Outgoing,
 ) -> Result<(StatusCode, Vec<u8>), String> {
-    let (mut sender, connection) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|why| why.to_string())?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream))
+        .await
+        .map_err(|why| why.to_string())?;
     tokio::spawn(connection);
-    let response = sender.send_request(request).await.map_err(|why| why.to_string())?;
+    let response = sender
+        .send_request(request)
+        .await
+        .map_err(|why| why.to_string())?;
     let status = response.status();
-    let answer = response.into_body().collect().await.map_err(|why| why.to_string())?;
+    let answer = response
+        .into_body()
+        .collect()
+        .await
+        .map_err(|why| why.to_string())?;
     Ok((status, answer.to_bytes().to_vec()))
 }

@@ -58,14 +58,26 @@ fn from_journal(common: &Common, execution: Option<&str>) -> Option<Report> {
 }
 
 fn text(common: &Common, report: &Report) -> String {
-    let mut out = format!("{}\nbecause {}\n\n", title(&report.execution), report.execution.cause);
+    let mut out = format!(
+        "{}\nbecause {}\n\n",
+        title(&report.execution),
+        report.execution.cause
+    );
     let figures = figures(report);
-    let width = figures.iter().map(|(what, _)| what.len()).max().unwrap_or_default();
+    let width = figures
+        .iter()
+        .map(|(what, _)| what.len())
+        .max()
+        .unwrap_or_default();
     for (what, value) in figures {
         let _ = writeln!(out, "  {what:width$}  {value}");
     }
     if !report.execution.decisions.is_empty() {
-        let _ = write!(out, "\nIt waits for an operator:\n{}", pasted(common, &decisions(&report.execution)));
+        let _ = write!(
+            out,
+            "\nIt waits for an operator:\n{}",
+            pasted(common, &decisions(&report.execution))
+        );
     }
     out.push('\n');
     let rows: Vec<_> = report
@@ -73,7 +85,11 @@ fn text(common: &Common, report: &Report) -> String {
         .iter()
         .map(|step| {
             let at = step.at.strftime("%H:%M:%S%.3f").to_string();
-            vec![at.into(), step.about.as_str().into(), step.what.as_str().into()]
+            vec![
+                at.into(),
+                step.about.as_str().into(),
+                step.what.as_str().into(),
+            ]
         })
         .collect();
     out.push_str(&table(&["TIME (UTC)", "ABOUT", "WHAT"], &rows));

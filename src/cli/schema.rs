@@ -11,7 +11,10 @@ const CONFIG: &str = include_str!("../../config/reference.yaml");
 const WORKFLOW: &str = include_str!("../../config/workflows/reference.yaml");
 
 /// Prints a schema. It is JSON in both output formats.
-#[allow(clippy::unnecessary_wraps, reason = "every command returns how it ended")]
+#[allow(
+    clippy::unnecessary_wraps,
+    reason = "every command returns how it ended"
+)]
 pub(super) fn run(arguments: &SchemaArguments) -> Done {
     print_json(&match arguments.kind {
         FileKind::Config => of_config(CONFIG),

@@ -10,13 +10,16 @@ use std::time::Duration;
 
 use pointsman_admin::{self as admin, Ports};
 use pointsman_base::{Diagnostics, FileStamp, show_span};
-use pointsman_control::{self as control, DaemonEnd, DaemonOptions, Handle, Reloader, UPGRADE_WAIT_DEFAULT};
+use pointsman_control::{
+    self as control, DaemonEnd, DaemonOptions, Handle, Reloader, UPGRADE_WAIT_DEFAULT,
+};
 use pointsman_decide::Setup;
 use pointsman_decide::view::Status;
 use pointsman_log::{info, warn};
 use pointsman_serve::Sockets;
 use pointsman_sys::{
-    self as sys, LogFormat, Origin, PassedSockets, Predecessor, Start, Starting, Succession, Systemd,
+    self as sys, LogFormat, Origin, PassedSockets, Predecessor, Start, Starting, Succession,
+    Systemd,
 };
 use pointsman_wire::Name;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -29,16 +32,25 @@ use super::exit::{Done, Exit};
 use super::text::{colour, complain};
 use super::upgrade;
 
-/// Time that systemd is asked to wait after `dns.shutdown_delay`: `TimeoutStopSec` of the shipped unit.
+/// Time that systemd is asked to wait after `dns.shutdown_delay`: `TimeoutStopSec` of the shipped
+/// unit.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done {
     let refused = |diagnostics: Diagnostics| {
         let config = common.config.display();
-        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
-        Exit::unusable(&diagnostics, format!("{config} {what}; nothing was started"))
+        let what = if diagnostics.is_unreadable() {
+            "cannot be read"
+        } else {
+            "has errors"
+        };
+        Exit::unusable(
+            &diagnostics,
+            format!("{config} {what}; nothing was started"),
+        )
     };
-    // Each thread's heap would round up to huge pages, which multiplies the memory of a small daemon by five.
+    // Each thread's heap would round up to huge pages, which multiplies the memory of a small
+    // daemon by five.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let starting = Systemd::new().starting();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -51,17 +63,22 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
         .thread_name("control")
         .build()
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
-    // Installed first: by default these signals end the process, and loading large zones takes a while.
-    // Signals that arrive meanwhile are handled once the daemon serves.
+    // Installed first: by default these signals end the process, and loading large zones takes a
+    // while. Signals that arrive meanwhile are handled once the daemon serves.
     let signals = {
         let _inside = runtime.enter();
         Signals::listen().map_err(no_signal)?
     };
     let config = sys::config_at_start(&common.config).map_err(refused)?;
     let restored = sys::restore_key_permissions(&config);
-    let stamps = if config.follow { sys::ConfigFiles::current_stamps(&common.config) } else { Vec::new() };
-    let fetched =
-        runtime.block_on(control::fetch_keys(&config)).inspect_err(|why| complain(&format!("{why}\n")));
+    let stamps = if config.follow {
+        sys::ConfigFiles::current_stamps(&common.config)
+    } else {
+        Vec::new()
+    };
+    let fetched = runtime
+        .block_on(control::fetch_keys(&config))
+        .inspect_err(|why| complain(&format!("{why}\n")));
     let ((setup, warnings), start) =
         sys::load_at_start(&common.config, &config, accepted).map_err(refused)?;
     drop(config);
@@ -75,7 +92,8 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
     for directory in restored.iter().map(|directory| directory.display()) {
         warn!(
             event = "dnssec.permissions_restored", %directory,
-            "the keys in {directory} were open to their group, as after a mount with `fsGroup`; they are private again"
+            "the keys in {directory} were open to their group, as after a mount with `fsGroup`; \
+             they are private again"
         );
     }
     sys::raise_descriptor_limit(&setup.config);
@@ -83,7 +101,8 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
         Some((predecessor, passed)) => (Some(predecessor), passed),
         None => (None, PassedSockets::take().map_err(Exit::Missing)?),
     };
-    // Sockets are opened first, so that an address in use or a forbidden port ends the start at once.
+    // Sockets are opened first, so that an address in use or a forbidden port ends the start at
+    // once.
     let opened = listen::open(common, &setup.config, passed)?;
     let setup = sys::expect_shared_keys(setup, fetched.is_ok());
     if predecessor.is_some() && !setup.awaits_keys.is_empty() {
@@ -94,25 +113,56 @@ pub(super) fn run(common: &Common, log: LogFormat, accepted: &[String]) -> Done 
     for warning in made.iter() {
         warn!("{warning}");
     }
-    runtime.block_on(serve(common, (setup, start, stamps), signals, opened, predecessor, starting))
+    runtime.block_on(serve(
+        common,
+        (setup, start, stamps),
+        signals,
+        opened,
+        predecessor,
+        starting,
+    ))
 }
 
-/// Refuses to take over from another daemon if a zone would be lost: the other one may serve from memory what
-/// can no longer be loaded.
+/// Refuses to take over from another daemon if a zone would be lost: the other one may serve from
+/// memory what can no longer be loaded.
 fn ensure_no_zone_is_lost(setup: &Setup) -> Result<(), Diagnostics> {
-    let vacant = setup.refused.iter().filter(|(zone, _)| setup.image.is_vacant(zone.as_wire()));
+    let vacant = setup
+        .refused
+        .iter()
+        .filter(|(zone, _)| setup.image.is_vacant(zone.as_wire()));
     let mut diagnostics = Diagnostics::default();
     vacant.for_each(|(_, why)| diagnostics.extend(why.clone()));
-    if Predecessor::is_there() && !diagnostics.is_empty() { Err(diagnostics) } else { Ok(()) }
+    if Predecessor::is_there() && !diagnostics.is_empty() {
+        Err(diagnostics)
+    } else {
+        Ok(())
+    }
 }
 
 /// The same for a predecessor that answers for a zone whose key files are missing.
 fn ensure_no_keys_are_lost(common: &Common, setup: &Setup) -> Done {
     let status: Status = client::get(&common.local(), "/v1/status", &[])?;
-    let waits = |zone: &&Name| status.signed_zones.iter().any(|it| it.zone == **zone && it.keys.is_empty());
-    let answers = |zone: &&Name| status.zones.iter().any(|it| it.name == zone.to_string() && !it.vacant);
-    match setup.awaits_keys.iter().find(|zone| status.serving && answers(zone) && !waits(zone)) {
-        Some(zone) => Err(Exit::Missing(format!("{zone} has no key files: {}", sys::FIND_KEYS))),
+    let waits = |zone: &&Name| {
+        status
+            .signed_zones
+            .iter()
+            .any(|it| it.zone == **zone && it.keys.is_empty())
+    };
+    let answers = |zone: &&Name| {
+        status
+            .zones
+            .iter()
+            .any(|it| it.name == zone.to_string() && !it.vacant)
+    };
+    match setup
+        .awaits_keys
+        .iter()
+        .find(|zone| status.serving && answers(zone) && !waits(zone))
+    {
+        Some(zone) => Err(Exit::Missing(format!(
+            "{zone} has no key files: {}",
+            sys::FIND_KEYS
+        ))),
         None => Ok(()),
     }
 }
@@ -127,7 +177,10 @@ struct Signals {
 
 impl Signals {
     fn listen() -> io::Result<Self> {
-        Ok(Self { reload: signal(SignalKind::hangup())?, upgrade: signal(SignalKind::user_defined2())? })
+        Ok(Self {
+            reload: signal(SignalKind::hangup())?,
+            upgrade: signal(SignalKind::user_defined2())?,
+        })
     }
 }
 
@@ -139,15 +192,23 @@ async fn serve(
     common: &Common,
     (setup, start, stamps): (Arc<Setup>, Start, Vec<Option<FileStamp>>),
     mut signals: Signals,
-    Opened { mut sockets, ports, listeners }: Opened,
+    Opened {
+        mut sockets,
+        ports,
+        listeners,
+    }: Opened,
     predecessor: Option<Predecessor>,
     starting: Starting,
 ) -> Done {
-    let quic_free = predecessor.as_ref().and(sockets.as_mut()).map(Sockets::hold_quic);
+    let quic_free = predecessor
+        .as_ref()
+        .and(sockets.as_mut())
+        .map(Sockets::hold_quic);
     let metrics = admin::install_metrics().map_err(Exit::Missing)?;
     let succession = succession(sockets.as_ref(), &ports)
         .map_err(|why| Exit::Missing(format!("sockets cannot be copied for a successor: {why}")))?;
-    // Sign before taking the store: the previous daemon cannot do without its store for as long as a large zone takes.
+    // Sign before taking the store: the previous daemon cannot do without its store for as long as
+    // a large zone takes.
     let to_sign = Arc::clone(&setup);
     let signed = tokio::task::spawn_blocking(move || control::sign(&to_sign, &to_sign.keys)).await;
     let signed = signed.map_err(|why| Exit::Missing(format!("signing panicked: {why}")))?;
@@ -181,7 +242,9 @@ async fn serve(
     });
     let reloader = Arc::new(Reloader::new(common.config.clone(), handle.clone()));
     if succeeds && serves_dns && handle.serving().await.is_err() {
-        return Err(Exit::Missing("the daemon ended before it could serve; its log says why".to_owned()));
+        return Err(Exit::Missing(
+            "the daemon ended before it could serve; its log says why".to_owned(),
+        ));
     }
     // During a trial the daemon starts from its saved configuration, without loading the files.
     if matches!(start.origin, Origin::Files) {
@@ -192,9 +255,17 @@ async fn serve(
     // Before the ports open, so that `/readyz` is right from the start.
     listeners.report(&handle).await;
     handle.keep_running("listeners", move |handle| listeners.clone().watch(handle));
-    admin::serve_control(&control_socket, succeeds, handle.clone(), Arc::clone(&reloader), metrics.clone())
+    admin::serve_control(
+        &control_socket,
+        succeeds,
+        handle.clone(),
+        Arc::clone(&reloader),
+        metrics.clone(),
+    )
+    .map_err(Exit::Missing)?;
+    ports
+        .serve(handle.clone(), Arc::clone(&reloader), metrics)
         .map_err(Exit::Missing)?;
-    ports.serve(handle.clone(), Arc::clone(&reloader), metrics).map_err(Exit::Missing)?;
     tokio::spawn(watch_files(handle.clone(), Arc::clone(&reloader)));
     if let Some(predecessor) = predecessor {
         let handle = handle.clone();
@@ -219,7 +290,9 @@ async fn serve(
                 }
                 return match (ended, asked_to_stop) {
                     (Ok(DaemonEnd::Succeeded), _) | (Ok(DaemonEnd::Stopped), true) => Ok(()),
-                    (Ok(DaemonEnd::Stopped), false) => Err(Exit::Missing("the daemon stopped unexpectedly; its log says why".to_owned())),
+                    (Ok(DaemonEnd::Stopped), false) => Err(Exit::Missing(
+                        "the daemon stopped unexpectedly; its log says why".to_owned(),
+                    )),
                     (Err(why), _) => Err(Exit::Missing(format!("the daemon panicked: {why}"))),
                 };
             }
@@ -233,7 +306,11 @@ async fn serve(
                 tokio::spawn(async move { reloader.upgrade(UPGRADE_WAIT_DEFAULT).await });
             }
             Some(()) = terminate.recv() => {
-                delay_ends = if asked_to_stop { None } else { delay_stop(&handle, systemd) };
+                delay_ends = if asked_to_stop {
+                    None
+                } else {
+                    delay_stop(&handle, systemd)
+                };
                 asked_to_stop = true;
                 if delay_ends.is_none() {
                     handle.stop().await;
@@ -272,7 +349,8 @@ async fn watch_files(handle: Handle, reloader: Arc<Reloader>) {
     });
 }
 
-/// Reports that the daemon stops, and returns the end of `dns.shutdown_delay`; `None` if there is nothing to wait for.
+/// Reports that the daemon stops, and returns the end of `dns.shutdown_delay`; `None` if there is
+/// nothing to wait for.
 fn delay_stop(handle: &Handle, systemd: Systemd) -> Option<Pin<Box<Sleep>>> {
     let delay = handle.config().dns_options.shutdown_delay;
     if delay.is_zero() || !handle.is_serving() {
@@ -291,8 +369,14 @@ fn delay_stop(handle: &Handle, systemd: Systemd) -> Option<Pin<Box<Sleep>>> {
 /// Copies of all sockets, for a process that takes over later.
 fn succession(sockets: Option<&Sockets>, ports: &Ports) -> io::Result<Succession> {
     let mut descriptors = sockets.map_or(Ok(Vec::new()), Sockets::descriptors)?;
-    for listener in
-        [&ports.http, &ports.api, &ports.serving.http, &ports.serving.agent_check].into_iter().flatten()
+    for listener in [
+        &ports.http,
+        &ports.api,
+        &ports.serving.http,
+        &ports.serving.agent_check,
+    ]
+    .into_iter()
+    .flatten()
     {
         descriptors.push(listener.as_fd().try_clone_to_owned()?);
     }
@@ -305,7 +389,10 @@ async fn wait_for_store(common: Common, mut predecessor: Predecessor) -> Result<
         if !Predecessor::waits_for_stages() {
             upgrade::wait_as_successor(&common)?;
         }
-        predecessor.give_way().map(|()| predecessor).map_err(Exit::Missing)
+        predecessor
+            .give_way()
+            .map(|()| predecessor)
+            .map_err(Exit::Missing)
     });
     waited.await.map_err(|why| Exit::Missing(why.to_string()))?
 }

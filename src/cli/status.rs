@@ -18,17 +18,31 @@ pub(super) fn run(common: &Common, filter: &Filter) -> Done {
     keep_team(&mut listed, filter.team.as_deref())?;
     match common.output {
         Output::Json => print_json(&listed),
-        Output::Text => print(&pasted(common, &show_status(&status, &listed, &work(common)?, filter))),
+        Output::Text => print(&pasted(
+            common,
+            &show_status(&status, &listed, &work(common)?, filter),
+        )),
     }
-    let unfit: Vec<_> = status.regions.iter().filter(|region| !region.health.serves()).collect();
-    if unfit.is_empty() { Ok(()) } else { Err(Exit::No(String::new())) }
+    let unfit: Vec<_> = status
+        .regions
+        .iter()
+        .filter(|region| !region.health.serves())
+        .collect();
+    if unfit.is_empty() {
+        Ok(())
+    } else {
+        Err(Exit::No(String::new()))
+    }
 }
 
 /// Executions and obligations. Both outlive a reload that removes their workflow or region.
 type Work = (Vec<ExecutionView>, Vec<ObligationView>);
 
 fn work(common: &Common) -> Result<Work, Exit> {
-    Ok((client::get(common, "/v1/executions", &[])?, client::get(common, "/v1/obligations", &[])?))
+    Ok((
+        client::get(common, "/v1/executions", &[])?,
+        client::get(common, "/v1/obligations", &[])?,
+    ))
 }
 
 fn show_status(
@@ -45,7 +59,8 @@ fn show_status(
         status.generation,
         match &status.shared_state {
             _ if !status.serving => paint("not serving", Paint::Warn, colour),
-            Some(Knowledge::None(_)) => paint("serving without the shared state", Paint::Bad, colour),
+            Some(Knowledge::None(_)) =>
+                paint("serving without the shared state", Paint::Bad, colour),
             Some(Knowledge::Older(_)) => paint("serving from its own copy", Paint::Warn, colour),
             Some(Knowledge::Current) | None => paint("serving", Paint::Good, colour),
         },
@@ -53,12 +68,19 @@ fn show_status(
     );
     let problems = status_problems::summary(status, executions, obligations);
     let under_way = super::workflow::under_way(executions);
-    out.push_str(if problems.is_empty() && under_way.is_empty() { "no problems\n" } else { &problems });
+    out.push_str(if problems.is_empty() && under_way.is_empty() {
+        "no problems\n"
+    } else {
+        &problems
+    });
     out.push_str(&paint(&under_way, Paint::Warn, colour));
     out.push_str(&shared_store(status));
     let tables = tables(listed, filter.is_set());
     if tables.is_empty() && !filter.names.is_empty() {
-        out.push_str(&format!("\nno entry matches {}\n", filter.names.join(" or ")));
+        out.push_str(&format!(
+            "\nno entry matches {}\n",
+            filter.names.join(" or ")
+        ));
     }
     out + &tables
 }

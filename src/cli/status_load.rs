@@ -8,7 +8,10 @@ use super::text::{Paint, Table, painted};
 
 /// `None` if no region has `load`.
 pub(super) fn table(status: &Status) -> Option<Table> {
-    let loads = status.regions.iter().filter_map(|region| Some((region, region.load.as_ref()?)));
+    let loads = status
+        .regions
+        .iter()
+        .filter_map(|region| Some((region, region.load.as_ref()?)));
     let percent = |fraction: f64| format!("{:.0} %", 100.0 * fraction);
     let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let rows = loads.map(|(region, load)| {
@@ -23,9 +26,14 @@ pub(super) fn table(status: &Status) -> Option<Table> {
             _ => Paint::Plain,
         };
         let steering = region.steering.iter().flat_map(SteeringView::describe);
-        let error = load.error.iter().map(|error| format!("last error: {error}"));
-        let remarks: Vec<_> =
-            steering.chain(load.drain.iter().map(ToString::to_string)).chain(error).collect();
+        let error = load
+            .error
+            .iter()
+            .map(|error| format!("last error: {error}"));
+        let remarks: Vec<_> = steering
+            .chain(load.drain.iter().map(ToString::to_string))
+            .chain(error)
+            .collect();
         vec![
             region.name.as_str().into(),
             value,
@@ -37,7 +45,15 @@ pub(super) fn table(status: &Status) -> Option<Table> {
         ]
     });
     let rows: Vec<_> = rows.collect();
-    let header = &["REGION", "LOAD", "CAPACITY", "UTILISATION", "TARGET", "AGE", "REMARKS"];
+    let header = &[
+        "REGION",
+        "LOAD",
+        "CAPACITY",
+        "UTILISATION",
+        "TARGET",
+        "AGE",
+        "REMARKS",
+    ];
     (!rows.is_empty()).then(|| Table::new(header, rows))
 }
 
@@ -45,9 +61,19 @@ pub(super) fn table(status: &Status) -> Option<Table> {
 pub(super) fn forecasts(status: &Status) -> Option<Table> {
     let rows = status.regions.iter().filter_map(|region| {
         let forecast = region.forecast.as_ref()?;
-        let verdict =
-            painted(forecast.verdict(), if forecast.overloads() { Paint::Warn } else { Paint::Plain });
-        Some(vec![region.name.as_str().into(), verdict, forecast.describe_destinations().into()])
+        let verdict = painted(
+            forecast.verdict(),
+            if forecast.overloads() {
+                Paint::Warn
+            } else {
+                Paint::Plain
+            },
+        );
+        Some(vec![
+            region.name.as_str().into(),
+            verdict,
+            forecast.describe_destinations().into(),
+        ])
     });
     let rows: Vec<_> = rows.collect();
     (!rows.is_empty()).then(|| Table::new(&["IF LOST", "FORECAST", "LOAD AFTERWARDS"], rows))

@@ -7,7 +7,8 @@ use pointsman_report::problems::Entry as _;
 use super::status_tables::{ROWS_MAX, severity_paint};
 use super::text::{Paint, Table, ago, painted};
 
-/// One row for each pool, the worst first. A lost region fails all its pools, so even rows with a problem are limited.
+/// One row for each pool, the worst first. A lost region fails all its pools, so even rows with a
+/// problem are limited.
 pub(super) fn pools(status: &Status, in_full: bool) -> Option<Table> {
     let mut pools = Vec::from_iter(&status.pools);
     pools.sort_by_key(|pool| (!pool.has_problem(), pool.severity()));
@@ -17,7 +18,8 @@ pub(super) fn pools(status: &Status, in_full: bool) -> Option<Table> {
         let more = rest.len();
         let problems = rest.iter().filter(|pool| pool.has_problem()).count();
         notes = format!(
-            "… and {more} more, {problems} with a problem; `status NAME` or `--output json` lists them\n"
+            "… and {more} more, {problems} with a problem; `status NAME` or `--output json` lists \
+             them\n"
         );
     }
     let rows = pools.iter().map(|pool| {
@@ -37,10 +39,17 @@ pub(super) fn pools(status: &Status, in_full: bool) -> Option<Table> {
 fn describe(pool: &PoolView) -> String {
     let states = AddressState::NOTABLE.into_iter().filter_map(|state| {
         let first = pool.in_state(state).next()?;
-        let addresses: Vec<_> = pool.in_state(state).map(|it| it.address.to_string()).collect();
+        let addresses: Vec<_> = pool
+            .in_state(state)
+            .map(|it| it.address.to_string())
+            .collect();
         let has_one_cause =
             state != AddressState::Drained && pool.in_state(state).all(|it| it.why == first.why);
-        let why = if has_one_cause { format!(" ({})", first.why) } else { String::new() };
+        let why = if has_one_cause {
+            format!(" ({})", first.why)
+        } else {
+            String::new()
+        };
         Some(format!("{}: {}{why}", state.as_str(), listed(&addresses)))
     });
     let short = pool.below_minimum.then(|| "below its minimum".to_owned());
@@ -56,12 +65,21 @@ pub(super) fn drains(status: &Status) -> Option<Table> {
             drain.reason.as_str().into(),
         ]
     });
-    (!status.part_drains.is_empty()).then(|| Table::new(&["DRAINED", "ENDS IN", "BY", "WHY"], rows.collect()))
+    (!status.part_drains.is_empty())
+        .then(|| Table::new(&["DRAINED", "ENDS IN", "BY", "WHY"], rows.collect()))
 }
 
 /// A pool of one service with all its addresses, for `explain`.
 pub(super) fn addresses(pool: &PoolView) -> String {
-    let PoolView { name, region, total, usable, at_least, answer_at_most, .. } = pool;
+    let PoolView {
+        name,
+        region,
+        total,
+        usable,
+        at_least,
+        answer_at_most,
+        ..
+    } = pool;
     let rows = pool.addresses.iter().map(|it| {
         let paint = match it.state {
             AddressState::Healthy => Paint::Good,
@@ -70,17 +88,27 @@ pub(super) fn addresses(pool: &PoolView) -> String {
         };
         vec![
             it.address.to_string().into(),
-            if it.answered == Some(true) { painted("yes", Paint::Good) } else { painted("no", Paint::Dim) },
+            if it.answered == Some(true) {
+                painted("yes", Paint::Good)
+            } else {
+                painted("no", Paint::Dim)
+            },
             painted(it.state.as_str(), paint),
             it.weight.to_string().into(),
             it.why.as_str().into(),
         ]
     });
-    let table = Table::new(&["ADDRESS", "ANSWERED", "STATE", "WEIGHT", "WHY"], rows.collect());
+    let table = Table::new(
+        &["ADDRESS", "ANSWERED", "STATE", "WEIGHT", "WHY"],
+        rows.collect(),
+    );
     let limit = if answer_at_most < total {
         format!(", at most {answer_at_most} in one answer")
     } else {
         String::new()
     };
-    format!("pool {name} in {region}: {usable} of {total} usable, at least {at_least} needed{limit}\n{table}")
+    format!(
+        "pool {name} in {region}: {usable} of {total} usable, at least {at_least} needed{limit}\n\
+         {table}"
+    )
 }

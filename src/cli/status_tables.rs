@@ -22,7 +22,10 @@ pub(super) const ROWS_MAX: usize = 50;
 
 /// All tables that have rows, each after an empty line. `in_full`: leaves no row out.
 pub(super) fn tables(status: &Status, in_full: bool) -> String {
-    titled(status, in_full).iter().flat_map(|(_, table)| ["\n".to_owned(), table.to_string()]).collect()
+    titled(status, in_full)
+        .iter()
+        .flat_map(|(_, table)| ["\n".to_owned(), table.to_string()])
+        .collect()
 }
 
 /// All tables that have rows, each with its title.
@@ -32,19 +35,29 @@ pub(super) fn titled(status: &Status, in_full: bool) -> Vec<(&'static str, Table
         super::status_load::table(status).map(|table| ("Load", table)),
         super::status_load::forecasts(status).map(|table| ("Forecast", table)),
         (!status.sites.is_empty()).then(|| ("Sites", sites(status))),
-        all_checks(status).next().map(|_| ("Checks", checks(status, in_full))),
+        all_checks(status)
+            .next()
+            .map(|_| ("Checks", checks(status, in_full))),
         super::status_pools::pools(status, in_full).map(|table| ("Pools", table)),
         super::status_pools::drains(status).map(|table| ("Drains", table)),
         (!status.groups.is_empty()).then(|| ("Clusters", groups(status, in_full))),
         (!status.protection.is_empty()).then(|| ("Databases", protection(status, in_full))),
         kept_copies(status).map(|table| ("Kept copies", table)),
         (!status.services.is_empty()).then(|| ("Services", services(status, in_full))),
-        (!status.aliases.is_empty()).then(|| ("Aliases", aliases(&status.aliases, status.at, in_full))),
+        (!status.aliases.is_empty())
+            .then(|| ("Aliases", aliases(&status.aliases, status.at, in_full))),
         (!status.workflows.is_empty()).then(|| ("Workflows", workflows(status, in_full))),
         (!status.zones.is_empty()).then(|| ("Zones", zones(status))),
-        (!status.signed_zones.is_empty())
-            .then(|| ("DNSSEC", super::keys::show_zones(&status.signed_zones, status.at, true))),
-        status.geo.as_ref().map(|geo| ("Geo", databases(geo, status.at))),
+        (!status.signed_zones.is_empty()).then(|| {
+            (
+                "DNSSEC",
+                super::keys::show_zones(&status.signed_zones, status.at, true),
+            )
+        }),
+        status
+            .geo
+            .as_ref()
+            .map(|geo| ("Geo", databases(geo, status.at))),
     ];
     tables.into_iter().flatten().collect()
 }
@@ -61,11 +74,19 @@ fn shortened<'a, T: Entry>(
         return (entries, String::new());
     }
     let count = entries.split_off(shown).len();
-    let which = if shown == 0 { format!("{count} {plural}") } else { format!("… and {count} more") };
-    (entries, format!("{which} without a problem; `status NAME` or `--output json` lists them\n"))
+    let which = if shown == 0 {
+        format!("{count} {plural}")
+    } else {
+        format!("… and {count} more")
+    };
+    (
+        entries,
+        format!("{which} without a problem; `status NAME` or `--output json` lists them\n"),
+    )
 }
 
-/// The sites that share a store: which one leads, which are away, and how they differ from this site.
+/// The sites that share a store: which one leads, which are away, and how they differ from this
+/// site.
 fn sites(status: &Status) -> Table {
     let rows: Vec<_> = problems_first(&status.sites)
         .iter()
@@ -76,15 +97,24 @@ fn sites(status: &Status) -> Table {
                 (false, _) => ("away", Paint::Bad),
                 (true, false) if site.is_witness => ("witness", Paint::Good),
                 (true, false) => ("not serving", Paint::Warn),
-                (true, true) if site.anycast == Some(AdviceCause::NoSharedState) => ("no state", Paint::Bad),
+                (true, true) if site.anycast == Some(AdviceCause::NoSharedState) => {
+                    ("no state", Paint::Bad)
+                }
                 (true, true) if site.leads => ("leads", Paint::Good),
                 (true, true) => ("serves", Paint::Good),
             };
-            let since = site.away_since.map(|since| format!("no contact for {}", ago(since, status.at)));
+            let since = site
+                .away_since
+                .map(|since| format!("no contact for {}", ago(since, status.at)));
             let blind = site.blind.as_ref().map(|why| format!("blind: {why}"));
-            let anycast =
-                site.anycast.filter(|cause| cause.is_notable()).map(|it| format!("it {}", it.describe()));
-            let lies = site.region.as_ref().map(|region| format!("in region {region}"));
+            let anycast = site
+                .anycast
+                .filter(|cause| cause.is_notable())
+                .map(|it| format!("it {}", it.describe()));
+            let lies = site
+                .region
+                .as_ref()
+                .map(|region| format!("in region {region}"));
             let description: Vec<String> = since
                 .into_iter()
                 .chain(anycast)
@@ -95,18 +125,26 @@ fn sites(status: &Status) -> Table {
             vec![
                 site.name.as_str().into(),
                 painted(state, colour),
-                site.table.map_or("-".to_owned(), |table| table.to_string()).into(),
+                site.table
+                    .map_or("-".to_owned(), |table| table.to_string())
+                    .into(),
                 site.config.as_deref().unwrap_or("-").into(),
                 description.join(" · ").into(),
             ]
         })
         .collect();
-    Table::new(&["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"], rows)
+    Table::new(
+        &["SITE", "STATE", "TABLE", "CONFIGURATION", "REMARKS"],
+        rows,
+    )
 }
 
 /// The size of etcd, and the copies that an operator can choose from if it has lost shared state.
 pub(super) fn shared_store(status: &Status) -> String {
-    store_usage(status) + &store_copies(status).map(|copies| format!("\n{copies}")).unwrap_or_default()
+    store_usage(status)
+        + &store_copies(status)
+            .map(|copies| format!("\n{copies}"))
+            .unwrap_or_default()
 }
 
 pub(super) fn store_usage(status: &Status) -> String {
@@ -114,8 +152,16 @@ pub(super) fn store_usage(status: &Status) -> String {
     if let Some(usage) = status.store_usage {
         let used = usage.bytes as f64;
         let quota = usage.quota_or_default() as f64;
-        let kind = if usage.quota.is_some() { "its quota" } else { "the default quota" };
-        let history = if usage.compacted { "" } else { "; its history has never been compacted" };
+        let kind = if usage.quota.is_some() {
+            "its quota"
+        } else {
+            "the default quota"
+        };
+        let history = if usage.compacted {
+            ""
+        } else {
+            "; its history has never been compacted"
+        };
         let mebibytes = f64::from(1 << 20);
         out = format!(
             "etcd uses {:.1} MiB, {:.0} % of {kind}{history}\n",
@@ -128,9 +174,16 @@ pub(super) fn store_usage(status: &Status) -> String {
 
 pub(super) fn store_copies(status: &Status) -> Option<Table> {
     let store = status.store_behind.as_deref()?;
-    let sites =
-        status.sites.iter().map(|site| (site.name.as_str(), site.copy.as_deref().unwrap_or("not reported")));
-    let rows = sites.chain([("(etcd)", store)]).map(|(of, has)| vec![of.into(), has.into()]).collect();
+    let sites = status.sites.iter().map(|site| {
+        (
+            site.name.as_str(),
+            site.copy.as_deref().unwrap_or("not reported"),
+        )
+    });
+    let rows = sites
+        .chain([("(etcd)", store)])
+        .map(|(of, has)| vec![of.into(), has.into()])
+        .collect();
     Some(Table::new(&["COPY", "CONTENT"], rows))
 }
 
@@ -139,8 +192,16 @@ fn databases(geo: &GeoView, now: Timestamp) -> Table {
         vec![
             database.file.as_str().into(),
             database.kind.as_str().into(),
-            database.built.map_or("-".to_owned(), |built| built.strftime("%Y-%m-%d").to_string()).into(),
-            database.built.map_or("-".to_owned(), |built| ago(built, now)).into(),
+            database
+                .built
+                .map_or("-".to_owned(), |built| {
+                    built.strftime("%Y-%m-%d").to_string()
+                })
+                .into(),
+            database
+                .built
+                .map_or("-".to_owned(), |built| ago(built, now))
+                .into(),
             database.networks.to_string().into(),
         ]
     };
@@ -157,9 +218,14 @@ fn zones(status: &Status) -> Table {
                 (None, true) => format!("allowed, {} older versions known", zone.steps),
                 (None, false) => "not allowed".to_owned(),
             };
-            [text::both_ways(&zone.name), zone.serial.to_string(), zone.records.to_string(), transfers]
-                .map(|description| description.as_str().into())
-                .into()
+            [
+                text::both_ways(&zone.name),
+                zone.serial.to_string(),
+                zone.records.to_string(),
+                transfers,
+            ]
+            .map(|description| description.as_str().into())
+            .into()
         })
         .collect();
     let mut out = String::new();
@@ -167,7 +233,8 @@ fn zones(status: &Status) -> Table {
         let name = &zone.name;
         let sets = zone.updated;
         out.push_str(&format!(
-            "{name} has {sets} record sets from dynamic updates; `pointsman zone export {name}` shows them\n"
+            "{name} has {sets} record sets from dynamic updates; `pointsman zone export {name}` \
+             shows them\n"
         ));
     }
     Table::new(&["ZONE", "SERIAL", "RECORDS", "TRANSFERS"], rows).with_notes(out)
@@ -186,7 +253,11 @@ fn regions(status: &Status) -> Table {
                 why.push_str(" (from before the daemon's start, not measured since)");
             }
             let agrees = |together: &&String| together.starts_with(&format!("{}:", region.health));
-            if let Some(together) = region.together.as_ref().filter(|together| !agrees(together)) {
+            if let Some(together) = region
+                .together
+                .as_ref()
+                .filter(|together| !agrees(together))
+            {
                 why.push_str(&format!(" · the sites together: {together}"));
             }
             if let Some(duty) = &region.duty_why {
@@ -200,10 +271,17 @@ fn regions(status: &Status) -> Table {
             vec![
                 region.name.as_str().into(),
                 painted(health, paint),
-                region.since.map_or("-".to_owned(), |since| ago(since, status.at)).into(),
+                region
+                    .since
+                    .map_or("-".to_owned(), |since| ago(since, status.at))
+                    .into(),
                 painted(
                     region.duty.as_str(),
-                    if region.duty == Duty::Active { Paint::Plain } else { Paint::Warn },
+                    if region.duty == Duty::Active {
+                        Paint::Plain
+                    } else {
+                        Paint::Warn
+                    },
                 ),
                 why.into(),
             ]
@@ -250,7 +328,11 @@ fn groups(status: &Status, in_full: bool) -> Table {
         let (voters, margin) = match &group.evidence {
             Some(evidence) => {
                 let measured = group.standing.is_some_and(Standing::is_measured);
-                let margin = if measured { evidence.margin.to_string() } else { "-".to_owned() };
+                let margin = if measured {
+                    evidence.margin.to_string()
+                } else {
+                    "-".to_owned()
+                };
                 (format!("{}/{}", evidence.reached, evidence.voters), margin)
             }
             None => ("-".to_owned(), "-".to_owned()),
@@ -265,26 +347,54 @@ fn groups(status: &Status, in_full: bool) -> Table {
             parts(group.evidence.as_ref()).into(),
             group.reason.as_str().into(),
         ]);
-        // Each voter's report matters when something is wrong. While all is well it is only in the JSON
-        // output.
+        // Each voter's report matters when something is wrong. While all is well it is only in the
+        // JSON output.
         let reports = group.evidence.iter().flat_map(|evidence| &evidence.told);
         if group.standing != Some(Standing::Quorum) {
             rows.extend(reports.map(|report| {
-                part_of_group(&report.voter, report.says.as_str().into(), describe_report(report))
+                part_of_group(
+                    &report.voter,
+                    report.says.as_str().into(),
+                    describe_report(report),
+                )
             }));
         }
-        if let Some(proof) = group.proof.as_ref().filter(|proof| !proof.reason.is_empty()) {
-            rows.push(part_of_group("", "".into(), format!("proof: {}", proof.reason)));
+        if let Some(proof) = group
+            .proof
+            .as_ref()
+            .filter(|proof| !proof.reason.is_empty())
+        {
+            rows.push(part_of_group(
+                "",
+                "".into(),
+                format!("proof: {}", proof.reason),
+            ));
         }
         let is_detailed = in_full || status.groups.len() <= 2 || group.has_problem();
         if is_detailed {
             rows.extend(group.regions.iter().map(|(region, standing, reason)| {
-                part_of_group(region, painted(standing.as_str(), standing_paint(*standing)), reason.clone())
+                part_of_group(
+                    region,
+                    painted(standing.as_str(), standing_paint(*standing)),
+                    reason.clone(),
+                )
             }));
         }
     }
-    Table::new(&["CLUSTER", "KIND", "STANDING", "VOTERS", "MARGIN", "PROOF", "PARTS LOST", "WHY"], rows)
-        .with_notes(left_out)
+    Table::new(
+        &[
+            "CLUSTER",
+            "KIND",
+            "STANDING",
+            "VOTERS",
+            "MARGIN",
+            "PROOF",
+            "PARTS LOST",
+            "WHY",
+        ],
+        rows,
+    )
+    .with_notes(left_out)
 }
 
 /// Whether each database could survive the loss of its writer's region.
@@ -298,8 +408,15 @@ fn protection(status: &Status, in_full: bool) -> Table {
                 Some(false) => painted("no", Paint::Warn),
                 None => painted("unknown", Paint::Warn),
             };
-            let span = view.since.map_or("-".to_owned(), |since| ago(since, status.at));
-            vec![view.cluster.as_str().into(), protected, span.into(), view.why.as_str().into()]
+            let span = view
+                .since
+                .map_or("-".to_owned(), |since| ago(since, status.at));
+            vec![
+                view.cluster.as_str().into(),
+                protected,
+                span.into(),
+                view.why.as_str().into(),
+            ]
         })
         .collect();
     Table::new(&["DATABASE", "PROTECTED", "FOR", "WHY"], rows).with_notes(left_out)
@@ -308,8 +425,9 @@ fn protection(status: &Status, in_full: bool) -> Table {
 /// The old data that rejoins have set aside, as of the last readiness test.
 fn kept_copies(status: &Status) -> Option<Table> {
     let findings = status.readiness.iter().flat_map(|ready| &ready.findings);
-    let copies: std::collections::BTreeSet<_> =
-        findings.filter_map(|finding| finding.kept.as_deref()).collect();
+    let copies: std::collections::BTreeSet<_> = findings
+        .filter_map(|finding| finding.kept.as_deref())
+        .collect();
     let rows = copies.iter().map(|copy| {
         let removed = match copy.expires {
             Some(at) => format!("by {}", at.strftime("%Y-%m-%d %H:%M UTC")).into(),
@@ -317,26 +435,50 @@ fn kept_copies(status: &Status) -> Option<Table> {
         };
         let size = Lag::Bytes(copy.bytes).to_string();
         let contents = copy.contents.as_deref().unwrap_or("nothing");
-        vec![copy.server.as_str().into(), copy.path.as_str().into(), size.into(), removed, contents.into()]
+        vec![
+            copy.server.as_str().into(),
+            copy.path.as_str().into(),
+            size.into(),
+            removed,
+            contents.into(),
+        ]
     });
-    (!copies.is_empty())
-        .then(|| Table::new(&["SERVER", "KEPT COPY", "SIZE", "REMOVED", "ONLY THERE"], rows.collect()))
+    (!copies.is_empty()).then(|| {
+        Table::new(
+            &["SERVER", "KEPT COPY", "SIZE", "REMOVED", "ONLY THERE"],
+            rows.collect(),
+        )
+    })
 }
 
 /// A row below that of a group, for one of its voters or regions.
 fn part_of_group(name: &str, says: Cell, description: String) -> Vec<Cell> {
     let nothing = || Cell::from("");
     let name = format!("  {name}").into();
-    vec![name, nothing(), says, nothing(), nothing(), nothing(), nothing(), description.into()]
+    vec![
+        name,
+        nothing(),
+        says,
+        nothing(),
+        nothing(),
+        nothing(),
+        nothing(),
+        description.into(),
+    ]
 }
 
 /// Result of the last request that needed a quorum.
 fn proof(proof: Option<&ProofView>) -> Cell {
     match proof {
         None => "-".into(),
-        Some(proof) => {
-            painted(&proof.result, if proof.result == "passed" { Paint::Plain } else { Paint::Warn })
-        }
+        Some(proof) => painted(
+            &proof.result,
+            if proof.result == "passed" {
+                Paint::Plain
+            } else {
+                Paint::Warn
+            },
+        ),
     }
 }
 
@@ -370,15 +512,19 @@ impl Entry for Judged<'_> {
 fn services(status: &Status, in_full: bool) -> Table {
     let regions = Regions::new(&status.regions);
     let services = status.services.iter();
-    let services: Vec<_> =
-        services.map(|service| Judged(service, Routing::of(service, &regions).severity())).collect();
+    let services: Vec<_> = services
+        .map(|service| Judged(service, Routing::of(service, &regions).severity()))
+        .collect();
     let (services, left_out) = shortened(&services, "services", in_full);
     let rows: Vec<_> = services
         .iter()
         .map(|Judged(service, severity)| {
             vec![
                 service.name.as_str().into(),
-                painted(describe_answers(&service.answers), severity.map_or(Paint::Plain, severity_paint)),
+                painted(
+                    describe_answers(&service.answers),
+                    severity.map_or(Paint::Plain, severity_paint),
+                ),
                 format!("{} s", service.ttl).into(),
                 switched_by_name(service.switched_by).into(),
                 service.rule.as_str().into(),
@@ -407,13 +553,24 @@ pub(super) fn aliases(views: &[AliasView], now: Timestamp, in_full: bool) -> Tab
             vec![
                 text::both_ways(&view.target).into(),
                 painted(view.state.as_str(), paint),
-                view.since.map_or("-".to_owned(), |since| ago(since, now)).into(),
-                if addresses.is_empty() { "-".to_owned() } else { addresses.join(" ") }.into(),
+                view.since
+                    .map_or("-".to_owned(), |since| ago(since, now))
+                    .into(),
+                if addresses.is_empty() {
+                    "-".to_owned()
+                } else {
+                    addresses.join(" ")
+                }
+                .into(),
                 description.into(),
             ]
         })
         .collect();
-    Table::new(&["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"], rows).with_notes(left_out)
+    Table::new(
+        &["ALIAS TARGET", "STATE", "FOR", "ADDRESSES", "ANSWERED FOR"],
+        rows,
+    )
+    .with_notes(left_out)
 }
 
 fn workflows(status: &Status, in_full: bool) -> Table {
@@ -428,17 +585,34 @@ fn workflows(status: &Status, in_full: bool) -> Table {
             };
             vec![
                 workflow.name.as_str().into(),
-                workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
+                workflow
+                    .trigger
+                    .as_deref()
+                    .unwrap_or("an operator starts it")
+                    .into(),
                 painted(workflow.state.as_str(), paint),
                 workflow.rehearsal.as_ref().map_or_else(
                     || "-".into(),
-                    |it| painted(it.summary(), if it.is_broken() { Paint::Bad } else { Paint::Plain }),
+                    |it| {
+                        painted(
+                            it.summary(),
+                            if it.is_broken() {
+                                Paint::Bad
+                            } else {
+                                Paint::Plain
+                            },
+                        )
+                    },
                 ),
                 workflow.description.as_str().into(),
             ]
         })
         .collect();
-    Table::new(&["WORKFLOW", "STARTED WHEN", "STATE", "NEXT OUTAGE", "WHY"], rows).with_notes(left_out)
+    Table::new(
+        &["WORKFLOW", "STARTED WHEN", "STATE", "NEXT OUTAGE", "WHY"],
+        rows,
+    )
+    .with_notes(left_out)
 }
 
 pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {
@@ -449,7 +623,11 @@ pub(super) fn describe_answers(answers: &[(String, Option<u32>)]) -> String {
             _ => region.clone(),
         })
         .collect();
-    if description.is_empty() { "nothing".to_owned() } else { description.join(" + ") }
+    if description.is_empty() {
+        "nothing".to_owned()
+    } else {
+        description.join(" + ")
+    }
 }
 
 pub(super) fn switched_by_name(switched_by: SwitchedBy) -> &'static str {

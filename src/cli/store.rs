@@ -9,8 +9,10 @@ use super::order;
 pub(super) fn run(common: &Common, command: StoreCommand) -> Done {
     match command {
         StoreCommand::StartEmpty { why } => order::give(common, why, OrderKind::StartEmpty),
-        StoreCommand::Adopt { from, why } => {
-            order::give(common, why, from.map_or(OrderKind::Adopt, |site| OrderKind::AdoptCopy { site }))
-        }
+        StoreCommand::Adopt { from, why } => order::give(
+            common,
+            why,
+            from.map_or(OrderKind::Adopt, |site| OrderKind::AdoptCopy { site }),
+        ),
     }
 }

@@ -27,7 +27,11 @@ pub(super) fn systemctl(arguments: &[&str]) -> Result<String, String> {
     if output.status.success() {
         Ok(text(&output.stdout))
     } else {
-        Err(format!("`systemctl {}` failed: {}", arguments.join(" "), text(&output.stderr)))
+        Err(format!(
+            "`systemctl {}` failed: {}",
+            arguments.join(" "),
+            text(&output.stderr)
+        ))
     }
 }
 
@@ -39,7 +43,11 @@ pub(super) fn property(unit: &str, name: &str) -> Result<String, String> {
 /// The innermost service that contains the process.
 pub(super) fn unit_of(process: &ServerProcess) -> Option<String> {
     let group = process.control_group()?;
-    group.iter().filter_map(|it| it.to_str()).rfind(|it| it.ends_with(".service")).map(str::to_owned)
+    group
+        .iter()
+        .filter_map(|it| it.to_str())
+        .rfind(|it| it.ends_with(".service"))
+        .map(str::to_owned)
 }
 
 pub(super) fn is_main_process(unit: &str, process: &ServerProcess) -> bool {
@@ -52,21 +60,35 @@ pub(super) fn write_public(path: &Path, text: &str) -> Result<(), String> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         fs::write(path, text)?;
         fs::set_permissions(path, Permissions::from_mode(0o644))?;
-        // After a power cut, a server without its guard's drop-in would start although it was replaced.
+        // After a power cut, a server without its guard's drop-in would start although it was
+        // replaced.
         fs::File::open(path)?.sync_all()
     };
-    write().map_err(|why| format!("cannot write {}: {why}; run this command as root", path.display()))
+    write().map_err(|why| {
+        format!(
+            "cannot write {}: {why}; run this command as root",
+            path.display()
+        )
+    })
 }
 
-/// The package enables the daemon, which would take a site's name from the copied configuration at its next start.
+/// The package enables the daemon, which would take a site's name from the copied configuration at
+/// its next start.
 pub(super) fn ensure_no_second_site(common: &Common, config: &Config) -> Result<(), String> {
-    if common.config != Path::new(CONFIG) || property("pointsman.service", "UnitFileState")? != "enabled" {
+    if common.config != Path::new(CONFIG)
+        || property("pointsman.service", "UnitFileState")? != "enabled"
+    {
         return Ok(());
     }
     match client::get::<Status>(&common.local(), "/v1/status", &[]) {
-        Ok(status) if status.site == config.site.name || config.sites.contains(&status.site) => Ok(()),
-        _ => Err("at its next start, pointsman.service would run as a site on this host. Run `systemctl disable --now \
-                  pointsman`; or, if this host is a site, restart that service".to_owned()),
+        Ok(status) if status.site == config.site.name || config.sites.contains(&status.site) => {
+            Ok(())
+        }
+        _ => Err(
+            "at its next start, pointsman.service would run as a site on this host. Run \
+             `systemctl disable --now pointsman`; or, if this host is a site, restart that service"
+                .to_owned(),
+        ),
     }
 }
 
@@ -80,6 +102,18 @@ pub(super) fn quoted(word: &str) -> String {
     if word.chars().all(|c| is_plain(c) || "/=:@".contains(c)) {
         return word.to_owned();
     }
-    let escapes = [('\\', r"\\"), ('"', "\\\""), ('\n', r"\n"), ('\r', r"\r"), ('%', "%%"), ('$', "$$")];
-    format!("\"{}\"", escapes.iter().fold(word.to_owned(), |word, (from, to)| word.replace(*from, to)))
+    let escapes = [
+        ('\\', r"\\"),
+        ('"', "\\\""),
+        ('\n', r"\n"),
+        ('\r', r"\r"),
+        ('%', "%%"),
+        ('$', "$$"),
+    ];
+    format!(
+        "\"{}\"",
+        escapes
+            .iter()
+            .fold(word.to_owned(), |word, (from, to)| word.replace(*from, to))
+    )
 }

@@ -11,8 +11,8 @@ use serde::Serialize;
 use super::args::Output;
 use super::progress;
 
-/// Prints to standard output. Errors are ignored, so that a reader that stops early (`| head`) causes no
-/// panic.
+/// Prints to standard output. Errors are ignored, so that a reader that stops early (`| head`)
+/// causes no panic.
 pub(super) fn print(text: &str) {
     print_raw(&harmless(text, colour(false)));
 }
@@ -38,15 +38,22 @@ pub(super) fn print_message(output: Output, message: &str) {
     }
 }
 
-/// The text with all control characters written out, except line breaks, tabs and, if they are wanted, colours. Much of
-/// what is printed was written by others: reasons, the output of programs, the answers of servers.
+/// The text with all control characters written out, except line breaks, tabs and, if they are
+/// wanted, colours. Much of what is printed was written by others: reasons, the output of programs,
+/// the answers of servers.
 pub(super) fn harmless(text: &str, colours: bool) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(char) = chars.next() {
-        let codes = if colours && char == '\x1b' { chars.as_str().strip_prefix('[') } else { None };
+        let codes = if colours && char == '\x1b' {
+            chars.as_str().strip_prefix('[')
+        } else {
+            None
+        };
         let is_colour = codes.is_some_and(|codes| {
-            codes.trim_start_matches(|char: char| char.is_ascii_digit() || char == ';').starts_with('m')
+            codes
+                .trim_start_matches(|char: char| char.is_ascii_digit() || char == ';')
+                .starts_with('m')
         });
         if is_colour || matches!(char, '\n' | '\t') {
             out.push(char);
@@ -67,7 +74,11 @@ pub(super) fn complain(message: &str) {
 
 /// Whether standard output, or standard error, may be coloured.
 pub(super) fn colour(error: bool) -> bool {
-    let terminal = if error { std::io::stderr().is_terminal() } else { std::io::stdout().is_terminal() };
+    let terminal = if error {
+        std::io::stderr().is_terminal()
+    } else {
+        std::io::stdout().is_terminal()
+    };
     terminal && std::env::var_os("NO_COLOR").is_none()
 }
 
@@ -91,12 +102,18 @@ pub(super) struct Cell {
 
 impl<T: Into<String>> From<T> for Cell {
     fn from(text: T) -> Self {
-        Self { text: text.into(), paint: Paint::Plain }
+        Self {
+            text: text.into(),
+            paint: Paint::Plain,
+        }
     }
 }
 
 pub(super) fn painted(text: impl Into<String>, paint: Paint) -> Cell {
-    Cell { text: text.into(), paint }
+    Cell {
+        text: text.into(),
+        paint,
+    }
 }
 
 /// A table that is not formatted yet, so that `top` can fit it to the window.
@@ -109,7 +126,11 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn new(headings: &'static [&'static str], rows: Vec<Vec<Cell>>) -> Self {
-        Self { headings, rows, notes: String::new() }
+        Self {
+            headings,
+            rows,
+            notes: String::new(),
+        }
     }
 
     pub(super) fn with_notes(self, notes: String) -> Self {
@@ -128,7 +149,10 @@ impl fmt::Display for Table {
 
 /// Formats rows as columns under headings. The last column is not padded.
 pub(super) fn table(headings: &[&str], rows: &[Vec<Cell>]) -> String {
-    let mut widths: Vec<usize> = headings.iter().map(|heading| heading.chars().count()).collect();
+    let mut widths: Vec<usize> = headings
+        .iter()
+        .map(|heading| heading.chars().count())
+        .collect();
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(cell.text.chars().count());
@@ -136,11 +160,18 @@ pub(super) fn table(headings: &[&str], rows: &[Vec<Cell>]) -> String {
     }
     let colour = colour(false);
     let mut out = String::new();
-    let headings: Vec<Cell> = headings.iter().map(|heading| painted(*heading, Paint::Dim)).collect();
+    let headings: Vec<Cell> = headings
+        .iter()
+        .map(|heading| painted(*heading, Paint::Dim))
+        .collect();
     for row in std::iter::once(&headings).chain(rows) {
         let last = row.len().saturating_sub(1);
         for (column, cell) in row.iter().enumerate() {
-            let pad = if column == last { 0 } else { widths[column] - cell.text.chars().count() + 2 };
+            let pad = if column == last {
+                0
+            } else {
+                widths[column] - cell.text.chars().count() + 2
+            };
             out.push_str(&paint(&cell.text, cell.paint, colour));
             out.push_str(&" ".repeat(pad));
         }
@@ -157,7 +188,11 @@ pub(super) fn paint(text: &str, paint: Paint, colour: bool) -> String {
         Paint::Dim => "2",
         Paint::Plain => "",
     };
-    if colour && !code.is_empty() { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
+    if colour && !code.is_empty() {
+        format!("\x1b[{code}m{text}\x1b[0m")
+    } else {
+        text.to_owned()
+    }
 }
 
 /// A number with its noun: `1 zone`, `2 zones`.
@@ -167,13 +202,20 @@ pub(super) fn count(number: usize, noun: &str) -> String {
 
 /// A name as it is queried, followed by its Unicode form if that differs.
 pub(super) fn both_ways(name: &str) -> String {
-    let read = Name::parse(name).ok().and_then(|name| to_unicode(name.as_wire()));
-    read.map_or_else(|| name.to_owned(), |read| format!("{name} ({})", read.trim_end_matches('.')))
+    let read = Name::parse(name)
+        .ok()
+        .and_then(|name| to_unicode(name.as_wire()));
+    read.map_or_else(
+        || name.to_owned(),
+        |read| format!("{name} ({})", read.trim_end_matches('.')),
+    )
 }
 
 /// Time since `then`, in whole seconds or coarser.
 pub(super) fn ago(then: Timestamp, now: Timestamp) -> String {
-    rounded_span(Duration::from_secs(now.duration_since(then).as_secs().max(0).unsigned_abs()))
+    rounded_span(Duration::from_secs(
+        now.duration_since(then).as_secs().max(0).unsigned_abs(),
+    ))
 }
 
 #[cfg(test)]
@@ -182,8 +224,14 @@ mod tests {
 
     #[test]
     fn columns_line_up() {
-        let rows = [vec!["a".into(), "x".into()], vec!["longer".into(), "y".into()]];
-        assert_eq!(table(&["NAME", "WHAT"], &rows), "NAME    WHAT\na       x\nlonger  y\n");
+        let rows = [
+            vec!["a".into(), "x".into()],
+            vec!["longer".into(), "y".into()],
+        ];
+        assert_eq!(
+            table(&["NAME", "WHAT"], &rows),
+            "NAME    WHAT\na       x\nlonger  y\n"
+        );
     }
 
     #[test]

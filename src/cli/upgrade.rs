@@ -1,7 +1,8 @@
 //! `upgrade`: has the daemon hand over to a new process, and reports what the handover waits for.
 //!
-//! A current daemon waits for its running stages itself. Earlier releases interrupt them after 5 s, and a package runs
-//! the new command against the old daemon. So the command and the new process both wait on behalf of such a daemon.
+//! A current daemon waits for its running stages itself. Earlier releases interrupt them after 5 s,
+//! and a package runs the new command against the old daemon. So the command and the new process
+//! both wait on behalf of such a daemon.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
@@ -19,7 +20,8 @@ use super::{client, text};
 const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How often the progress is repeated while it does not change.
 const REPEAT_EVERY: Duration = Duration::from_secs(10);
-/// How long a new process waits for the stages of an earlier release, which kills it 120 s after starting it.
+/// How long a new process waits for the stages of an earlier release, which kills it 120 s after
+/// starting it.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(90);
 
 pub(super) fn run(common: &Common, wait: Duration) -> Done {
@@ -37,8 +39,9 @@ pub(super) fn run(common: &Common, wait: Duration) -> Done {
     Ok(())
 }
 
-/// In a new process that is about to take over from an earlier release: waits until that daemon runs no stage. This
-/// covers SIGUSR2, and stages that have started while this process was preparing.
+/// In a new process that is about to take over from an earlier release: waits until that daemon
+/// runs no stage. This covers SIGUSR2, and stages that have started while this process was
+/// preparing.
 pub(super) fn wait_as_successor(common: &Common) -> Done {
     match wait_for_earlier_release(common, &mut Progress::new(SUCCESSOR_WAIT)) {
         // The configuration may name a new control socket, on which nobody listens yet.
@@ -51,7 +54,11 @@ fn obstacle(common: &Common) -> Result<Option<UpgradeObstacle>, Exit> {
     client::get(common, "/v1/upgrade", &[])
 }
 
-fn request_with_progress(common: &Common, wait: Duration, progress: &mut Progress) -> Result<String, Exit> {
+fn request_with_progress(
+    common: &Common,
+    wait: Duration,
+    progress: &mut Progress,
+) -> Result<String, Exit> {
     let (send, answer) = mpsc::channel();
     std::thread::scope(|scope| {
         scope.spawn(move || drop(send.send(client::upgrade(common, wait))));
@@ -61,7 +68,8 @@ fn request_with_progress(common: &Common, wait: Duration, progress: &mut Progres
                 Err(RecvTimeoutError::Disconnected) => {
                     return Err(Exit::Missing("the request failed".to_owned()));
                 }
-                // Errors are left to the request itself: the socket changes hands during an upgrade.
+                // Errors are left to the request itself: the socket changes hands during an
+                // upgrade.
                 Err(RecvTimeoutError::Timeout) => {
                     if let Ok(Some(obstacle)) = obstacle(common) {
                         progress.show(&obstacle);
@@ -80,7 +88,8 @@ fn wait_for_earlier_release(common: &Common, progress: &mut Progress) -> Done {
     let Status { site } = client::get(common, "/v1/status", &[])?;
     loop {
         let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
-        let Some(obstacle) = UpgradeObstacle::of_stages(RunningStage::of_executions(&executions, &site))
+        let Some(obstacle) =
+            UpgradeObstacle::of_stages(RunningStage::of_executions(&executions, &site))
         else {
             return Ok(());
         };
@@ -92,7 +101,8 @@ fn wait_for_earlier_release(common: &Common, progress: &mut Progress) -> Done {
     }
 }
 
-/// Prints what the upgrade waits for. It uses standard error, because scripts read the result from standard output.
+/// Prints what the upgrade waits for. It uses standard error, because scripts read the result from
+/// standard output.
 struct Progress {
     began: Mono,
     limit: Duration,
@@ -101,16 +111,27 @@ struct Progress {
 
 impl Progress {
     fn new(limit: Duration) -> Self {
-        Self { began: Clock.mono(), limit, shown: None }
+        Self {
+            began: Clock.mono(),
+            limit,
+            shown: None,
+        }
     }
 
     fn show(&mut self, obstacle: &UpgradeObstacle) {
         let now = Clock.mono();
-        if self.shown.as_ref().is_some_and(|(shown, at)| shown == obstacle && now.since(*at) < REPEAT_EVERY) {
+        if self
+            .shown
+            .as_ref()
+            .is_some_and(|(shown, at)| shown == obstacle && now.since(*at) < REPEAT_EVERY)
+        {
             return;
         }
         let left = Duration::from_secs(self.limit.saturating_sub(now.since(self.began)).as_secs());
-        text::complain(&format!("waiting for {obstacle} ({} left)", rounded_span(left)));
+        text::complain(&format!(
+            "waiting for {obstacle} ({} left)",
+            rounded_span(left)
+        ));
         self.shown = Some((obstacle.clone(), now));
     }
 }

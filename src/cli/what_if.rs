@@ -21,16 +21,36 @@ const ROWS_MAX: usize = 15;
 const SIMULTANEOUS_MAX: usize = 5;
 
 pub(super) fn run(common: &Common, arguments: &WhatIfArguments) -> Done {
-    let setup = if arguments.live { change::served(common)?.0 } else { load(common)? };
-    let losses = arguments.lose.iter().map(|text| Loss::parse(&setup.config, text));
-    let losses = losses.collect::<Result<Vec<_>, _>>().map_err(|why| Exit::No(format!("--lose: {why}")))?;
-    let present = arguments.live.then(|| present(common, &setup)).transpose()?;
-    let start = present.as_ref().map_or_else(|| Start::Healthy(Clock.now().wall), Start::Live);
-    let mut loads = present.as_ref().map(|present| present.loads.clone()).unwrap_or_default();
+    let setup = if arguments.live {
+        change::served(common)?.0
+    } else {
+        load(common)?
+    };
+    let losses = arguments
+        .lose
+        .iter()
+        .map(|text| Loss::parse(&setup.config, text));
+    let losses = losses
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|why| Exit::No(format!("--lose: {why}")))?;
+    let present = arguments
+        .live
+        .then(|| present(common, &setup))
+        .transpose()?;
+    let start = present
+        .as_ref()
+        .map_or_else(|| Start::Healthy(Clock.now().wall), Start::Live);
+    let mut loads = present
+        .as_ref()
+        .map(|present| present.loads.clone())
+        .unwrap_or_default();
     for (region, load) in &arguments.load {
         if setup.config.regions.id(region).is_none() {
             let names: Vec<_> = setup.config.regions.names().collect();
-            return Err(Exit::No(format!("--load: {}", no_such("region", region, &names))));
+            return Err(Exit::No(format!(
+                "--load: {}",
+                no_such("region", region, &names)
+            )));
         }
         loads.insert(region.clone(), *load);
     }
@@ -51,23 +71,51 @@ pub(super) fn load(common: &Common) -> Result<Arc<Setup>, Exit> {
 fn present(common: &Common, setup: &Setup) -> Result<LiveState, Exit> {
     let present: LiveState = client::get(common, "/v1/present", &[])?;
     if present.fingerprint != setup.fingerprint() {
-        return Err(Exit::No("the daemon has just been reloaded; try again".to_owned()));
+        return Err(Exit::No(
+            "the daemon has just been reloaded; try again".to_owned(),
+        ));
     }
     Ok(present)
 }
 
 fn describe(prediction: &Prediction, is_live: bool) -> String {
-    let Prediction { lost, site, not_modelled, simulated, assumptions, .. } = prediction;
-    let start = if is_live { "the daemon's present state" } else { "a healthy state" };
-    let mut out = format!("Loss of {}, simulated from {start}, as seen by {site}.\n", lost.join(", "));
-    out +=
-        &list("This prediction is UNCERTAIN, because the model does not cover the following", not_modelled);
+    let Prediction {
+        lost,
+        site,
+        not_modelled,
+        simulated,
+        assumptions,
+        ..
+    } = prediction;
+    let start = if is_live {
+        "the daemon's present state"
+    } else {
+        "a healthy state"
+    };
+    let mut out = format!(
+        "Loss of {}, simulated from {start}, as seen by {site}.\n",
+        lost.join(", ")
+    );
+    out += &list(
+        "This prediction is UNCERTAIN, because the model does not cover the following",
+        not_modelled,
+    );
     out += &verdict(prediction);
-    out += &section("Timeline", &["TIME", "KIND", "NAME", "EVENT"], timeline(prediction), TIMELINE_ROWS_MAX);
+    out += &section(
+        "Timeline",
+        &["TIME", "KIND", "NAME", "EVENT"],
+        timeline(prediction),
+        TIMELINE_ROWS_MAX,
+    );
     let headings = ["SERVICES", "BEFORE", "AFTER", "LAST CLIENT MOVED"];
     let title = format!("Answers at the end, after {}", rounded_span(*simulated));
     out += &section(&title, &headings, answers(prediction), ROWS_MAX);
-    out += &section("Workflows", &["WORKFLOW", "STARTS", "STATE", "WHY"], workflows(prediction), ROWS_MAX);
+    out += &section(
+        "Workflows",
+        &["WORKFLOW", "STARTS", "STATE", "WHY"],
+        workflows(prediction),
+        ROWS_MAX,
+    );
     out + &list("Assumptions", assumptions)
 }
 
@@ -77,15 +125,23 @@ fn verdict(prediction: &Prediction) -> String {
     let failing: Vec<&String> = failing.flat_map(|service| &service.names).collect();
     let mut out = "\n".to_owned();
     if !failing.is_empty() {
-        let _ = writeln!(out, "Clients of {} still get a failed region, or no records.", listed(&failing));
+        let _ = writeln!(
+            out,
+            "Clients of {} still get a failed region, or no records.",
+            listed(&failing)
+        );
     }
-    let moved = prediction.services.iter().filter(|service| service.last_client_moved.is_some());
+    let moved = prediction
+        .services
+        .iter()
+        .filter(|service| service.last_client_moved.is_some());
     let moved = count(moved.map(|service| service.names.len()).sum(), "service");
     let _ = match prediction.last_client_moved.map(rounded_up_span) {
         Some(last) => {
             writeln!(
                 out,
-                "Answers change for {moved}. The last client that honours TTLs has moved after {last}."
+                "Answers change for {moved}. The last client that honours TTLs has moved after \
+                 {last}."
             )
         }
         None => writeln!(out, "No answer changes."),
@@ -96,14 +152,20 @@ fn verdict(prediction: &Prediction) -> String {
         } else {
             ""
         };
-        let _ = writeln!(out, "The load moves, and leaves {}.", forecast.describe_destinations());
+        let _ = writeln!(
+            out,
+            "The load moves, and leaves {}.",
+            forecast.describe_destinations()
+        );
         let _ = writeln!(out, "Forecast: {}{hint}.", forecast.verdict());
     }
     out
 }
 
 fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
-    let moments = prediction.timeline.chunk_by(|one, next| (one.at, one.kind) == (next.at, next.kind));
+    let moments = prediction
+        .timeline
+        .chunk_by(|one, next| (one.at, one.kind) == (next.at, next.kind));
     // Many changes at one moment must not push later events out of the table.
     let rows = moments.flat_map(|entries| {
         let (shown, rest) = entries.split_at(entries.len().min(SIMULTANEOUS_MAX));
@@ -131,8 +193,16 @@ fn timeline(prediction: &Prediction) -> Vec<Vec<Cell>> {
         } else {
             entry.why.lines().next()
         };
-        let event = why.map_or_else(|| entry.state.clone(), |why| format!("{}: {why}", entry.state));
-        vec![rounded_span(entry.at).into(), kind.into(), few(&entry.names).into(), event.into()]
+        let event = why.map_or_else(
+            || entry.state.clone(),
+            |why| format!("{}: {why}", entry.state),
+        );
+        vec![
+            rounded_span(entry.at).into(),
+            kind.into(),
+            few(&entry.names).into(),
+            event.into(),
+        ]
     });
     rows.collect()
 }
@@ -196,10 +266,18 @@ pub(super) fn list(title: &str, items: &[String]) -> String {
     if items.is_empty() {
         return String::new();
     }
-    let mut out =
-        items.iter().take(ROWS_MAX).fold(format!("\n{title}:\n"), |out, item| out + "- " + item + "\n");
+    let mut out = items
+        .iter()
+        .take(ROWS_MAX)
+        .fold(format!("\n{title}:\n"), |out, item| {
+            out + "- " + item + "\n"
+        });
     if items.len() > ROWS_MAX {
-        let _ = writeln!(out, "and {} more; -o json lists all", items.len() - ROWS_MAX);
+        let _ = writeln!(
+            out,
+            "and {} more; -o json lists all",
+            items.len() - ROWS_MAX
+        );
     }
     out
 }

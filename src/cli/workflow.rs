@@ -9,8 +9,8 @@ use pointsman_decide::{EvenIf, OrderKind};
 use pointsman_io::Clock;
 use pointsman_sys as sys;
 use pointsman_workflow::{
-    Decision, ExecutionId, ExecutionView, Form, ObligationId, ObligationView, OrderVerb, State, Subject,
-    Workflow, parse,
+    Decision, ExecutionId, ExecutionView, Form, ObligationId, ObligationView, OrderVerb, State,
+    Subject, Workflow, parse,
 };
 use serde_json::json;
 
@@ -30,17 +30,52 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
             super::report::run(common, execution.as_deref(), html.as_deref())
         }
         WorkflowCommand::Ready { workflow } => super::ready::run(common, workflow.as_deref()),
-        WorkflowCommand::Plan { workflow, from, to, parameters } => {
-            super::plan::run(common, &workflow, &from, to.as_deref(), &parameters.into_iter().collect())
-        }
-        WorkflowCommand::Run { workflow, from, to, parameters, even_if, even_if_contradictory, why } => {
-            let even_if = EvenIf { contradictory: even_if_contradictory, ..even_if.into() };
+        WorkflowCommand::Plan {
+            workflow,
+            from,
+            to,
+            parameters,
+        } => super::plan::run(
+            common,
+            &workflow,
+            &from,
+            to.as_deref(),
+            &parameters.into_iter().collect(),
+        ),
+        WorkflowCommand::Run {
+            workflow,
+            from,
+            to,
+            parameters,
+            even_if,
+            even_if_contradictory,
+            why,
+        } => {
+            let even_if = EvenIf {
+                contradictory: even_if_contradictory,
+                ..even_if.into()
+            };
             let parameters = parameters.into_iter().collect();
-            let run = OrderKind::Run { workflow, activate: to, deactivate: from, parameters, even_if };
+            let run = OrderKind::Run {
+                workflow,
+                activate: to,
+                deactivate: from,
+                parameters,
+                even_if,
+            };
             next_steps::after_run(common, &start(common, why, run)?);
             Ok(())
         }
-        WorkflowCommand::Drill { workflow, from, to, percent, whole, expires, even_if_overloaded, why } => {
+        WorkflowCommand::Drill {
+            workflow,
+            from,
+            to,
+            percent,
+            whole,
+            expires,
+            even_if_overloaded,
+            why,
+        } => {
             let lasts = rounded_span(expires);
             let expires = order::from_now(expires);
             let drill = OrderKind::Drill {
@@ -59,15 +94,22 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
         WorkflowCommand::Approve { guarded, question } => {
             steer_guarded(common, guarded, OrderVerb::Approve, question)
         }
-        WorkflowCommand::Decline { steered, question } => {
-            steer_if(common, steered, OrderVerb::Decline, question, EvenIf::default())
-        }
+        WorkflowCommand::Decline { steered, question } => steer_if(
+            common,
+            steered,
+            OrderVerb::Decline,
+            question,
+            EvenIf::default(),
+        ),
         WorkflowCommand::Pause(steered) => steer(common, steered, OrderVerb::Pause),
         WorkflowCommand::Resume(steered) => steer(common, steered, OrderVerb::Resume),
         WorkflowCommand::Cancel(steered) => steer(common, steered, OrderVerb::Cancel),
         WorkflowCommand::Retry(steered) => steer(common, steered, OrderVerb::Retry),
         WorkflowCommand::Skip(guarded) => steer_guarded(common, guarded, OrderVerb::Skip, None),
-        WorkflowCommand::Resolve { steered, resolution } => {
+        WorkflowCommand::Resolve {
+            steered,
+            resolution,
+        } => {
             let verb = match resolution {
                 Resolution::Applied => OrderVerb::Applied,
                 Resolution::NotApplied => OrderVerb::NotApplied,
@@ -80,7 +122,11 @@ pub(super) fn run(common: &Common, command: WorkflowCommand) -> Done {
 /// Starts an execution, and prints and returns the daemon's reply.
 fn start(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
     let answer = order::send(common, why, what)?;
-    order::print_answer(common, &answer, json!({"execution": next_steps::execution_id(&answer.message)}));
+    order::print_answer(
+        common,
+        &answer,
+        json!({"execution": next_steps::execution_id(&answer.message)}),
+    );
     Ok(answer.message)
 }
 
@@ -88,8 +134,15 @@ fn start(common: &Common, why: Why, what: OrderKind) -> Result<String, Exit> {
 fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
     let (config, _) = sys::load_config(&common.config).map_err(|diagnostics| {
         let config = common.config.display();
-        let what = if diagnostics.is_unreadable() { "cannot be read" } else { "has errors" };
-        Exit::unusable(&diagnostics, format!("workflows are checked against {config}, which {what}"))
+        let what = if diagnostics.is_unreadable() {
+            "cannot be read"
+        } else {
+            "has errors"
+        };
+        Exit::unusable(
+            &diagnostics,
+            format!("workflows are checked against {config}, which {what}"),
+        )
     })?;
     let uses: Vec<WorkflowUse> = if files.is_empty() {
         config.workflows.clone()
@@ -97,26 +150,32 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
         files
             .iter()
             .map(|file| {
-                let same = |use_: &&WorkflowUse| use_.file.canonicalize().ok() == file.canonicalize().ok();
+                let same =
+                    |use_: &&WorkflowUse| use_.file.canonicalize().ok() == file.canonicalize().ok();
                 let known = config.workflows.iter().find(same).cloned();
-                known.map(|use_| WorkflowUse { file: file.clone(), ..use_ }).unwrap_or_else(|| WorkflowUse {
-                    file: file.clone(),
-                    name: None,
-                    scope: Default::default(),
-                    after: Vec::new(),
-                    channels: Default::default(),
-                    when: Vec::new(),
-                    returns: Vec::new(),
-                    activate: None,
-                    deactivate: None,
-                    parameters: std::collections::BTreeMap::new(),
-                    schedules: Vec::new(),
-                    token: None,
-                    place: pointsman_base::SourceSpan::whole(&SourceText::new(
-                        file.display().to_string(),
-                        "",
-                    )),
-                })
+                known
+                    .map(|use_| WorkflowUse {
+                        file: file.clone(),
+                        ..use_
+                    })
+                    .unwrap_or_else(|| WorkflowUse {
+                        file: file.clone(),
+                        name: None,
+                        scope: Default::default(),
+                        after: Vec::new(),
+                        channels: Default::default(),
+                        when: Vec::new(),
+                        returns: Vec::new(),
+                        activate: None,
+                        deactivate: None,
+                        parameters: std::collections::BTreeMap::new(),
+                        schedules: Vec::new(),
+                        token: None,
+                        place: pointsman_base::SourceSpan::whole(&SourceText::new(
+                            file.display().to_string(),
+                            "",
+                        )),
+                    })
             })
             .collect()
     };
@@ -124,9 +183,13 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
     let mut found = Diagnostics::default();
     for use_ in &uses {
         let name = use_.file.display().to_string();
-        let octets =
-            std::fs::read(&use_.file).map_err(|why| Exit::Missing(format!("cannot read {name}: {why}")))?;
-        match parse(&SourceText::from_octets(name.clone(), octets), use_, &config) {
+        let octets = std::fs::read(&use_.file)
+            .map_err(|why| Exit::Missing(format!("cannot read {name}: {why}")))?;
+        match parse(
+            &SourceText::from_octets(name.clone(), octets),
+            use_,
+            &config,
+        ) {
             Ok((workflow, warnings)) => {
                 complain(&warnings.render(colour(true)));
                 if common.output == Output::Text {
@@ -147,7 +210,10 @@ fn lint(common: &Common, files: &[std::path::PathBuf]) -> Done {
         return Err(Exit::No(message).with_field("diagnostics", found));
     }
     if common.output == Output::Json {
-        let files: Vec<String> = uses.iter().map(|use_| use_.file.display().to_string()).collect();
+        let files: Vec<String> = uses
+            .iter()
+            .map(|use_| use_.file.display().to_string())
+            .collect();
         print_json(&json!({"files": files, "diagnostics": found}));
     }
     Ok(())
@@ -158,7 +224,11 @@ fn describe(workflow: &Workflow) -> String {
         .stages
         .iter()
         .map(|stage| {
-            let needs: Vec<_> = stage.needs.iter().map(|need| workflow.stages[*need].name.as_str()).collect();
+            let needs: Vec<_> = stage
+                .needs
+                .iter()
+                .map(|need| workflow.stages[*need].name.as_str())
+                .collect();
             if needs.is_empty() {
                 stage.name.clone()
             } else {
@@ -170,20 +240,31 @@ fn describe(workflow: &Workflow) -> String {
         Form::Article => "stages in the order of the file",
         Form::Version1 => "version 1",
     };
-    let finally: Vec<_> = workflow.finally.iter().map(|stage| stage.name.as_str()).collect();
-    let finally =
-        if finally.is_empty() { String::new() } else { format!("; finally {}", finally.join(" · ")) };
+    let finally: Vec<_> = workflow
+        .finally
+        .iter()
+        .map(|stage| stage.name.as_str())
+        .collect();
+    let finally = if finally.is_empty() {
+        String::new()
+    } else {
+        format!("; finally {}", finally.join(" · "))
+    };
     format!("{}, {form}: {}{finally}", workflow.name, stages.join(" · "))
 }
 
 fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
     let mut status: Status = client::get(common, "/v1/status", &[])?;
     let selection = Vec::from_iter(
-        [("team", team), ("state", state)].into_iter().filter_map(|(key, it)| Some((key, it?))),
+        [("team", team), ("state", state)]
+            .into_iter()
+            .filter_map(|(key, it)| Some((key, it?))),
     );
     let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &selection)?;
     super::status_filter::keep_team(&mut status, team)?;
-    status.workflows.retain(|it| state.is_none_or(|state| it.state == state));
+    status
+        .workflows
+        .retain(|it| state.is_none_or(|state| it.state == state));
     let obligations: Vec<ObligationView> = client::get(common, "/v1/obligations", &[])?;
     if common.output == Output::Json {
         print_json(&serde_json::json!({
@@ -199,7 +280,11 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
         .map(|workflow| {
             vec![
                 workflow.name.as_str().into(),
-                workflow.trigger.as_deref().unwrap_or("an operator starts it").into(),
+                workflow
+                    .trigger
+                    .as_deref()
+                    .unwrap_or("an operator starts it")
+                    .into(),
                 workflow.state.as_str().into(),
                 workflow.description.as_str().into(),
             ]
@@ -213,14 +298,33 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
         out.push_str(&table(&["WORKFLOW", "STARTED WHEN", "STATE", "WHY"], &rows));
     }
     if !executions.is_empty() {
-        let rows: Vec<_> = executions.iter().rev().map(|view| execution_row(view, status.at)).collect();
+        let rows: Vec<_> = executions
+            .iter()
+            .rev()
+            .map(|view| execution_row(view, status.at))
+            .collect();
         out.push('\n');
-        out.push_str(&table(&["EXECUTION", "STATE", "STARTED", "FROM", "TO", "WHY"], &rows));
-        if executions.iter().filter(|view| view.state.is_over()).count() >= SETTLED_MAX {
-            out.push_str(&format!("… these are the newest {SETTLED_MAX} that are over; `pointsman workflow show ID` shows older ones\n"));
+        out.push_str(&table(
+            &["EXECUTION", "STATE", "STARTED", "FROM", "TO", "WHY"],
+            &rows,
+        ));
+        if executions
+            .iter()
+            .filter(|view| view.state.is_over())
+            .count()
+            >= SETTLED_MAX
+        {
+            out.push_str(&format!(
+                "… these are the newest {SETTLED_MAX} that are over; `pointsman workflow show ID` \
+                 shows older ones\n"
+            ));
         }
         for view in executions.iter().filter(|view| !view.decisions.is_empty()) {
-            out.push_str(&format!("\n{} waits for an operator\n{}", view.id, decisions(view)));
+            out.push_str(&format!(
+                "\n{} waits for an operator\n{}",
+                view.id,
+                decisions(view)
+            ));
         }
     }
     if !obligations.is_empty() {
@@ -238,7 +342,17 @@ fn list(common: &Common, team: Option<&str>, state: Option<&str>) -> Done {
             })
             .collect();
         out.push('\n');
-        out.push_str(&table(&["OBLIGATION", "REGION", "OPEN FOR", "ATTEMPTS", "WHAT", "LAST RESULT"], &rows));
+        out.push_str(&table(
+            &[
+                "OBLIGATION",
+                "REGION",
+                "OPEN FOR",
+                "ATTEMPTS",
+                "WHAT",
+                "LAST RESULT",
+            ],
+            &rows,
+        ));
     }
     print(&pasted(common, &out));
     Ok(())
@@ -263,16 +377,27 @@ fn headlines<'a>(views: impl Iterator<Item = &'a ExecutionView>) -> String {
             lines.push(&view.headline);
         }
     }
-    let more =
-        lines.len().checked_sub(HEADLINES_MAX).filter(|it| *it > 0).map(|it| format!("... and {it} more\n"));
-    lines.iter().take(HEADLINES_MAX).map(|line| format!("{line}\n")).chain(more).collect()
+    let more = lines
+        .len()
+        .checked_sub(HEADLINES_MAX)
+        .filter(|it| *it > 0)
+        .map(|it| format!("... and {it} more\n"));
+    lines
+        .iter()
+        .take(HEADLINES_MAX)
+        .map(|line| format!("{line}\n"))
+        .chain(more)
+        .collect()
 }
 
 /// Why an execution is in its state, unless its open decisions say so already.
 fn why(view: &ExecutionView) -> Option<&str> {
     let why = view.why.as_deref()?;
     let explains = |decision: &Decision| {
-        let message = decision.what.split_once(": ").map_or(decision.what.as_str(), |(_, message)| message);
+        let message = decision
+            .what
+            .split_once(": ")
+            .map_or(decision.what.as_str(), |(_, message)| message);
         decision.what.contains(why) || why.ends_with(message)
     };
     (!view.decisions.iter().any(explains)).then_some(why)
@@ -285,7 +410,9 @@ fn execution_row(view: &ExecutionView, now: Timestamp) -> Vec<super::text::Cell>
         format!("{} ago", ago(view.started, now)).into(),
         view.deactivate.as_str().into(),
         view.activate.as_str().into(),
-        why(view).map_or_else(|| view.cause.to_string(), str::to_owned).into(),
+        why(view)
+            .map_or_else(|| view.cause.to_string(), str::to_owned)
+            .into(),
     ]
 }
 
@@ -294,7 +421,10 @@ fn show(common: &Common, execution: Option<&str>) -> Done {
     let asked = match execution {
         Some(execution) => client::get(common, &format!("/v1/executions/{execution}"), &[]),
         None => client::get(common, "/v1/executions", &[]).and_then(|views: Vec<ExecutionView>| {
-            views.into_iter().next_back().ok_or_else(|| Exit::No("no workflow has run yet".to_owned()))
+            views
+                .into_iter()
+                .next_back()
+                .ok_or_else(|| Exit::No("no workflow has run yet".to_owned()))
         }),
     };
     let view = match asked {
@@ -330,7 +460,11 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
     out.push_str(&format!(
         "{}  {}  from {} to {}, started {} ago\n  because  {}\n",
         view.id,
-        super::text::paint(view.state.describe(), state_paint(view.state), colour(false)),
+        super::text::paint(
+            view.state.describe(),
+            state_paint(view.state),
+            colour(false)
+        ),
         view.deactivate,
         view.activate,
         ago(view.started, now),
@@ -344,7 +478,11 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
         out.push_str(&format!("  but      {why}\n"));
     }
     for loss in &view.losses {
-        out.push_str(&format!("  counted  {}\n           {}\n", loss.summary(), loss.detail));
+        out.push_str(&format!(
+            "  counted  {}\n           {}\n",
+            loss.summary(),
+            loss.detail
+        ));
     }
     if !view.decisions.is_empty() {
         out.push_str(&format!("\n{}", decisions(view)));
@@ -355,8 +493,11 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
         .iter()
         .map(|stage| {
             let asked = |decision: &Decision| decision.stage.as_ref() == Some(&stage.name);
-            let mut why =
-                if view.decisions.iter().any(asked) { "see above".to_owned() } else { stage.why.clone() };
+            let mut why = if view.decisions.iter().any(asked) {
+                "see above".to_owned()
+            } else {
+                stage.why.clone()
+            };
             if !stage.waits_for.is_empty() {
                 why = format!("waits for {}", stage.waits_for.join(", "));
             }
@@ -367,7 +508,9 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
                 (Some(began), Some(ended)) => {
                     rounded_span(ended.duration_since(began).try_into().unwrap_or_default())
                 }
-                (Some(began), None) if view.ended.is_none() => format!("{} so far", ago(began, now)),
+                (Some(began), None) if view.ended.is_none() => {
+                    format!("{} so far", ago(began, now))
+                }
                 _ => "-".to_owned(),
             };
             vec![
@@ -380,12 +523,23 @@ fn show_execution(view: &ExecutionView, now: Timestamp) -> String {
             ]
         })
         .collect();
-    out.push_str(&table(&["STAGE", "AGENT", "STATE", "ATTEMPTS", "TOOK", "LAST RESULT"], &rows));
+    out.push_str(&table(
+        &["STAGE", "AGENT", "STATE", "ATTEMPTS", "TOOK", "LAST RESULT"],
+        &rows,
+    ));
     out
 }
 
-fn steer_guarded(common: &Common, guarded: Guarded, verb: OrderVerb, question: Option<String>) -> Done {
-    let even_if = EvenIf { contradictory: guarded.even_if_contradictory, ..guarded.even_if.into() };
+fn steer_guarded(
+    common: &Common,
+    guarded: Guarded,
+    verb: OrderVerb,
+    question: Option<String>,
+) -> Done {
+    let even_if = EvenIf {
+        contradictory: guarded.even_if_contradictory,
+        ..guarded.even_if.into()
+    };
     steer_if(common, guarded.steered, verb, question, even_if)
 }
 
@@ -400,17 +554,29 @@ fn steer_if(
     question: Option<String>,
     even_if: EvenIf,
 ) -> Done {
-    let Steered { execution, stage, why } = steered;
-    let of = match (execution.as_ref().map(|execution| (execution, execution.parse::<u64>())), stage) {
+    let Steered {
+        execution,
+        stage,
+        why,
+    } = steered;
+    let of = match (
+        execution
+            .as_ref()
+            .map(|execution| (execution, execution.parse::<u64>())),
+        stage,
+    ) {
         // A repetition would find another execution, or none.
         (None, _) if why.idempotency_key.is_some() => {
-            return Err(Exit::No("with `--idempotency-key`, name the execution".to_owned()));
+            return Err(Exit::No(
+                "with `--idempotency-key`, name the execution".to_owned(),
+            ));
         }
         (None, _) => Subject::Execution(only_candidate(common, verb)?),
         (Some((_, Ok(number))), None) => Subject::Obligation(ObligationId(number)),
         (Some((execution, _)), stage) => {
             // The id may be abbreviated; the daemon returns the full one.
-            let view: ExecutionView = client::get(common, &format!("/v1/executions/{execution}"), &[])?;
+            let view: ExecutionView =
+                client::get(common, &format!("/v1/executions/{execution}"), &[])?;
             subject(view.id, stage)
         }
     };
@@ -426,14 +592,25 @@ fn steer_if(
         }
     }
     let question = question.map(pointsman_workflow::QuestionId);
-    order::give(common, why, OrderKind::Steer { of: of.clone(), verb, question, even_if })?;
+    order::give(
+        common,
+        why,
+        OrderKind::Steer {
+            of: of.clone(),
+            verb,
+            question,
+            even_if,
+        },
+    )?;
     next_steps::after_decision(common, &of, verb);
     if let (Subject::Execution(id), OrderVerb::Cancel) = (of, verb)
         && let Ok(view) = client::get::<ExecutionView>(common, &format!("/v1/executions/{id}"), &[])
         && !view.decisions.is_empty()
     {
-        let waits =
-            format!("{id} is not over, and {} cannot start again until this is decided:", view.workflow);
+        let waits = format!(
+            "{id} is not over, and {} cannot start again until this is decided:",
+            view.workflow
+        );
         complain(&pasted(common, &format!("{waits}\n{}", decisions(&view))));
     }
     Ok(())
@@ -444,18 +621,28 @@ fn only_candidate(common: &Common, verb: OrderVerb) -> Result<ExecutionId, Exit>
     let executions: Vec<ExecutionView> = client::get(common, "/v1/executions", &[])?;
     let takes = |view: &&ExecutionView| match verb {
         OrderVerb::Pause | OrderVerb::Cancel => true,
-        verb => view.decisions.iter().any(|decision| decision.choices.contains(&verb)),
+        verb => view
+            .decisions
+            .iter()
+            .any(|decision| decision.choices.contains(&verb)),
     };
     let open = executions.iter().filter(|view| !view.state.is_over());
     let mut meant: Vec<_> = open.clone().filter(takes).collect();
     if meant.is_empty() && verb == OrderVerb::Skip {
         // The daemon explains why a stage that waits cannot be skipped.
-        meant = open.filter(|view| view.decisions.iter().any(|decision| decision.stage.is_some())).collect();
+        meant = open
+            .filter(|view| {
+                view.decisions
+                    .iter()
+                    .any(|decision| decision.stage.is_some())
+            })
+            .collect();
     }
     match meant.as_slice() {
         [one] => Ok(one.id.clone()),
         [] => Err(Exit::No(format!(
-            "there is nothing to {verb}: `pointsman workflow list` shows the state of each execution"
+            "there is nothing to {verb}: `pointsman workflow list` shows the state of each \
+             execution"
         ))),
         several => {
             let ids = several.iter().map(|view| format!("\n  {}", view.id));

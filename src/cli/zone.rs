@@ -18,8 +18,11 @@ pub(super) fn run(common: &Common, command: ZoneCommand) -> Done {
             }
             Ok(())
         }
-        ZoneCommand::Reset { zone, name, rtype, why } => {
-            order::give(common, why, OrderKind::ResetUpdates { zone, name, rtype })
-        }
+        ZoneCommand::Reset {
+            zone,
+            name,
+            rtype,
+            why,
+        } => order::give(common, why, OrderKind::ResetUpdates { zone, name, rtype }),
     }
 }

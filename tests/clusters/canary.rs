@@ -1,7 +1,13 @@
-//! Canary checks (a write that is read back) against: an HTTP store whose behaviour the test chooses, real
-//! servers of Consul, PostgreSQL, MariaDB, Redis and etcd, a local program, Google's in-memory fake of
-//! Spanner and small fake Spanner and token endpoints, and a local DynamoDB (dynalite, from npm).
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+//! Canary checks (a write that is read back) against: an HTTP store whose behaviour the test
+//! chooses, real servers of Consul, PostgreSQL, MariaDB, Redis and etcd, a local program, Google's
+//! in-memory fake of Spanner and small fake Spanner and token endpoints, and a local DynamoDB
+//! (dynalite, from npm).
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,7 +24,9 @@ use tokio::net::TcpListener;
 use crate::common;
 use crate::common::etcd::Etcd;
 use crate::common::postgres::Postgres;
-use crate::common::{Program, Scratch, cache, config, find, find_foreign, lacks, ports, until, until_async};
+use crate::common::{
+    Program, Scratch, cache, config, find, find_foreign, lacks, ports, until, until_async,
+};
 
 const TIMEOUT: Duration = Duration::from_millis(800);
 
@@ -27,9 +35,15 @@ fn configured(system: &str, directory: &std::path::Path) -> Arc<Config> {
 }
 
 fn configured_for(regions: &[&str], system: &str, directory: &std::path::Path) -> Arc<Config> {
-    let regions: String =
-        regions.iter().map(|region| format!("  {region}: {{layers: {{quorum: [watched]}}}}\n")).collect();
-    std::fs::write(directory.join("secret"), "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY\n").unwrap();
+    let regions: String = regions
+        .iter()
+        .map(|region| format!("  {region}: {{layers: {{quorum: [watched]}}}}\n"))
+        .collect();
+    std::fs::write(
+        directory.join("secret"),
+        "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY\n",
+    )
+    .unwrap();
     std::fs::write(directory.join("gtm.example.com.zone"), common::daemon::ZONE).unwrap();
     config(&format!(
         "version: 1
@@ -54,7 +68,9 @@ regions:
 
 async fn ask(config: &Config) -> NodeView {
     let (_, group) = config.groups.iter().next().unwrap();
-    cluster::views(&Net::new(), &config.clusters[group.cluster], group, TIMEOUT).await.remove(0)
+    cluster::views(&Net::new(), &config.clusters[group.cluster], group, TIMEOUT)
+        .await
+        .remove(0)
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -84,7 +100,9 @@ async fn store(mood: Arc<Mutex<Mood>>) -> u16 {
                     assert!(n > 0);
                     continue;
                 };
-                let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+                let length = head
+                    .lines()
+                    .find_map(|line| line.strip_prefix("content-length: "));
                 if body.len() >= length.map_or(0, |length| length.parse().unwrap()) {
                     break (head.to_owned(), body.to_owned());
                 }
@@ -102,15 +120,25 @@ async fn store(mood: Arc<Mutex<Mood>>) -> u16 {
                 (Mood::Forgets, false) => ("200 OK", String::new()),
                 (Mood::Stale, false) => ("200 OK", "pointsman-1000".to_owned()),
                 (_, true) => {
-                    value = body.strip_prefix("{\"v\":\"").unwrap().trim_end_matches("\"}").to_owned();
+                    value = body
+                        .strip_prefix("{\"v\":\"")
+                        .unwrap()
+                        .trim_end_matches("\"}")
+                        .to_owned();
                     ("200 OK", "true".to_owned())
                 }
                 (_, false) => {
-                    assert!(head.starts_with("GET /v1/kv/canary?consistent HTTP"), "{head}");
+                    assert!(
+                        head.starts_with("GET /v1/kv/canary?consistent HTTP"),
+                        "{head}"
+                    );
                     ("200 OK", format!("[{{\"Value\":\"{value}\"}}]"))
                 }
             };
-            let answer = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{told}", told.len());
+            let answer = format!(
+                "HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n{told}",
+                told.len()
+            );
             let _ = stream.write_all(answer.as_bytes()).await;
         }
     });
@@ -145,8 +173,8 @@ async fn an_http_store_in_every_state() {
     assert!(why.contains(" 503") && why.contains("no leader"), "{why}");
     assert!(failed(within(Mood::Forgets).await).contains("a read does not return it"));
     assert!(failed(within(Mood::Stale).await).contains("returns a value that is"));
-    // A store that takes the request and never answers has failed; one that denies access says nothing about
-    // its health.
+    // A store that takes the request and never answers has failed; one that denies access says
+    // nothing about its health.
     assert_eq!(within(Mood::Hangs).await, canary(CanaryFacts::Hung));
     assert!(matches!(within(Mood::Denies).await, NodeView::Denied(_)));
     assert_eq!(within(Mood::Well).await, canary(CanaryFacts::Passed));
@@ -161,14 +189,31 @@ fn dynalite(port: u16, scratch: &Scratch) -> Program {
         let npm = find("npm", "npm", &[]);
         std::fs::create_dir_all(&home).unwrap();
         let mut install = Command::new(npm);
-        install.current_dir(&home).args(["install", "--silent", "--no-audit", "--no-fund", "dynalite@4.0.0"]);
+        install.current_dir(&home).args([
+            "install",
+            "--silent",
+            "--no-audit",
+            "--no-fund",
+            "dynalite@4.0.0",
+        ]);
         if !install.output().unwrap().status.success() {
             lacks("dynalite, which npm could not fetch");
         }
     }
     let mut command = Command::new(node);
-    command.arg(program).args(["--port", &port.to_string(), "--host", "127.0.0.1", "--createTableMs", "0"]);
-    Program::start(&mut command, "dynalite", &scratch.path().join("dynalite.log"))
+    command.arg(program).args([
+        "--port",
+        &port.to_string(),
+        "--host",
+        "127.0.0.1",
+        "--createTableMs",
+        "0",
+    ]);
+    Program::start(
+        &mut command,
+        "dynalite",
+        &scratch.path().join("dynalite.log"),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -192,30 +237,49 @@ async fn a_local_dynamodb() {
     });
     // The table is missing: a setup error, which says nothing about DynamoDB's health.
     let view = ask(&config).await;
-    assert!(matches!(&view, NodeView::Rubbish(why) if why.contains("ResourceNotFound")), "{view:?}");
+    assert!(
+        matches!(&view, NodeView::Rubbish(why) if why.contains("ResourceNotFound")),
+        "{view:?}"
+    );
     let table = r#"{"TableName":"canaries","AttributeDefinitions":[{"AttributeName":"id","AttributeType":"S"}],"KeySchema":[{"AttributeName":"id","KeyType":"HASH"}],"BillingMode":"PAY_PER_REQUEST"}"#;
     let made = Command::new("curl")
         .args(["-s", "-d", table, &format!("http://127.0.0.1:{port}/")])
         .args(["-H", "content-type: application/x-amz-json-1.0"])
         .args(["-H", "x-amz-target: DynamoDB_20120810.CreateTable"])
         .args(["-H", "x-amz-date: 20260101T000000Z"])
-        .args(["-H", "authorization: AWS4-HMAC-SHA256 Credential=a/20260101/eu-west-1/dynamodb/aws4_request, SignedHeaders=host, Signature=a"])
+        .args([
+            "-H",
+            "authorization: AWS4-HMAC-SHA256 \
+             Credential=a/20260101/eu-west-1/dynamodb/aws4_request, SignedHeaders=host, \
+             Signature=a",
+        ])
         .output()
         .unwrap();
     eprintln!("{}", String::from_utf8_lossy(&made.stdout));
     let passed = NodeView::Answered(Facts::Canary(CanaryFacts::Passed));
-    until_async("the table to be there", Duration::from_secs(10), async || ask(&config).await == passed)
-        .await;
+    until_async(
+        "the table to be there",
+        Duration::from_secs(10),
+        async || ask(&config).await == passed,
+    )
+    .await;
     assert_eq!(ask(&config).await, passed);
     dynalite.signal(rustix::process::Signal::STOP);
-    assert_eq!(ask(&config).await, NodeView::Answered(Facts::Canary(CanaryFacts::Hung)));
+    assert_eq!(
+        ask(&config).await,
+        NodeView::Answered(Facts::Canary(CanaryFacts::Hung))
+    );
     dynalite.signal(rustix::process::Signal::CONT);
-    until_async("dynalite to go on", Duration::from_secs(10), async || ask(&config).await == passed).await;
+    until_async("dynalite to go on", Duration::from_secs(10), async || {
+        ask(&config).await == passed
+    })
+    .await;
     dynalite.kill();
     assert!(matches!(ask(&config).await, NodeView::Refused(_)));
 }
 
-/// Sites and regions that wrote the same item would conflict in a global table with strong consistency.
+/// Sites and regions that wrote the same item would conflict in a global table with strong
+/// consistency.
 #[tokio::test(flavor = "multi_thread")]
 async fn each_site_has_an_item_of_its_own_in_dynamodb() {
     let scratch = Scratch::new("dynamodb-items");
@@ -235,8 +299,14 @@ async fn each_site_has_an_item_of_its_own_in_dynamodb() {
     assert_eq!(ask(&config).await, passed());
     let asked = table.lock().unwrap().asked.clone();
     for request in &asked {
-        assert!(request.contains(r#""id":{"S":"pointsman/fra1/eu-west-1"}"#), "{request}");
-        assert!(request.contains("/eu-west-1/dynamodb/aws4_request"), "{request}");
+        assert!(
+            request.contains(r#""id":{"S":"pointsman/fra1/eu-west-1"}"#),
+            "{request}"
+        );
+        assert!(
+            request.contains("/eu-west-1/dynamodb/aws4_request"),
+            "{request}"
+        );
     }
     assert_eq!(asked.len(), 2);
 }
@@ -253,8 +323,7 @@ fn hung() -> NodeView {
 
 #[track_caller]
 fn failed(view: &NodeView, because: &str) {
-    let as_told =
-        matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::Failed(why))) if why.contains(because));
+    let as_told = matches!(view, NodeView::Answered(Facts::Canary(CanaryFacts::Failed(why))) if why.contains(because));
     assert!(as_told, "{view:?}");
 }
 
@@ -266,11 +335,17 @@ fn read_only(view: &NodeView, because: &str) {
 
 #[track_caller]
 fn denied(view: &NodeView, because: &str) {
-    assert!(matches!(view, NodeView::Denied(why) if why.contains(because)), "{view:?}");
+    assert!(
+        matches!(view, NodeView::Denied(why) if why.contains(because)),
+        "{view:?}"
+    );
 }
 
 async fn until_passed(config: &Config) {
-    until_async("the canary to pass", Duration::from_secs(20), async || ask(config).await == passed()).await;
+    until_async("the canary to pass", Duration::from_secs(20), async || {
+        ask(config).await == passed()
+    })
+    .await;
 }
 
 fn secret(scratch: &Scratch, name: &str, value: &str) -> String {
@@ -296,14 +371,24 @@ async fn a_postgresql_in_every_state() {
     let config = configured(&system(server.port), scratch.path());
     // A missing table or privilege is a setup error, not a failure.
     let view = ask(&config).await;
-    assert!(matches!(&view, NodeView::Rubbish(why) if why.contains("pointsman_canary")), "{view:?}");
-    server.sql("CREATE TABLE pointsman_canary (site text PRIMARY KEY, written_at_ms bigint NOT NULL)");
+    assert!(
+        matches!(&view, NodeView::Rubbish(why) if why.contains("pointsman_canary")),
+        "{view:?}"
+    );
+    server.sql(
+        "CREATE TABLE pointsman_canary (site text PRIMARY KEY, written_at_ms bigint NOT NULL)",
+    );
     denied(&ask(&config).await, "permission denied");
     server.sql("GRANT SELECT, INSERT, UPDATE ON pointsman_canary TO pointsman");
     for _ in 0..3 {
         assert_eq!(ask(&config).await, passed());
     }
-    assert_eq!(server.sql("SELECT count(*), min(site) FROM pointsman_canary").trim(), "1|fra1");
+    assert_eq!(
+        server
+            .sql("SELECT count(*), min(site) FROM pointsman_canary")
+            .trim(),
+        "1|fra1"
+    );
 
     // A standby returns what the primary wrote, and accepts no writes.
     let standby = server.standby("standby");
@@ -312,22 +397,34 @@ async fn a_postgresql_in_every_state() {
     read_only(&ask(&there).await, "read-only transaction");
     drop(standby);
 
-    // A commit that waits for a missing standby hangs; the number of sessions that it leaves behind is bounded.
+    // A commit that waits for a missing standby hangs; the number of sessions that it leaves behind
+    // is bounded.
     server.sql("ALTER SYSTEM SET synchronous_standby_names = 'nobody'");
     server.sql("SELECT pg_reload_conf()");
-    until_async("the commit to hang", Duration::from_secs(10), async || ask(&config).await == hung()).await;
+    until_async("the commit to hang", Duration::from_secs(10), async || {
+        ask(&config).await == hung()
+    })
+    .await;
     for _ in 0..4 {
         assert_eq!(ask(&config).await, hung());
     }
     let left = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pointsman canary'";
-    until("the server to give up on all but one", Duration::from_secs(5), || server.sql(left).trim() == "1");
+    until(
+        "the server to give up on all but one",
+        Duration::from_secs(5),
+        || server.sql(left).trim() == "1",
+    );
     server.sql("ALTER SYSTEM RESET synchronous_standby_names");
     server.sql("SELECT pg_reload_conf()");
     until_passed(&config).await;
 
     // Another session holds a lock on the row.
-    let holder = server.psql("BEGIN; UPDATE pointsman_canary SET written_at_ms = 0; SELECT pg_sleep(60)");
-    until_async("the row to be held", Duration::from_secs(10), async || ask(&config).await == hung()).await;
+    let holder =
+        server.psql("BEGIN; UPDATE pointsman_canary SET written_at_ms = 0; SELECT pg_sleep(60)");
+    until_async("the row to be held", Duration::from_secs(10), async || {
+        ask(&config).await == hung()
+    })
+    .await;
     drop(holder);
     server.sql(
         "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
@@ -376,11 +473,19 @@ impl Mariadb {
         let data = format!("--datadir={}/data", scratch.path().display());
         let installed = Command::new(install)
             .env("TMPDIR", scratch.path())
-            .args(["--no-defaults", "--auth-root-authentication-method=normal", "--skip-test-db"])
+            .args([
+                "--no-defaults",
+                "--auth-root-authentication-method=normal",
+                "--skip-test-db",
+            ])
             .args(["--user=root", &data])
             .output()
             .unwrap();
-        assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
+        assert!(
+            installed.status.success(),
+            "{}",
+            String::from_utf8_lossy(&installed.stderr)
+        );
         let mut command = Command::new(server);
         command.args([
             "--no-defaults",
@@ -397,8 +502,15 @@ impl Mariadb {
         command.arg(format!("--socket={}/s", scratch.path().display()));
         command.arg(format!("--pid-file={}/pid", scratch.path().display()));
         let program = Program::start(&mut command, "mariadbd", &scratch.path().join("log"));
-        let mariadb = Self { program, client, scratch, port };
-        until("MariaDB to answer", Duration::from_secs(60), || mariadb.try_sql("SELECT 1"));
+        let mariadb = Self {
+            program,
+            client,
+            scratch,
+            port,
+        };
+        until("MariaDB to answer", Duration::from_secs(60), || {
+            mariadb.try_sql("SELECT 1")
+        });
         mariadb.sql("CREATE DATABASE pointsman; CREATE USER canary@'%' IDENTIFIED BY 'tw33t'");
         mariadb
     }
@@ -416,7 +528,11 @@ impl Mariadb {
 
     fn sql(&self, sql: &str) -> String {
         let output = self.command(sql).output().unwrap();
-        assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{sql}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 }
@@ -436,12 +552,18 @@ async fn a_mariadb_in_every_state() {
     );
     let config = configured(&system, scratch.path());
     denied(&ask(&config).await, "1142");
-    server.sql("CREATE TABLE pointsman.canary (site varchar(63) PRIMARY KEY, written_at_ms bigint NOT NULL)");
+    server.sql(
+        "CREATE TABLE pointsman.canary (site varchar(63) PRIMARY KEY, written_at_ms bigint NOT \
+         NULL)",
+    );
     server.sql("GRANT SELECT, INSERT, UPDATE ON pointsman.canary TO canary@'%'");
     for _ in 0..3 {
         assert_eq!(ask(&config).await, passed());
     }
-    assert_eq!(server.sql("SELECT count(*), min(site) FROM pointsman.canary"), "1\tfra1");
+    assert_eq!(
+        server.sql("SELECT count(*), min(site) FROM pointsman.canary"),
+        "1\tfra1"
+    );
 
     server.sql("SET GLOBAL read_only = 1");
     read_only(&ask(&config).await, "error 1290");
@@ -449,9 +571,11 @@ async fn a_mariadb_in_every_state() {
     assert_eq!(ask(&config).await, passed());
 
     // TiDB's errors after it has given up on PD, on a region, or on a conflicting transaction.
-    for (code, description) in
-        [(9001, "PD server timeout"), (9005, "Region is unavailable"), (9007, "Write conflict")]
-    {
+    for (code, description) in [
+        (9001, "PD server timeout"),
+        (9005, "Region is unavailable"),
+        (9007, "Write conflict"),
+    ] {
         server.sql(&format!(
             "CREATE TRIGGER pointsman.refuses BEFORE INSERT ON pointsman.canary FOR EACH ROW
              SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = {code}, MESSAGE_TEXT = '{description}'"
@@ -465,15 +589,25 @@ async fn a_mariadb_in_every_state() {
 
     // Another session holds a lock on the row; a commit that waits for a group looks the same.
     let hold = "BEGIN; UPDATE pointsman.canary SET written_at_ms = 0; SELECT sleep(60)";
-    let holder = Program::start(&mut server.command(hold), "mariadb", &scratch.path().join("holder"));
-    until_async("the row to be held", Duration::from_secs(10), async || ask(&config).await == hung()).await;
+    let holder = Program::start(
+        &mut server.command(hold),
+        "mariadb",
+        &scratch.path().join("holder"),
+    );
+    until_async("the row to be held", Duration::from_secs(10), async || {
+        ask(&config).await == hung()
+    })
+    .await;
     for _ in 0..3 {
         assert_eq!(ask(&config).await, hung());
     }
     // The server ends the sessions of clients that hung up.
     let left = "SELECT count(*) FROM information_schema.processlist WHERE user = 'canary'";
-    until("no session to be left", Duration::from_secs(10), || server.sql(left) == "0");
-    let id = server.sql("SELECT id FROM information_schema.processlist WHERE info LIKE '%sleep(60)'");
+    until("no session to be left", Duration::from_secs(10), || {
+        server.sql(left) == "0"
+    });
+    let id =
+        server.sql("SELECT id FROM information_schema.processlist WHERE info LIKE '%sleep(60)'");
     server.sql(&format!("KILL {id}"));
     drop(holder);
     until_passed(&config).await;
@@ -496,8 +630,25 @@ fn redis(scratch: &Scratch, port: u16, more: &[&str]) -> Program {
     let directory = scratch.path().join(port.to_string());
     std::fs::create_dir_all(&directory).unwrap();
     let mut command = Command::new(server);
-    command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir"]).arg(&directory);
-    command.args(["--requirepass", "s3cret", "--masterauth", "s3cret", "--repl-diskless-sync-delay", "0"]);
+    command
+        .args([
+            "--port",
+            &port.to_string(),
+            "--bind",
+            "127.0.0.1",
+            "--save",
+            "",
+            "--dir",
+        ])
+        .arg(&directory);
+    command.args([
+        "--requirepass",
+        "s3cret",
+        "--masterauth",
+        "s3cret",
+        "--repl-diskless-sync-delay",
+        "0",
+    ]);
     command.args(more);
     let program = Program::start(&mut command, "redis", &directory.join("log"));
     until("Redis to listen", Duration::from_secs(10), || {
@@ -512,7 +663,11 @@ async fn a_redis_with_and_without_its_replica() {
     let first = ports::free();
     let second = ports::free();
     let mut master = redis(&scratch, first, &[]);
-    let replica = redis(&scratch, second, &["--replicaof", "127.0.0.1", &first.to_string()]);
+    let replica = redis(
+        &scratch,
+        second,
+        &["--replicaof", "127.0.0.1", &first.to_string()],
+    );
     let of = |port: u16, replicas: u32| {
         let system = format!(
             "    canary_redis:
@@ -527,16 +682,29 @@ async fn a_redis_with_and_without_its_replica() {
     let without = of(first, 0);
     until_passed(&with).await;
     read_only(&ask(&of(second, 1)).await, "READONLY");
-    // The replica is stopped: the master still says OK and returns the value, but no replica has it.
+    // The replica is stopped: the master still says OK and returns the value, but no replica has
+    // it.
     replica.signal(rustix::process::Signal::STOP);
     failed(&ask(&with).await, "0 of 1 replicas");
-    assert_eq!(ask(&without).await, passed(), "this is what `replicas: 0` is worth");
+    assert_eq!(
+        ask(&without).await,
+        passed(),
+        "this is what `replicas: 0` is worth"
+    );
     replica.signal(rustix::process::Signal::CONT);
     until_passed(&with).await;
     // A master set to refuse writes without replicas reports that itself.
     let cli = |words: &[&str]| {
         let mut command = Command::new("redis-cli");
-        command.args(["-p", &first.to_string(), "-a", "s3cret", "--no-auth-warning"]).args(words);
+        command
+            .args([
+                "-p",
+                &first.to_string(),
+                "-a",
+                "s3cret",
+                "--no-auth-warning",
+            ])
+            .args(words);
         assert!(command.output().unwrap().status.success(), "{words:?}");
     };
     cli(&["CONFIG", "SET", "min-replicas-to-write", "3"]);
@@ -574,7 +742,9 @@ async fn etcd_with_authentication_and_a_full_quota() {
     let net = Net::new();
     let ask = async || {
         let patience = Duration::from_secs(3);
-        cluster::views(&net, &config.clusters[group.cluster], group, patience).await.remove(0)
+        cluster::views(&net, &config.clusters[group.cluster], group, patience)
+            .await
+            .remove(0)
     };
     let before = etcd.logins(0);
     for _ in 0..4 {
@@ -584,7 +754,10 @@ async fn etcd_with_authentication_and_a_full_quota() {
     // An etcd whose storage quota is used up still reads, and calls itself healthy.
     let ballast = "x".repeat(100_000);
     let root = |words: &[&str]| {
-        let whole: Vec<&str> = ["--user", "root:secret"].into_iter().chain(words.iter().copied()).collect();
+        let whole: Vec<&str> = ["--user", "root:secret"]
+            .into_iter()
+            .chain(words.iter().copied())
+            .collect();
         etcd.ctl(0, &whole).0
     };
     let full = (0..200).any(|n| !root(&["put", &format!("ballast{n}"), &ballast]));
@@ -593,9 +766,16 @@ async fn etcd_with_authentication_and_a_full_quota() {
     // With two of three members killed there is no quorum.
     etcd.kill(1);
     etcd.kill(2);
-    until_async("the write to fail, or to hang", Duration::from_secs(15), async || {
-        matches!(ask().await, NodeView::Answered(Facts::Canary(CanaryFacts::Hung)))
-    })
+    until_async(
+        "the write to fail, or to hang",
+        Duration::from_secs(15),
+        async || {
+            matches!(
+                ask().await,
+                NodeView::Answered(Facts::Canary(CanaryFacts::Hung))
+            )
+        },
+    )
     .await;
 }
 
@@ -608,7 +788,8 @@ async fn a_program_reports_by_its_exit_code() {
     std::fs::write(
         &program,
         "#!/bin/sh\n[ \"$1\" = \"$POINTSMAN_MEMBER\" ] || exit 3\ncase $1 in\nwell) ;;\n\
-         lost) echo 'no majority'; exit 1 ;;\nhangs) sleep 30 ;;\n*) echo 'no idea'; exit 3 ;;\nesac\n",
+         lost) echo 'no majority'; exit 1 ;;\nhangs) sleep 30 ;;\n*) echo 'no idea'; exit 3 ;;\n\
+         esac\n",
     )
     .unwrap();
     let of = |member: &str| {
@@ -626,7 +807,10 @@ async fn a_program_reports_by_its_exit_code() {
     assert_eq!(ask(&of("hangs")).await, hung());
     for odd in ["odd", "; exit 0", "$(true)"] {
         let view = ask(&of(odd)).await;
-        assert!(matches!(&view, NodeView::Unmeasured(why) if why.contains("no idea")), "{odd}: {view:?}");
+        assert!(
+            matches!(&view, NodeView::Unmeasured(why) if why.contains("no idea")),
+            "{odd}: {view:?}"
+        );
     }
 }
 
@@ -637,11 +821,30 @@ async fn a_program_reports_by_its_exit_code() {
 async fn a_consul_key() {
     let consul = find_foreign("consul", "consul 1.8.7 of Debian 11");
     let scratch = Scratch::new("canary-consul");
-    let [http, server, serf] = [ports::free(), ports::free(), ports::free()].map(|port| port.to_string());
+    let [http, server, serf] =
+        [ports::free(), ports::free(), ports::free()].map(|port| port.to_string());
     let mut command = Command::new(consul);
-    command.args(["agent", "-server", "-bootstrap-expect", "1", "-bind", "127.0.0.1", "-dns-port", "-1"]);
-    command.args(["-http-port", &http, "-server-port", &server, "-serf-lan-port", &serf]);
-    command.args(["-serf-wan-port", "-1", "-data-dir"]).arg(scratch.path().join("data"));
+    command.args([
+        "agent",
+        "-server",
+        "-bootstrap-expect",
+        "1",
+        "-bind",
+        "127.0.0.1",
+        "-dns-port",
+        "-1",
+    ]);
+    command.args([
+        "-http-port",
+        &http,
+        "-server-port",
+        &server,
+        "-serf-lan-port",
+        &serf,
+    ]);
+    command
+        .args(["-serf-wan-port", "-1", "-data-dir"])
+        .arg(scratch.path().join("data"));
     let server = Program::start(&mut command, "consul", &scratch.path().join("log"));
     let system = format!(
         "    canary:
@@ -701,21 +904,35 @@ async fn a_spanner_and_its_sessions() {
     };
     let curl = |words: &[&str], path: &str| {
         let url = format!("http://127.0.0.1:{port}{path}");
-        let output = Command::new("curl").arg("-s").args(words).arg(url).output().unwrap();
+        let output = Command::new("curl")
+            .arg("-s")
+            .args(words)
+            .arg(url)
+            .output()
+            .unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let config = of("pointsman_canary");
     let net = Net::new();
     let (_, group) = config.groups.iter().next().unwrap();
-    let ask = async || cluster::views(&net, &config.clusters[group.cluster], group, TIMEOUT).await.remove(0);
+    let ask = async || {
+        cluster::views(&net, &config.clusters[group.cluster], group, TIMEOUT)
+            .await
+            .remove(0)
+    };
     // All rounds share one session.
-    until_async("the canary to pass", Duration::from_secs(20), async || ask().await == passed()).await;
+    until_async("the canary to pass", Duration::from_secs(20), async || {
+        ask().await == passed()
+    })
+    .await;
     for _ in 0..4 {
         assert_eq!(ask().await, passed());
     }
     assert_eq!(curl(&[], "/sessions"), "1");
     // The session is deleted when the daemon stops.
-    net.cleanups().run_all(Clock.deadline(Duration::from_secs(2))).await;
+    net.cleanups()
+        .run_all(Clock.deadline(Duration::from_secs(2)))
+        .await;
     assert_eq!(curl(&[], "/sessions"), "0");
     // A session that was deleted on the server is replaced, once.
     tokio::time::sleep(Duration::from_secs(11)).await;
@@ -724,19 +941,25 @@ async fn a_spanner_and_its_sessions() {
     // A missing table is a setup error, not a failure.
     let other = of("no_such_table");
     let view = self::ask(&other).await;
-    assert!(matches!(view, NodeView::Rubbish(_) | NodeView::Answered(_)), "{view:?}");
+    assert!(
+        matches!(view, NodeView::Rubbish(_) | NodeView::Answered(_)),
+        "{view:?}"
+    );
     assert_ne!(view, passed());
 
     fake.signal(rustix::process::Signal::STOP);
     assert_eq!(ask().await, hung());
     fake.signal(rustix::process::Signal::CONT);
-    until_async("the fake to go on", Duration::from_secs(10), async || ask().await == passed()).await;
+    until_async("the fake to go on", Duration::from_secs(10), async || {
+        ask().await == passed()
+    })
+    .await;
     fake.kill();
     assert!(matches!(ask().await, NodeView::Refused(_)));
 }
 
-/// A fake Spanner endpoint that checks the use of sessions: each takes one transaction at a time, and a
-/// second one aborts the first. Returns its port and one entry for each session.
+/// A fake Spanner endpoint that checks the use of sessions: each takes one transaction at a time,
+/// and a second one aborts the first. Returns its port and one entry for each session.
 async fn sessions(took: Duration) -> (u16, Arc<Mutex<Vec<bool>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -755,18 +978,27 @@ async fn sessions(took: Duration) -> (u16, Arc<Mutex<Vec<bool>>>) {
                 }
                 let request = String::from_utf8_lossy(&request[..n]).into_owned();
                 let path = request.split(' ').nth(1).unwrap();
-                let rest = path.strip_prefix(&format!("/v1/{SPANNER_OF_DOMAIN}/sessions")).unwrap();
+                let rest = path
+                    .strip_prefix(&format!("/v1/{SPANNER_OF_DOMAIN}/sessions"))
+                    .unwrap();
                 let (status, body) = if rest.is_empty() {
                     let mut sessions = sessions.lock().unwrap();
                     sessions.push(false);
-                    (200, format!(r#"{{"name":"{SPANNER_OF_DOMAIN}/sessions/{}"}}"#, sessions.len() - 1))
+                    (
+                        200,
+                        format!(
+                            r#"{{"name":"{SPANNER_OF_DOMAIN}/sessions/{}"}}"#,
+                            sessions.len() - 1
+                        ),
+                    )
                 } else {
                     let (session, method) = rest[1..].split_once(':').unwrap();
                     let session: usize = session.parse().unwrap();
                     if std::mem::replace(&mut sessions.lock().unwrap()[session], true) {
                         let message = "Transaction aborted: another one was begun in its session.";
-                        let body =
-                            format!(r#"{{"error":{{"code":409,"message":"{message}","status":"ABORTED"}}}}"#);
+                        let body = format!(
+                            r#"{{"error":{{"code":409,"message":"{message}","status":"ABORTED"}}}}"#
+                        );
                         (409, body)
                     } else {
                         tokio::time::sleep(took).await;
@@ -779,7 +1011,10 @@ async fn sessions(took: Duration) -> (u16, Arc<Mutex<Vec<bool>>>) {
                         (200, format!(r#"{{"rows":[["{written}"]]}}"#))
                     }
                 };
-                let answer = format!("HTTP/1.1 {status} x\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                let answer = format!(
+                    "HTTP/1.1 {status} x\r\ncontent-length: {}\r\n\r\n{body}",
+                    body.len()
+                );
                 let _ = stream.write_all(answer.as_bytes()).await;
             });
         }
@@ -789,7 +1024,8 @@ async fn sessions(took: Duration) -> (u16, Arc<Mutex<Vec<bool>>>) {
 
 const SPANNER_OF_DOMAIN: &str = "projects/example.com:shop/instances/nam3/databases/orders";
 
-/// A multi-region instance has one endpoint: two regions and another cluster use it at the same time.
+/// A multi-region instance has one endpoint: two regions and another cluster use it at the same
+/// time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_spanner_that_all_regions_reach_by_one_endpoint() {
     let scratch = Scratch::new("spanner-across");
@@ -809,7 +1045,11 @@ async fn a_spanner_that_all_regions_reach_by_one_endpoint() {
         let (here, there) = tokio::join!(ask(), ask());
         assert_eq!((here, there), (vec![passed(); 2], vec![passed(); 2]));
     }
-    assert_eq!(sessions.lock().unwrap().len(), 4, "one for each that is asked at once, and used again");
+    assert_eq!(
+        sessions.lock().unwrap().len(),
+        4,
+        "one for each that is asked at once, and used again"
+    );
 }
 
 /// Requests that a fake Spanner or token endpoint got, and the answers that it is to give.
@@ -822,7 +1062,9 @@ struct Desk {
 impl Desk {
     fn next(&mut self, request: &str) -> (u16, &'static str) {
         self.asked.push(request.to_owned());
-        self.answers.pop_front().unwrap_or((500, "nobody told it what to say"))
+        self.answers
+            .pop_front()
+            .unwrap_or((500, "nobody told it what to say"))
     }
 }
 
@@ -837,15 +1079,23 @@ async fn serve(
         request.extend_from_slice(&bytes[..n]);
         let text = String::from_utf8_lossy(&request).into_owned();
         let whole = text.split_once("\r\n\r\n").is_some_and(|(head, body)| {
-            let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+            let length = head
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length: "));
             body.len() >= length.map_or(0, |length| length.parse().unwrap())
         });
         if whole || n == 0 {
             break;
         }
     }
-    let (status, body) = desk.lock().unwrap().next(&String::from_utf8_lossy(&request));
-    let answer = format!("HTTP/1.1 {status} x\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    let (status, body) = desk
+        .lock()
+        .unwrap()
+        .next(&String::from_utf8_lossy(&request));
+    let answer = format!(
+        "HTTP/1.1 {status} x\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
     let _ = stream.write_all(answer.as_bytes()).await;
     let _ = stream.shutdown().await;
 }
@@ -875,11 +1125,17 @@ async fn desk(tls: Option<tokio_rustls::TlsAcceptor>) -> (u16, Arc<Mutex<Desk>>)
     (port, desk)
 }
 
-const SESSION: (u16, &str) = (200, r#"{"name":"projects/p/instances/i/databases/d/sessions/s"}"#);
+const SESSION: (u16, &str) = (
+    200,
+    r#"{"name":"projects/p/instances/i/databases/d/sessions/s"}"#,
+);
 const COMMITTED: (u16, &str) = (200, r#"{"commitTimestamp":"2026-01-01T00:00:00Z"}"#);
 /// A row with a time far in the future, so that it is never older than what was written.
 const ROW: (u16, &str) = (200, r#"{"metadata":{},"rows":[["9999999999999"]]}"#);
-const GIVEN: (u16, &str) = (200, r#"{"access_token":"ya29.t0ken","expires_in":3599,"token_type":"Bearer"}"#);
+const GIVEN: (u16, &str) = (
+    200,
+    r#"{"access_token":"ya29.t0ken","expires_in":3599,"token_type":"Bearer"}"#,
+);
 
 /// Makes a service account's key file with openssl. Also returns the public key.
 fn service_account(scratch: &Scratch, token_uri: &str) -> (PathBuf, Vec<u8>) {
@@ -887,14 +1143,35 @@ fn service_account(scratch: &Scratch, token_uri: &str) -> (PathBuf, Vec<u8>) {
     let [key, public] = ["sa.key", "sa.pub"].map(|name| scratch.path().join(name));
     let run = |arguments: &[&str]| {
         let output = Command::new(&openssl).args(arguments).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         output.stdout
     };
     let key = key.to_str().unwrap();
     let public = public.to_str().unwrap();
-    run(&["genpkey", "-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048", "-out", key]);
+    run(&[
+        "genpkey",
+        "-algorithm",
+        "RSA",
+        "-pkeyopt",
+        "rsa_keygen_bits:2048",
+        "-out",
+        key,
+    ]);
     // PKCS #1, which the verification wants: SubjectPublicKeyInfo without its wrapping.
-    run(&["rsa", "-in", key, "-RSAPublicKey_out", "-outform", "DER", "-out", public]);
+    run(&[
+        "rsa",
+        "-in",
+        key,
+        "-RSAPublicKey_out",
+        "-outform",
+        "DER",
+        "-out",
+        public,
+    ]);
     let account = serde_json::json!({
         "type": "service_account",
         "client_email": "pointsman@p.iam.gserviceaccount.com",
@@ -908,7 +1185,9 @@ fn service_account(scratch: &Scratch, token_uri: &str) -> (PathBuf, Vec<u8>) {
 }
 
 fn from_base64url(text: &str) -> Vec<u8> {
-    data_encoding::BASE64URL_NOPAD.decode(text.as_bytes()).unwrap()
+    data_encoding::BASE64URL_NOPAD
+        .decode(text.as_bytes())
+        .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -933,12 +1212,17 @@ async fn spanner_with_a_service_account() {
     let net = Net::new();
     let views = async |answers: &[(u16, &'static str)]| {
         spanner.lock().unwrap().answers = answers.iter().copied().collect();
-        cluster::views(&net, &config.clusters[group.cluster], group, TIMEOUT).await.remove(0)
+        cluster::views(&net, &config.clusters[group.cluster], group, TIMEOUT)
+            .await
+            .remove(0)
     };
     // The token endpoint fails, which says nothing about Spanner's health.
     tokens.lock().unwrap().answers = [(503, "")].into();
     let view = views(&[]).await;
-    assert!(matches!(&view, NodeView::Unmeasured(why) if why.contains("no token")), "{view:?}");
+    assert!(
+        matches!(&view, NodeView::Unmeasured(why) if why.contains("no token")),
+        "{view:?}"
+    );
 
     // Several rounds use one token and one session.
     tokens.lock().unwrap().answers = [GIVEN].into();
@@ -947,44 +1231,89 @@ async fn spanner_with_a_service_account() {
     assert_eq!(tokens.lock().unwrap().asked.len(), 2);
     {
         let spanner = spanner.lock().unwrap();
-        assert!(spanner.asked.iter().all(|asked| asked.contains("authorization: Bearer ya29.t0ken")));
-        let lines: Vec<&str> = spanner.asked.iter().map(|asked| asked.lines().next().unwrap()).collect();
+        assert!(
+            spanner
+                .asked
+                .iter()
+                .all(|asked| asked.contains("authorization: Bearer ya29.t0ken"))
+        );
+        let lines: Vec<&str> = spanner
+            .asked
+            .iter()
+            .map(|asked| asked.lines().next().unwrap())
+            .collect();
         let base = "POST /v1/projects/p/instances/i/databases/d/sessions";
         let commit = format!("{base}/s:commit HTTP/1.1");
         let read = format!("{base}/s:read HTTP/1.1");
-        assert_eq!(lines, [&*format!("{base} HTTP/1.1"), &*commit, &*read, &*commit, &*read]);
+        assert_eq!(
+            lines,
+            [
+                &*format!("{base} HTTP/1.1"),
+                &*commit,
+                &*read,
+                &*commit,
+                &*read
+            ]
+        );
         assert!(spanner.asked[1].contains(r#""singleUseTransaction":{"readWrite":{}}"#));
         assert!(spanner.asked[2].contains(r#""singleUse":{"readOnly":{"strong":true}}"#));
     }
     // The signed token request passes the check that Google makes.
     let asked = tokens.lock().unwrap().asked[1].clone();
     let (_, body) = asked.split_once("\r\n\r\n").unwrap();
-    let assertion =
-        body.strip_prefix("grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=");
+    let assertion = body.strip_prefix(
+        "grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion=",
+    );
     let (signed, signature) = assertion.unwrap().rsplit_once('.').unwrap();
-    let key = ring::signature::UnparsedPublicKey::new(&ring::signature::RSA_PKCS1_2048_8192_SHA256, &public);
-    key.verify(signed.as_bytes(), &from_base64url(signature)).unwrap();
+    let key = ring::signature::UnparsedPublicKey::new(
+        &ring::signature::RSA_PKCS1_2048_8192_SHA256,
+        &public,
+    );
+    key.verify(signed.as_bytes(), &from_base64url(signature))
+        .unwrap();
     let (header, claims) = signed.split_once('.').unwrap();
     let header: serde_json::Value = serde_json::from_slice(&from_base64url(header)).unwrap();
-    assert_eq!(header, serde_json::json!({"alg": "RS256", "typ": "JWT", "kid": "k1"}));
+    assert_eq!(
+        header,
+        serde_json::json!({"alg": "RS256", "typ": "JWT", "kid": "k1"})
+    );
     let claims: serde_json::Value = serde_json::from_slice(&from_base64url(claims)).unwrap();
     assert_eq!(
         (claims["aud"].as_str(), claims["iss"].as_str()),
-        (Some(&*token_uri), Some("pointsman@p.iam.gserviceaccount.com"))
+        (
+            Some(&*token_uri),
+            Some("pointsman@p.iam.gserviceaccount.com")
+        )
     );
-    assert_eq!(claims["scope"], "https://www.googleapis.com/auth/spanner.data");
-    assert_eq!(claims["exp"].as_i64().unwrap() - claims["iat"].as_i64().unwrap(), 3600);
+    assert_eq!(
+        claims["scope"],
+        "https://www.googleapis.com/auth/spanner.data"
+    );
+    assert_eq!(
+        claims["exp"].as_i64().unwrap() - claims["iat"].as_i64().unwrap(),
+        3600
+    );
 
     // Endpoints that return an old value, or an error.
     failed(
         &views(&[COMMITTED, (200, r#"{"metadata":{},"rows":[["1000"]]}"#)]).await,
         "returns a value that is",
     );
-    failed(&views(&[COMMITTED, (200, r#"{"metadata":{}}"#)]).await, "a read does not return it");
+    failed(
+        &views(&[COMMITTED, (200, r#"{"metadata":{}}"#)]).await,
+        "a read does not return it",
+    );
     let unavailable = r#"{"error":{"code":503,"message":"no","status":"UNAVAILABLE"}}"#;
-    failed(&views(&[(503, unavailable)]).await, "refuses the commit with 503 UNAVAILABLE");
-    let late = r#"{"error":{"code":504,"message":"Deadline expired","status":"DEADLINE_EXCEEDED"}}"#;
-    failed(&views(&[COMMITTED, (504, late)]).await, "refuses the strong read with 504");
+    failed(
+        &views(&[(503, unavailable)]).await,
+        "refuses the commit with 503 UNAVAILABLE",
+    );
+    let late =
+        r#"{"error":{"code":504,"message":"Deadline expired","status":"DEADLINE_EXCEEDED"}}"#;
+    failed(
+        &views(&[COMMITTED, (504, late)]).await,
+        "refuses the strong read with 504",
+    );
     let aborted = r#"{"error":{"code":409,"message":"no","status":"ABORTED"}}"#;
     denied(&views(&[(409, aborted)]).await, "ABORTED");
     let quota = r#"{"error":{"code":429,"message":"no","status":"RESOURCE_EXHAUSTED"}}"#;
@@ -995,29 +1324,48 @@ async fn spanner_with_a_service_account() {
     denied(&views(&[]).await, "the next login is in");
     assert_eq!(tokens.lock().unwrap().asked.len(), 2);
     // After a denied token request the same key is not tried again at once, but a changed key is.
-    let another = std::fs::read_to_string(&account).unwrap().replace("\"k1\"", "\"k2\"");
+    let another = std::fs::read_to_string(&account)
+        .unwrap()
+        .replace("\"k1\"", "\"k2\"");
     assert!(another.contains("\"k2\""));
     std::fs::write(&account, another).unwrap();
-    tokens.lock().unwrap().answers = [(400, r#"{"error":"invalid_grant","error_description":"bad"}"#)].into();
+    tokens.lock().unwrap().answers = [(
+        400,
+        r#"{"error":"invalid_grant","error_description":"bad"}"#,
+    )]
+    .into();
     for _ in 0..3 {
         denied(&views(&[]).await, "400 invalid_grant bad");
     }
     assert_eq!(tokens.lock().unwrap().asked.len(), 3);
     // A token endpoint without TLS, or a broken key, gets no request.
     for (key, complaint) in [
-        (std::fs::read_to_string(&account).unwrap().replace("https://", "http://"), "without TLS"),
-        ("-----BEGIN PRIVATE KEY-----\nhunter2".to_owned(), "not a valid JSON key file"),
+        (
+            std::fs::read_to_string(&account)
+                .unwrap()
+                .replace("https://", "http://"),
+            "without TLS",
+        ),
+        (
+            "-----BEGIN PRIVATE KEY-----\nhunter2".to_owned(),
+            "not a valid JSON key file",
+        ),
     ] {
         std::fs::write(&account, key).unwrap();
         let view = views(&[]).await;
-        let told =
-            matches!(&view, NodeView::Unmeasured(why) if why.contains(complaint) && !why.contains("hunter2"));
+        let told = matches!(&view, NodeView::Unmeasured(why) if why.contains(complaint) && !why.contains("hunter2"));
         assert!(told, "{view:?}");
     }
     // The session is deleted when the daemon stops, as far as permissions allow.
     let before = spanner.lock().unwrap().asked.len();
-    net.cleanups().run_all(Clock.deadline(Duration::from_secs(2))).await;
-    assert_eq!(spanner.lock().unwrap().asked.len(), before, "nobody lets us in any more");
+    net.cleanups()
+        .run_all(Clock.deadline(Duration::from_secs(2)))
+        .await;
+    assert_eq!(
+        spanner.lock().unwrap().asked.len(),
+        before,
+        "nobody lets us in any more"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -1037,7 +1385,11 @@ async fn spanner_with_a_token_from_the_metadata_server() {
     metadata.lock().unwrap().answers = [GIVEN].into();
     let lost = r#"{"error":{"code":404,"message":"Session not found: s","status":"NOT_FOUND"}}"#;
     spanner.lock().unwrap().answers = [SESSION, COMMITTED, ROW, (200, "{}")].into();
-    let ask = async || cluster::views(&net, &config.clusters[group.cluster], group, TIMEOUT).await.remove(0);
+    let ask = async || {
+        cluster::views(&net, &config.clusters[group.cluster], group, TIMEOUT)
+            .await
+            .remove(0)
+    };
     assert_eq!(ask().await, passed());
     let asked = metadata.lock().unwrap().asked.join("");
     assert!(
@@ -1050,10 +1402,18 @@ async fn spanner_with_a_token_from_the_metadata_server() {
     denied(&ask().await, "Session not found");
     // The session is deleted once, however often the cleanup runs.
     for _ in 0..2 {
-        net.cleanups().run_all(Clock.deadline(Duration::from_secs(2))).await;
+        net.cleanups()
+            .run_all(Clock.deadline(Duration::from_secs(2)))
+            .await;
     }
     let spanner = spanner.lock().unwrap();
-    let deleted: Vec<&String> = spanner.asked.iter().filter(|asked| asked.starts_with("DELETE ")).collect();
+    let deleted: Vec<&String> = spanner
+        .asked
+        .iter()
+        .filter(|asked| asked.starts_with("DELETE "))
+        .collect();
     assert_eq!(deleted.len(), 1);
-    assert!(deleted[0].starts_with("DELETE /v1/projects/p/instances/i/databases/d/sessions/s HTTP"));
+    assert!(
+        deleted[0].starts_with("DELETE /v1/projects/p/instances/i/databases/d/sessions/s HTTP")
+    );
 }

@@ -1,5 +1,10 @@
 //! Watches a real Cassandra cluster from a host of its own.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 use std::time::Duration;
 
@@ -26,11 +31,14 @@ keyspaces: {orders: {level: local_quorum}}
 parts_lost_max: 0
 canary: {table: pointsman.canary}";
 
-/// Starts three nodes of one datacenter, each in a region of its own, with three replicas of everything.
+/// Starts three nodes of one datacenter, each in a region of its own, with three replicas of
+/// everything.
 fn scene(name: &str) -> (Served, Cassandra, Net) {
     let net = Net::start(4);
     let cassandra = Cassandra::start(&net, &[0, 0, 0]);
-    let members: Vec<_> = (0..3).map(|n| format!("{}:{PORT}", net.address(n))).collect();
+    let members: Vec<_> = (0..3)
+        .map(|n| format!("{}:{PORT}", net.address(n)))
+        .collect();
     let served = Served::start(&net, 3, name, "cassandra", &members, OPTIONS);
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
     (served, cassandra, net)
@@ -41,11 +49,15 @@ fn scene(name: &str) -> (Served, Cassandra, Net) {
 fn healthy_cut_healed_lost_and_back() {
     let (served, mut cassandra, net) = scene("cassandra");
     let evidence = served.group()["evidence"].clone();
-    assert_eq!((&evidence["parts_total"], &evidence["parts_lost"]), (&3.into(), &0.into()), "{evidence}");
+    assert_eq!(
+        (&evidence["parts_total"], &evidence["parts_lost"]),
+        (&3.into(), &0.into()),
+        "{evidence}"
+    );
     assert_eq!(evidence["margin"], 1, "{evidence}");
 
-    // One node is cut off from the others but not from the daemon. It accepts connections, and rejects the
-    // daemon's password because it cannot read the roles.
+    // One node is cut off from the others but not from the daemon. It accepts connections, and
+    // rejects the daemon's password because it cannot read the roles.
     net.cut(0, 1);
     net.cut(0, 2);
     served.until_health(0, "no_quorum", PATIENCE);
@@ -73,8 +85,8 @@ fn stopped_nodes() {
     cassandra.pause(1);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     cassandra.pause(2);
-    // The two frozen nodes may be running and merely unreachable for the daemon, so only the third node's region is
-    // lost.
+    // The two frozen nodes may be running and merely unreachable for the daemon, so only the third
+    // node's region is lost.
     served.until_health(0, "no_quorum", PATIENCE);
     served.until("unknown", PATIENCE, &["no_quorum", "split_brain"]);
     cassandra.resume(1);
@@ -85,10 +97,16 @@ fn stopped_nodes() {
 /// The example of docs/reference/sensing.md: two regions with a datacenter each.
 fn two_regions(net: &Net, site: usize) -> Served {
     let members = |nodes: [usize; 3]| {
-        let places: Vec<_> = nodes.iter().map(|n| format!("\"{}:{PORT}\"", net.address(*n))).collect();
+        let places: Vec<_> = nodes
+            .iter()
+            .map(|n| format!("\"{}:{PORT}\"", net.address(*n)))
+            .collect();
         places.join(", ")
     };
-    let options: String = OPTIONS.lines().map(|line| format!("      {line}\n")).collect();
+    let options: String = OPTIONS
+        .lines()
+        .map(|line| format!("      {line}\n"))
+        .collect();
     let text = complete(&format!(
         "\
 mode: act
@@ -157,7 +175,12 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         std::thread::sleep(Duration::from_millis(200));
     }
     assert_eq!(served.standing(), "degraded", "{}", served.reason());
-    assert!(served.daemon.metrics().contains("pointsman_cluster_sides{group=\"watched\"} 2"));
+    assert!(
+        served
+            .daemon
+            .metrics()
+            .contains("pointsman_cluster_sides{group=\"watched\"} 2")
+    );
     // Each side accepts writes that the other does not see.
     let write = |node: usize, words: &str| {
         let statement = format!("UPDATE orders.orders SET words = '{words}' WHERE id = 1");
@@ -176,7 +199,10 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     };
     write(0, "from the first");
     write(3, "from the second");
-    assert_eq!((read(0), read(3)), ("from the first".into(), "from the second".into()));
+    assert_eq!(
+        (read(0), read(3)),
+        ("from the first".into(), "from the second".into())
+    );
     both_healthy();
 
     for one in 0..3 {
@@ -187,7 +213,9 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
         sides() == Some(1)
     });
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
-    until("the writes to come together", PATIENCE, || read(0) == "from the second" && read(3) == read(0));
+    until("the writes to come together", PATIENCE, || {
+        read(0) == "from the second" && read(3) == read(0)
+    });
 
     // Only the daemon loses its connection to one datacenter.
     for node in 3..6 {
@@ -195,7 +223,12 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
     }
     let cut = now();
     while now() - cut < Duration::from_secs(45) {
-        assert_ne!(served.daemon.health("r1"), "no_quorum", "{}", served.group());
+        assert_ne!(
+            served.daemon.health("r1"),
+            "no_quorum",
+            "{}",
+            served.group()
+        );
         assert_eq!(served.daemon.health("r0"), "healthy", "{}", served.group());
         std::thread::sleep(Duration::from_millis(200));
     }
@@ -220,9 +253,14 @@ fn partitioned_datacenters_both_serve_and_their_writes_diverge() {
 fn verdicts_match_the_truth() {
     let net = Net::start(4);
     let cassandra = Cassandra::start(&net, &[0, 0, 0]);
-    let members: Vec<_> = (0..3).map(|n| format!("{}:{PORT}", net.address(n))).collect();
+    let members: Vec<_> = (0..3)
+        .map(|n| format!("{}:{PORT}", net.address(n)))
+        .collect();
     truth::compare(&net, "cassandra", OPTIONS, &members, truth::ALL, |n| {
         let write = "INSERT INTO orders.orders (id) VALUES (1)";
-        matches!(cassandra.ask(&net, n, SHOP, write, Level::LocalQuorum), Some(Answer::Rows(_)))
+        matches!(
+            cassandra.ask(&net, n, SHOP, write, Level::LocalQuorum),
+            Some(Answer::Rows(_))
+        )
     });
 }

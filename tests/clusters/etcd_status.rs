@@ -38,9 +38,18 @@ impl Watcher {
         let scratch = Scratch::new("etcd-password");
         let file = scratch.path().join("password");
         std::fs::write(&file, "points").unwrap();
-        let user = user.map(|name| EtcdUser { name: name.to_owned(), password: SecretRef::File(file) });
+        let user = user.map(|name| EtcdUser {
+            name: name.to_owned(),
+            password: SecretRef::File(file),
+        });
         let cluster = a_cluster(EtcdOptions { user, ..options });
-        Self { cluster, group: group(urls), net: Net::new(), memory: Memory::default(), _password: scratch }
+        Self {
+            cluster,
+            group: group(urls),
+            net: Net::new(),
+            memory: Memory::default(),
+            _password: scratch,
+        }
     }
 
     fn of(etcd: &Etcd, user: Option<&str>) -> Self {
@@ -60,7 +69,13 @@ impl Watcher {
         let mut last = None;
         until_async(&format!("{wanted:?}"), PATIENCE, async || {
             let round = Round::of(GroupId(0), self.views().await);
-            let judged = judge(&self.cluster, &self.group, &round, &mut self.memory, Clock.mono());
+            let judged = judge(
+                &self.cluster,
+                &self.group,
+                &round,
+                &mut self.memory,
+                Clock.mono(),
+            );
             tokio::time::sleep(Duration::from_millis(200)).await;
             last.insert(judged).verdict == wanted
         })
@@ -70,11 +85,15 @@ impl Watcher {
 
     async fn is_denied(&self, fix: &str) {
         let views = self.views().await;
-        assert!(matches!(&views[0], NodeView::Denied(why) if why.contains(fix)), "{views:?}");
+        assert!(
+            matches!(&views[0], NodeView::Denied(why) if why.contains(fix)),
+            "{views:?}"
+        );
     }
 }
 
-/// Imitates a member of a current etcd, because Debian 12 has none. The long tests below run the real ones.
+/// Imitates a member of a current etcd, because Debian 12 has none. The long tests below run the
+/// real ones.
 #[derive(Default)]
 struct Imitation {
     lacks_leader: AtomicBool,
@@ -88,7 +107,10 @@ struct Imitation {
 
 async fn status(State(etcd): State<Arc<Imitation>>, headers: HeaderMap) -> (StatusCode, String) {
     let error = |status, code: u32, text: &str| {
-        (status, json!({"code": code, "message": format!("etcdserver: {text}")}).to_string())
+        (
+            status,
+            json!({"code": code, "message": format!("etcdserver: {text}")}).to_string(),
+        )
     };
     let lacks_leader = etcd.lacks_leader.load(SeqCst);
     if lacks_leader && headers.contains_key("grpc-metadata-hasleader") {
@@ -104,7 +126,10 @@ async fn status(State(etcd): State<Arc<Imitation>>, headers: HeaderMap) -> (Stat
         return error(StatusCode::FORBIDDEN, 7, "permission denied");
     }
     let leader = if lacks_leader { "0" } else { "7" };
-    (StatusCode::OK, json!({"header": {"cluster_id": "1", "member_id": "7"}, "leader": leader}).to_string())
+    (
+        StatusCode::OK,
+        json!({"header": {"cluster_id": "1", "member_id": "7"}, "leader": leader}).to_string(),
+    )
 }
 
 async fn authenticate(State(etcd): State<Arc<Imitation>>) -> String {
@@ -169,7 +194,10 @@ async fn a_lost_quorum_is_seen_with_an_expired_token_and_after_a_restart() {
     for version in ["3.5", "3.6", "3.7"] {
         let etcd = Etcd::start_forgetful(3, program(version));
         etcd.enable_auth(&["probe:points"], "read", "health");
-        let mut watchers = [Watcher::of(&etcd, Some("probe")), Watcher::of(&etcd, Some("probe"))];
+        let mut watchers = [
+            Watcher::of(&etcd, Some("probe")),
+            Watcher::of(&etcd, Some("probe")),
+        ];
         watchers[0].until(Standing::Quorum).await;
 
         lose_the_quorum(&etcd, &mut watchers).await;
@@ -184,16 +212,31 @@ async fn a_lost_quorum_is_seen_with_an_expired_token_and_after_a_restart() {
 async fn a_version_that_demands_the_role_root_gets_advice_that_works() {
     for by_certificate in [false, true] {
         let (etcd, login, user): (_, &[&str], _) = if by_certificate {
-            (Etcd::start_tls_of(3, program("3.6.11")), &["client", "--no-password"], None)
+            (
+                Etcd::start_tls_of(3, program("3.6.11")),
+                &["client", "--no-password"],
+                None,
+            )
         } else {
-            (Etcd::start_of(3, program("3.6.11")), &["probe:points"], Some("probe"))
+            (
+                Etcd::start_of(3, program("3.6.11")),
+                &["probe:points"],
+                Some("probe"),
+            )
         };
         etcd.enable_auth(login, "read", "health");
         let mut watchers = [Watcher::of(&etcd, user)];
         watchers[0].is_denied("grant-role").await;
         lose_the_quorum(&etcd, &mut watchers).await;
 
-        let grant = ["--user", "root:secret", "user", "grant-role", user.unwrap_or("client"), "root"];
+        let grant = [
+            "--user",
+            "root:secret",
+            "user",
+            "grant-role",
+            user.unwrap_or("client"),
+            "root",
+        ];
         until_async("the grant", PATIENCE, async || etcd.ctl(0, &grant).0).await;
         watchers[0].until(Standing::Quorum).await;
     }
@@ -206,10 +249,14 @@ async fn a_learner_is_asked_with_the_token_of_a_voter() {
     let mut etcd = Etcd::start_of(3, program("3.7"));
     etcd.add_learner();
     etcd.enable_auth(&["probe:points"], "read", "health");
-    Watcher::of(&etcd, Some("probe")).until(Standing::Quorum).await;
+    Watcher::of(&etcd, Some("probe"))
+        .until(Standing::Quorum)
+        .await;
 
     etcd.pause(0);
     let watcher = Watcher::of(&etcd, Some("probe"));
-    until_async("the learner's status", PATIENCE, async || watcher.views().await[3].as_str() == "learner")
-        .await;
+    until_async("the learner's status", PATIENCE, async || {
+        watcher.views().await[3].as_str() == "learner"
+    })
+    .await;
 }

@@ -28,9 +28,18 @@ fn scene(name: &str, members: usize) -> Scene<Galera> {
     scene
 }
 
-/// Has the agent bootstrap the cluster again; `approved`: the question that an operator has approved.
+/// Has the agent bootstrap the cluster again; `approved`: the question that an operator has
+/// approved.
 fn founding(scene: &Scene<Galera>, approved: &str) -> Outcome {
-    let member = |host: usize| (format!("r{host}"), HostPort { host: scene.net.address(host), port: 3306 });
+    let member = |host: usize| {
+        (
+            format!("r{host}"),
+            HostPort {
+                host: scene.net.address(host),
+                port: 3306,
+            },
+        )
+    };
     let op = Op::Bootstrap(Box::new(BootstrapOp {
         cluster: "store".to_owned(),
         members: (0..scene.hosts()).map(member).collect(),
@@ -59,16 +68,18 @@ fn founding(scene: &Scene<Galera>, approved: &str) -> Outcome {
 fn from_healthy_to_cut_off_to_lost_and_back() {
     let mut scene = scene("galera", 3);
 
-    // One region is cut off: only that region is lost, though its server still answers every query that reads
-    // no table.
+    // One region is cut off: only that region is lost, though its server still answers every query
+    // that reads no table.
     scene.cut_off(0);
     scene.until_region(0, "no_quorum");
     assert_eq!(scene.verdict(), "degraded");
     scene.until_region(1, "degraded");
     // Its failing requests may give the first reason, before the server has left the membership.
-    until("the reason to name the membership", common::scene::PATIENCE, || {
-        scene.description().contains("not in membership")
-    });
+    until(
+        "the reason to name the membership",
+        common::scene::PATIENCE,
+        || scene.description().contains("not in membership"),
+    );
     scene.heal();
     scene.until("quorum");
     scene.until_region(0, "healthy");
@@ -82,23 +93,41 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
     // An operator approves that this member bootstraps the cluster again, and the others join it.
     let mut question = String::new();
     let mut hazards = Vec::new();
-    until("the remaining member to know that it is alone", common::scene::PATIENCE, || {
-        match founding(&scene, "") {
-            Outcome::Ask { question: asked, hazards: found, .. } => {
-                question = asked;
-                hazards = found;
+    until(
+        "the remaining member to know that it is alone",
+        common::scene::PATIENCE,
+        || {
+            match founding(&scene, "") {
+                Outcome::Ask {
+                    question: asked,
+                    hazards: found,
+                    ..
+                } => {
+                    question = asked;
+                    hazards = found;
+                }
+                // The probes can see the loss before the member does.
+                Outcome::NotApplied { .. } | Outcome::Applied { .. } => {}
+                other => panic!("{other:?}"),
             }
-            // The probes can see the loss before the member does.
-            Outcome::NotApplied { .. } | Outcome::Applied { .. } => {}
-            other => panic!("{other:?}"),
-        }
-        !question.is_empty()
-    });
-    let [Hazard::Bootstrap { member, stopped }] = hazards.as_slice() else { panic!("{hazards:?}") };
-    assert!(member.starts_with("r0") && stopped.iter().any(|it| it.starts_with("r1")), "{hazards:?}");
-    assert!(question.contains(member.as_str()) && question.contains("r1"), "{question}");
+            !question.is_empty()
+        },
+    );
+    let [Hazard::Bootstrap { member, stopped }] = hazards.as_slice() else {
+        panic!("{hazards:?}")
+    };
+    assert!(
+        member.starts_with("r0") && stopped.iter().any(|it| it.starts_with("r1")),
+        "{hazards:?}"
+    );
+    assert!(
+        question.contains(member.as_str()) && question.contains("r1"),
+        "{question}"
+    );
     let done = founding(&scene, &question);
-    let Outcome::Applied { outputs, .. } = done else { panic!("{done:?}") };
+    let Outcome::Applied { outputs, .. } = done else {
+        panic!("{done:?}")
+    };
     assert_eq!(outputs["region"], "r0");
     scene.start_member(1);
     scene.start_member(2);
@@ -110,8 +139,8 @@ fn from_healthy_to_cut_off_to_lost_and_back() {
 #[ignore = "long: make test-long"]
 fn frozen_members_and_members_that_shut_down_cleanly() {
     let mut scene = scene("galera-long", 5);
-    // A majority is frozen. It may be running and merely unreachable for the daemon, so the group is unknown;
-    // the other two members notice that they have no quorum.
+    // A majority is frozen. It may be running and merely unreachable for the daemon, so the group
+    // is unknown; the other two members notice that they have no quorum.
     (2..5).for_each(|host| scene.pause(host));
     scene.until_region(0, "no_quorum");
     scene.until_region(1, "no_quorum");
@@ -121,18 +150,30 @@ fn frozen_members_and_members_that_shut_down_cleanly() {
 
     // Only the daemon cannot reach a majority, which is healthy: nothing is lost.
     (0..3).for_each(|host| scene.hide(host));
-    until("the group to be proved by a read", common::scene::PATIENCE, || {
-        assert_ne!(scene.verdict(), "no_quorum");
-        scene.verdict() == "degraded"
-    });
+    until(
+        "the group to be proved by a read",
+        common::scene::PATIENCE,
+        || {
+            assert_ne!(scene.verdict(), "no_quorum");
+            scene.verdict() == "degraded"
+        },
+    );
     scene.heal();
     scene.until("quorum");
 
-    // Three members shut down cleanly: the two that remain still have a quorum, which a read proves.
+    // Three members shut down cleanly: the two that remain still have a quorum, which a read
+    // proves.
     for host in 2..5 {
-        scene.system.sql(scene.scratch.path(), host, "SHUTDOWN").unwrap();
+        scene
+            .system
+            .sql(scene.scratch.path(), host, "SHUTDOWN")
+            .unwrap();
         until("a member to leave", common::scene::PATIENCE, || {
-            let size = scene.system.sql(scene.scratch.path(), 0, "SHOW STATUS LIKE 'wsrep_cluster_size'");
+            let size = scene.system.sql(
+                scene.scratch.path(),
+                0,
+                "SHOW STATUS LIKE 'wsrep_cluster_size'",
+            );
             size.is_some_and(|size| size.ends_with(&(4 + 2 - host).to_string()))
         });
         assert_ne!(scene.verdict(), "no_quorum");
@@ -184,6 +225,18 @@ fn verdicts_match_the_truth() {
     truth::compare_scene(&scene, truth::ALL, |host| {
         let socket = format!("{}/n{host}/s", directory.display());
         let write = format!("REPLACE shop.stock VALUES (1{host}, {})", fastrand::u32(..));
-        truth::client(net, &["mariadb", "--no-defaults", "-uroot", "-S", &socket, "-e", &write]).is_some()
+        truth::client(
+            net,
+            &[
+                "mariadb",
+                "--no-defaults",
+                "-uroot",
+                "-S",
+                &socket,
+                "-e",
+                &write,
+            ],
+        )
+        .is_some()
     });
 }

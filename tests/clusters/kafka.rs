@@ -1,5 +1,10 @@
 //! Watches a real Kafka cluster in KRaft mode from a host of its own.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 use std::time::Duration;
 
@@ -29,7 +34,9 @@ fall: 1";
 fn scene(name: &str) -> (Served, Kafka, Net) {
     let net = Net::start(NODES + 1);
     let kafka = Kafka::start(&net, NODES);
-    let members: Vec<_> = (0..NODES).map(|n| format!("{}:{LOGIN_PORT}", net.address(n))).collect();
+    let members: Vec<_> = (0..NODES)
+        .map(|n| format!("{}:{LOGIN_PORT}", net.address(n)))
+        .collect();
     let served = Served::start(&net, SITE, name, "kafka", &members, OPTIONS);
     served.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
     (served, kafka, net)
@@ -41,7 +48,11 @@ fn healthy_cut_healed_lost_and_back() {
     let (served, mut kafka, net) = scene("kafka");
     let evidence = served.group()["evidence"].clone();
     // The topic's six partitions, and the metadata log of the controllers.
-    assert_eq!((&evidence["parts_total"], &evidence["parts_lost"]), (&7.into(), &0.into()), "{evidence}");
+    assert_eq!(
+        (&evidence["parts_total"], &evidence["parts_lost"]),
+        (&7.into(), &0.into()),
+        "{evidence}"
+    );
 
     // One node is cut off from the others but not from the daemon: it answers from memory.
     net.cut(0, 1);
@@ -71,7 +82,8 @@ fn stopped_nodes() {
     kafka.pause(0);
     served.until("degraded", PATIENCE, &["no_quorum"]);
     kafka.pause(1);
-    // Two nodes may be running and merely unreachable for the daemon; the node that answers has no quorum.
+    // Two nodes may be running and merely unreachable for the daemon; the node that answers has no
+    // quorum.
     served.until_health(2, "no_quorum", PATIENCE);
     assert_eq!(served.standing(), "unknown", "{}", served.reason());
     kafka.resume(0);
@@ -84,10 +96,13 @@ fn stopped_nodes() {
 fn verdicts_match_the_truth() {
     let net = Net::start(NODES + 1);
     let _kafka = Kafka::start(&net, NODES);
-    let members: Vec<_> = (0..NODES).map(|n| format!("{}:{LOGIN_PORT}", net.address(n))).collect();
+    let members: Vec<_> = (0..NODES)
+        .map(|n| format!("{}:{LOGIN_PORT}", net.address(n)))
+        .collect();
     truth::compare(&net, "kafka", OPTIONS, &members, truth::ALL, |n| {
         let write = write_to_every_partition(format!("{}:{PORT}", net.address(n)));
-        let write = async { tokio::time::timeout(Duration::from_secs(truth::WRITE_SECONDS), write).await };
+        let write =
+            async { tokio::time::timeout(Duration::from_secs(truth::WRITE_SECONDS), write).await };
         matches!(net.within(SITE, write).join().unwrap(), Ok(Ok(())))
     });
 }
@@ -96,12 +111,22 @@ fn verdicts_match_the_truth() {
 async fn write_to_every_partition(broker: String) -> Result<(), rskafka::client::error::Error> {
     let client = ClientBuilder::new(vec![broker]).build().await?;
     for partition in 0..6 {
-        let partition = client.partition_client("orders", partition, UnknownTopicHandling::Error).await?;
-        let timestamp =
-            rskafka::chrono::DateTime::from_timestamp_millis(pointsman_io::Clock.now().wall.as_millisecond())
-                .unwrap();
-        let record = Record { key: None, value: Some(Vec::new()), headers: [].into(), timestamp };
-        partition.produce(vec![record], Compression::NoCompression).await?;
+        let partition = client
+            .partition_client("orders", partition, UnknownTopicHandling::Error)
+            .await?;
+        let timestamp = rskafka::chrono::DateTime::from_timestamp_millis(
+            pointsman_io::Clock.now().wall.as_millisecond(),
+        )
+        .unwrap();
+        let record = Record {
+            key: None,
+            value: Some(Vec::new()),
+            headers: [].into(),
+            timestamp,
+        };
+        partition
+            .produce(vec![record], Compression::NoCompression)
+            .await?;
     }
     Ok(())
 }

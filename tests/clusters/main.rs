@@ -1,5 +1,5 @@
-//! Tests of every clustered system, with real members where they can be installed: what each member reports
-//! in each state, and the verdict that follows.
+//! Tests of every clustered system, with real members where they can be installed: what each member
+//! reports in each state, and the verdict that follows.
 //!
 //! Each module is an area: `make test ONLY=patroni` runs one.
 

@@ -1,8 +1,13 @@
-//! Watches a MongoDB replica set in every state, quickly; `mongodb_real` has the long tests with real servers. The
-//! members are fakes that speak the protocol with the BSON code of MongoDB's own driver, and implement SCRAM logins
-//! themselves. The first test shows that this driver accepts them as a replica set. What they report follows MongoDB's
-//! documentation.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+//! Watches a MongoDB replica set in every state, quickly; `mongodb_real` has the long tests with
+//! real servers. The members are fakes that speak the protocol with the BSON code of MongoDB's own
+//! driver, and implement SCRAM logins themselves. The first test shows that this driver accepts
+//! them as a replica set. What they report follows MongoDB's documentation.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -46,17 +51,29 @@ impl Set {
         let python = PathBuf::from("/usr/bin/python3");
         let ports = (0..members).map(|_| ports::free()).collect();
         let members = (0..members).map(|_| None).collect();
-        Self { python, scratch: Scratch::new(name), ports, members, tls: None }
+        Self {
+            python,
+            scratch: Scratch::new(name),
+            ports,
+            members,
+            tls: None,
+        }
     }
 
     fn start(&mut self, member: usize) {
         let script = self.scratch.path().join("member.py");
         std::fs::write(&script, include_str!("../common/mongodb.py")).unwrap();
         let mut command = Command::new(&self.python);
-        command.arg(&script).arg(self.scratch.path().join("states.json")).arg(self.ports[member].to_string());
+        command
+            .arg(&script)
+            .arg(self.scratch.path().join("states.json"))
+            .arg(self.ports[member].to_string());
         match &self.tls {
             Some((certificate, key, ca)) => {
-                command.arg(certificate).arg(key).arg(ca.clone().unwrap_or_default());
+                command
+                    .arg(certificate)
+                    .arg(key)
+                    .arg(ca.clone().unwrap_or_default());
             }
             None => drop(command.args(["", "", ""])),
         }
@@ -112,7 +129,8 @@ impl Set {
         std::fs::write(directory.join("pencil"), "pencil\n").unwrap();
         std::fs::write(directory.join("gtm.example.com.zone"), common::daemon::ZONE).unwrap();
         let regions: Vec<usize> = (0..self.ports.len()).collect();
-        let lines = |line: &dyn Fn(usize) -> String| regions.iter().map(|n| line(*n)).collect::<String>();
+        let lines =
+            |line: &dyn Fn(usize) -> String| regions.iter().map(|n| line(*n)).collect::<String>();
         config(&format!(
             "version: 1
 mode: act
@@ -151,12 +169,21 @@ struct Watcher {
 
 impl Watcher {
     fn new(config: Arc<Config>) -> Self {
-        Self { config, memory: Memory::default() }
+        Self {
+            config,
+            memory: Memory::default(),
+        }
     }
 
     async fn ask(&self) -> Vec<NodeView> {
         let (_, group) = self.config.groups.iter().next().unwrap();
-        cluster::views(&Net::new(), &self.config.clusters[group.cluster], group, TIMEOUT).await
+        cluster::views(
+            &Net::new(),
+            &self.config.clusters[group.cluster],
+            group,
+            TIMEOUT,
+        )
+        .await
     }
 
     async fn facts(&self) -> Vec<RaftFacts> {
@@ -175,7 +202,10 @@ impl Watcher {
 
     async fn round(&mut self) -> Judgement {
         let (id, group) = self.config.groups.iter().next().unwrap();
-        let round = Round { took: TIMEOUT, ..Round::of(id, self.ask().await) };
+        let round = Round {
+            took: TIMEOUT,
+            ..Round::of(id, self.ask().await)
+        };
         let cluster = &self.config.clusters[group.cluster];
         judge(cluster, group, &round, &mut self.memory, Clock.mono())
     }
@@ -191,11 +221,15 @@ impl Watcher {
 }
 
 fn standings(judgement: &Judgement) -> Vec<Standing> {
-    judgement.regions.values().map(|(standing, _)| *standing).collect()
+    judgement
+        .regions
+        .values()
+        .map(|(standing, _)| *standing)
+        .collect()
 }
 
-/// MongoDB's own driver, given the address of one member, finds the others, logs in with either mechanism
-/// (only with the right password), and picks the primary of the later term.
+/// MongoDB's own driver, given the address of one member, finds the others, logs in with either
+/// mechanism (only with the right password), and picks the primary of the later term.
 #[test]
 fn the_vendors_driver_accepts_the_fakes_as_a_replica_set() {
     let mut set = Set::find("mongodb-driver", 3);
@@ -216,11 +250,24 @@ for user, password, mechanism in [("pointsman", "pencil & paper", "SCRAM-SHA-256
         print(why.code)
     client.close()
 "#;
-    let output = Command::new(&set.python).args(["-c", script, &set.ports[0].to_string()]).output().unwrap();
+    let output = Command::new(&set.python)
+        .args(["-c", script, &set.ports[0].to_string()])
+        .output()
+        .unwrap();
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let lines: Vec<&str> = printed.lines().collect();
-    assert_eq!(lines.len(), 4, "{printed}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(lines[..3].iter().all(|line| line.starts_with("True ") && line.ends_with(" 5")), "{printed}");
+    assert_eq!(
+        lines.len(),
+        4,
+        "{printed}{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    assert!(
+        lines[..3]
+            .iter()
+            .all(|line| line.starts_with("True ") && line.ends_with(" 5")),
+        "{printed}"
+    );
     assert_eq!(lines[3], "18", "{printed}");
 }
 
@@ -232,11 +279,23 @@ async fn through_every_state_of_three_members() {
     for more in ["", LOGIN] {
         let mut watcher = Watcher::new(set.config(more));
         let judged = watcher.settled().await;
-        assert_eq!((judged.verdict, judged.evidence.term), (Standing::Quorum, Some(5)), "{}", judged.reason);
-        assert!(judged.evidence.leader.as_deref().unwrap().starts_with("localhost:"));
+        assert_eq!(
+            (judged.verdict, judged.evidence.term),
+            (Standing::Quorum, Some(5)),
+            "{}",
+            judged.reason
+        );
+        assert!(
+            judged
+                .evidence
+                .leader
+                .as_deref()
+                .unwrap()
+                .starts_with("localhost:")
+        );
 
-        // The old primary is cut off from the others and still reports `isWritablePrimary: true`. The others
-        // have elected another one, whose first write has not reached all of them.
+        // The old primary is cut off from the others and still reports `isWritablePrimary: true`.
+        // The others have elected another one, whose first write has not reached all of them.
         let mut second = set.member(1, "PRIMARY", Some(1), 6);
         let mut third = set.member(2, "SECONDARY", Some(1), 6);
         second["log"] = json!(START + 1);
@@ -256,14 +315,20 @@ async fn through_every_state_of_three_members() {
         members[0] = set.member(0, "SECONDARY", None, 5);
         members[1]["role"] = json!("PRIMARY");
         set.tell(&members);
-        assert_eq!(standings(&watcher.settled().await), [NoQuorum, Degraded, Degraded]);
+        assert_eq!(
+            standings(&watcher.settled().await),
+            [NoQuorum, Degraded, Degraded]
+        );
         // The old primary is back, and its log is behind.
         members[0] = set.member(0, "SECONDARY", Some(1), 6);
         members[1]["log"] = json!(START + 9);
         members[2]["log"] = json!(START + 9);
         set.tell(&members);
         let judged = watcher.settled().await;
-        assert_eq!((standings(&judged)[0], judged.evidence.lag_max), (Standing::Recovering, Some(9_000_000)));
+        assert_eq!(
+            (standings(&judged)[0], judged.evidence.lag_max),
+            (Standing::Recovering, Some(9_000_000))
+        );
         members[0]["log"] = json!(START + 9);
         set.tell(&members);
         assert_eq!(standings(&watcher.settled().await), [Standing::Quorum; 3]);
@@ -287,17 +352,22 @@ async fn through_every_state_of_three_members() {
         let judged = watcher.round().await;
         assert_eq!(judged.evidence.reached, 1);
         tokio::time::sleep(Duration::from_millis(700)).await;
-        // They may be running and merely unreachable for the daemon; the member that answers has no quorum.
+        // They may be running and merely unreachable for the daemon; the member that answers has no
+        // quorum.
         let judged = watcher.round().await;
         assert_eq!(judged.verdict, Standing::Unknown, "{}", judged.reason);
-        assert_eq!(standings(&judged), [Standing::Unknown, Standing::Unknown, Standing::NoQuorum]);
+        assert_eq!(
+            standings(&judged),
+            [Standing::Unknown, Standing::Unknown, Standing::NoQuorum]
+        );
         signal(Signal::CONT);
         set.tell(&set.well());
         assert_eq!(watcher.settled().await.verdict, Standing::Quorum);
     }
 }
 
-/// With an arbiter's vote the primary stays primary, but the arbiter holds no data for a majority write.
+/// With an arbiter's vote the primary stays primary, but the arbiter holds no data for a majority
+/// write.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_with_an_arbiter_alone() {
     let mut set = Set::find("mongodb-arbiter", 3);
@@ -311,11 +381,19 @@ async fn a_primary_with_an_arbiter_alone() {
     let mut watcher = Watcher::new(set.config(LOGIN));
     let mut lenient = Watcher::new(set.config(&format!("{LOGIN}\n      majority_writes: false")));
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, judged.evidence.margin), (Standing::Quorum, 0), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, judged.evidence.margin),
+        (Standing::Quorum, 0),
+        "{}",
+        judged.reason
+    );
     assert_eq!(lenient.settled().await.verdict, Standing::Quorum);
     assert_eq!(watcher.linearizable(0).await, LinearizableResult::Passed);
     let secondary = watcher.linearizable(1).await;
-    assert!(matches!(secondary, LinearizableResult::Unmeasured(_)), "{secondary:?}");
+    assert!(
+        matches!(secondary, LinearizableResult::Unmeasured(_)),
+        "{secondary:?}"
+    );
 
     set.members[1] = None;
     members[0]["log"] = json!(START + 10);
@@ -333,11 +411,17 @@ async fn a_primary_with_an_arbiter_alone() {
     set.start(1);
     set.members[0].as_ref().unwrap().signal(Signal::STOP);
     let read = watcher.linearizable(0).await;
-    assert!(!matches!(read, LinearizableResult::Passed | LinearizableResult::NoQuorum(_)), "{read:?}");
+    assert!(
+        !matches!(
+            read,
+            LinearizableResult::Passed | LinearizableResult::NoQuorum(_)
+        ),
+        "{read:?}"
+    );
 }
 
-/// A member that was removed from the set but still runs does not count as a missing voter, and its region is not cut
-/// off.
+/// A member that was removed from the set but still runs does not count as a missing voter, and its
+/// region is not cut off.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_is_no_voter() {
     let mut set = Set::find("mongodb-removed", 4);
@@ -353,7 +437,11 @@ async fn a_removed_member_is_no_voter() {
         set.tell(&members);
         let judged = watcher.settled().await;
         assert_eq!(
-            (judged.verdict, judged.evidence.voters, judged.evidence.margin),
+            (
+                judged.verdict,
+                judged.evidence.voters,
+                judged.evidence.margin
+            ),
             (Standing::Quorum, 3, 1)
         );
         assert_eq!(standings(&judged)[3], Standing::Unknown, "{judged:?}");
@@ -376,15 +464,23 @@ async fn members_are_probed_through_two_horizons() {
     members[2]["hidden"] = json!(true);
     set.tell_more(&members, json!({"horizon": "localhost"}));
     (0..3).for_each(|member| set.start(member));
-    // A member asked by IP address gets no server name (SNI) in TLS, and reports the internal host names.
+    // A member asked by IP address gets no server name (SNI) in TLS, and reports the internal host
+    // names.
     let hosts = |n| if n == 0 { "127.0.0.1" } else { "localhost" };
     for login in ["", LOGIN] {
         let more = format!("{login}\n      tls: {{ca: {}}}", made.ca.display());
         let mut watcher = Watcher::new(set.config_at(hosts, &more));
         let facts = watcher.facts().await;
-        assert!(facts[0].member.starts_with("127.0.0.1:") && facts[1].member.starts_with("localhost:"));
+        assert!(
+            facts[0].member.starts_with("127.0.0.1:") && facts[1].member.starts_with("localhost:")
+        );
         let judged = watcher.settled().await;
-        assert_eq!((judged.verdict, judged.evidence.agreeing), (Standing::Quorum, 3), "{}", judged.reason);
+        assert_eq!(
+            (judged.verdict, judged.evidence.agreeing),
+            (Standing::Quorum, 3),
+            "{}",
+            judged.reason
+        );
         members[2]["votes"] = json!(0);
         set.tell_more(&members, json!({"horizon": "localhost"}));
         assert_eq!(watcher.facts().await[2].learner, !login.is_empty());
@@ -408,11 +504,21 @@ async fn logins() {
     let strict = format!("{LOGIN}\n      mechanism: scram_sha_1");
     for login in [LOGIN, veteran, &strict] {
         let facts = Watcher::new(set.config(login)).facts().await;
-        // A follower's own term is visible only after a login, as is that a hidden member has no vote. A
-        // member in recovery may not have the users yet, so that no login is tried.
-        assert_eq!([0, 1, 2].map(|n: usize| facts[n].term_of_log), [false, false, true], "{login}");
-        assert_eq!([0, 1, 2].map(|n: usize| facts[n].learner), [false, true, false]);
-        assert_eq!([0, 1, 2].map(|n: usize| facts[n].syncing), [false, false, true]);
+        // A follower's own term is visible only after a login, as is that a hidden member has no
+        // vote. A member in recovery may not have the users yet, so that no login is tried.
+        assert_eq!(
+            [0, 1, 2].map(|n: usize| facts[n].term_of_log),
+            [false, false, true],
+            "{login}"
+        );
+        assert_eq!(
+            [0, 1, 2].map(|n: usize| facts[n].learner),
+            [false, true, false]
+        );
+        assert_eq!(
+            [0, 1, 2].map(|n: usize| facts[n].syncing),
+            [false, false, true]
+        );
     }
     let facts = Watcher::new(set.config("")).facts().await;
     assert_eq!(
@@ -432,38 +538,76 @@ async fn logins() {
     let other = format!("{veteran}\n      mechanism: scram_sha_256");
     assert!(denied(&asked(&other).await));
 
-    // Servers before 4.4 need one more exchange. A server that does not know the password's hash is not trusted.
+    // Servers before 4.4 need one more exchange. A server that does not know the password's hash is
+    // not trusted.
     set.tell_more(&members, json!({"long_login": true}));
     assert!(matches!(asked(LOGIN).await[0], NodeView::Answered(_)));
     set.tell_more(&members, json!({"impostor": true}));
     let views = asked(LOGIN).await;
-    assert!(matches!(&views[0], NodeView::Rubbish(why) if why.contains("does not prove")), "{views:?}");
+    assert!(
+        matches!(&views[0], NodeView::Rubbish(why) if why.contains("does not prove")),
+        "{views:?}"
+    );
     // Another replica set answers at the same addresses.
     set.tell_more(&members, json!({"set": "rs9"}));
     let views = asked("      set: rs0").await;
-    assert!(matches!(&views[0], NodeView::Rubbish(why) if why.contains("`rs9`")), "{views:?}");
+    assert!(
+        matches!(&views[0], NodeView::Rubbish(why) if why.contains("`rs9`")),
+        "{views:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn over_tls_with_a_client_certificate() {
     let mut set = Set::find("mongodb-tls", 3);
     let made = certificates(set.scratch.path());
-    set.tls = Some((made.server.0.clone(), made.server.1.clone(), Some(made.ca.clone())));
+    set.tls = Some((
+        made.server.0.clone(),
+        made.server.1.clone(),
+        Some(made.ca.clone()),
+    ));
     set.tell(&set.well());
     (0..3).for_each(|member| set.start(member));
     let trust = format!("ca: {}", made.ca.display());
-    let shown = format!("cert: {}, key: {}", made.client.0.display(), made.client.1.display());
+    let shown = format!(
+        "cert: {}, key: {}",
+        made.client.0.display(),
+        made.client.1.display()
+    );
     let x509 = format!("      mechanism: x509\n      tls: {{{trust}, {shown}}}");
     let facts = Watcher::new(set.config(&x509)).facts().await;
-    assert!(facts.iter().all(|facts| !facts.term_of_log && facts.leader.is_some()));
-    assert_eq!(Watcher::new(set.config(&x509)).linearizable(0).await, LinearizableResult::Passed);
+    assert!(
+        facts
+            .iter()
+            .all(|facts| !facts.term_of_log && facts.leader.is_some())
+    );
+    assert_eq!(
+        Watcher::new(set.config(&x509)).linearizable(0).await,
+        LinearizableResult::Passed
+    );
     let both = format!("{LOGIN}\n      tls: {{{trust}, {shown}}}");
-    assert!(Watcher::new(set.config(&both)).facts().await.iter().all(|facts| !facts.term_of_log));
-    // No client certificate, clear text, or an untrusted server: none of it says anything about the set's health.
+    assert!(
+        Watcher::new(set.config(&both))
+            .facts()
+            .await
+            .iter()
+            .all(|facts| !facts.term_of_log)
+    );
+    // No client certificate, clear text, or an untrusted server: none of it says anything about the
+    // set's health.
     let asked = async |more: String| Watcher::new(set.config(&more)).ask().await.remove(0);
-    assert!(matches!(asked(format!("      tls: {{{trust}}}")).await, NodeView::Denied(_)));
+    assert!(matches!(
+        asked(format!("      tls: {{{trust}}}")).await,
+        NodeView::Denied(_)
+    ));
     let view = asked("      tls: {}".to_owned()).await;
     assert!(matches!(view, NodeView::Rubbish(_)), "{view:?}");
     let view = asked(String::new()).await;
-    assert!(matches!(view, NodeView::Refused(_) | NodeView::Rubbish(_) | NodeView::Silent(_)), "{view:?}");
+    assert!(
+        matches!(
+            view,
+            NodeView::Refused(_) | NodeView::Rubbish(_) | NodeView::Silent(_)
+        ),
+        "{view:?}"
+    );
 }

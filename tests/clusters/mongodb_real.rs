@@ -1,4 +1,5 @@
-//! Watches a real MongoDB replica set, and compares each verdict with whether a majority write succeeds.
+//! Watches a real MongoDB replica set, and compares each verdict with whether a majority write
+//! succeeds.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 use std::os::unix::fs::PermissionsExt;
@@ -12,8 +13,8 @@ use crate::common::scene::{PATIENCE, Scene, System};
 use crate::common::{Program, find_conda, now, until};
 use crate::truth;
 
-/// Runs the command in its second argument at a member, with MongoDB's own driver. Until the user `root` exists, it
-/// must run on the member's own host, which needs no login then.
+/// Runs the command in its second argument at a member, with MongoDB's own driver. Until the user
+/// `root` exists, it must run on the member's own host, which needs no login then.
 const CLIENT: &str = "import json, sys, pymongo
 login = {} if sys.argv[1] == '127.0.0.1' else dict(username='root', password='r00t', authMechanism='SCRAM-SHA-256')
 client = pymongo.MongoClient(sys.argv[1], directConnection=True, serverSelectionTimeoutMS=2000, socketTimeoutMS=int(sys.argv[3]), **login)
@@ -29,8 +30,8 @@ impl System for Mongodb {
         let own = directory.join(format!("n{host}"));
         std::fs::create_dir_all(&own).unwrap();
         let options = format!(
-            "--replSet rs0 --bind_ip 127.0.0.1,{} --nounixsocket --wiredTigerCacheSizeGB 0.25 --oplogSize 64 \
-             --setParameter diagnosticDataCollectionEnabled=false --dbpath",
+            "--replSet rs0 --bind_ip 127.0.0.1,{} --nounixsocket --wiredTigerCacheSizeGB 0.25 \
+             --oplogSize 64 --setParameter diagnosticDataCollectionEnabled=false --dbpath",
             net.address(host)
         );
         // A key that the members share turns access control on.
@@ -38,14 +39,25 @@ impl System for Mongodb {
         std::fs::write(&key, "sharedkey").unwrap();
         std::fs::set_permissions(&key, PermissionsExt::from_mode(0o600)).unwrap();
         let mut command = net.on(host, self.0.to_str().unwrap());
-        command.args(options.split(' ')).arg(&own).arg("--keyFile").arg(key);
-        vec![Program::start(&mut command, "mongod", &directory.join(format!("mongod-{host}.log")))]
+        command
+            .args(options.split(' '))
+            .arg(&own)
+            .arg("--keyFile")
+            .arg(key);
+        vec![Program::start(
+            &mut command,
+            "mongod",
+            &directory.join(format!("mongod-{host}.log")),
+        )]
     }
 
     fn options(&self, directory: &Path) -> String {
         let password = directory.join("password");
         std::fs::write(&password, "s3cret\n").unwrap();
-        let login = format!("user: pointsman\n      password: {{file: \"{}\"}}", password.display());
+        let login = format!(
+            "user: pointsman\n      password: {{file: \"{}\"}}",
+            password.display()
+        );
         format!("  store:\n    mongodb:\n      {login}\n      across:\nMEMBERS\n")
     }
 
@@ -54,16 +66,32 @@ impl System for Mongodb {
     }
 }
 
-/// Whether a command succeeds within this many seconds. The command is text, because its name must be the first key.
+/// Whether a command succeeds within this many seconds. The command is text, because its name must
+/// be the first key.
 fn command(scene: &Scene<Mongodb>, host: usize, command: &str, seconds: u32) -> bool {
-    let arguments = [scene.net.address(host).to_string(), command.to_owned(), (seconds * 1000).to_string()];
+    let arguments = [
+        scene.net.address(host).to_string(),
+        command.to_owned(),
+        (seconds * 1000).to_string(),
+    ];
     let mut client = scene.net.on(scene.hosts(), "/usr/bin/python3");
-    client.args(["-c", CLIENT]).args(arguments).output().unwrap().status.success()
+    client
+        .args(["-c", CLIENT])
+        .args(arguments)
+        .output()
+        .unwrap()
+        .status
+        .success()
 }
 
 fn command_without_login(scene: &Scene<Mongodb>, host: usize, command: &str) -> bool {
     let mut client = scene.net.on(host, "/usr/bin/python3");
-    client.args(["-c", CLIENT, "127.0.0.1", command, "90000"]).output().unwrap().status.success()
+    client
+        .args(["-c", CLIENT, "127.0.0.1", command, "90000"])
+        .output()
+        .unwrap()
+        .status
+        .success()
 }
 
 fn writes_at(scene: &Scene<Mongodb>, host: usize) -> bool {
@@ -91,7 +119,9 @@ fn scene(name: &str, with_arbiter: bool) -> Scene<Mongodb> {
     let initiate = json!({"replSetInitiate": {"_id": "rs0", "members": members}});
     assert!(command_without_login(&scene, 0, &initiate.to_string()));
     let root = r#"{"createUser": "root", "pwd": "r00t", "roles": ["root"]}"#;
-    until("the first user", PATIENCE, || command_without_login(&scene, 0, root));
+    until("the first user", PATIENCE, || {
+        command_without_login(&scene, 0, root)
+    });
     until("a primary", PATIENCE, || writes_at(&scene, 0));
     let user = r#"{"createUser": "pointsman", "pwd": "s3cret", "roles": ["clusterMonitor"]}"#;
     assert!(command(&scene, 0, user, 30));
@@ -104,7 +134,9 @@ fn stay(scene: &Scene<Mongodb>, hosts: &[usize], span: Duration) {
     let start = now();
     while now() - start < span {
         assert!(
-            hosts.iter().all(|host| scene.daemon.health(&format!("r{host}")) != "no_quorum"),
+            hosts
+                .iter()
+                .all(|host| scene.daemon.health(&format!("r{host}")) != "no_quorum"),
             "{}",
             scene.description()
         );
@@ -148,8 +180,14 @@ fn a_forced_reconfiguration_restores_the_quorum() {
     scene.kill(0);
     scene.kill(1);
     scene.until("no_quorum");
-    let config = json!({"_id": "rs0", "version": 100, "protocolVersion": 1, "members": [member(&scene, 2)]});
-    assert!(command(&scene, 2, &format!(r#"{{"replSetReconfig": {config}, "force": true}}"#), 30));
+    let config =
+        json!({"_id": "rs0", "version": 100, "protocolVersion": 1, "members": [member(&scene, 2)]});
+    assert!(command(
+        &scene,
+        2,
+        &format!(r#"{{"replSetReconfig": {config}, "force": true}}"#),
+        30
+    ));
     until("writes", PATIENCE, || writes_at(&scene, 2));
     scene.until_region(2, "degraded");
     stay(&scene, &[2], Duration::from_secs(20));
@@ -161,6 +199,17 @@ fn verdicts_match_the_truth() {
     let scene = scene("mongodb-truth", false);
     let net = &scene.net;
     truth::compare_scene(&scene, truth::ALL, |host| {
-        truth::client(net, &["/usr/bin/python3", "-c", CLIENT, &net.address(host), WRITE, "4000"]).is_some()
+        truth::client(
+            net,
+            &[
+                "/usr/bin/python3",
+                "-c",
+                CLIENT,
+                &net.address(host),
+                WRITE,
+                "4000",
+            ],
+        )
+        .is_some()
     });
 }

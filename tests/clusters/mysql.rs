@@ -1,4 +1,5 @@
-//! Watches real MariaDB servers that replicate by GTID: what each reports, and the verdict that follows.
+//! Watches real MariaDB servers that replicate by GTID: what each reports, and the verdict that
+//! follows.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::time::Duration;
@@ -44,7 +45,11 @@ clusters:
             east.password_file("points").display(),
             east.ca().display(),
         ));
-        Self { config, memory: Memory::default(), misses_writer: false }
+        Self {
+            config,
+            memory: Memory::default(),
+            misses_writer: false,
+        }
     }
 
     async fn look(&mut self) -> Judgement {
@@ -60,14 +65,21 @@ clusters:
 
     async fn until(&mut self, verdict: Standing, description: &str) -> Judgement {
         let mut last = None;
-        until_async(&format!("{verdict:?} and `{description}`"), Duration::from_secs(20), async || {
-            let judgement = self.look().await;
-            let so = judgement.verdict == verdict
-                && (judgement.reason.contains(description)
-                    || judgement.regions.values().any(|(_, reason)| reason.contains(description)));
-            last = Some(judgement);
-            so
-        })
+        until_async(
+            &format!("{verdict:?} and `{description}`"),
+            Duration::from_secs(20),
+            async || {
+                let judgement = self.look().await;
+                let so = judgement.verdict == verdict
+                    && (judgement.reason.contains(description)
+                        || judgement
+                            .regions
+                            .values()
+                            .any(|(_, reason)| reason.contains(description)));
+                last = Some(judgement);
+                so
+            },
+        )
         .await;
         last.unwrap()
     }
@@ -78,37 +90,55 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     let kind = Kind::mariadb();
     let mut servers = Server::pair(&kind);
     let mut watch = Watch::new(&servers);
-    let well = watch.until(Standing::Quorum, "is the writer; 1 standby follows").await;
+    let well = watch
+        .until(Standing::Quorum, "is the writer; 1 standby follows")
+        .await;
     assert_eq!(well.evidence.lag_max, Some(0));
 
     servers[1].sql("STOP SLAVE SQL_THREAD");
-    servers[0]
-        .sql("INSERT INTO shop.orders (note) VALUES ('a'); INSERT INTO shop.orders (note) VALUES ('b')");
-    let behind =
-        watch.until(Standing::Degraded, "does not follow the writer: its applier thread is stopped").await;
+    servers[0].sql(
+        "INSERT INTO shop.orders (note) VALUES ('a'); INSERT INTO shop.orders (note) VALUES ('b')",
+    );
+    let behind = watch
+        .until(
+            Standing::Degraded,
+            "does not follow the writer: its applier thread is stopped",
+        )
+        .await;
     assert_eq!(behind.evidence.lag_max, Some(2));
 
     // A replica that only receives still proves that a silent writer works.
-    watch.memory.inform(WriterClues { writer: Some(0), followers: vec![1], ..WriterClues::default() });
+    watch.memory.inform(WriterClues {
+        writer: Some(0),
+        followers: vec![1],
+        ..WriterClues::default()
+    });
     watch.misses_writer = true;
     watch.look().await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert_eq!(watch.look().await.verdict, Standing::Unknown);
     servers[1].sql("STOP SLAVE IO_THREAD");
-    watch.until(Standing::NoQuorum, "no standby hears from it").await;
+    watch
+        .until(Standing::NoQuorum, "no standby hears from it")
+        .await;
     watch.misses_writer = false;
     servers[1].sql("START SLAVE");
     watch.until(Standing::Quorum, "").await;
 
     // The server's own error message is reported.
-    servers[1].sql("SET sql_log_bin = 0; INSERT INTO shop.orders (id, note) VALUES (1000, 'stray')");
+    servers[1]
+        .sql("SET sql_log_bin = 0; INSERT INTO shop.orders (id, note) VALUES (1000, 'stray')");
     servers[0].sql("INSERT INTO shop.orders (id, note) VALUES (1000, 'c')");
-    watch.until(Standing::Degraded, "Duplicate entry '1000'").await;
+    watch
+        .until(Standing::Degraded, "Duplicate entry '1000'")
+        .await;
     servers[1].sql("SET sql_log_bin = 0; DELETE FROM shop.orders WHERE id = 1000; START SLAVE");
     watch.until(Standing::Quorum, "").await;
 
     servers[1].sql("SET GLOBAL read_only = OFF");
-    watch.until(Standing::SplitBrain, "SET GLOBAL read_only = ON").await;
+    watch
+        .until(Standing::SplitBrain, "SET GLOBAL read_only = ON")
+        .await;
     servers[1].sql("SET GLOBAL read_only = ON");
     watch.until(Standing::Quorum, "").await;
 
@@ -116,9 +146,22 @@ async fn one_writer_and_its_replica_in_every_state_of_a_failover() {
     servers[0].kill();
     watch.until(Standing::NoQuorum, "refuses connections").await;
     servers[0].start();
-    let restarted = watch.until(Standing::NoQuorum, "accepts no writes and has no replication source").await;
-    let standings: Vec<Standing> = restarted.regions.values().map(|(standing, _)| *standing).collect();
-    assert_eq!(standings, [Standing::NoQuorum, Standing::Degraded], "{restarted:?}");
+    let restarted = watch
+        .until(
+            Standing::NoQuorum,
+            "accepts no writes and has no replication source",
+        )
+        .await;
+    let standings: Vec<Standing> = restarted
+        .regions
+        .values()
+        .map(|(standing, _)| *standing)
+        .collect();
+    assert_eq!(
+        standings,
+        [Standing::NoQuorum, Standing::Degraded],
+        "{restarted:?}"
+    );
     servers[0].sql("SET GLOBAL read_only = OFF");
     watch.until(Standing::Quorum, "").await;
 }

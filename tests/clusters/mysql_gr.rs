@@ -19,12 +19,17 @@ fn scene(name: &str, hosts: usize) -> Scene<Mysql> {
     scene
 }
 
-/// The daemon sees fewer than three of five members in the group, and still knows that the group commits.
+/// The daemon sees fewer than three of five members in the group, and still knows that the group
+/// commits.
 #[track_caller]
 fn commits_with_a_minority(scene: &Scene<Mysql>) {
     let group = scene.daemon.status().groups.remove(0);
     assert_eq!(group.standing, Some(Standing::Degraded), "{}", group.reason);
-    assert!(group.evidence.is_some_and(|evidence| evidence.agreeing < 3), "{}", group.reason);
+    assert!(
+        group.evidence.is_some_and(|evidence| evidence.agreeing < 3),
+        "{}",
+        group.reason
+    );
 }
 
 #[test]
@@ -44,8 +49,8 @@ fn a_cut_off_primary_that_claims_to_be_online_is_not_trusted() {
     scene.until("quorum");
     scene.until_region(0, "healthy");
 
-    // Two members are frozen: the third answers, but requests that need the others hang. The two may be running and
-    // merely unreachable for the daemon; the third has no quorum.
+    // Two members are frozen: the third answers, but requests that need the others hang. The two
+    // may be running and merely unreachable for the daemon; the third has no quorum.
     scene.pause(1);
     scene.pause(2);
     scene.until_region(0, "no_quorum");
@@ -59,8 +64,8 @@ fn a_cut_off_primary_that_claims_to_be_online_is_not_trusted() {
     scene.until("no_quorum");
 }
 
-/// If three of five members go at once, the quorum is lost. If they go one after the other, each is expelled
-/// and the group shrinks: the two that remain can still commit.
+/// If three of five members go at once, the quorum is lost. If they go one after the other, each is
+/// expelled and the group shrinks: the two that remain can still commit.
 #[test]
 #[ignore = "long: make test-long"]
 fn three_of_five_members_may_fail_one_after_another() {
@@ -93,8 +98,8 @@ fn partitioned_with_the_daemon_on_either_side_or_cut_off_from_a_majority() {
     let scene = scene("mysql-parted", 5);
     parted::in_every_way(&scene.net, &scene.daemon, "degraded", |_| ());
 
-    // Only the daemon cannot reach a majority: it sees two members, and requests that need the others pass
-    // through them.
+    // Only the daemon cannot reach a majority: it sees two members, and requests that need the
+    // others pass through them.
     (0..3).for_each(|host| scene.hide(host));
     scene.until("degraded");
     scene.until_region(4, "degraded");
@@ -106,7 +111,8 @@ fn partitioned_with_the_daemon_on_either_side_or_cut_off_from_a_majority() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    // Members that were expelled rejoin only after five minutes, so each fault gets a group of its own.
+    // Members that were expelled rejoin only after five minutes, so each fault gets a group of its
+    // own.
     for fault in truth::ALL {
         let scene = scene("mysql-truth", 3);
         let mysql = &scene.system;

@@ -1,5 +1,5 @@
-//! Partial network failures, made with network namespaces: three regions, each with one voter of a real etcd
-//! cluster and a front end, and the daemon on a host of its own that reaches them all.
+//! Partial network failures, made with network namespaces: three regions, each with one voter of a
+//! real etcd cluster and a front end, and the daemon on a host of its own that reaches them all.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
 use std::io::{Read, Write};
@@ -34,8 +34,8 @@ stages:
     spec: {service: ledger}
 ";
 
-/// The running programs and their hosts. Fields are dropped in order: programs before the hosts that they run
-/// on, and the daemon, whose directory all of them use, last.
+/// The running programs and their hosts. Fields are dropped in order: programs before the hosts
+/// that they run on, and the daemon, whose directory all of them use, last.
 struct Scene {
     voters: Vec<Option<Program>>,
     _front_ends: Vec<Program>,
@@ -52,14 +52,26 @@ impl Scene {
         let net = Net::start(REGIONS.len() + 1);
         let mut daemon = Daemon::prepare(name);
         let directory = daemon.directory();
-        let front_ends = (0..REGIONS.len()).map(|region| front_end(&net, region, directory)).collect();
-        let voters = (0..REGIONS.len()).map(|region| Some(voter(&net, region, &etcd, directory))).collect();
+        let front_ends = (0..REGIONS.len())
+            .map(|region| front_end(&net, region, directory))
+            .collect();
+        let voters = (0..REGIONS.len())
+            .map(|region| Some(voter(&net, region, &etcd, directory)))
+            .collect();
         daemon.write("ledger-failover.yaml", WORKFLOW);
         daemon.write("pointsman.yaml", &configuration(&net));
         daemon.start_by(net.on(SITE, BINARY));
-        let scene = Self { voters, _front_ends: front_ends, daemon, net, dig };
+        let scene = Self {
+            voters,
+            _front_ends: front_ends,
+            daemon,
+            net,
+            dig,
+        };
         until("every region to be healthy", PATIENCE, || {
-            REGIONS.iter().all(|region| scene.daemon.health(region) == "healthy")
+            REGIONS
+                .iter()
+                .all(|region| scene.daemon.health(region) == "healthy")
         });
         scene
     }
@@ -69,17 +81,27 @@ impl Scene {
         let mut dig = self.net.on(SITE, self.dig.to_str().unwrap());
         let port = self.daemon.dns().port().to_string();
         dig.args(["+short", "+tries=1", "+time=2", "-p", &port, "@127.0.0.1"]);
-        let output = dig.arg(format!("{service}.gtm.example.com")).arg("A").output().unwrap();
+        let output = dig
+            .arg(format!("{service}.gtm.example.com"))
+            .arg("A")
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
-        let mut addresses: Vec<_> =
-            String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
+        let mut addresses: Vec<_> = String::from_utf8_lossy(&output.stdout)
+            .lines()
+            .map(str::to_owned)
+            .collect();
         addresses.sort();
         addresses
     }
 
     /// How often a region has flipped since its state was first stored.
     fn flips(&self, region: &str) -> f64 {
-        self.daemon.metric(&format!("pointsman_region_generation{{region=\"{region}\"}}")).unwrap()
+        self.daemon
+            .metric(&format!(
+                "pointsman_region_generation{{region=\"{region}\"}}"
+            ))
+            .unwrap()
     }
 
     fn executions(&self) -> usize {
@@ -141,7 +163,9 @@ workflows:
 
 fn voter(net: &Net, region: usize, etcd: &Path, directory: &Path) -> Program {
     let url = |host: usize, port: u16| format!("http://{}:{port}", net.address(host));
-    let cluster: Vec<_> = (0..REGIONS.len()).map(|n| format!("m{n}={}", url(n, PEERS))).collect();
+    let cluster: Vec<_> = (0..REGIONS.len())
+        .map(|n| format!("m{n}={}", url(n, PEERS)))
+        .collect();
     let client = url(region, ETCD);
     let peer = url(region, PEERS);
     let mut command = net.on(region, etcd.to_str().unwrap());
@@ -150,21 +174,55 @@ fn voter(net: &Net, region: usize, etcd: &Path, directory: &Path) -> Program {
         .args(["--name", &format!("m{region}")])
         .arg("--data-dir")
         .arg(directory.join(format!("m{region}")))
-        .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-        .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-        .args(["--initial-cluster", &cluster.join(","), "--initial-cluster-token", "ledger"])
+        .args([
+            "--listen-client-urls",
+            &client,
+            "--advertise-client-urls",
+            &client,
+        ])
+        .args([
+            "--listen-peer-urls",
+            &peer,
+            "--initial-advertise-peer-urls",
+            &peer,
+        ])
+        .args([
+            "--initial-cluster",
+            &cluster.join(","),
+            "--initial-cluster-token",
+            "ledger",
+        ])
         .args(["--heartbeat-interval", "100", "--election-timeout", "1000"])
-        .args(["--logger", "zap", "--log-level", "warn", "--unsafe-no-fsync"]);
-    Program::start(&mut command, "etcd", &directory.join(format!("m{region}.log")))
+        .args([
+            "--logger",
+            "zap",
+            "--log-level",
+            "warn",
+            "--unsafe-no-fsync",
+        ]);
+    Program::start(
+        &mut command,
+        "etcd",
+        &directory.join(format!("m{region}.log")),
+    )
 }
 
 /// Starts the front end of a region: this test program again, on the region's host.
 fn front_end(net: &Net, region: usize, directory: &Path) -> Program {
     let program = std::env::current_exe().unwrap();
     let mut command: Command = net.on(region, program.to_str().unwrap());
-    command.args(["--exact", "partition::serves_as_a_front_end", "--ignored", "--nocapture"]);
+    command.args([
+        "--exact",
+        "partition::serves_as_a_front_end",
+        "--ignored",
+        "--nocapture",
+    ]);
     command.env(LISTEN, format!("{}:{FRONT_END}", net.address(region)));
-    Program::start(&mut command, "the front end", &directory.join(format!("front-end-{region}.log")))
+    Program::start(
+        &mut command,
+        "the front end",
+        &directory.join(format!("front-end-{region}.log")),
+    )
 }
 
 /// Environment variable with the address that a front end listens on.
@@ -174,7 +232,9 @@ const LISTEN: &str = "POINTSMAN_TEST_FRONT_END";
 #[test]
 #[ignore = "the front ends of the other tests"]
 fn serves_as_a_front_end() {
-    let Ok(address) = std::env::var(LISTEN) else { return };
+    let Ok(address) = std::env::var(LISTEN) else {
+        return;
+    };
     // Dies with the test that started it, however that ends.
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL)).unwrap();
     let listener = TcpListener::bind(&address).unwrap();
@@ -183,14 +243,15 @@ fn serves_as_a_front_end() {
         let _ = stream.set_read_timeout(Some(Duration::from_secs(1)));
         // A check of kind `reach` connects and hangs up without sending anything.
         if stream.read(&mut [0; 4096]).is_ok_and(|length| length > 0) {
-            let _ =
-                stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\nok\n");
+            let _ = stream.write_all(
+                b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\nconnection: close\r\n\r\nok\n",
+            );
         }
     }
 }
 
-/// A datacenter loses its connections to the other two. Its front end and its etcd port still answer, but its
-/// voter has lost the group, which continues without it.
+/// A datacenter loses its connections to the other two. Its front end and its etcd port still
+/// answer, but its voter has lost the group, which continues without it.
 #[test]
 fn only_the_cut_off_region_leaves_dns_and_it_returns() {
     let scene = Scene::start("cut-off");
@@ -203,7 +264,10 @@ fn only_the_cut_off_region_leaves_dns_and_it_returns() {
     until("eu-west to leave", PATIENCE, || {
         let answered = scene.dig("everywhere");
         let others = |address: &&str| answered.iter().any(|answered| answered == address);
-        assert!(ADDRESSES[1..].iter().all(others), "others left too: {answered:?}");
+        assert!(
+            ADDRESSES[1..].iter().all(others),
+            "others left too: {answered:?}"
+        );
         answered.len() == 2
     });
     let eu_west = daemon.region("eu-west");
@@ -212,32 +276,53 @@ fn only_the_cut_off_region_leaves_dns_and_it_returns() {
     assert!(why.contains("ledger-store"), "{why}");
     let checks = eu_west["checks"].as_array().unwrap();
     let verdict = |layer: &str| {
-        let check = checks.iter().find(|check| check["name"].as_str().unwrap().contains(layer)).unwrap();
+        let check = checks
+            .iter()
+            .find(|check| check["name"].as_str().unwrap().contains(layer))
+            .unwrap();
         check["verdict"].as_str().unwrap()
     };
-    assert_eq!((verdict("reach"), verdict("service"), verdict("quorum")), ("pass", "pass", "fail"));
-    // The group continues but cannot lose another voter: the other regions are degraded, nothing worse.
+    assert_eq!(
+        (verdict("reach"), verdict("service"), verdict("quorum")),
+        ("pass", "pass", "fail")
+    );
+    // The group continues but cannot lose another voter: the other regions are degraded, nothing
+    // worse.
     for other in &REGIONS[1..] {
-        until("the others to be told degraded", PATIENCE, || daemon.health(other) == "degraded");
+        until("the others to be told degraded", PATIENCE, || {
+            daemon.health(other) == "degraded"
+        });
     }
     assert_eq!(scene.dig("first"), ADDRESSES[1..2]);
-    until("the ledger to be moved", PATIENCE, || scene.dig("ledger") == ADDRESSES[1..2]);
+    until("the ledger to be moved", PATIENCE, || {
+        scene.dig("ledger") == ADDRESSES[1..2]
+    });
     assert_eq!(scene.executions(), 1);
 
     scene.net.heal(0);
-    until("eu-west to return", PATIENCE, || scene.dig("everywhere") == ADDRESSES);
-    until("every region to be healthy", PATIENCE, || {
-        REGIONS.iter().all(|region| daemon.health(region) == "healthy")
+    until("eu-west to return", PATIENCE, || {
+        scene.dig("everywhere") == ADDRESSES
     });
-    until("the first choice to be the first again", PATIENCE, || scene.dig("first") == ADDRESSES[..1]);
-    assert_eq!(scene.dig("ledger"), ADDRESSES[1..2], "what a workflow moved, health does not move back");
+    until("every region to be healthy", PATIENCE, || {
+        REGIONS
+            .iter()
+            .all(|region| daemon.health(region) == "healthy")
+    });
+    until("the first choice to be the first again", PATIENCE, || {
+        scene.dig("first") == ADDRESSES[..1]
+    });
+    assert_eq!(
+        scene.dig("ledger"),
+        ADDRESSES[1..2],
+        "what a workflow moved, health does not move back"
+    );
     let lost = "pointsman_flips_total{region=\"eu-west\",to=\"no_quorum\"}";
     assert_eq!(daemon.metric(lost), Some(1.0));
     assert_eq!(scene.executions(), 1);
 }
 
-/// Only the daemon cannot reach one voter, because of a wrong firewall rule. The other voters see it and
-/// clients are served: what the daemon cannot measure must flip nothing.
+/// Only the daemon cannot reach one voter, because of a wrong firewall rule. The other voters see
+/// it and clients are served: what the daemon cannot measure must flip nothing.
 #[test]
 fn a_voter_that_only_the_daemon_cannot_reach_flips_nothing() {
     let scene = Scene::start("blind-spot");
@@ -259,19 +344,24 @@ fn a_voter_that_only_the_daemon_cannot_reach_flips_nothing() {
         std::thread::sleep(Duration::from_millis(100));
     }
     let eu_west = daemon.region("eu-west");
-    assert_eq!((&eu_west["health"], &eu_west["last_known"]), (&"unknown".into(), &"healthy".into()));
+    assert_eq!(
+        (&eu_west["health"], &eu_west["last_known"]),
+        (&"unknown".into(), &"healthy".into())
+    );
     assert_eq!(scene.flips("eu-west"), flips);
     assert_eq!(scene.executions(), 0);
 
     scene.net.heal(SITE);
     until("every region to be healthy", PATIENCE, || {
-        REGIONS.iter().all(|region| daemon.health(region) == "healthy")
+        REGIONS
+            .iter()
+            .all(|region| daemon.health(region) == "healthy")
     });
     assert_eq!(scene.flips("eu-west"), flips);
 }
 
-/// Two of three voters die: nobody has a quorum, and no region is better than another. Moving roles would
-/// repair nothing, and names are answered as their all-down policy says.
+/// Two of three voters die: nobody has a quorum, and no region is better than another. Moving roles
+/// would repair nothing, and names are answered as their all-down policy says.
 #[test]
 fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
     let mut scene = Scene::start("lost");
@@ -284,7 +374,9 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
     };
     until("every region to be without quorum", PATIENCE, || {
         never_empty(&scene);
-        REGIONS.iter().all(|region| scene.daemon.health(region) == "no_quorum")
+        REGIONS
+            .iter()
+            .all(|region| scene.daemon.health(region) == "no_quorum")
     });
     until("the workflow's trigger to be due", PATIENCE, || {
         never_empty(&scene);
@@ -294,7 +386,10 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
     let status = scene.daemon.get("/v1/status");
     // Of the reasons that block a trigger, only the loss of a whole cluster names a check.
     let description = status["workflows"][0]["words"].as_str().unwrap();
-    assert!(description.contains("eu-west/quorum/ledger-store"), "{description}");
+    assert!(
+        description.contains("eu-west/quorum/ledger-store"),
+        "{description}"
+    );
     let start = now();
     while now() - start < LONG_ENOUGH / 2 {
         assert!(never_empty(&scene), "serve_all");
@@ -312,7 +407,9 @@ fn a_group_lost_as_a_whole_moves_no_role_and_empties_no_name() {
     }
     until("every region to be healthy", PATIENCE, || {
         never_empty(&scene);
-        REGIONS.iter().all(|region| scene.daemon.health(region) == "healthy")
+        REGIONS
+            .iter()
+            .all(|region| scene.daemon.health(region) == "healthy")
     });
     until("everything to be as before", PATIENCE, || {
         scene.dig("first") == ADDRESSES[..1] && scene.dig("everywhere") == ADDRESSES

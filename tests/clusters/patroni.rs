@@ -1,4 +1,5 @@
-//! Watches real PostgreSQL servers under Patroni in every state that leads to loss of the primary and back.
+//! Watches real PostgreSQL servers under Patroni in every state that leads to loss of the primary
+//! and back.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 use std::time::Duration;
@@ -59,18 +60,26 @@ fn commits_that_wait_for_a_standby_are_a_loss() {
     let url = format!("http://{}:8008/config", scene.net.address(first));
     let strict = r#"{"synchronous_mode": true, "synchronous_mode_strict": true}"#;
     scene.run(curl.args(["-sf", "-X", "PATCH", "-d", strict, &url]));
-    // Both standbys stop with their Patroni, while the etcd members on their hosts keep running: the primary keeps
-    // its lease.
+    // Both standbys stop with their Patroni, while the etcd members on their hosts keep running:
+    // the primary keeps its lease.
     for standby in (0..3).filter(|host| *host != first) {
         scene.kill_last(standby);
     }
     scene.until("no_quorum");
-    assert_eq!(primary(&scene.net, 3), Some(first), "it is the primary, and commits nothing");
-    assert!(scene.description().contains("synchronous standby"), "{}", scene.description());
+    assert_eq!(
+        primary(&scene.net, 3),
+        Some(first),
+        "it is the primary, and commits nothing"
+    );
+    assert!(
+        scene.description().contains("synchronous standby"),
+        "{}",
+        scene.description()
+    );
 }
 
-/// Two of five hosts may fail, including the primary's. With the third, etcd has no majority and nobody can
-/// hold a lease.
+/// Two of five hosts may fail, including the primary's. With the third, etcd has no majority and
+/// nobody can hold a lease.
 #[test]
 #[ignore = "long: make test-long"]
 fn five_members() {
@@ -93,13 +102,15 @@ fn partitioned_with_the_daemon_on_either_side_and_a_frozen_majority() {
     let scene = scene_of("patroni-parted", 5);
     parted::in_every_way(&scene.net, &scene.daemon, "quorum", |_| ());
 
-    // A majority is frozen, including the primary. The others still report its lease from memory: the primary
-    // may be running and merely unreachable for the daemon, with or without them.
+    // A majority is frozen, including the primary. The others still report its lease from memory:
+    // the primary may be running and merely unreachable for the daemon, with or without them.
     let first = primary(&scene.net, 5).unwrap();
     let on = |n: usize| (first + n) % 5;
     (0..3).for_each(|n| scene.pause(on(n)));
     scene.until("unknown");
-    [3, 4].into_iter().for_each(|n| scene.until_region(on(n), "unknown"));
+    [3, 4]
+        .into_iter()
+        .for_each(|n| scene.until_region(on(n), "unknown"));
     (0..3).for_each(|n| scene.resume(on(n)));
     scene.until("quorum");
 }
@@ -136,10 +147,28 @@ fn until_another(scene: &Scene<Patroni>, first: usize) {
 fn verdicts_match_the_truth() {
     let scene = scene("patroni-truth");
     let net = &scene.net;
-    // A frozen primary is `unknown` by design: it may be running and merely unreachable for the daemon.
-    let faults = [Fault::MinorityFrozen, Fault::Partition, Fault::MajorityKilled];
+    // A frozen primary is `unknown` by design: it may be running and merely unreachable for the
+    // daemon.
+    let faults = [
+        Fault::MinorityFrozen,
+        Fault::Partition,
+        Fault::MajorityKilled,
+    ];
     truth::compare_scene(&scene, &faults, |host| {
         let write = "CREATE TABLE IF NOT EXISTS t (n int); INSERT INTO t VALUES (1)";
-        truth::client(net, &["psql", "-w", "-h", &net.address(host), "-U", "postgres", "-c", write]).is_some()
+        truth::client(
+            net,
+            &[
+                "psql",
+                "-w",
+                "-h",
+                &net.address(host),
+                "-U",
+                "postgres",
+                "-c",
+                write,
+            ],
+        )
+        .is_some()
     });
 }

@@ -1,5 +1,10 @@
 //! Watches a real RabbitMQ cluster with a quorum queue from a host of its own.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 use std::time::Duration;
 
@@ -29,7 +34,9 @@ fn scene(name: &str) -> (Served, Rabbitmq, Net) {
 fn scene_of(name: &str, nodes: usize, interval: u8) -> (Served, Rabbitmq, Net) {
     let net = Net::start(nodes + 1);
     let rabbitmq = Rabbitmq::start(&net, nodes);
-    let members: Vec<_> = (0..nodes).map(|n| format!("http://{}:{MANAGEMENT}", net.address(n))).collect();
+    let members: Vec<_> = (0..nodes)
+        .map(|n| format!("http://{}:{MANAGEMENT}", net.address(n)))
+        .collect();
     let options = format!("{OPTIONS}\ninterval: {interval}s");
     let watch = Served::start(&net, nodes, name, "rabbitmq", &members, &options);
     watch.until("quorum", PATIENCE, &["no_quorum", "split_brain"]);
@@ -40,7 +47,13 @@ fn scene_of(name: &str, nodes: usize, interval: u8) -> (Served, Rabbitmq, Net) {
 fn healthy_cut_and_lost() {
     let (watch, mut rabbitmq, net) = scene("rabbitmq");
     let group = watch.group();
-    assert_eq!((&group["evidence"]["parts_total"], &group["evidence"]["parts_lost"]), (&1.into(), &0.into()));
+    assert_eq!(
+        (
+            &group["evidence"]["parts_total"],
+            &group["evidence"]["parts_lost"]
+        ),
+        (&1.into(), &0.into())
+    );
     cut_off_one(&watch, &net);
     rabbitmq.kill(1);
     watch.until("no_quorum", PATIENCE, &["split_brain"]);
@@ -86,7 +99,8 @@ fn stopped_nodes() {
     rabbitmq.pause(2);
     watch.until("degraded", PATIENCE, &["no_quorum"]);
     rabbitmq.pause(1);
-    // Two nodes may be running and merely unreachable for the daemon; the node that answers has no quorum.
+    // Two nodes may be running and merely unreachable for the daemon; the node that answers has no
+    // quorum.
     watch.until_health(0, "no_quorum", PATIENCE);
     assert_eq!(watch.standing(), "unknown", "{}", watch.reason());
     rabbitmq.resume(1);
@@ -94,7 +108,8 @@ fn stopped_nodes() {
     watch.until("quorum", PATIENCE, &["split_brain"]);
 }
 
-/// The daemon reaches only one node, and learns of the others from it: nothing is lost, and nothing is reported lost.
+/// The daemon reaches only one node, and learns of the others from it: nothing is lost, and nothing
+/// is reported lost.
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn a_checker_that_sees_one_node_only() {
@@ -137,18 +152,30 @@ fn partitioned_with_the_daemon_on_either_side() {
 #[test]
 #[ignore = "long: make test-long"]
 fn verdicts_match_the_truth() {
-    // RabbitMQ recovers from a partition only with a restart, so each fault gets a cluster of its own.
+    // RabbitMQ recovers from a partition only with a restart, so each fault gets a cluster of its
+    // own.
     for fault in truth::ALL {
         let net = Net::start(NODES + 1);
         let _rabbitmq = Rabbitmq::start(&net, NODES);
-        let members: Vec<_> = (0..NODES).map(|n| format!("http://{}:{MANAGEMENT}", net.address(n))).collect();
-        truth::compare(&net, "rabbitmq", &format!("{OPTIONS}\ninterval: 4s"), &members, &[*fault], |n| {
-            // The API waits for the queue's confirmation.
-            let url = format!("{}/api/exchanges/%2F/amq.default/publish", members[n]);
-            let message =
-                r#"{"properties":{},"routing_key":"pointsman","payload":"","payload_encoding":"string"}"#;
-            truth::client(&net, &["curl", "-sf", "-u", "guest:guest", "-d", message, &url])
+        let members: Vec<_> = (0..NODES)
+            .map(|n| format!("http://{}:{MANAGEMENT}", net.address(n)))
+            .collect();
+        truth::compare(
+            &net,
+            "rabbitmq",
+            &format!("{OPTIONS}\ninterval: 4s"),
+            &members,
+            &[*fault],
+            |n| {
+                // The API waits for the queue's confirmation.
+                let url = format!("{}/api/exchanges/%2F/amq.default/publish", members[n]);
+                let message = r#"{"properties":{},"routing_key":"pointsman","payload":"","payload_encoding":"string"}"#;
+                truth::client(
+                    &net,
+                    &["curl", "-sf", "-u", "guest:guest", "-d", message, &url],
+                )
                 .is_some_and(|reply| reply.contains("true"))
-        });
+            },
+        );
     }
 }

@@ -1,7 +1,12 @@
-//! CockroachDB, YugabyteDB and TiKV, which cannot be installed here, and Nomad and TiKV's PD in states in
-//! which real servers (see `raft.rs`) cannot be held. The members are fakes on loopback that answer what the
-//! vendors' source code answers in each state.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+//! CockroachDB, YugabyteDB and TiKV, which cannot be installed here, and Nomad and TiKV's PD in
+//! states in which real servers (see `raft.rs`) cannot be held. The members are fakes on loopback
+//! that answer what the vendors' source code answers in each state.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -29,7 +34,8 @@ type Answers = BTreeMap<&'static str, Option<(u16, String)>>;
 struct Members {
     ports: Vec<u16>,
     answers: Arc<Mutex<Vec<Answers>>>,
-    /// How long the members wait for a leader before they answer 503 that there is none, in milliseconds.
+    /// How long the members wait for a leader before they answer 503 that there is none, in
+    /// milliseconds.
     patience: Arc<AtomicU64>,
 }
 
@@ -61,7 +67,8 @@ impl Members {
                         if status == 503 {
                             tokio::time::sleep(Duration::from_millis(patience.load(Relaxed))).await;
                         }
-                        // Nomad reports the index of its log in this header; the other systems' checks read no header.
+                        // Nomad reports the index of its log in this header; the other systems'
+                        // checks read no header.
                         let head = format!(
                             "HTTP/1.1 {status} X\r\nx-nomad-index: 7\r\ncontent-length: {}\r\n\r\n",
                             body.len()
@@ -71,7 +78,11 @@ impl Members {
                 }
             });
         }
-        Self { ports, answers, patience }
+        Self {
+            ports,
+            answers,
+            patience,
+        }
     }
 
     fn tell(&self, answers: Vec<Answers>) {
@@ -86,7 +97,8 @@ impl Members {
     /// The same, with further keys in the cluster's configuration.
     fn watcher_with(&self, system: &str, keys: &str) -> Watcher {
         let regions: Vec<usize> = (0..self.ports.len()).collect();
-        let lines = |line: &dyn Fn(usize) -> String| regions.iter().map(|n| line(*n)).collect::<String>();
+        let lines =
+            |line: &dyn Fn(usize) -> String| regions.iter().map(|n| line(*n)).collect::<String>();
         let config = config(&format!(
             "version: 1
 mode: observe
@@ -101,10 +113,14 @@ clusters:
 {keys}regions:
 {regions}store: {{embedded: {{path: /tmp/none}}}}
 ",
-            members = lines(&|n| format!("        r{n}: [\"http://127.0.0.1:{}\"]\n", self.ports[n])),
+            members =
+                lines(&|n| format!("        r{n}: [\"http://127.0.0.1:{}\"]\n", self.ports[n])),
             regions = lines(&|n| format!("  r{n}: {{layers: {{quorum: [ledger]}}}}\n")),
         ));
-        Watcher { config, memory: Memory::default() }
+        Watcher {
+            config,
+            memory: Memory::default(),
+        }
     }
 }
 
@@ -118,9 +134,14 @@ impl Watcher {
         let (id, group) = self.config.groups.iter().next().unwrap();
         let of = &self.config.clusters[group.cluster];
         let views = cluster::views(&Net::new(), of, group, TIMEOUT).await;
-        let odd = views.iter().find(|view| matches!(view, NodeView::Rubbish(_)));
+        let odd = views
+            .iter()
+            .find(|view| matches!(view, NodeView::Rubbish(_)));
         assert!(odd.is_none(), "{odd:?}");
-        let round = Round { took: TIMEOUT, ..Round::of(id, views) };
+        let round = Round {
+            took: TIMEOUT,
+            ..Round::of(id, views)
+        };
         judge(of, group, &round, &mut self.memory, Clock.mono())
     }
 
@@ -134,12 +155,20 @@ impl Watcher {
 }
 
 fn standings(judgement: &Judgement) -> Vec<Standing> {
-    judgement.regions.values().map(|(standing, _)| *standing).collect()
+    judgement
+        .regions
+        .values()
+        .map(|(standing, _)| *standing)
+        .collect()
 }
 
 fn parts(judgement: &Judgement) -> Option<(u64, u64, u64)> {
     let evidence = &judgement.evidence;
-    Some((evidence.parts_total?, evidence.parts_lost?, evidence.parts_critical?))
+    Some((
+        evidence.parts_total?,
+        evidence.parts_lost?,
+        evidence.parts_critical?,
+    ))
 }
 
 /// A CockroachDB node's answers: how many nodes it counts as live, its ranges, how many of them are
@@ -151,51 +180,107 @@ fn node(live: u64, ranges: u64, unavailable: u64, under: u64) -> Answers {
          ranges_underreplicated{{store=\"1\"}} {under}\n"
     );
     let ready = Some((200, "{}".to_owned()));
-    [("/_status/vars", Some((200, vars))), ("/health?ready=1", ready.clone()), ("/health", ready)].into()
+    [
+        ("/_status/vars", Some((200, vars))),
+        ("/health?ready=1", ready.clone()),
+        ("/health", ready),
+    ]
+    .into()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cockroachdb_in_every_state() {
     let nodes = Members::start(3).await;
     let mut watcher = nodes.watcher("cockroachdb");
-    nodes.tell(vec![node(3, 20, 0, 0), node(3, 22, 0, 0), node(3, 22, 0, 0)]);
+    nodes.tell(vec![
+        node(3, 20, 0, 0),
+        node(3, 22, 0, 0),
+        node(3, 22, 0, 0),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Quorum, Some((64, 0, 0))), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Quorum, Some((64, 0, 0))),
+        "{}",
+        judged.reason
+    );
 
-    // One node is cut off from the others, which miss its replica in every range. Its health endpoint still says OK.
-    nodes.tell(vec![node(0, 0, 0, 0), node(2, 32, 0, 32), node(2, 32, 0, 32)]);
+    // One node is cut off from the others, which miss its replica in every range. Its health
+    // endpoint still says OK.
+    nodes.tell(vec![
+        node(0, 0, 0, 0),
+        node(2, 32, 0, 32),
+        node(2, 32, 0, 32),
+    ]);
     let judged = watcher.round().await;
-    assert_eq!((standings(&judged), parts(&judged)), (vec![Electing, Degraded, Degraded], Some((64, 0, 64))));
+    assert_eq!(
+        (standings(&judged), parts(&judged)),
+        (vec![Electing, Degraded, Degraded], Some((64, 0, 64)))
+    );
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (Degraded, vec![NoQuorum, Degraded, Degraded]));
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (Degraded, vec![NoQuorum, Degraded, Degraded])
+    );
 
-    // Two of three nodes are gone: the remaining one counts no range as unavailable, because it counts none at all.
+    // Two of three nodes are gone: the remaining one counts no range as unavailable, because it
+    // counts none at all.
     let silent: Answers = [("/_status/vars", None)].into();
     nodes.tell(vec![silent.clone(), silent.clone(), node(0, 0, 0, 0)]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Unknown, None), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Unknown, None),
+        "{}",
+        judged.reason
+    );
     assert_eq!(standings(&judged), [Unknown, Unknown, NoQuorum]);
     // All nodes are cut off from each other.
     nodes.tell(vec![node(0, 0, 0, 0); 3]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (NoQuorum, vec![NoQuorum; 3]));
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (NoQuorum, vec![NoQuorum; 3])
+    );
     // All nodes are back.
-    nodes.tell(vec![node(3, 20, 0, 0), node(3, 22, 0, 0), node(3, 22, 0, 0)]);
+    nodes.tell(vec![
+        node(3, 20, 0, 0),
+        node(3, 22, 0, 0),
+        node(3, 22, 0, 0),
+    ]);
     assert_eq!(standings(&watcher.settled().await), [Quorum; 3]);
 
-    // Ranges with replicas on a few nodes only: one unavailable range in a hundred is tolerated, more than
-    // ten are not.
-    nodes.tell(vec![node(3, 200, 0, 0), node(3, 200, 4, 9), node(3, 200, 0, 0)]);
+    // Ranges with replicas on a few nodes only: one unavailable range in a hundred is tolerated,
+    // more than ten are not.
+    nodes.tell(vec![
+        node(3, 200, 0, 0),
+        node(3, 200, 4, 9),
+        node(3, 200, 0, 0),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((600, 4, 5))), "{}", judged.reason);
-    nodes.tell(vec![node(3, 200, 40, 40), node(3, 200, 21, 40), node(3, 200, 0, 0)]);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Degraded, Some((600, 4, 5))),
+        "{}",
+        judged.reason
+    );
+    nodes.tell(vec![
+        node(3, 200, 40, 40),
+        node(3, 200, 21, 40),
+        node(3, 200, 0, 0),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (NoQuorum, Some((600, 61, 19))), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (NoQuorum, Some((600, 61, 19))),
+        "{}",
+        judged.reason
+    );
     assert_eq!(standings(&judged), [NoQuorum; 3]);
 }
 
-/// A node that is live has reached a quorum of the system's ranges, so that a minority of the original nodes
-/// can continue.
+/// A node that is live has reached a quorum of the system's ranges, so that a minority of the
+/// original nodes can continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn cockroachdb_with_a_minority_of_its_nodes() {
     let nodes = Members::start(5).await;
@@ -207,13 +292,26 @@ async fn cockroachdb_with_a_minority_of_its_nodes() {
     let none = silent;
     nodes.tell(vec![one.clone(), one, none.clone(), none.clone(), none]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, judged.evidence.margin), (Degraded, 0), "{}", judged.reason);
-    assert_eq!(standings(&judged), [Degraded, Degraded, Unknown, Unknown, Unknown]);
-    assert_eq!((judged.evidence.agreeing, judged.evidence.voters), (2, 5), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, judged.evidence.margin),
+        (Degraded, 0),
+        "{}",
+        judged.reason
+    );
+    assert_eq!(
+        standings(&judged),
+        [Degraded, Degraded, Unknown, Unknown, Unknown]
+    );
+    assert_eq!(
+        (judged.evidence.agreeing, judged.evidence.voters),
+        (2, 5),
+        "{}",
+        judged.reason
+    );
 }
 
-/// A YugabyteDB master's answers: whether it holds the lease, and the role of each master; `None` for one
-/// that it could not ask.
+/// A YugabyteDB master's answers: whether it holds the lease, and the role of each master; `None`
+/// for one that it could not ask.
 fn master(ports: &[u16], lease: bool, roles: &[Option<&str>]) -> Answers {
     let entry = |(port, role): (&u16, &Option<&str>)| match role {
         Some(role) => json!({
@@ -221,14 +319,23 @@ fn master(ports: &[u16], lease: bool, roles: &[Option<&str>]) -> Answers {
             "registration": {"private_rpc_addresses": [{"host": "127.0.0.1", "port": 7100}],
                              "http_addresses": [{"host": "127.0.0.1", "port": port}]},
             "role": role}),
-        None => json!({"error": {"code": "TIMED_OUT", "message": "GetMasterRegistration RPC timed out"}}),
+        None => {
+            json!({"error": {"code": "TIMED_OUT", "message": "GetMasterRegistration RPC timed out"}})
+        }
     };
     let listed: Vec<_> = ports.iter().zip(roles).map(entry).collect();
-    let is_leader = if lease { (200, r#"{"STATUS":"OK"}"#.to_owned()) } else { (503, "{".to_owned()) };
+    let is_leader = if lease {
+        (200, r#"{"STATUS":"OK"}"#.to_owned())
+    } else {
+        (503, "{".to_owned())
+    };
     let page = Some((200, "<html>YugabyteDB</html>".to_owned()));
     [
         ("/api/v1/is-leader", Some(is_leader)),
-        ("/api/v1/masters", Some((200, json!({"masters": listed}).to_string()))),
+        (
+            "/api/v1/masters",
+            Some((200, json!({"masters": listed}).to_string())),
+        ),
         ("/", page),
     ]
     .into()
@@ -241,12 +348,14 @@ fn with_tablets(mut master: Answers, led: u64, leaderless: usize, under: usize) 
         .iter()
         .map(|tablet| json!({"table_uuid": "t", "tablet_uuid": tablet, "reason": "No valid leader reported"}))
         .collect();
-    let health =
-        json!({"dead_nodes": [], "most_recent_uptime": 261, "under_replicated_tablets": tablets(under)});
+    let health = json!({"dead_nodes": [], "most_recent_uptime": 261, "under_replicated_tablets": tablets(under)});
     let servers = json!({"": {"127.0.0.1:9000": {"status": "ALIVE", "user_tablets_leaders": led,
                                                  "system_tablets_leaders": 0}}});
     let replication = json!({"leaderless_tablets": lost});
-    master.insert("/api/v1/tablet-replication", Some((200, replication.to_string())));
+    master.insert(
+        "/api/v1/tablet-replication",
+        Some((200, replication.to_string())),
+    );
     master.insert("/api/v1/health-check", Some((200, health.to_string())));
     master.insert("/api/v1/tablet-servers", Some((200, servers.to_string())));
     master
@@ -262,12 +371,25 @@ async fn yugabytedb_in_every_state() {
     let leader = || master(&ports, true, &roles);
     let follower = || master(&ports, false, &roles);
     let mut watcher = masters.watcher("yugabytedb");
-    masters.tell(vec![with_tablets(leader(), 60, 0, 0), follower(), follower()]);
+    masters.tell(vec![
+        with_tablets(leader(), 60, 0, 0),
+        follower(),
+        follower(),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Quorum, Some((60, 0, 0))), "{}", judged.reason);
-    assert_eq!(judged.evidence.leader, Some(format!("http://127.0.0.1:{}", ports[0])));
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Quorum, Some((60, 0, 0))),
+        "{}",
+        judged.reason
+    );
+    assert_eq!(
+        judged.evidence.leader,
+        Some(format!("http://127.0.0.1:{}", ports[0]))
+    );
 
-    // The leader is cut off from the others: it still calls itself the leader, but its lease is over.
+    // The leader is cut off from the others: it still calls itself the leader, but its lease is
+    // over.
     let new = [None, leads, follows];
     masters.tell(vec![
         master(&ports, false, &[leads, None, None]),
@@ -275,38 +397,89 @@ async fn yugabytedb_in_every_state() {
         master(&ports, false, &new),
     ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((60, 0, 20))), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Degraded, Some((60, 0, 20))),
+        "{}",
+        judged.reason
+    );
     assert_eq!(standings(&judged), [NoQuorum, Degraded, Degraded]);
 
     // No majority: a follower that hears from no other master, and the old leader alone.
     let silent: Answers = [("/api/v1/is-leader", None)].into();
-    masters.tell(vec![master(&ports, false, &[leads, None, None]), silent.clone(), silent.clone()]);
+    masters.tell(vec![
+        master(&ports, false, &[leads, None, None]),
+        silent.clone(),
+        silent.clone(),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (Unknown, vec![NoQuorum, Unknown, Unknown]));
-    masters.tell(vec![silent.clone(), silent, master(&ports, false, &[None, None, follows])]);
-    assert_eq!(standings(&watcher.settled().await), [Unknown, Unknown, NoQuorum]);
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (Unknown, vec![NoQuorum, Unknown, Unknown])
+    );
+    masters.tell(vec![
+        silent.clone(),
+        silent,
+        master(&ports, false, &[None, None, follows]),
+    ]);
+    assert_eq!(
+        standings(&watcher.settled().await),
+        [Unknown, Unknown, NoQuorum]
+    );
 
     // All masters are there, but tablets have no leader: a few, then too many.
-    masters.tell(vec![with_tablets(leader(), 58, 2, 4), follower(), follower()]);
+    masters.tell(vec![
+        with_tablets(leader(), 58, 2, 4),
+        follower(),
+        follower(),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((60, 2, 2))), "{}", judged.reason);
-    assert!(judged.reason.contains("tablet-0, tablet-1"), "{}", judged.reason);
-    masters.tell(vec![with_tablets(leader(), 50, 10, 10), follower(), follower()]);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Degraded, Some((60, 2, 2))),
+        "{}",
+        judged.reason
+    );
+    assert!(
+        judged.reason.contains("tablet-0, tablet-1"),
+        "{}",
+        judged.reason
+    );
+    masters.tell(vec![
+        with_tablets(leader(), 50, 10, 10),
+        follower(),
+        follower(),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (NoQuorum, vec![NoQuorum; 3]), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (NoQuorum, vec![NoQuorum; 3]),
+        "{}",
+        judged.reason
+    );
 
-    // Tables that require fewer replicas than the cluster's replication factor are always on the health check's list.
-    // They are on the list of under-replicated tablets only if a replica that the table requires is missing.
+    // Tables that require fewer replicas than the cluster's replication factor are always on the
+    // health check's list. They are on the list of under-replicated tablets only if a replica that
+    // the table requires is missing.
     for (missing, verdict) in [(vec![], Quorum), (vec!["tablet-0"], Degraded)] {
         let placements = [""];
         let entry = |tablet: &&str| json!({"table_uuid": "t", "tablet_uuid": tablet, "underreplicated_placements": placements});
-        let wanting = json!({"underreplicated_tablets": missing.iter().map(entry).collect::<Vec<_>>()});
+        let wanting =
+            json!({"underreplicated_tablets": missing.iter().map(entry).collect::<Vec<_>>()});
         let mut lists = with_tablets(leader(), 60, 0, 20);
-        lists.insert("/api/v1/tablet-under-replication", Some((200, wanting.to_string())));
+        lists.insert(
+            "/api/v1/tablet-under-replication",
+            Some((200, wanting.to_string())),
+        );
         masters.tell(vec![lists, follower(), follower()]);
         let judged = watcher.settled().await;
         let expected = (verdict, Some((60, 0, missing.len() as u64)));
-        assert_eq!((judged.verdict, parts(&judged)), expected, "{}", judged.reason);
+        assert_eq!(
+            (judged.verdict, parts(&judged)),
+            expected,
+            "{}",
+            judged.reason
+        );
     }
 }
 
@@ -333,26 +506,48 @@ async fn nomad_in_every_state() {
     let mut watcher = servers.watcher("nomad");
     servers.tell((0..3).map(|n| nomad(n, Some(1), 3)).collect());
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, judged.evidence.term), (Quorum, Some(3)), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, judged.evidence.term),
+        (Quorum, Some(3)),
+        "{}",
+        judged.reason
+    );
     // The leader is named by its configured endpoint, not by its raft address.
-    assert_eq!(judged.evidence.leader, Some(format!("http://127.0.0.1:{}", servers.ports[1])));
+    assert_eq!(
+        judged.evidence.leader,
+        Some(format!("http://127.0.0.1:{}", servers.ports[1]))
+    );
 
     // The leader is cut off from the others, which have elected another one in the next term.
-    servers.tell(vec![nomad(0, Some(2), 4), nomad(1, Some(1), 3), nomad(2, Some(2), 4)]);
+    servers.tell(vec![
+        nomad(0, Some(2), 4),
+        nomad(1, Some(1), 3),
+        nomad(2, Some(2), 4),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (Degraded, vec![Degraded, NoQuorum, Degraded]));
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (Degraded, vec![Degraded, NoQuorum, Degraded])
+    );
 
-    // Two servers hang and the third knows of no leader: the two may have one that is not visible. Two that
-    // answer and know of no leader rule that out.
+    // Two servers hang and the third knows of no leader: the two may have one that is not visible.
+    // Two that answer and know of no leader rule that out.
     let silent: Answers = [("/v1/agent/self", None)].into();
     servers.tell(vec![nomad(0, None, 5), silent.clone(), silent.clone()]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (Unknown, vec![NoQuorum, Unknown, Unknown]));
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (Unknown, vec![NoQuorum, Unknown, Unknown])
+    );
     servers.tell(vec![nomad(0, None, 5), nomad(1, None, 6), silent]);
     assert_eq!(watcher.settled().await.verdict, NoQuorum);
 
     // A refused token says nothing about health.
-    let denied: Answers = [("/v1/agent/self", Some((403, "Permission denied".to_owned())))].into();
+    let denied: Answers = [(
+        "/v1/agent/self",
+        Some((403, "Permission denied".to_owned())),
+    )]
+    .into();
     servers.tell(vec![denied; 3]);
     assert_eq!(watcher.settled().await.verdict, Unknown);
 }
@@ -360,7 +555,8 @@ async fn nomad_in_every_state() {
 #[tokio::test]
 async fn nomads_write_is_the_quorum_probe() {
     let servers = Members::start(3).await;
-    let keys = "      variable: pointsman\n      timeout: 600ms\n      linearizable_timeout: 700ms\n";
+    let keys =
+        "      variable: pointsman\n      timeout: 600ms\n      linearizable_timeout: 700ms\n";
     let watcher = servers.watcher_with("nomad", keys);
     let (_, group) = watcher.config.groups.iter().next().unwrap();
     let kind = &watcher.config.clusters[group.cluster].kind;
@@ -368,19 +564,26 @@ async fn nomads_write_is_the_quorum_probe() {
         servers.tell(vec![[("/v1/var/pointsman", answer)].into(); 3]);
         cluster::linearizable(&Net::new(), kind, &group.members[0]).await
     };
-    assert_eq!(written(Some((200, "null".to_owned()))).await, LinearizableResult::Passed);
+    assert_eq!(
+        written(Some((200, "null".to_owned()))).await,
+        LinearizableResult::Passed
+    );
     let lost = written(Some((500, "No cluster leader".to_owned()))).await;
     assert!(matches!(lost, LinearizableResult::NoQuorum(_)), "{lost:?}");
     let hung = written(None).await;
     assert_eq!(hung, LinearizableResult::Hung);
     let denied = written(Some((403, "Permission denied".to_owned()))).await;
-    assert!(matches!(denied, LinearizableResult::Unmeasured(_)), "{denied:?}");
+    assert!(
+        matches!(denied, LinearizableResult::Unmeasured(_)),
+        "{denied:?}"
+    );
 }
 
-/// A PD member's answers: its embedded etcd, the leader that this follows, and, if it is the leader, the
-/// stores by state and the regions, each by the stores of its voters.
+/// A PD member's answers: its embedded etcd, the leader that this follows, and, if it is the
+/// leader, the stores by state and the regions, each by the stores of its voters.
 fn pd(n: u64, leader: Option<u64>, term: u64, stores: &[&str], regions: &[[u64; 3]]) -> Answers {
-    let header = json!({"cluster_id": "77", "member_id": n.to_string(), "raft_term": term.to_string()});
+    let header =
+        json!({"cluster_id": "77", "member_id": n.to_string(), "raft_term": term.to_string()});
     let mut status = json!({"header": header, "version": "3.4.31", "raftIndex": "90", "raftTerm": term.to_string(),
                             "raftAppliedIndex": "90"});
     match leader {
@@ -389,7 +592,12 @@ fn pd(n: u64, leader: Option<u64>, term: u64, stores: &[&str], regions: &[[u64; 
     }
     let mut answers: Answers = [("/v3/maintenance/status", Some((200, status.to_string())))].into();
     if !stores.is_empty() {
-        let on = |store: u64| regions.iter().filter(move |voters| voters.contains(&store)).count();
+        let on = |store: u64| {
+            regions
+                .iter()
+                .filter(move |voters| voters.contains(&store))
+                .count()
+        };
         let listed: Vec<_> = (1..)
             .zip(stores)
             .map(|(id, state)| {
@@ -398,19 +606,32 @@ fn pd(n: u64, leader: Option<u64>, term: u64, stores: &[&str], regions: &[[u64; 
             })
             .collect();
         let of = |store: u64| {
-            let peers = |voters: &[u64; 3]| voters.map(|store| json!({"id": store + 100, "store_id": store}));
+            let peers = |voters: &[u64; 3]| {
+                voters.map(|store| json!({"id": store + 100, "store_id": store}))
+            };
             let listed: Vec<_> = (1u64..)
                 .zip(regions)
                 .filter(|(_, voters)| voters.contains(&store))
                 .map(|(id, voters)| json!({"id": id, "peers": peers(voters)}))
                 .collect();
-            Some((200, json!({"count": listed.len(), "regions": listed}).to_string()))
+            Some((
+                200,
+                json!({"count": listed.len(), "regions": listed}).to_string(),
+            ))
         };
         let told = |body: serde_json::Value| Some((200, body.to_string()));
-        answers.insert("/pd/api/v1/stores", told(json!({"count": stores.len(), "stores": listed})));
-        answers.insert("/pd/api/v1/stats/region?count", told(json!({"count": regions.len()})));
-        answers
-            .insert("/pd/api/v1/config/replicate", told(json!({"max-replicas": 3, "location-labels": ""})));
+        answers.insert(
+            "/pd/api/v1/stores",
+            told(json!({"count": stores.len(), "stores": listed})),
+        );
+        answers.insert(
+            "/pd/api/v1/stats/region?count",
+            told(json!({"count": regions.len()})),
+        );
+        answers.insert(
+            "/pd/api/v1/config/replicate",
+            told(json!({"max-replicas": 3, "location-labels": ""})),
+        );
         answers.insert("/pd/api/v1/regions/store/1", of(1));
         answers.insert("/pd/api/v1/regions/store/2", of(2));
         answers.insert("/pd/api/v1/regions/store/3", of(3));
@@ -426,13 +647,25 @@ async fn tikv_in_every_state() {
     let regions = [[1, 2, 3], [1, 2, 4], [1, 3, 4], [2, 3, 4]];
     let well = ["Up"; 4];
     let follower = |n| pd(n, Some(1), 5, &[], &[]);
-    drivers.tell(vec![pd(1, Some(1), 5, &well, &regions), follower(2), follower(3)]);
+    drivers.tell(vec![
+        pd(1, Some(1), 5, &well, &regions),
+        follower(2),
+        follower(3),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Quorum, Some((4, 0, 0))), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Quorum, Some((4, 0, 0))),
+        "{}",
+        judged.reason
+    );
     // In addition, a linearizable read of the embedded etcd requires a quorum.
     let (_, group) = watcher.config.groups.iter().next().unwrap();
     let kind = &watcher.config.clusters[group.cluster].kind;
-    assert_eq!(cluster::linearizable_budget(kind), Some(Duration::from_secs(8)));
+    assert_eq!(
+        cluster::linearizable_budget(kind),
+        Some(Duration::from_secs(8))
+    );
     let range = json!({"header": {"cluster_id": "77", "member_id": "1"}});
     let mut reads = pd(1, Some(1), 5, &well, &regions);
     reads.insert("/v3/kv/range", Some((200, range.to_string())));
@@ -440,32 +673,67 @@ async fn tikv_in_every_state() {
     let read = cluster::linearizable(&Net::new(), kind, &group.members[0]).await;
     assert_eq!(read, LinearizableResult::Passed);
 
-    // With one store away, three regions can lose no further replica. With two away, every region with
-    // replicas on both is lost.
+    // With one store away, three regions can lose no further replica. With two away, every region
+    // with replicas on both is lost.
     let one = ["Up", "Disconnected", "Up", "Up"];
-    drivers.tell(vec![pd(1, Some(1), 5, &one, &regions), follower(2), follower(3)]);
+    drivers.tell(vec![
+        pd(1, Some(1), 5, &one, &regions),
+        follower(2),
+        follower(3),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((4, 0, 3))), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Degraded, Some((4, 0, 3))),
+        "{}",
+        judged.reason
+    );
     let two = ["Up", "Disconnected", "Down", "Up"];
-    drivers.tell(vec![pd(1, Some(1), 5, &two, &regions), follower(2), follower(3)]);
+    drivers.tell(vec![
+        pd(1, Some(1), 5, &two, &regions),
+        follower(2),
+        follower(3),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (NoQuorum, Some((4, 2, 2))), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (NoQuorum, Some((4, 2, 2))),
+        "{}",
+        judged.reason
+    );
     // The same two stores are away, but no region has replicas on both: nothing is lost.
     let zones = [[1, 2, 4], [1, 3, 4]];
-    drivers.tell(vec![pd(1, Some(1), 5, &two, &zones), follower(2), follower(3)]);
+    drivers.tell(vec![
+        pd(1, Some(1), 5, &two, &zones),
+        follower(2),
+        follower(3),
+    ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, parts(&judged)), (Degraded, Some((2, 0, 2))), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, parts(&judged)),
+        (Degraded, Some((2, 0, 2))),
+        "{}",
+        judged.reason
+    );
 
-    // Before the first store joins, or if the list of stores is denied, PD has its quorum and nothing is
-    // known about the data.
+    // Before the first store joins, or if the list of stores is denied, PD has its quorum and
+    // nothing is known about the data.
     let answers = |status, output: &str| Some((status, output.to_owned()));
-    let young = answers(500, "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped");
+    let young = answers(
+        500,
+        "[PD:cluster:ErrNotBootstrapped]TiKV cluster not bootstrapped",
+    );
     for answer in [young, answers(403, "denied")] {
         let mut leader = pd(1, Some(1), 5, &well, &regions);
         leader.insert("/pd/api/v1/stores", answer);
         drivers.tell(vec![leader, follower(2), follower(3)]);
         let judged = watcher.settled().await;
-        assert_eq!((judged.verdict, parts(&judged)), (Quorum, None), "{}", judged.reason);
+        assert_eq!(
+            (judged.verdict, parts(&judged)),
+            (Quorum, None),
+            "{}",
+            judged.reason
+        );
     }
     // The embedded etcd has a leader and PD has none, as for a short time after each election.
     let mut headless = pd(1, Some(1), 5, &well, &regions);
@@ -476,26 +744,37 @@ async fn tikv_in_every_state() {
     assert_eq!(judged.verdict, NoQuorum, "{}", judged.reason);
     // Without a leader of PD, all data count as one part that is lost.
     assert_eq!(parts(&judged), Some((1, 1, 0)), "{}", judged.reason);
-    // From 8.2 on PD reports that only after 3 s, when the check may have hung up already: that proves
-    // neither a quorum nor its loss.
+    // From 8.2 on PD reports that only after 3 s, when the check may have hung up already: that
+    // proves neither a quorum nor its loss.
     let headless = || {
         let mut leader = pd(1, Some(1), 5, &well, &regions);
         leader.insert("/pd/api/v1/stores", Some((503, "no leader".to_owned())));
         vec![leader, follower(2), follower(3)]
     };
     drivers.patience.store(3000, Relaxed);
-    drivers.tell(vec![pd(1, Some(1), 5, &well, &regions), follower(2), follower(3)]);
+    drivers.tell(vec![
+        pd(1, Some(1), 5, &well, &regions),
+        follower(2),
+        follower(3),
+    ]);
     assert_eq!(watcher.settled().await.verdict, Quorum);
     drivers.tell(headless());
     assert_eq!(watcher.round().await.verdict, Electing);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (Unknown, vec![Unknown; 3]), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (Unknown, vec![Unknown; 3]),
+        "{}",
+        judged.reason
+    );
     // The default timeout is longer than that.
     let group = watcher.config.groups.iter().next().unwrap();
     let of = &watcher.config.clusters[group.1.cluster];
     let views = cluster::views(&Net::new(), of, group.1, of.schedule.timeout).await;
     let told = |view: &NodeView| match view {
-        NodeView::Answered(facts) => facts.shards().map(|shards| (shards.lost, shards.unknown_reason)),
+        NodeView::Answered(facts) => facts
+            .shards()
+            .map(|shards| (shards.lost, shards.unknown_reason)),
         _ => None,
     };
     assert_eq!(told(&views[0]), Some((1, None)), "{views:?}");
@@ -508,10 +787,16 @@ async fn tikv_in_every_state() {
         pd(3, Some(2), 6, &[], &[]),
     ]);
     let judged = watcher.settled().await;
-    assert_eq!((judged.verdict, standings(&judged)), (Degraded, vec![NoQuorum, Degraded, Degraded]));
+    assert_eq!(
+        (judged.verdict, standings(&judged)),
+        (Degraded, vec![NoQuorum, Degraded, Degraded])
+    );
     let silent: Answers = [("/v3/maintenance/status", None)].into();
     drivers.tell(vec![pd(1, None, 7, &[], &[]), silent.clone(), silent]);
-    assert_eq!(standings(&watcher.settled().await), [NoQuorum, Unknown, Unknown]);
+    assert_eq!(
+        standings(&watcher.settled().await),
+        [NoQuorum, Unknown, Unknown]
+    );
 }
 
 /// CockroachDB speaks PostgreSQL's protocol, so a PostgreSQL server shows how the SQL read can end.
@@ -522,7 +807,8 @@ async fn cockroachdbs_read_over_sql() {
     let target = postgres.target_as("web");
     let asked_for = async |read: &str, user: &str, timeout: &str| {
         let keys = format!(
-            "      sql: {{port: {}, user: {user}, database: {}, read: \"{read}\", tls: false, timeout: {timeout}}}",
+            "      sql: {{port: {}, user: {user}, database: {}, read: \"{read}\", tls: false, \
+             timeout: {timeout}}}",
             target.address.port, target.database
         );
         let members = format!("inside: {{here: [\"http://{}:1\"]}}", target.address.host);
@@ -539,7 +825,10 @@ async fn cockroachdbs_read_over_sql() {
     };
     let asked = async |read: &str, user: &str| asked_for(read, user, "10s").await;
     let unmeasured = |result: &LinearizableResult, description: &str| matches!(result, LinearizableResult::Unmeasured(why) if why.contains(description));
-    assert_eq!(asked("SELECT count(*) FROM canary", "web").await, LinearizableResult::Passed);
+    assert_eq!(
+        asked("SELECT count(*) FROM canary", "web").await,
+        LinearizableResult::Passed
+    );
     let written = asked("INSERT INTO canary VALUES (1)", "web").await;
     assert!(unmeasured(&written, "read-only"), "{written:?}");
     let missing = asked("SELECT * FROM no_such_table", "web").await;
@@ -548,8 +837,8 @@ async fn cockroachdbs_read_over_sql() {
     assert!(unmeasured(&stranger, "stranger"), "{stranger:?}");
     // The error of a range's circuit breaker.
     postgres.sql(
-        "CREATE FUNCTION lost_range() RETURNS int LANGUAGE plpgsql AS $$ BEGIN \
-         RAISE 'replica unavailable: (n1,s1):1 unable to serve request to r71' USING ERRCODE = 'XXUUU'; END $$",
+        "CREATE FUNCTION lost_range() RETURNS int LANGUAGE plpgsql AS $$ BEGIN RAISE 'replica \
+         unavailable: (n1,s1):1 unable to serve request to r71' USING ERRCODE = 'XXUUU'; END $$",
     );
     let lost = asked("SELECT lost_range()", "web").await;
     assert!(matches!(lost, LinearizableResult::NoQuorum(_)), "{lost:?}");

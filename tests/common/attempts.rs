@@ -34,7 +34,10 @@ pub fn during(
         loop {
             let is_last = is_over.load(Ordering::Relaxed);
             let result = attempt();
-            attempts.push(Attempt { ended: now(), result });
+            attempts.push(Attempt {
+                ended: now(),
+                result,
+            });
             if is_last {
                 return attempts;
             }
@@ -46,10 +49,16 @@ pub fn during(
         let clients: Vec<_> = (0..clients).map(|_| scope.spawn(client)).collect();
         work();
         drop(end);
-        clients.into_iter().flat_map(|client| client.join().unwrap()).collect()
+        clients
+            .into_iter()
+            .flat_map(|client| client.join().unwrap())
+            .collect()
     })
 }
 
 pub fn failures(attempts: &[Attempt]) -> Vec<&str> {
-    attempts.iter().filter_map(|it| it.result.as_ref().err().map(String::as_str)).collect()
+    attempts
+        .iter()
+        .filter_map(|it| it.result.as_ref().err().map(String::as_str))
+        .collect()
 }

@@ -19,7 +19,8 @@ const VERSION: &str = "5.0.9";
 const START: Duration = Duration::from_secs(300);
 /// The superuser that Cassandra creates at its first start.
 const MASTER: (&str, &str) = ("cassandra", "cassandra");
-/// The role that reads and writes `orders`. The superuser, unlike it, logs in at `QUORUM` of all datacenters.
+/// The role that reads and writes `orders`. The superuser, unlike it, logs in at `QUORUM` of all
+/// datacenters.
 pub const SHOP: (&str, &str) = ("shop", "shop");
 /// The monitoring role.
 pub const WATCHER: (&str, &str) = ("pointsman", "guest");
@@ -35,19 +36,27 @@ pub struct Cassandra {
 }
 
 impl Cassandra {
-    /// Starts a node on each of the first hosts, and creates the keyspaces `orders` and `pointsman`.
-    /// `datacenters` has the datacenter number of each node. Each datacenter has three replicas, or as many
-    /// as it has nodes.
+    /// Starts a node on each of the first hosts, and creates the keyspaces `orders` and
+    /// `pointsman`. `datacenters` has the datacenter number of each node. Each datacenter has three
+    /// replicas, or as many as it has nodes.
     pub fn start(net: &Net, datacenters: &[usize]) -> Self {
         Self::start_with(net, datacenters, "", None)
     }
 
     /// The same with additional configuration, over TLS if a CA is given.
-    pub fn start_with(net: &Net, datacenters: &[usize], more: &str, trust: Option<TrustFiles>) -> Self {
+    pub fn start_with(
+        net: &Net,
+        datacenters: &[usize],
+        more: &str,
+        trust: Option<TrustFiles>,
+    ) -> Self {
         let java = find("java", "openjdk-17-jre-headless", &[]);
         let version = Command::new(&java).arg("-version").output().unwrap();
         let version = String::from_utf8_lossy(&version.stderr).into_owned();
-        if !["\"11.", "\"17."].iter().any(|known| version.contains(known)) {
+        if !["\"11.", "\"17."]
+            .iter()
+            .any(|known| version.contains(known))
+        {
             lacks(&format!("Java 11 or 17, and not {version}"));
         }
         let mut cassandra = Self {
@@ -62,8 +71,8 @@ impl Cassandra {
         for n in 0..datacenters.len() {
             cassandra.configure(net, n);
         }
-        // The others learn of the ring from the first node. They have no data to fetch from each other, so
-        // they may start at once.
+        // The others learn of the ring from the first node. They have no data to fetch from each
+        // other, so they may start at once.
         for n in 0..datacenters.len() {
             cassandra.start_node(net, n);
             if n == 0 {
@@ -74,7 +83,13 @@ impl Cassandra {
         until("every node to know all others", START, || {
             std::thread::sleep(Duration::from_millis(500));
             (0..datacenters.len()).all(|n| {
-                let known = cassandra.ask(net, n, MASTER, "SELECT host_id FROM system.peers_v2", Level::One);
+                let known = cassandra.ask(
+                    net,
+                    n,
+                    MASTER,
+                    "SELECT host_id FROM system.peers_v2",
+                    Level::One,
+                );
                 matches!(known, Some(Answer::Rows(rows)) if (rows.len() + 1).to_string() == size)
             })
         });
@@ -83,7 +98,10 @@ impl Cassandra {
             let nodes = datacenters.iter().filter(|of| **of == datacenter).count();
             each.push(format!("'dc{datacenter}': {}", nodes.min(3)));
         }
-        let replication = format!("{{'class': 'NetworkTopologyStrategy', {}}}", each.join(", "));
+        let replication = format!(
+            "{{'class': 'NetworkTopologyStrategy', {}}}",
+            each.join(", ")
+        );
         let (watcher, password) = WATCHER;
         let (shop, shop_password) = SHOP;
         for statement in [
@@ -107,7 +125,9 @@ impl Cassandra {
                 match done {
                     Some(Answer::Rows(_)) => true,
                     // An earlier attempt worked, but its answer came too late.
-                    Some(Answer::Error(complaint)) => complaint.description.contains("already exists"),
+                    Some(Answer::Error(complaint)) => {
+                        complaint.description.contains("already exists")
+                    }
                     None => false,
                 }
             });
@@ -124,7 +144,9 @@ impl Cassandra {
         let address = net.address(n);
         // One token range per node, all of equal size.
         let width = u64::MAX / self.datacenters.len() as u64;
-        let token = i64::MIN.wrapping_add((width * n as u64).cast_signed()).wrapping_add(1);
+        let token = i64::MIN
+            .wrapping_add((width * n as u64).cast_signed())
+            .wrapping_add(1);
         let path = home.display();
         let text = format!(
             "cluster_name: tests
@@ -165,7 +187,8 @@ auto_snapshot: false
         std::fs::write(home.join("cassandra.yaml"), text).unwrap();
         let rack = format!("dc=dc{}\nrack=r1\n", self.datacenters[n]);
         std::fs::write(home.join("cassandra-rackdc.properties"), rack).unwrap();
-        let log = "<configuration><appender name=\"o\" class=\"ch.qos.logback.core.ConsoleAppender\">\
+        let log = "<configuration><appender name=\"o\" \
+                   class=\"ch.qos.logback.core.ConsoleAppender\">\
                    <encoder><pattern>%d %-5level %logger{0} %msg%n</pattern></encoder></appender>\
                    <root level=\"WARN\"><appender-ref ref=\"o\"/></root></configuration>";
         std::fs::write(home.join("logback.xml"), log).unwrap();
@@ -180,8 +203,16 @@ auto_snapshot: false
         let home = self.home(n);
         let mut command = net.on(n, self.java.to_str().unwrap());
         command.current_dir(&home);
-        command.args(["-Xms256m", "-Xmx256m", "-XX:MaxDirectMemorySize=128m", "-XX:+UseSerialGC"]);
-        command.args(["-XX:TieredStopAtLevel=1", "-Djdk.attach.allowAttachSelf=true"]);
+        command.args([
+            "-Xms256m",
+            "-Xmx256m",
+            "-XX:MaxDirectMemorySize=128m",
+            "-XX:+UseSerialGC",
+        ]);
+        command.args([
+            "-XX:TieredStopAtLevel=1",
+            "-Djdk.attach.allowAttachSelf=true",
+        ]);
         // Packages of the JDK that Cassandra accesses (conf/jvm17-server.options).
         for exported in [
             "java.base/jdk.internal.misc",
@@ -217,10 +248,19 @@ auto_snapshot: false
         }
         let agent = self.jars.join("jamm-0.4.0.jar");
         command.arg(format!("-javaagent:{}", agent.display()));
-        command.args(["-cp", &format!("{}:{}/*", home.display(), self.jars.display())]);
-        command.arg(format!("-Dcassandra.config=file://{}/cassandra.yaml", home.display()));
+        command.args([
+            "-cp",
+            &format!("{}:{}/*", home.display(), self.jars.display()),
+        ]);
+        command.arg(format!(
+            "-Dcassandra.config=file://{}/cassandra.yaml",
+            home.display()
+        ));
         command.arg(format!("-Dcassandra.storagedir={}", home.display()));
-        command.args(["-Dcassandra-foreground=yes", "-Dcassandra.ring_delay_ms=4000"]);
+        command.args([
+            "-Dcassandra-foreground=yes",
+            "-Dcassandra.ring_delay_ms=4000",
+        ]);
         command.args(["-Dcassandra.superuser_setup_delay_ms=0"]);
         command.args(["-Dcassandra.role_password_update_min_interval_in_ms=0"]);
         command.args(["-Dcassandra.skip_wait_for_gossip_to_settle=0"]);
@@ -238,18 +278,35 @@ auto_snapshot: false
         });
     }
 
-    /// Runs a query on a node, from the node's own host. `None`: the login failed, or the answer took too long.
-    pub fn ask(&self, net: &Net, n: usize, who: (&str, &str), what: &str, level: Level) -> Option<Answer> {
-        let address = HostPort { host: net.address(n), port: PORT };
+    /// Runs a query on a node, from the node's own host. `None`: the login failed, or the answer
+    /// took too long.
+    pub fn ask(
+        &self,
+        net: &Net,
+        n: usize,
+        who: (&str, &str),
+        what: &str,
+        level: Level,
+    ) -> Option<Answer> {
+        let address = HostPort {
+            host: net.address(n),
+            port: PORT,
+        };
         let user = who.0.to_owned();
         let password = Secret::new(who.1.to_owned());
         let what = what.to_owned();
         let trust = self.trust.clone();
         let asking = net.within(n, async move {
             let contact = &mut Contact::new(Duration::from_secs(15));
-            let target = Target { address: &address, tls: trust.as_ref(), plain: Some((&user, &password)) };
+            let target = Target {
+                address: &address,
+                tls: trust.as_ref(),
+                plain: Some((&user, &password)),
+            };
             match log_in(contact, &Out::new(), target).await {
-                Ok(Login::In(mut session)) => session.ask(contact, &[(&what, level)]).await.ok()?.pop(),
+                Ok(Login::In(mut session)) => {
+                    session.ask(contact, &[(&what, level)]).await.ok()?.pop()
+                }
                 _ => None,
             }
         });

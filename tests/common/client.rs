@@ -1,4 +1,5 @@
-//! DNS clients: single queries, and a client that queries some names over and over and records every answer.
+//! DNS clients: single queries, and a client that queries some names over and over and records
+//! every answer.
 
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,18 +56,30 @@ impl Client {
                 for name in &names {
                     let asked = now();
                     let answer = query(server, name);
-                    noted.lock().unwrap().push(Seen { asked, answered: now(), name, answer });
+                    noted.lock().unwrap().push(Seen {
+                        asked,
+                        answered: now(),
+                        name,
+                        answer,
+                    });
                 }
                 std::thread::sleep(EVERY);
             }
         });
-        Self { stop, seen, thread: Some(thread) }
+        Self {
+            stop,
+            seen,
+            thread: Some(thread),
+        }
     }
 
     /// The latest answer for a name.
     pub fn newest(&self, name: &str) -> Option<Answer> {
         let seen = self.seen.lock().unwrap();
-        seen.iter().rev().find(|seen| seen.name == name).map(|seen| seen.answer.clone())
+        seen.iter()
+            .rev()
+            .find(|seen| seen.name == name)
+            .map(|seen| seen.answer.clone())
     }
 
     /// Stops the client and returns every answer, in order.
@@ -98,26 +111,35 @@ pub fn query(server: SocketAddr, name: &str) -> Answer {
     }
 }
 
-/// The addresses that an authoritative server answers for a name, sorted; empty if it does not answer.
+/// The addresses that an authoritative server answers for a name, sorted; empty if it does not
+/// answer.
 pub fn addresses(server: SocketAddr, name: &str) -> Vec<String> {
     let records = records(server, name, AUTHORITY_WAIT).unwrap_or_default();
-    let mut addresses: Vec<_> = records.iter().map(|(address, _)| address.to_string()).collect();
+    let mut addresses: Vec<_> = records
+        .iter()
+        .map(|(address, _)| address.to_string())
+        .collect();
     addresses.sort();
     addresses
 }
 
 /// Queries the IPv4 addresses of a name once; returns each with its TTL in seconds.
 fn records(server: SocketAddr, name: &str, wait: Duration) -> Result<Vec<(Ipv4Addr, u32)>, String> {
-    // A new socket for every query, so that a late answer to an earlier one cannot be mistaken for this one's.
+    // A new socket for every query, so that a late answer to an earlier one cannot be mistaken for
+    // this one's.
     let socket = UdpSocket::bind("127.0.0.1:0").map_err(|why| why.to_string())?;
     socket.connect(server).map_err(|why| why.to_string())?;
-    socket.set_read_timeout(Some(wait)).map_err(|why| why.to_string())?;
+    socket
+        .set_read_timeout(Some(wait))
+        .map_err(|why| why.to_string())?;
     let id = fastrand::u16(..);
     let mut question = ask(id, &Name::parse(name).unwrap(), RecordType::A, Some(1232));
     question[2] |= RECURSION_DESIRED;
     socket.send(&question).map_err(|why| why.to_string())?;
     let mut buffer = [0; 1232];
-    let length = socket.recv(&mut buffer).map_err(|why| format!("no answer: {why}"))?;
+    let length = socket
+        .recv(&mut buffer)
+        .map_err(|why| format!("no answer: {why}"))?;
     let message = Message::read(&buffer[..length])?;
     if message.id != id || message.rcode().0 != 0 {
         return Err(format!("rcode {}", message.rcode().0));

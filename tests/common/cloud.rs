@@ -1,4 +1,5 @@
-//! The zone of a provider whose load balancers have names and changing addresses: `cloud.example`, on a real BIND.
+//! The zone of a provider whose load balancers have names and changing addresses: `cloud.example`,
+//! on a real BIND.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -38,7 +39,11 @@ zone \"cloud.example\" {{ type primary; file \"{directory}/cloud.zone\"; }};
         let mut command = Command::new(binary);
         command.args(["-g", "-c"]).arg(&file);
         let program = Program::start(&mut command, "named", &scratch.path().join("log"));
-        let cloud = Self { address: SocketAddr::from(([127, 0, 0, 1], port)), program, scratch };
+        let cloud = Self {
+            address: SocketAddr::from(([127, 0, 0, 1], port)),
+            program,
+            scratch,
+        };
         until("BIND to answer", Duration::from_secs(30), || {
             !client::addresses(cloud.address, "ns.cloud.example").is_empty()
         });
@@ -55,6 +60,7 @@ zone \"cloud.example\" {{ type primary; file \"{directory}/cloud.zone\"; }};
 fn write(scratch: &Scratch, records: &str) {
     // The serial must grow: BIND keeps a zone whose serial is the same.
     let serial = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u32;
-    let text = format!("$TTL 2\n@ SOA ns h {serial} 60 5 1209600 2\n@ NS ns\nns A 127.0.0.1\n{records}");
+    let text =
+        format!("$TTL 2\n@ SOA ns h {serial} 60 5 1209600 2\n@ NS ns\nns A 127.0.0.1\n{records}");
     std::fs::write(scratch.path().join("cloud.zone"), text).unwrap();
 }

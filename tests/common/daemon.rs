@@ -1,5 +1,5 @@
-//! The daemon under test: the shipped binary in a process of its own, started as an operator starts it and
-//! observed only from outside, by its log, its sockets and its commands.
+//! The daemon under test: the shipped binary in a process of its own, started as an operator starts
+//! it and observed only from outside, by its log, its sockets and its commands.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -38,7 +38,10 @@ const USUAL: [(&str, &str); 6] = [
     ("mode", "answer"),
     ("site", "{name: fra1}"),
     ("listen", "{dns: [\"127.0.0.1:0\"], control: control.sock}"),
-    ("zones", "[{name: gtm.example.com, file: gtm.example.com.zone}]"),
+    (
+        "zones",
+        "[{name: gtm.example.com, file: gtm.example.com.zone}]",
+    ),
     ("store", "{embedded: {path: state}}"),
 ];
 
@@ -49,21 +52,36 @@ pub fn complete(text: &str) -> String {
 
 /// Adds those of the top-level keys that a configuration lacks.
 pub(super) fn with_defaults(text: &str, defaults: &[(&str, &str)]) -> String {
-    let says =
-        |key: &str| text.lines().any(|line| line.strip_prefix(key).is_some_and(|rest| rest.starts_with(':')));
+    let says = |key: &str| {
+        text.lines().any(|line| {
+            line.strip_prefix(key)
+                .is_some_and(|rest| rest.starts_with(':'))
+        })
+    };
     let missing = defaults.iter().filter(|(key, _)| !says(key));
-    missing.map(|(key, value)| format!("{key}: {value}\n").replace(": \n", ":\n")).collect::<String>() + text
+    missing
+        .map(|(key, value)| format!("{key}: {value}\n").replace(": \n", ":\n"))
+        .collect::<String>()
+        + text
 }
 
 const RESOLVERS: &str = "resolvers: [\"127.0.0.1:9\"]";
 
-/// Undoes [`without_system_resolver`], for a release that does not know the key. It must run in a network namespace.
+/// Undoes [`without_system_resolver`], for a release that does not know the key. It must run in a
+/// network namespace.
 pub fn with_system_resolver(config: &str) -> String {
-    let added = [format!("dns: {{{RESOLVERS}}}\n"), format!("{RESOLVERS}, "), format!("  {RESOLVERS}\n")];
-    added.iter().fold(config.to_owned(), |config, added| config.replace(added, ""))
+    let added = [
+        format!("dns: {{{RESOLVERS}}}\n"),
+        format!("{RESOLVERS}, "),
+        format!("  {RESOLVERS}\n"),
+    ];
+    added
+        .iter()
+        .fold(config.to_owned(), |config, added| config.replace(added, ""))
 }
 
-/// The daemon asks resolvers for the DS records of signed zones, and no test may query the system's resolvers.
+/// The daemon asks resolvers for the DS records of signed zones, and no test may query the system's
+/// resolvers.
 fn without_system_resolver(config: &str) -> String {
     if !config.contains("dnssec:") || config.contains("resolvers:") {
         return config.to_owned();
@@ -82,8 +100,8 @@ pub struct Daemon {
     scratch: Scratch,
     /// Length of the log file when the newest process started: each process appends to the file.
     log_from: usize,
-    /// Address for requests over HTTP, if the configuration sets one; otherwise requests use the control
-    /// socket. Both give the same answers.
+    /// Address for requests over HTTP, if the configuration sets one; otherwise requests use the
+    /// control socket. Both give the same answers.
     pub http: Option<SocketAddr>,
 }
 
@@ -102,7 +120,12 @@ impl Daemon {
 
     /// The same in a given directory.
     pub fn prepare_in(scratch: Scratch) -> Self {
-        let daemon = Self { program: None, scratch, log_from: 0, http: None };
+        let daemon = Self {
+            program: None,
+            scratch,
+            log_from: 0,
+            http: None,
+        };
         daemon.write("gtm.example.com.zone", ZONE);
         daemon
     }
@@ -122,7 +145,11 @@ impl Daemon {
 
     /// Writes a file next to the configuration.
     pub fn write(&self, name: &str, text: &str) {
-        let text = &if name == "pointsman.yaml" { without_system_resolver(text) } else { text.to_owned() };
+        let text = &if name == "pointsman.yaml" {
+            without_system_resolver(text)
+        } else {
+            text.to_owned()
+        };
         std::fs::write(self.directory().join(name), text).unwrap();
     }
 
@@ -141,7 +168,8 @@ impl Daemon {
 
     // ── starting and stopping ──
 
-    /// Starts the daemon and waits until it serves DNS and, if it has an HTTP address, reports that there.
+    /// Starts the daemon and waits until it serves DNS and, if it has an HTTP address, reports that
+    /// there.
     pub fn start(&mut self) {
         self.start_by(binary());
     }
@@ -150,14 +178,19 @@ impl Daemon {
     pub fn start_by(&mut self, command: Command) {
         self.launch(command);
         until("the daemon to serve DNS", START, || {
-            assert!(!self.program().has_ended(), "the daemon has ended: {}", self.log());
+            assert!(
+                !self.program().has_ended(),
+                "the daemon has ended: {}",
+                self.log()
+            );
             let ready = || self.try_get("/readyz").is_some_and(|(code, _)| code == 200);
             !self.event("daemon.serving").is_null() && (self.http.is_none() || ready())
         });
-        // On a busy machine DNS can be served a moment before the control socket is bound. Some tests bind the socket
-        // elsewhere.
+        // On a busy machine DNS can be served a moment before the control socket is bound. Some
+        // tests bind the socket elsewhere.
         let started = super::now();
-        while UnixStream::connect(self.control()).is_err() && super::now() - started < Duration::from_secs(1)
+        while UnixStream::connect(self.control()).is_err()
+            && super::now() - started < Duration::from_secs(1)
         {
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -169,7 +202,9 @@ impl Daemon {
         let log = self.log_file();
         self.log_from = std::fs::metadata(&log).map_or(0, |metadata| metadata.len() as usize);
         command.env_remove("POINTSMAN_LOG").current_dir("/");
-        command.args(["serve", "--log", "json", "--config"]).arg(self.config());
+        command
+            .args(["serve", "--log", "json", "--config"])
+            .arg(self.config());
         // After an upgrade, the process exits and its successor serves.
         self.program = Some(Program::start(&mut command, "pointsman", &log).may_stop());
     }
@@ -194,12 +229,18 @@ impl Daemon {
 
     /// Kills the processes that upgrades have started. They are not children of the test.
     fn kill_successors(&self) {
-        let arguments = format!("serve\0--log\0json\0--config\0{}\0", self.config().display());
+        let arguments = format!(
+            "serve\0--log\0json\0--config\0{}\0",
+            self.config().display()
+        );
         let first = self.program.as_ref().map(Program::pid);
 
         for entry in std::fs::read_dir("/proc").unwrap().flatten() {
-            let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else { continue };
-            let command_line = std::fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
+            let Ok(pid) = entry.file_name().to_string_lossy().parse::<i32>() else {
+                continue;
+            };
+            let command_line =
+                std::fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
             if command_line.contains(&arguments) && first != Some(pid.unsigned_abs()) {
                 let _ = kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL);
             }
@@ -264,7 +305,9 @@ impl Daemon {
     /// Waits for the first log line with this event.
     #[track_caller]
     pub fn until_event(&self, event: &str) -> Value {
-        until(&format!("the event {event}"), PATIENCE, || !self.event(event).is_null());
+        until(&format!("the event {event}"), PATIENCE, || {
+            !self.event(event).is_null()
+        });
         self.event(event)
     }
 
@@ -282,8 +325,16 @@ impl Daemon {
     #[track_caller]
     pub fn dns(&self) -> SocketAddr {
         let line = self.event("daemon.serving");
-        let addresses = line["addresses"].as_str().unwrap_or_else(|| panic!("not serving: {}", self.log()));
-        addresses.trim_matches(['[', ']']).split(", ").next().unwrap().parse().unwrap()
+        let addresses = line["addresses"]
+            .as_str()
+            .unwrap_or_else(|| panic!("not serving: {}", self.log()));
+        addresses
+            .trim_matches(['[', ']'])
+            .split(", ")
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 
     /// The addresses that the daemon answers for a name, sorted; empty if it does not answer.
@@ -301,7 +352,8 @@ impl Daemon {
     #[track_caller]
     pub fn cli_json<T: serde::de::DeserializeOwned>(&self, arguments: &[&str]) -> T {
         let output = self.cli(&[arguments, &["--output", "json"]].concat());
-        serde_json::from_str(&output.out).unwrap_or_else(|why| panic!("{arguments:?}: {why}: {output}"))
+        serde_json::from_str(&output.out)
+            .unwrap_or_else(|why| panic!("{arguments:?}: {why}: {output}"))
     }
 
     /// Runs a command that must succeed.
@@ -318,7 +370,8 @@ impl Daemon {
         self.run(&[arguments, &["--reason", "test"]].concat())
     }
 
-    /// Gives an order whose result must have this `kind`, and the exit code for that kind. Returns the message.
+    /// Gives an order whose result must have this `kind`, and the exit code for that kind. Returns
+    /// the message.
     #[track_caller]
     pub fn expect_kind(&self, arguments: &[&str], kind: &str) -> String {
         let output = self.cli(&[arguments, &["--output", "json"]].concat());
@@ -327,12 +380,15 @@ impl Daemon {
             "stored" | "local" | "not_stored" => (0, "message"),
             _ => (1, "error"),
         };
-        assert!(reply["kind"] == kind && output.code == Some(code), "{arguments:?} is not {kind}: {output}");
+        assert!(
+            reply["kind"] == kind && output.code == Some(code),
+            "{arguments:?} is not {kind}: {output}"
+        );
         reply[field].as_str().unwrap().to_owned()
     }
 
-    /// Sends a request over HTTP, or over the control socket if there is no HTTP address. Returns status and
-    /// body, or `None` without an answer.
+    /// Sends a request over HTTP, or over the control socket if there is no HTTP address. Returns
+    /// status and body, or `None` without an answer.
     pub fn request(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         match &self.http {
             Some(address) => http::request(&address.to_string(), method, path, "", body),
@@ -382,7 +438,10 @@ impl Daemon {
     pub fn region(&self, name: &str) -> Value {
         let status = self.get("/v1/status");
         let mut regions = status["regions"].as_array().unwrap().iter();
-        regions.find(|region| region["name"] == name).unwrap_or_else(|| panic!("no region {name}")).clone()
+        regions
+            .find(|region| region["name"] == name)
+            .unwrap_or_else(|| panic!("no region {name}"))
+            .clone()
     }
 
     /// A region's health, as the status shows it.
@@ -393,30 +452,43 @@ impl Daemon {
 
     #[track_caller]
     pub fn until_health(&self, region: &str, health: &str) {
-        until(&format!("{region} to be {health}"), PATIENCE, || self.health(region) == health);
+        until(&format!("{region} to be {health}"), PATIENCE, || {
+            self.health(region) == health
+        });
     }
 
     /// Waits until the newest execution has this state.
     #[track_caller]
     pub fn until_execution(&self, state: State) -> ExecutionView {
         let mut newest = None;
-        until(&format!("the newest execution to be {state:?}"), PATIENCE, || {
-            newest = self.executions().into_iter().max_by_key(|view| view.id.number());
-            newest.as_ref().is_some_and(|view| view.state == state)
-        });
+        until(
+            &format!("the newest execution to be {state:?}"),
+            PATIENCE,
+            || {
+                newest = self
+                    .executions()
+                    .into_iter()
+                    .max_by_key(|view| view.id.number());
+                newest.as_ref().is_some_and(|view| view.state == state)
+            },
+        );
         newest.unwrap()
     }
 
-    /// Waits for a problem of this `kind` about the thing with this name; `None` stands for the daemon itself.
-    /// `status`, `top` and the status page share the rules that find problems.
+    /// Waits for a problem of this `kind` about the thing with this name; `None` stands for the
+    /// daemon itself. `status`, `top` and the status page share the rules that find problems.
     #[track_caller]
     pub fn until_problem(&self, kind: &str, about: Option<&str>) {
         // The list is up to 1 s old.
-        until(&format!("the problem {kind} about {about:?}"), Duration::from_secs(10), || {
-            let problems = self.get("/v1/page/problems");
-            let mut rows = problems["view"]["rows"].as_array().unwrap().iter();
-            rows.any(|row| row["kind"] == kind && row["about"]["name"].as_str() == about)
-        });
+        until(
+            &format!("the problem {kind} about {about:?}"),
+            Duration::from_secs(10),
+            || {
+                let problems = self.get("/v1/page/problems");
+                let mut rows = problems["view"]["rows"].as_array().unwrap().iter();
+                rows.any(|row| row["kind"] == kind && row["about"]["name"].as_str() == about)
+            },
+        );
     }
 
     /// `/metrics` as text.
@@ -429,7 +501,9 @@ impl Daemon {
     #[track_caller]
     pub fn metric(&self, name: &str) -> Option<f64> {
         let metrics = self.metrics();
-        let line = metrics.lines().find(|line| line.split(' ').next() == Some(name))?;
+        let line = metrics
+            .lines()
+            .find(|line| line.split(' ').next() == Some(name))?;
         line.split(' ').nth(1)?.parse().ok()
     }
 }
@@ -451,9 +525,19 @@ impl CommandOutput {
 }
 
 impl From<Output> for CommandOutput {
-    fn from(Output { status, stdout, stderr }: Output) -> Self {
+    fn from(
+        Output {
+            status,
+            stdout,
+            stderr,
+        }: Output,
+    ) -> Self {
         let text = |bytes| String::from_utf8(bytes).unwrap();
-        Self { code: status.code(), out: text(stdout), err: text(stderr) }
+        Self {
+            code: status.code(),
+            out: text(stdout),
+            err: text(stderr),
+        }
     }
 }
 
@@ -463,7 +547,8 @@ impl fmt::Display for CommandOutput {
     }
 }
 
-/// Path of the binary to test: `POINTSMAN_TEST_BINARY`, or else the one that was built with the tests.
+/// Path of the binary to test: `POINTSMAN_TEST_BINARY`, or else the one that was built with the
+/// tests.
 pub fn tested() -> PathBuf {
     std::env::var_os("POINTSMAN_TEST_BINARY").map_or_else(|| BINARY.into(), PathBuf::from)
 }
@@ -482,24 +567,44 @@ pub fn command_of(program: &Path) -> Command {
 
 /// Runs a command of the binary with a configuration file, and waits until it exits.
 pub fn pointsman(config: &Path, arguments: &[&str]) -> CommandOutput {
-    binary().arg("--config").arg(config).args(arguments).output().unwrap().into()
+    binary()
+        .arg("--config")
+        .arg(config)
+        .args(arguments)
+        .output()
+        .unwrap()
+        .into()
 }
 
 /// Runs a printed command in a shell, as an operator would paste it.
 pub fn paste(line: &str) -> CommandOutput {
     let mut shell = command_of(Path::new("/bin/sh"));
-    shell.env("PATH", Path::new(BINARY).parent().unwrap()).args(["-c", line]).output().unwrap().into()
+    shell
+        .env("PATH", Path::new(BINARY).parent().unwrap())
+        .args(["-c", line])
+        .output()
+        .unwrap()
+        .into()
 }
 
 /// A command that runs a program whose clock shows this time now.
 pub fn at_time(program: &Path, time: Timestamp) -> Command {
     find("faketime", "faketime", &[]);
-    let libraries = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
+    let libraries = std::fs::read_dir("/usr/lib")
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
     let mut libraries = libraries.map(|path| path.join("faketime/libfaketimeMT.so.1"));
-    let library = libraries.find(|path| path.is_file()).expect("the library that comes with faketime");
+    let library = libraries
+        .find(|path| path.is_file())
+        .expect("the library that comes with faketime");
     let since = pointsman_io::Clock.now().wall.duration_since(time);
     let mut command = Command::new(program);
-    command.env_clear().env("PATH", "/usr/bin:/bin").env("LD_PRELOAD", library);
-    command.env("FAKETIME", format!("{:+}s", -since.as_secs())).env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+    command
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin")
+        .env("LD_PRELOAD", library);
+    command
+        .env("FAKETIME", format!("{:+}s", -since.as_secs()))
+        .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     command
 }

@@ -20,8 +20,8 @@ pub const GRANTS: &str = "
     GRANT pg_checkpoint TO repl;
     ALTER ROLE repl PASSWORD 'copy'";
 
-/// Runs a program. If the first line of the file `kills` occurs in its arguments, removes that line and kills the agent.
-/// Then waits while the content of the file `hold` occurs in its arguments.
+/// Runs a program. If the first line of the file `kills` occurs in its arguments, removes that line
+/// and kills the agent. Then waits while the content of the file `hold` occurs in its arguments.
 pub const WRAPPER: &str = r#"#!/bin/sh
 cd "$(dirname "$0")" || exit
 "PROGRAMS/$(basename "$0")" "$@"
@@ -38,7 +38,9 @@ exit $status
 /// Starts an agent and waits until it listens. From then on the test's scripts may kill it.
 pub fn start_agent(command: &mut Command, address: SocketAddr, log: &Path) -> Program {
     let agent = Program::start_with_input(command, "the agent", log);
-    until("the agent to listen", Duration::from_secs(30), || TcpStream::connect(address).is_ok());
+    until("the agent to listen", Duration::from_secs(30), || {
+        TcpStream::connect(address).is_ok()
+    });
     agent.may_exit()
 }
 
@@ -69,15 +71,30 @@ impl DatabaseHost {
             fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o700)).unwrap();
             give_away(&directory.join(name));
         };
-        for name in ["pg_ctl", "psql", "pg_rewind", "pg_basebackup", "pg_receivewal", "pg_waldump"] {
-            write(name, &WRAPPER.replace("PROGRAMS", programs.to_str().unwrap()));
+        for name in [
+            "pg_ctl",
+            "psql",
+            "pg_rewind",
+            "pg_basebackup",
+            "pg_receivewal",
+            "pg_waldump",
+        ] {
+            write(
+                name,
+                &WRAPPER.replace("PROGRAMS", programs.to_str().unwrap()),
+            );
         }
         let address = server.target().address;
         let here = directory.display();
-        let control = format!("{here}/pg_ctl, -D, {}, -l, {here}/server.log", data.display());
+        let control = format!(
+            "{here}/pg_ctl, -D, {}, -l, {here}/server.log",
+            data.display()
+        );
         let file = format!(
-            "cluster: db\nserver: {address}\nwork: work\nstop: [{control}, stop]\nstart: [{control}, start]\n\
-             postgres: {{data: {data:?}, programs: {here}, login: user=repl passfile={here}/pgpass}}\n"
+            "cluster: db\nserver: {address}\nwork: work\nstop: [{control}, stop]\n\
+             start: [{control}, start]\n\
+             postgres: {{data: {data:?}, programs: {here}, login: user=repl \
+             passfile={here}/pgpass}}\n"
         );
         let files = [
             ("database.yaml", file.as_str()),
@@ -86,7 +103,13 @@ impl DatabaseHost {
             ("pgpass", "*:*:*:repl:copy\n"),
         ];
         files.into_iter().for_each(|(name, text)| write(name, text));
-        let mut host = Self { directory, data, programs, listen, agent: None };
+        let mut host = Self {
+            directory,
+            data,
+            programs,
+            listen,
+            agent: None,
+        };
         host.start_agent();
         host
     }
@@ -95,16 +118,18 @@ impl DatabaseHost {
         // The server's user may not be allowed into the directory of the build.
         let binary = File::open(tested()).unwrap();
         let mut agent = command(Path::new(&format!("/proc/self/fd/{}", binary.as_raw_fd())));
-        agent.stdin(Stdio::null()).current_dir(&self.directory).args([
-            "agent",
-            "run",
-            "--listen",
-            &self.listen.to_string(),
-        ]);
+        agent
+            .stdin(Stdio::null())
+            .current_dir(&self.directory)
+            .args(["agent", "run", "--listen", &self.listen.to_string()]);
         agent
             .args(["--token", "token", "--state", "state", "--database"])
             .arg(self.directory.join("database.yaml"));
-        self.agent = Some(start_agent(&mut agent, self.listen, &self.directory.join("agent.log")));
+        self.agent = Some(start_agent(
+            &mut agent,
+            self.listen,
+            &self.directory.join("agent.log"),
+        ));
     }
 
     pub fn stop_agent(&mut self) {
@@ -115,14 +140,19 @@ impl DatabaseHost {
         self.agent.as_ref().is_none_or(Program::has_ended)
     }
 
-    /// Has the agent killed after each of these commands, in this order. Each is a part of a command line.
+    /// Has the agent killed after each of these commands, in this order. Each is a part of a
+    /// command line.
     pub fn kill_agent_after(&self, commands: &[&str]) {
         fs::write(self.directory.join("kills"), commands.join("\n") + "\n").unwrap();
     }
 
     /// Makes a command with these arguments wait before it ends, and releases any other.
     pub fn hold_after(&self, arguments: Option<&str>) {
-        fs::write(self.directory.join("hold.new"), arguments.unwrap_or("nothing")).unwrap();
+        fs::write(
+            self.directory.join("hold.new"),
+            arguments.unwrap_or("nothing"),
+        )
+        .unwrap();
         fs::rename(self.directory.join("hold.new"), self.directory.join("hold")).unwrap();
     }
 
@@ -134,7 +164,11 @@ impl DatabaseHost {
 
     /// The agent's entry in the daemon's configuration.
     pub fn entry(&self) -> String {
-        format!("{{url: \"http://{}\", token: {{file: {:?}}}}}", self.listen, self.directory.join("token"))
+        format!(
+            "{{url: \"http://{}\", token: {{file: {:?}}}}}",
+            self.listen,
+            self.directory.join("token")
+        )
     }
 
     /// The agent's own file.
@@ -144,15 +178,27 @@ impl DatabaseHost {
 
     /// The directories in the agent's work directory.
     pub fn kept(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.directory.join("work")).unwrap().map(|entry| entry.unwrap().path());
+        let entries = fs::read_dir(self.directory.join("work"))
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         entries.filter(|path| path.is_dir()).collect()
     }
 
     /// Runs `pg_ctl` on a data directory, and returns whether it has succeeded.
     pub fn control(&self, data: &Path, arguments: &[&str]) -> bool {
         let mut control = command(&self.programs.join("pg_ctl"));
-        control.arg("-D").arg(data).arg("-l").arg(self.directory.join("server.log")).args(arguments);
-        control.stdout(Stdio::null()).stderr(Stdio::null()).status().unwrap().success()
+        control
+            .arg("-D")
+            .arg(data)
+            .arg("-l")
+            .arg(self.directory.join("server.log"))
+            .args(arguments);
+        control
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .status()
+            .unwrap()
+            .success()
     }
 }
 

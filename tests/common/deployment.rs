@@ -1,4 +1,5 @@
-//! The fixture for a daemon with its configuration, and a web server in each region as the target of its checks.
+//! The fixture for a daemon with its configuration, and a web server in each region as the target
+//! of its checks.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,8 +19,13 @@ pub const SHOP: &str = "shop.gtm.example.com";
 
 /// The runtime of the targets. It has its own thread, so they answer while a test blocks.
 pub fn runtime() -> &'static Runtime {
-    static RUNTIME: LazyLock<Runtime> =
-        LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
+    static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
+        Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap()
+    });
     &RUNTIME
 }
 
@@ -43,15 +49,29 @@ impl Deployment {
     /// Starts a healthy target for each region. The daemon is neither configured nor started.
     pub fn new(name: &str, regions: &[&'static str]) -> Self {
         let _runtime = runtime().enter();
-        let targets: BTreeMap<_, _> = regions.iter().map(|it| (*it, Shop::start_on(&Host::here()))).collect();
-        let addresses = targets.iter().map(|(region, target)| (*region, target.address())).collect();
+        let targets: BTreeMap<_, _> = regions
+            .iter()
+            .map(|it| (*it, Shop::start_on(&Host::here())))
+            .collect();
+        let addresses = targets
+            .iter()
+            .map(|(region, target)| (*region, target.address()))
+            .collect();
         let daemon = Daemon::prepare(name);
-        Self { daemon, regions: regions.to_vec(), targets, addresses, group: None }.with_port("dns")
+        Self {
+            daemon,
+            regions: regions.to_vec(),
+            targets,
+            addresses,
+            group: None,
+        }
+        .with_port("dns")
     }
 
     /// Reserves a port on loopback under this name. It stays the same when the daemon restarts.
     pub fn with_port(mut self, name: &'static str) -> Self {
-        self.addresses.insert(name, ([127, 0, 0, 1], ports::free_for_both()).into());
+        self.addresses
+            .insert(name, ([127, 0, 0, 1], ports::free_for_both()).into());
         self
     }
 
@@ -65,16 +85,21 @@ impl Deployment {
     /// The address of a region's target, or of a reserved port such as `dns`.
     #[track_caller]
     pub fn address(&self, name: &str) -> SocketAddr {
-        *self.addresses.get(name).unwrap_or_else(|| panic!("there is no target or port `{name}`"))
+        *self
+            .addresses
+            .get(name)
+            .unwrap_or_else(|| panic!("there is no target or port `{name}`"))
     }
 
     #[track_caller]
     pub fn target(&self, region: &str) -> &Shop {
-        self.targets.get(region).unwrap_or_else(|| panic!("there is no target `{region}`"))
+        self.targets
+            .get(region)
+            .unwrap_or_else(|| panic!("there is no target `{region}`"))
     }
 
-    /// Writes a file next to the configuration. `<NAME>` becomes that [address](Self::address), and `<directory>` the
-    /// daemon's directory.
+    /// Writes a file next to the configuration. `<NAME>` becomes that [address](Self::address), and
+    /// `<directory>` the daemon's directory.
     pub fn write(&self, file: &str, template: &str) {
         let mut text = template.replace("<directory>", self.daemon.directory().to_str().unwrap());
         for (name, address) in &self.addresses {
@@ -83,18 +108,32 @@ impl Deployment {
         self.daemon.write(file, &text);
     }
 
-    /// Writes the configuration. Each top-level key of `template` replaces the default for that key. By default each
-    /// region checks its target over HTTP, and `shop` fails over between the regions in their order.
+    /// Writes the configuration. Each top-level key of `template` replaces the default for that
+    /// key. By default each region checks its target over HTTP, and `shop` fails over between the
+    /// regions in their order.
     pub fn configure(&self, template: &str) {
-        let http = if self.daemon.http.is_some() { "http: \"<http>\", " } else { "" };
+        let http = if self.daemon.http.is_some() {
+            "http: \"<http>\", "
+        } else {
+            ""
+        };
         let defaults = [
             ("mode", "act"),
-            ("listen", &format!("{{dns: [\"<dns>\"], {http}control: control.sock}}")),
-            ("defaults", "{check: {interval: 500ms, timeout: 450ms, fall: 2, rise: 2}}"),
+            (
+                "listen",
+                &format!("{{dns: [\"<dns>\"], {http}control: control.sock}}"),
+            ),
+            (
+                "defaults",
+                "{check: {interval: 500ms, timeout: 450ms, fall: 2, rise: 2}}",
+            ),
             ("regions", &self.regions_with("")),
             ("services", &self.shop_with(&[])),
         ];
-        self.write("pointsman.yaml", &complete(&with_defaults(template, &defaults)));
+        self.write(
+            "pointsman.yaml",
+            &complete(&with_defaults(template, &defaults)),
+        );
     }
 
     /// The default value of `regions`, with further layers such as `, quorum: [db]`.
@@ -109,7 +148,11 @@ impl Deployment {
     /// The default value of `services`, with further keys for `shop`.
     pub fn shop_with(&self, keys: &[&str]) -> String {
         let order = self.regions.join(", ");
-        let answers = self.regions.iter().enumerate().map(|(n, it)| format!("{it}: {}, ", shop_address(n)));
+        let answers = self
+            .regions
+            .iter()
+            .enumerate()
+            .map(|(n, it)| format!("{it}: {}, ", shop_address(n)));
         let answers = String::from_iter(answers);
         let keys = String::from_iter(keys.iter().map(|key| format!("\n    {key}")));
         format!(
@@ -136,7 +179,8 @@ impl Deployment {
         }
     }
 
-    /// Like [`Self::start_by`], for a test that upgrades the daemon: its successors end with the test too.
+    /// Like [`Self::start_by`], for a test that upgrades the daemon: its successors end with the
+    /// test too.
     #[track_caller]
     pub fn start_for_upgrades(&mut self, command: Command) {
         self.start_by(command);

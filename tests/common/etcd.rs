@@ -59,7 +59,11 @@ impl Etcd {
     pub fn start_tls_of(size: usize, binary: PathBuf) -> Self {
         let scratch = Scratch::new("etcd-tls");
         let tls = super::servers::certificates(scratch.path());
-        let tls = Tls { ca: tls.ca, server: tls.server, client: tls.client };
+        let tls = Tls {
+            ca: tls.ca,
+            server: tls.server,
+            client: tls.client,
+        };
         let mut etcd = Self::start_as(size, binary, Some(tls), &[]);
         etcd.certificates = Some(scratch);
         etcd
@@ -92,24 +96,42 @@ impl Etcd {
         if !rustix::process::geteuid().is_root() {
             lacks("root, to mount file systems");
         }
-        let mut etcd = Self::prepare(vec![Host::here(); size], find("etcd", "etcd-server", &[]), None, &[]);
+        let mut etcd = Self::prepare(
+            vec![Host::here(); size],
+            find("etcd", "etcd-server", &[]),
+            None,
+            &[],
+        );
         etcd.disks = true;
         etcd.start_all()
     }
 
-    /// Starts a single member with the keys and revisions of a file that `etcdctl snapshot save` wrote.
+    /// Starts a single member with the keys and revisions of a file that `etcdctl snapshot save`
+    /// wrote.
     pub fn restore(snapshot: &Path) -> Self {
-        let etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[]), None, &[]);
+        let etcd = Self::prepare(
+            vec![Host::here()],
+            find("etcd", "etcd-server", &[]),
+            None,
+            &[],
+        );
         etcd.unpack(snapshot);
         etcd.start_all()
     }
 
     /// Starts a single member at a fixed address of loopback, empty or from a snapshot.
     pub fn start_at(address: &str, port: u16, snapshot: Option<&Path>) -> Self {
-        let mut etcd = Self::prepare(vec![Host::here()], find("etcd", "etcd-server", &[]), None, &[]);
+        let mut etcd = Self::prepare(
+            vec![Host::here()],
+            find("etcd", "etcd-server", &[]),
+            None,
+            &[],
+        );
         etcd.members[0].host.address = address.to_owned();
         etcd.members[0].client = port;
-        snapshot.into_iter().for_each(|snapshot| etcd.unpack(snapshot));
+        snapshot
+            .into_iter()
+            .for_each(|snapshot| etcd.unpack(snapshot));
         etcd.start_all()
     }
 
@@ -138,27 +160,64 @@ impl Etcd {
         let peer = self.members[0].peer_url();
         let data = self.directory(0).join("data");
         let mut restore = self.etcdctl(0);
-        restore.args(["snapshot", "restore"]).arg(snapshot).arg("--data-dir").arg(data);
+        restore
+            .args(["snapshot", "restore"])
+            .arg(snapshot)
+            .arg("--data-dir")
+            .arg(data);
         restore.args(["--name", "m0", "--initial-cluster", &format!("m0={peer}")]);
-        restore.args(["--initial-advertise-peer-urls", &peer, "--initial-cluster-token", &self.token()]);
+        restore.args([
+            "--initial-advertise-peer-urls",
+            &peer,
+            "--initial-cluster-token",
+            &self.token(),
+        ]);
         let output = restore.output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 
     fn start_with(size: usize, tls: Option<Tls>) -> Self {
         Self::start_as(size, find("etcd", "etcd-server", &[]), tls, &[])
     }
 
-    fn start_as(size: usize, binary: PathBuf, tls: Option<Tls>, more: &'static [&'static str]) -> Self {
+    fn start_as(
+        size: usize,
+        binary: PathBuf,
+        tls: Option<Tls>,
+        more: &'static [&'static str],
+    ) -> Self {
         Self::prepare(vec![Host::here(); size], binary, tls, more).start_all()
     }
 
-    fn prepare(hosts: Vec<Host>, binary: PathBuf, tls: Option<Tls>, more: &'static [&'static str]) -> Self {
+    fn prepare(
+        hosts: Vec<Host>,
+        binary: PathBuf,
+        tls: Option<Tls>,
+        more: &'static [&'static str],
+    ) -> Self {
         find("etcdctl", "etcd-client", &[]);
-        let member = |host| Member { host, client: ports::free(), peer: ports::free(), program: None };
+        let member = |host| Member {
+            host,
+            client: ports::free(),
+            peer: ports::free(),
+            program: None,
+        };
         let members = hosts.into_iter().map(member).collect();
         let scratch = Scratch::new("etcd");
-        Self { members, binary, scratch, tls, more, disks: false, has_learner: false, certificates: None }
+        Self {
+            members,
+            binary,
+            scratch,
+            tls,
+            more,
+            disks: false,
+            has_learner: false,
+            certificates: None,
+        }
     }
 
     fn start_all(mut self) -> Self {
@@ -171,7 +230,12 @@ impl Etcd {
 
     /// Adds a member without a vote, and starts it. Authentication must still be off.
     pub fn add_learner(&mut self) {
-        let member = Member { host: Host::here(), client: ports::free(), peer: ports::free(), program: None };
+        let member = Member {
+            host: Host::here(),
+            client: ports::free(),
+            peer: ports::free(),
+            program: None,
+        };
         let name = format!("m{}", self.members.len());
         let peer = format!("--peer-urls={}", member.peer_url());
         // etcd accepts no new member until its members have known each other for 5 s.
@@ -188,19 +252,49 @@ impl Etcd {
         let client = self.url(n);
         let peer = self.members[n].peer_url();
         let cluster = self.members.iter().enumerate();
-        let cluster: Vec<String> = cluster.map(|(n, member)| format!("m{n}={}", member.peer_url())).collect();
-        let mut command = if self.disks { self.on_disk(n) } else { Command::new(&self.binary) };
+        let cluster: Vec<String> = cluster
+            .map(|(n, member)| format!("m{n}={}", member.peer_url()))
+            .collect();
+        let mut command = if self.disks {
+            self.on_disk(n)
+        } else {
+            Command::new(&self.binary)
+        };
         command
             .env_clear()
             .args(["--name", &format!("m{n}")])
             .arg("--data-dir")
             .arg(self.directory(n).join("data"))
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &cluster.join(","), "--initial-cluster-token", &self.token()])
-            .args(["--initial-cluster-state", if self.has_learner { "existing" } else { "new" }])
+            .args([
+                "--listen-client-urls",
+                &client,
+                "--advertise-client-urls",
+                &client,
+            ])
+            .args([
+                "--listen-peer-urls",
+                &peer,
+                "--initial-advertise-peer-urls",
+                &peer,
+            ])
+            .args([
+                "--initial-cluster",
+                &cluster.join(","),
+                "--initial-cluster-token",
+                &self.token(),
+            ])
+            .args([
+                "--initial-cluster-state",
+                if self.has_learner { "existing" } else { "new" },
+            ])
             .args(["--heartbeat-interval", "100", "--election-timeout", "1000"])
-            .args(["--logger", "zap", "--log-level", "warn", "--unsafe-no-fsync"])
+            .args([
+                "--logger",
+                "zap",
+                "--log-level",
+                "warn",
+                "--unsafe-no-fsync",
+            ])
             // The default cost takes 0.1 s of CPU time for each login.
             .args(["--bcrypt-cost", "4"])
             .args(self.more);
@@ -215,7 +309,9 @@ impl Etcd {
                 .arg("--client-cert-auth");
         }
         let log = self.scratch.path().join(format!("m{n}.log"));
-        let program = self.members[n].host.run(|| Program::start(&mut command, "etcd", &log));
+        let program = self.members[n]
+            .host
+            .run(|| Program::start(&mut command, "etcd", &log));
         self.members[n].program = Some(program);
     }
 
@@ -223,31 +319,46 @@ impl Etcd {
         self.scratch.path().join(format!("m{n}"))
     }
 
-    /// A command that mounts a private file system for a member, which lasts as long as the member, and then executes
-    /// etcd.
+    /// A command that mounts a private file system for a member, which lasts as long as the member,
+    /// and then executes etcd.
     fn on_disk(&self, n: usize) -> Command {
         let directory = self.directory(n);
         let image = self.scratch.path().join(format!("m{n}.img"));
         if !image.exists() {
             std::fs::create_dir(&directory).unwrap();
-            std::fs::File::create(&image).unwrap().set_len(256 << 20).unwrap();
-            let made = Command::new("/sbin/mkfs.ext4").arg("-q").arg(&image).status().unwrap();
+            std::fs::File::create(&image)
+                .unwrap()
+                .set_len(256 << 20)
+                .unwrap();
+            let made = Command::new("/sbin/mkfs.ext4")
+                .arg("-q")
+                .arg(&image)
+                .status()
+                .unwrap();
             assert!(made.success());
         }
         let mut command = Command::new("/usr/bin/unshare");
         let mount = "/bin/mount -o loop \"$1\" \"$2\" && shift 2 && exec \"$@\"";
-        command.args(["--mount", "/bin/sh", "-c", mount, "sh"]).arg(image).arg(directory).arg(&self.binary);
+        command
+            .args(["--mount", "/bin/sh", "-c", mount, "sh"])
+            .arg(image)
+            .arg(directory)
+            .arg(&self.binary);
         command
     }
 
-    /// Blocks a member's disk writes for this long, while its process keeps running. Returns afterwards.
+    /// Blocks a member's disk writes for this long, while its process keeps running. Returns
+    /// afterwards.
     pub fn hold_disk(&self, n: usize, span: Duration) {
         let pid = self.members[n].program.as_ref().unwrap().pid();
         let directory = format!("/proc/{pid}/root{}", self.directory(n).display());
         // One shell freezes and thaws, so that the disk is thawed even if the test ends meanwhile.
         let hold = "/sbin/fsfreeze -f \"$1\" && sleep \"$2\"; /sbin/fsfreeze -u \"$1\"";
         let span = span.as_secs_f32().to_string();
-        let held = Command::new("/bin/sh").args(["-c", hold, "sh", &directory, &span]).status().unwrap();
+        let held = Command::new("/bin/sh")
+            .args(["-c", hold, "sh", &directory, &span])
+            .status()
+            .unwrap();
         assert!(held.success());
     }
 
@@ -265,23 +376,40 @@ impl Etcd {
     /// Runs `etcdctl` against one member. Returns whether it succeeded, and its output.
     pub fn ctl(&self, n: usize, arguments: &[&str]) -> (bool, String) {
         let mut command = self.etcdctl(n);
-        let output = self.members[n].host.run(|| command.args(arguments).output()).unwrap();
-        let printed = if output.status.success() { output.stdout } else { output.stderr };
-        (output.status.success(), String::from_utf8_lossy(&printed).into_owned())
+        let output = self.members[n]
+            .host
+            .run(|| command.args(arguments).output())
+            .unwrap();
+        let printed = if output.status.success() {
+            output.stdout
+        } else {
+            output.stderr
+        };
+        (
+            output.status.success(),
+            String::from_utf8_lossy(&printed).into_owned(),
+        )
     }
 
-    /// Writes every change below a prefix to a file, from the first one on: the kind, the key and the value, each on a
-    /// line.
+    /// Writes every change below a prefix to a file, from the first one on: the kind, the key and
+    /// the value, each on a line.
     pub fn watch(&self, n: usize, prefix: &str, log: &Path) -> Program {
         let mut command = self.etcdctl(n);
         command.args(["watch", "--rev", "1", "--prefix", prefix]);
-        self.members[n].host.run(|| Program::start(&mut command, "etcdctl", log).may_exit())
+        self.members[n]
+            .host
+            .run(|| Program::start(&mut command, "etcdctl", log).may_exit())
     }
 
     fn etcdctl(&self, n: usize) -> Command {
         let etcdctl = find("etcdctl", "etcd-client", &[]);
         let mut command = Command::new(etcdctl);
-        command.env("ETCDCTL_API", "3").args(["--endpoints", &self.url(n), "--command-timeout", "2s"]);
+        command.env("ETCDCTL_API", "3").args([
+            "--endpoints",
+            &self.url(n),
+            "--command-timeout",
+            "2s",
+        ]);
         if let Some(tls) = &self.tls {
             command
                 .arg("--cacert")
@@ -294,11 +422,14 @@ impl Etcd {
         command
     }
 
-    /// Switches authentication on. Creates the user `root` with the password `secret`, and another user whose
-    /// role may only read, or only write, one key.
+    /// Switches authentication on. Creates the user `root` with the password `secret`, and another
+    /// user whose role may only read, or only write, one key.
     pub fn enable_auth(&self, user: &[&str], right: &str, key: &str) {
         let name = user[0].split(':').next().unwrap();
-        let add: Vec<&str> = ["user", "add"].into_iter().chain(user.iter().copied()).collect();
+        let add: Vec<&str> = ["user", "add"]
+            .into_iter()
+            .chain(user.iter().copied())
+            .collect();
         for step in [
             &["user", "add", "root:secret"][..],
             &["user", "grant-role", "root", "root"],
@@ -316,10 +447,14 @@ impl Etcd {
 
     /// How many logins a member has processed.
     pub fn logins(&self, n: usize) -> u64 {
-        let output = Command::new("curl").args(["-s", &format!("{}/metrics", self.url(n))]).output().unwrap();
+        let output = Command::new("curl")
+            .args(["-s", &format!("{}/metrics", self.url(n))])
+            .output()
+            .unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         let handled = |line: &&str| {
-            line.starts_with("grpc_server_handled_total") && line.contains("grpc_method=\"Authenticate\"")
+            line.starts_with("grpc_server_handled_total")
+                && line.contains("grpc_method=\"Authenticate\"")
         };
         assert!(text.contains("grpc_server_handled_total"), "{text}");
         text.lines()
@@ -334,7 +469,9 @@ impl Etcd {
             let status = self.status(*n);
             status["header"]["member_id"] == status["leader"]
         };
-        (0..self.members.len()).find(leads).expect("one of them leads")
+        (0..self.members.len())
+            .find(leads)
+            .expect("one of them leads")
     }
 
     fn status(&self, n: usize) -> serde_json::Value {

@@ -8,8 +8,17 @@ const LIBRARY: &str = "faulty_disk.so";
 /// Prepares a data directory. This applies from the server's next start.
 pub fn install(data: &Path) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/common/faulty_disk.c");
-    let options = ["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", source, "-o"];
-    assert!(Command::new("cc").args(options).arg(data.join(LIBRARY)).status().unwrap().success());
+    let options = [
+        "-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", source, "-o",
+    ];
+    assert!(
+        Command::new("cc")
+            .args(options)
+            .arg(data.join(LIBRARY))
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 /// What a server needs in its environment.

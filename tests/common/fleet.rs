@@ -1,8 +1,8 @@
-//! The members of a clustered system, each on a host of its own, and a checker on another host. The members
-//! are real servers that can be killed, frozen, cut off from each other, and healed.
+//! The members of a clustered system, each on a host of its own, and a checker on another host. The
+//! members are real servers that can be killed, frozen, cut off from each other, and healed.
 //!
-//! The hosts are network namespaces, so that members use the same ports as in production, and a partition
-//! drops packets between members that the checker still reaches.
+//! The hosts are network namespaces, so that members use the same ports as in production, and a
+//! partition drops packets between members that the checker still reaches.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,8 +12,8 @@ use rustix::process::Signal;
 use super::net::Net;
 use super::{Program, Scratch};
 
-/// Builds the command that starts a member, from the network, the member's number, the number of members, and
-/// the member's directory.
+/// Builds the command that starts a member, from the network, the member's number, the number of
+/// members, and the member's directory.
 pub type Launch = Box<dyn Fn(&Net, usize, usize, &Path) -> Command>;
 
 pub struct Fleet {
@@ -39,7 +39,13 @@ impl Fleet {
     pub fn prepare(name: &'static str, size: usize, launch: Launch) -> Self {
         let net = Net::start(size + 1);
         let members = (0..size).map(|_| None).collect();
-        Self { members, launch, net, scratch: Scratch::new(name), name }
+        Self {
+            members,
+            launch,
+            net,
+            scratch: Scratch::new(name),
+            name,
+        }
     }
 
     pub fn size(&self) -> usize {
@@ -78,8 +84,8 @@ impl Fleet {
         self.members[n].as_ref().unwrap().signal(Signal::CONT);
     }
 
-    /// Drops all traffic between these hosts and the others, but not within either group. The checker may be
-    /// one of these hosts; if it is not, it reaches every host.
+    /// Drops all traffic between these hosts and the others, but not within either group. The
+    /// checker may be one of these hosts; if it is not, it reaches every host.
     pub fn part(&self, some: &[usize]) {
         self.net.part(some);
     }

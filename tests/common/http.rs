@@ -1,4 +1,5 @@
-//! Plain HTTP requests for tests that poll: starting `curl` each time would cost more than the server.
+//! Plain HTTP requests for tests that poll: starting `curl` each time would cost more than the
+//! server.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,9 +8,15 @@ use std::time::Duration;
 /// Timeout for a request; it takes milliseconds unless the machine is busy.
 pub const ANSWER_WAIT: Duration = Duration::from_secs(10);
 
-/// Sends a request to `ADDRESS:PORT`. `headers`: further lines of its head, each with its line end. Returns status and
-/// body, or `None` without an answer.
-pub fn request(place: &str, method: &str, path: &str, headers: &str, body: &str) -> Option<(u16, String)> {
+/// Sends a request to `ADDRESS:PORT`. `headers`: further lines of its head, each with its line end.
+/// Returns status and body, or `None` without an answer.
+pub fn request(
+    place: &str,
+    method: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> Option<(u16, String)> {
     let stream = TcpStream::connect_timeout(&place.parse().unwrap(), ANSWER_WAIT).ok()?;
     stream.set_read_timeout(Some(ANSWER_WAIT)).unwrap();
     exchange(stream, method, path, headers, body)

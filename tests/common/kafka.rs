@@ -11,7 +11,8 @@ use super::net::{Host, Net};
 use super::{Program, Scratch, find, maven, newest, ports, until};
 
 pub const PORT: u16 = 9092;
-/// The port of a cluster's nodes that requires a login with SCRAM, as `guest` with the password `guest`.
+/// The port of a cluster's nodes that requires a login with SCRAM, as `guest` with the password
+/// `guest`.
 pub const LOGIN_PORT: u16 = 9094;
 const CONTROLLERS: u16 = 9093;
 const START: Duration = Duration::from_secs(120);
@@ -38,10 +39,15 @@ struct Node {
 }
 
 impl Kafka {
-    /// Starts a node on each of the first hosts, and creates a topic. Each of its partitions has a replica on every
-    /// node, and `min.insync.replicas` is one less than the number of nodes.
+    /// Starts a node on each of the first hosts, and creates a topic. Each of its partitions has a
+    /// replica on every node, and `min.insync.replicas` is one less than the number of nodes.
     pub fn start(net: &Net, size: usize) -> Self {
-        let node = |n| Node { host: net.host(n), port: PORT, controllers: CONTROLLERS, program: None };
+        let node = |n| Node {
+            host: net.host(n),
+            port: PORT,
+            controllers: CONTROLLERS,
+            program: None,
+        };
         let kafka = Self::start_nodes((0..size).map(node).collect());
         let least = format!("min.insync.replicas={}", size - 1);
         kafka.create_topic("orders", 6, &["--config", &least]);
@@ -52,13 +58,23 @@ impl Kafka {
     pub fn start_here() -> Self {
         let port = ports::free();
         let controllers = ports::free();
-        Self::start_nodes(vec![Node { host: Host::here(), port, controllers, program: None }])
+        Self::start_nodes(vec![Node {
+            host: Host::here(),
+            port,
+            controllers,
+            program: None,
+        }])
     }
 
     fn start_nodes(nodes: Vec<Node>) -> Self {
         let java = find("java", "default-jre-headless", &[]);
         let jars = class_path();
-        let mut kafka = Self { nodes, java, jars, scratch: Scratch::new("kafka") };
+        let mut kafka = Self {
+            nodes,
+            java,
+            jars,
+            scratch: Scratch::new("kafka"),
+        };
         for n in 0..kafka.nodes.len() {
             kafka.configure(n);
             kafka.start_node(n);
@@ -70,9 +86,19 @@ impl Kafka {
     pub fn create_topic(&self, name: &str, partitions: usize, more: &[&str]) {
         let partitions = partitions.to_string();
         let replicas = self.nodes.len().to_string();
-        let topic = ["--create", "--if-not-exists", "--topic", name, "--partitions", &partitions];
+        let topic = [
+            "--create",
+            "--if-not-exists",
+            "--topic",
+            name,
+            "--partitions",
+            &partitions,
+        ];
         until("the topic to be there", START, || {
-            self.topics(0, &[&topic[..], &["--replication-factor", &replicas], more].concat())
+            self.topics(
+                0,
+                &[&topic[..], &["--replication-factor", &replicas], more].concat(),
+            )
         });
     }
 
@@ -97,9 +123,16 @@ impl Kafka {
         let address = self.address(n);
         let controller = |node: &Node| format!("{}:{}", node.host.address, node.controllers);
         let voters = self.nodes.iter().enumerate();
-        let voters: Vec<_> = voters.map(|(n, node)| format!("{n}@{}", controller(node))).collect();
-        // Kafka's default, except for a single node on loopback, which must recover quickly after a kill.
-        let heartbeat = if self.nodes[n].port == PORT { 2000 } else { 200 };
+        let voters: Vec<_> = voters
+            .map(|(n, node)| format!("{n}@{}", controller(node)))
+            .collect();
+        // Kafka's default, except for a single node on loopback, which must recover quickly after a
+        // kill.
+        let heartbeat = if self.nodes[n].port == PORT {
+            2000
+        } else {
+            200
+        };
         let is_in_cluster = self.nodes[n].port == PORT;
         let login = if is_in_cluster {
             format!(",LOGIN://{}:{LOGIN_PORT}", self.nodes[n].host.address)
@@ -130,10 +163,25 @@ auto.create.topics.enable=false
         );
         std::fs::write(self.file(n), text).unwrap();
         let mut format = self.jvm();
-        format.args(["-cp", &self.jars, "kafka.tools.StorageTool", "format", "-t", CLUSTER]);
-        format.args(["--add-scram", "SCRAM-SHA-512=[name=guest,password=guest]", "-c"]);
+        format.args([
+            "-cp",
+            &self.jars,
+            "kafka.tools.StorageTool",
+            "format",
+            "-t",
+            CLUSTER,
+        ]);
+        format.args([
+            "--add-scram",
+            "SCRAM-SHA-512=[name=guest,password=guest]",
+            "-c",
+        ]);
         let formatted = self.java(n, format.arg(self.file(n)));
-        assert!(formatted.status.success(), "{}", String::from_utf8_lossy(&formatted.stderr));
+        assert!(
+            formatted.status.success(),
+            "{}",
+            String::from_utf8_lossy(&formatted.stderr)
+        );
     }
 
     fn file(&self, n: usize) -> PathBuf {
@@ -144,15 +192,25 @@ auto.create.topics.enable=false
     pub fn start_node(&mut self, n: usize) {
         let mut command = self.jvm();
         command.args(["-Xmx384m", "-cp", &self.jars]);
-        command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn").arg("kafka.Kafka").arg(self.file(n));
+        command
+            .arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
+            .arg("kafka.Kafka")
+            .arg(self.file(n));
         let log = self.scratch.path().join(format!("n{n}.log"));
-        let program = self.nodes[n].host.run(|| Program::start(&mut command, "kafka", &log));
+        let program = self.nodes[n]
+            .host
+            .run(|| Program::start(&mut command, "kafka", &log));
         self.nodes[n].program = Some(program);
     }
 
     fn topics(&self, n: usize, arguments: &[&str]) -> bool {
         let mut command = self.jvm();
-        command.args(["-Xmx128m", "-cp", &self.jars, "org.apache.kafka.tools.TopicCommand"]);
+        command.args([
+            "-Xmx128m",
+            "-cp",
+            &self.jars,
+            "org.apache.kafka.tools.TopicCommand",
+        ]);
         command.args(["--bootstrap-server", &self.address(n)]);
         self.java(n, command.args(arguments)).status.success()
     }
@@ -162,7 +220,10 @@ auto.create.topics.enable=false
         let mut command = self.jvm();
         command.args(["-Xmx128m", "-cp", &self.jars, "kafka.tools.ConsoleProducer"]);
         command.args(["--bootstrap-server", &self.address(0), "--topic", topic]);
-        command.args(["--compression-codec", compression]).stdin(Stdio::piped()).stderr(Stdio::null());
+        command
+            .args(["--compression-codec", compression])
+            .stdin(Stdio::piped())
+            .stderr(Stdio::null());
         let mut producer = command.spawn().unwrap();
         writeln!(producer.stdin.take().unwrap(), "{text}").unwrap();
         assert!(producer.wait().unwrap().success());

@@ -1,5 +1,5 @@
-//! A real Kubernetes API with its controllers, without nodes: nothing runs in its pods, and the tests say which of them
-//! are ready.
+//! A real Kubernetes API with its controllers, without nodes: nothing runs in its pods, and the
+//! tests say which of them are ready.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,8 @@ pub struct Kubernetes {
 }
 
 impl Kubernetes {
-    /// Starts the API server with an etcd of its own, and the controllers of workloads, endpoints and autoscalers.
+    /// Starts the API server with an etcd of its own, and the controllers of workloads, endpoints
+    /// and autoscalers.
     pub fn start() -> Self {
         let server = find_conda("kube-apiserver");
         let controllers = find_conda("kube-controller-manager");
@@ -32,22 +33,31 @@ impl Kubernetes {
         let store = format!("http://127.0.0.1:{client}");
         let mut running = Vec::new();
         let mut start = |name: &str, command: &mut Command| {
-            running.push(Program::start(command.current_dir(&home), name, &home.join(format!("{name}.log"))));
+            running.push(Program::start(
+                command.current_dir(&home),
+                name,
+                &home.join(format!("{name}.log")),
+            ));
         };
         start(
             "etcd",
-            Command::new(etcd).args(["--data-dir", "etcd", "--listen-client-urls", &store]).args([
-                "--advertise-client-urls",
-                &store,
-                "--listen-peer-urls",
-                &format!("http://127.0.0.1:{peer}"),
-                "--initial-advertise-peer-urls",
-                &format!("http://127.0.0.1:{peer}"),
-                "--initial-cluster",
-                &format!("default=http://127.0.0.1:{peer}"),
-            ]),
+            Command::new(etcd)
+                .args(["--data-dir", "etcd", "--listen-client-urls", &store])
+                .args([
+                    "--advertise-client-urls",
+                    &store,
+                    "--listen-peer-urls",
+                    &format!("http://127.0.0.1:{peer}"),
+                    "--initial-advertise-peer-urls",
+                    &format!("http://127.0.0.1:{peer}"),
+                    "--initial-cluster",
+                    &format!("default=http://127.0.0.1:{peer}"),
+                ]),
         );
-        let key = Command::new("openssl").args(["genrsa", "-out"]).arg(home.join("accounts.pem")).output();
+        let key = Command::new("openssl")
+            .args(["genrsa", "-out"])
+            .arg(home.join("accounts.pem"))
+            .output();
         assert!(key.unwrap().status.success());
         std::fs::write(
             home.join("tokens.csv"),
@@ -72,9 +82,15 @@ impl Kubernetes {
                 "--disable-admission-plugins=ServiceAccount",
             ]),
         );
-        let mut kubernetes = Self { programs: Vec::new(), scratch, port };
+        let mut kubernetes = Self {
+            programs: Vec::new(),
+            scratch,
+            port,
+        };
         // A server that is not ready lists its checks, most of them with "ok".
-        until("the Kubernetes API", PATIENCE, || kubernetes.curl("GET", "/readyz", "") == "ok");
+        until("the Kubernetes API", PATIENCE, || {
+            kubernetes.curl("GET", "/readyz", "") == "ok"
+        });
         let config = kubernetes.kubeconfig(TOKEN);
         let log = home.join("controllers.log");
         let mut command = Command::new(controllers);
@@ -99,7 +115,8 @@ impl Kubernetes {
         let path = self.scratch.path().join(format!("{token}.kubeconfig"));
         let text = format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: it\n\
-             clusters: [{{name: c, cluster: {{server: \"https://127.0.0.1:{}\", certificate-authority: certificates/apiserver.crt}}}}]\n\
+             clusters: [{{name: c, cluster: {{server: \"https://127.0.0.1:{}\", \
+             certificate-authority: certificates/apiserver.crt}}}}]\n\
              users: [{{name: u, user: {{token: {token}}}}}]\n\
              contexts: [{{name: it, context: {{cluster: c, user: u, namespace: shop}}}}]\n",
             self.port
@@ -115,36 +132,63 @@ impl Kubernetes {
 
     /// Sends a request, and returns the response, whatever its status.
     pub fn curl(&self, method: &str, path: &str, body: &str) -> String {
-        String::from_utf8_lossy(&self.request(method, path, body).output().unwrap().stdout).into_owned()
+        String::from_utf8_lossy(&self.request(method, path, body).output().unwrap().stdout)
+            .into_owned()
     }
 
     /// What `kubectl get` would show.
     pub fn table(&self, path: &str) -> Value {
         let accept = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io";
-        serde_json::from_slice(&self.request("GET", path, "").args(["-H", accept]).output().unwrap().stdout)
-            .unwrap()
+        serde_json::from_slice(
+            &self
+                .request("GET", path, "")
+                .args(["-H", accept])
+                .output()
+                .unwrap()
+                .stdout,
+        )
+        .unwrap()
     }
 
     /// Creates many objects over one connection.
     pub fn create_all(&self, path: &str, objects: impl Iterator<Item = Value>) {
         let common = format!(
             "url = https://127.0.0.1:{}{path}\ncacert = certificates/apiserver.crt\nfail\n\
-             header = \"Authorization: Bearer {TOKEN}\"\nheader = \"Content-Type: application/json\"\n",
+             header = \"Authorization: Bearer {TOKEN}\"\n\
+             header = \"Content-Type: application/json\"\n",
             self.port
         );
-        let each: Vec<_> = objects.map(|object| format!("{common}data = {object}\n")).collect();
+        let each: Vec<_> = objects
+            .map(|object| format!("{common}data = {object}\n"))
+            .collect();
         std::fs::write(self.directory().join("requests"), each.join("next\n")).unwrap();
-        let output =
-            Command::new("curl").current_dir(self.directory()).args(["-sS", "-K", "requests"]).output();
+        let output = Command::new("curl")
+            .current_dir(self.directory())
+            .args(["-sS", "-K", "requests"])
+            .output();
         assert_eq!(String::from_utf8_lossy(&output.unwrap().stderr), "");
     }
 
     fn request(&self, method: &str, path: &str, body: &str) -> Command {
-        let kind = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+        let kind = if method == "PATCH" {
+            "application/merge-patch+json"
+        } else {
+            "application/json"
+        };
         let mut curl = Command::new("curl");
-        curl.args(["-s", "--cacert"]).arg(self.scratch.path().join("certificates/apiserver.crt"));
-        curl.args(["-H", &format!("Authorization: Bearer {TOKEN}"), "-H", &format!("Content-Type: {kind}")]);
-        curl.args(["-X", method, &format!("https://127.0.0.1:{}{path}", self.port)]);
+        curl.args(["-s", "--cacert"])
+            .arg(self.scratch.path().join("certificates/apiserver.crt"));
+        curl.args([
+            "-H",
+            &format!("Authorization: Bearer {TOKEN}"),
+            "-H",
+            &format!("Content-Type: {kind}"),
+        ]);
+        curl.args([
+            "-X",
+            method,
+            &format!("https://127.0.0.1:{}{path}", self.port),
+        ]);
         if !body.is_empty() {
             curl.args(["-d", body]);
         }
@@ -153,7 +197,11 @@ impl Kubernetes {
 
     /// Sends a request, which must succeed, and returns the object.
     pub fn ask(&self, method: &str, path: &str, body: &Value) -> Value {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
         let output = self.curl(method, path, &body);
         let object: Value =
             serde_json::from_str(&output).unwrap_or_else(|why| panic!("{path}: {why}: {output}"));
@@ -176,12 +224,14 @@ impl Kubernetes {
         std::fs::write(&body, definition.to_string()).unwrap();
         let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
         let created: Value =
-            serde_json::from_str(&self.curl("POST", path, &format!("@{}", body.display()))).unwrap();
+            serde_json::from_str(&self.curl("POST", path, &format!("@{}", body.display())))
+                .unwrap();
         assert_ne!(created["status"], "Failure", "{created}");
         let [group, version, plural] = ["/group", "/versions/0/name", "/names/plural"]
             .map(|field| definition["spec"].pointer(field).unwrap().as_str().unwrap());
         until(file, PATIENCE, || {
-            self.curl("GET", &format!("/apis/{group}/{version}/{plural}"), "").contains("\"items\"")
+            self.curl("GET", &format!("/apis/{group}/{version}/{plural}"), "")
+                .contains("\"items\"")
         });
     }
 
@@ -203,7 +253,11 @@ impl Kubernetes {
             body["spec"]["serviceName"] = json!(name);
             body["spec"]["podManagementPolicy"] = json!("Parallel");
         }
-        self.ask("POST", &format!("/apis/apps/v1/namespaces/shop/{}s", kind.to_lowercase()), &body);
+        self.ask(
+            "POST",
+            &format!("/apis/apps/v1/namespaces/shop/{}s", kind.to_lowercase()),
+            &body,
+        );
     }
 
     /// Creates an autoscaler for a workload.
@@ -217,12 +271,20 @@ impl Kubernetes {
                     "target": {"type": "Utilization", "averageUtilization": 50}}}],
             },
         });
-        self.ask("POST", "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers", &body);
+        self.ask(
+            "POST",
+            "/apis/autoscaling/v2/namespaces/shop/horizontalpodautoscalers",
+            &body,
+        );
     }
 
     /// Sets the address of an object's load balancer, as its controller would.
     pub fn expose(&self, path: &str, status: &Value) {
-        self.ask("PATCH", &format!("{path}/status"), &json!({"status": status}));
+        self.ask(
+            "PATCH",
+            &format!("{path}/status"),
+            &json!({"status": status}),
+        );
     }
 
     /// Kills the API server.
@@ -232,7 +294,9 @@ impl Kubernetes {
 
     /// The desired number of pods of a workload.
     pub fn pods(&self, path: &str) -> u64 {
-        self.get(&format!("/apis/apps/v1/namespaces/shop/{path}"))["spec"]["replicas"].as_u64().unwrap()
+        self.get(&format!("/apis/apps/v1/namespaces/shop/{path}"))["spec"]["replicas"]
+            .as_u64()
+            .unwrap()
     }
 
     /// Marks all pods as running, as if there were a node for them.

@@ -1,7 +1,12 @@
-//! Helpers for tests that run against real programs. Everything that they start has a directory of its own,
-//! listens on free ports of loopback, and ends with the test, even if the test fails.
+//! Helpers for tests that run against real programs. Everything that they start has a directory of
+//! its own, listens on free ports of loopback, and ends with the test, even if the test fails.
 #![allow(dead_code, reason = "each test file uses what it needs of these")]
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "helpers of tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "helpers of tests"
+)]
 
 pub mod attempts;
 pub mod cassandra;
@@ -92,7 +97,8 @@ impl Scratch {
         Self(path)
     }
 
-    /// A directory at a fixed path, which the caller must have reserved. Removes what an earlier test has left there.
+    /// A directory at a fixed path, which the caller must have reserved. Removes what an earlier
+    /// test has left there.
     pub fn at(path: PathBuf) -> Self {
         let _ = std::fs::remove_dir_all(&path);
         std::fs::create_dir(&path).unwrap();
@@ -114,18 +120,31 @@ impl Drop for Scratch {
     }
 }
 
-/// Checks the output of a test program that was started to run one test. It also succeeds if no test has that name.
+/// Checks the output of a test program that was started to run one test. It also succeeds if no
+/// test has that name.
 #[track_caller]
 pub fn assert_one_test_passed(output: &std::process::Output) {
     let printed = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && printed.contains("ok. 1 passed;"), "{printed}{errors}");
+    assert!(
+        output.status.success() && printed.contains("ok. 1 passed;"),
+        "{printed}{errors}"
+    );
 }
 
 /// Copies a directory with its owners and permissions.
 pub fn copy_directory(from: &Path, to: &Path) {
-    let output = std::process::Command::new("cp").arg("-a").arg(from).arg(to).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = std::process::Command::new("cp")
+        .arg("-a")
+        .arg(from)
+        .arg(to)
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }
 
 /// Finds a program in `PATH` or in further directories, or fails the test.
@@ -142,11 +161,18 @@ pub fn find(program: &str, package: &str, further: &[&str]) -> PathBuf {
     found.unwrap_or_else(|| lacks(package))
 }
 
-/// The directory of the programs of Debian's PostgreSQL: version 15 in Debian 12, and 17 in Debian 13.
+/// The directory of the programs of Debian's PostgreSQL: version 15 in Debian 12, and 17 in Debian
+/// 13.
 #[track_caller]
 pub fn postgres_programs() -> &'static str {
-    let known = ["/usr/lib/postgresql/17/bin", "/usr/lib/postgresql/16/bin", "/usr/lib/postgresql/15/bin"];
-    let found = known.into_iter().find(|directory| Path::new(directory).join("postgres").is_file());
+    let known = [
+        "/usr/lib/postgresql/17/bin",
+        "/usr/lib/postgresql/16/bin",
+        "/usr/lib/postgresql/15/bin",
+    ];
+    let found = known
+        .into_iter()
+        .find(|directory| Path::new(directory).join("postgres").is_file());
     found.unwrap_or_else(|| lacks("postgresql"))
 }
 
@@ -159,7 +185,11 @@ pub fn lacks(what: &str) -> ! {
 /// Finds a program that Debian 12 does not have, where `tests/install-tools-long.sh` installs it.
 pub fn find_foreign(program: &str, package: &str) -> PathBuf {
     let tools = cache().join("bin");
-    find(program, &format!("{package} (run tests/install-tools-long.sh)"), &[tools.to_str().unwrap()])
+    find(
+        program,
+        &format!("{package} (run tests/install-tools-long.sh)"),
+        &[tools.to_str().unwrap()],
+    )
 }
 
 /// Finds a program from conda-forge.
@@ -167,23 +197,33 @@ pub fn find_conda(program: &str) -> PathBuf {
     if let Some(newest) = newest::program(program) {
         return newest;
     }
-    let mysql = format!("conda-mysql-{}", std::env::var("POINTSMAN_TEST_MYSQL").as_deref().unwrap_or("9"));
+    let mysql = format!(
+        "conda-mysql-{}",
+        std::env::var("POINTSMAN_TEST_MYSQL")
+            .as_deref()
+            .unwrap_or("9")
+    );
     let places = ["conda", "conda-tools", "conda-helm", &mysql]
         .map(|prefix| cache().join(prefix).join("bin").join(program));
     let found = places.into_iter().find(|path| path.exists());
-    found.unwrap_or_else(|| lacks(&format!("{program} (install micromamba, then run make test-long)")))
+    found.unwrap_or_else(|| {
+        lacks(&format!(
+            "{program} (install micromamba, then run make test-long)"
+        ))
+    })
 }
 
 /// Directory that caches what was downloaded for the tests.
 pub fn cache() -> PathBuf {
     let home = std::env::var_os("HOME").unwrap_or_default();
-    let cache =
-        std::env::var_os("XDG_CACHE_HOME").map_or_else(|| Path::new(&home).join(".cache"), PathBuf::from);
+    let cache = std::env::var_os("XDG_CACHE_HOME")
+        .map_or_else(|| Path::new(&home).join(".cache"), PathBuf::from);
     cache.join("pointsman-tests")
 }
 
-/// Waits until a condition holds, and fails the test if that takes longer than `within` or if a server exits. It
-/// checks every 20 ms at first and then less often, because a check may be expensive.
+/// Waits until a condition holds, and fails the test if that takes longer than `within` or if a
+/// server exits. It checks every 20 ms at first and then less often, because a check may be
+/// expensive.
 #[track_caller]
 pub fn until(what: &str, within: Duration, mut so: impl FnMut() -> bool) {
     let start = now();
@@ -210,7 +250,10 @@ fn pause_after(waited: Duration) -> Duration {
     (waited / 4).clamp(Duration::from_millis(20), Duration::from_millis(250))
 }
 
-#[allow(clippy::disallowed_methods, reason = "tests against real programs run on real time")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "tests against real programs run on real time"
+)]
 pub fn now() -> Instant {
     Instant::now()
 }

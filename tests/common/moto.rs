@@ -1,5 +1,5 @@
-//! moto's server, which stands in for AWS: Route 53 with a hosted zone `example.org`, and IAM, which checks each request's
-//! signature and permission.
+//! moto's server, which stands in for AWS: Route 53 with a hosted zone `example.org`, and IAM,
+//! which checks each request's signature and permission.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -28,7 +28,11 @@ impl Moto {
     /// Starts the server with the records that `moto.py` has.
     pub fn start() -> Self {
         let programs = cache().join("moto/bin");
-        find("moto_server", "moto (run tests/install-tools.sh)", &[programs.to_str().unwrap()]);
+        find(
+            "moto_server",
+            "moto (run tests/install-tools.sh)",
+            &[programs.to_str().unwrap()],
+        );
         let scratch = Scratch::new("moto");
         let python = programs.join("python");
         // Under its own name, the script would shadow the `moto` package that it imports.
@@ -64,15 +68,27 @@ impl Moto {
     /// The record sets of a name, as `TYPE IDENTIFIER WEIGHT VALUE…`, read by AWS's own library.
     pub fn records(&self, name: &str) -> Vec<String> {
         let sets = self.ask(&["records", &self.zone]);
-        let sets =
-            sets.as_array().unwrap().iter().filter(|set| set["Name"] == format!("{name}.example.org."));
+        let sets = sets
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|set| set["Name"] == format!("{name}.example.org."));
         let show = |set: &Value| {
             let of_set = ["Type", "SetIdentifier", "Weight"].map(|key| set[key].clone());
-            let values =
-                set["ResourceRecords"].as_array().unwrap().iter().map(|record| record["Value"].clone());
-            let description = of_set.into_iter().chain(values).filter(|value| !value.is_null());
+            let values = set["ResourceRecords"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|record| record["Value"].clone());
+            let description = of_set
+                .into_iter()
+                .chain(values)
+                .filter(|value| !value.is_null());
             description
-                .map(|word| word.as_str().map_or_else(|| word.to_string(), str::to_owned))
+                .map(|word| {
+                    word.as_str()
+                        .map_or_else(|| word.to_string(), str::to_owned)
+                })
                 .collect::<Vec<_>>()
         };
         sets.map(|set| show(set).join(" ")).collect()
@@ -80,10 +96,19 @@ impl Moto {
 
     fn ask(&self, arguments: &[&str]) -> Value {
         let mut command = Command::new(&self.python);
-        command.arg(&self.script).arg(&self.endpoint).args(arguments);
-        command.env("KEY_ID", &self.changes[0]).env("KEY", &self.changes[1]);
+        command
+            .arg(&self.script)
+            .arg(&self.endpoint)
+            .args(arguments);
+        command
+            .env("KEY_ID", &self.changes[0])
+            .env("KEY", &self.changes[1]);
         let output = command.output().unwrap();
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         serde_json::from_slice(&output.stdout).unwrap()
     }
 }

@@ -1,4 +1,5 @@
-//! Members of a real MySQL group. The programs are from conda-forge, because Debian 12 has no MySQL.
+//! Members of a real MySQL group. The programs are from conda-forge, because Debian 12 has no
+//! MySQL.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -25,7 +26,11 @@ pub struct Mysql {
 
 impl Mysql {
     pub fn find(hosts: usize) -> Self {
-        Self { server: find_conda("mysqld"), files: Scratch::new("mysql-group"), hosts }
+        Self {
+            server: find_conda("mysqld"),
+            files: Scratch::new("mysql-group"),
+            hosts,
+        }
     }
 
     /// Creates a data directory with the tests' users, and a certificate that names every host.
@@ -36,9 +41,16 @@ impl Mysql {
         let mut init = Command::new(&self.server);
         init.args(["--no-defaults", "--initialize-insecure", "--user=root"]);
         init.arg(format!("--datadir={}/seed", self.files.path().display()));
-        init.arg(format!("--init-file={}/users.sql", self.files.path().display()));
+        init.arg(format!(
+            "--init-file={}/users.sql",
+            self.files.path().display()
+        ));
         let output = init.stdin(Stdio::null()).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         // Without this file every server generates a UUID of its own.
         let _ = std::fs::remove_file(place.join("seed/auto.cnf"));
     }
@@ -47,15 +59,19 @@ impl Mysql {
         let mut client = Command::new("timeout");
         // A statement hangs at a member that is frozen or has no quorum.
         client
-            .arg(if sql.contains("GROUP_REPLICATION") { "90" } else { "6" })
+            .arg(if sql.contains("GROUP_REPLICATION") {
+                "90"
+            } else {
+                "6"
+            })
             .arg(self.server.with_file_name("mysql"))
             .args(["--no-defaults", "-uroot", "-Nse", sql, "-S"]);
         client.arg(format!("{}/n{host}/s", self.files.path().display()));
         client.output().unwrap()
     }
 
-    /// Bootstraps the group or joins it, with as many attempts as it takes: the group must expel a member that
-    /// died before it can rejoin.
+    /// Bootstraps the group or joins it, with as many attempts as it takes: the group must expel a
+    /// member that died before it can rejoin.
     pub fn join(&self, host: usize, found: bool) {
         until("the server to answer", Duration::from_secs(60), || {
             self.sql(host, "SELECT 1").status.success()
@@ -69,25 +85,30 @@ impl Mysql {
             self.sql(host, if found { &founding } else { start });
             std::thread::sleep(Duration::from_secs(1));
             let state = "SELECT member_state FROM performance_schema.replication_group_members \
-                 WHERE member_id = @@server_uuid";
+                         WHERE member_id = @@server_uuid";
             String::from_utf8_lossy(&self.sql(host, state).stdout).trim() == "ONLINE"
         });
     }
 
-    /// Waits until a member counts this many members in the group, because those that died have been expelled.
+    /// Waits until a member counts this many members in the group, because those that died have
+    /// been expelled.
     pub fn until_members(&self, host: usize, members: usize) {
-        until(&format!("a group of {members}"), Duration::from_secs(60), || {
-            let count = "SELECT COUNT(*), SUM(member_state = 'ONLINE') \
-                 FROM performance_schema.replication_group_members";
-            let output = self.sql(host, count);
-            String::from_utf8_lossy(&output.stdout).trim() == format!("{members}\t{members}")
-        });
+        until(
+            &format!("a group of {members}"),
+            Duration::from_secs(60),
+            || {
+                let count = "SELECT COUNT(*), SUM(member_state = 'ONLINE') \
+                             FROM performance_schema.replication_group_members";
+                let output = self.sql(host, count);
+                String::from_utf8_lossy(&output.stdout).trim() == format!("{members}\t{members}")
+            },
+        );
     }
 
     /// Whether a write through this member commits.
     pub fn commits(&self, host: usize) -> bool {
         let write = "CREATE DATABASE IF NOT EXISTS t; \
-             CREATE TABLE IF NOT EXISTS t.t (n INT PRIMARY KEY); REPLACE t.t VALUES (1)";
+                     CREATE TABLE IF NOT EXISTS t.t (n INT PRIMARY KEY); REPLACE t.t VALUES (1)";
         self.sql(host, write).status.success()
     }
 }
@@ -97,12 +118,19 @@ impl System for Mysql {
         let place = self.files.path();
         let own = place.join(format!("n{host}"));
         if !own.exists() {
-            let copied = Command::new("cp").arg("-r").arg(place.join("seed")).arg(&own).status().unwrap();
+            let copied = Command::new("cp")
+                .arg("-r")
+                .arg(place.join("seed"))
+                .arg(&own)
+                .status()
+                .unwrap();
             assert!(copied.success());
         }
         let address = net.address(host);
         let inside = format!("{}/n{host}", self.files.path().display());
-        let seeds: Vec<_> = (0..self.hosts).map(|host| format!("{}:33061", net.address(host))).collect();
+        let seeds: Vec<_> = (0..self.hosts)
+            .map(|host| format!("{}:33061", net.address(host)))
+            .collect();
         let mut server = net.on(host, self.server.to_str().unwrap());
         server.args([
             "--no-defaults",
@@ -111,23 +139,54 @@ impl System for Mysql {
             "--secure-file-priv=NULL",
             "--port=3306",
         ]);
-        server.args(["--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--skip-name-resolve"]);
-        server.args(["--innodb-buffer-pool-size=32M", "--innodb-redo-log-capacity=16M"]);
-        server
-            .args(["--plugin-load-add=group_replication.so", "--loose-group_replication_start_on_boot=OFF"]);
+        server.args([
+            "--gtid-mode=ON",
+            "--enforce-gtid-consistency=ON",
+            "--skip-name-resolve",
+        ]);
+        server.args([
+            "--innodb-buffer-pool-size=32M",
+            "--innodb-redo-log-capacity=16M",
+        ]);
+        server.args([
+            "--plugin-load-add=group_replication.so",
+            "--loose-group_replication_start_on_boot=OFF",
+        ]);
         server.args(["--loose-group_replication_recovery_get_public_key=ON"]);
         server.args(["--loose-group_replication_ip_allowlist=10.0.0.0/8"]);
         server.arg(format!("--server-id={}", host + 1));
-        server.arg(format!("--datadir={inside}")).arg(format!("--socket={inside}/s"));
-        server.arg(format!("--pid-file={inside}/pid")).arg(format!("--bind-address={address}"));
+        server
+            .arg(format!("--datadir={inside}"))
+            .arg(format!("--socket={inside}/s"));
+        server
+            .arg(format!("--pid-file={inside}/pid"))
+            .arg(format!("--bind-address={address}"));
         server.arg(format!("--report-host={address}"));
         server.arg(format!("--ssl-ca={}/ca.pem", self.files.path().display()));
-        server.arg(format!("--ssl-cert={}/server.pem", self.files.path().display()));
-        server.arg(format!("--ssl-key={}/server.key", self.files.path().display()));
+        server.arg(format!(
+            "--ssl-cert={}/server.pem",
+            self.files.path().display()
+        ));
+        server.arg(format!(
+            "--ssl-key={}/server.key",
+            self.files.path().display()
+        ));
         server.arg(format!("--loose-group_replication_group_name={GROUP}"));
-        server.arg(format!("--loose-group_replication_local_address={address}:33061"));
-        server.arg(format!("--loose-group_replication_group_seeds={}", seeds.join(",")));
-        vec![Program::start(&mut server, "mysqld", &directory.join(format!("n{host}.log"))).may_stop()]
+        server.arg(format!(
+            "--loose-group_replication_local_address={address}:33061"
+        ));
+        server.arg(format!(
+            "--loose-group_replication_group_seeds={}",
+            seeds.join(",")
+        ));
+        vec![
+            Program::start(
+                &mut server,
+                "mysqld",
+                &directory.join(format!("n{host}.log")),
+            )
+            .may_stop(),
+        ]
     }
 
     fn options(&self, directory: &Path) -> String {

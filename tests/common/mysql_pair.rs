@@ -1,8 +1,8 @@
 //! Real MariaDB or MySQL servers with one writer, and replicas that follow it by GTID.
 //!
-//! Users on every server: `root` (over the socket, for the tests themselves), `replica` (password `copy`), `pointsman`
-//! (password `points`, exactly the privileges that the manual asks for), `shop` (password `apples`, writes to
-//! `shop.orders`).
+//! Users on every server: `root` (over the socket, for the tests themselves), `replica` (password
+//! `copy`), `pointsman` (password `points`, exactly the privileges that the manual asks for),
+//! `shop` (password `apples`, writes to `shop.orders`).
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -18,7 +18,9 @@ use rustix::process::Signal;
 
 use super::net::Host;
 use super::postgres::Write;
-use super::{Program, Scratch, copy_directory, find, now, ports, servers, shared, until, until_async};
+use super::{
+    Program, Scratch, copy_directory, find, now, ports, servers, shared, until, until_async,
+};
 
 /// Statements for the first start, one on each line.
 const USERS: &str = "CREATE USER replica@'%' IDENTIFIED BY 'copy';
@@ -30,7 +32,8 @@ CREATE DATABASE shop;
 CREATE TABLE shop.orders (id BIGINT AUTO_INCREMENT PRIMARY KEY, note VARCHAR(64) NOT NULL);
 GRANT ALL ON shop.* TO shop@'%';
 ";
-const OF_MARIADB: &str = "GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITOR, RELOAD, PROCESS ON *.* TO pointsman@'%';\n";
+const OF_MARIADB: &str = "GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, \
+                          REPLICA MONITOR, RELOAD, PROCESS ON *.* TO pointsman@'%';\n";
 const OF_MYSQL: &str = "GRANT SYSTEM_VARIABLES_ADMIN, CONNECTION_ADMIN, REPLICATION_SLAVE_ADMIN, REPLICATION CLIENT, RELOAD, PROCESS ON *.* TO pointsman@'%';
 GRANT SELECT ON performance_schema.* TO pointsman@'%';\n";
 
@@ -69,25 +72,45 @@ impl Kind {
     fn model(&self) -> PathBuf {
         let server = self.program("mariadbd", "mysqld");
         let recipe = [include_str!("mysql_pair.rs"), include_str!("servers.rs")].concat();
-        shared::directory("mysql", Path::new(server.get_program()), &recipe, |place| self.make(place))
+        shared::directory("mysql", Path::new(server.get_program()), &recipe, |place| {
+            self.make(place)
+        })
     }
 
     fn make(&self, place: &Path) {
         servers::certificates(place);
-        let users = if matches!(self, Self::Mariadb) { OF_MARIADB } else { OF_MYSQL };
-        let first = if matches!(self, Self::Mariadb) { "FLUSH PRIVILEGES;\n" } else { "" };
+        let users = if matches!(self, Self::Mariadb) {
+            OF_MARIADB
+        } else {
+            OF_MYSQL
+        };
+        let first = if matches!(self, Self::Mariadb) {
+            "FLUSH PRIVILEGES;\n"
+        } else {
+            ""
+        };
         std::fs::write(place.join("users.sql"), format!("{first}{USERS}{users}")).unwrap();
         let mut install = self.program("mariadb-install-db", "mysqld");
-        install.arg("--no-defaults").arg(format!("--datadir={}", place.join("data").display()));
+        install
+            .arg("--no-defaults")
+            .arg(format!("--datadir={}", place.join("data").display()));
         install.arg("--user=root");
         match self {
             Self::Mariadb => {
                 install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]);
-                install.arg(format!("--extra-file={}", place.join("users.sql").display()));
-                // Another size than the servers', so that each starts a new log. The last block of this one is padded
-                // with old records, which a server that maps its log in /dev/shm can take for new ones after a restart.
-                install.args(["--innodb-flush-log-at-trx-commit=0", "--innodb-log-file-size=4M"]);
-                // Two servers that share a directory for temporary files delete each other's tables there.
+                install.arg(format!(
+                    "--extra-file={}",
+                    place.join("users.sql").display()
+                ));
+                // Another size than the servers', so that each starts a new log. The last block of
+                // this one is padded with old records, which a server that maps its log in /dev/shm
+                // can take for new ones after a restart.
+                install.args([
+                    "--innodb-flush-log-at-trx-commit=0",
+                    "--innodb-log-file-size=4M",
+                ]);
+                // Two servers that share a directory for temporary files delete each other's tables
+                // there.
                 install.env("TMPDIR", place);
             }
             Self::Mysql => {
@@ -96,7 +119,11 @@ impl Kind {
             }
         }
         let output = install.stdin(Stdio::null()).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         // Without this file every server generates a UUID of its own.
         let _ = std::fs::remove_file(place.join("data/auto.cnf"));
     }
@@ -143,8 +170,10 @@ impl Server {
 
     /// The same with a server on each of these hosts.
     pub fn cluster_on(kind: &Kind, hosts: &[Host]) -> Vec<Self> {
-        let mut all: Vec<Self> =
-            (1..).zip(hosts).map(|(number, host)| Self::new(kind, number, host)).collect();
+        let mut all: Vec<Self> = (1..)
+            .zip(hosts)
+            .map(|(number, host)| Self::new(kind, number, host))
+            .collect();
         all.iter_mut().for_each(Self::launch);
         all.iter().for_each(Self::until_up);
         all[0].sql("SET GLOBAL read_only = OFF");
@@ -159,15 +188,19 @@ impl Server {
 
     /// Two servers: the writer and its replica.
     pub fn pair(kind: &Kind) -> [Self; 2] {
-        Self::cluster(kind, 2).try_into().unwrap_or_else(|_| panic!("two servers"))
+        Self::cluster(kind, 2)
+            .try_into()
+            .unwrap_or_else(|_| panic!("two servers"))
     }
 
     /// Starts the server without waiting.
     pub fn launch(&mut self) {
         let mut server = self.command();
         let log = self.log();
-        self.program =
-            Some(self.host.run(|| Program::start(&mut server, "a database server", &log).may_stop()));
+        self.program = Some(
+            self.host
+                .run(|| Program::start(&mut server, "a database server", &log).may_stop()),
+        );
     }
 
     /// The command that runs the server.
@@ -179,25 +212,47 @@ impl Server {
             .args(["--no-defaults", "--user=root", "--skip-name-resolve"])
             .envs(super::faulty_disk::environment(data));
         server.arg(format!("--bind-address={}", self.host.address));
-        server.arg(format!("--port={}", self.port)).arg(format!("--server-id={}", self.number));
+        server
+            .arg(format!("--port={}", self.port))
+            .arg(format!("--server-id={}", self.number));
         server.arg(format!("--datadir={}", data.display()));
         server.arg(format!("--socket={}", data.join("s").display()));
         server.arg(format!("--pid-file={}", data.join("pid").display()));
         server.arg(format!("--tmpdir={}", data.display()));
         server.args(["--log-bin=binlog", "--binlog-format=ROW", "--sync-binlog=0"]);
-        server.args(["--innodb-flush-log-at-trx-commit=2", "--innodb-buffer-pool-size=16M"]);
-        server.arg(format!("--ssl-ca={}", certificates.join("ca.pem").display()));
-        server.arg(format!("--ssl-cert={}", certificates.join("server.pem").display()));
-        server.arg(format!("--ssl-key={}", certificates.join("server.key").display()));
+        server.args([
+            "--innodb-flush-log-at-trx-commit=2",
+            "--innodb-buffer-pool-size=16M",
+        ]);
+        server.arg(format!(
+            "--ssl-ca={}",
+            certificates.join("ca.pem").display()
+        ));
+        server.arg(format!(
+            "--ssl-cert={}",
+            certificates.join("server.pem").display()
+        ));
+        server.arg(format!(
+            "--ssl-key={}",
+            certificates.join("server.key").display()
+        ));
         if self.starts_read_only {
             server.arg("--read-only=ON");
         }
         match self.kind {
             Kind::Mariadb => {
-                server.args(["--log-slave-updates=ON", "--gtid-strict-mode=ON", "--innodb-log-file-size=8M"]);
+                server.args([
+                    "--log-slave-updates=ON",
+                    "--gtid-strict-mode=ON",
+                    "--innodb-log-file-size=8M",
+                ]);
             }
             Kind::Mysql => {
-                server.args(["--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--mysqlx=OFF"]);
+                server.args([
+                    "--gtid-mode=ON",
+                    "--enforce-gtid-consistency=ON",
+                    "--mysqlx=OFF",
+                ]);
                 server.args(["--innodb-redo-log-capacity=16M", "--secure-file-priv=NULL"]);
             }
         }
@@ -214,7 +269,9 @@ impl Server {
     }
 
     pub fn until_up(&self) {
-        until("the server to answer", Duration::from_secs(60), || self.try_sql("SELECT 1").is_ok());
+        until("the server to answer", Duration::from_secs(60), || {
+            self.try_sql("SELECT 1").is_ok()
+        });
     }
 
     /// Starts the server again.
@@ -223,7 +280,8 @@ impl Server {
         self.until_up();
     }
 
-    /// From the next start on the server accepts writes at once, as it does without any configuration.
+    /// From the next start on the server accepts writes at once, as it does without any
+    /// configuration.
     pub fn start_writable(&mut self) {
         self.starts_read_only = false;
     }
@@ -234,12 +292,13 @@ impl Server {
         self.sql(&match self.kind {
             Kind::Mariadb => format!(
                 "CHANGE MASTER TO MASTER_HOST='{host}', MASTER_PORT={port}, MASTER_USER='replica', \
-                 MASTER_PASSWORD='copy', MASTER_CONNECT_RETRY=1, MASTER_USE_GTID=slave_pos; START SLAVE"
+                 MASTER_PASSWORD='copy', MASTER_CONNECT_RETRY=1, MASTER_USE_GTID=slave_pos; START \
+                 SLAVE"
             ),
             Kind::Mysql => format!(
-                "CHANGE REPLICATION SOURCE TO SOURCE_HOST='{host}', SOURCE_PORT={port}, SOURCE_USER='replica', \
-                 SOURCE_PASSWORD='copy', SOURCE_CONNECT_RETRY=1, SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1; \
-                 START REPLICA"
+                "CHANGE REPLICATION SOURCE TO SOURCE_HOST='{host}', SOURCE_PORT={port}, \
+                 SOURCE_USER='replica', SOURCE_PASSWORD='copy', SOURCE_CONNECT_RETRY=1, \
+                 SOURCE_AUTO_POSITION=1, GET_SOURCE_PUBLIC_KEY=1; START REPLICA"
             ),
         });
     }
@@ -247,13 +306,16 @@ impl Server {
     /// Runs SQL as root; returns the lines of all results, with columns separated by `|`.
     #[track_caller]
     pub fn sql(&self, sql: &str) -> String {
-        self.try_sql(sql).unwrap_or_else(|why| panic!("server {}: {why}", self.number))
+        self.try_sql(sql)
+            .unwrap_or_else(|why| panic!("server {}: {why}", self.number))
     }
 
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
         let output = self.client(sql).output().unwrap();
         if output.status.success() {
-            Ok(String::from_utf8_lossy(&output.stdout).trim().replace('\t', "|"))
+            Ok(String::from_utf8_lossy(&output.stdout)
+                .trim()
+                .replace('\t', "|"))
         } else {
             Err(String::from_utf8_lossy(&output.stderr).trim().to_owned())
         }
@@ -261,12 +323,24 @@ impl Server {
 
     /// Runs SQL as root, without waiting for it to end.
     pub fn sql_aside(&self, sql: &str) -> Program {
-        Program::start(&mut self.client(sql), "a client", &self.scratch.path().join("client.log")).may_exit()
+        Program::start(
+            &mut self.client(sql),
+            "a client",
+            &self.scratch.path().join("client.log"),
+        )
+        .may_exit()
     }
 
     fn client(&self, sql: &str) -> Command {
         let mut client = self.kind.program("mariadb", "mysql");
-        client.args(["--no-defaults", "-uroot", "-Nse", sql, "--connect-timeout=5", "-S"]);
+        client.args([
+            "--no-defaults",
+            "-uroot",
+            "-Nse",
+            sql,
+            "--connect-timeout=5",
+            "-S",
+        ]);
         client.arg(self.data.join("s"));
         if matches!(self.kind, Kind::Mariadb) {
             // Reading the system's certificates would take most of the client's run time.
@@ -305,7 +379,10 @@ impl Server {
 
     /// The column `note` of all rows in `shop.orders`.
     pub fn notes(&self) -> std::collections::BTreeSet<String> {
-        self.sql("SELECT note FROM shop.orders").lines().map(str::to_owned).collect()
+        self.sql("SELECT note FROM shop.orders")
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Waits until a replica has applied what this server has.
@@ -319,7 +396,9 @@ impl Server {
             Kind::Mariadb => format!("SELECT MASTER_GTID_WAIT('{position}', 1)"),
             Kind::Mysql => format!("SELECT WAIT_FOR_EXECUTED_GTID_SET('{position}', 1)"),
         };
-        until("the replica to catch up", Duration::from_secs(30), || replica.sql(&applied) == "0");
+        until("the replica to catch up", Duration::from_secs(30), || {
+            replica.sql(&applied) == "0"
+        });
     }
 
     /// Address and login of this server for the user `pointsman`.
@@ -333,7 +412,10 @@ impl Server {
     }
 
     pub fn address(&self) -> HostPort {
-        HostPort { host: self.host.address.clone(), port: self.port }
+        HostPort {
+            host: self.host.address.clone(),
+            port: self.port,
+        }
     }
 
     /// The CA that has signed the certificates of all servers.
@@ -367,7 +449,8 @@ impl Drop for Server {
     }
 }
 
-/// An application that connects and writes in a loop, and records when each write was sent and acknowledged.
+/// An application that connects and writes in a loop, and records when each write was sent and
+/// acknowledged.
 pub struct Writer {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
@@ -389,8 +472,12 @@ impl Writer {
             let mut n = 0;
             while !stopped.load(Ordering::Relaxed) {
                 let mut contact = Contact::new(Duration::from_secs(20));
-                let login =
-                    Login { address: &address, user: "shop", password: Some(&password), tls: Some(&trust) };
+                let login = Login {
+                    address: &address,
+                    user: "shop",
+                    password: Some(&password),
+                    tls: Some(&trust),
+                };
                 let session = async {
                     let mut session = Session::open(&mut contact, &net, &login).await?;
                     for _ in 0..20 {
@@ -399,7 +486,11 @@ impl Writer {
                         let sent = now();
                         let insert = format!("INSERT INTO shop.orders (note) VALUES ('{note}')");
                         session.query(&contact, &insert).await?;
-                        writes.push(Write { sent, acknowledged: now(), note });
+                        writes.push(Write {
+                            sent,
+                            acknowledged: now(),
+                            note,
+                        });
                         count.store(writes.len(), Ordering::Relaxed);
                         if stopped.load(Ordering::Relaxed) {
                             break;
@@ -414,7 +505,11 @@ impl Writer {
             }
             writes
         });
-        Self { stop, acknowledged, task }
+        Self {
+            stop,
+            acknowledged,
+            task,
+        }
     }
 
     /// Waits until this number of writes was acknowledged.

@@ -1,5 +1,5 @@
-//! With `POINTSMAN_TEST_NEWEST`, the tests run the newest versions of the clustered systems instead of their usual
-//! ones. `tests/install-tools-long.sh` fetches them.
+//! With `POINTSMAN_TEST_NEWEST`, the tests run the newest versions of the clustered systems instead
+//! of their usual ones. `tests/install-tools-long.sh` fetches them.
 
 use std::path::{Path, PathBuf};
 
@@ -23,14 +23,19 @@ pub fn program(name: &str) -> Option<PathBuf> {
     }
     // The links are made even if a download fails, so that no test silently runs the usual version.
     let path = file("bin").join(name);
-    path.symlink_metadata().is_ok().then(|| file(&format!("bin/{name}")))
+    path.symlink_metadata()
+        .is_ok()
+        .then(|| file(&format!("bin/{name}")))
 }
 
 /// A file among the newest versions.
 pub fn file(relative: &str) -> PathBuf {
     let path = Path::new(DIRECTORY).join(relative);
     if !path.exists() {
-        lacks(&format!("{} (run tests/install-tools-long.sh)", path.display()));
+        lacks(&format!(
+            "{} (run tests/install-tools-long.sh)",
+            path.display()
+        ));
     }
     path
 }

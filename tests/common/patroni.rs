@@ -1,5 +1,5 @@
-//! PostgreSQL under Patroni, from Debian's packages: one cluster over all hosts with an etcd member on each, or a
-//! cluster of its own in each region.
+//! PostgreSQL under Patroni, from Debian's packages: one cluster over all hosts with an etcd member
+//! on each, or a cluster of its own in each region.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,8 +32,16 @@ pub struct Timing {
 
 impl Timing {
     /// Patroni's defaults.
-    pub const DEFAULT: Self = Self { ttl: 30, loop_wait: 10, retry_timeout: 10 };
-    const SHORT: Self = Self { ttl: 20, loop_wait: 2, retry_timeout: 4 };
+    pub const DEFAULT: Self = Self {
+        ttl: 30,
+        loop_wait: 10,
+        retry_timeout: 10,
+    };
+    const SHORT: Self = Self {
+        ttl: 20,
+        loop_wait: 2,
+        retry_timeout: 4,
+    };
 }
 
 impl Patroni {
@@ -51,11 +59,21 @@ impl Patroni {
     }
 
     fn file(&self, net: &Net, host: usize, own: &Path) -> String {
-        let stores = (0..self.hosts).map(|host| net.address(host).to_string()).collect();
+        let stores = (0..self.hosts)
+            .map(|host| net.address(host).to_string())
+            .collect();
         let address = net.address(host).to_string();
         let name = format!("n{host}");
         let timing = self.timing;
-        Member { name, address, stores, rest: &self.rest, follows: None, timing }.file(own)
+        Member {
+            name,
+            address,
+            stores,
+            rest: &self.rest,
+            follows: None,
+            timing,
+        }
+        .file(own)
     }
 }
 
@@ -74,13 +92,29 @@ struct Member<'a> {
 
 impl Member<'_> {
     fn file(&self, own: &Path) -> String {
-        let Self { name, address, rest, timing: Timing { ttl, loop_wait, retry_timeout }, .. } = self;
+        let Self {
+            name,
+            address,
+            rest,
+            timing:
+                Timing {
+                    ttl,
+                    loop_wait,
+                    retry_timeout,
+                },
+            ..
+        } = self;
         let own = own.display();
         let programs = postgres_programs();
-        let stores: Vec<_> = self.stores.iter().map(|store| format!("\"{store}:2379\"")).collect();
+        let stores: Vec<_> = self
+            .stores
+            .iter()
+            .map(|store| format!("\"{store}:2379\""))
+            .collect();
         let follows = self.follows.map_or_else(String::new, |host| {
             format!(
-                "    standby_cluster: {{host: {host}, port: 5432, create_replica_methods: [basebackup]}}\n"
+                "    standby_cluster: {{host: {host}, port: 5432, create_replica_methods: \
+                 [basebackup]}}\n"
             )
         });
         format!(
@@ -114,16 +148,31 @@ postgresql:
     }
 }
 
-/// PostgreSQL starts a session of its own, so that killing a process group misses it. It dies with a PID namespace
-/// instead, whose first process must still get the signal of its parent's death after it has changed its user.
+/// PostgreSQL starts a session of its own, so that killing a process group misses it. It dies with
+/// a PID namespace instead, whose first process must still get the signal of its parent's death
+/// after it has changed its user.
 fn unshared(unshare: &mut Command, patroni: &Path, own: &Path) {
     // With `--ipc`, the shared memory of a killed server is freed.
-    unshare.args(["--ipc", "--pid", "--fork", "--kill-child=KILL", "--mount-proc", "setpriv"]);
-    unshare.args([&format!("--reuid={USER}"), "--clear-groups", "--pdeathsig=KILL"]).arg(patroni);
+    unshare.args([
+        "--ipc",
+        "--pid",
+        "--fork",
+        "--kill-child=KILL",
+        "--mount-proc",
+        "setpriv",
+    ]);
+    unshare
+        .args([
+            &format!("--reuid={USER}"),
+            "--clear-groups",
+            "--pdeathsig=KILL",
+        ])
+        .arg(patroni);
     unshare.arg(own.join("patroni.yml"));
 }
 
-/// A region with a Patroni cluster of its own, on loopback addresses of its own: two servers and their store.
+/// A region with a Patroni cluster of its own, on loopback addresses of its own: two servers and
+/// their store.
 pub struct Region {
     pub addresses: [String; 2],
     programs: [Option<Program>; 2],
@@ -133,16 +182,26 @@ pub struct Region {
 }
 
 impl Region {
-    /// Starts the region's cluster, which follows another server if one is given, and waits for its leader. `None`:
-    /// a program is not installed.
+    /// Starts the region's cluster, which follows another server if one is given, and waits for its
+    /// leader. `None`: a program is not installed.
     pub fn start(name: &str, follows: Option<&str>) -> Self {
-        let Patroni { etcd, patroni, timing, .. } = Patroni::find(2);
+        let Patroni {
+            etcd,
+            patroni,
+            timing,
+            ..
+        } = Patroni::find(2);
         // The number of a reserved port is unique among the running tests.
         let [high, low] = ports::free().to_be_bytes();
         let addresses = [1, 2].map(|host| format!("127.{high}.{low}.{host}"));
         let scratch = Scratch::new(&format!("patroni-{name}"));
-        let mut region =
-            Self { addresses, programs: [None, None], etcd: None, binaries: (etcd, patroni), scratch };
+        let mut region = Self {
+            addresses,
+            programs: [None, None],
+            etcd: None,
+            binaries: (etcd, patroni),
+            scratch,
+        };
         super::postgres::give_away(region.scratch.path());
         region.start_store();
         for (n, address) in region.addresses.iter().enumerate() {
@@ -179,11 +238,32 @@ impl Region {
         etcd.env_remove("ETCDCTL_API")
             .args(["--name", "e", "--data-dir"])
             .arg(self.scratch.path().join("etcd"));
-        etcd.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
-        etcd.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-        etcd.args(["--initial-cluster", &format!("e={peer}"), "--logger", "zap", "--log-level", "warn"]);
+        etcd.args([
+            "--listen-client-urls",
+            &client,
+            "--advertise-client-urls",
+            &client,
+        ]);
+        etcd.args([
+            "--listen-peer-urls",
+            &peer,
+            "--initial-advertise-peer-urls",
+            &peer,
+        ]);
+        etcd.args([
+            "--initial-cluster",
+            &format!("e={peer}"),
+            "--logger",
+            "zap",
+            "--log-level",
+            "warn",
+        ]);
         etcd.arg("--unsafe-no-fsync");
-        self.etcd = Some(Program::start(&mut etcd, "etcd", &self.scratch.path().join("etcd.log")));
+        self.etcd = Some(Program::start(
+            &mut etcd,
+            "etcd",
+            &self.scratch.path().join("etcd.log"),
+        ));
     }
 
     /// Kills the store, without which no server can be the leader.
@@ -198,7 +278,9 @@ impl Region {
 
     /// The first process of a member's namespace, once it runs.
     pub fn first_process(&self, n: usize) -> Option<i32> {
-        super::postgres::children(self.programs[n].as_ref()?.pid()).first().copied()
+        super::postgres::children(self.programs[n].as_ref()?.pid())
+            .first()
+            .copied()
     }
 
     /// Kills a member with all processes of its namespace.
@@ -208,7 +290,11 @@ impl Region {
 
     pub fn start_member(&mut self, n: usize) {
         let mut patroni = Command::new("unshare");
-        unshared(&mut patroni, &self.binaries.1, &self.scratch.path().join(format!("n{n}")));
+        unshared(
+            &mut patroni,
+            &self.binaries.1,
+            &self.scratch.path().join(format!("n{n}")),
+        );
         let log = self.scratch.path().join(format!("patroni-{n}.log"));
         self.programs[n] = Some(Program::start(&mut patroni, "patroni", &log));
     }
@@ -216,14 +302,22 @@ impl Region {
     /// Kills the server that leads, with its Patroni.
     pub fn kill_leader(&mut self) {
         let leader = self.leader().expect("there is a leader");
-        let n = self.addresses.iter().position(|address| *address == leader).unwrap();
+        let n = self
+            .addresses
+            .iter()
+            .position(|address| *address == leader)
+            .unwrap();
         self.programs[n] = None;
     }
 
     /// Stops all processes of the member that leads. Its kernel still accepts connections.
     pub fn freeze_leader(&self) {
         let leader = self.leader().expect("there is a leader");
-        let n = self.addresses.iter().position(|address| *address == leader).unwrap();
+        let n = self
+            .addresses
+            .iter()
+            .position(|address| *address == leader)
+            .unwrap();
         let first = self.first_process(n).unwrap().to_string();
         assert!(
             Command::new("pkill")
@@ -241,27 +335,44 @@ impl Region {
 
     /// Address of the server that leads the region.
     pub fn leader(&self) -> Option<String> {
-        self.addresses.iter().find(|address| self.says(address, "/leader") == Some(200)).cloned()
+        self.addresses
+            .iter()
+            .find(|address| self.says(address, "/leader") == Some(200))
+            .cloned()
     }
 
     pub fn wait_for_leader(&self) -> String {
         let mut leader = None;
-        until("the region to have a leader", Duration::from_secs(60), || {
-            leader = self.leader();
-            leader.is_some()
-        });
+        until(
+            "the region to have a leader",
+            Duration::from_secs(60),
+            || {
+                leader = self.leader();
+                leader.is_some()
+            },
+        );
         leader.unwrap()
     }
 
     /// Waits until the second server streams from the leader, and Patroni knows that it runs.
     pub fn wait_for_standby(&self) {
         until("the standby to stream", Duration::from_secs(60), || {
-            let listed =
-                http::request(&format!("{}:8008", self.wait_for_leader()), "GET", "/cluster", "", "");
+            let listed = http::request(
+                &format!("{}:8008", self.wait_for_leader()),
+                "GET",
+                "/cluster",
+                "",
+                "",
+            );
             // Patroni 3.0 lists a standby as `running`, and later versions as `streaming`.
-            let count = |members: &str, state: &str| members.matches(&format!("\"{state}\"")).count();
-            listed.is_some_and(|(_, members)| count(&members, "running") + count(&members, "streaming") == 2)
-                && self.try_sql("SELECT state FROM pg_stat_replication").as_deref() == Ok("streaming")
+            let count =
+                |members: &str, state: &str| members.matches(&format!("\"{state}\"")).count();
+            listed.is_some_and(|(_, members)| {
+                count(&members, "running") + count(&members, "streaming") == 2
+            }) && self
+                .try_sql("SELECT state FROM pg_stat_replication")
+                .as_deref()
+                == Ok("streaming")
         });
     }
 
@@ -271,7 +382,13 @@ impl Region {
     }
 
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
-        super::postgres::query(&format!("host={} user=postgres dbname=postgres", self.wait_for_leader()), sql)
+        super::postgres::query(
+            &format!(
+                "host={} user=postgres dbname=postgres",
+                self.wait_for_leader()
+            ),
+            sql,
+        )
     }
 
     /// Runs a command of `patronictl`, which is given as it would be typed.
@@ -280,14 +397,23 @@ impl Region {
         assert_eq!(words[0], "patronictl", "{command}");
         let file = self.scratch.path().join("n0/patroni.yml");
         let mut ctl = Command::new("patronictl");
-        let output = ctl.arg("-c").arg(file).args(&words[1..]).arg("--force").output().unwrap();
+        let output = ctl
+            .arg("-c")
+            .arg(file)
+            .args(&words[1..])
+            .arg("--force")
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
     /// The servers, as the configuration names them.
     pub fn targets(&self) -> impl Iterator<Item = DatabaseTarget> {
         self.addresses.iter().map(|host| DatabaseTarget {
-            address: HostPort { host: host.clone(), port: 5432 },
+            address: HostPort {
+                host: host.clone(),
+                port: 5432,
+            },
             user: "pointsman".to_owned(),
             database: "postgres".to_owned(),
             tls: PostgresTls::Disable,
@@ -299,8 +425,10 @@ impl Region {
 pub fn primary(net: &Net, hosts: usize) -> Option<usize> {
     (0..hosts).find(|host| {
         let place = format!("{}:8008", net.address(*host));
-        let (_, output) =
-            net.host(*host).run(|| http::request(&place, "GET", "/patroni", "", "")).unwrap_or_default();
+        let (_, output) = net
+            .host(*host)
+            .run(|| http::request(&place, "GET", "/patroni", "", ""))
+            .unwrap_or_default();
         let has_role = |role: &str| output.contains(&format!("\"role\": \"{role}\""));
         (has_role("master") || has_role("primary")) && output.contains("\"state\": \"running\"")
     })
@@ -312,20 +440,48 @@ impl System for Patroni {
         if !own.exists() {
             std::fs::create_dir(&own).unwrap();
             std::fs::write(own.join("patroni.yml"), self.file(net, host, &own)).unwrap();
-            let given = Command::new("chown").args(["-R", USER]).arg(&own).status().unwrap();
+            let given = Command::new("chown")
+                .args(["-R", USER])
+                .arg(&own)
+                .status()
+                .unwrap();
             assert!(given.success());
         }
         let url = |host: usize, port: u16| format!("http://{}:{port}", net.address(host));
-        let cluster: Vec<_> = (0..self.hosts).map(|host| format!("e{host}={}", url(host, 2380))).collect();
+        let cluster: Vec<_> = (0..self.hosts)
+            .map(|host| format!("e{host}={}", url(host, 2380)))
+            .collect();
         let client = url(host, 2379);
         let peer = url(host, 2380);
         let mut etcd = net.on(host, self.etcd.to_str().unwrap());
-        etcd.env_remove("ETCDCTL_API").args(["--name", &format!("e{host}"), "--data-dir"]);
+        etcd.env_remove("ETCDCTL_API")
+            .args(["--name", &format!("e{host}"), "--data-dir"]);
         etcd.arg(directory.join(format!("e{host}")));
-        etcd.args(["--listen-client-urls", &client, "--advertise-client-urls", &client]);
-        etcd.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-        etcd.args(["--initial-cluster", &cluster.join(","), "--initial-cluster-token", "shop"]);
-        etcd.args(["--logger", "zap", "--log-level", "warn", "--unsafe-no-fsync"]);
+        etcd.args([
+            "--listen-client-urls",
+            &client,
+            "--advertise-client-urls",
+            &client,
+        ]);
+        etcd.args([
+            "--listen-peer-urls",
+            &peer,
+            "--initial-advertise-peer-urls",
+            &peer,
+        ]);
+        etcd.args([
+            "--initial-cluster",
+            &cluster.join(","),
+            "--initial-cluster-token",
+            "shop",
+        ]);
+        etcd.args([
+            "--logger",
+            "zap",
+            "--log-level",
+            "warn",
+            "--unsafe-no-fsync",
+        ]);
         let mut patroni = net.on(host, "unshare");
         unshared(&mut patroni, &self.patroni, &own);
         let log = |name: &str| directory.join(format!("{name}-{host}.log"));

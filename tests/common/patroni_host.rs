@@ -1,4 +1,5 @@
-//! An agent on the host of a Patroni member. It runs in the member's PID namespace, and dies with it.
+//! An agent on the host of a Patroni member. It runs in the member's PID namespace, and dies with
+//! it.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -26,17 +27,33 @@ impl PatroniHost {
             fs::create_dir(path).unwrap();
             give_away(path);
         }
-        let mut host = Self { directory, member, port: ports::free(), agent: None };
-        for name in ["pg_ctl", "psql", "pg_rewind", "pg_basebackup", "pg_receivewal"] {
+        let mut host = Self {
+            directory,
+            member,
+            port: ports::free(),
+            agent: None,
+        };
+        for name in [
+            "pg_ctl",
+            "psql",
+            "pg_rewind",
+            "pg_basebackup",
+            "pg_receivewal",
+        ] {
             host.write(name, &WRAPPER.replace("PROGRAMS", postgres_programs()));
         }
         let file = format!(
-            "cluster: db\nserver: {}:5432\nwork: work\npostgres: {{data: {:?}, programs: {:?}, login: user=repl}}\n",
+            "cluster: db\nserver: {}:5432\nwork: work\n\
+             postgres: {{data: {:?}, programs: {:?}, login: user=repl}}\n",
             region.addresses[member],
             region.directory(member).join("data"),
             host.directory
         );
-        for (name, text) in [("database.yaml", file.as_str()), ("token", "secret\n"), ("kills", "")] {
+        for (name, text) in [
+            ("database.yaml", file.as_str()),
+            ("token", "secret\n"),
+            ("kills", ""),
+        ] {
             host.write(name, text);
         }
         host.keep_running(region);
@@ -66,13 +83,17 @@ impl PatroniHost {
         let owner = fs::metadata(&self.directory).unwrap();
         // By then the namespace has its own `/proc`.
         until("the member's namespace", Duration::from_secs(30), || {
-            let name =
-                region.first_process(self.member).map(|pid| fs::read_to_string(format!("/proc/{pid}/comm")));
+            let name = region
+                .first_process(self.member)
+                .map(|pid| fs::read_to_string(format!("/proc/{pid}/comm")));
             name.is_some_and(|name| name.is_ok_and(|name| name.trim() != "unshare"))
         });
         let mut agent = Command::new("nsenter");
         agent
-            .arg(format!("--target={}", region.first_process(self.member).unwrap()))
+            .arg(format!(
+                "--target={}",
+                region.first_process(self.member).unwrap()
+            ))
             .args(["--pid", "--mount"]);
         // Patroni has kept the group of the test.
         agent.args([
@@ -80,9 +101,20 @@ impl PatroniHost {
             format!("--setgid={}", rustix::process::getegid().as_raw()),
         ]);
         // The server's user may not be allowed into the directory of the build.
-        agent.stdin(File::open(tested()).unwrap()).arg("/proc/self/fd/0");
-        agent.args(["agent", "run", "--listen", &format!("127.0.0.1:{}", self.port)]);
-        for (flag, name) in [("--token", "token"), ("--state", "state"), ("--database", "database.yaml")] {
+        agent
+            .stdin(File::open(tested()).unwrap())
+            .arg("/proc/self/fd/0");
+        agent.args([
+            "agent",
+            "run",
+            "--listen",
+            &format!("127.0.0.1:{}", self.port),
+        ]);
+        for (flag, name) in [
+            ("--token", "token"),
+            ("--state", "state"),
+            ("--database", "database.yaml"),
+        ] {
             agent.arg(flag).arg(self.directory.join(name));
         }
         self.agent = Some(start_agent(
@@ -95,12 +127,17 @@ impl PatroniHost {
     /// The agent's entry in the daemon's configuration.
     pub fn entry(&self) -> String {
         let token = self.directory.join("token");
-        format!("{{url: \"http://127.0.0.1:{}\", token: {{file: {token:?}}}}}", self.port)
+        format!(
+            "{{url: \"http://127.0.0.1:{}\", token: {{file: {token:?}}}}}",
+            self.port
+        )
     }
 
     /// The directories in the agent's work directory.
     pub fn kept(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.directory.join("work")).unwrap().map(|entry| entry.unwrap().path());
+        let entries = fs::read_dir(self.directory.join("work"))
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
         entries.filter(|path| path.is_dir()).collect()
     }
 
@@ -108,7 +145,12 @@ impl PatroniHost {
     pub fn read_saved(&self, saved: &Path, sql: &str) -> String {
         let control = |arguments: &[&str]| {
             let mut control = command(&Path::new(postgres_programs()).join("pg_ctl"));
-            control.arg("-D").arg(saved).arg("-l").arg(self.directory.join("saved.log")).args(arguments);
+            control
+                .arg("-D")
+                .arg(saved)
+                .arg("-l")
+                .arg(self.directory.join("saved.log"))
+                .args(arguments);
             control.stdout(Stdio::null()).status().unwrap().success()
         };
         let port = ports::free();
@@ -116,13 +158,20 @@ impl PatroniHost {
             "-p {port} -h 127.0.0.1 -c hba_file={0}/pg_hba.conf -c ident_file={0}/pg_ident.conf",
             saved.display()
         );
-        assert!(control(&["start", "-o", &options]), "{:?}", self.read("saved.log"));
+        assert!(
+            control(&["start", "-o", &options]),
+            "{:?}",
+            self.read("saved.log")
+        );
         let ask = |sql| query(&format!("host=127.0.0.1 port={port} user=postgres"), sql);
         // The server accepts connections before it has replayed all of its log.
-        let has_replayed = "SELECT wait_event ~ '^Recovery(RetrieveRetry|Wal)' FROM pg_stat_activity WHERE backend_type = 'startup'";
-        until("the saved server to replay", Duration::from_secs(30), || {
-            ask(has_replayed).as_deref() == Ok("t")
-        });
+        let has_replayed = "SELECT wait_event ~ '^Recovery(RetrieveRetry|Wal)' FROM \
+                            pg_stat_activity WHERE backend_type = 'startup'";
+        until(
+            "the saved server to replay",
+            Duration::from_secs(30),
+            || ask(has_replayed).as_deref() == Ok("t"),
+        );
         let rows = ask(sql);
         assert!(control(&["stop"]));
         rows.unwrap()

@@ -1,6 +1,8 @@
-//! The fixture for clients that follow a PostgreSQL writer by its DNS name: directly, or through PgBouncer with its agent.
+//! The fixture for clients that follow a PostgreSQL writer by its DNS name: directly, or through
+//! PgBouncer with its agent.
 //!
-//! PgBouncer asks name servers only on port 53, so the calling thread moves into a network namespace.
+//! PgBouncer asks name servers only on port 53, so the calling thread moves into a network
+//! namespace.
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -22,7 +24,8 @@ const AGENT: &str = "127.0.0.1:8054";
 pub const POOLED: &str = "host=127.0.0.1 port=6432 user=app password=apples dbname=shop";
 pub const INSERT: &str = "INSERT INTO orders (note) VALUES ('order')";
 
-/// A [`Replicated`] whose service has the default TTL and the real addresses of its servers, which share a port number.
+/// A [`Replicated`] whose service has the default TTL and the real addresses of its servers, which
+/// share a port number.
 pub struct Followed {
     pub site: Replicated,
     pub fra: Postgres,
@@ -55,8 +58,19 @@ services:
 {}",
             setup.more
         );
-        let site = Replicated::postgres(&[&fra, &ams], Setup { more: &more, ..setup });
-        Self { site, fra, ams, _net: net }
+        let site = Replicated::postgres(
+            &[&fra, &ams],
+            Setup {
+                more: &more,
+                ..setup
+            },
+        );
+        Self {
+            site,
+            fra,
+            ams,
+            _net: net,
+        }
     }
 }
 
@@ -79,9 +93,16 @@ impl Bouncer {
         let at = scratch.path();
         let sockets = at.join("run");
         std::fs::create_dir(&sockets).unwrap();
-        std::fs::set_permissions(&sockets, std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
+        std::fs::set_permissions(
+            &sockets,
+            std::os::unix::fs::PermissionsExt::from_mode(0o777),
+        )
+        .unwrap();
         let replacements = [
-            ("port=5432 dbname=shop", format!("port={} dbname=postgres", followed.fra.port)),
+            (
+                "port=5432 dbname=shop",
+                format!("port={} dbname=postgres", followed.fra.port),
+            ),
             ("/etc/pgbouncer", at.display().to_string()),
         ];
         for (name, text) in [
@@ -92,31 +113,52 @@ impl Bouncer {
             ),
             (
                 "agent.yaml",
-                &recipe("pgbouncer-agent.yaml", &[("pause_max: 10s", format!("pause_max: {pause_max}"))]),
+                &recipe(
+                    "pgbouncer-agent.yaml",
+                    &[("pause_max: 10s", format!("pause_max: {pause_max}"))],
+                ),
             ),
-            ("userlist.txt", "\"pointsman\" \"points\"\n\"app\" \"apples\"\n"),
+            (
+                "userlist.txt",
+                "\"pointsman\" \"points\"\n\"app\" \"apples\"\n",
+            ),
             ("resolv.conf", "nameserver 127.0.0.1\n"),
             ("pgbouncer.password", "points\n"),
         ] {
             std::fs::write(at.join(name), text).unwrap();
         }
-        let program =
-            Program::start(command(&program).arg(at.join("pgbouncer.ini")), "pgbouncer", &at.join("log"));
-        until("PgBouncer to listen", PATIENCE, || TcpStream::connect("127.0.0.1:6432").is_ok());
+        let program = Program::start(
+            command(&program).arg(at.join("pgbouncer.ini")),
+            "pgbouncer",
+            &at.join("log"),
+        );
+        until("PgBouncer to listen", PATIENCE, || {
+            TcpStream::connect("127.0.0.1:6432").is_ok()
+        });
         query(POOLED, "SELECT 1").unwrap();
-        Self { agent: agent(at), program, scratch }
+        Self {
+            agent: agent(at),
+            program,
+            scratch,
+        }
     }
 
     /// Starts a second PgBouncer on the same port, which needs `so_reuseport`.
     pub fn twin(&self) -> Program {
         let at = self.scratch.path();
         let program = find("pgbouncer", "pgbouncer", &["/usr/sbin"]);
-        let settings = std::fs::read_to_string(at.join("pgbouncer.ini")).unwrap() + "unix_socket_dir =\n";
+        let settings =
+            std::fs::read_to_string(at.join("pgbouncer.ini")).unwrap() + "unix_socket_dir =\n";
         std::fs::write(at.join("twin.ini"), settings).unwrap();
-        let twin =
-            Program::start(command(&program).arg(at.join("twin.ini")), "pgbouncer", &at.join("twin.log"));
+        let twin = Program::start(
+            command(&program).arg(at.join("twin.ini")),
+            "pgbouncer",
+            &at.join("twin.log"),
+        );
         until("the twin to listen", PATIENCE, || {
-            std::fs::read_to_string(at.join("twin.log")).unwrap().contains("process up")
+            std::fs::read_to_string(at.join("twin.log"))
+                .unwrap()
+                .contains("process up")
         });
         twin
     }
@@ -127,7 +169,9 @@ impl Bouncer {
         let socket = self.scratch.path().join("run/.s.PGSQL.6432");
         std::fs::write(
             &file,
-            std::fs::read_to_string(&file).unwrap().replace("127.0.0.1:6432", socket.to_str().unwrap()),
+            std::fs::read_to_string(&file)
+                .unwrap()
+                .replace("127.0.0.1:6432", socket.to_str().unwrap()),
         )
         .unwrap();
         self.end_agent(Signal::TERM);
@@ -149,18 +193,29 @@ impl Bouncer {
 
     /// Sends a request to the agent, as a promotion does.
     pub fn ask_agent(&self, path: &str, body: &Value) -> Value {
-        let answer =
-            super::http::request(AGENT, "POST", path, "authorization: Bearer points\r\n", &body.to_string());
+        let answer = super::http::request(
+            AGENT,
+            "POST",
+            path,
+            "authorization: Bearer points\r\n",
+            &body.to_string(),
+        );
         serde_json::from_str(&answer.unwrap().1).unwrap()
     }
 
     pub fn console(&self, command: &str) -> String {
-        query("host=127.0.0.1 port=6432 user=pointsman password=points dbname=pgbouncer", command).unwrap()
+        query(
+            "host=127.0.0.1 port=6432 user=pointsman password=points dbname=pgbouncer",
+            command,
+        )
+        .unwrap()
     }
 
     pub fn is_paused(&self) -> bool {
         // The last columns are `paused` and `disabled`.
-        self.console("SHOW DATABASES").lines().any(|row| row.starts_with("shop|") && row.ends_with("|1|0"))
+        self.console("SHOW DATABASES")
+            .lines()
+            .any(|row| row.starts_with("shop|") && row.ends_with("|1|0"))
     }
 
     /// The agent's log lines with this event.
@@ -179,7 +234,11 @@ impl Bouncer {
             self.events("pooler.resumed").len() >= causes.len()
         });
         assert_eq!(
-            Vec::from_iter(self.events("pooler.resumed").iter().map(|it| it["cause"].clone())),
+            Vec::from_iter(
+                self.events("pooler.resumed")
+                    .iter()
+                    .map(|it| it["cause"].clone())
+            ),
             causes
         );
         assert!(!self.is_paused());
@@ -188,7 +247,20 @@ impl Bouncer {
 
 fn agent(directory: &Path) -> Program {
     let mut agent = binary();
-    agent.current_dir(directory).args(["agent", "run", "--listen", AGENT, "--token", "pgbouncer.password"]);
-    agent.args(["--state", "state", "--log", "json", "--pgbouncer"]).arg(directory.join("agent.yaml"));
-    start_agent(&mut agent, AGENT.parse::<SocketAddr>().unwrap(), &directory.join("agent.log"))
+    agent.current_dir(directory).args([
+        "agent",
+        "run",
+        "--listen",
+        AGENT,
+        "--token",
+        "pgbouncer.password",
+    ]);
+    agent
+        .args(["--state", "state", "--log", "json", "--pgbouncer"])
+        .arg(directory.join("agent.yaml"));
+    start_agent(
+        &mut agent,
+        AGENT.parse::<SocketAddr>().unwrap(),
+        &directory.join("agent.log"),
+    )
 }

@@ -1,8 +1,8 @@
 //! Real PostgreSQL servers: a primary, and standbys that stream from it.
 //!
-//! Roles in every cluster: `postgres` (superuser, no password, for the tests themselves), `repl` (replication),
-//! `pointsman` (password `points`, exactly the privileges that the manual asks for), `app` (password `apples`, owns
-//! table `orders`), `web` (no password).
+//! Roles in every cluster: `postgres` (superuser, no password, for the tests themselves), `repl`
+//! (replication), `pointsman` (password `points`, exactly the privileges that the manual asks for),
+//! `app` (password `apples`, owns table `orders`), `web` (no password).
 
 use std::os::unix::fs::chown;
 use std::os::unix::process::CommandExt;
@@ -18,12 +18,18 @@ use rustix::process::Signal;
 use tokio_postgres::{NoTls, SimpleQueryMessage};
 
 use super::net::Host;
-use super::{PATIENCE, Program, Scratch, copy_directory, find, now, ports, shared, until, until_async};
+use super::{
+    PATIENCE, Program, Scratch, copy_directory, find, now, ports, shared, until, until_async,
+};
 
-const DEBIAN: &[&str] =
-    &["/usr/lib/postgresql/17/bin", "/usr/lib/postgresql/16/bin", "/usr/lib/postgresql/15/bin"];
+const DEBIAN: &[&str] = &[
+    "/usr/lib/postgresql/17/bin",
+    "/usr/lib/postgresql/16/bin",
+    "/usr/lib/postgresql/15/bin",
+];
 
-/// The roles and the table of an application, and the role that the daemon uses. `rewind` is a role of Patroni.
+/// The roles and the table of an application, and the role that the daemon uses. `rewind` is a role
+/// of Patroni.
 pub const ROLES: &str = "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD 'points';
      GRANT pg_monitor, pg_signal_backend TO pointsman;
      GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO pointsman;
@@ -41,8 +47,9 @@ pub const ROLES: &str = "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD 'points
        LOOP EXECUTE format('GRANT %I TO pointsman WITH ADMIN OPTION, INHERIT FALSE, SET FALSE', name); END LOOP;
      END $$";
 
-/// The same passwords, hashed with one round of SCRAM instead of 4,096. Every probe logs in, and the rounds would cost as
-/// much as the rest of the probe. Tests that set a password get the usual hash.
+/// The same passwords, hashed with one round of SCRAM instead of 4,096. Every probe logs in, and
+/// the rounds would cost as much as the rest of the probe. Tests that set a password get the usual
+/// hash.
 const CHEAP_PASSWORDS: &str = "
     ALTER ROLE pointsman PASSWORD 'SCRAM-SHA-256$1:cG9pbnRzbWFu$\
         5pOgz4L4Kf9e8gnY0babIaOEUR+5d2vl/O18EhRtaRs=:raGs3JeszNmlBm5Oh37m56+uYHeOq6hdHcIXVgfOHvk=';
@@ -60,7 +67,8 @@ pub struct Postgres {
     binaries: PathBuf,
 }
 
-/// Makes `data` a copy of a directory that all tests share, because `initdb` takes longer than most tests.
+/// Makes `data` a copy of a directory that all tests share, because `initdb` takes longer than most
+/// tests.
 fn copy_shared(binaries: &Path, data: &Path) {
     let recipe = include_str!("postgres.rs");
     let model = shared::directory("postgres", &binaries.join("initdb"), recipe, |model| {
@@ -76,7 +84,16 @@ fn initialize(binaries: &Path, destination: &Path) {
     give_away(scratch.path());
     let data = scratch.path().join("data");
     let mut initdb = command(&binaries.join("initdb"));
-    initdb.arg("-D").arg(&data).args(["-U", "postgres", "-A", "trust", "-N", "--locale=C", "-E", "UTF8"]);
+    initdb.arg("-D").arg(&data).args([
+        "-U",
+        "postgres",
+        "-A",
+        "trust",
+        "-N",
+        "--locale=C",
+        "-E",
+        "UTF8",
+    ]);
     // Every server gets a copy of all files, so they are few and small.
     initdb.arg("--wal-segsize=1");
     run(&mut initdb, &scratch.path().join("initdb.log"));
@@ -148,14 +165,27 @@ impl Postgres {
 
     fn create(fill: fn(&Path, &Path), name: &str, settings: &[&str], host: Host) -> Self {
         let binaries = find("initdb", "postgresql", DEBIAN);
-        let binaries = binaries.canonicalize().unwrap().parent().unwrap().to_owned();
+        let binaries = binaries
+            .canonicalize()
+            .unwrap()
+            .parent()
+            .unwrap()
+            .to_owned();
         let scratch = Arc::new(Scratch::new("postgres"));
         give_away(scratch.path());
         let data = scratch.path().join(name);
         fill(&binaries, &data);
         let port = ports::free();
         let name = name.to_owned();
-        let mut primary = Self { port, host, name, data, scratch, program: None, binaries };
+        let mut primary = Self {
+            port,
+            host,
+            name,
+            data,
+            scratch,
+            program: None,
+            binaries,
+        };
         primary.configure(settings);
         primary.start();
         primary
@@ -166,9 +196,12 @@ impl Postgres {
         let address = &self.host.address;
         let mut lines = format!(
             "port = {port}\nlisten_addresses = '{address}'\nunix_socket_directories = ''\n\
-             fsync = off\njit = off\nmax_connections = 40\nshared_buffers = 16MB\nwal_level = replica\nwal_log_hints = on\n\
-             hot_standby = on\nmax_wal_senders = 8\nwal_keep_size = 256MB\nmax_prepared_transactions = 4\n\
-             dynamic_shared_memory_type = mmap\nwal_retrieve_retry_interval = 200ms\nlog_line_prefix = '%m [%p] %u %a '\n",
+             fsync = off\njit = off\nmax_connections = 40\nshared_buffers = 16MB\n\
+             wal_level = replica\nwal_log_hints = on\n\
+             hot_standby = on\nmax_wal_senders = 8\nwal_keep_size = 256MB\n\
+             max_prepared_transactions = 4\n\
+             dynamic_shared_memory_type = mmap\nwal_retrieve_retry_interval = 200ms\n\
+             log_line_prefix = '%m [%p] %u %a '\n",
         );
         for setting in settings {
             lines.push_str(setting);
@@ -206,8 +239,13 @@ impl Postgres {
             .arg(&self.data)
             .args(["-X", "stream", "-c", "fast", "-R", "--no-sync"])
             .arg("-d")
-            .arg(format!("{} user=repl application_name={}", primary.place(), self.name));
-        self.host.run(|| run(&mut copy, &self.scratch.path().join("basebackup.log")));
+            .arg(format!(
+                "{} user=repl application_name={}",
+                primary.place(),
+                self.name
+            ));
+        self.host
+            .run(|| run(&mut copy, &self.scratch.path().join("basebackup.log")));
         self.configure(&[]);
     }
 
@@ -221,11 +259,17 @@ impl Postgres {
             .arg(&self.data)
             .args(["-R", "--no-sync", "--source-server"])
             .arg(primary.superuser());
-        self.host.run(|| run(&mut rewind, &self.scratch.path().join("rewind.log")));
-        // The server may need more WAL before it accepts connections, and the superuser is not allowed to stream it.
+        self.host
+            .run(|| run(&mut rewind, &self.scratch.path().join("rewind.log")));
+        // The server may need more WAL before it accepts connections, and the superuser is not
+        // allowed to stream it.
         let source = format!("primary_conninfo = '{} user=repl'\n", primary.place());
         let settings = self.data.join("postgresql.auto.conf");
-        std::fs::write(&settings, std::fs::read_to_string(&settings).unwrap() + &source).unwrap();
+        std::fs::write(
+            &settings,
+            std::fs::read_to_string(&settings).unwrap() + &source,
+        )
+        .unwrap();
         self.configure(&[]);
     }
 
@@ -237,29 +281,49 @@ impl Postgres {
         std::fs::write(path, control).unwrap();
         // This repairs the file's checksum, and begins a log that has the new identifier.
         let mut reset = command(&self.binaries.join("pg_resetwal"));
-        run(reset.arg("-f").arg(&self.data), &self.scratch.path().join("resetwal.log"));
+        run(
+            reset.arg("-f").arg(&self.data),
+            &self.scratch.path().join("resetwal.log"),
+        );
     }
 
     /// SQL that creates a schema with its rows.
     pub fn dump(&self, schema: &str) -> String {
         let mut dump = Command::new(self.binaries.join("pg_dump"));
-        let output = dump.args(["--inserts", "--schema", schema, &self.superuser()]).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let output = dump
+            .args(["--inserts", "--schema", schema, &self.superuser()])
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         let text = String::from_utf8(output.stdout).unwrap();
         let other = ["--", "\\", "SET "];
-        let is_sql = |line: &&str| !line.is_empty() && !other.iter().any(|start| line.starts_with(start));
-        text.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect()
+        let is_sql =
+            |line: &&str| !line.is_empty() && !other.iter().any(|start| line.starts_with(start));
+        text.lines()
+            .filter(is_sql)
+            .flat_map(|line| [line, "\n"])
+            .collect()
     }
 
     /// Starts the server and waits until it answers.
     pub fn start(&mut self) {
         self.launch();
-        until("PostgreSQL to start", Duration::from_secs(60), || self.try_sql("SELECT 1").is_ok());
+        until("PostgreSQL to start", Duration::from_secs(60), || {
+            self.try_sql("SELECT 1").is_ok()
+        });
     }
 
     /// A command line that runs the server, for systemd.
     pub fn command_line(&self) -> String {
-        let server = format!("{} -D {}", self.binaries.join("postgres").display(), self.data.display());
+        let server = format!(
+            "{} -D {}",
+            self.binaries.join("postgres").display(),
+            self.data.display()
+        );
         match servant() {
             Some((user, group)) => {
                 format!("/usr/bin/setpriv --reuid={user} --regid={group} --clear-groups {server}")
@@ -271,9 +335,15 @@ impl Postgres {
     /// Starts the server without waiting.
     pub fn launch(&mut self) {
         let mut server = command(&self.binaries.join("postgres"));
-        server.arg("-D").arg(&self.data).envs(super::faulty_disk::environment(&self.data));
+        server
+            .arg("-D")
+            .arg(&self.data)
+            .envs(super::faulty_disk::environment(&self.data));
         let log = self.scratch.path().join(format!("{}.log", self.name));
-        self.program = Some(self.host.run(|| Program::start(&mut server, &self.name, &log).may_stop()));
+        self.program = Some(
+            self.host
+                .run(|| Program::start(&mut server, &self.name, &log).may_stop()),
+        );
     }
 
     /// The part of a connection string that says where the server is.
@@ -288,7 +358,8 @@ impl Postgres {
 
     /// Runs SQL as the superuser; returns the lines of all results, with columns separated by `|`.
     pub fn sql(&self, sql: &str) -> String {
-        self.try_sql(sql).unwrap_or_else(|why| panic!("{}: {why}", self.name))
+        self.try_sql(sql)
+            .unwrap_or_else(|why| panic!("{}: {why}", self.name))
     }
 
     pub fn try_sql(&self, sql: &str) -> Result<String, String> {
@@ -299,7 +370,9 @@ impl Postgres {
     pub fn psql(&self, sql: &str) -> Program {
         let mut psql = Command::new(self.binaries.join("psql"));
         psql.args(["-X", "-q", &self.superuser(), "-c", sql]);
-        self.host.run(|| Program::start(&mut psql, "psql", &self.scratch.path().join("psql.log")).may_exit())
+        self.host.run(|| {
+            Program::start(&mut psql, "psql", &self.scratch.path().join("psql.log")).may_exit()
+        })
     }
 
     /// Freezes every process of the server; the kernel still accepts connections for it.
@@ -324,8 +397,11 @@ impl Postgres {
 
     /// Kills every process, as if the machine had lost power.
     pub fn kill(&mut self) {
-        let Some(mut program) = self.program.take() else { return };
-        // A child that started after this list would survive, and its shared memory would prevent the next start.
+        let Some(mut program) = self.program.take() else {
+            return;
+        };
+        // A child that started after this list would survive, and its shared memory would prevent
+        // the next start.
         if !program.has_ended() {
             program.signal(Signal::STOP);
         }
@@ -339,9 +415,15 @@ impl Postgres {
         remove_shared_memory(&self.data);
         let _ = std::fs::remove_file(self.data.join("postmaster.pid"));
         // The port is free only once the child processes have ended too.
-        until("the server's processes to go", Duration::from_secs(20), || {
-            self.host.run(|| std::net::TcpListener::bind((self.host.address.as_str(), self.port))).is_ok()
-        });
+        until(
+            "the server's processes to go",
+            Duration::from_secs(20),
+            || {
+                self.host
+                    .run(|| std::net::TcpListener::bind((self.host.address.as_str(), self.port)))
+                    .is_ok()
+            },
+        );
     }
 
     /// A fast shutdown, as for maintenance.
@@ -370,7 +452,8 @@ impl Postgres {
         for (from, name) in [(certificate, "server.crt"), (key, "server.key")] {
             let to = self.data.join(name);
             std::fs::copy(from, &to).unwrap();
-            std::fs::set_permissions(&to, std::os::unix::fs::PermissionsExt::from_mode(0o600)).unwrap();
+            std::fs::set_permissions(&to, std::os::unix::fs::PermissionsExt::from_mode(0o600))
+                .unwrap();
             give_away(&to);
         }
         std::fs::write(
@@ -382,11 +465,15 @@ impl Postgres {
         self.start();
     }
 
-    /// Blocks promotion, or allows it again: the server cannot create the file that asks for it while its
-    /// data directory is read-only.
+    /// Blocks promotion, or allows it again: the server cannot create the file that asks for it
+    /// while its data directory is read-only.
     pub fn block_promotion(&self, block: bool) {
         let mode = if block { 0o500 } else { 0o700 };
-        std::fs::set_permissions(&self.data, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+        std::fs::set_permissions(
+            &self.data,
+            std::os::unix::fs::PermissionsExt::from_mode(mode),
+        )
+        .unwrap();
     }
 
     /// Address and login of this server for the role `pointsman`.
@@ -396,7 +483,10 @@ impl Postgres {
 
     pub fn target_as(&self, user: &str) -> DatabaseTarget {
         DatabaseTarget {
-            address: HostPort { host: self.host.address.clone(), port: self.port },
+            address: HostPort {
+                host: self.host.address.clone(),
+                port: self.port,
+            },
             user: user.to_owned(),
             database: "postgres".to_owned(),
             tls: PostgresTls::Disable,
@@ -426,10 +516,14 @@ impl Postgres {
     /// How often the server was asked to promote itself, according to its log.
     pub fn times_promoted(&self) -> usize {
         let log = self.scratch.path().join(format!("{}.log", self.name));
-        std::fs::read_to_string(log).unwrap().matches("received promote request").count()
+        std::fs::read_to_string(log)
+            .unwrap()
+            .matches("received promote request")
+            .count()
     }
 
-    /// History files of the timelines that the server has begun or followed; the first timeline has none.
+    /// History files of the timelines that the server has begun or followed; the first timeline has
+    /// none.
     pub fn histories(&self) -> Vec<String> {
         let files = std::fs::read_dir(self.data.join("pg_wal")).unwrap();
         let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
@@ -442,7 +536,9 @@ impl Postgres {
     pub fn wait_for(&self, standby: &Self) {
         let end = self.sql("SELECT pg_current_wal_lsn()");
         until("the standby to catch up", Duration::from_secs(30), || {
-            standby.sql(&format!("SELECT pg_last_wal_replay_lsn() >= '{end}'::pg_lsn")) == "t"
+            standby.sql(&format!(
+                "SELECT pg_last_wal_replay_lsn() >= '{end}'::pg_lsn"
+            )) == "t"
         });
     }
 
@@ -466,7 +562,8 @@ impl Drop for Postgres {
     }
 }
 
-/// The ID of the System V shared memory segment that the server of a data directory has created, if it still exists.
+/// The ID of the System V shared memory segment that the server of a data directory has created, if
+/// it still exists.
 pub fn shared_memory(data: &Path) -> Option<String> {
     let file = std::fs::read_to_string(data.join("postmaster.pid")).ok()?;
     let pid = file.lines().next()?;
@@ -478,18 +575,22 @@ pub fn shared_memory(data: &Path) -> Option<String> {
 /// The process that has created a shared memory segment; `None` if there is no such segment.
 pub fn segment_creator(id: &str) -> Option<String> {
     let segments = std::fs::read_to_string("/proc/sysvipc/shm").ok()?;
-    let segment = segments.lines().find(|line| line.split_whitespace().nth(1) == Some(id))?;
+    let segment = segments
+        .lines()
+        .find(|line| line.split_whitespace().nth(1) == Some(id))?;
     segment.split_whitespace().nth(4).map(str::to_owned)
 }
 
-/// A killed server leaves its segment behind, and no server starts once the machine has 4,096 of them.
+/// A killed server leaves its segment behind, and no server starts once the machine has 4,096 of
+/// them.
 fn remove_shared_memory(data: &Path) {
     if let Some(id) = shared_memory(data) {
         let _ = Command::new("ipcrm").args(["-m", &id]).output();
     }
 }
 
-/// An application that connects and writes in a loop, and records when each write was sent and acknowledged.
+/// An application that connects and writes in a loop, and records when each write was sent and
+/// acknowledged.
 pub struct Writer {
     stop: Arc<AtomicBool>,
     acknowledged: Arc<AtomicUsize>,
@@ -516,7 +617,8 @@ impl Writer {
             while !stopped.load(Ordering::Relaxed) {
                 let session = async {
                     let string = format!(
-                        "host=127.0.0.1 port={port} user={user} password=apples dbname=postgres connect_timeout=2"
+                        "host=127.0.0.1 port={port} user={user} password=apples dbname=postgres \
+                         connect_timeout=2"
                     );
                     let (client, connection) = tokio_postgres::connect(&string, NoTls).await?;
                     tokio::spawn(connection);
@@ -524,8 +626,14 @@ impl Writer {
                         n += 1;
                         let note = format!("{port}-{n}");
                         let sent = now();
-                        client.execute("INSERT INTO orders (note) VALUES ($1)", &[&note]).await?;
-                        writes.push(Write { sent, acknowledged: now(), note });
+                        client
+                            .execute("INSERT INTO orders (note) VALUES ($1)", &[&note])
+                            .await?;
+                        writes.push(Write {
+                            sent,
+                            acknowledged: now(),
+                            note,
+                        });
                         count.store(writes.len(), Ordering::Relaxed);
                         if stopped.load(Ordering::Relaxed) {
                             break;
@@ -540,7 +648,11 @@ impl Writer {
             }
             writes
         });
-        Self { stop, acknowledged, task }
+        Self {
+            stop,
+            acknowledged,
+            task,
+        }
     }
 
     /// Waits until this number of writes was acknowledged.
@@ -561,7 +673,8 @@ impl Writer {
     }
 }
 
-/// PgBouncer in front of a server, in transaction mode: a client may get another server session for each transaction.
+/// PgBouncer in front of a server, in transaction mode: a client may get another server session for
+/// each transaction.
 pub struct Pooler {
     pub port: u16,
     _program: Program,
@@ -579,7 +692,8 @@ impl Pooler {
         )
         .unwrap();
         let configuration = format!(
-            "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
+            "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n\
+             listen_port = {port}\n\
              auth_type = plain\nauth_file = {}\npool_mode = transaction\nunix_socket_dir =\n",
             server.port,
             directory.join("pgbouncer.users").display(),
@@ -591,19 +705,30 @@ impl Pooler {
         until("PgBouncer to listen", Duration::from_secs(20), || {
             std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
         });
-        Self { port, _program: program }
+        Self {
+            port,
+            _program: program,
+        }
     }
 }
 
-/// Runs SQL in a session of its own; returns the lines of all results, with columns separated by `|`. Starting `psql`
-/// would cost several times as much as the session.
+/// Runs SQL in a session of its own; returns the lines of all results, with columns separated by
+/// `|`. Starting `psql` would cost several times as much as the session.
 pub fn query(login: &str, sql: &str) -> Result<String, String> {
     let description = |error: tokio_postgres::Error| {
-        error.as_db_error().map_or_else(|| error.to_string(), ToString::to_string)
+        error
+            .as_db_error()
+            .map_or_else(|| error.to_string(), ToString::to_string)
     };
     let session = async {
-        let opened = tokio::time::timeout(Duration::from_secs(5), tokio_postgres::connect(login, NoTls));
-        let (client, connection) = opened.await.map_err(|late| late.to_string())?.map_err(description)?;
+        let opened = tokio::time::timeout(
+            Duration::from_secs(5),
+            tokio_postgres::connect(login, NoTls),
+        );
+        let (client, connection) = opened
+            .await
+            .map_err(|late| late.to_string())?
+            .map_err(description)?;
         let connection = tokio::spawn(connection);
         let messages = client.simple_query(sql).await.map_err(description);
         drop(client);
@@ -611,12 +736,24 @@ pub fn query(login: &str, sql: &str) -> Result<String, String> {
         messages
     };
     // The caller's thread may belong to another runtime.
-    let run =
-        || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(session);
+    let run = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .unwrap()
+            .block_on(session)
+    };
     let messages = std::thread::scope(|scope| scope.spawn(run).join().unwrap())?;
     let lines = messages.iter().filter_map(|message| {
-        let SimpleQueryMessage::Row(row) = message else { return None };
-        Some((0..row.len()).map(|n| row.get(n).unwrap_or_default()).collect::<Vec<_>>().join("|"))
+        let SimpleQueryMessage::Row(row) = message else {
+            return None;
+        };
+        Some(
+            (0..row.len())
+                .map(|n| row.get(n).unwrap_or_default())
+                .collect::<Vec<_>>()
+                .join("|"),
+        )
     });
     Ok(lines.collect::<Vec<_>>().join("\n").trim().to_owned())
 }
@@ -634,24 +771,34 @@ fn run(command: &mut Command, log: &Path) {
     let program = Program::start(command, "a tool of PostgreSQL", log);
     program.expect_exit();
     // A base backup of several gigabytes takes minutes on a slow disk.
-    until("a tool of PostgreSQL to exit", Duration::from_secs(300), || program.has_ended());
+    until(
+        "a tool of PostgreSQL to exit",
+        Duration::from_secs(300),
+        || program.has_ended(),
+    );
     let output = std::fs::read_to_string(log).unwrap_or_default();
     assert!(program.succeeded(), "{command:?}: {output}");
 }
 
-/// The user and group to run PostgreSQL as, since it refuses to run as root: `postgres`, or else `nobody`.
-/// `None` if the test does not run as root.
+/// The user and group to run PostgreSQL as, since it refuses to run as root: `postgres`, or else
+/// `nobody`. `None` if the test does not run as root.
 fn servant() -> Option<(u32, u32)> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
     let passwd = std::fs::read_to_string("/etc/passwd").unwrap();
     let entry = |name: &str| {
-        let line = passwd.lines().find(|line| line.split(':').next() == Some(name))?;
+        let line = passwd
+            .lines()
+            .find(|line| line.split(':').next() == Some(name))?;
         let mut fields = line.split(':').skip(2);
         Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
     };
-    Some(entry("postgres").or_else(|| entry("nobody")).expect("a user that is not root"))
+    Some(
+        entry("postgres")
+            .or_else(|| entry("nobody"))
+            .expect("a user that is not root"),
+    )
 }
 
 pub fn give_away(path: &Path) {
@@ -662,5 +809,9 @@ pub fn give_away(path: &Path) {
 
 pub fn children(parent: u32) -> Vec<i32> {
     let listed = std::fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
-    listed.unwrap_or_default().split_whitespace().map(|pid| pid.parse().unwrap()).collect()
+    listed
+        .unwrap_or_default()
+        .split_whitespace()
+        .map(|pid| pid.parse().unwrap())
+        .collect()
 }

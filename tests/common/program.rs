@@ -1,5 +1,5 @@
-//! Child processes of tests. A server that exits fails its test at the test's next wait, and a failed test prints the
-//! end of each program's log.
+//! Child processes of tests. A server that exits fails its test at the test's next wait, and a
+//! failed test prints the end of each program's log.
 
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -7,7 +7,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid,
+};
 
 use super::until;
 
@@ -38,17 +40,26 @@ enum AllowedExit {
 }
 
 impl Program {
-    /// Starts a server in a process group of its own, with its output in the file `log`. The server must run until the
-    /// test ends it.
+    /// Starts a server in a process group of its own, with its output in the file `log`. The server
+    /// must run until the test ends it.
     pub fn start(command: &mut Command, name: &str, log: &Path) -> Self {
         Self::start_with_input(command.stdin(Stdio::null()), name, log)
     }
 
     /// The same with the standard input that the command already has.
     pub fn start_with_input(command: &mut Command, name: &str, log: &Path) -> Self {
-        let file = std::fs::OpenOptions::new().create(true).append(true).open(log).unwrap();
-        command.stdout(file.try_clone().unwrap()).stderr(file).process_group(0);
-        let child = command.spawn().unwrap_or_else(|why| panic!("cannot start {name}: {why}"));
+        let file = std::fs::OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(log)
+            .unwrap();
+        command
+            .stdout(file.try_clone().unwrap())
+            .stderr(file)
+            .process_group(0);
+        let child = command
+            .spawn()
+            .unwrap_or_else(|why| panic!("cannot start {name}: {why}"));
         let process = Arc::new(Process {
             name: name.to_owned(),
             pid: Pid::from_child(&child),
@@ -88,7 +99,8 @@ impl Program {
         let Process { name, pid, .. } = &*self.0;
         send(*pid, signal).unwrap_or_else(|why| panic!("{name}: {why}"));
         if signal == Signal::STOP {
-            // One thread receives the signal and stops the others, which keep serving until that thread is scheduled.
+            // One thread receives the signal and stops the others, which keep serving until that
+            // thread is scheduled.
             let options = WaitIdOptions::STOPPED
                 | WaitIdOptions::EXITED
                 | WaitIdOptions::NOHANG
@@ -99,7 +111,8 @@ impl Program {
         }
     }
 
-    /// Sends a signal to the program and to the processes that it has started, unless all have exited.
+    /// Sends a signal to the program and to the processes that it has started, unless all have
+    /// exited.
     pub fn signal_group(&self, signal: Signal) {
         self.0.expect_effect_of(signal);
         let _ = kill_process_group(self.0.pid, signal);
@@ -130,7 +143,11 @@ impl Program {
     /// Waits until the program exits.
     pub fn wait(&mut self) {
         self.expect_exit();
-        until(&format!("{} to exit", self.0.name), Duration::from_secs(30), || self.has_ended());
+        until(
+            &format!("{} to exit", self.0.name),
+            Duration::from_secs(30),
+            || self.has_ended(),
+        );
     }
 }
 
@@ -163,7 +180,12 @@ impl Process {
             AllowedExit::Success => status.success(),
             AllowedExit::Any => true,
         };
-        assert!(is_allowed, "{} has exited ({status}); {}", self.name, end_of_log(&self.log));
+        assert!(
+            is_allowed,
+            "{} has exited ({status}); {}",
+            self.name,
+            end_of_log(&self.log)
+        );
     }
 }
 
@@ -196,7 +218,9 @@ fn started() -> Vec<Arc<Process>> {
 /// Names the test that this thread belongs to. The test harness names a thread after its test.
 pub fn current_test() -> String {
     let thread = std::thread::current();
-    thread.name().map_or_else(|| format!("{:?}", thread.id()), str::to_owned)
+    thread
+        .name()
+        .map_or_else(|| format!("{:?}", thread.id()), str::to_owned)
 }
 
 /// Prints the end of a log, unless it is empty.
@@ -210,8 +234,15 @@ fn end_of_log(log: &Path) -> String {
     let bytes = std::fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     // Patroni logs "no action" in every round.
-    let lines: Vec<&str> = text.lines().filter(|line| !line.contains("INFO: no action")).collect();
-    format!("end of {}:\n{}", log.display(), lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"))
+    let lines: Vec<&str> = text
+        .lines()
+        .filter(|line| !line.contains("INFO: no action"))
+        .collect();
+    format!(
+        "end of {}:\n{}",
+        log.display(),
+        lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
+    )
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,4 +1,5 @@
-//! HAProxy and nginx with the recipes in `config/proxies`, on loopback. One daemon stands for all three sites.
+//! HAProxy and nginx with the recipes in `config/proxies`, on loopback. One daemon stands for all
+//! three sites.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -9,13 +10,21 @@ use super::{PATIENCE, Program, Scratch, find, http, ports, until};
 
 /// A recipe with these texts replaced. None of its example addresses may be left.
 pub fn recipe(name: &str, replacements: &[(&str, String)]) -> String {
-    let mut text =
-        std::fs::read_to_string(format!("{}/config/proxies/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let mut text = std::fs::read_to_string(format!(
+        "{}/config/proxies/{name}",
+        env!("CARGO_MANIFEST_DIR")
+    ))
+    .unwrap();
     for (from, to) in replacements {
         assert!(text.contains(from), "`{from}` is not in {name}");
         text = text.replace(from, to);
     }
-    assert!(!["192.0.2.", "198.51.100.", "203.0.113."].iter().any(|it| text.contains(it)), "{text}");
+    assert!(
+        !["192.0.2.", "198.51.100.", "203.0.113."]
+            .iter()
+            .any(|it| text.contains(it)),
+        "{text}"
+    );
     text
 }
 
@@ -31,7 +40,11 @@ fn free_address() -> SocketAddr {
 
 impl Proxy {
     /// HAProxy in front of the servers of `eu-west` and `us-east`. `edit` may change the recipe.
-    pub fn with_agent_check(agent: SocketAddr, servers: [SocketAddr; 2], edit: fn(String) -> String) -> Self {
+    pub fn with_agent_check(
+        agent: SocketAddr,
+        servers: [SocketAddr; 2],
+        edit: fn(String) -> String,
+    ) -> Self {
         let address = free_address();
         let relay = free_address();
         let replacements = [
@@ -41,12 +54,16 @@ impl Proxy {
             ("203.0.113.53:8057", agent.to_string()),
             ("127.0.0.1:8058", relay.to_string()),
             ("agent-port 8058", format!("agent-port {}", relay.port())),
-            // Nothing listens here, so HAProxy uses `all-sites`. The outage suite covers `current-sites`.
+            // Nothing listens here, so HAProxy uses `all-sites`. The outage suite covers
+            // `current-sites`.
             ("check port 8056", format!("check port {}", ports::free())),
             ("192.0.2.10:80", servers[0].to_string()),
             ("198.51.100.10:80", servers[1].to_string()),
         ];
-        Self::haproxy(address, &edit(recipe("haproxy-agent-check.cfg", &replacements)))
+        Self::haproxy(
+            address,
+            &edit(recipe("haproxy-agent-check.cfg", &replacements)),
+        )
     }
 
     /// HAProxy in front of this port of `shop`.
@@ -59,22 +76,31 @@ impl Proxy {
             ("203.0.113.53:53", dns.to_string()),
             ("com:5432", format!("com:{port}")),
         ];
-        Self::haproxy(address, &edit(recipe("haproxy-resolvers.cfg", &replacements)))
+        Self::haproxy(
+            address,
+            &edit(recipe("haproxy-resolvers.cfg", &replacements)),
+        )
     }
 
     fn haproxy(address: SocketAddr, text: &str) -> Self {
         let mut command = Command::new(find("haproxy", "haproxy", &["/usr/sbin"]));
         let scratch = Scratch::new("haproxy");
         let text = text.replace("/run/haproxy", &scratch.path().display().to_string());
-        let text = format!("global\n maxconn 200\n stats socket {}/stats\n{text}", scratch.path().display());
+        let text = format!(
+            "global\n maxconn 200\n stats socket {}/stats\n{text}",
+            scratch.path().display()
+        );
         let stats = scratch.path().join("stats");
         let proxy = Self::start(command.args(["-db", "-f"]), &text, address, scratch);
         // HAProxy listens on its sockets one after the other.
-        until("HAProxy's statistics socket to listen", PATIENCE, || UnixStream::connect(&stats).is_ok());
+        until("HAProxy's statistics socket to listen", PATIENCE, || {
+            UnixStream::connect(&stats).is_ok()
+        });
         proxy
     }
 
-    /// nginx in front of this port of `shop`. It asks the daemon directly; the outage suite covers Unbound.
+    /// nginx in front of this port of `shop`. It asks the daemon directly; the outage suite covers
+    /// Unbound.
     pub fn nginx(dns: SocketAddr, port: u16) -> Self {
         let mut command = Command::new(find("nginx", "nginx", &["/usr/sbin"]));
         let scratch = Scratch::new("nginx");
@@ -89,7 +115,8 @@ impl Proxy {
         let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|it| format!("{it}_temp_path {at}/{it};"));
         let text = format!(
-            "daemon off; master_process off; pid {at}/pid; error_log stderr; events {{}} http {{ access_log off; {}\n{} }}",
+            "daemon off; master_process off; pid {at}/pid; error_log stderr; events {{}} http {{ \
+             access_log off; {}\n{} }}",
             paths.concat(),
             recipe("nginx.conf", &replacements)
         );
@@ -100,8 +127,14 @@ impl Proxy {
         let file = scratch.path().join("proxy.conf");
         std::fs::write(&file, text).unwrap();
         let program = Program::start(command.arg(file), "the proxy", &scratch.path().join("log"));
-        until("the proxy to listen", PATIENCE, || TcpStream::connect(address).is_ok());
-        Self { address, _program: program, scratch }
+        until("the proxy to listen", PATIENCE, || {
+            TcpStream::connect(address).is_ok()
+        });
+        Self {
+            address,
+            _program: program,
+            scratch,
+        }
     }
 
     /// The body of a successful request.
@@ -119,7 +152,10 @@ impl Proxy {
         // Descriptions are quoted, and may contain commas.
         let text: String = text.split('"').step_by(2).collect();
         let at = text.split(',').position(|name| name == column).unwrap();
-        let row = text.lines().find(|line| line.split(',').nth(1) == Some(server)).unwrap();
+        let row = text
+            .lines()
+            .find(|line| line.split(',').nth(1) == Some(server))
+            .unwrap();
         row.split(',').nth(at).unwrap().to_owned()
     }
 }

@@ -11,8 +11,9 @@ use super::{Program, Scratch, find, http, newest, now, until};
 pub const MANAGEMENT: u16 = 15672;
 const BIN: &str = "/usr/lib/rabbitmq/bin";
 const START: Duration = Duration::from_secs(240);
-/// Time after which a node that is starting counts as hung. A start takes 8 s on an idle machine. The time doubles with
-/// each try, or a node that is only slow would never get to the end of its start.
+/// Time after which a node that is starting counts as hung. A start takes 8 s on an idle machine.
+/// The time doubles with each try, or a node that is only slow would never get to the end of its
+/// start.
 const HANGS: Duration = Duration::from_secs(40);
 /// Time after which nodes notice that another one is gone, in seconds; RabbitMQ's default is 60.
 const NET_TICK_SECONDS: u32 = 8;
@@ -42,8 +43,8 @@ impl Drop for Node {
 }
 
 impl Rabbitmq {
-    /// Starts a node on each of the first hosts, and waits until they form one cluster with the queue
-    /// `pointsman`.
+    /// Starts a node on each of the first hosts, and waits until they form one cluster with the
+    /// queue `pointsman`.
     pub fn start(net: &Net, size: usize) -> Self {
         let server = server();
         find("epmd", "erlang-base", &[]);
@@ -57,25 +58,47 @@ impl Rabbitmq {
         std::fs::set_permissions(&cookie, only_owner).unwrap();
         // Names of the nodes' hosts, for Erlang's resolver only.
         let names: String = (0..size)
-            .map(|n| format!("{{host,{{{}}},[\"qn{n}\"]}}.\n", net.address(n).replace('.', ",")))
+            .map(|n| {
+                format!(
+                    "{{host,{{{}}},[\"qn{n}\"]}}.\n",
+                    net.address(n).replace('.', ",")
+                )
+            })
             .collect();
-        std::fs::write(scratch.path().join("inetrc"), names + "{lookup,[file,native]}.\n").unwrap();
+        std::fs::write(
+            scratch.path().join("inetrc"),
+            names + "{lookup,[file,native]}.\n",
+        )
+        .unwrap();
         let name_servers = (0..size)
             .map(|n| {
                 let mut epmd = net.on(n, "epmd");
                 epmd.env("ERL_EPMD_ADDRESS", net.address(n));
-                Program::start(&mut epmd, "epmd", &scratch.path().join(format!("epmd{n}.log")))
+                Program::start(
+                    &mut epmd,
+                    "epmd",
+                    &scratch.path().join(format!("epmd{n}.log")),
+                )
             })
             .collect();
         let nodes = (0..size).map(|_| None).collect();
-        let mut rabbitmq = Self { nodes, _name_servers: name_servers, server, scratch };
+        let mut rabbitmq = Self {
+            nodes,
+            _name_servers: name_servers,
+            server,
+            scratch,
+        };
         for n in 0..size {
             rabbitmq.start_node(net, n);
         }
         // The others report a node as running before it has started its own listeners.
         for n in 0..size {
             until("RabbitMQ to be one cluster", START, || {
-                rabbitmq.api(net, n, "GET", "nodes?columns=running", "").matches("true").count() == size
+                rabbitmq
+                    .api(net, n, "GET", "nodes?columns=running", "")
+                    .matches("true")
+                    .count()
+                    == size
             });
         }
         // Without this the queue would have three members, however many nodes there are.
@@ -96,7 +119,12 @@ impl Rabbitmq {
         std::fs::create_dir_all(directory.join("log")).unwrap();
         std::fs::write(directory.join("plugins"), "[rabbitmq_management].\n").unwrap();
         let peers: String = (0..self.nodes.len())
-            .map(|n| format!("cluster_formation.classic_config.nodes.{} = rabbit@qn{n}\n", n + 1))
+            .map(|n| {
+                format!(
+                    "cluster_formation.classic_config.nodes.{} = rabbit@qn{n}\n",
+                    n + 1
+                )
+            })
             .collect();
         let configuration = format!(
             "listeners.tcp.1 = {address}:5672
@@ -132,27 +160,43 @@ disk_free_limit.absolute = 10MB
             .env(
                 "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
                 // Without `+sbwt…`, idle schedulers spin.
-                format!("+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel inet_dist_use_interface {interface}"),
+                format!(
+                    "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -kernel \
+                     inet_dist_use_interface {interface}"
+                ),
             );
         let log = self.scratch.path().join(format!("n{n}.log"));
-        self.nodes[n] = Some(Node { program: Program::start(&mut command, "rabbitmq-server", &log) });
+        self.nodes[n] = Some(Node {
+            program: Program::start(&mut command, "rabbitmq-server", &log),
+        });
     }
 
-    /// Restarts nodes and waits until they answer. A node may give up or hang because the others have not
-    /// noticed yet that it was gone; it is then started again, as a service manager would.
+    /// Restarts nodes and waits until they answer. A node may give up or hang because the others
+    /// have not noticed yet that it was gone; it is then started again, as a service manager would.
     pub fn bring_back(&mut self, net: &Net, which: &[usize]) {
         let mut tried = Vec::new();
         until("the nodes to be back", START, || {
-            let answers = |n: usize| self.api(net, n, "GET", "overview?columns=node", "").contains("rabbit@");
+            let answers = |n: usize| {
+                self.api(net, n, "GET", "overview?columns=node", "")
+                    .contains("rabbit@")
+            };
             let absent: Vec<usize> = which.iter().copied().filter(|n| !answers(*n)).collect();
             for n in &absent {
-                let ended = self.nodes[*n].as_ref().is_none_or(|node| node.program.has_ended());
+                let ended = self.nodes[*n]
+                    .as_ref()
+                    .is_none_or(|node| node.program.has_ended());
                 let tries: Vec<_> = tried.iter().filter(|(other, _)| other == n).collect();
                 let limit = HANGS * (1 << tries.len().saturating_sub(1).min(2));
-                if ended || tries.last().is_some_and(|(_, since)| now() - *since > limit) {
+                if ended
+                    || tries
+                        .last()
+                        .is_some_and(|(_, since)| now() - *since > limit)
+                {
                     self.kill(*n);
                     self.start_node(net, *n);
-                    self.nodes[*n].iter().for_each(|node| node.program.expect_exit());
+                    self.nodes[*n]
+                        .iter()
+                        .for_each(|node| node.program.expect_exit());
                     tried.push((*n, now()));
                 }
             }
@@ -167,11 +211,19 @@ disk_free_limit.absolute = 10MB
 
     /// Freezes a node.
     pub fn pause(&self, n: usize) {
-        self.nodes[n].as_ref().unwrap().program.signal_group(Signal::STOP);
+        self.nodes[n]
+            .as_ref()
+            .unwrap()
+            .program
+            .signal_group(Signal::STOP);
     }
 
     pub fn resume(&self, n: usize) {
-        self.nodes[n].as_ref().unwrap().program.signal_group(Signal::CONT);
+        self.nodes[n]
+            .as_ref()
+            .unwrap()
+            .program
+            .signal_group(Signal::CONT);
     }
 
     /// Sends a request to a node's management API, from the node's own host.
@@ -179,6 +231,9 @@ disk_free_limit.absolute = 10MB
         const GUEST: &str = "authorization: Basic Z3Vlc3Q6Z3Vlc3Q=\r\n";
         let place = format!("{}:{MANAGEMENT}", net.address(n));
         let path = format!("/api/{path}");
-        net.host(n).run(|| http::request(&place, method, &path, GUEST, body)).unwrap_or_default().1
+        net.host(n)
+            .run(|| http::request(&place, method, &path, GUEST, body))
+            .unwrap_or_default()
+            .1
     }
 }

@@ -17,7 +17,11 @@ impl Redis {
     /// Finds the programs.
     pub fn find(hosts: usize, more: &'static str) -> Self {
         find("redis-sentinel", "redis-sentinel", &[]);
-        Self { server: find("redis-server", "redis-server", &[]), more, hosts }
+        Self {
+            server: find("redis-server", "redis-server", &[]),
+            more,
+            hosts,
+        }
     }
 }
 
@@ -28,13 +32,19 @@ impl System for Redis {
         let sentinel = own.join("sentinel.conf");
         let address = net.address(host);
         let first = net.address(0);
-        // Both programs rewrite their configuration files: a member that restarts keeps what it had.
+        // Both programs rewrite their configuration files: a member that restarts keeps what it
+        // had.
         if !own.exists() {
             std::fs::create_dir(&own).unwrap();
-            let replica = if host == 0 { String::new() } else { format!("replicaof {first} 6379\n") };
+            let replica = if host == 0 {
+                String::new()
+            } else {
+                format!("replicaof {first} 6379\n")
+            };
             let directory = own.display();
             let text = format!(
-                "bind {address}\nport 6379\ndir {directory}\nrequirepass s3cret\nmasterauth s3cret\n\
+                "bind {address}\nport 6379\ndir {directory}\nrequirepass s3cret\n\
+                 masterauth s3cret\n\
                  repl-diskless-sync yes\nrepl-diskless-sync-delay 0\nsave \"\"\n{}\n{replica}",
                 self.more
             );
@@ -53,9 +63,16 @@ impl System for Redis {
             if sentinel {
                 command.arg("--sentinel");
             }
-            Program::start(&mut command, name, &directory.join(format!("{name}-{host}.log")))
+            Program::start(
+                &mut command,
+                name,
+                &directory.join(format!("{name}-{host}.log")),
+            )
         };
-        vec![start(&server, "redis", false), start(&sentinel, "sentinel", true)]
+        vec![
+            start(&server, "redis", false),
+            start(&sentinel, "sentinel", true),
+        ]
     }
 
     fn options(&self, directory: &Path) -> String {
@@ -76,6 +93,9 @@ MEMBERS
 
     fn members(&self, net: &Net, host: usize) -> Vec<String> {
         let address = net.address(host);
-        vec![format!("sentinel://{address}:26379"), format!("redis://{address}:6379")]
+        vec![
+            format!("sentinel://{address}:26379"),
+            format!("redis://{address}:6379"),
+        ]
     }
 }

@@ -1,4 +1,5 @@
-//! Sentinels on loopback, which monitor nothing at first. All users have only the permissions that the manual lists.
+//! Sentinels on loopback, which monitor nothing at first. All users have only the permissions that
+//! the manual lists.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,11 @@ use super::{Program, Scratch, ports, until};
 pub fn manual_line(start: &str) -> String {
     let manual = include_str!("../../docs/how-to/fail-over-redis.md");
     let (_, section) = manual.split_once("## With Sentinel").unwrap();
-    section.lines().find(|line| line.starts_with(start)).unwrap().replace("PASSWORD", "points")
+    section
+        .lines()
+        .find(|line| line.starts_with(start))
+        .unwrap()
+        .replace("PASSWORD", "points")
 }
 
 pub struct Sentinel {
@@ -27,20 +32,36 @@ impl Sentinel {
         let scratch = Scratch::new("sentinel");
         let directory = scratch.path().display();
         let user = manual_line("user pointsman ");
-        let text = format!("bind 127.0.0.1\nport {port}\ndir {directory}\nrequirepass s3cret\n{user}\n");
+        let text =
+            format!("bind 127.0.0.1\nport {port}\ndir {directory}\nrequirepass s3cret\n{user}\n");
         std::fs::write(scratch.path().join("sentinel.conf"), text).unwrap();
-        let mut sentinel = Self { process: None, program: program.to_owned(), port, scratch };
+        let mut sentinel = Self {
+            process: None,
+            program: program.to_owned(),
+            port,
+            scratch,
+        };
         sentinel.start();
         sentinel
     }
 
     pub fn start(&mut self) {
         let mut command = Command::new(&self.program);
-        command.arg(self.scratch.path().join("sentinel.conf")).arg("--sentinel");
-        self.process = Some(Program::start(&mut command, "sentinel", &self.scratch.path().join("log")));
-        until("the Sentinel to start", PATIENCE, || Client::open(self.port).is_ok());
+        command
+            .arg(self.scratch.path().join("sentinel.conf"))
+            .arg("--sentinel");
+        self.process = Some(Program::start(
+            &mut command,
+            "sentinel",
+            &self.scratch.path().join("log"),
+        ));
+        until("the Sentinel to start", PATIENCE, || {
+            Client::open(self.port).is_ok()
+        });
         // It acts ten times as soon as usual, and does not suspend itself on a busy machine.
-        self.run("SENTINEL DEBUG info-period 500 publish-period 200 ping-period 200 tilt-trigger 600000");
+        self.run(
+            "SENTINEL DEBUG info-period 500 publish-period 200 ping-period 200 tilt-trigger 600000",
+        );
     }
 
     pub fn kill(&mut self) {
@@ -50,14 +71,19 @@ impl Sentinel {
     /// Runs a command that must succeed. The elements of an array are returned as lines.
     #[track_caller]
     pub fn run(&self, command: &str) -> String {
-        Client::open(self.port).and_then(|mut client| client.ask(command)).unwrap()
+        Client::open(self.port)
+            .and_then(|mut client| client.ask(command))
+            .unwrap()
     }
 
     /// What it knows of its master; empty if it monitors none.
     pub fn master(&self) -> BTreeMap<String, String> {
         let text = self.run("SENTINEL MASTERS");
         let lines: Vec<&str> = text.split('\n').collect();
-        lines.chunks_exact(2).map(|pair| (pair[0].to_owned(), pair[1].to_owned())).collect()
+        lines
+            .chunks_exact(2)
+            .map(|pair| (pair[0].to_owned(), pair[1].to_owned()))
+            .collect()
     }
 
     /// The port of the master that it monitors.

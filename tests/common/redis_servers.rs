@@ -1,5 +1,5 @@
-//! A Redis or Valkey primary and its replicas, on loopback. Pointsman's user has only the permissions that the manual
-//! lists.
+//! A Redis or Valkey primary and its replicas, on loopback. Pointsman's user has only the
+//! permissions that the manual lists.
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read, Write as _};
@@ -22,7 +22,11 @@ const PASSWORD: &str = "s3cret";
 /// The line of the manual that creates Pointsman's user.
 fn user() -> String {
     let manual = include_str!("../../docs/how-to/fail-over-redis.md");
-    manual.lines().find(|line| line.starts_with("user pointsman ")).unwrap().replace("PASSWORD", "points")
+    manual
+        .lines()
+        .find(|line| line.starts_with("user pointsman "))
+        .unwrap()
+        .replace("PASSWORD", "points")
 }
 
 pub struct Server {
@@ -33,7 +37,8 @@ pub struct Server {
 }
 
 impl Server {
-    /// A primary and its replicas, which have caught up. `more`: further lines of every configuration file.
+    /// A primary and its replicas, which have caught up. `more`: further lines of every
+    /// configuration file.
     pub fn cluster<const N: usize>(program: &Path, more: &str) -> [Self; N] {
         let mut source = String::new();
         let servers: [Self; N] = std::array::from_fn(|_| {
@@ -44,10 +49,14 @@ impl Server {
             server
         });
         for replica in &servers[1..] {
-            until("the replica to connect", PATIENCE, || replica.info("master_link_status") == "up");
+            until("the replica to connect", PATIENCE, || {
+                replica.info("master_link_status") == "up"
+            });
         }
         servers[0].run("SADD orders first");
-        servers[1..].iter().for_each(|replica| servers[0].wait_for(replica));
+        servers[1..]
+            .iter()
+            .for_each(|replica| servers[0].wait_for(replica));
         servers
     }
 
@@ -55,13 +64,19 @@ impl Server {
         let port = ports::free();
         let scratch = Scratch::new("redis");
         let text = format!(
-            "bind 127.0.0.1\nport {port}\ndir {}\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\n{}\n\
+            "bind 127.0.0.1\nport {port}\ndir {}\nrequirepass {PASSWORD}\nmasterauth {PASSWORD}\n\
+             {}\n\
              appendonly yes\nappendfsync always\nsave \"\"\nrepl-diskless-sync-delay 0\n\
              repl-ping-replica-period 3600\nrepl-timeout 7200\n{more}\n",
             scratch.path().display(),
             user()
         );
-        let mut server = Self { process: None, program: program.to_owned(), port, scratch };
+        let mut server = Self {
+            process: None,
+            program: program.to_owned(),
+            port,
+            scratch,
+        };
         std::fs::write(server.file("redis.conf"), text).unwrap();
         std::fs::write(server.file("password"), "points\n").unwrap();
         server.start();
@@ -81,7 +96,10 @@ impl Server {
     pub fn start_without_a_file(&mut self) {
         let mut command = Command::new("sh");
         self.start_by(
-            command.args(["-c", "exec \"$0\" - < \"$1\""]).arg(&self.program).arg(self.file("redis.conf")),
+            command
+                .args(["-c", "exec \"$0\" - < \"$1\""])
+                .arg(&self.program)
+                .arg(self.file("redis.conf")),
         );
     }
 
@@ -114,16 +132,23 @@ impl Server {
         );
         std::fs::write(&file, text).unwrap();
         let mut command = Command::new(&self.program);
-        let sentinel =
-            Program::start(command.arg(file).arg("--sentinel"), "sentinel", &self.file("sentinel.log"));
-        until("the Sentinel to connect", PATIENCE, || self.run("PUBSUB CHANNELS").contains("hello"));
+        let sentinel = Program::start(
+            command.arg(file).arg("--sentinel"),
+            "sentinel",
+            &self.file("sentinel.log"),
+        );
+        until("the Sentinel to connect", PATIENCE, || {
+            self.run("PUBSUB CHANNELS").contains("hello")
+        });
         sentinel
     }
 
     /// Runs a command that must succeed. The elements of an array are returned as lines.
     #[track_caller]
     pub fn run(&self, command: &str) -> String {
-        Client::open(self.port).and_then(|mut client| client.ask(command)).unwrap()
+        Client::open(self.port)
+            .and_then(|mut client| client.ask(command))
+            .unwrap()
     }
 
     pub fn info(&self, field: &str) -> String {
@@ -131,18 +156,26 @@ impl Server {
         let first = Client::open(self.port).and_then(|mut client| client.ask("INFO"));
         let info = first.unwrap_or_else(|_| self.run("INFO"));
         let start = format!("{field}:");
-        info.lines().find_map(|line| line.strip_prefix(&start)).unwrap_or_default().to_owned()
+        info.lines()
+            .find_map(|line| line.strip_prefix(&start))
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Tries a write that changes nothing.
     pub fn accepts_writes(&self) -> bool {
         // A fence that goes up during the login closes the connection.
-        let mut client = Client::open(self.port).or_else(|_| Client::open(self.port)).unwrap();
+        let mut client = Client::open(self.port)
+            .or_else(|_| Client::open(self.port))
+            .unwrap();
         client.ask("DEL nothing").is_ok()
     }
 
     pub fn notes(&self) -> BTreeSet<String> {
-        self.run("SMEMBERS orders").lines().map(str::to_owned).collect()
+        self.run("SMEMBERS orders")
+            .lines()
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Waits until a replica has all that this server has.
@@ -179,8 +212,15 @@ impl Server {
             while !stopped.load(Ordering::SeqCst) {
                 let note = format!("n{}", NEXT.fetch_add(1, Ordering::SeqCst));
                 let sent = now();
-                if client.as_mut().is_ok_and(|client| client.ask(&format!("SADD orders {note}")).is_ok()) {
-                    writes.push(Write { sent, acknowledged: now(), note });
+                if client
+                    .as_mut()
+                    .is_ok_and(|client| client.ask(&format!("SADD orders {note}")).is_ok())
+                {
+                    writes.push(Write {
+                        sent,
+                        acknowledged: now(),
+                        note,
+                    });
                     counted.fetch_add(1, Ordering::SeqCst);
                     std::thread::sleep(Duration::from_micros(200));
                 } else {
@@ -190,7 +230,11 @@ impl Server {
             }
             writes
         });
-        Writer { stop, count, thread: Some(thread) }
+        Writer {
+            stop,
+            count,
+            thread: Some(thread),
+        }
     }
 }
 
@@ -202,7 +246,9 @@ pub struct Writer {
 
 impl Writer {
     pub fn until_acknowledged(&self, writes: usize) {
-        until("writes to be acknowledged", PATIENCE, || self.count.load(Ordering::SeqCst) >= writes);
+        until("writes to be acknowledged", PATIENCE, || {
+            self.count.load(Ordering::SeqCst) >= writes
+        });
     }
 
     /// Returns the acknowledged writes.
@@ -236,14 +282,19 @@ impl Client {
     }
 
     pub fn ask(&mut self, command: &str) -> io::Result<String> {
-        self.0.get_mut().write_all(format!("{command}\r\n").as_bytes())?;
+        self.0
+            .get_mut()
+            .write_all(format!("{command}\r\n").as_bytes())?;
         self.reply()
     }
 
     fn reply(&mut self) -> io::Result<String> {
         let mut line = String::new();
         self.0.read_line(&mut line)?;
-        let (kind, rest) = line.trim_end().split_at_checked(1).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let (kind, rest) = line
+            .trim_end()
+            .split_at_checked(1)
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
         match (kind, rest.parse::<usize>()) {
             ("-", _) => Err(io::Error::other(rest.to_owned())),
             ("$", Ok(length)) => {
@@ -251,9 +302,10 @@ impl Client {
                 self.0.read_exact(&mut bytes)?;
                 Ok(String::from_utf8_lossy(&bytes[..length]).into_owned())
             }
-            ("*", Ok(length)) => {
-                Ok((0..length).map(|_| self.reply()).collect::<io::Result<Vec<_>>>()?.join("\n"))
-            }
+            ("*", Ok(length)) => Ok((0..length)
+                .map(|_| self.reply())
+                .collect::<io::Result<Vec<_>>>()?
+                .join("\n")),
             _ => Ok(rest.to_owned()),
         }
     }

@@ -37,8 +37,8 @@ pub const PROMOTE: &str = "promote: {agent: database, spec: {cluster: db, role: 
 pub const DIAL: &str = "dial: {agent: dial, spec: {service: shop}}";
 pub const DEMOTE: &str = "demote: {agent: database, spec: {cluster: db, role: reader}}";
 
-/// A running [`Deployment`] with the cluster `db`, the workflow `failover`, and a channel to the target of `fra`. The
-/// test owns the database servers, so that it can stop and start them.
+/// A running [`Deployment`] with the cluster `db`, the workflow `failover`, and a channel to the
+/// target of `fra`. The test owns the database servers, so that it can stop and start them.
 pub struct Replicated {
     deployment: Deployment,
     program: PathBuf,
@@ -70,19 +70,29 @@ pub fn postgres<const N: usize>(settings: &[&str]) -> [Postgres; N] {
 pub fn set(server: &Postgres, name: &str, value: &str) {
     server.sql(&format!("ALTER SYSTEM SET {name} = '{value}'"));
     server.sql("SELECT pg_reload_conf()");
-    until("the setting to apply", PATIENCE, || server.sql(&format!("SHOW {name}")) == value);
+    until("the setting to apply", PATIENCE, || {
+        server.sql(&format!("SHOW {name}")) == value
+    });
 }
 
 /// Ends a standby's replication.
 pub fn disconnect(standby: &Postgres) {
     set(standby, "primary_conninfo", "");
-    until("the standby to disconnect", PATIENCE, || standby.sql("TABLE pg_stat_wal_receiver").is_empty());
+    until("the standby to disconnect", PATIENCE, || {
+        standby.sql("TABLE pg_stat_wal_receiver").is_empty()
+    });
 }
 
 /// Commits this many orders in one transaction, as the application.
 pub fn insert(server: &Postgres, count: usize) -> Result<String, String> {
-    let login = format!("{} user=app password=apples dbname=postgres", server.place());
-    query(&login, &format!("INSERT INTO orders (note) SELECT 'order' FROM generate_series(1, {count})"))
+    let login = format!(
+        "{} user=app password=apples dbname=postgres",
+        server.place()
+    );
+    query(
+        &login,
+        &format!("INSERT INTO orders (note) SELECT 'order' FROM generate_series(1, {count})"),
+    )
 }
 
 pub fn orders(server: &Postgres) -> usize {
@@ -100,23 +110,36 @@ pub fn is_fenced(server: &Postgres) -> bool {
 
 /// Whether a text contains this name as a whole word.
 pub fn names(text: &str, name: &str) -> bool {
-    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_').any(|word| word == name)
+    text.split(|letter: char| !letter.is_alphanumeric() && letter != '_')
+        .any(|word| word == name)
 }
 
 /// The question of an execution that waits for an approval.
 pub fn question(execution: &Value) -> Option<&str> {
-    let asks = |decision: &&Value| decision["choices"].as_array().unwrap().contains(&"approve".into());
+    let asks = |decision: &&Value| {
+        decision["choices"]
+            .as_array()
+            .unwrap()
+            .contains(&"approve".into())
+    };
     execution["decisions"].as_array()?.iter().find(asks)?["what"].as_str()
 }
 
 pub fn has_succeeded(execution: &Value) -> bool {
-    execution["state"].as_str().unwrap().starts_with("succeeded")
+    execution["state"]
+        .as_str()
+        .unwrap()
+        .starts_with("succeeded")
 }
 
 /// The region of each open obligation, sorted.
 pub fn obligations(daemon: &Daemon) -> Vec<String> {
     let open = daemon.get("/v1/obligations");
-    let regions = open.as_array().unwrap().iter().map(|it| it["region"].as_str().unwrap().to_owned());
+    let regions = open
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it["region"].as_str().unwrap().to_owned());
     let mut regions: Vec<_> = regions.collect();
     regions.sort();
     regions
@@ -125,12 +148,18 @@ pub fn obligations(daemon: &Daemon) -> Vec<String> {
 impl Replicated {
     /// Starts a daemon for these servers, one in each region.
     pub fn postgres(servers: &[&Postgres], setup: Setup) -> Self {
-        let members: Vec<_> = servers.iter().map(|it| format!("{} user=pointsman", it.place())).collect();
+        let members: Vec<_> = servers
+            .iter()
+            .map(|it| format!("{} user=pointsman", it.place()))
+            .collect();
         Self::with_members("postgres", &members, "", setup)
     }
 
     pub fn mariadb(servers: &[&Server], setup: Setup) -> Self {
-        let members: Vec<_> = servers.iter().map(|server| server.address().to_string()).collect();
+        let members: Vec<_> = servers
+            .iter()
+            .map(|server| server.address().to_string())
+            .collect();
         let logins = format!(
             "user: pointsman, tls: {{ca: {:?}}}, proof: {{user: shop, password: {{file: {:?}}}}}, \
              replication: {{user: replica, password: {{file: {:?}}}}}, ",
@@ -149,10 +178,14 @@ impl Replicated {
             .zip(members)
             .map(|(region, member)| format!("{region}: {:?}, ", Vec::from_iter(member.split(';'))));
         let across = String::from_iter(across);
-        let trigger = |region| format!("{{region: {region}, turns: [no_quorum, unreachable], for: 1s}}");
+        let trigger =
+            |region| format!("{{region: {region}, turns: [no_quorum, unreachable], for: 1s}}");
         let triggers: Vec<_> = setup.triggers.iter().map(trigger).collect();
-        let when =
-            if triggers.is_empty() { String::new() } else { format!("when: [{}]", triggers.join(", ")) };
+        let when = if triggers.is_empty() {
+            String::new()
+        } else {
+            format!("when: [{}]", triggers.join(", "))
+        };
         let Setup { options, more, .. } = setup;
         let other = setup
             .other_workflow
@@ -164,17 +197,34 @@ impl Replicated {
     {product}: {{across: {{{across}}}, password: {{file: password}}, time_to_truth: 2s, {logins}{options}}}"
         );
         let defaults = [
-            ("defaults", "{check: {interval: 1s, timeout: 900ms, fall: 2, rise: 1, retry_interval: 250ms}}"),
+            (
+                "defaults",
+                "{check: {interval: 1s, timeout: 900ms, fall: 2, rise: 1, retry_interval: 250ms}}",
+            ),
             ("clusters", &clusters),
             ("regions", &deployment.regions_with(", quorum: [db]")),
             // With a minimum, planned moves do not wait for cached answers.
-            ("services", &deployment.shop_with(&["switched_by: workflow", "ttl: {min: 5s, max: 60s}"])),
-            ("workflows", &format!("[{{file: failover.yaml, {when}}}{other}]")),
-            ("channels", "{on-call: {webhook: {url: \"http://<fra>/told\"}}}"),
+            (
+                "services",
+                &deployment.shop_with(&["switched_by: workflow", "ttl: {min: 5s, max: 60s}"]),
+            ),
+            (
+                "workflows",
+                &format!("[{{file: failover.yaml, {when}}}{other}]"),
+            ),
+            (
+                "channels",
+                "{on-call: {webhook: {url: \"http://<fra>/told\"}}}",
+            ),
         ];
         deployment.configure(&with_defaults(more, &defaults));
         let (limit, attempts) = setup.single_attempt.map_or(("20s", 3), |limit| (limit, 1));
-        let stages = if setup.stages.is_empty() { &[PROMOTE, DIAL] } else { setup.stages }.join("\n  ");
+        let stages = if setup.stages.is_empty() {
+            &[PROMOTE, DIAL]
+        } else {
+            setup.stages
+        }
+        .join("\n  ");
         let workflow = format!(
             "\
 version: 1
@@ -186,18 +236,30 @@ stages:
         let daemon = &deployment.daemon;
         daemon.write("failover.yaml", &workflow);
         if let Some((name, _, stage)) = setup.other_workflow {
-            daemon.write(&format!("{name}.yaml"), &format!("version: 1\nstages:\n  {stage}\n"));
+            daemon.write(
+                &format!("{name}.yaml"),
+                &format!("version: 1\nstages:\n  {stage}\n"),
+            );
         }
         daemon.write("password", "points\n");
         daemon.write("app-password", "apples");
-        let mut site = Self { deployment, program: setup.program.unwrap_or_else(tested) };
+        let mut site = Self {
+            deployment,
+            program: setup.program.unwrap_or_else(tested),
+        };
         site.deployment.daemon.start_by(command_of(&site.program));
-        until("healthy regions, armed role changes and a test of readiness", PATIENCE, || {
-            let status = site.daemon.get("/v1/status");
-            REGIONS[..members.len()].iter().all(|region| site.daemon.health(region) == "healthy")
-                && status["disarmed"].is_null()
-                && status["readiness"].is_array()
-        });
+        until(
+            "healthy regions, armed role changes and a test of readiness",
+            PATIENCE,
+            || {
+                let status = site.daemon.get("/v1/status");
+                REGIONS[..members.len()]
+                    .iter()
+                    .all(|region| site.daemon.health(region) == "healthy")
+                    && status["disarmed"].is_null()
+                    && status["readiness"].is_array()
+            },
+        );
         site
     }
 
@@ -210,7 +272,13 @@ stages:
 
     pub fn cli(&self, arguments: &[&str]) -> CommandOutput {
         let mut command = command_of(&self.program);
-        command.arg("--config").arg(self.daemon.config()).args(arguments).output().unwrap().into()
+        command
+            .arg("--config")
+            .arg(self.daemon.config())
+            .args(arguments)
+            .output()
+            .unwrap()
+            .into()
     }
 
     /// Changes the text of the configuration, and reloads it.
@@ -240,8 +308,23 @@ stages:
     /// The newest execution, or null.
     pub fn execution(&self) -> Value {
         let executions = self.daemon.get("/v1/executions");
-        let number = |it: &&Value| it["id"].as_str().unwrap().split('-').nth(1).unwrap().parse::<u64>().ok();
-        executions.as_array().unwrap().iter().max_by_key(number).cloned().unwrap_or_default()
+        let number = |it: &&Value| {
+            it["id"]
+                .as_str()
+                .unwrap()
+                .split('-')
+                .nth(1)
+                .unwrap()
+                .parse::<u64>()
+                .ok()
+        };
+        executions
+            .as_array()
+            .unwrap()
+            .iter()
+            .max_by_key(number)
+            .cloned()
+            .unwrap_or_default()
     }
 
     /// Waits until the newest execution is over or needs an operator.
@@ -254,11 +337,15 @@ stages:
     #[track_caller]
     pub fn settled_after(&self, earlier: &Value) -> Value {
         let mut execution = Value::Null;
-        until("an execution to end or to need an operator", PATIENCE, || {
-            execution = self.execution();
-            execution["id"] != earlier["id"]
-                && (execution["ended"].is_string() || execution["decisions"].is_array())
-        });
+        until(
+            "an execution to end or to need an operator",
+            PATIENCE,
+            || {
+                execution = self.execution();
+                execution["id"] != earlier["id"]
+                    && (execution["ended"].is_string() || execution["decisions"].is_array())
+            },
+        );
         execution
     }
 
@@ -266,10 +353,14 @@ stages:
     #[track_caller]
     pub fn start_move(&self) {
         until("the move to be accepted", PATIENCE, || {
-            let output = self
-                .cli(&["workflow", "run", "failover", "--from", "fra", "--to", "ams", "--reason", "test"]);
+            let output = self.cli(&[
+                "workflow", "run", "failover", "--from", "fra", "--to", "ams", "--reason", "test",
+            ]);
             // A daemon that has just started first reads the fence records.
-            assert!(output.succeeded() || output.err.contains("are being read"), "{output}");
+            assert!(
+                output.succeeded() || output.err.contains("are being read"),
+                "{output}"
+            );
             output.succeeded()
         });
     }
@@ -281,7 +372,8 @@ stages:
         self.succeeds("ams")
     }
 
-    /// Waits until the checks have seen this server as the writer. Only then is its failure that of its region.
+    /// Waits until the checks have seen this server as the writer. Only then is its failure that of
+    /// its region.
     #[track_caller]
     pub fn until_seen_as_writer(&self, server: &Postgres) {
         until("the checks to see the writer", PATIENCE, || {
@@ -295,7 +387,9 @@ stages:
     pub fn succeeds(&self, region: &str) -> Value {
         let execution = self.settled();
         assert!(has_succeeded(&execution), "{execution:#}");
-        until("DNS to name the new region", PATIENCE, || self.answer() == region);
+        until("DNS to name the new region", PATIENCE, || {
+            self.answer() == region
+        });
         execution
     }
 
@@ -303,13 +397,20 @@ stages:
     #[track_caller]
     pub fn asks(&self) -> String {
         let execution = self.settled();
-        question(&execution).unwrap_or_else(|| panic!("no question: {execution:#}")).to_owned()
+        question(&execution)
+            .unwrap_or_else(|| panic!("no question: {execution:#}"))
+            .to_owned()
     }
 
     /// `workflow show` or `workflow report` of the newest execution.
     #[track_caller]
     pub fn describe(&self, command: &str) -> String {
-        self.cli(&["workflow", command, self.execution()["id"].as_str().unwrap()]).out
+        self.cli(&[
+            "workflow",
+            command,
+            self.execution()["id"].as_str().unwrap(),
+        ])
+        .out
     }
 
     /// The alert of this kind about the database, if it is raised.
@@ -329,14 +430,18 @@ stages:
             alert = self.alert(kind);
             alert.is_some()
         });
-        ["what", "command"].map(|key| alert.as_ref().unwrap()[key].as_str().unwrap_or_default()).join(" ")
+        ["what", "command"]
+            .map(|key| alert.as_ref().unwrap()[key].as_str().unwrap_or_default())
+            .join(" ")
     }
 
     /// Gives the order in a message that begins with these words.
     #[track_caller]
     pub fn follow_advice(&self, message: &str, begins: &str) {
         let words = message[message.find(begins).expect(message)..].split(' ');
-        self.order(&Vec::from_iter(words.take_while(|word| *word != "--reason")));
+        self.order(&Vec::from_iter(
+            words.take_while(|word| *word != "--reason"),
+        ));
     }
 
     /// The messages that the channel has received.
@@ -350,7 +455,10 @@ impl Drop for Replicated {
         if std::thread::panicking() && self.daemon.runs() {
             let status = self.cli(&["status"]);
             let report = self.cli(&["workflow", "report"]);
-            eprintln!("{status}\n{report}\nthe channel has received: {:#?}", self.messages());
+            eprintln!(
+                "{status}\n{report}\nthe channel has received: {:#?}",
+                self.messages()
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A real clustered system spread over regions: each region is a host in a network namespace with one member
-//! on it, and the daemon is on a host that reaches them all.
+//! A real clustered system spread over regions: each region is a host in a network namespace with
+//! one member on it, and the daemon is on a host that reaches them all.
 
 use std::process::Command;
 use std::time::Duration;
@@ -38,7 +38,13 @@ impl<S: System> Scene<S> {
         let net = Net::start(hosts + 1);
         let programs = (0..hosts).map(|_| Vec::new()).collect();
         let scratch = Scratch::new(name);
-        Self { system, programs, daemon: Daemon::prepare(name), scratch, net }
+        Self {
+            system,
+            programs,
+            daemon: Daemon::prepare(name),
+            scratch,
+            net,
+        }
     }
 
     pub fn hosts(&self) -> usize {
@@ -56,7 +62,10 @@ impl<S: System> Scene<S> {
         let mut answers = String::new();
         for host in 0..self.hosts() {
             let members = self.system.members(&self.net, host);
-            across += &format!("        r{host}: {}\n", serde_json::to_string(&members).unwrap());
+            across += &format!(
+                "        r{host}: {}\n",
+                serde_json::to_string(&members).unwrap()
+            );
             regions += &format!("  r{host}:\n    layers: {{quorum: [store]}}\n");
             answers += &format!("      r{host}: {{a: [192.0.2.{}]}}\n", host + 1);
         }
@@ -77,7 +86,10 @@ regions:
     all_down: serve_all
     failback: {{auto: {{after: 1s}}}}
 ",
-            options = self.system.options(self.scratch.path()).replace("MEMBERS\n", &across),
+            options = self
+                .system
+                .options(self.scratch.path())
+                .replace("MEMBERS\n", &across),
             names = names.join(", "),
         ));
         self.daemon.write("pointsman.yaml", &text);
@@ -112,8 +124,15 @@ regions:
             });
         }));
         let took = now() - start;
-        eprintln!("{verdict} after {:.1} s, by way of {seen:?}", took.as_secs_f32());
-        assert!(came.is_ok(), "no {verdict}, but {seen:?}; {}", self.description());
+        eprintln!(
+            "{verdict} after {:.1} s, by way of {seen:?}",
+            took.as_secs_f32()
+        );
+        assert!(
+            came.is_ok(),
+            "no {verdict}, but {seen:?}; {}",
+            self.description()
+        );
         took
     }
 
@@ -125,7 +144,10 @@ regions:
             std::thread::sleep(Duration::from_millis(80));
             self.daemon.health(&format!("r{host}")) == health
         });
-        eprintln!("r{host} is {health} after {:.1} s", (now() - start).as_secs_f32());
+        eprintln!(
+            "r{host} is {health} after {:.1} s",
+            (now() - start).as_secs_f32()
+        );
     }
 
     /// The health and reason that the daemon reports for every region, for messages.
@@ -174,7 +196,11 @@ regions:
     #[track_caller]
     pub fn run(&self, command: &mut Command) -> String {
         let output = command.output().unwrap();
-        assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{command:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 }

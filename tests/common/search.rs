@@ -20,10 +20,16 @@ pub struct Search {
     pub leader: &'static str,
 }
 
-pub const OPENSEARCH: Search =
-    Search { name: "opensearch", versions: ("2.19.1", "3.4.0"), leader: "cluster_manager" };
-pub const ELASTICSEARCH: Search =
-    Search { name: "elasticsearch", versions: ("7.17.28", "9.5.3"), leader: "master" };
+pub const OPENSEARCH: Search = Search {
+    name: "opensearch",
+    versions: ("2.19.1", "3.4.0"),
+    leader: "cluster_manager",
+};
+pub const ELASTICSEARCH: Search = Search {
+    name: "elasticsearch",
+    versions: ("7.17.28", "9.5.3"),
+    leader: "master",
+};
 
 /// A program of the JDK. The newest versions need a later one than Debian has.
 pub fn jdk(program: &str) -> PathBuf {
@@ -42,8 +48,8 @@ impl Search {
         self.name == ELASTICSEARCH.name && newest::is_wanted()
     }
 
-    /// Builds the command that starts a node; it names all the nodes that form the cluster at its first
-    /// start.
+    /// Builds the command that starts a node; it names all the nodes that form the cluster at its
+    /// first start.
     pub fn launch(self) -> Launch {
         self.launch_from(self.home())
     }
@@ -54,12 +60,22 @@ impl Search {
         Box::new(move |net, n, size, directory| {
             self.configure(net, n, size, directory);
             let mut command = net.on(n, java.to_str().unwrap());
-            command.args(["-Xms256m", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+            command.args([
+                "-Xms256m",
+                "-Xmx256m",
+                "-XX:+UseSerialGC",
+                "-XX:TieredStopAtLevel=1",
+            ]);
             command.arg(format!("-Djava.io.tmpdir={}", directory.display()));
-            command
-                .arg(format!("-Dlog4j.configurationFile={}", directory.join("log4j2.properties").display()));
+            command.arg(format!(
+                "-Dlog4j.configurationFile={}",
+                directory.join("log4j2.properties").display()
+            ));
             if self.is_elasticsearch_9() {
-                command.arg("--module-path").arg(home.join("lib")).args(["--add-modules", "ALL-MODULE-PATH"]);
+                command
+                    .arg("--module-path")
+                    .arg(home.join("lib"))
+                    .args(["--add-modules", "ALL-MODULE-PATH"]);
                 command.arg("-cp").arg(home.join("start"));
             } else {
                 command.args(["-cp", &format!("{0}/start:{0}/lib/*", home.display())]);
@@ -70,7 +86,9 @@ impl Search {
     }
 
     fn configure(self, net: &Net, n: usize, size: usize, directory: &Path) {
-        let seeds: Vec<_> = (0..size).map(|n| format!("\"{}:{NODES}\"", net.address(n))).collect();
+        let seeds: Vec<_> = (0..size)
+            .map(|n| format!("\"{}:{NODES}\"", net.address(n)))
+            .collect();
         let first: Vec<_> = (0..size).map(|n| format!("m{n}")).collect();
         let text = format!(
             "cluster.name: tests
@@ -98,7 +116,8 @@ cluster.fault_detection.leader_check.retry_count: 2
             first = first.join(", "),
         );
         std::fs::write(directory.join(format!("{}.yml", self.name)), text).unwrap();
-        let log = "appender.out.type = Console\nappender.out.name = out\nappender.out.layout.type = PatternLayout\n\
+        let log = "appender.out.type = Console\nappender.out.name = out\n\
+                   appender.out.layout.type = PatternLayout\n\
                    appender.out.layout.pattern = %d %p %c{1.} %m%n\nrootLogger.level = info\n\
                    rootLogger.appenderRef.out.ref = out\n";
         std::fs::write(directory.join("log4j2.properties"), log).unwrap();
@@ -117,13 +136,26 @@ cluster.fault_detection.leader_check.retry_count: 2
         let plugin = home.join("plugins").join(format!("{}-security", self.name));
         std::fs::create_dir_all(&plugin).unwrap();
         let scratch = Scratch::new("search-security");
-        maven::fetch_version(&format!("search/{}-security.xml", self.name), self.version(), scratch.path());
-        for zip in std::fs::read_dir(scratch.path()).unwrap().map(|entry| entry.unwrap().path()) {
-            let unpacked = Command::new(&jar).current_dir(&plugin).arg("xf").arg(zip).status().unwrap();
+        maven::fetch_version(
+            &format!("search/{}-security.xml", self.name),
+            self.version(),
+            scratch.path(),
+        );
+        for zip in std::fs::read_dir(scratch.path())
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+        {
+            let unpacked = Command::new(&jar)
+                .current_dir(&plugin)
+                .arg("xf")
+                .arg(zip)
+                .status()
+                .unwrap();
             assert!(unpacked.success());
         }
         if newest::is_wanted() {
-            // Version 3 extends a module that is not installed here, and needs only one of its libraries.
+            // Version 3 extends a module that is not installed here, and needs only one of its
+            // libraries.
             let descriptor = plugin.join("plugin-descriptor.properties");
             let text = std::fs::read_to_string(&descriptor).unwrap();
             std::fs::write(descriptor, text.replace(",rule-framework", "")).unwrap();
@@ -170,19 +202,35 @@ cluster.fault_detection.leader_check.retry_count: 2
             }
         }
         let descriptor = format!(
-            "name=transport-netty4\ndescription=transport\nversion={version}\n{name}.version={version}\n\
+            "name=transport-netty4\ndescription=transport\nversion={version}\n\
+             {name}.version={version}\n\
              java.version=1.8\nclassname=org.{name}.{package}.{plugin}\n"
         );
         std::fs::write(module.join("plugin-descriptor.properties"), descriptor).unwrap();
         let source = std::fs::read_to_string(tests.join(launcher)).unwrap();
         let scratch = Scratch::new("search-launcher");
         let file = scratch.path().join("Launcher.java");
-        std::fs::write(&file, source.replace("org.opensearch", &format!("org.{name}"))).unwrap();
+        std::fs::write(
+            &file,
+            source.replace("org.opensearch", &format!("org.{name}")),
+        )
+        .unwrap();
         let mut compile = Command::new(javac);
-        compile.args(["-cp", &format!("{}/*", lib.display()), "-d"]).arg(scratch.path()).arg(&file);
+        compile
+            .args(["-cp", &format!("{}/*", lib.display()), "-d"])
+            .arg(scratch.path())
+            .arg(&file);
         let compiled = compile.output().unwrap();
-        assert!(compiled.status.success(), "{}", String::from_utf8_lossy(&compiled.stderr));
+        assert!(
+            compiled.status.success(),
+            "{}",
+            String::from_utf8_lossy(&compiled.stderr)
+        );
         std::fs::create_dir_all(home.join("start")).unwrap();
-        std::fs::copy(scratch.path().join("Launcher.class"), home.join("start/Launcher.class")).unwrap();
+        std::fs::copy(
+            scratch.path().join("Launcher.class"),
+            home.join("start/Launcher.class"),
+        )
+        .unwrap();
     }
 }

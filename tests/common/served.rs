@@ -14,9 +14,16 @@ pub struct Served {
 }
 
 impl Served {
-    /// Starts the daemon on the host `site`. `options` are the lines of the cluster's configuration apart
-    /// from its members.
-    pub fn start(net: &Net, site: usize, name: &str, kind: &str, members: &[String], options: &str) -> Self {
+    /// Starts the daemon on the host `site`. `options` are the lines of the cluster's configuration
+    /// apart from its members.
+    pub fn start(
+        net: &Net,
+        site: usize,
+        name: &str,
+        kind: &str,
+        members: &[String],
+        options: &str,
+    ) -> Self {
         let mut across = String::new();
         let mut regions = String::new();
         let mut answers = String::new();
@@ -26,7 +33,10 @@ impl Served {
             answers += &format!("      r{n}: {{a: [192.0.2.{}]}}\n", n + 1);
         }
         let listed: Vec<_> = (0..members.len()).map(|n| format!("r{n}")).collect();
-        let options: String = options.lines().map(|line| format!("      {line}\n")).collect();
+        let options: String = options
+            .lines()
+            .map(|line| format!("      {line}\n"))
+            .collect();
         let text = complete(&format!(
             "\
 mode: act
@@ -60,11 +70,17 @@ clusters:
     }
 
     pub fn standing(&self) -> String {
-        self.group()["standing"].as_str().unwrap_or("none").to_owned()
+        self.group()["standing"]
+            .as_str()
+            .unwrap_or("none")
+            .to_owned()
     }
 
     pub fn reason(&self) -> String {
-        self.group()["reason"].as_str().unwrap_or_default().to_owned()
+        self.group()["reason"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Waits for a standing and returns how long that took. Fails if one of `never` shows before.
@@ -73,7 +89,11 @@ clusters:
         let start = now();
         until(&format!("the group to be {standing}"), within, || {
             let seen = self.standing();
-            assert!(!never.contains(&seen.as_str()), "{seen} on the way to {standing}: {}", self.reason());
+            assert!(
+                !never.contains(&seen.as_str()),
+                "{seen} on the way to {standing}: {}",
+                self.reason()
+            );
             if now() - start > within - Duration::from_secs(1) && seen != standing {
                 eprintln!("still {seen}: {}", self.group());
             }
@@ -101,7 +121,11 @@ clusters:
         let start = now();
         while now() - start < lasting {
             let seen = self.standing();
-            assert!(standings.contains(&seen.as_str()), "{seen}: {}", self.reason());
+            assert!(
+                standings.contains(&seen.as_str()),
+                "{seen}: {}",
+                self.reason()
+            );
             std::thread::sleep(Duration::from_millis(100));
         }
     }

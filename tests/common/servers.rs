@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use axum::serve::ListenerExt as _;
-use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -43,7 +45,11 @@ impl Server {
                 while serving.try_join_next().is_some() {}
             }
         });
-        Self { address, connections, _task: task }
+        Self {
+            address,
+            connections,
+            _task: task,
+        }
     }
 
     /// A server that waits for the client's first bytes and always sends the same answer.
@@ -65,7 +71,9 @@ impl Server {
 
     /// The same on a host of a network.
     pub fn http_on(host: &Host, router: axum::Router) -> Self {
-        let listener = host.run(|| std::net::TcpListener::bind((host.address.as_str(), 0))).unwrap();
+        let listener = host
+            .run(|| std::net::TcpListener::bind((host.address.as_str(), 0)))
+            .unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let listener = TcpListener::from_std(listener).unwrap();
@@ -78,7 +86,11 @@ impl Server {
         task.spawn(async move {
             let _ = axum::serve(listener, router).await;
         });
-        Self { address, connections, _task: task }
+        Self {
+            address,
+            connections,
+            _task: task,
+        }
     }
 
     /// Number of connections accepted so far.
@@ -113,11 +125,16 @@ pub fn certificates_until(directory: &Path, (year, month, day): (i32, u8, u8)) -
 }
 
 /// The same, with the name of the CA.
-pub fn certificates_by(directory: &Path, (year, month, day): (i32, u8, u8), by: &str) -> Certificates {
+pub fn certificates_by(
+    directory: &Path,
+    (year, month, day): (i32, u8, u8),
+    by: &str,
+) -> Certificates {
     let mut ca = CertificateParams::new(Vec::<String>::new()).unwrap();
     ca.distinguished_name.push(DnType::CommonName, by);
     ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that it issues.
+    // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that
+    // it issues.
     ca.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
     let ca_key = KeyPair::generate().unwrap();
     let ca_pem = ca.self_signed(&ca_key).unwrap().pem();
@@ -129,14 +146,19 @@ pub fn certificates_by(directory: &Path, (year, month, day): (i32, u8, u8), by: 
         names.extend((1..=8).map(|host| format!("10.77.0.{host}")));
         let mut params = CertificateParams::new(names).unwrap();
         // Must differ from the CA's name: OpenSSL would take the certificate for self-signed.
-        params.distinguished_name.push(rcgen::DnType::CommonName, name);
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, name);
         params.extended_key_usages = purposes;
         params.use_authority_key_identifier_extension = true;
         params.distinguished_name.push(DnType::CommonName, name);
         params.not_after = rcgen::date_time_ymd(year, month, day);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &issuer).unwrap();
-        let paths = (directory.join(format!("{name}.pem")), directory.join(format!("{name}.key")));
+        let paths = (
+            directory.join(format!("{name}.pem")),
+            directory.join(format!("{name}.key")),
+        );
         std::fs::write(&paths.0, certificate.pem()).unwrap();
         std::fs::write(&paths.1, key.serialize_pem()).unwrap();
         paths
@@ -144,7 +166,10 @@ pub fn certificates_by(directory: &Path, (year, month, day): (i32, u8, u8), by: 
     let server = make(
         "server",
         // etcd's gateway uses the server's certificate as a client.
-        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+        vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ],
     );
     let client = make("client", vec![ExtendedKeyUsagePurpose::ClientAuth]);
     let ca = directory.join("ca.pem");

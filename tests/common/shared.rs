@@ -1,4 +1,5 @@
-//! What tests share although they run in different processes: locks, and directories that are expensive to make.
+//! What tests share although they run in different processes: locks, and directories that are
+//! expensive to make.
 
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,13 +18,21 @@ pub fn lock_beside(path: &Path) -> File {
     file
 }
 
-/// A directory that the first test fills with `make`, and that later tests and runs only read. A new one is made when
-/// the `program` that writes it or the `recipe`, the source code of `make`, changes.
+/// A directory that the first test fills with `make`, and that later tests and runs only read. A
+/// new one is made when the `program` that writes it or the `recipe`, the source code of `make`,
+/// changes.
 pub fn directory(name: &str, program: &Path, recipe: &str, make: impl FnOnce(&Path)) -> PathBuf {
     let mut hasher = DefaultHasher::new();
     let installed = std::fs::metadata(program).unwrap().modified().unwrap();
-    (program, installed, recipe, rustix::process::geteuid().as_raw()).hash(&mut hasher);
-    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{:016x}", hasher.finish()));
+    (
+        program,
+        installed,
+        recipe,
+        rustix::process::geteuid().as_raw(),
+    )
+        .hash(&mut hasher);
+    let path =
+        Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}-{:016x}", hasher.finish()));
     fill_once(&path, || make(&path));
     path
 }

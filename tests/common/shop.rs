@@ -1,5 +1,5 @@
-//! A region's services as the daemon sees them: a web server with a health page, a hook that adds capacity,
-//! and other endpoints that workflows call.
+//! A region's services as the daemon sees them: a web server with a health page, a hook that adds
+//! capacity, and other endpoints that workflows call.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -58,7 +58,10 @@ impl Shop {
             .route("/told", post(told))
             .route("/put", put(take_put))
             .with_state(Arc::clone(&ledger));
-        Self { server: Server::http_on(host, router), ledger }
+        Self {
+            server: Server::http_on(host, router),
+            ledger,
+        }
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -102,7 +105,13 @@ impl Shop {
 
     /// How often capacity was added: once for each idempotency key, as the hook's contract says.
     pub fn times_room_was_made(&self) -> usize {
-        self.ledger.asked_for_room.lock().unwrap().iter().collect::<BTreeSet<_>>().len()
+        self.ledger
+            .asked_for_room
+            .lock()
+            .unwrap()
+            .iter()
+            .collect::<BTreeSet<_>>()
+            .len()
     }
 
     /// Every message sent to `/told`.
@@ -112,7 +121,10 @@ impl Shop {
 
     /// The texts of the messages that `webhook` channels have sent to `/told`.
     pub fn messages(&self) -> Vec<String> {
-        self.told().iter().filter_map(|message| Some(message["text"].as_str()?.to_owned())).collect()
+        self.told()
+            .iter()
+            .filter_map(|message| Some(message["text"].as_str()?.to_owned()))
+            .collect()
     }
 
     /// Every body that was sent to `/put`.
@@ -136,23 +148,38 @@ async fn until_cleared(switch: &watch::Sender<bool>) {
 }
 
 fn ok_if(so: bool) -> StatusCode {
-    if so { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
+    if so {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    }
 }
 
 async fn capacity(State(ledger): State<Arc<Ledger>>, headers: HeaderMap) -> StatusCode {
-    let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok()).unwrap_or("no key");
+    let key = headers
+        .get("idempotency-key")
+        .and_then(|key| key.to_str().ok())
+        .unwrap_or("no key");
     ledger.asked_for_room.lock().unwrap().push(key.to_owned());
     until_cleared(&ledger.stalled).await;
     StatusCode::OK
 }
 
 async fn told(State(ledger): State<Arc<Ledger>>, body: Bytes) -> StatusCode {
-    ledger.told.lock().unwrap().push(serde_json::from_slice(&body).unwrap());
+    ledger
+        .told
+        .lock()
+        .unwrap()
+        .push(serde_json::from_slice(&body).unwrap());
     StatusCode::NO_CONTENT
 }
 
 async fn take_put(State(ledger): State<Arc<Ledger>>, body: Bytes) -> StatusCode {
-    ledger.puts.lock().unwrap().push(String::from_utf8_lossy(&body).into_owned());
+    ledger
+        .puts
+        .lock()
+        .unwrap()
+        .push(String::from_utf8_lossy(&body).into_owned());
     until_cleared(&ledger.stalled).await;
     StatusCode::NO_CONTENT
 }

@@ -14,8 +14,8 @@ pub struct Systemd {
 }
 
 impl Systemd {
-    /// Waits until no other test uses systemd. Two managers would share their control groups, and kill each other's
-    /// services.
+    /// Waits until no other test uses systemd. Two managers would share their control groups, and
+    /// kill each other's services.
     pub fn turn() -> File {
         shared::lock("systemd")
     }
@@ -29,31 +29,46 @@ impl Systemd {
         for (name, text) in units {
             std::fs::write(home.join(name), text).unwrap();
         }
-        // systemd checks for this directory to find out whether the machine runs systemd; no other process sees it.
-        let script = "mount -t tmpfs tmpfs /run/systemd && mkdir /run/systemd/system && exec \"$0\" --user";
+        // systemd checks for this directory to find out whether the machine runs systemd; no other
+        // process sees it.
+        let script =
+            "mount -t tmpfs tmpfs /run/systemd && mkdir /run/systemd/system && exec \"$0\" --user";
         let mut command = Command::new("/usr/bin/unshare");
-        command.args(["--mount", "/bin/sh", "-c", script]).arg(systemd);
+        command
+            .args(["--mount", "/bin/sh", "-c", script])
+            .arg(systemd);
         let command = environment(&mut command, scratch.path());
         let log = scratch.path().join("log");
         let program = host.run(|| Program::start(command, "systemd", &log));
         let started = Self { program, scratch };
-        until("systemd to start", Duration::from_secs(20), || started.ctl(&["show", "--property=Version"]).0);
+        until("systemd to start", Duration::from_secs(20), || {
+            started.ctl(&["show", "--property=Version"]).0
+        });
         started
     }
 
     /// Runs `systemctl`; returns whether it succeeded, and its output.
     pub fn ctl(&self, arguments: &[&str]) -> (bool, String) {
         let mut command = Command::new("/usr/bin/nsenter");
-        command.args(["--mount", &format!("--target={}", self.program.pid()), "systemctl", "--user"]);
-        let output = environment(&mut command, self.scratch.path()).args(arguments).output().unwrap();
-        let text =
-            [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).trim().to_owned());
+        command.args([
+            "--mount",
+            &format!("--target={}", self.program.pid()),
+            "systemctl",
+            "--user",
+        ]);
+        let output = environment(&mut command, self.scratch.path())
+            .args(arguments)
+            .output()
+            .unwrap();
+        let text = [output.stdout, output.stderr]
+            .map(|text| String::from_utf8_lossy(&text).trim().to_owned());
         (output.status.success(), text.concat())
     }
 
     /// Whether a service is `active`, `inactive`, `activating` …
     pub fn state(&self, unit: &str) -> String {
-        self.ctl(&["show", "--property=ActiveState", "--value", unit]).1
+        self.ctl(&["show", "--property=ActiveState", "--value", unit])
+            .1
     }
 }
 

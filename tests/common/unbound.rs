@@ -30,12 +30,15 @@ impl Unbound {
         } else {
             format!("server:\n  outgoing-interface: {source}\n")
         };
-        let stub = format!("{source}stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n");
+        let stub = format!(
+            "{source}stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n"
+        );
         // Without the validator, since the zone is not signed.
         Self::start_with("iterator", &stub)
     }
 
-    /// Starts an Unbound that validates, and that answers from cached NSEC records where it can (RFC 8198).
+    /// Starts an Unbound that validates, and that answers from cached NSEC records where it can
+    /// (RFC 8198).
     pub fn validating(zone: &str, authority: SocketAddr, anchors: &[String]) -> Self {
         Self::validating_below(&[zone], authority, anchors)
     }
@@ -43,10 +46,17 @@ impl Unbound {
     /// The same for several zones of one server.
     pub fn validating_below(zones: &[&str], authority: SocketAddr, anchors: &[String]) -> Self {
         let at = format!("{}@{}", authority.ip(), authority.port());
-        let anchors: String = anchors.iter().map(|record| format!("  trust-anchor: '{record}'\n")).collect();
-        let stub = |zone| format!("stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n");
+        let anchors: String = anchors
+            .iter()
+            .map(|record| format!("  trust-anchor: '{record}'\n"))
+            .collect();
+        let stub =
+            |zone| format!("stub-zone:\n  name: \"{zone}\"\n  stub-addr: {at}\n  stub-prime: no\n");
         let stub: String = zones.iter().map(stub).collect();
-        Self::start_with("validator iterator", &format!("server:\n  aggressive-nsec: yes\n{anchors}{stub}"))
+        Self::start_with(
+            "validator iterator",
+            &format!("server:\n  aggressive-nsec: yes\n{anchors}{stub}"),
+        )
     }
 
     /// Starts an Unbound that forwards over TLS and verifies the server's certificate.
@@ -56,7 +66,8 @@ impl Unbound {
             "iterator",
             &format!(
                 "server:\n  tls-cert-bundle: \"{}\"\n\
-             forward-zone:\n  name: \"{zone}\"\n  forward-addr: {at}\n  forward-tls-upstream: yes\n",
+                 forward-zone:\n  name: \"{zone}\"\n  forward-addr: {at}\n  \
+                 forward-tls-upstream: yes\n",
                 ca.display()
             ),
         )
@@ -72,7 +83,8 @@ impl Unbound {
         let scratch = Scratch::new("unbound");
         let directory = scratch.path().display();
         let port = ports::free();
-        // Only what an ordinary resolver does: it serves no expired answers and sets no minimum TTL.
+        // Only what an ordinary resolver does: it serves no expired answers and sets no minimum
+        // TTL.
         let config = format!(
             "server:
   directory: \"{directory}\"
@@ -101,16 +113,25 @@ remote-control:
         let log = scratch.path().join("unbound.log");
         let program = Program::start(&mut command, "unbound", &log);
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        until("unbound to answer", Duration::from_secs(30), || answers(address));
-        Self { address, program, _scratch: scratch }
+        until("unbound to answer", Duration::from_secs(30), || {
+            answers(address)
+        });
+        Self {
+            address,
+            program,
+            _scratch: scratch,
+        }
     }
 }
 
 /// Whether Unbound runs: it answers `localhost.` without asking any server (RFC 6761).
 fn answers(address: SocketAddr) -> bool {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
-    let question = b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x09localhost\x00\x00\x01\x00\x01";
+    socket
+        .set_read_timeout(Some(Duration::from_millis(200)))
+        .unwrap();
+    let question =
+        b"\x12\x34\x01\x00\x00\x01\x00\x00\x00\x00\x00\x00\x09localhost\x00\x00\x01\x00\x01";
     let _ = socket.send_to(question, address);
     socket.recv(&mut [0; 512]).is_ok()
 }

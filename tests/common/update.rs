@@ -1,5 +1,11 @@
-//! Dynamic update messages, and a client that sends them over TCP. Tests and benchmarks share this file.
-#![allow(dead_code, clippy::unwrap_used, clippy::disallowed_methods, reason = "each user needs a part of it")]
+//! Dynamic update messages, and a client that sends them over TCP. Tests and benchmarks share this
+//! file.
+#![allow(
+    dead_code,
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "each user needs a part of it"
+)]
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -26,7 +32,10 @@ pub struct Update {
 
 impl Update {
     pub fn of(zone: &str) -> Self {
-        Self { zone: Name::parse(zone).unwrap(), sections: Default::default() }
+        Self {
+            zone: Name::parse(zone).unwrap(),
+            sections: Default::default(),
+        }
     }
 
     /// Adds a record, given as `NAME TTL TYPE DATA`.
@@ -61,10 +70,14 @@ impl Update {
         ttl: u32,
         data: Option<&str>,
     ) -> Self {
-        let rtype =
-            if rtype == "ANY" { RecordType::ANY } else { RecordType::parse(rtype.as_bytes()).unwrap() };
-        let rdata =
-            data.map(|data| parse_rdata(rtype, data, self.zone.as_wire()).unwrap()).unwrap_or_default();
+        let rtype = if rtype == "ANY" {
+            RecordType::ANY
+        } else {
+            RecordType::parse(rtype.as_bytes()).unwrap()
+        };
+        let rdata = data
+            .map(|data| parse_rdata(rtype, data, self.zone.as_wire()).unwrap())
+            .unwrap_or_default();
         let (count, octets) = &mut self.sections[section];
         *count += 1;
         if name != "@" {
@@ -72,7 +85,11 @@ impl Update {
         }
         // A pointer to the zone's name.
         octets.extend([0xc0, 12]);
-        octets.extend([rtype.0, class].iter().flat_map(|number| number.to_be_bytes()));
+        octets.extend(
+            [rtype.0, class]
+                .iter()
+                .flat_map(|number| number.to_be_bytes()),
+        );
         octets.extend(ttl.to_be_bytes());
         octets.extend((rdata.len() as u16).to_be_bytes());
         octets.extend(rdata);
@@ -83,14 +100,25 @@ impl Update {
     pub fn octets(&self) -> Vec<u8> {
         let [(prerequisites, required), (changes, changed)] = &self.sections;
         let header = [7, 5 << 11, 1, *prerequisites, *changes, 0].map(u16::to_be_bytes);
-        [header.as_flattened(), self.zone.as_wire(), &[0, 6, 0, 1], required, changed].concat()
+        [
+            header.as_flattened(),
+            self.zone.as_wire(),
+            &[0, 6, 0, 1],
+            required,
+            changed,
+        ]
+        .concat()
     }
 }
 
 /// A TSIG key, given its secret in base 64.
 pub fn key(name: &str, algorithm: TsigAlgorithm, secret: &str) -> Arc<NamedSecret> {
     let octets = from_base64(secret).unwrap();
-    Arc::new(NamedSecret::new(Name::parse(name).unwrap(), algorithm, &octets))
+    Arc::new(NamedSecret::new(
+        Name::parse(name).unwrap(),
+        algorithm,
+        &octets,
+    ))
 }
 
 /// A connection over which updates are sent one after the other.
@@ -105,19 +133,34 @@ impl Updater {
     pub fn connect(server: SocketAddr, key: Option<Arc<NamedSecret>>) -> Self {
         let stream = TcpStream::connect(server).unwrap();
         stream.set_nodelay(true).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-        Self { stream, key, skew: 0 }
+        stream
+            .set_read_timeout(Some(Duration::from_secs(60)))
+            .unwrap();
+        Self {
+            stream,
+            key,
+            skew: 0,
+        }
     }
 
     /// Sends an update, and returns the response code; `None` if the connection has ended.
     pub fn try_send(&mut self, update: &Update) -> Option<Rcode> {
         let mut message = update.octets();
         if let Some(key) = &self.key {
-            let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
+            let now = SystemTime::now()
+                .duration_since(SystemTime::UNIX_EPOCH)
+                .unwrap()
+                .as_secs();
             TsigSigner::of_request(key).sign(&mut message, now.saturating_add_signed(self.skew));
         }
         self.stream
-            .write_all(&[&u16::try_from(message.len()).unwrap().to_be_bytes()[..], &message].concat())
+            .write_all(
+                &[
+                    &u16::try_from(message.len()).unwrap().to_be_bytes()[..],
+                    &message,
+                ]
+                .concat(),
+            )
             .ok()?;
         let mut len = [0; 2];
         self.stream.read_exact(&mut len).ok()?;

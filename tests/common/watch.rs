@@ -1,5 +1,5 @@
-//! Watches a group as the daemon does, from a host of a network: it probes the members on schedule and judges
-//! every round.
+//! Watches a group as the daemon does, from a host of a network: it probes the members on schedule
+//! and judges every round.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -25,13 +25,20 @@ impl Watch {
     pub fn start(net: &Net, host: usize, config: &Arc<Config>) -> Self {
         let (tell, rounds) = channel();
         let config = Arc::clone(config);
-        let (id, group) = config.groups.iter().next().map(|(id, group)| (id, group.clone())).unwrap();
+        let (id, group) = config
+            .groups
+            .iter()
+            .next()
+            .map(|(id, group)| (id, group.clone()))
+            .unwrap();
         net.within(host, async move {
             let cluster = &config.clusters[group.cluster];
             let (_probes, mut reports) = Probes::start(&Out::new(), &config);
             let mut memory = Memory::default();
             while let Some(report) = reports.recv().await {
-                let ProbeReport::Round(round) = report else { continue };
+                let ProbeReport::Round(round) = report else {
+                    continue;
+                };
                 assert_eq!(round.group, id);
                 let judgement = judge(cluster, &group, &round, &mut memory, Clock.mono());
                 if tell.send((round, judgement)).is_err() {
@@ -39,12 +46,20 @@ impl Watch {
                 }
             }
         });
-        Self { rounds, seen: Vec::new() }
+        Self {
+            rounds,
+            seen: Vec::new(),
+        }
     }
 
     /// Waits for the next round with this verdict. Fails if a verdict of `never` comes first.
     #[track_caller]
-    pub fn until(&mut self, wanted: Standing, never: &[Standing], within: Duration) -> (Round, Judgement) {
+    pub fn until(
+        &mut self,
+        wanted: Standing,
+        never: &[Standing],
+        within: Duration,
+    ) -> (Round, Judgement) {
         self.until_so(wanted, never, within, |_, _| true)
     }
 
@@ -60,14 +75,25 @@ impl Watch {
         let started = now();
         loop {
             assert_servers_run();
-            let next = self.rounds.recv_timeout(Duration::from_secs(15)).expect("rounds go on");
+            let next = self
+                .rounds
+                .recv_timeout(Duration::from_secs(15))
+                .expect("rounds go on");
             self.seen.push(next.clone());
             let verdict = next.1.verdict;
-            assert!(!never.contains(&verdict), "never {verdict:?}: {}", self.story());
+            assert!(
+                !never.contains(&verdict),
+                "never {verdict:?}: {}",
+                self.story()
+            );
             if verdict == wanted && so(&next.0, &next.1) {
                 return next;
             }
-            assert!(now() - started < within, "not {wanted:?} within {within:?}: {}", self.story());
+            assert!(
+                now() - started < within,
+                "not {wanted:?} within {within:?}: {}",
+                self.story()
+            );
         }
     }
 
@@ -77,9 +103,16 @@ impl Watch {
         let started = now();
         while now() - started < span {
             assert_servers_run();
-            let next = self.rounds.recv_timeout(Duration::from_secs(15)).expect("rounds go on");
+            let next = self
+                .rounds
+                .recv_timeout(Duration::from_secs(15))
+                .expect("rounds go on");
             self.seen.push(next.clone());
-            assert!(allowed.contains(&next.1.verdict), "only {allowed:?}: {}", self.story());
+            assert!(
+                allowed.contains(&next.1.verdict),
+                "only {allowed:?}: {}",
+                self.story()
+            );
         }
     }
 
@@ -88,10 +121,16 @@ impl Watch {
         let last = self.seen.iter().rev().take(12).rev();
         let description = |(round, judgement): &(Round, Judgement)| {
             let views: Vec<&str> = round.views.iter().map(|view| view.as_str()).collect();
-            let Judgement { verdict, reason, .. } = judgement;
+            let Judgement {
+                verdict, reason, ..
+            } = judgement;
             format!("\n{verdict:?}: {reason} {views:?}")
         };
-        let tail = self.seen.last().map(|(round, _)| format!("\n{round:#?}")).unwrap_or_default();
+        let tail = self
+            .seen
+            .last()
+            .map(|(round, _)| format!("\n{round:#?}"))
+            .unwrap_or_default();
         last.map(description).collect::<String>() + &tail
     }
 }

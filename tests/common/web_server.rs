@@ -1,4 +1,5 @@
-//! An nginx with a master process, which can be reloaded, stopped and started again on the same ports.
+//! An nginx with a master process, which can be reloaded, stopped and started again on the same
+//! ports.
 
 use std::process::Command;
 use std::time::Duration;
@@ -17,8 +18,8 @@ pub struct WebServer {
 }
 
 impl WebServer {
-    /// Starts nginx. `listeners`: each port with the rest of its `listen` directive. `more`: directives for all ports.
-    /// `/` has a length, and `/chunked` has none.
+    /// Starts nginx. `listeners`: each port with the rest of its `listen` directive. `more`:
+    /// directives for all ports. `/` has a length, and `/chunked` has none.
     pub fn start(host: &Host, listeners: &[(u16, &str)], more: &str) -> Self {
         let binary = find("nginx", "nginx", &["/usr/sbin"]);
         let scratch = Scratch::new("web");
@@ -43,7 +44,13 @@ impl WebServer {
         );
         std::fs::write(scratch.path().join("nginx.conf"), text).unwrap();
         let ports = listeners.iter().map(|(port, _)| *port).collect();
-        let mut server = Self { program: None, binary, host: host.clone(), ports, scratch };
+        let mut server = Self {
+            program: None,
+            binary,
+            host: host.clone(),
+            ports,
+            scratch,
+        };
         server.start_again();
         server
     }
@@ -51,11 +58,20 @@ impl WebServer {
     pub fn start_again(&mut self) {
         let at = self.scratch.path();
         let mut command = Command::new(&self.binary);
-        command.arg("-c").arg(at.join("nginx.conf")).arg("-p").arg(at);
-        self.program = Some(self.host.run(|| Program::start(&mut command, "nginx", &at.join("output"))));
+        command
+            .arg("-c")
+            .arg(at.join("nginx.conf"))
+            .arg("-p")
+            .arg(at);
+        self.program = Some(
+            self.host
+                .run(|| Program::start(&mut command, "nginx", &at.join("output"))),
+        );
         let address = (self.host.address.as_str(), self.ports[0]);
         self.host.run(|| {
-            until("nginx", Duration::from_secs(30), || std::net::TcpStream::connect(address).is_ok());
+            until("nginx", Duration::from_secs(30), || {
+                std::net::TcpStream::connect(address).is_ok()
+            });
         });
     }
 
@@ -77,9 +93,13 @@ impl WebServer {
         }
     }
 
-    /// The number of answered requests whose port and `User-Agent`, with a space between them, contain this text.
+    /// The number of answered requests whose port and `User-Agent`, with a space between them,
+    /// contain this text.
     pub fn requests(&self, text: &str) -> usize {
-        self.file("access.log").lines().filter(|line| line.contains(text)).count()
+        self.file("access.log")
+            .lines()
+            .filter(|line| line.contains(text))
+            .count()
     }
 
     pub fn error_log(&self) -> String {

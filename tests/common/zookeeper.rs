@@ -9,11 +9,16 @@ const NEWEST: &str = "3.9.6";
 /// The class path of a server. `more` names further libraries of Debian's that it needs.
 pub fn class_path(more: &[&str]) -> String {
     if newest::is_wanted() {
-        return format!("{}/*", maven::jars("zookeeper/pom.xml", "zookeeper", NEWEST).display());
+        return format!(
+            "{}/*",
+            maven::jars("zookeeper/pom.xml", "zookeeper", NEWEST).display()
+        );
     }
 
     let names = ["zookeeper", "slf4j-simple"].iter().chain(more);
-    let jars: Vec<String> = names.map(|name| format!("/usr/share/java/{name}.jar")).collect();
+    let jars: Vec<String> = names
+        .map(|name| format!("/usr/share/java/{name}.jar"))
+        .collect();
     if !jars.iter().all(|jar| Path::new(jar).is_file()) {
         lacks("zookeeper");
     }

@@ -21,7 +21,8 @@ site: {name: fra1}
 listen: {dns: [\"127.0.0.1:53\"]}
 zones: [{name: example.com, file: example.com.zone}]
 ";
-const ZONE: &str = "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\nalias CNAME one\nsvc HTTPS 1 one\n";
+const ZONE: &str =
+    "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\nalias CNAME one\nsvc HTTPS 1 one\n";
 
 /// A service that answers with all of its regions, or with one of them at random.
 struct Service {
@@ -32,19 +33,33 @@ struct Service {
 }
 
 fn service(name: &str, together: bool, records: &[(&'static str, &str)]) -> Service {
-    let records = records.iter().map(|(region, text)| (*region, (*text).to_owned())).collect();
-    Service { name: name.to_owned(), together, records }
+    let records = records
+        .iter()
+        .map(|(region, text)| (*region, (*text).to_owned()))
+        .collect();
+    Service {
+        name: name.to_owned(),
+        together,
+        records,
+    }
 }
 
 fn table(dns: &str, regions: &[&str], services: &[Service]) -> Table {
     let mut text = format!("{HEAD}dns: {{{dns}}}\nregions:\n");
     for region in regions {
-        writeln!(text, "  {region}: {{layers: {{reach: [{{tcp: {{address: '127.0.0.1:9'}}}}]}}}}").unwrap();
+        writeln!(
+            text,
+            "  {region}: {{layers: {{reach: [{{tcp: {{address: '127.0.0.1:9'}}}}]}}}}"
+        )
+        .unwrap();
     }
     text += "services:\n";
     for Service { name, records, .. } in services {
         let policy: Vec<_> = records.iter().map(|(region, _)| *region).collect();
-        let answers: Vec<_> = records.iter().map(|(region, text)| format!("{region}: {text}")).collect();
+        let answers: Vec<_> = records
+            .iter()
+            .map(|(region, text)| format!("{region}: {text}"))
+            .collect();
         let policy = policy.join(", ");
         let answers = answers.join(", ");
         let keys = format!("policy: {{failover: [{policy}]}}, answers: {{{answers}}}");
@@ -53,7 +68,10 @@ fn table(dns: &str, regions: &[&str], services: &[Service]) -> Table {
     let config = zoo::config(&text);
     let (image, _) = Image::build(&[zoo::zone("example.com", ZONE)], &config).unwrap();
     let answers = config.services.iter().map(|(id, bound)| {
-        let given = services.iter().find(|service| *service.name == **config.services.name(id)).unwrap();
+        let given = services
+            .iter()
+            .find(|service| *service.name == **config.services.name(id))
+            .unwrap();
         let pick = if given.together {
             Pick::All(bound.regions.clone())
         } else {
@@ -81,9 +99,17 @@ fn serve(
     if let Some(sheet) = worker.tally.follow(table) {
         ledger.add(sheet);
     }
-    let query = ask(1, &Name::parse(&format!("{name}.example.com")).unwrap(), rtype, None);
+    let query = ask(
+        1,
+        &Name::parse(&format!("{name}.example.com")).unwrap(),
+        rtype,
+        None,
+    );
     let mut out = vec![0; 4096];
-    let asker = Asker { client: [192, 0, 2, 200].into(), transport };
+    let asker = Asker {
+        client: [192, 0, 2, 200].into(),
+        transport,
+    };
     let len = answer(&query, &mut out, table, &asker, worker)?;
     Some(Message::read(&out[..len]).unwrap())
 }
@@ -92,7 +118,10 @@ fn serve(
 fn series(ledger: &mut AnswerTotals, table: &Table, now: Mono) -> BTreeMap<String, u64> {
     ledger.collect(table.dns_runtime().counter_layout.as_ref(), now);
     let name = |service: Option<&str>, region| format!("{}/{region}", service.unwrap_or("other"));
-    ledger.series().map(|series| (name(series.service, series.region), series.answers)).collect()
+    ledger
+        .series()
+        .map(|series| (name(series.service, series.region), series.answers))
+        .collect()
 }
 
 fn at(seconds: u64) -> Mono {
@@ -104,12 +133,27 @@ fn an_answer_counts_for_each_region_whose_records_the_client_can_use() {
     let many: Vec<_> = (1..=32).map(|n| format!("10.0.0.{n}")).collect();
     let services = [
         service("one", false, &[("us", "192.0.2.1")]),
-        service("both", true, &[("eu", "192.0.2.2"), ("us", "{a: [192.0.2.3], aaaa: ['2001:db8::3']}")]),
+        service(
+            "both",
+            true,
+            &[
+                ("eu", "192.0.2.2"),
+                ("us", "{a: [192.0.2.3], aaaa: ['2001:db8::3']}"),
+            ],
+        ),
         service("front", false, &[("eu", "{cname: both.example.com.}")]),
-        service("big", false, &[("eu", &format!("{{a: [{}]}}", many.join(", ")))]),
+        service(
+            "big",
+            false,
+            &[("eu", &format!("{{a: [{}]}}", many.join(", ")))],
+        ),
         service("unlisted", false, &[("eu", "192.0.2.4")]),
     ];
-    let table = table("count_answers: {services: [one, both, front, big, one]}", &["eu", "us"], &services);
+    let table = table(
+        "count_answers: {services: [one, both, front, big, one]}",
+        &["eu", "us"],
+        &services,
+    );
     let udp = Transport::Udp;
     let a = RecordType::A;
     for (name, rtype, transport, expected) in [
@@ -140,7 +184,10 @@ fn an_answer_counts_for_each_region_whose_records_the_client_can_use() {
         }
         let mut counted = series(&mut ledger, &table, at(1));
         counted.retain(|_, answers| *answers > 0);
-        let expected: BTreeMap<_, _> = expected.split_whitespace().map(|name| (name.to_owned(), 2)).collect();
+        let expected: BTreeMap<_, _> = expected
+            .split_whitespace()
+            .map(|name| (name.to_owned(), 2))
+            .collect();
         assert_eq!(counted, expected, "{name} {rtype} over {transport:?}");
     }
 }
@@ -148,21 +195,43 @@ fn an_answer_counts_for_each_region_whose_records_the_client_can_use() {
 #[test]
 fn answers_that_the_rate_limit_withholds_do_not_count() {
     let services = [service("one", false, &[("eu", "192.0.2.1")])];
-    let table = table("count_answers: {}, rate_limit: {responses_per_second: 5}", &["eu"], &services);
+    let table = table(
+        "count_answers: {}, rate_limit: {responses_per_second: 5}",
+        &["eu"],
+        &services,
+    );
     let mut worker = worker();
     let mut ledger = AnswerTotals::default();
-    let replies =
-        (0..100).map(|_| serve((&table, &mut worker, &mut ledger), "one", RecordType::A, Transport::Udp));
-    let received = replies.flatten().filter(|reply| !reply.sections[0].is_empty()).count();
+    let replies = (0..100).map(|_| {
+        serve(
+            (&table, &mut worker, &mut ledger),
+            "one",
+            RecordType::A,
+            Transport::Udp,
+        )
+    });
+    let received = replies
+        .flatten()
+        .filter(|reply| !reply.sections[0].is_empty())
+        .count();
     assert!(
-        received > 0 && worker.counts[Counter::RateSlipped] > 0 && worker.counts[Counter::RateDropped] > 0
+        received > 0
+            && worker.counts[Counter::RateSlipped] > 0
+            && worker.counts[Counter::RateDropped] > 0
     );
-    assert_eq!(series(&mut ledger, &table, at(1))["one/eu"], received as u64);
+    assert_eq!(
+        series(&mut ledger, &table, at(1))["one/eu"],
+        received as u64
+    );
 }
 
 #[test]
 fn rates_cover_the_last_minute() {
-    let services = [service("both", true, &[("eu", "192.0.2.1"), ("us", "192.0.2.2")])];
+    let services = [service(
+        "both",
+        true,
+        &[("eu", "192.0.2.1"), ("us", "192.0.2.2")],
+    )];
     let table = table("count_answers: {}", &["eu", "us"], &services);
     let layout = table.dns_runtime().counter_layout.as_ref();
     let mut worker = worker();
@@ -170,22 +239,40 @@ fn rates_cover_the_last_minute() {
     assert!(!ledger.is_due(None, at(1000)));
     for second in 1000..1200 {
         for _ in 0..if second < 1100 { 3 } else { 1 } {
-            serve((&table, &mut worker, &mut ledger), "both", RecordType::A, Transport::Udp);
+            serve(
+                (&table, &mut worker, &mut ledger),
+                "both",
+                RecordType::A,
+                Transport::Udp,
+            );
         }
         if ledger.is_due(layout, at(second)) {
             ledger.collect(layout, at(second));
         }
-        if let Some(rate) = [(1020, 3), (1090, 3), (1170, 1)].iter().find(|(at, _)| *at == second) {
+        if let Some(rate) = [(1020, 3), (1090, 3), (1170, 1)]
+            .iter()
+            .find(|(at, _)| *at == second)
+        {
             let answers = &ledger.answers(Some("both"), None, at(second))[0];
             assert!(answers.window <= Duration::from_secs(60), "{answers:?}");
-            assert_eq!(answers.all.recent, rate.1 * answers.window.as_secs(), "{answers:?}");
-            assert!(answers.regions.iter().all(|(_, count)| *count == answers.all), "{answers:?}");
+            assert_eq!(
+                answers.all.recent,
+                rate.1 * answers.window.as_secs(),
+                "{answers:?}"
+            );
+            assert!(
+                answers
+                    .regions
+                    .iter()
+                    .all(|(_, count)| *count == answers.all),
+                "{answers:?}"
+            );
         }
     }
 }
 
-/// Reloads add, remove and reorder services and regions, and move services beyond `series_max` and back. Threads
-/// change to the new table at different times.
+/// Reloads add, remove and reorder services and regions, and move services beyond `series_max` and
+/// back. Threads change to the new table at different times.
 #[test]
 fn counts_follow_names_through_reloads() {
     const REGIONS: [&str; 4] = ["eu", "us", "ap", "sa"];
@@ -199,13 +286,25 @@ fn counts_follow_names_through_reloads() {
         rng.shuffle(&mut numbers);
         let services = numbers[..rng.usize(3..=6)].iter().map(|number| {
             let used = regions.iter().take(rng.usize(1..=4));
-            let address = |region| format!("10.0.0.{}", REGIONS.iter().position(|it| it == region).unwrap());
+            let address = |region| {
+                format!(
+                    "10.0.0.{}",
+                    REGIONS.iter().position(|it| it == region).unwrap()
+                )
+            };
             let records = used.map(|region| (*region, address(region))).collect();
-            Service { name: format!("s{number}"), together: false, records }
+            Service {
+                name: format!("s{number}"),
+                together: false,
+                records,
+            }
         });
         let services: Vec<_> = services.collect();
-        let pairs =
-            services.iter().flat_map(|it| it.records.iter().map(|(region, _)| (it.name.clone(), *region)));
+        let pairs = services.iter().flat_map(|it| {
+            it.records
+                .iter()
+                .map(|(region, _)| (it.name.clone(), *region))
+        });
         let pairs: Vec<_> = pairs.collect();
         let dns = format!("count_answers: {{series_max: {SERIES_MAX}}}");
         (Arc::new(table(&dns, &regions, &services)), pairs)
@@ -218,7 +317,10 @@ fn counts_follow_names_through_reloads() {
     let mut exported = BTreeMap::new();
     for round in 0..100 {
         let (table, pairs) = random_table();
-        received = pairs.into_iter().map(|pair| (pair.clone(), *received.get(&pair).unwrap_or(&0))).collect();
+        received = pairs
+            .into_iter()
+            .map(|pair| (pair.clone(), *received.get(&pair).unwrap_or(&0)))
+            .collect();
         let before = series(&mut ledger, &table, at(round));
         let mut new_by_region = [0; 4];
         for _ in 0..60 {
@@ -227,9 +329,23 @@ fn counts_follow_names_through_reloads() {
                 *loaded = Arc::clone(&table);
             }
             let name = format!("s{}", rng.u8(..6));
-            let reply = serve((loaded, worker, &mut ledger), &name, RecordType::A, Transport::Udp).unwrap();
-            let Some(record) = reply.sections[0].first() else { continue };
-            let region: usize = record.to_string().rsplit('.').next().unwrap().parse().unwrap();
+            let reply = serve(
+                (loaded, worker, &mut ledger),
+                &name,
+                RecordType::A,
+                Transport::Udp,
+            )
+            .unwrap();
+            let Some(record) = reply.sections[0].first() else {
+                continue;
+            };
+            let region: usize = record
+                .to_string()
+                .rsplit('.')
+                .next()
+                .unwrap()
+                .parse()
+                .unwrap();
             if let Some(count) = received.get_mut(&(name, REGIONS[region])) {
                 *count += 1;
                 new_by_region[region] += 1;
@@ -239,17 +355,35 @@ fn counts_follow_names_through_reloads() {
         for answers in ledger.answers(None, None, at(round)) {
             for (region, count) in &answers.regions {
                 let region = REGIONS.iter().find(|name| ***name == **region).unwrap();
-                assert_eq!(count.total, received[&(answers.service.to_string(), *region)], "round {round}");
+                assert_eq!(
+                    count.total,
+                    received[&(answers.service.to_string(), *region)],
+                    "round {round}"
+                );
             }
         }
         for (region, new) in REGIONS.iter().zip(new_by_region) {
             let sum = |series: &BTreeMap<String, u64>| -> u64 {
-                series.iter().filter(|(name, _)| name.ends_with(region)).map(|(_, count)| count).sum()
+                series
+                    .iter()
+                    .filter(|(name, _)| name.ends_with(region))
+                    .map(|(_, count)| count)
+                    .sum()
             };
             assert_eq!(sum(&after) - sum(&before), new, "round {round}: {region}");
         }
-        assert!(before.iter().all(|(name, count)| exported.get(name).is_none_or(|old| old == count)));
-        assert!(after.keys().filter(|name| !name.starts_with("other/")).count() <= SERIES_MAX);
+        assert!(
+            before
+                .iter()
+                .all(|(name, count)| exported.get(name).is_none_or(|old| old == count))
+        );
+        assert!(
+            after
+                .keys()
+                .filter(|name| !name.starts_with("other/"))
+                .count()
+                <= SERIES_MAX
+        );
         assert!(ledger.sheets() <= threads.len());
         exported = after;
     }

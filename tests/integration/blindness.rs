@@ -1,7 +1,11 @@
-//! Thousands of random correlated failures on virtual time: how often a site correctly detects that its own network has
-//! failed (is blind), and which regions it withdraws wrongly. Prints the table of docs/development/testing.md:
-//! `cargo test --test integration blindness -- --nocapture`.
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test, and a table for people")]
+//! Thousands of random correlated failures on virtual time: how often a site correctly detects that
+//! its own network has failed (is blind), and which regions it withdraws wrongly. Prints the table
+//! of docs/development/testing.md: `cargo test --test integration blindness -- --nocapture`.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a test, and a table for people"
+)]
 
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fmt::Write as _;
@@ -71,16 +75,19 @@ impl Failure {
 
     /// Whether the fault is in the site's own network, and not in the regions that do not respond.
     fn is_ours(self) -> bool {
-        matches!(self, UplinkLost | HalfTheUplinkLost | UplinkFlaps | ResolverDead)
+        matches!(
+            self,
+            UplinkLost | HalfTheUplinkLost | UplinkFlaps | ResolverDead
+        )
     }
 }
 
-/// A configuration with this number of regions, with or without anchors. Each region has two checks by
-/// address and a slower one by name. The last `told` regions are checked only by a local program; then the
-/// other regions have a faster program in addition to their probes.
+/// A configuration with this number of regions, with or without anchors. Each region has two checks
+/// by address and a slower one by name. The last `told` regions are checked only by a local
+/// program; then the other regions have a faster program in addition to their probes.
 fn setup(regions: usize, told: usize, anchors: bool) -> Config {
     let mut text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: [\"127.0.0.1:53\"]}\n\
-        defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\n"
+                    defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\n"
         .to_owned();
     if anchors {
         text.push_str("self_check:\n  anchors:\n");
@@ -91,19 +98,31 @@ fn setup(regions: usize, told: usize, anchors: bool) -> Config {
     text.push_str("regions:\n");
     for n in 1..=regions {
         if n > regions - told {
-            let _ =
-                writeln!(text, "  r{n}: {{layers: {{service: [{{exec: {{argv: [/usr/lib/x, r{n}]}}}}]}}}}");
+            let _ = writeln!(
+                text,
+                "  r{n}: {{layers: {{service: [{{exec: {{argv: [/usr/lib/x, r{n}]}}}}]}}}}"
+            );
             continue;
         }
-        let quick = if told > 0 { ", {exec: {argv: [/usr/lib/x], interval: 2s, timeout: 1s}}" } else { "" };
+        let quick = if told > 0 {
+            ", {exec: {argv: [/usr/lib/x], interval: 2s, timeout: 1s}}"
+        } else {
+            ""
+        };
         let _ = writeln!(
             text,
-            "  r{n}: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.{n}:80\"}}}}], service: [{{http: {{url: \
-             \"http://192.0.2.{n}/\"}}}}, {{http: {{url: \"http://r{n}.example/\", interval: 15s}}}}{quick}]}}}}"
+            "  r{n}: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.{n}:80\"}}}}], service: \
+             [{{http: {{url: \"http://192.0.2.{n}/\"}}}}, {{http: {{url: \"http://r{n}.example/\", \
+             interval: 15s}}}}{quick}]}}}}"
         );
     }
-    let around =
-        Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+    let around = Environment {
+        directory: "/etc/x".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
     match config::parse(&SourceText::new("c.yaml", text), &around) {
         Ok((config, _)) => config,
         Err(diagnostics) => panic!("{}", diagnostics.render(false)),
@@ -117,7 +136,8 @@ struct Outcome {
     blind: bool,
     /// Number of regions that were withdrawn although they were healthy.
     wrongly: u32,
-    /// Number of regions that were down for minutes and not withdrawn, while the site was not blind.
+    /// Number of regions that were down for minutes and not withdrawn, while the site was not
+    /// blind.
     missed: u32,
     /// Time from the failure to the first withdrawal of a region that is down.
     withdrawn_after: Option<Duration>,
@@ -137,9 +157,14 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         _ => BTreeSet::new(),
     };
     // Half of the uplink lost: some destinations cannot be reached, regions and anchors alike.
-    let anchors = config.self_check.as_ref().map_or(0, |own| own.anchors.len());
-    let lost_regions: BTreeSet<RegionId> =
-        shuffled[..rng.usize(1..=regions.len().max(2) - 1)].iter().copied().collect();
+    let anchors = config
+        .self_check
+        .as_ref()
+        .map_or(0, |own| own.anchors.len());
+    let lost_regions: BTreeSet<RegionId> = shuffled[..rng.usize(1..=regions.len().max(2) - 1)]
+        .iter()
+        .copied()
+        .collect();
     let lost_anchors: BTreeSet<usize> = (0..anchors).filter(|_| rng.u32(0..10) < 8).collect();
     let loss = rng.f64() * 0.25 + 0.05;
     let begins = Duration::from_secs(BEGINS) + Duration::from_millis(rng.u64(0..15_000));
@@ -164,11 +189,14 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
         let check = &config.checks[id];
         if !ends {
             let failing = at >= begins && at < heals;
-            // A lost SYN is sent again after a second, so a connection fails only if the uplink is down both times.
-            let down_at =
-                |at: Duration| (at.saturating_sub(begins).as_millis() / period.as_millis()).is_multiple_of(2);
+            // A lost SYN is sent again after a second, so a connection fails only if the uplink is
+            // down both times.
+            let down_at = |at: Duration| {
+                (at.saturating_sub(begins).as_millis() / period.as_millis()).is_multiple_of(2)
+            };
             let odd = down_at(at) && down_at(at + Duration::from_secs(1));
-            let by_name = matches!(&check.kind, CheckKind::Http(http) if http.url.domain().is_some());
+            let by_name =
+                matches!(&check.kind, CheckKind::Http(http) if http.url.domain().is_some());
             let way = match check.region {
                 Some(region) => lost_regions.contains(&region),
                 None => lost_anchors.contains(&(number as usize % anchors.max(1))),
@@ -186,11 +214,16 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
                     OneRegionDown | TwoRegionsDown | AllRegionsDown => is_down,
                 };
             let description = String::new();
-            let (heard, finding, took) = match (failing && failure == ResolverDead && by_name, silent) {
-                (true, _) => (false, Finding::Unknown(description), TIMEOUT),
-                (_, true) => (false, Finding::Fail(description), TIMEOUT),
-                _ => (true, Finding::Pass(description), Duration::from_millis(rng.u64(5..150))),
-            };
+            let (heard, finding, took) =
+                match (failing && failure == ResolverDead && by_name, silent) {
+                    (true, _) => (false, Finding::Unknown(description), TIMEOUT),
+                    (_, true) => (false, Finding::Fail(description), TIMEOUT),
+                    _ => (
+                        true,
+                        Finding::Pass(description),
+                        Duration::from_millis(rng.u64(5..150)),
+                    ),
+                };
             found.insert(number, (heard, finding, took));
             queue.push(std::cmp::Reverse((at + took, true, number)));
             let interval = check.schedule.interval.mul_f64(1.0 + 0.05 * rng.f64());
@@ -198,8 +231,21 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
             continue;
         }
         let (heard, finding, took) = found.remove(&number).unwrap();
-        let now = Now { mono: Mono(at), wall };
-        senses.sample(&Sample { check: id, finding, heard, dated: false, replied: false, took }, now);
+        let now = Now {
+            mono: Mono(at),
+            wall,
+        };
+        senses.sample(
+            &Sample {
+                check: id,
+                finding,
+                heard,
+                dated: false,
+                replied: false,
+                took,
+            },
+            now,
+        );
         senses.settle(now.mono);
         outcome.blind |= senses.self_check.blind().is_some();
         for flip in senses.turns(config, now).regions {
@@ -209,14 +255,18 @@ fn run(config: &Config, failure: Failure, seed: u64) -> Outcome {
             }
             withdrawn.insert(flip.region);
             if down.contains(&flip.region) {
-                outcome.withdrawn_after.get_or_insert(at.saturating_sub(begins));
+                outcome
+                    .withdrawn_after
+                    .get_or_insert(at.saturating_sub(begins));
             } else {
                 outcome.wrongly += 1;
             }
         }
         let late = Duration::from_secs(HEALS - 1);
         if at < late && at + Duration::from_secs(1) >= late && senses.self_check.blind().is_none() {
-            outcome.missed = outcome.missed.max(down.difference(&withdrawn).count() as u32);
+            outcome.missed = outcome
+                .missed
+                .max(down.difference(&withdrawn).count() as u32);
         }
     }
     outcome.stuck = senses.self_check.blind().is_some();
@@ -239,11 +289,13 @@ struct Sum {
 #[test]
 fn a_site_is_blind_only_when_its_own_network_fails() {
     let mut table = String::from(
-        "| setup | failure | runs | blind | regions wrongly withdrawn | down and not withdrawn | slowest withdrawal |\n\
+        "| setup | failure | runs | blind | regions wrongly withdrawn | down and not withdrawn | \
+         slowest withdrawal |\n\
          |---|---|---|---|---|---|---|\n",
     );
     let mut judged = String::from(
-        "| setup | precision | recall: uplink lost | uplink flaps | half of it lost |\n|---|---|---|---|---|\n",
+        "| setup | precision | recall: uplink lost | uplink flaps | half of it lost |\n\
+         |---|---|---|---|---|\n",
     );
     let setups = [
         ("2 regions", 2, 0, false),
@@ -256,12 +308,16 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
         ("2 regions by a program, 3 anchors", 2, 2, true),
     ];
     let picked = every(3, "blindness");
-    for (_, (name, regions, told, anchors)) in setups.into_iter().enumerate().filter(|(nth, _)| picked(*nth))
+    for (_, (name, regions, told, anchors)) in setups
+        .into_iter()
+        .enumerate()
+        .filter(|(nth, _)| picked(*nth))
     {
         let config = setup(regions, told, anchors);
         let mut sums: BTreeMap<Failure, Sum> = BTreeMap::new();
         for failure in ALL {
-            // With two regions, "two down" means all regions; with one region, half of the regions cannot be lost.
+            // With two regions, "two down" means all regions; with one region, half of the regions
+            // cannot be lost.
             let needed = match failure {
                 TwoRegionsDown => 3,
                 HalfTheUplinkLost if !anchors => 2,
@@ -273,7 +329,11 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
             }
             let sum = sums.entry(failure).or_default();
             for seed in 0..RUNS {
-                let outcome = run(&config, failure, seed * 1000 + failure as u64 * 17 + regions as u64);
+                let outcome = run(
+                    &config,
+                    failure,
+                    seed * 1000 + failure as u64 * 17 + regions as u64,
+                );
                 sum.runs += 1;
                 sum.blind += u32::from(outcome.blind);
                 sum.wrongly += outcome.wrongly;
@@ -297,17 +357,26 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
             );
         }
         let blind = |ours: bool| -> u32 {
-            sums.iter().filter(|(failure, _)| failure.is_ours() == ours).map(|(_, sum)| sum.blind).sum()
+            sums.iter()
+                .filter(|(failure, _)| failure.is_ours() == ours)
+                .map(|(_, sum)| sum.blind)
+                .sum()
         };
-        // Without anchors, an outage of all regions is indistinguishable from a lost uplink. The site then freezes its
-        // answers, which is correct in both cases.
-        let same = if anchors { 0 } else { sums.get(&AllRegionsDown).map_or(0, |sum| sum.blind) };
-        let precision = f64::from(blind(true)) / f64::from(blind(true) + blind(false) - same).max(1.0);
+        // Without anchors, an outage of all regions is indistinguishable from a lost uplink. The
+        // site then freezes its answers, which is correct in both cases.
+        let same = if anchors {
+            0
+        } else {
+            sums.get(&AllRegionsDown).map_or(0, |sum| sum.blind)
+        };
+        let precision =
+            f64::from(blind(true)) / f64::from(blind(true) + blind(false) - same).max(1.0);
         let recall = |failure: Failure| {
             let sum = sums.get(&failure)?;
             Some(f64::from(sum.blind) / f64::from(sum.runs))
         };
-        let shown = |recall: Option<f64>| recall.map_or("-".to_owned(), |recall| format!("{recall:.3}"));
+        let shown =
+            |recall: Option<f64>| recall.map_or("-".to_owned(), |recall| format!("{recall:.3}"));
         let [lost, flaps, half] = [UplinkLost, UplinkFlaps, HalfTheUplinkLost].map(recall);
         let _ = writeln!(
             judged,
@@ -324,8 +393,8 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
         for (failure, sum) in &sums {
             assert_eq!(sum.stuck, 0, "{name}: {failure:?}: blind for ever");
             let may_be_wrong = match failure {
-                // Without anchors, losing half of the uplink is indistinguishable from an outage of half of the
-                // regions.
+                // Without anchors, losing half of the uplink is indistinguishable from an outage of
+                // half of the regions.
                 HalfTheUplinkLost => true,
                 PacketLoss => true,
                 _ => false,
@@ -338,10 +407,16 @@ fn a_site_is_blind_only_when_its_own_network_fails() {
             assert_eq!(sum.missed, 0, "{name}: {failure:?}: down and not withdrawn");
         }
         for failure in [OneRegionDown, TwoRegionsDown] {
-            let Some(sum) = sums.get(&failure) else { continue };
+            let Some(sum) = sums.get(&failure) else {
+                continue;
+            };
             assert_eq!(sum.blind, 0, "{name}: {failure:?}");
             // Two failures of the fastest check, and the next result of a check of another target.
-            assert!(sum.slowest <= Duration::from_secs(20), "{name}: {failure:?}: {:?}", sum.slowest);
+            assert!(
+                sum.slowest <= Duration::from_secs(20),
+                "{name}: {failure:?}: {:?}",
+                sum.slowest
+            );
         }
     }
     println!("{table}\n{judged}");
@@ -355,16 +430,31 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
     });
     let config = Arc::new(zoo::config(&format!(
         "version: 1\nmode: answer\nsite: {{name: a}}\nlisten: {{dns: [], control: control.sock}}\n\
-         zones: [{{name: example.com, file: zone}}]\nregions:\n{}services:\n  www:\n    names: [www.example.com]\n    \
-         policy: {{failover: [eu, us]}}\n    answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}\n",
+         zones: [{{name: example.com, file: zone}}]\nregions:\n{}services:\n  www:\n    \
+         names: [www.example.com]\n    \
+         policy: {{failover: [eu, us]}}\n    \
+         answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}\n",
         regions.concat()
     )));
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
-    let setup =
-        Setup::new(Arc::clone(&config), image, Vec::new(), Vec::new(), pointsman_update_eval::evaluate);
+    let setup = Setup::new(
+        Arc::clone(&config),
+        image,
+        Vec::new(),
+        Vec::new(),
+        pointsman_update_eval::evaluate,
+    );
     let storeless = Some("a test writes nothing".to_owned());
-    let mut daemon = Daemon::new(setup, Restored::nothing(), storeless, fastrand::Rng::with_seed(1));
-    let mut now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };
+    let mut daemon = Daemon::new(
+        setup,
+        Restored::nothing(),
+        storeless,
+        fastrand::Rng::with_seed(1),
+    );
+    let mut now = Now {
+        mono: Mono(Duration::from_secs(100)),
+        wall: Timestamp::UNIX_EPOCH,
+    };
     let mut see = |heard: bool| {
         for check in config.checks.ids() {
             let finding = if heard {
@@ -373,14 +463,24 @@ fn a_blind_site_reports_it_and_freezes_its_answers() {
                 Finding::Fail("no connection".to_owned())
             };
             daemon.sample(
-                &Sample { check, finding, took: Duration::ZERO, heard, dated: false, replied: false },
+                &Sample {
+                    check,
+                    finding,
+                    took: Duration::ZERO,
+                    heard,
+                    dated: false,
+                    replied: false,
+                },
                 now,
             );
         }
         daemon.conclude(now);
         now = now.after(Duration::from_secs(5));
         let explained = pointsman_report::explain(&daemon, "www.example.com", None, now).unwrap();
-        assert_eq!(pointsman_report::status(&daemon, true, now).blind, explained.blind);
+        assert_eq!(
+            pointsman_report::status(&daemon, true, now).blind,
+            explained.blind
+        );
         (explained.blind, explained.answers)
     };
     (0..4).for_each(|_| drop(see(true)));

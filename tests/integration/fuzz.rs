@@ -1,5 +1,6 @@
-//! The fuzz targets on the stable toolchain, with a limited number of inputs: the seeds, mutated seeds, and random
-//! bytes. `make fuzz` runs cargo-fuzz for as long as you like; put the inputs that it finds into `seeds/`.
+//! The fuzz targets on the stable toolchain, with a limited number of inputs: the seeds, mutated
+//! seeds, and random bytes. `make fuzz` runs cargo-fuzz for as long as you like; put the inputs
+//! that it finds into `seeds/`.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::path::Path;
@@ -26,16 +27,27 @@ const INPUT_OCTETS_MAX: usize = 4096;
 
 /// The seeds of a target, in the order of their file names.
 fn seeds(target: &str) -> Vec<Vec<u8>> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/seeds").join(target);
-    let mut paths: Vec<_> =
-        std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/fuzz/seeds")
+        .join(target);
+    let mut paths: Vec<_> = std::fs::read_dir(&directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     paths.sort();
-    assert!(paths.len() > 3, "there are seeds in {}", directory.display());
-    paths.iter().map(|path| std::fs::read(path).unwrap()).collect()
+    assert!(
+        paths.len() > 3,
+        "there are seeds in {}",
+        directory.display()
+    );
+    paths
+        .iter()
+        .map(|path| std::fs::read(path).unwrap())
+        .collect()
 }
 
-/// Mutates one or several seeds as fuzzers do: replaces, inserts, deletes and doubles bytes, and inserts
-/// pieces of other seeds.
+/// Mutates one or several seeds as fuzzers do: replaces, inserts, deletes and doubles bytes, and
+/// inserts pieces of other seeds.
 fn mutate(rng: &mut Rng, seeds: &[Vec<u8>]) -> Vec<u8> {
     let pick = |rng: &mut Rng| seeds[rng.usize(..seeds.len())].clone();
     let mut input = pick(rng);
@@ -97,13 +109,23 @@ fn zone_files() {
 #[test]
 fn signatures() {
     // Some seeds must have valid signatures, because mutation never produces one.
-    assert_eq!(seeds("tsig").iter().filter(|seed| targets::is_signed_well(seed)).count(), 4);
+    assert_eq!(
+        seeds("tsig")
+            .iter()
+            .filter(|seed| targets::is_signed_well(seed))
+            .count(),
+        4
+    );
     feed("tsig", SIGNATURES, targets::tsig);
 }
 
 #[test]
 fn updates() {
-    assert!(seeds("update").iter().all(|seed| targets::changes_something(seed)));
+    assert!(
+        seeds("update")
+            .iter()
+            .all(|seed| targets::changes_something(seed))
+    );
     feed("update", UPDATES, targets::update);
 }
 
@@ -114,10 +136,13 @@ fn proxy_headers() {
 
 #[test]
 fn replies_of_databases_and_brokers() {
-    for (target, understands) in
-        [("database", replies::database as fn(&[u8]) -> bool), ("broker", replies::broker)]
-    {
-        seeds(target).iter().for_each(|seed| assert!(understands(seed), "{}", seed.escape_ascii()));
+    for (target, understands) in [
+        ("database", replies::database as fn(&[u8]) -> bool),
+        ("broker", replies::broker),
+    ] {
+        seeds(target)
+            .iter()
+            .for_each(|seed| assert!(understands(seed), "{}", seed.escape_ascii()));
         feed(target, REPLIES, |input| _ = understands(input));
     }
 }

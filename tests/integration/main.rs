@@ -1,4 +1,5 @@
-//! Tests of the library's parts together, in this process: no servers, no sockets, and time is an argument.
+//! Tests of the library's parts together, in this process: no servers, no sockets, and time is an
+//! argument.
 //!
 //! Each module is an area: `make test ONLY=policy` runs one.
 
@@ -10,6 +11,7 @@ mod answer_counts;
 mod blindness;
 mod combination;
 mod declared;
+mod diagnostics;
 mod diff;
 mod engine;
 mod fuzz;
@@ -18,7 +20,6 @@ mod latency;
 mod layers;
 mod load;
 mod manual;
-mod diagnostics;
 mod oracle;
 mod orders;
 mod oversight;

@@ -1,9 +1,9 @@
-//! Random queries for random zones, answered by our engine and by hickory-server's in-memory authority:
-//! header, response code and sections (as sets) must agree.
+//! Random queries for random zones, answered by our engine and by hickory-server's in-memory
+//! authority: header, response code and sections (as sets) must agree.
 //!
-//! Where hickory deviates from the RFCs, [`Difference`] names the deviation and the RFC section that decides,
-//! and [`Oracle`] corrects hickory's answer, each in one place. No other difference is tolerated, and a
-//! deviation that none of a fixed series of cases shows any more fails a test.
+//! Where hickory deviates from the RFCs, [`Difference`] names the deviation and the RFC section
+//! that decides, and [`Oracle`] corrects hickory's answer, each in one place. No other difference
+//! is tolerated, and a deviation that none of a fixed series of cases shows any more fails a test.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::collections::BTreeSet;
@@ -37,29 +37,30 @@ enum Difference {
     ReferralIsAuthoritative,
     /// Answers a query for NS at or below a cut. RFC 1034 §4.3.2 step 3b requires a referral.
     ReferralInAnswer,
-    /// Uses the deepest of nested cuts. RFC 1034 §4.3.2 step 3 searches from the top: names below a cut are not in the
-    /// zone (§4.2.1).
+    /// Uses the deepest of nested cuts. RFC 1034 §4.3.2 step 3 searches from the top: names below a
+    /// cut are not in the zone (§4.2.1).
     DeepestCutWins,
-    /// Answers from any wildcard further up, even for names that exist. RFC 4592 §3.3.1: only the wildcard at
-    /// the closest encloser answers.
+    /// Answers from any wildcard further up, even for names that exist. RFC 4592 §3.3.1: only the
+    /// wildcard at the closest encloser answers.
     AnyWildcardAnswers,
-    /// Answers NXDOMAIN if the wildcard lacks the type. RFC 4592 §2.2.1: the wildcard matches the name, so
-    /// this is NODATA.
+    /// Answers NXDOMAIN if the wildcard lacks the type. RFC 4592 §2.2.1: the wildcard matches the
+    /// name, so this is NODATA.
     WildcardNodata,
-    /// Does not match wildcards for a queried name that starts with `*` and does not exist. RFC 4592 §2.1.3
-    /// and §3.3.1: in a query the asterisk is a label like any other.
+    /// Does not match wildcards for a queried name that starts with `*` and does not exist. RFC
+    /// 4592 §2.1.3 and §3.3.1: in a query the asterisk is a label like any other.
     AsteriskAsked,
-    /// Answers NOERROR without an SOA record if a chain ends at a missing name or type. RFC 6604 §3: the code
-    /// is that of the last name; RFC 2308 §2.1, §2.2: the SOA record is included.
+    /// Answers NOERROR without an SOA record if a chain ends at a missing name or type. RFC 6604
+    /// §3: the code is that of the last name; RFC 2308 §2.1, §2.2: the SOA record is included.
     ChainEndsInNothing,
-    /// Puts the NS records into the answer section if a chain ends at a cut. RFC 1034 §4.3.2 step 3b again.
+    /// Puts the NS records into the answer section if a chain ends at a cut. RFC 1034 §4.3.2 step
+    /// 3b again.
     ChainEndsAtCut,
     /// Gives the SOA record of negative answers its own TTL. RFC 2308 §3: no more than MINIMUM.
     NegativeTtl,
     /// Adds the zone's NS records to an SOA answer: allowed, but not required (RFC 1034 §3.7).
     ServersBesideSoa,
-    /// Adds addresses only for the first target, only of the queried type, and never from below a cut. RFC
-    /// 1034 §4.3.2 step 6 leaves the choice, but RFC 9471 §3 requires glue.
+    /// Adds addresses only for the first target, only of the queried type, and never from below a
+    /// cut. RFC 1034 §4.3.2 step 6 leaves the choice, but RFC 9471 §3 requires glue.
     Additional,
 }
 
@@ -102,7 +103,9 @@ impl std::fmt::Debug for Reply {
         write!(f, "{}{aa}", Rcode(self.rcode))?;
         for section in [&self.answers, &self.authorities, &self.additionals] {
             f.write_str("\n  --")?;
-            section.iter().try_for_each(|record| write!(f, "\n  {record}"))?;
+            section
+                .iter()
+                .try_for_each(|record| write!(f, "\n  {record}"))?;
         }
         Ok(())
     }
@@ -112,9 +115,16 @@ impl From<Message> for Reply {
     fn from(message: Message) -> Self {
         let authoritative = message.flag_names().any(|word| word == "aa");
         let rcode = message.rcode().0;
-        let [answers, authorities, additionals] =
-            message.sections.map(|section| section.into_iter().collect());
-        Self { rcode, authoritative, answers, authorities, additionals }
+        let [answers, authorities, additionals] = message
+            .sections
+            .map(|section| section.into_iter().collect());
+        Self {
+            rcode,
+            authoritative,
+            answers,
+            authorities,
+            additionals,
+        }
     }
 }
 
@@ -136,13 +146,24 @@ impl Oracle<'_> {
             let lead = self.one(&name, RecordType::CNAME);
             let is_cname =
                 |record: &&MessageRecord| record.rtype == RecordType::CNAME && record.owner == name;
-            let target = lead.answers.iter().find(is_cname).map(|record| record.rdata.clone());
-            let followed =
-                if rtype != RecordType::CNAME && passed.len() <= LINKS_MAX { target } else { None };
+            let target = lead
+                .answers
+                .iter()
+                .find(is_cname)
+                .map(|record| record.rdata.clone());
+            let followed = if rtype != RecordType::CNAME && passed.len() <= LINKS_MAX {
+                target
+            } else {
+                None
+            };
             let Some(target) = followed else {
                 // A chain that is too long ends with the last link that the engine follows.
                 let cut_short = passed.len() > LINKS_MAX && !lead.answers.is_empty();
-                let last = if cut_short { Reply::default() } else { self.one(&name, rtype) };
+                let last = if cut_short {
+                    Reply::default()
+                } else {
+                    self.one(&name, rtype)
+                };
                 return self.chained(chain, last);
             };
             chain.authoritative = true;
@@ -160,10 +181,21 @@ impl Oracle<'_> {
             return last;
         }
         if last.answers.is_empty() && !last.authorities.is_empty() {
-            let at_cut = last.authorities.iter().any(|record| record.rtype == RecordType::NS);
-            self.met.insert(if at_cut { Difference::ChainEndsAtCut } else { Difference::ChainEndsInNothing });
+            let at_cut = last
+                .authorities
+                .iter()
+                .any(|record| record.rtype == RecordType::NS);
+            self.met.insert(if at_cut {
+                Difference::ChainEndsAtCut
+            } else {
+                Difference::ChainEndsInNothing
+            });
         }
-        Reply { authoritative: true, answers: &chain.answers | &last.answers, ..last }
+        Reply {
+            authoritative: true,
+            answers: &chain.answers | &last.answers,
+            ..last
+        }
     }
 
     /// The correct reply for one name, without following a chain.
@@ -174,16 +206,15 @@ impl Oracle<'_> {
             let deeper = |(owner, rtype, _): &Entry| {
                 is_below(owner, cut) && !matches!(*rtype, RecordType::A | RecordType::AAAA)
             };
-            if visible
-                .iter()
-                .any(|entry| deeper(entry) && entry.1 == RecordType::NS && is_at_or_below(name, &entry.0))
-            {
+            if visible.iter().any(|entry| {
+                deeper(entry) && entry.1 == RecordType::NS && is_at_or_below(name, &entry.0)
+            }) {
                 self.met.insert(Difference::DeepestCutWins);
             }
             visible.retain(|entry| !deeper(entry));
         }
-        // Wildcards that must not answer are hidden by renaming their first label, so that names stay as deep
-        // as they are.
+        // Wildcards that must not answer are hidden by renaming their first label, so that names
+        // stay as deep as they are.
         let exists = self.exists(name);
         let source = (!exists).then(|| [b"\x01*", self.closest_encloser(name)].concat());
         for (owner, ..) in &mut visible {
@@ -192,8 +223,10 @@ impl Oracle<'_> {
                 owner[1] = b'#';
             }
         }
-        // An asterisk in the query is replaced by an ordinary label, which hickory matches correctly.
-        let stands_in = (name.starts_with(b"\x01*") && !exists).then(|| [b"\x01q", &name[2..]].concat());
+        // An asterisk in the query is replaced by an ordinary label, which hickory matches
+        // correctly.
+        let stands_in =
+            (name.starts_with(b"\x01*") && !exists).then(|| [b"\x01q", &name[2..]].concat());
         if stands_in.is_some() {
             self.met.insert(Difference::AsteriskAsked);
         }
@@ -204,7 +237,10 @@ impl Oracle<'_> {
                 .into_iter()
                 .map(|record| {
                     if record.owner == stands_in {
-                        MessageRecord { owner: name.to_vec(), ..record }
+                        MessageRecord {
+                            owner: name.to_vec(),
+                            ..record
+                        }
                     } else {
                         record
                     }
@@ -222,7 +258,12 @@ impl Oracle<'_> {
         cut: Option<Vec<u8>>,
         source: Option<Vec<u8>>,
     ) {
-        if rtype == RecordType::SOA && reply.authorities.iter().any(|record| record.rtype == RecordType::NS) {
+        if rtype == RecordType::SOA
+            && reply
+                .authorities
+                .iter()
+                .any(|record| record.rtype == RecordType::NS)
+        {
             let is_asked_for = |record: &MessageRecord| {
                 record.rtype != RecordType::NS || Some(&record.owner) == cut.as_ref()
             };
@@ -237,13 +278,19 @@ impl Oracle<'_> {
                 reply.authorities = std::mem::take(&mut reply.answers);
             }
         } else if reply.answers.is_empty() {
-            if source.is_some_and(|source| self.exists(&source)) && reply.rcode == Rcode::NXDOMAIN.0 {
+            if source.is_some_and(|source| self.exists(&source)) && reply.rcode == Rcode::NXDOMAIN.0
+            {
                 self.met.insert(Difference::WildcardNodata);
                 reply.rcode = Rcode::NOERROR.0;
             }
             let authorities = std::mem::take(&mut reply.authorities);
-            reply.authorities =
-                authorities.into_iter().map(|record| MessageRecord { ttl: NEGATIVE_TTL, ..record }).collect();
+            reply.authorities = authorities
+                .into_iter()
+                .map(|record| MessageRecord {
+                    ttl: NEGATIVE_TTL,
+                    ..record
+                })
+                .collect();
             self.met.insert(Difference::NegativeTtl);
         }
         let wanted = self.additionals(reply);
@@ -257,7 +304,9 @@ impl Oracle<'_> {
     fn additionals(&self, reply: &Reply) -> BTreeSet<MessageRecord> {
         let mut wanted = BTreeSet::new();
         for record in reply.answers.iter().chain(&reply.authorities) {
-            let Some(at) = record.rtype.target_at() else { continue };
+            let Some(at) = record.rtype.target_at() else {
+                continue;
+            };
             let target = &record.rdata[at..];
             if record.rtype != RecordType::NS && self.topmost_cut(target, RecordType::A).is_some() {
                 continue;
@@ -270,8 +319,8 @@ impl Oracle<'_> {
         wanted
     }
 
-    /// The topmost delegation at or above this name. A DS query belongs to the parent side, so that a cut at
-    /// the name itself does not count for it.
+    /// The topmost delegation at or above this name. A DS query belongs to the parent side, so that
+    /// a cut at the name itself does not count for it.
     fn topmost_cut(&self, name: &[u8], rtype: RecordType) -> Option<Vec<u8>> {
         let cuts = self.entries.iter().filter(|(owner, entry, _)| {
             *entry == RecordType::NS
@@ -279,16 +328,23 @@ impl Oracle<'_> {
                 && is_at_or_below(name, owner)
                 && !(rtype == RecordType::DS && owner == name)
         });
-        cuts.map(|(owner, ..)| owner).min_by_key(|owner| owner.len()).cloned()
+        cuts.map(|(owner, ..)| owner)
+            .min_by_key(|owner| owner.len())
+            .cloned()
     }
 
     /// Whether this name exists, or one below it.
     fn exists(&self, name: &[u8]) -> bool {
-        self.entries.iter().any(|(owner, ..)| is_at_or_below(owner, name))
+        self.entries
+            .iter()
+            .any(|(owner, ..)| is_at_or_below(owner, name))
     }
 
     fn closest_encloser<'n>(&self, name: &'n [u8]) -> &'n [u8] {
-        pointsman_wire::suffixes(name).skip(1).find(|above| self.exists(above)).unwrap_or(name)
+        pointsman_wire::suffixes(name)
+            .skip(1)
+            .find(|above| self.exists(above))
+            .unwrap_or(name)
     }
 
     fn ask_hickory(&self, entries: &[Entry], name: &[u8], rtype: RecordType) -> Reply {
@@ -321,7 +377,8 @@ impl Oracle<'_> {
         let request = Request::from_bytes(query, from, Protocol::Tcp).unwrap();
         let (stream, mut replies) = BufDnsStreamHandle::new(from);
         let handle = ResponseHandle::new(from, stream, Protocol::Tcp);
-        self.runtime.block_on(catalog.handle_request::<_, TokioTime>(&request, handle));
+        self.runtime
+            .block_on(catalog.handle_request::<_, TokioTime>(&request, handle));
         let reply = replies.get_mut().get_mut().try_recv().expect("it answers");
         Message::read(reply.bytes()).unwrap().into()
     }
@@ -337,21 +394,34 @@ fn is_below(name: &[u8], above: &[u8]) -> bool {
 
 fn record_of((owner, rtype, rdata): &Entry) -> MessageRecord {
     let class = pointsman_wire::Class::IN;
-    MessageRecord { owner: owner.clone(), rtype: *rtype, class, ttl: TTL, rdata: rdata.clone() }
+    MessageRecord {
+        owner: owner.clone(),
+        rtype: *rtype,
+        class,
+        ttl: TTL,
+        rdata: rdata.clone(),
+    }
 }
 
 // ── the engine's answers ──
 
 fn our_reply(table: &Table, name: &[u8], rtype: RecordType) -> Reply {
     let query = ask(1, &Name::from_wire(name).unwrap(), rtype, None);
-    let asker = Asker { client: [127, 0, 0, 1].into(), transport: Transport::Tcp };
+    let asker = Asker {
+        client: [127, 0, 0, 1].into(),
+        transport: Transport::Tcp,
+    };
     let mut out = vec![0; 65_535];
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
     let len = answer(&query, &mut out, table, &asker, &mut worker).expect("it answers");
     let message = Message::read(&out[..len]).unwrap();
     for section in &message.sections {
         let distinct: BTreeSet<_> = section.iter().collect();
-        assert_eq!(distinct.len(), section.len(), "a record stands twice in {message}");
+        assert_eq!(
+            distinct.len(),
+            section.len(),
+            "a record stands twice in {message}"
+        );
     }
     message.into()
 }
@@ -364,8 +434,13 @@ fn label() -> impl Strategy<Value = &'static str> {
 
 /// Up to four labels below the apex.
 pub fn name() -> impl Strategy<Value = String> {
-    prop::collection::vec(label(), 0..=4)
-        .prop_map(|labels| labels.iter().map(|label| format!("{label}.")).collect::<String>() + APEX)
+    prop::collection::vec(label(), 0..=4).prop_map(|labels| {
+        labels
+            .iter()
+            .map(|label| format!("{label}."))
+            .collect::<String>()
+            + APEX
+    })
 }
 
 /// Targets in record data: most are in the zone, some are not.
@@ -387,9 +462,11 @@ pub fn line() -> impl Strategy<Value = (String, String)> {
     (name(), data)
 }
 
-/// Zone text that can be loaded: a CNAME has no other records at its name, and no wildcard is delegated.
+/// Zone text that can be loaded: a CNAME has no other records at its name, and no wildcard is
+/// delegated.
 pub fn zone_text(lines: Vec<(String, String)>) -> String {
-    let mut text = format!("$TTL {TTL}\n@ SOA ns.far.away. h 1 2 3 4 {NEGATIVE_TTL}\n@ NS ns.far.away.\n");
+    let mut text =
+        format!("$TTL {TTL}\n@ SOA ns.far.away. h 1 2 3 4 {NEGATIVE_TTL}\n@ NS ns.far.away.\n");
     let mut kept: Vec<(String, String)> = vec![(APEX.to_owned(), "SOA".to_owned())];
     for (owner, data) in lines {
         let is_cname = data.starts_with("CNAME");
@@ -399,8 +476,8 @@ pub fn zone_text(lines: Vec<(String, String)>) -> String {
         } else {
             beside.clone().any(|(_, data)| data.starts_with("CNAME"))
         };
-        let odd =
-            (data.starts_with("NS") && owner.starts_with('*')) || (data.starts_with("DS") && owner == APEX);
+        let odd = (data.starts_with("NS") && owner.starts_with('*'))
+            || (data.starts_with("DS") && owner == APEX);
         if !clash && !odd && !kept.contains(&(owner.clone(), data.clone())) {
             text.push_str(&format!("{owner} {data}\n"));
             kept.push((owner, data));
@@ -417,18 +494,28 @@ pub fn rtype() -> impl Strategy<Value = RecordType> {
 type Case = (String, Vec<(String, RecordType)>);
 
 fn case() -> impl Strategy<Value = Case> {
-    let question = (prop_oneof![12 => name(), 1 => Just("out.side.".to_owned())], rtype());
-    (prop::collection::vec(line(), 0..14).prop_map(zone_text), prop::collection::vec(question, 16))
+    let question = (
+        prop_oneof![12 => name(), 1 => Just("out.side.".to_owned())],
+        rtype(),
+    );
+    (
+        prop::collection::vec(line(), 0..14).prop_map(zone_text),
+        prop::collection::vec(question, 16),
+    )
 }
 
 /// Compares the answers, and returns the deviations that had to be corrected.
-fn compare((text, questions): Case, runtime: &Runtime) -> Result<BTreeSet<Difference>, TestCaseError> {
+fn compare(
+    (text, questions): Case,
+    runtime: &Runtime,
+) -> Result<BTreeSet<Difference>, TestCaseError> {
     let zone = zoo::zone("z", &text);
     let entries: Vec<Entry> = zone
         .owners()
         .flat_map(|owner| owner.sets().map(move |set| (owner, set)))
         .flat_map(|(owner, set)| {
-            set.rdatas().map(move |rdata| (owner.name().to_vec(), set.rtype(), rdata.to_vec()))
+            set.rdatas()
+                .map(move |rdata| (owner.name().to_vec(), set.rtype(), rdata.to_vec()))
         })
         .collect();
     let (image, _) = Image::with_services(&[zone], &Named::default()).unwrap();
@@ -437,7 +524,11 @@ fn compare((text, questions): Case, runtime: &Runtime) -> Result<BTreeSet<Differ
     for (name, rtype) in questions {
         let name = Name::parse(&name).unwrap();
         let ours = our_reply(&table, name.as_wire(), rtype);
-        let mut oracle = Oracle { entries: &entries, runtime, met: &mut met };
+        let mut oracle = Oracle {
+            entries: &entries,
+            runtime,
+            met: &mut met,
+        };
         let theirs = if name.to_string().ends_with(".z.") || name.to_string() == APEX {
             oracle.reply(name.as_wire(), rtype)
         } else {
@@ -450,16 +541,25 @@ fn compare((text, questions): Case, runtime: &Runtime) -> Result<BTreeSet<Differ
 
 #[test]
 fn agrees_with_hickory() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let mut runner =
-        TestRunner::new(Config { cases: times(300), failure_persistence: None, ..Config::default() });
-    runner.run(&case(), |case| compare(case, &runtime).map(drop)).unwrap_or_else(|why| panic!("{why}"));
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
+    let mut runner = TestRunner::new(Config {
+        cases: times(300),
+        failure_persistence: None,
+        ..Config::default()
+    });
+    runner
+        .run(&case(), |case| compare(case, &runtime).map(drop))
+        .unwrap_or_else(|why| panic!("{why}"));
 }
 
 #[test]
 #[ignore = "long"]
 fn hickory_still_has_every_deviation() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .build()
+        .unwrap();
     let cases = case();
     let mut runner = TestRunner::deterministic();
     let mut unmet = BTreeSet::from(ALL);

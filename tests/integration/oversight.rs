@@ -12,7 +12,9 @@ use pointsman_decide::{Daemon, EvenIf, Order, OrderKind, Restored, Setup};
 use pointsman_sim::World;
 use pointsman_store_protocol::{LeaderWrite, SharedEvent};
 use pointsman_sys as sys;
-use pointsman_workflow::{Call, DatabaseRole, LOST_TRANSACTIONS, Op, OrderVerb, Outcome, PROMOTION, Subject};
+use pointsman_workflow::{
+    Call, DatabaseRole, LOST_TRANSACTIONS, Op, OrderVerb, Outcome, PROMOTION, Subject,
+};
 
 /// Two daemons that share a store, which accepts every write immediately.
 struct Sites {
@@ -27,22 +29,37 @@ struct Sites {
 
 impl Sites {
     fn new(case: &str) -> Self {
-        let cases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases").join(case);
+        let cases = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/cases")
+            .join(case);
         let text = std::fs::read_to_string(cases.join("pointsman.yaml")).unwrap();
         let text = text.replace("file: ", &format!("file: {}/", cases.display()));
-        let text =
-            text.replace("{embedded: {path: state}}", r#"{etcd: {endpoints: ["http://127.0.0.1:2379"]}}"#);
-        let name =
-            format!("pointsman-oversight-{}-{:?}.yaml", std::process::id(), std::thread::current().id());
+        let text = text.replace(
+            "{embedded: {path: state}}",
+            r#"{etcd: {endpoints: ["http://127.0.0.1:2379"]}}"#,
+        );
+        let name = format!(
+            "pointsman-oversight-{}-{:?}.yaml",
+            std::process::id(),
+            std::thread::current().id()
+        );
         let file = std::env::temp_dir().join(name);
         std::fs::write(&file, text).unwrap();
         let loaded = sys::load(&file);
         std::fs::remove_file(&file).unwrap();
-        let (setup, _) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
-        let now = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
+        let (setup, _) =
+            loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+        let now = Now {
+            mono: Mono::default(),
+            wall: Timestamp::UNIX_EPOCH,
+        };
         let daemons = [1, 2].map(|seed| {
-            let mut daemon =
-                Daemon::new(Arc::clone(&setup), Restored::nothing(), None, fastrand::Rng::with_seed(seed));
+            let mut daemon = Daemon::new(
+                Arc::clone(&setup),
+                Restored::nothing(),
+                None,
+                fastrand::Rng::with_seed(seed),
+            );
             daemon.shared(SharedEvent::Joined(BTreeMap::new()), now);
             daemon
         });
@@ -60,9 +77,18 @@ impl Sites {
     }
 
     fn lead(&mut self, site: usize, epoch: u64) {
-        self.daemons[self.leader].shared(SharedEvent::Deposed("its lease has ended".to_owned()), self.now);
+        self.daemons[self.leader].shared(
+            SharedEvent::Deposed("its lease has ended".to_owned()),
+            self.now,
+        );
         self.leader = site;
-        self.daemons[site].shared(SharedEvent::Elected { epoch, resumed: false }, self.now);
+        self.daemons[site].shared(
+            SharedEvent::Elected {
+                epoch,
+                resumed: false,
+            },
+            self.now,
+        );
         // The first leader seeds the store before it leads.
         (0..4).for_each(|_| self.conclude(site));
         self.daemons[site].fences_read(&[], self.now);
@@ -79,10 +105,9 @@ impl Sites {
                     .checks
                     .ids()
                     .for_each(|check| daemon.sample(&self.world.sample(&config, check), self.now));
-                config
-                    .groups
-                    .ids()
-                    .for_each(|id| daemon.round(self.world.round(&config, id, self.now.mono), self.now));
+                config.groups.ids().for_each(|id| {
+                    daemon.round(self.world.round(&config, id, self.now.mono), self.now)
+                });
             }
             (0..10).for_each(|turn| self.conclude(turn % 2));
         }
@@ -93,7 +118,8 @@ impl Sites {
         let now = self.now;
         for call in daemon.conclude(now).calls {
             let (_, mut outcome) = self.world.call(&call).unwrap();
-            if let (Outcome::Applied { outputs, .. }, Some(op)) = (&mut outcome, call.op.database()) {
+            if let (Outcome::Applied { outputs, .. }, Some(op)) = (&mut outcome, call.op.database())
+            {
                 let (key, value) = match op.role {
                     DatabaseRole::Writer => (PROMOTION, call.token.to_string()),
                     _ => (LOST_TRANSACTIONS, "3".to_owned()),
@@ -113,7 +139,9 @@ impl Sites {
             daemon.stored(1, now);
         }
         if let Some(LeaderWrite { changes, .. }) = aftermath.shared.unwrap().write {
-            self.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Changed(changes.clone()), now));
+            self.daemons
+                .iter_mut()
+                .for_each(|it| it.shared(SharedEvent::Changed(changes.clone()), now));
         }
     }
 
@@ -126,12 +154,22 @@ impl Sites {
             even_if: EvenIf::default(),
         };
         self.daemons[0]
-            .order(Order { owner: "alice".to_owned(), reason: "test".to_owned(), what }, self.now)
+            .order(
+                Order {
+                    owner: "alice".to_owned(),
+                    reason: "test".to_owned(),
+                    what,
+                },
+                self.now,
+            )
             .unwrap();
     }
 
     fn sent(&self, text: &str) -> usize {
-        self.messages.iter().filter(|message| message.contains(text)).count()
+        self.messages
+            .iter()
+            .filter(|message| message.contains(text))
+            .count()
     }
 }
 
@@ -142,31 +180,47 @@ fn the_next_leader_restores_fences_and_resolves_alerts_without_repeating_them() 
     sites.move_to_ams();
     sites.run("fws", 5);
     sites.run("w-t", 20);
-    assert!(
-        sites
-            .daemons
-            .iter()
-            .all(|daemon| daemon.oversight().has_database_alert("db", AlertKind::ReplacedWriter))
-    );
+    assert!(sites.daemons.iter().all(|daemon| {
+        daemon
+            .oversight()
+            .has_database_alert("db", AlertKind::ReplacedWriter)
+    }));
 
     sites.lead(1, 2);
     sites.run("w-t", 20);
     assert_eq!(
-        (sites.sent("the last promotion replaced it"), sites.calls.len()),
+        (
+            sites.sent("the last promotion replaced it"),
+            sites.calls.len()
+        ),
         (1, 1),
         "{:#?}",
         sites.messages
     );
     sites.run("wws", 1);
     sites.run("fws", 10);
-    let [promotion, fence] = &sites.calls[..] else { panic!("{:#?}", sites.calls) };
+    let [promotion, fence] = &sites.calls[..] else {
+        panic!("{:#?}", sites.calls)
+    };
     let op = fence.op.database().unwrap();
     let owed = op.owed.as_deref().unwrap();
     assert_eq!((&*op.region, owed.undone), ("fra", true));
-    assert_eq!((owed.promotion, op.promoted), (Some(promotion.token), Some(promotion.token)));
-    assert_eq!((sites.sent("replaced_writer for `db` is resolved"), sites.sent("3 transactions")), (1, 1));
+    assert_eq!(
+        (owed.promotion, op.promoted),
+        (Some(promotion.token), Some(promotion.token))
+    );
+    assert_eq!(
+        (
+            sites.sent("replaced_writer for `db` is resolved"),
+            sites.sent("3 transactions")
+        ),
+        (1, 1)
+    );
     let shown = sites.daemons[0].execution("move", sites.now).unwrap();
-    assert_eq!(shown.losses[0].transactions, 3, "the site that follows shows the count too");
+    assert_eq!(
+        shown.losses[0].transactions, 3,
+        "the site that follows shows the count too"
+    );
 }
 
 #[test]
@@ -174,7 +228,11 @@ fn a_change_of_leader_neither_loses_a_return_nor_starts_its_workflow_twice() {
     let mut sites = Sites::new("returns");
     let started = |sites: &Sites| {
         let count = |daemon: &Daemon| {
-            daemon.executions(sites.now, 9).iter().filter(|it| it.workflow == "rejoin").count()
+            daemon
+                .executions(sites.now, 9)
+                .iter()
+                .filter(|it| it.workflow == "rejoin")
+                .count()
         };
         sites.daemons.each_ref().map(count)
     };
@@ -185,11 +243,28 @@ fn a_change_of_leader_neither_loses_a_return_nor_starts_its_workflow_twice() {
 
     sites.lead(1, 2);
     sites.run("fws", 15);
-    assert_eq!((started(&sites), sites.sent("Rebuild fra from ams?")), ([1, 1], 1), "{:#?}", sites.messages);
+    assert_eq!(
+        (started(&sites), sites.sent("Rebuild fra from ams?")),
+        ([1, 1], 1),
+        "{:#?}",
+        sites.messages
+    );
     let of = Subject::Execution(sites.daemons[1].execution("rejoin", sites.now).unwrap().id);
-    let what = OrderKind::Steer { of, verb: OrderVerb::Cancel, question: None, even_if: EvenIf::default() };
+    let what = OrderKind::Steer {
+        of,
+        verb: OrderVerb::Cancel,
+        question: None,
+        even_if: EvenIf::default(),
+    };
     sites.daemons[1]
-        .order(Order { owner: "alice".to_owned(), reason: "test".to_owned(), what }, sites.now)
+        .order(
+            Order {
+                owner: "alice".to_owned(),
+                reason: "test".to_owned(),
+                what,
+            },
+            sites.now,
+        )
         .unwrap();
     sites.run("fws", 5);
 
@@ -197,11 +272,17 @@ fn a_change_of_leader_neither_loses_a_return_nor_starts_its_workflow_twice() {
     sites.run("fws", 30);
     assert_eq!(started(&sites), [1, 1]);
     assert_eq!(
-        sites.daemons[0].triggers().describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono).0,
+        sites.daemons[0]
+            .triggers()
+            .describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono)
+            .0,
         "ran"
     );
     assert!(
-        sites.daemons.iter().all(|daemon| daemon.oversight().protection()[0].protected == Some(true)),
+        sites
+            .daemons
+            .iter()
+            .all(|daemon| daemon.oversight().protection()[0].protected == Some(true)),
         "lon is a standby"
     );
 }
@@ -214,13 +295,22 @@ fn a_return_starts_nothing_while_role_changes_are_disarmed() {
     sites.run("fws", 5);
     sites.daemons[0].begin_reading_fences(false, sites.now);
     sites.run("fws", 15);
-    let (state, why) =
-        sites.daemons[0].triggers().describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono);
-    assert!(state == "blocked" && why.contains("fencing tokens"), "{state}: {why}");
+    let (state, why) = sites.daemons[0].triggers().describe_triggers(
+        sites.daemons[0].situation(),
+        2,
+        sites.now.mono,
+    );
+    assert!(
+        state == "blocked" && why.contains("fencing tokens"),
+        "{state}: {why}"
+    );
     sites.daemons[0].fences_read(&[], sites.now);
     sites.run("fws", 2);
     assert_eq!(
-        sites.daemons[0].triggers().describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono).0,
+        sites.daemons[0]
+            .triggers()
+            .describe_triggers(sites.daemons[0].situation(), 2, sites.now.mono)
+            .0,
         "ran"
     );
 }

@@ -1,7 +1,8 @@
-//! Drives the model of `sim::database` through the rules for moving a writer and for rejoining, one run for each seed.
+//! Drives the model of `sim::database` through the rules for moving a writer and for rejoining, one
+//! run for each seed.
 //!
-//! `make simulate-promotions SEEDS=100000` tries many seeds. A seed that breaks a rule is printed with its event
-//! history. `make simulate-promotions SEED=17 SEEDS=1` runs one.
+//! `make simulate-promotions SEEDS=100000` tries many seeds. A seed that breaks a rule is printed
+//! with its event history. `make simulate-promotions SEED=17 SEEDS=1` runs one.
 #![allow(clippy::print_stderr, reason = "a failing seed prints its story")]
 
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ const REACHING_SEEDS: u64 = 1500;
 /// Maximum number of event histories that one run prints.
 const STORIES_MAX: usize = 3;
 
-/// Situations that the first seeds must reach. A model in which nothing happens would satisfy every rule.
+/// Situations that the first seeds must reach. A model in which nothing happens would satisfy every
+/// rule.
 const EXPECTED: &[&str] = &[
     "verdict: go",
     "verdict: already",
@@ -90,7 +92,9 @@ fn play(run: fn(u64, bool) -> Report) {
         for (what, times) in report.reached {
             *reached.entry(what).or_default() += times;
         }
-        let Some(violation) = report.violation else { continue };
+        let Some(violation) = report.violation else {
+            continue;
+        };
         eprintln!("seed {seed}: {violation}");
         if failed.len() < STORIES_MAX {
             eprintln!("{}\n", run(seed, true).story.join("\n"));
@@ -98,7 +102,11 @@ fn play(run: fn(u64, bool) -> Report) {
         failed.push(seed);
     }
     eprintln!("{count} seeds reached {reached:#?}");
-    assert!(failed.is_empty(), "{} of {count} seeds break a rule: {failed:?}", failed.len());
+    assert!(
+        failed.is_empty(),
+        "{} of {count} seeds break a rule: {failed:?}",
+        failed.len()
+    );
 }
 
 #[test]
@@ -138,9 +146,16 @@ fn reaches(run: fn(u64, bool) -> Report, expected: &[&str]) {
 /// In each of these, a writer is restored, and further faults follow.
 #[test]
 fn the_commits_of_a_diverged_standby_are_asked_about_and_counted() {
-    for seed in [9083, 11_200, 37_551, 39_887, 1_016_755, 1_197_041, 2_100_990, 1_021_956, 1_047_902] {
+    for seed in [
+        9083, 11_200, 37_551, 39_887, 1_016_755, 1_197_041, 2_100_990, 1_021_956, 1_047_902,
+    ] {
         for report in [run(seed, true), run_with_operator(seed, true)] {
-            assert_eq!(report.violation, None, "seed {seed}:\n{}", report.story.join("\n"));
+            assert_eq!(
+                report.violation,
+                None,
+                "seed {seed}:\n{}",
+                report.story.join("\n")
+            );
         }
     }
 }

@@ -10,10 +10,18 @@ fn the_leader_still_knows_that_too_few_sites_see_a_region() {
     sites.cut_off(1);
     sites.pass(5);
     let together = |sites: &Sites| {
-        pointsman_report::status(&sites.daemons[0], true, sites.now).regions.remove(0).together
+        pointsman_report::status(&sites.daemons[0], true, sites.now)
+            .regions
+            .remove(0)
+            .together
     };
     let before = together(&sites);
-    assert!(before.as_ref().is_some_and(|it| it.contains("no report from b")), "{before:?}");
+    assert!(
+        before
+            .as_ref()
+            .is_some_and(|it| it.contains("no report from b")),
+        "{before:?}"
+    );
     let setup = sites.setups[0].redeclared(Arc::default());
     sites.daemons[0].redeclare(Arc::clone(&setup), &setup.image);
     assert_eq!(together(&sites), before);

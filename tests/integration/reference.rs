@@ -1,5 +1,5 @@
-//! Checks that the reference files under `config/` load, and that they show every key, kind and value that
-//! configuration and workflow files may have.
+//! Checks that the reference files under `config/` load, and that they show every key, kind and
+//! value that configuration and workflow files may have.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::collections::BTreeSet;
@@ -29,17 +29,33 @@ const WORDS: [(&str, &str, &str); 23] = [
     ("crates/common/config/src/model", "Mode", CONFIG),
     ("crates/common/config/src/model", "HttpMethod", CONFIG),
     ("crates/common/config/src/model", "ExitCodes", CONFIG),
-    ("crates/common/config/src/dns_options.rs", "CookieHandling", CONFIG),
+    (
+        "crates/common/config/src/dns_options.rs",
+        "CookieHandling",
+        CONFIG,
+    ),
     ("crates/common/config/src/model", "Carries", CONFIG),
     ("crates/common/config/src/model", "Carried", CONFIG),
     ("crates/common/config/src/model", "SilentMeans", CONFIG),
-    ("crates/common/config/src/model", "UnreachableWriter", CONFIG),
+    (
+        "crates/common/config/src/model",
+        "UnreachableWriter",
+        CONFIG,
+    ),
     ("crates/common/config/src/model", "SwitchedBy", CONFIG),
     ("crates/common/config/src/model", "AllDown", CONFIG),
     ("crates/common/config/src/model", "MailTls", CONFIG),
     ("crates/common/base/src/health.rs", "Health", CONFIG),
-    ("crates/failover/workflow/src/model.rs", "RetryJitter", WORKFLOW),
-    ("crates/failover/workflow/src/model.rs", "OnFailure", WORKFLOW),
+    (
+        "crates/failover/workflow/src/model.rs",
+        "RetryJitter",
+        WORKFLOW,
+    ),
+    (
+        "crates/failover/workflow/src/model.rs",
+        "OnFailure",
+        WORKFLOW,
+    ),
     (AGENT_SHAPES, "StageRole", WORKFLOW),
     (AGENT_SHAPES, "LostCommits", WORKFLOW),
 ];
@@ -54,7 +70,10 @@ fn text(path: impl AsRef<Path>) -> String {
     if !path.is_dir() {
         return std::fs::read_to_string(path).unwrap();
     }
-    std::fs::read_dir(path).unwrap().map(|entry| text(entry.unwrap().path())).collect()
+    std::fs::read_dir(path)
+        .unwrap()
+        .map(|entry| text(entry.unwrap().path()))
+        .collect()
 }
 
 // ── the types, read from the source code ──
@@ -77,8 +96,10 @@ struct Shape {
 impl Shape {
     /// Whether a mapping with these keys may be of this type.
     fn fits(&self, keys: &BTreeSet<String>) -> bool {
-        let known =
-            |other: &BTreeSet<String>| keys.iter().all(|key| self.words.contains(key) || other.contains(key));
+        let known = |other: &BTreeSet<String>| {
+            keys.iter()
+                .all(|key| self.words.contains(key) || other.contains(key))
+        };
         !self.closed || keys.is_subset(&self.words) || self.beside.iter().any(known)
     }
 }
@@ -86,8 +107,8 @@ impl Shape {
 /// Structs that share a mapping with every type written as `Alias<Own>`.
 const SHARED: [(&str, &str); 2] = [("Timed<", "Schedule"), ("Framed<", "Frame")];
 
-/// Finds the types with `#[derive(Deserialize)]` in the source code: field names with their renames, and
-/// variants in snake case.
+/// Finds the types with `#[derive(Deserialize)]` in the source code: field names with their
+/// renames, and variants in snake case.
 fn shapes(path: &str) -> Vec<Shape> {
     let source = text(path);
     let mut shapes = Vec::new();
@@ -112,13 +133,21 @@ fn shapes(path: &str) -> Vec<Shape> {
             }
             None if words.starts_with("//") => {}
             None => {
-                let kind = item.strip_suffix('{').and_then(|item| item.trim().split_once(' '));
+                let kind = item
+                    .strip_suffix('{')
+                    .and_then(|item| item.trim().split_once(' '));
                 if let Some((kind @ ("struct" | "enum"), name)) = kind
                     && derived
                 {
                     let is_enum = kind == "enum";
                     let name = name.to_owned();
-                    open = Some(Shape { name, is_enum, closed, is_stored, ..Shape::default() });
+                    open = Some(Shape {
+                        name,
+                        is_enum,
+                        closed,
+                        is_stored,
+                        ..Shape::default()
+                    });
                 }
                 derived = false;
                 closed = false;
@@ -132,7 +161,10 @@ fn shapes(path: &str) -> Vec<Shape> {
             // Skip the fields of a variant.
             Some(_) if line.starts_with("     ") || words.starts_with('}') => {}
             Some(shape) => {
-                let name = item.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
+                let name = item
+                    .split(|c: char| !c.is_alphanumeric() && c != '_')
+                    .next()
+                    .unwrap();
                 let word = rename.take().map_or_else(|| snake(name), str::to_owned);
                 assert!(!word.is_empty(), "{path}: {line}");
                 shape.words.insert(word);
@@ -141,10 +173,17 @@ fn shapes(path: &str) -> Vec<Shape> {
     }
     assert!(!shapes.is_empty(), "{path} has no shapes");
     for (alias, shared) in SHARED {
-        let owns: BTreeSet<&str> =
-            source.split(alias).skip(1).filter_map(|rest| rest.split('>').next()).collect();
+        let owns: BTreeSet<&str> = source
+            .split(alias)
+            .skip(1)
+            .filter_map(|rest| rest.split('>').next())
+            .collect();
         let words_of = |wanted: &dyn Fn(&str) -> bool| -> Vec<BTreeSet<String>> {
-            shapes.iter().filter(|shape| wanted(&shape.name)).map(|shape| shape.words.clone()).collect()
+            shapes
+                .iter()
+                .filter(|shape| wanted(&shape.name))
+                .map(|shape| shape.words.clone())
+                .collect()
         };
         let own = words_of(&|name| owns.contains(name));
         let shared_words = words_of(&|name| name == shared);
@@ -184,14 +223,19 @@ impl Found {
     fn of(path: &str) -> Self {
         let whole = text(path);
         // `api` names certificate files, so the reference shows it in a comment.
-        let api =
-            whole.lines().skip_while(|line| *line != "# api:").map_while(|line| line.strip_prefix("# "));
+        let api = whole
+            .lines()
+            .skip_while(|line| *line != "# api:")
+            .map_while(|line| line.strip_prefix("# "));
         let text = whole.lines().chain(api).collect::<Vec<_>>().join("\n");
         let tree = yaml::parse(&SourceText::new(path, text)).unwrap();
         let mut found = Self::default();
         found.visit(&tree);
         // A key that excludes the one above it, where the file has no place for a second example.
-        for other in whole.lines().filter_map(|line| line.trim_start().strip_prefix("# instead: ")) {
+        for other in whole
+            .lines()
+            .filter_map(|line| line.trim_start().strip_prefix("# instead: "))
+        {
             found.visit(&yaml::parse(&SourceText::new(path, other)).unwrap());
         }
         found
@@ -200,7 +244,8 @@ impl Found {
     fn visit(&mut self, node: &Node) {
         match &node.value {
             Value::Map(entries) => {
-                let keys: BTreeSet<String> = entries.iter().map(|(key, _)| key.text.clone()).collect();
+                let keys: BTreeSet<String> =
+                    entries.iter().map(|(key, _)| key.text.clone()).collect();
                 self.words.extend(keys.iter().cloned());
                 self.mappings.push(keys);
                 entries.iter().for_each(|(_, value)| self.visit(value));
@@ -211,37 +256,59 @@ impl Found {
         }
     }
 
-    /// Names that a type has and the reference never shows. A key counts only in a mapping that may be of this type.
+    /// Names that a type has and the reference never shows. A key counts only in a mapping that may
+    /// be of this type.
     fn missing(&self, shape: &Shape) -> Vec<String> {
         let shown: BTreeSet<&String> = if shape.is_enum {
             self.words.iter().collect()
         } else {
-            self.mappings.iter().filter(|keys| shape.fits(keys)).flatten().collect()
+            self.mappings
+                .iter()
+                .filter(|keys| shape.fits(keys))
+                .flatten()
+                .collect()
         };
         let absent = shape.words.iter().filter(|word| !shown.contains(word));
-        absent.map(|word| format!("{}: {word}", shape.name)).collect()
+        absent
+            .map(|word| format!("{}: {word}", shape.name))
+            .collect()
     }
 }
 
 #[test]
 fn the_references_load() {
     let loaded = sys::load(&root().join(CONFIG));
-    let (setup, warnings) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+    let (setup, warnings) =
+        loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     assert!(warnings.is_empty(), "{}", warnings.render(false));
-    let files: Vec<&Path> = setup.config.workflows.iter().map(|workflow| workflow.file.as_path()).collect();
-    assert!(files.contains(&root().join(WORKFLOW).as_path()), "{CONFIG} names {files:?}");
+    let files: Vec<&Path> = setup
+        .config
+        .workflows
+        .iter()
+        .map(|workflow| workflow.file.as_path())
+        .collect();
+    assert!(
+        files.contains(&root().join(WORKFLOW).as_path()),
+        "{CONFIG} names {files:?}"
+    );
 }
 
 #[test]
 fn the_examples_load() {
     let loaded = sys::load(&root().join("config/shop.yaml"));
-    let (setup, warnings) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+    let (setup, warnings) =
+        loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     assert!(warnings.is_empty(), "{}", warnings.render(false));
     // Every workflow file is used by one of the configurations.
     let used = |file: &Path| {
-        let shop =
-            setup.config.workflows.iter().any(|workflow| workflow.file.file_name() == file.file_name());
-        shop || ["reference.yaml", "petstore-failover.yaml"].iter().any(|name| file.ends_with(name))
+        let shop = setup
+            .config
+            .workflows
+            .iter()
+            .any(|workflow| workflow.file.file_name() == file.file_name());
+        shop || ["reference.yaml", "petstore-failover.yaml"]
+            .iter()
+            .any(|name| file.ends_with(name))
     };
     for file in std::fs::read_dir(root().join("config/workflows")).unwrap() {
         let file = file.unwrap().path();
@@ -252,13 +319,18 @@ fn the_examples_load() {
 #[test]
 fn the_example_for_teams_loads() {
     let loaded = sys::load(&root().join("config/teams/pointsman.yaml"));
-    let (_, warnings) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+    let (_, warnings) =
+        loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     assert!(warnings.is_empty(), "{}", warnings.render(false));
 }
 
 #[test]
 fn the_files_of_database_hosts_load() {
-    for name in ["database-host.yaml", "database-host-mariadb.yaml", "database-host-mysql.yaml"] {
+    for name in [
+        "database-host.yaml",
+        "database-host-mariadb.yaml",
+        "database-host-mysql.yaml",
+    ] {
         let loaded = sys::load_database_host(&root().join("config").join(name));
         loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
     }
@@ -276,18 +348,35 @@ fn every_key_and_kind_is_shown() {
         let found = Found::of(reference);
         let mut shapes = shapes(shape_file);
         if shape_file == AGENT_SHAPES {
-            // The agents' operations are read from the journal. `every_enum_value_is_shown` covers the roles.
+            // The agents' operations are read from the journal. `every_enum_value_is_shown` covers
+            // the roles.
             shapes.retain(|shape| !shape.is_stored && shape.name != "StageRole");
         }
-        assert!(shapes.len() >= least, "{shape_file}: only {} shapes were understood", shapes.len());
+        assert!(
+            shapes.len() >= least,
+            "{shape_file}: only {} shapes were understood",
+            shapes.len()
+        );
         for shape in &shapes {
-            // The versionless workflow format is only described in prose, since one file cannot show both formats. The
-            // same goes for a certificate, because there is no certificate file to name. A file for one site also
-            // cannot set how many sites must agree. `DeclaredRouting` is read from Kubernetes objects.
-            if !["Article", "ArticleStage", "Certificate", "Evidence", "DeclaredRouting"]
-                .contains(&shape.name.as_str())
+            // The versionless workflow format is only described in prose, since one file cannot
+            // show both formats. The same goes for a certificate, because there is no certificate
+            // file to name. A file for one site also cannot set how many sites must agree.
+            // `DeclaredRouting` is read from Kubernetes objects.
+            if ![
+                "Article",
+                "ArticleStage",
+                "Certificate",
+                "Evidence",
+                "DeclaredRouting",
+            ]
+            .contains(&shape.name.as_str())
             {
-                missing.extend(found.missing(shape).into_iter().map(|what| format!("{reference}: {what}")));
+                missing.extend(
+                    found
+                        .missing(shape)
+                        .into_iter()
+                        .map(|what| format!("{reference}: {what}")),
+                );
             }
         }
     }
@@ -303,9 +392,14 @@ fn every_enum_value_is_shown() {
         let shapes = shapes(file);
         let shape = shapes.iter().find(|shape| shape.name == name).unwrap();
         let text = text(reference).to_lowercase();
-        let said: BTreeSet<&str> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+        let said: BTreeSet<&str> = text
+            .split(|c: char| !c.is_alphanumeric() && c != '_')
+            .collect();
         for word in &shape.words {
-            assert!(said.contains(word.as_str()), "{reference} does not say `{word}` of {file}, {name}");
+            assert!(
+                said.contains(word.as_str()),
+                "{reference} does not say `{word}` of {file}, {name}"
+            );
         }
     }
 }
@@ -315,7 +409,11 @@ fn the_references_fit_a_terminal() {
     for path in [CONFIG, WORKFLOW] {
         for (at, line) in text(path).lines().enumerate() {
             let columns = line.chars().count();
-            assert!(columns <= COLUMNS_MAX, "{path}:{}: {columns} columns", at + 1);
+            assert!(
+                columns <= COLUMNS_MAX,
+                "{path}:{}: {columns} columns",
+                at + 1
+            );
         }
     }
 }
@@ -347,8 +445,14 @@ fn a_key_that_is_not_shown_is_reported() {
     assert_eq!(found.missing(&shape(&tcp, true)), [""; 0]);
     // Both keys are shown, but only in checks that also have an address.
     let apart = shape(&["server_name", "min_validity"], true);
-    assert_eq!(found.missing(&apart), ["Tcp: min_validity", "Tcp: server_name"]);
-    assert_eq!(found.missing(&shape(&["address", "connect", "novel"], false)), ["Tcp: novel"]);
+    assert_eq!(
+        found.missing(&apart),
+        ["Tcp: min_validity", "Tcp: server_name"]
+    );
+    assert_eq!(
+        found.missing(&shape(&["address", "connect", "novel"], false)),
+        ["Tcp: novel"]
+    );
 }
 
 #[test]
@@ -359,11 +463,20 @@ fn every_alert_links_to_its_runbook() {
     let mut alerts = BTreeSet::new();
     for rule in rules.split("- alert: ").skip(1) {
         let name = rule.lines().next().unwrap();
-        let url = format!("runbook_url: \"file:///usr/share/doc/pointsman/{PAGE}#{}\"", name.to_lowercase());
+        let url = format!(
+            "runbook_url: \"file:///usr/share/doc/pointsman/{PAGE}#{}\"",
+            name.to_lowercase()
+        );
         assert!(rule.contains(&url), "{name} lacks {url}");
         alerts.insert(name);
     }
     assert!(alerts.len() > 30, "only {} alerts found", alerts.len());
-    let sections: BTreeSet<&str> = runbooks.lines().filter_map(|line| line.strip_prefix("### ")).collect();
-    assert_eq!(alerts, sections, "the alerts and the sections of {PAGE} differ");
+    let sections: BTreeSet<&str> = runbooks
+        .lines()
+        .filter_map(|line| line.strip_prefix("### "))
+        .collect();
+    assert_eq!(
+        alerts, sections,
+        "the alerts and the sections of {PAGE} differ"
+    );
 }

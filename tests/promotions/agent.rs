@@ -1,5 +1,5 @@
-//! Runs `pointsman agent` on a server's host, and plays the part of systemd: stops and starts the server on request, and
-//! kills the agent together with the programs that it has started.
+//! Runs `pointsman agent` on a server's host, and plays the part of systemd: stops and starts the
+//! server on request, and kills the agent together with the programs that it has started.
 
 use std::fs::{self, File};
 use std::net::TcpStream;
@@ -36,7 +36,8 @@ const REQUEST: &str = r#": > "$0.requested"; while [ -e "$0.requested" ]; do sle
 
 /// What differs between the products that have agents.
 struct Kit {
-    /// The keys of the agent's file that describe the server. The agent's directory has the programs.
+    /// The keys of the agent's file that describe the server. The agent's directory has the
+    /// programs.
     keys: String,
     /// The programs that the agent runs, each with its name and the start of its command line.
     programs: Vec<(&'static str, String)>,
@@ -53,14 +54,23 @@ impl Kit {
                     server.host.address,
                     server.data()
                 ),
-                programs: ["psql", "pg_ctl", "pg_rewind", "pg_basebackup", "pg_receivewal", "pg_waldump"]
-                    .map(|name| (name, format!("{}/{name}", postgres_programs())))
-                    .into(),
+                programs: [
+                    "psql",
+                    "pg_ctl",
+                    "pg_rewind",
+                    "pg_basebackup",
+                    "pg_receivewal",
+                    "pg_waldump",
+                ]
+                .map(|name| (name, format!("{}/{name}", postgres_programs())))
+                .into(),
                 as_owner: command,
             },
             Product::Mariadb => Self {
                 keys: format!(
-                    "server: {}:3306\nmariadb: {{data: {:?}, options: {:?}, program: {:?}, tools: ., backup: [{:?}, '--host=${{host}}']}}",
+                    "server: {}:3306\n\
+                     mariadb: {{data: {:?}, options: {:?}, program: {:?}, tools: ., backup: [{:?}, \
+                     '--host=${{host}}']}}",
                     server.host.address,
                     server.data(),
                     mariadb::options(server),
@@ -72,7 +82,11 @@ impl Kit {
                     ("mbstream", "/usr/bin/mbstream"),
                     ("mariadb-backup", "/usr/bin/mariadb-backup"),
                     // All hosts share their files, so the backup needs no SSH.
-                    ("backup", "/usr/bin/mariadb-backup --no-defaults --backup --stream=xbstream --user=root --tmpdir=."),
+                    (
+                        "backup",
+                        "/usr/bin/mariadb-backup --no-defaults --backup --stream=xbstream \
+                         --user=root --tmpdir=.",
+                    ),
                 ]
                 .map(|(name, command)| (name, command.to_owned()))
                 .into(),
@@ -99,7 +113,9 @@ pub fn entry(server: &Server) -> String {
     let address = &server.host.address;
     let here = directory(server);
     let here = here.display();
-    format!("{{url: 'https://{address}:{PORT}', ca: {here}/agent.pem, token: {{file: {here}/token}}}}")
+    format!(
+        "{{url: 'https://{address}:{PORT}', ca: {here}/agent.pem, token: {{file: {here}/token}}}}"
+    )
 }
 
 impl Agent {
@@ -113,26 +129,42 @@ impl Agent {
             fs::set_permissions(here.join(name), fs::Permissions::from_mode(0o700)).unwrap();
         };
         for (name, command) in &kit.programs {
-            write(name, &WRAPPER.replace("COMMAND", &format!("{command} \"$@\"")));
+            write(
+                name,
+                &WRAPPER.replace("COMMAND", &format!("{command} \"$@\"")),
+            );
         }
-        ["stop", "start"].into_iter().for_each(|name| write(name, &WRAPPER.replace("COMMAND", REQUEST)));
+        ["stop", "start"]
+            .into_iter()
+            .for_each(|name| write(name, &WRAPPER.replace("COMMAND", REQUEST)));
         let commands = format!("stop: [{0}/stop]\nstart: [{0}/start]", here.display());
-        let commands = if server.product.has_patroni() { "" } else { &commands };
-        let keys = kit
-            .keys
-            .replace("login:", &slot.map_or("login:".to_owned(), |slot| format!("slot: {slot}, login:")));
-        write("database.yaml", &format!("cluster: db\nwork: work\n{commands}\n{keys}\n"));
+        let commands = if server.product.has_patroni() {
+            ""
+        } else {
+            &commands
+        };
+        let keys = kit.keys.replace(
+            "login:",
+            &slot.map_or("login:".to_owned(), |slot| format!("slot: {slot}, login:")),
+        );
+        write(
+            "database.yaml",
+            &format!("cluster: db\nwork: work\n{commands}\n{keys}\n"),
+        );
         write("token", "secret\n");
         write("steps", "");
         make_certificate(&here, &server.host.address);
-        fs::read_dir(&here).unwrap().for_each(|entry| give_away(&entry.unwrap().path()));
+        fs::read_dir(&here)
+            .unwrap()
+            .for_each(|entry| give_away(&entry.unwrap().path()));
         give_away(&here);
 
         let managed = Arc::clone(server);
         let service_manager = Background::repeat(move |_| {
-            for (name, act) in
-                [("stop.requested", Server::stop as fn(&Server)), ("start.requested", Server::start)]
-            {
+            for (name, act) in [
+                ("stop.requested", Server::stop as fn(&Server)),
+                ("start.requested", Server::start),
+            ] {
                 if here.join(name).exists() {
                     act(&managed);
                     fs::remove_file(here.join(name)).unwrap();
@@ -140,7 +172,12 @@ impl Agent {
             }
             sleep(0.05);
         });
-        Self { server: Arc::clone(server), log, program: Mutex::default(), _service_manager: service_manager }
+        Self {
+            server: Arc::clone(server),
+            log,
+            program: Mutex::default(),
+            _service_manager: service_manager,
+        }
     }
 
     pub fn start(&self) {
@@ -148,9 +185,13 @@ impl Agent {
         let host = &self.server.host;
         // The server's user may not be allowed into the directory of the build.
         let binary = File::open(tested()).unwrap();
-        let mut agent =
-            (Kit::of(&self.server).as_owner)(Path::new(&format!("/proc/self/fd/{}", binary.as_raw_fd())));
-        agent.current_dir(&here).args(["agent", "run", "--token=token", "--state=state"]);
+        let mut agent = (Kit::of(&self.server).as_owner)(Path::new(&format!(
+            "/proc/self/fd/{}",
+            binary.as_raw_fd()
+        )));
+        agent
+            .current_dir(&here)
+            .args(["agent", "run", "--token=token", "--state=state"]);
         agent.args([
             "--certificate=agent.pem",
             "--key=agent.key",
@@ -160,7 +201,11 @@ impl Agent {
         *self.program.lock().unwrap() =
             Some(host.run(|| Program::start(&mut agent, "an agent", &self.log).may_exit()));
         let listens = || TcpStream::connect((host.address.as_str(), PORT)).is_ok();
-        assert!(within(PATIENCE, listens), "{}", fs::read_to_string(&self.log).unwrap());
+        assert!(
+            within(PATIENCE, listens),
+            "{}",
+            fs::read_to_string(&self.log).unwrap()
+        );
     }
 
     /// `kill -9`. A stop or start that the agent has requested continues, as a job of systemd does.
@@ -183,7 +228,10 @@ impl Agent {
     /// The directories in the agent's work directory.
     pub fn kept(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(directory(&self.server).join("work")).unwrap();
-        entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()).collect()
+        entries
+            .map(|entry| entry.unwrap().path())
+            .filter(|path| path.is_dir())
+            .collect()
     }
 }
 
@@ -195,9 +243,17 @@ impl Drop for Agent {
 
 fn make_certificate(directory: &Path, address: &str) {
     let arguments = format!(
-        "req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout agent.key -out agent.pem \
-         -subj /CN=agent -addext subjectAltName=IP:{address}"
+        "req -x509 -config /dev/null -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout \
+         agent.key -out agent.pem -subj /CN=agent -addext subjectAltName=IP:{address}"
     );
-    let output = Command::new("openssl").current_dir(directory).args(arguments.split(' ')).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = Command::new("openssl")
+        .current_dir(directory)
+        .args(arguments.split(' '))
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
 }

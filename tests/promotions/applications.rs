@@ -1,5 +1,6 @@
-//! An application in each region that tries to write to the region's server all the time. It ignores DNS, and no cut
-//! separates it from its server. So every server that accepts writes gets some.
+//! An application in each region that tries to write to the region's server all the time. It
+//! ignores DNS, and no cut separates it from its server. So every server that accepts writes gets
+//! some.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -49,7 +50,10 @@ impl Applications {
             let mut session = None;
             Background::repeat(move |_| sleep(write_once(&server, &mut session, &ledger)))
         };
-        Self { _threads: servers.iter().map(start).collect(), ledger }
+        Self {
+            _threads: servers.iter().map(start).collect(),
+            ledger,
+        }
     }
 
     /// Writes at a high rate for a moment, so that commits are under way when a fence goes up.
@@ -57,7 +61,8 @@ impl Applications {
         self.ledger.lock().unwrap().burst_until = now() + 1.0;
     }
 
-    /// Leaves every third transaction prepared, until there are this many. A prepared transaction counts as a commit.
+    /// Leaves every third transaction prepared, until there are this many. A prepared transaction
+    /// counts as a commit.
     pub fn prepare(&self, count: usize) {
         self.ledger.lock().unwrap().prepares = count;
     }
@@ -69,13 +74,19 @@ impl Applications {
 
     /// Drops commits whose loss has been judged, so that later rounds do not find them again.
     pub fn forget(&self, rows: &BTreeSet<u64>) {
-        self.ledger.lock().unwrap().commits.retain(|commit| !rows.contains(&commit.row));
+        self.ledger
+            .lock()
+            .unwrap()
+            .commits
+            .retain(|commit| !rows.contains(&commit.row));
     }
 
     /// The regions in which the newest attempt has succeeded.
     pub fn writers(&self) -> Vec<usize> {
         let accepts = self.ledger.lock().unwrap().accepts;
-        (0..accepts.len()).filter(|region| accepts[*region]).collect()
+        (0..accepts.len())
+            .filter(|region| accepts[*region])
+            .collect()
     }
 }
 
@@ -84,15 +95,23 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
     let (row, prepares) = {
         let mut ledger = ledger.lock().unwrap();
         ledger.last_row += 1;
-        (ledger.last_row, ledger.prepares > 0 && ledger.last_row.is_multiple_of(3))
+        (
+            ledger.last_row,
+            ledger.prepares > 0 && ledger.last_row.is_multiple_of(3),
+        )
     };
-    let open = session.take().map_or_else(|| Session::open(server.product, &server.host.address, "app"), Ok);
+    let open = session.take().map_or_else(
+        || Session::open(server.product, &server.host.address, "app"),
+        Ok,
+    );
     let sent = now();
     let committed = open.is_ok_and(|mut open| {
         let result = open.query(&match server.product {
             Product::Valkey => format!("SADD orders {row}"),
             _ if prepares => {
-                format!("BEGIN; INSERT INTO shop.orders VALUES ({row}); PREPARE TRANSACTION '{row}'")
+                format!(
+                    "BEGIN; INSERT INTO shop.orders VALUES ({row}); PREPARE TRANSACTION '{row}'"
+                )
             }
             _ => format!("INSERT INTO shop.orders VALUES ({row})"),
         });
@@ -110,7 +129,12 @@ fn write_once(server: &Server, session: &mut Option<Session>, ledger: &Mutex<Led
     ledger.accepts[server.region] = committed;
     if committed {
         ledger.prepares = ledger.prepares.saturating_sub(prepares.into());
-        ledger.commits.push(Commit { row, region: server.region, sent, acknowledged: now() });
+        ledger.commits.push(Commit {
+            row,
+            region: server.region,
+            sent,
+            acknowledged: now(),
+        });
     }
     match (now() < ledger.burst_until, committed) {
         (true, true) => PAUSE_IN_BURST,

@@ -69,29 +69,55 @@ pub struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
-    /// Starts a cluster with the writer in the first region. Moves the calling thread into the cluster's network.
+    /// Starts a cluster with the writer in the first region. Moves the calling thread into the
+    /// cluster's network.
     pub fn start(layout: Layout, models: &'a Models, story: &'a Story) -> Self {
         let net = Net::start(layout.test_host() + 1);
         net.host(layout.test_host()).enter();
         let etcd = |host| Etcd::start_on(&[net.host(host)]);
         let needs_store = layout.shares_store() || layout.product == Product::SpanningPatroni;
         let store = needs_store.then(|| etcd(layout.store_host()));
-        let regional = if layout.product == Product::RegionalPatroni { 0..layout.regions } else { 0..0 };
+        let regional = if layout.product == Product::RegionalPatroni {
+            0..layout.regions
+        } else {
+            0..0
+        };
         let regional_stores = regional.map(etcd).collect();
-        let server =
-            |region| Server::new(layout.product, region, net.host(region), story.log(REGIONS[region]));
+        let server = |region| {
+            Server::new(
+                layout.product,
+                region,
+                net.host(region),
+                story.log(REGIONS[region]),
+            )
+        };
         let servers: Vec<_> = (0..layout.regions).map(server).map(Arc::new).collect();
-        let url = if layout.shares_store() { store.as_ref().map(|store| store.url(0)) } else { None };
-        let with_agents: &[_] = if layout.product.has_agents() { &servers } else { &[] };
+        let url = if layout.shares_store() {
+            store.as_ref().map(|store| store.url(0))
+        } else {
+            None
+        };
+        let with_agents: &[_] = if layout.product.has_agents() {
+            &servers
+        } else {
+            &[]
+        };
         let rejoining = || with_agents.iter();
         let agent = |server: &Arc<Server>| {
             let name = REGIONS[server.region];
-            Agent::prepare(server, layout.slots.then_some(name), story.log(&format!("agent-{name}")))
+            Agent::prepare(
+                server,
+                layout.slots.then_some(name),
+                story.log(&format!("agent-{name}")),
+            )
         };
         let agents: Vec<Agent> = rejoining().map(agent).collect();
         let entries: Vec<String> = rejoining().map(|server| agent::entry(server)).collect();
         let sentinel = |server: &Arc<Server>| {
-            valkey::start_sentinel(server, &story.log(&format!("sentinel-{}", REGIONS[server.region])))
+            valkey::start_sentinel(
+                server,
+                &story.log(&format!("sentinel-{}", REGIONS[server.region])),
+            )
         };
         let mut cluster = Self {
             layout,
@@ -100,7 +126,11 @@ impl<'a> Cluster<'a> {
             applications: Applications::start(&servers),
             agents,
             guards: Vec::new(),
-            _sentinels: if layout.sentinels { servers.iter().map(sentinel).collect() } else { Vec::new() },
+            _sentinels: if layout.sentinels {
+                servers.iter().map(sentinel).collect()
+            } else {
+                Vec::new()
+            },
             servers,
             mocks: Mocks::start(&net, layout, &story.log("channel")),
             store,
@@ -114,12 +144,16 @@ impl<'a> Cluster<'a> {
             cluster.start_guard(region);
         }
         let all_follow = within(PATIENCE, || {
-            cluster.servers.iter().for_each(|server| server.assert_has_not_failed());
+            cluster
+                .servers
+                .iter()
+                .for_each(|server| server.assert_has_not_failed());
             (1..layout.regions).all(|region| cluster.follows(region, 0))
         });
         assert!(all_follow, "no standbys");
         if layout.semi_sync {
-            let enable = "SET GLOBAL rpl_semi_sync_master_timeout = 900, rpl_semi_sync_master_enabled = ON";
+            let enable =
+                "SET GLOBAL rpl_semi_sync_master_timeout = 900, rpl_semi_sync_master_enabled = ON";
             cluster.servers[0].sql(&[enable]).unwrap();
         }
         cluster.agents.iter().for_each(Agent::start);
@@ -153,16 +187,26 @@ impl<'a> Cluster<'a> {
 
     /// Whether the first writer's guard has its lease, if there are guards.
     fn may_write(&self) -> bool {
-        let has_lease = |store: &Etcd| store.ctl(0, &["get", "--prefix", "/"]).1.contains("/lease/");
+        let has_lease = |store: &Etcd| {
+            store
+                .ctl(0, &["get", "--prefix", "/"])
+                .1
+                .contains("/lease/")
+        };
         !self.layout.guards || self.store.as_ref().is_some_and(has_lease)
     }
 
     fn start_guard(&mut self, region: usize) {
         if self.layout.guards {
             let log = self.story.log(&format!("guard-{}", REGIONS[region]));
-            // The servers start before the sites, so no site can confirm the store's state to the guard yet.
+            // The servers start before the sites, so no site can confirm the store's state to the
+            // guard yet.
             Guard::allow_start(region, &self.sites.configuration());
-            self.guards.push(Guard::start(&self.servers[region], &self.sites.configuration(), log));
+            self.guards.push(Guard::start(
+                &self.servers[region],
+                &self.sites.configuration(),
+                log,
+            ));
         }
     }
 
@@ -170,7 +214,9 @@ impl<'a> Cluster<'a> {
         let server = &self.servers[region];
         match self.regional_stores.get(region) {
             // A new name makes a new cluster, which knows nothing of the region's earlier one.
-            Some(store) => patroni::configure(server, &store.url(0), &format!("shop-{}", now()), follows),
+            Some(store) => {
+                patroni::configure(server, &store.url(0), &format!("shop-{}", now()), follows)
+            }
             None => patroni::configure(server, &self.store.as_ref().unwrap().url(0), "shop", None),
         }
     }
@@ -198,14 +244,19 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Whether a region's server streams from the writer, directly or by cascading, and has a commit of the last second.
+    /// Whether a region's server streams from the writer, directly or by cascading, and has a
+    /// commit of the last second.
     pub fn follows(&self, region: usize, writer: usize) -> bool {
         let server = &self.servers[region];
         let commits = self.applications.commits();
-        let recent = commits.iter().find(|commit| commit.region == writer && commit.sent > now() - 1.0);
+        let recent = commits
+            .iter()
+            .find(|commit| commit.region == writer && commit.sent > now() - 1.0);
         let source = &self.servers[writer];
-        let is_relay = |other: &Arc<Server>| other.streams_from(source) && server.streams_from(other);
-        (server.streams_from(source) || self.layout.product.rejoins() && self.servers.iter().any(is_relay))
+        let is_relay =
+            |other: &Arc<Server>| other.streams_from(source) && server.streams_from(other);
+        (server.streams_from(source)
+            || self.layout.product.rejoins() && self.servers.iter().any(is_relay))
             && recent.is_some_and(|commit| server.has(commit.row))
     }
 }

@@ -13,7 +13,8 @@ use crate::{mariadb, operator, patroni, postgres, valkey};
 
 /// Seconds from an outage until a workflow must have started, if it starts at all.
 const REACTION: f64 = 8.5;
-/// Seconds from an outage until the test stops waiting for the execution. They cover a guard's lease and Patroni's `ttl`.
+/// Seconds from an outage until the test stops waiting for the execution. They cover a guard's
+/// lease and Patroni's `ttl`.
 const EXECUTION: f64 = 20.0;
 
 pub struct Injector<'r, 'a> {
@@ -33,8 +34,12 @@ impl Injector<'_, '_> {
             self.wait_for(step.moment, cause);
             sleep(step.delay);
             let region = self.region(step.target);
-            self.cluster.story.note(format!("** {:?} {}", step.fault, REGIONS[region]));
-            if region == self.region(Target::Current) && is_damage(step.fault) || step.fault == Fault::Move {
+            self.cluster
+                .story
+                .note(format!("** {:?} {}", step.fault, REGIONS[region]));
+            if region == self.region(Target::Current) && is_damage(step.fault)
+                || step.fault == Fault::Move
+            {
                 cause = now();
             }
             self.inject(step, region);
@@ -44,7 +49,9 @@ impl Injector<'_, '_> {
             self.cluster.sites.reverse_servers();
         }
         if self.plan.approves && operator::approve(self.cluster, self.history) {
-            within(EXECUTION / 2.0, || !self.cluster.sites.executions().iter().any(is_busy));
+            within(EXECUTION / 2.0, || {
+                !self.cluster.sites.executions().iter().any(is_busy)
+            });
             sleep(1.0);
         }
         self.cluster.story.note("** all faults are undone");
@@ -69,14 +76,19 @@ impl Injector<'_, '_> {
             Moment::Now => {}
             Moment::Call => poll(&mut || cluster.sites.has_logged("workflow.call")),
             Moment::Fenced => poll(&mut || !cluster.applications.writers().contains(&old)),
-            Moment::Promoted => {
-                poll(&mut || cluster.applications.writers().iter().any(|writer| *writer != old))
-            }
+            Moment::Promoted => poll(&mut || {
+                cluster
+                    .applications
+                    .writers()
+                    .iter()
+                    .any(|writer| *writer != old)
+            }),
             Moment::Idle => {
                 within((cause + EXECUTION - now()).max(3.0), || {
                     let executions = cluster.sites.executions();
-                    let reacted =
-                        executions.iter().any(|one| is_open(one) || seconds(&one["started"]) > cause);
+                    let reacted = executions
+                        .iter()
+                        .any(|one| is_open(one) || seconds(&one["started"]) > cause);
                     (reacted || now() > deadline) && !executions.iter().any(is_busy)
                 });
             }
@@ -90,14 +102,17 @@ impl Injector<'_, '_> {
             Target::Current => self.cluster.sites.region_in_dns().unwrap_or(self.old),
             Target::New => {
                 let newest = self.cluster.sites.moves().pop();
-                let newest = newest.filter(|execution| seconds(&execution["started"]) > self.history.began);
-                let named =
-                    newest.and_then(|newest| REGIONS.iter().position(|name| newest["activate"] == *name));
+                let newest =
+                    newest.filter(|execution| seconds(&execution["started"]) > self.history.began);
+                let named = newest
+                    .and_then(|newest| REGIONS.iter().position(|name| newest["activate"] == *name));
                 named.unwrap_or_else(|| self.next_to(self.old))
             }
             Target::Third => {
                 let new = self.region(Target::New);
-                (0..regions).find(|region| ![self.old, new].contains(region)).unwrap_or(new)
+                (0..regions)
+                    .find(|region| ![self.old, new].contains(region))
+                    .unwrap_or(new)
             }
         }
     }
@@ -141,7 +156,13 @@ impl Injector<'_, '_> {
             Fault::CutReplication => others.for_each(|host| net.cut(region, host)),
             Fault::FailService => {
                 let reject = ["-A", "INPUT", "-p", "tcp", "--dport", "80", "-j", "REJECT"];
-                assert!(net.on(region, "iptables").args(reject).status().unwrap().success());
+                assert!(
+                    net.on(region, "iptables")
+                        .args(reject)
+                        .status()
+                        .unwrap()
+                        .success()
+                );
             }
             Fault::Heal => self.heal(region),
             Fault::PromoteByHand if self.cluster.applications.writers().contains(&region) => {}
@@ -151,13 +172,17 @@ impl Injector<'_, '_> {
                     Product::Postgres => postgres::promote(&server),
                     Product::Mariadb => mariadb::promote(&server),
                     Product::Valkey => valkey::promote(&server),
-                    Product::RegionalPatroni | Product::SpanningPatroni => patroni::promote(&server),
+                    Product::RegionalPatroni | Product::SpanningPatroni => {
+                        patroni::promote(&server)
+                    }
                 };
                 self.cluster.story.note(format!("{result:?}"));
             }
             Fault::Restore => {
                 if self.cluster.applications.writers().contains(&region) {
-                    self.history.events.insert("the writer is restored".to_owned());
+                    self.history
+                        .events
+                        .insert("the writer is restored".to_owned());
                 }
                 server.load(&server.snapshot());
                 self.history.restored[region] = Some(now());
@@ -168,9 +193,9 @@ impl Injector<'_, '_> {
                 let to = REGIONS[self.next_to(from)];
                 let from = REGIONS[from];
                 self.cluster.applications.burst();
-                self.cluster
-                    .sites
-                    .run(&format!("workflow run failover --from {from} --to {to} --reason planned"));
+                self.cluster.sites.run(&format!(
+                    "workflow run failover --from {from} --to {to} --reason planned"
+                ));
             }
             Fault::Approve => drop(operator::approve(self.cluster, self.history)),
             Fault::Cancel => drop(self.cluster.sites.run("workflow cancel --reason impatient")),
@@ -185,7 +210,10 @@ impl Injector<'_, '_> {
                 }
             }
             Fault::CutDaemonFromStore => {
-                net.cut(layout.store_host(), layout.site_host(self.cluster.sites.leader()));
+                net.cut(
+                    layout.store_host(),
+                    layout.site_host(self.cluster.sites.leader()),
+                );
             }
         }
     }
@@ -207,5 +235,8 @@ impl Injector<'_, '_> {
 /// Whether a fault hits a database server or its network, as opposed to the daemon or an execution.
 fn is_damage(fault: Fault) -> bool {
     use Fault::*;
-    !matches!(fault, Heal | Move | Approve | Cancel | Retry | KillDaemon | RestartDaemon | CutDaemonFromStore)
+    !matches!(
+        fault,
+        Heal | Move | Approve | Cancel | Retry | KillDaemon | RestartDaemon | CutDaemonFromStore
+    )
 }

@@ -1,5 +1,5 @@
-//! Runs `pointsman guard` beside a server, and plays the part of systemd: the server starts when the guard reports that it
-//! is ready, and is killed when the guard ends or misses the watchdog.
+//! Runs `pointsman guard` beside a server, and plays the part of systemd: the server starts when
+//! the guard reports that it is ready, and is killed when the guard ends or misses the watchdog.
 //!
 //! A real systemd can run only once at a time in the tests; tests/system/guard.rs uses one.
 
@@ -33,14 +33,20 @@ impl Guard {
         server.allow(false);
         let path = server.directory().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();
-        socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+        socket
+            .set_read_timeout(Some(Duration::from_millis(50)))
+            .unwrap();
         let mut command = command(server, configuration);
-        command.env("NOTIFY_SOCKET", path).env("WATCHDOG_USEC", (WATCHDOG * 1e6).to_string());
+        command
+            .env("NOTIFY_SOCKET", path)
+            .env("WATCHDOG_USEC", (WATCHDOG * 1e6).to_string());
         let stops = Arc::new(AtomicUsize::new(0));
         let server = Arc::clone(server);
         let counter = Arc::clone(&stops);
         let supervisor = Background::repeat(move |is_over| {
-            let guard = server.host.run(|| Program::start(&mut command, "a guard", &log).may_exit());
+            let guard = server
+                .host
+                .run(|| Program::start(&mut command, "a guard", &log).may_exit());
             let mut message = [0; 1024];
             let mut ready = false;
             let mut heard = now();
@@ -65,17 +71,31 @@ impl Guard {
                 sleep(RESTART);
             }
         });
-        Self { stops, _supervisor: supervisor }
+        Self {
+            stops,
+            _supervisor: supervisor,
+        }
     }
 
     /// Lets a region's guard take its lease although no site is running.
     pub fn allow_start(region: usize, configuration: &Path) {
         let mut forget = binary();
         forget
-            .args(["guard", "db", REGIONS[region], "--forget", "--site=site0", "--config"])
+            .args([
+                "guard",
+                "db",
+                REGIONS[region],
+                "--forget",
+                "--site=site0",
+                "--config",
+            ])
             .arg(configuration);
         let output = forget.output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
     }
 
     /// How often the guard has stopped its server.
@@ -84,19 +104,35 @@ impl Guard {
     }
 }
 
-/// The guard's command. A guard reads the name of its unit from its control group and asks `systemctl` which unit is
-/// bound to it. Both are stand-ins here, which only this process sees.
+/// The guard's command. A guard reads the name of its unit from its control group and asks
+/// `systemctl` which unit is bound to it. Both are stand-ins here, which only this process sees.
 fn command(server: &Server, configuration: &Path) -> Command {
     let directory = server.directory();
     std::fs::write(directory.join("cgroup"), "0::/guard.service\n").unwrap();
-    let systemctl = "#!/bin/sh\ncase $2 in *ControlGroup) echo /;; *) echo database.service;; esac\n";
+    let systemctl =
+        "#!/bin/sh\ncase $2 in *ControlGroup) echo /;; *) echo database.service;; esac\n";
     std::fs::write(directory.join("systemctl"), systemctl).unwrap();
-    std::fs::set_permissions(directory.join("systemctl"), PermissionsExt::from_mode(0o755)).unwrap();
+    std::fs::set_permissions(
+        directory.join("systemctl"),
+        PermissionsExt::from_mode(0o755),
+    )
+    .unwrap();
     let script = r#"mount --bind "$0/cgroup" /proc/$$/cgroup && PATH=$0 WATCHDOG_PID=$$ exec "$@""#;
     let mut command = Command::new("/usr/bin/unshare");
-    command.env_clear().env("PATH", "/usr/bin:/bin").args(["--mount", "sh", "-c", script]).arg(directory);
-    command.arg(binary().get_program()).args(["guard", "db", REGIONS[server.region], "--site=site0"]);
-    command.args(["--lease=8s", "--stops-within=1s", "--log=json", "--config"]).arg(configuration);
+    command
+        .env_clear()
+        .env("PATH", "/usr/bin:/bin")
+        .args(["--mount", "sh", "-c", script])
+        .arg(directory);
+    command.arg(binary().get_program()).args([
+        "guard",
+        "db",
+        REGIONS[server.region],
+        "--site=site0",
+    ]);
+    command
+        .args(["--lease=8s", "--stops-within=1s", "--log=json", "--config"])
+        .arg(configuration);
     if server.product == Product::Postgres {
         command.arg("--data").arg(server.data());
     }

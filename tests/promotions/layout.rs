@@ -28,12 +28,14 @@ impl Product {
         self == Self::Postgres || self.has_patroni()
     }
 
-    /// Whether its servers are repaired by a `role: standby` stage. The test rebuilds the others itself.
+    /// Whether its servers are repaired by a `role: standby` stage. The test rebuilds the others
+    /// itself.
     pub fn rejoins(self) -> bool {
         self != Self::SpanningPatroni
     }
 
-    /// Whether that stage needs an agent on each server's host. `agent::Kit` describes each of these products.
+    /// Whether that stage needs an agent on each server's host. `agent::Kit` describes each of
+    /// these products.
     pub fn has_agents(self) -> bool {
         matches!(self, Self::Postgres | Self::Mariadb | Self::RegionalPatroni)
     }
@@ -70,7 +72,8 @@ pub struct Layout {
 impl Layout {
     pub fn of(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
-        // Twelve consecutive seeds have every product. Patroni is rarer, because it needs several times the CPU.
+        // Twelve consecutive seeds have every product. Patroni is rarer, because it needs several
+        // times the CPU.
         let product = match seed % 12 {
             3 => Product::RegionalPatroni,
             8 => Product::SpanningPatroni,
@@ -102,13 +105,14 @@ impl Layout {
         self.sites > 1 || self.guards
     }
 
-    /// Whether a replaced writer rejoins as soon as it is back, while the faults continue. Otherwise the operator starts
-    /// every rejoin.
+    /// Whether a replaced writer rejoins as soon as it is back, while the faults continue.
+    /// Otherwise the operator starts every rejoin.
     pub fn triggers_rejoins(self) -> bool {
         self.product.rejoins() && self.unattended && self.waives_approval
     }
 
-    // The hosts of the network are, in this order: the regions, the sites, etcd, and the test itself.
+    // The hosts of the network are, in this order: the regions, the sites, etcd, and the test
+    // itself.
 
     pub fn site_host(self, site: usize) -> usize {
         self.regions + site
@@ -138,8 +142,8 @@ impl Layout {
         ]
     }
 
-    /// The text of `pointsman.yaml`. `address` gives a host's address, `store` is the URL of the sites' etcd, and
-    /// `agents` has the entry of each region's agent.
+    /// The text of `pointsman.yaml`. `address` gives a host's address, `store` is the URL of the
+    /// sites' etcd, and `agents` has the entry of each region's agent.
     pub fn configuration(
         self,
         address: impl Fn(usize) -> String,
@@ -151,8 +155,9 @@ impl Layout {
             entries.collect::<Vec<_>>().join(", ")
         };
         let policy = if self.unattended { "promote" } else { "ask" };
-        let bounds =
-            format!("unreachable_writer: {policy}, maximum_lag_time_on_failover: {MAXIMUM_LAG_TIME}s");
+        let bounds = format!(
+            "unreachable_writer: {policy}, maximum_lag_time_on_failover: {MAXIMUM_LAG_TIME}s"
+        );
         let (kind, options) = match self.product {
             Product::Postgres => ("postgres", bounds),
             Product::Valkey if self.sentinels => {
@@ -161,7 +166,10 @@ impl Layout {
                     format!("{region}: {{auth_user: sentinel-{region}, {group} ['{host}:26379']}}")
                 });
                 let sentinels = format!("{{master: shop, down_after: 1s, regions: {{{groups}}}}}");
-                ("redis", format!("{bounds}, password: {{file: password}}, sentinels: {sentinels}"))
+                (
+                    "redis",
+                    format!("{bounds}, password: {{file: password}}, sentinels: {sentinels}"),
+                )
             }
             Product::Valkey => ("redis", format!("{bounds}, password: {{file: password}}")),
             Product::RegionalPatroni => ("postgres", format!("{bounds}, patroni: {{}}")),
@@ -169,7 +177,8 @@ impl Layout {
             Product::Mariadb => (
                 "mysql",
                 format!(
-                    "{bounds}, user: pointsman, proof: {{user: app}}, replication: {{user: repl, password: {{file: replica.password}}}}"
+                    "{bounds}, user: pointsman, proof: {{user: app}}, replication: {{user: repl, \
+                     password: {{file: replica.password}}}}"
                 ),
             ),
         };
@@ -179,23 +188,40 @@ impl Layout {
             _ => format!("{region}: ['host={host} user=pointsman']"),
         });
         let regions = each(&|region, host| {
-            format!("{region}: {{layers: {{reach: [{{tcp: {{address: '{host}:80'}}}}], quorum: [db]}}}}")
+            format!(
+                "{region}: {{layers: {{reach: [{{tcp: {{address: '{host}:80'}}}}], quorum: \
+                 [db]}}}}"
+            )
         });
         let order = each(&|region, _| region.to_owned());
         let answers = each(&|region, host| format!("{region}: {host}"));
         let triggers = each(&|region, _| {
             format!("{{region: {region}, turns: [no_quorum, unreachable], for: 1s, cooldown: 0s}}")
         });
-        let sites = (0..self.sites).map(|site| format!("site{site}")).collect::<Vec<_>>().join(", ");
-        let sites =
-            if self.sites == 1 { "site: {name: site0}".to_owned() } else { format!("sites: [{sites}]") };
-        let etcd =
-            store.map_or_else(String::new, |url| format!(", etcd: {{endpoints: ['{url}'], lease: 3s}}"));
-        let agents = agents.iter().zip(REGIONS).map(|(entry, region)| format!("db-{region}: {entry}"));
+        let sites = (0..self.sites)
+            .map(|site| format!("site{site}"))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let sites = if self.sites == 1 {
+            "site: {name: site0}".to_owned()
+        } else {
+            format!("sites: [{sites}]")
+        };
+        let etcd = store.map_or_else(String::new, |url| {
+            format!(", etcd: {{endpoints: ['{url}'], lease: 3s}}")
+        });
+        let agents = agents
+            .iter()
+            .zip(REGIONS)
+            .map(|(entry, region)| format!("db-{region}: {entry}"));
         let agents = agents.collect::<Vec<_>>().join(", ");
         let hold_down = if self.triggers_rejoins() { "1s" } else { "1h" };
-        let returns = each(&|region, _| format!("{{region: {region}, returns: db, for: {hold_down}}}"));
-        let rejoin = self.product.rejoins().then(|| format!(", {{file: rejoin.yaml, when: [{returns}]}}"));
+        let returns =
+            each(&|region, _| format!("{{region: {region}, returns: db, for: {hold_down}}}"));
+        let rejoin = self
+            .product
+            .rejoins()
+            .then(|| format!(", {{file: rejoin.yaml, when: [{returns}]}}"));
         let rejoin = rejoin.unwrap_or_default();
         let channel = address(self.test_host());
         format!(
@@ -242,7 +268,11 @@ stages:
     /// The text of `rejoin.yaml`.
     pub fn rejoin_workflow(self) -> String {
         let policy = if self.waives_approval { "save" } else { "ask" };
-        let place = if self.product.has_agents() { "\n    runs_on: 'db-${activate}'" } else { "" };
+        let place = if self.product.has_agents() {
+            "\n    runs_on: 'db-${activate}'"
+        } else {
+            ""
+        };
         format!(
             "version: 1
 stages:
@@ -259,14 +289,29 @@ stages:
 
 impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { product, regions, sites, reader, .. } = self;
+        let Self {
+            product,
+            regions,
+            sites,
+            reader,
+            ..
+        } = self;
         let guards = if self.guards { ", guards" } else { "" };
-        let sentinels = if self.sentinels { " with Sentinels" } else { "" };
+        let sentinels = if self.sentinels {
+            " with Sentinels"
+        } else {
+            ""
+        };
         let policy = if self.unattended { "promote" } else { "ask" };
-        let trigger = if self.triggers_rejoins() { ", rejoins by trigger" } else { "" };
+        let trigger = if self.triggers_rejoins() {
+            ", rejoins by trigger"
+        } else {
+            ""
+        };
         write!(
             f,
-            "{product:?}{sentinels}, {regions} regions, {sites} site(s){guards}, {policy}, reader {reader:?}{trigger}"
+            "{product:?}{sentinels}, {regions} regions, {sites} site(s){guards}, {policy}, reader \
+             {reader:?}{trigger}"
         )
     }
 }

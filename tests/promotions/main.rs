@@ -1,5 +1,6 @@
-//! Random faults against real PostgreSQL, Patroni, MariaDB and Valkey, with applications that record every acknowledged
-//! commit. The test drives the shipped binary only from outside. docs/development/testing.md describes the method.
+//! Random faults against real PostgreSQL, Patroni, MariaDB and Valkey, with applications that
+//! record every acknowledged commit. The test drives the shipped binary only from outside.
+//! docs/development/testing.md describes the method.
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -67,7 +68,8 @@ struct Run {
 
 #[test]
 fn no_commit_is_lost_unannounced() {
-    let setting = |name: &str, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
+    let setting =
+        |name: &str, default| std::env::var(name).map_or(default, |value| value.parse().unwrap());
     let rounds = setting("ROUNDS", 2);
     let parallel = setting("PARALLEL", 2);
     let models = Models::create();
@@ -92,24 +94,44 @@ fn no_commit_is_lost_unannounced() {
         eprintln!("{rounds:5} {property}");
     }
     let flagged = run.flagged.lock().unwrap();
-    assert!(flagged.is_empty(), "{} of {rounds} rounds were flagged:\n{}", flagged.len(), flagged.join("\n"));
+    assert!(
+        flagged.is_empty(),
+        "{} of {rounds} rounds were flagged:\n{}",
+        flagged.len(),
+        flagged.join("\n")
+    );
     // A readiness test that always fails would promise nothing. Few rounds could fail it by chance.
-    let ready = run.totals.lock().unwrap().get("result: ready").copied().unwrap_or(0) as u64;
-    assert!(rounds < 50 || 2 * ready >= rounds, "`workflow ready` passed in only {ready} rounds");
+    let ready = run
+        .totals
+        .lock()
+        .unwrap()
+        .get("result: ready")
+        .copied()
+        .unwrap_or(0) as u64;
+    assert!(
+        rounds < 50 || 2 * ready >= rounds,
+        "`workflow ready` passed in only {ready} rounds"
+    );
 }
 
 impl Run {
     fn claim_round(&self) -> bool {
         let take_one = |left: u64| left.checked_sub(1);
-        self.rounds_left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one).is_ok()
+        self.rounds_left
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take_one)
+            .is_ok()
     }
 
     fn claim_seed(&self) -> u64 {
         let product = std::env::var("PRODUCT").unwrap_or_default();
-        let is_wanted =
-            |seed: &u64| product.is_empty() || format!("{:?}", Layout::of(*seed).product) == product;
+        let is_wanted = |seed: &u64| {
+            product.is_empty() || format!("{:?}", Layout::of(*seed).product) == product
+        };
         let seeds = std::iter::repeat_with(|| self.next_seed.fetch_add(1, Ordering::Relaxed));
-        seeds.take(1000).find(is_wanted).expect("PRODUCT names no product")
+        seeds
+            .take(1000)
+            .find(is_wanted)
+            .expect("PRODUCT names no product")
     }
 
     /// Builds the cluster of a seed and plays rounds on it, up to the first one that is flagged.
@@ -120,14 +142,18 @@ impl Run {
         // The thread enters the cluster's network, so each cluster needs a new thread.
         let play = || {
             let attempt = catch_unwind(AssertUnwindSafe(|| self.play_rounds(seed, layout, &story)));
-            attempt.unwrap_or_else(|_| Some("the test itself failed; its message is above".to_owned()))
+            attempt
+                .unwrap_or_else(|_| Some("the test itself failed; its message is above".to_owned()))
         };
         let flag = std::thread::scope(|scope| scope.spawn(play).join().unwrap());
         if std::env::var_os("POINTSMAN_TEST_KEEP").is_some() {
             story.keep();
         }
         if let Some(flag) = flag {
-            let line = format!("seed {seed} ({layout}): {flag}; see {}", story.keep().display());
+            let line = format!(
+                "seed {seed} ({layout}): {flag}; see {}",
+                story.keep().display()
+            );
             eprintln!("FLAGGED {line}");
             self.flagged.lock().unwrap().push(line);
         }
@@ -151,8 +177,13 @@ impl Run {
                 }
                 Ok(events)
             });
-            let events = result.as_ref().map_or_else(|_| vec!["flagged".to_owned()], Clone::clone);
-            eprintln!("seed {seed} round {number} ({layout}), {:.0} s: {plan} => {events:?}", now() - began);
+            let events = result
+                .as_ref()
+                .map_or_else(|_| vec!["flagged".to_owned()], Clone::clone);
+            eprintln!(
+                "seed {seed} round {number} ({layout}), {:.0} s: {plan} => {events:?}",
+                now() - began
+            );
             let mut totals = self.totals.lock().unwrap();
             let results = events.iter().map(|event| format!("result: {event}"));
             for property in layout.properties().into_iter().chain(results) {

@@ -9,7 +9,8 @@ use crate::story::within;
 
 pub const SERVER: &str = "/usr/sbin/mariadbd";
 
-/// From MariaDB 11.4, a replica uses TLS, and needs a password to verify its source's self-signed certificate.
+/// From MariaDB 11.4, a replica uses TLS, and needs a password to verify its source's self-signed
+/// certificate.
 pub const REPLICA_PASSWORD: &str = "copy";
 
 /// Settings that keep the files small.
@@ -22,7 +23,8 @@ const STORAGE: [&str; 6] = [
     "--innodb-flush-log-at-trx-commit=2",
 ];
 
-/// The settings that docs/reference/databases.md asks for, and a short timeout for an unresponsive writer.
+/// The settings that docs/reference/databases.md asks for, and a short timeout for an unresponsive
+/// writer.
 const REPLICATION: [&str; 6] = [
     "--rpl-semi-sync-slave-enabled=ON",
     "--log-bin=binlog",
@@ -59,14 +61,22 @@ pub fn isolate(server: &Server) {
 fn write_options(server: &Server, more: &str) {
     static NEXT_ID: AtomicU32 = AtomicU32::new(1);
     let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-    std::fs::write(options(server), format!("[mysqld]\nread-only=ON\nserver-id={id}\n{more}")).unwrap();
+    std::fs::write(
+        options(server),
+        format!("[mysqld]\nread-only=ON\nserver-id={id}\n{more}"),
+    )
+    .unwrap();
 }
 
 pub fn command_line(server: &Server) -> Vec<String> {
     let file = format!("--defaults-file={}", options(server).display());
     let common = [SERVER, &file, "--user=root", "--skip-name-resolve"];
-    let mut description: Vec<String> =
-        common.into_iter().chain(STORAGE).chain(REPLICATION).map(str::to_owned).collect();
+    let mut description: Vec<String> = common
+        .into_iter()
+        .chain(STORAGE)
+        .chain(REPLICATION)
+        .map(str::to_owned)
+        .collect();
     let directory = server.directory().display();
     description.extend([
         format!("--bind-address={}", server.host.address),
@@ -92,8 +102,16 @@ pub fn create_model(server: &Server) {
     ]);
     install.arg(format!("--datadir={}", server.data().display()));
     install.arg(format!("--extra-file={}", schema.display()));
-    let output = install.args(STORAGE).env("TMPDIR", server.directory()).output().unwrap();
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output = install
+        .args(STORAGE)
+        .env("TMPDIR", server.directory())
+        .output()
+        .unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     write_options(server, "");
 }
 
@@ -105,25 +123,42 @@ pub fn rebuild(server: &Server, writer: &Server) -> Result<(), String> {
     server.start();
     within(60.0, || server.answers());
     let source = format!(
-        "CHANGE MASTER TO MASTER_HOST='{}', MASTER_USER='repl', MASTER_PASSWORD='{REPLICA_PASSWORD}', \
-         MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1",
+        "CHANGE MASTER TO MASTER_HOST='{}', MASTER_USER='repl', \
+         MASTER_PASSWORD='{REPLICA_PASSWORD}', MASTER_USE_GTID=slave_pos, MASTER_CONNECT_RETRY=1",
         writer.host.address
     );
     server
-        .sql(&["STOP SLAVE", "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos", &source, "START SLAVE"])
+        .sql(&[
+            "STOP SLAVE",
+            "SET GLOBAL gtid_slave_pos = @@gtid_binlog_pos",
+            &source,
+            "START SLAVE",
+        ])
         .map(drop)
 }
 
 pub fn promote(server: &Server) -> Result<(), String> {
-    server.sql(&["STOP SLAVE", "RESET SLAVE ALL", "SET GLOBAL read_only = OFF"]).map(drop)
+    server
+        .sql(&[
+            "STOP SLAVE",
+            "RESET SLAVE ALL",
+            "SET GLOBAL read_only = OFF",
+        ])
+        .map(drop)
 }
 
 /// Removes the delay of a replica, and leaves any other server as it is.
 pub fn end_delay(server: &Server) {
     // Column: SQL_Delay.
-    if server.sql(&["SHOW SLAVE STATUS"]).is_ok_and(|status| status.first().is_some_and(|row| row[47] != "0"))
+    if server
+        .sql(&["SHOW SLAVE STATUS"])
+        .is_ok_and(|status| status.first().is_some_and(|row| row[47] != "0"))
     {
-        let _ = server.sql(&["STOP SLAVE", "CHANGE MASTER TO MASTER_DELAY = 0", "START SLAVE"]);
+        let _ = server.sql(&[
+            "STOP SLAVE",
+            "CHANGE MASTER TO MASTER_DELAY = 0",
+            "START SLAVE",
+        ]);
     }
 }
 

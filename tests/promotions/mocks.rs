@@ -1,4 +1,5 @@
-//! The servers that the test provides itself: a port in each region for the service check, and the webhook of a channel.
+//! The servers that the test provides itself: a port in each region for the service check, and the
+//! webhook of a channel.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -30,7 +31,10 @@ impl Background {
                 work(&is_over);
             }
         });
-        Self { over, thread: Some(thread) }
+        Self {
+            over,
+            thread: Some(thread),
+        }
     }
 }
 
@@ -48,7 +52,9 @@ pub struct Mocks {
 
 impl Mocks {
     pub fn start(net: &Net, layout: Layout, log: &std::path::Path) -> Self {
-        let services: Vec<_> = (0..layout.regions).map(|region| listen(&net.host(region))).collect();
+        let services: Vec<_> = (0..layout.regions)
+            .map(|region| listen(&net.host(region)))
+            .collect();
         let webhook = listen(&net.host(layout.test_host()));
         let messages = Arc::<Mutex<Vec<String>>>::default();
         let received = Arc::clone(&messages);
@@ -65,7 +71,10 @@ impl Mocks {
             }
             sleep(0.1);
         });
-        Self { messages, _thread: thread }
+        Self {
+            messages,
+            _thread: thread,
+        }
     }
 
     /// The texts that the channel has received, oldest first.
@@ -75,7 +84,9 @@ impl Mocks {
 }
 
 fn listen(host: &Host) -> TcpListener {
-    let listener = host.run(|| TcpListener::bind((host.address.as_str(), 80))).unwrap();
+    let listener = host
+        .run(|| TcpListener::bind((host.address.as_str(), 80)))
+        .unwrap();
     listener.set_nonblocking(true).unwrap();
     listener
 }
@@ -84,12 +95,25 @@ fn listen(host: &Host) -> TcpListener {
 fn receive(mut stream: &TcpStream) -> Option<String> {
     stream.set_read_timeout(Some(Duration::from_secs(2))).ok()?;
     let mut reader = BufReader::new(stream);
-    let head: Vec<String> =
-        (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let length =
-        head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok())?;
+    let head: Vec<String> = (&mut reader)
+        .lines()
+        .map_while(Result::ok)
+        .take_while(|line| !line.is_empty())
+        .collect();
+    let length = head.iter().find_map(|line| {
+        line.to_lowercase()
+            .strip_prefix("content-length: ")?
+            .parse()
+            .ok()
+    })?;
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
-    stream.write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n").ok()?;
-    Some(serde_json::from_slice::<Value>(&body).ok()?["text"].as_str()?.to_owned())
+    stream
+        .write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")
+        .ok()?;
+    Some(
+        serde_json::from_slice::<Value>(&body).ok()?["text"]
+            .as_str()?
+            .to_owned(),
+    )
 }

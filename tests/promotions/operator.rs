@@ -32,28 +32,45 @@ enum Advice {
     Sql(String, usize),
 }
 
-/// Approves the open question, if there is one. Returns whether the daemon has accepted an approval.
+/// Approves the open question, if there is one. Returns whether the daemon has accepted an
+/// approval.
 pub fn approve(cluster: &Cluster, history: &mut History) -> bool {
     let executions = cluster.sites.executions();
-    let commands = executions.iter().flat_map(choices).filter(|command| command.contains("workflow approve"));
-    commands.take(1).any(|command| give(cluster, history, &command).is_ok())
+    let commands = executions
+        .iter()
+        .flat_map(choices)
+        .filter(|command| command.contains("workflow approve"));
+    commands
+        .take(1)
+        .any(|command| give(cluster, history, &command).is_ok())
 }
 
 /// The commands that a paused execution offers.
 fn choices(execution: &Value) -> Vec<String> {
-    let offered = list(&execution["decisions"]).iter().flat_map(|decision| list(&decision["commands"]));
-    offered.flat_map(|command| commands_in(text(command))).collect()
+    let offered = list(&execution["decisions"])
+        .iter()
+        .flat_map(|decision| list(&decision["commands"]));
+    offered
+        .flat_map(|command| commands_in(text(command)))
+        .collect()
 }
 
 /// The question that a paused execution asks.
 fn question(execution: &Value) -> String {
-    list(&execution["decisions"]).iter().map(|decision| text(&decision["what"])).collect()
+    list(&execution["decisions"])
+        .iter()
+        .map(|decision| text(&decision["what"]))
+        .collect()
 }
 
 /// Runs a command, and records the question if the command approves one. The error is the refusal.
 fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), String> {
     let asking = cluster.sites.executions().into_iter().rfind(is_open);
-    let reason = if command.starts_with("guard") { "" } else { " --reason advised" };
+    let reason = if command.starts_with("guard") {
+        ""
+    } else {
+        " --reason advised"
+    };
     let output = cluster.sites.run(&format!("{command}{reason}"));
     if !output.succeeded() {
         return Err(output.to_string());
@@ -63,25 +80,43 @@ fn give(cluster: &Cluster, history: &mut History, command: &str) -> Result<(), S
     {
         let question = question(&asking);
         cluster.story.note(format!("approved: {question}"));
-        history.approvals.push(Approval { execution: text(&asking["id"]).to_owned(), question });
+        history.approvals.push(Approval {
+            execution: text(&asking["id"]).to_owned(),
+            question,
+        });
     }
     Ok(())
 }
 
-/// The region that DNS points to, if its server is the only writer and the daemon has nothing left to do.
+/// The region that DNS points to, if its server is the only writer and the daemon has nothing left
+/// to do.
 pub fn sole_writer(cluster: &Cluster) -> Option<usize> {
-    let [writer] = cluster.applications.writers()[..] else { return None };
-    cluster.sites.region_in_dns().filter(|region| *region == writer)?;
+    let [writer] = cluster.applications.writers()[..] else {
+        return None;
+    };
+    cluster
+        .sites
+        .region_in_dns()
+        .filter(|region| *region == writer)?;
     let status = cluster.sites.get("/v1/status");
-    let serves = matches!(text(&status["regions"][writer]["health"]), "healthy" | "degraded");
+    let serves = matches!(
+        text(&status["regions"][writer]["health"]),
+        "healthy" | "degraded"
+    );
     (serves && !cluster.sites.executions().iter().any(is_open)).then_some(writer)
 }
 
-/// Follows the printed advice until exactly one server accepts writes and DNS points to it. Returns its region.
+/// Follows the printed advice until exactly one server accepts writes and DNS points to it. Returns
+/// its region.
 ///
-/// Unless the operator `approves`, the first question is declined, in the hope of a way that loses nothing. If the advice
-/// then leads to a question again, the operator accepts the stated loss: once two servers have diverged, every way has one.
-pub fn restore_service(cluster: &Cluster, history: &mut History, mut approves: bool) -> Result<usize, Flag> {
+/// Unless the operator `approves`, the first question is declined, in the hope of a way that loses
+/// nothing. If the advice then leads to a question again, the operator accepts the stated loss:
+/// once two servers have diverged, every way has one.
+pub fn restore_service(
+    cluster: &Cluster,
+    history: &mut History,
+    mut approves: bool,
+) -> Result<usize, Flag> {
     within(PATIENCE, || {
         let mut servers = cluster.servers.iter();
         servers.all(|server| server.is_barred() || !server.runs() || server.answers())
@@ -109,7 +144,9 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, mut approves: b
             continue;
         }
         // On a busy machine the daemon's probes time out. It cannot act or advise while that lasts.
-        if !executions.iter().any(is_open) && (can_write_where_dns_points(cluster) || is_starved(cluster)) {
+        if !executions.iter().any(is_open)
+            && (can_write_where_dns_points(cluster) || is_starved(cluster))
+        {
             last_action = now();
             continue;
         }
@@ -124,17 +161,25 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, mut approves: b
             None => printed_advice(cluster, waited > GRACE / 2.0),
         };
         advice.extend(commands_in(&refusal).into_iter().map(Advice::Command));
-        let is_asked = advice.iter().any(|advice| matches!(advice, Advice::Approval(..)));
+        let is_asked = advice
+            .iter()
+            .any(|advice| matches!(advice, Advice::Approval(..)));
         let attempts = |advice: &Advice| tried.get(advice).copied().unwrap_or(0);
-        if let Some(next) = advice.into_iter().filter(|advice| attempts(advice) < 2).min_by_key(attempts) {
+        if let Some(next) = advice
+            .into_iter()
+            .filter(|advice| attempts(advice) < 2)
+            .min_by_key(attempts)
+        {
             if paused.is_none() {
                 check_alert(cluster, history)?;
             }
             refusal = follow(cluster, history, &next).err().unwrap_or_default();
-            approves |= is_asked && matches!(&next, Advice::Command(command) if command.contains("cancel"));
+            approves |=
+                is_asked && matches!(&next, Advice::Command(command) if command.contains("cancel"));
             *tried.entry(next).or_default() += 1;
             last_action = now();
-        } else if waited > GRACE || writers.len() > 1 && has_alert(cluster) && waited > GRACE / 4.0 {
+        } else if waited > GRACE || writers.len() > 1 && has_alert(cluster) && waited > GRACE / 4.0
+        {
             check_alert(cluster, history)?;
             if writers.len() < 2 {
                 break;
@@ -145,12 +190,19 @@ pub fn restore_service(cluster: &Cluster, history: &mut History, mut approves: b
             crate::story::sleep(1.0);
         }
     }
-    let breach = if can_write_where_dns_points(cluster) { Breach::Leftover } else { Breach::Stuck };
+    let breach = if can_write_where_dns_points(cluster) {
+        Breach::Leftover
+    } else {
+        Breach::Stuck
+    };
     Err(Flag(breach, describe(cluster)))
 }
 
 fn can_write_where_dns_points(cluster: &Cluster) -> bool {
-    cluster.sites.region_in_dns().is_some_and(|region| cluster.applications.writers() == [region])
+    cluster
+        .sites
+        .region_in_dns()
+        .is_some_and(|region| cluster.applications.writers() == [region])
 }
 
 /// Whether the daemon fails to probe servers that run, although no fault is in place.
@@ -160,7 +212,12 @@ fn is_starved(cluster: &Cluster) -> bool {
 }
 
 fn describe(cluster: &Cluster) -> String {
-    let writers: Vec<_> = cluster.applications.writers().iter().map(|region| REGIONS[*region]).collect();
+    let writers: Vec<_> = cluster
+        .applications
+        .writers()
+        .iter()
+        .map(|region| REGIONS[*region])
+        .collect();
     let dns = cluster.sites.region_in_dns().map(|region| REGIONS[region]);
     format!("DNS points to {dns:?}, and writes are accepted in {writers:?}")
 }
@@ -169,7 +226,8 @@ fn has_alert(cluster: &Cluster) -> bool {
     !list(&cluster.sites.get("/v1/status")["database_alerts"]).is_empty()
 }
 
-/// Checks that a bad state which no execution deals with shows in the status, and has reached the channel.
+/// Checks that a bad state which no execution deals with shows in the status, and has reached the
+/// channel.
 fn check_alert(cluster: &Cluster, history: &History) -> Result<(), Flag> {
     let alerted = within(GRACE, || {
         let writers = cluster.applications.writers();
@@ -177,23 +235,33 @@ fn check_alert(cluster: &Cluster, history: &History) -> Result<(), Flag> {
         let mut messages = messages[history.earlier_messages..].iter();
         can_write_where_dns_points(cluster)
             || cluster.sites.executions().iter().any(is_open)
-            || has_alert(cluster) && messages.any(|message| writers.len() < 2 || names_two_writers(message))
+            || has_alert(cluster)
+                && messages.any(|message| writers.len() < 2 || names_two_writers(message))
     });
-    alerted.then_some(()).ok_or_else(|| Flag(Breach::NoAlert, describe(cluster)))
+    alerted
+        .then_some(())
+        .ok_or_else(|| Flag(Breach::NoAlert, describe(cluster)))
 }
 
 /// Keeps the writer that DNS points to, and discards the others.
 fn end_split_brain(cluster: &Cluster, history: &mut History, writers: &[usize]) {
-    let kept = cluster.sites.region_in_dns().filter(|region| writers.contains(region)).unwrap_or(writers[0]);
+    let kept = cluster
+        .sites
+        .region_in_dns()
+        .filter(|region| writers.contains(region))
+        .unwrap_or(writers[0]);
     for region in writers.iter().filter(|region| **region != kept) {
         history.discarded[*region] = true;
         let result = cluster.rebuild(*region, kept);
-        cluster.story.note(format!("{} is rebuilt to end the split brain: {result:?}", REGIONS[*region]));
+        cluster.story.note(format!(
+            "{} is rebuilt to end the split brain: {result:?}",
+            REGIONS[*region]
+        ));
     }
 }
 
-/// The answers to a paused execution, in the order in which they are tried. `skip` and `resolve` are left out, because
-/// they state facts that this operator has not checked.
+/// The answers to a paused execution, in the order in which they are tried. `skip` and `resolve`
+/// are left out, because they state facts that this operator has not checked.
 fn answers(execution: &Value, approves: bool) -> Vec<Advice> {
     let order = if approves {
         ["resume", "retry", "approve", "cancel"]
@@ -201,7 +269,11 @@ fn answers(execution: &Value, approves: bool) -> Vec<Advice> {
         ["resume", "retry", "cancel", "approve"]
     };
     let offered = choices(execution);
-    let matching = |verb| offered.iter().find(|command| command.starts_with(&format!("workflow {verb}")));
+    let matching = |verb| {
+        offered
+            .iter()
+            .find(|command| command.starts_with(&format!("workflow {verb}")))
+    };
     let answer = |command: &String| {
         if command.starts_with("workflow approve") {
             Advice::Approval(command.clone(), question(execution))
@@ -212,10 +284,12 @@ fn answers(execution: &Value, approves: bool) -> Vec<Advice> {
     order.into_iter().filter_map(matching).map(answer).collect()
 }
 
-/// The advice in `status` and, if the operator `searches`, in the other places that Pointsman writes to.
+/// The advice in `status` and, if the operator `searches`, in the other places that Pointsman
+/// writes to.
 fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
     static STATEMENT: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r#"ALTER ROLE "?\w+"? LOGIN|SET GLOBAL read_only = OFF|REPLICAOF NO ONE"#).unwrap()
+        Regex::new(r#"ALTER ROLE "?\w+"? LOGIN|SET GLOBAL read_only = OFF|REPLICAOF NO ONE"#)
+            .unwrap()
     });
     let mut printed = cluster.sites.run("status").to_string();
     if searches {
@@ -224,7 +298,10 @@ fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
         }
         printed += &format!("\n{}", cluster.sites.run("workflow ready"));
     }
-    let mut advice: Vec<Advice> = commands_in(&printed).into_iter().map(Advice::Command).collect();
+    let mut advice: Vec<Advice> = commands_in(&printed)
+        .into_iter()
+        .map(Advice::Command)
+        .collect();
     // `workflow resolve` states that a server is fenced, which is not true of a second writer.
     let has_two_writers = cluster.applications.writers().len() > 1;
     advice.retain(|advice| !matches!(advice, Advice::Command(command) if has_two_writers && command.contains("resolve")));
@@ -232,7 +309,9 @@ fn printed_advice(cluster: &Cluster, searches: bool) -> Vec<Advice> {
         // The statement is for the server that was named last before it.
         let named = |region: &usize| {
             let before = &printed[..found.start()];
-            before.rfind(REGIONS[*region]).max(before.rfind(&cluster.net.address(*region)))
+            before
+                .rfind(REGIONS[*region])
+                .max(before.rfind(&cluster.net.address(*region)))
         };
         let region = (0..cluster.layout.regions).max_by_key(named).unwrap();
         advice.push(Advice::Sql(found.as_str().to_owned(), region));
@@ -245,8 +324,12 @@ fn commands_in(printed: &str) -> Vec<String> {
     static COMMAND: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"pointsman (?:(?:-c|--config|--site) \S+ )*(?:((?:[\w=-]+ )+?)--reason|(guard \w+ \w+ --forget))").unwrap()
     });
-    let found = COMMAND.captures_iter(printed).filter_map(|found| found.get(1).or(found.get(2)));
-    found.map(|command| command.as_str().trim().to_owned()).collect()
+    let found = COMMAND
+        .captures_iter(printed)
+        .filter_map(|found| found.get(1).or(found.get(2)));
+    found
+        .map(|command| command.as_str().trim().to_owned())
+        .collect()
 }
 
 fn follow(cluster: &Cluster, history: &mut History, advice: &Advice) -> Result<(), String> {
@@ -254,13 +337,16 @@ fn follow(cluster: &Cluster, history: &mut History, advice: &Advice) -> Result<(
         Advice::Command(command) | Advice::Approval(command, _) => give(cluster, history, command),
         Advice::Sql(statement, region) => {
             let result = cluster.servers[*region].sql(&[statement]).map(drop);
-            cluster.story.note(format!("in {}: {statement}: {result:?}", REGIONS[*region]));
+            cluster
+                .story
+                .note(format!("in {}: {statement}: {result:?}", REGIONS[*region]));
             result
         }
     }
 }
 
-/// Rejoins or rebuilds the servers that do not follow the writer. Returns whether all follow it then.
+/// Rejoins or rebuilds the servers that do not follow the writer. Returns whether all follow it
+/// then.
 pub fn repair_standbys(
     cluster: &mut Cluster,
     history: &mut History,
@@ -270,8 +356,14 @@ pub fn repair_standbys(
     let regions = cluster.layout.regions;
     let standbys = || (0..regions).filter(|region| *region != writer);
     // Patroni repairs the members of its own cluster.
-    let grace = if cluster.layout.product == Product::SpanningPatroni { 15.0 } else { 1.0 };
-    within(grace, || standbys().all(|region| cluster.follows(region, writer)));
+    let grace = if cluster.layout.product == Product::SpanningPatroni {
+        15.0
+    } else {
+        1.0
+    };
+    within(grace, || {
+        standbys().all(|region| cluster.follows(region, writer))
+    });
     for region in standbys() {
         if cluster.follows(region, writer) {
             if cluster.layout.product.rejoins() {
@@ -280,7 +372,8 @@ pub fn repair_standbys(
             continue;
         }
         // The daemon may have been killed during the last rejoin.
-        let is_writer = |cluster: &Cluster| within(GRACE / 4.0, || sole_writer(cluster) == Some(writer));
+        let is_writer =
+            |cluster: &Cluster| within(GRACE / 4.0, || sole_writer(cluster) == Some(writer));
         if !is_writer(cluster) {
             return Ok(false);
         }
@@ -295,9 +388,12 @@ pub fn repair_standbys(
                 history.quirks.remove_obstacles(cluster, writer);
                 return repair_standbys(cluster, history, kills, writer);
             }
-            // A rebuild must not hide what a rejoin has destroyed, such as one that a trigger has started meanwhile.
+            // A rebuild must not hide what a rejoin has destroyed, such as one that a trigger has
+            // started meanwhile.
             if let Ok(rows) = cluster.servers[region].rows() {
-                history.lost.retain(|commit| commit.region != region || !rows.contains(&commit.row));
+                history
+                    .lost
+                    .retain(|commit| commit.region != region || !rows.contains(&commit.row));
                 kept::take(cluster, history, region)?;
             }
             if cluster.follows(region, writer) {
@@ -308,8 +404,12 @@ pub fn repair_standbys(
         history.restored[region] = Some(now());
         history.rebuilt[region] = true;
         history.events.insert("rebuilt by the test".to_owned());
-        cluster.story.note(format!("{} is rebuilt: {result:?}", REGIONS[region]));
+        cluster
+            .story
+            .note(format!("{} is rebuilt: {result:?}", REGIONS[region]));
     }
     let all_follow = || standbys().all(|region| cluster.follows(region, writer));
-    Ok(within(PATIENCE / 2.0, || all_follow() || cluster.applications.writers() != [writer]) && all_follow())
+    Ok(within(PATIENCE / 2.0, || {
+        all_follow() || cluster.applications.writers() != [writer]
+    }) && all_follow())
 }

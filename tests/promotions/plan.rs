@@ -82,8 +82,8 @@ pub struct Step {
 pub struct Plan {
     pub quirks: Vec<Quirk>,
     pub steps: Vec<Step>,
-    /// The operator approves a question that is open after the last step, before the faults are undone. Otherwise the
-    /// operator declines the first question.
+    /// The operator approves a question that is open after the last step, before the faults are
+    /// undone. Otherwise the operator declines the first question.
     pub approves: bool,
     /// Planned moves go to the previous region instead of the next one.
     pub backwards: bool,
@@ -110,8 +110,12 @@ impl Plan {
         let mut quirks = Quirk::choose(&mut random, layout);
         // Only a round without faults can show that `workflow ready` was right.
         if random.u8(..if quirks.is_empty() { 8 } else { 3 }) == 0 {
-            steps =
-                vec![Step { moment: Moment::Now, delay: 0.0, fault: Fault::Move, target: Target::Current }];
+            steps = vec![Step {
+                moment: Moment::Now,
+                delay: 0.0,
+                fault: Fault::Move,
+                target: Target::Current,
+            }];
         }
         quirks.extend(Quirk::choose_past(&mut random, layout, &quirks));
         // The writer is restored, and works for a while before the other faults.
@@ -119,15 +123,32 @@ impl Plan {
             steps[0].delay += 8.0;
             steps.insert(
                 0,
-                Step { moment: Moment::Now, delay: 3.0, fault: Fault::Restore, target: Target::Current },
+                Step {
+                    moment: Moment::Now,
+                    delay: 3.0,
+                    fault: Fault::Restore,
+                    target: Target::Current,
+                },
             );
         }
-        Self { quirks, steps, approves, backwards, kills: random }
+        Self {
+            quirks,
+            steps,
+            approves,
+            backwards,
+            kills: random,
+        }
     }
 
     /// Whether the round has only one planned move.
     pub fn is_faultless(&self) -> bool {
-        matches!(self.steps[..], [Step { fault: Fault::Move, .. }])
+        matches!(
+            self.steps[..],
+            [Step {
+                fault: Fault::Move,
+                ..
+            }]
+        )
     }
 
     pub fn has(&self, fault: Fault) -> bool {
@@ -150,7 +171,12 @@ const OUTAGES: [Fault; 9] = [
 
 /// The steps that give the daemon a reason to move the writer.
 fn opening(random: &mut Rng) -> Vec<Step> {
-    let at_once = |fault, target| Step { moment: Moment::Now, delay: 0.0, fault, target };
+    let at_once = |fault, target| Step {
+        moment: Moment::Now,
+        delay: 0.0,
+        fault,
+        target,
+    };
     let outage = at_once(random.choice(OUTAGES).unwrap(), Target::Current);
     let planned = at_once(Fault::Move, Target::Current);
     let either = if random.u8(..3) == 0 { planned } else { outage };
@@ -160,20 +186,45 @@ fn opening(random: &mut Rng) -> Vec<Step> {
         4..=8 => vec![outage],
         // The standbys are behind, by less or by more than `maximum_lag_time_on_failover`.
         9 | 10 => {
-            let cut = at_once(Fault::CutReplication, random.choice([Target::Old, standby]).unwrap());
-            vec![cut, Step { delay: random.choice([0.5, 2.0, 10.0]).unwrap(), ..either }]
+            let cut = at_once(
+                Fault::CutReplication,
+                random.choice([Target::Old, standby]).unwrap(),
+            );
+            vec![
+                cut,
+                Step {
+                    delay: random.choice([0.5, 2.0, 10.0]).unwrap(),
+                    ..either
+                },
+            ]
         }
         // The second move comes before anybody has repaired what the first one left behind.
-        11 | 12 => vec![planned, Step { moment: Moment::Idle, delay: 1.5, ..either }],
+        11 | 12 => vec![
+            planned,
+            Step {
+                moment: Moment::Idle,
+                delay: 1.5,
+                ..either
+            },
+        ],
         13 => {
             let damage = [Fault::PromoteByHand, Fault::Restore, Fault::LoseRegion];
-            vec![at_once(random.choice(damage).unwrap(), standby), Step { delay: 1.5, ..either }]
+            vec![
+                at_once(random.choice(damage).unwrap(), standby),
+                Step {
+                    delay: 1.5,
+                    ..either
+                },
+            ]
         }
         // The daemon does not see the writer fail.
         14 => vec![
             at_once(Fault::KillDaemon, Target::Old),
             at_once(Fault::CutReplication, Target::Old),
-            Step { delay: random.choice([1.0, 10.0]).unwrap(), ..outage },
+            Step {
+                delay: random.choice([1.0, 10.0]).unwrap(),
+                ..outage
+            },
             at_once(Fault::RestartDaemon, Target::Old),
         ],
         _ => vec![outage, at_once(Fault::Isolate, Target::Third)],
@@ -196,17 +247,43 @@ fn complication(random: &mut Rng, planned: bool) -> Step {
         5 => Moment::Promoted,
         _ => Moment::Idle,
     };
-    let longest = if matches!(moment, Moment::Now | Moment::Idle) { 3.0 } else { 0.4 };
-    let target = random.choice([Target::Old, Target::Old, Target::New, Target::New, Target::Third]).unwrap();
-    Step { moment, delay: random.f64().powi(3) * longest, fault: fault.unwrap(), target }
+    let longest = if matches!(moment, Moment::Now | Moment::Idle) {
+        3.0
+    } else {
+        0.4
+    };
+    let target = random
+        .choice([
+            Target::Old,
+            Target::Old,
+            Target::New,
+            Target::New,
+            Target::Third,
+        ])
+        .unwrap();
+    Step {
+        moment,
+        delay: random.f64().powi(3) * longest,
+        fault: fault.unwrap(),
+        target,
+    }
 }
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let describe = |Step { moment, delay, fault, target }: &Step| {
-            format!("{fault:?}({target:?}) at {moment:?}+{delay:.2}")
-        };
+        let describe =
+            |Step {
+                 moment,
+                 delay,
+                 fault,
+                 target,
+             }: &Step| { format!("{fault:?}({target:?}) at {moment:?}+{delay:.2}") };
         let quirks = self.quirks.iter().map(|quirk| format!("{quirk:?}"));
-        f.write_str(&quirks.chain(self.steps.iter().map(describe)).collect::<Vec<_>>().join(", "))
+        f.write_str(
+            &quirks
+                .chain(self.steps.iter().map(describe))
+                .collect::<Vec<_>>()
+                .join(", "),
+        )
     }
 }

@@ -60,31 +60,50 @@ const SCHEMA: [&str; 17] = [
 
 /// The start of a command line that runs a program as the user `postgres`.
 pub fn as_postgres(program: &str) -> Vec<String> {
-    let description =
-        ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups", "--pdeathsig=KILL", program];
+    let description = [
+        "setpriv",
+        "--reuid=postgres",
+        "--regid=postgres",
+        "--clear-groups",
+        "--pdeathsig=KILL",
+        program,
+    ];
     description.map(str::to_owned).into()
 }
 
 pub fn command_line(server: &Server) -> Vec<String> {
     let mut description = as_postgres(&format!("{}/postgres", postgres_programs()));
-    description.extend([format!("-D{}", server.data().display()), format!("-h{}", server.host.address)]);
+    description.extend([
+        format!("-D{}", server.data().display()),
+        format!("-h{}", server.host.address),
+    ]);
     description.extend(SETTINGS.map(|(name, value)| format!("--{name}={value}")));
-    description.push(format!("--unix_socket_directories={}", server.directory().display()));
+    description.push(format!(
+        "--unix_socket_directories={}",
+        server.directory().display()
+    ));
     let push = crate::archive::push_command(server);
-    let archive = format!("--archive_command=test ! -e ../{ARCHIVE_FAILS} && {push} && : > ../archived-%f");
+    let archive =
+        format!("--archive_command=test ! -e ../{ARCHIVE_FAILS} && {push} && : > ../archived-%f");
     description.extend(["--archive_mode=on".to_owned(), archive]);
     description
 }
 
 pub fn has_archived(server: &Server, segment: &str) -> bool {
-    server.directory().join(format!("archived-{segment}")).exists()
+    server
+        .directory()
+        .join(format!("archived-{segment}"))
+        .exists()
 }
 
-/// Replaces the settings in `role.conf` or `limit.conf`. They are outside the data directory, so they stay with the host.
+/// Replaces the settings in `role.conf` or `limit.conf`. They are outside the data directory, so
+/// they stay with the host.
 pub fn configure(server: &Server, file: &str, settings: &str) {
     std::fs::write(server.directory().join(format!("{file}.conf")), settings).unwrap();
     // A server that is starting may have read the old file.
-    within(PATIENCE, || server.sql(&["SELECT pg_reload_conf()"]).is_ok() || !server.runs());
+    within(PATIENCE, || {
+        server.sql(&["SELECT pg_reload_conf()"]).is_ok() || !server.runs()
+    });
 }
 
 /// The rows whose transactions are prepared. A standby lists none.
@@ -98,30 +117,57 @@ pub fn prepared(server: &Server) -> Result<Vec<u64>, String> {
 
 /// Does what a transaction manager does once there is a writer again.
 pub fn commit_prepared(server: &Server) -> Result<(), String> {
-    let commits: Vec<_> = prepared(server)?.iter().map(|row| format!("COMMIT PREPARED '{row}'")).collect();
-    server.sql(&commits.iter().map(String::as_str).collect::<Vec<_>>()).map(drop)
+    let commits: Vec<_> = prepared(server)?
+        .iter()
+        .map(|row| format!("COMMIT PREPARED '{row}'"))
+        .collect();
+    server
+        .sql(&commits.iter().map(String::as_str).collect::<Vec<_>>())
+        .map(drop)
 }
 
 /// Runs one of PostgreSQL's tools on the server's data directory.
 fn run_tool(server: &Server, tool: &str, arguments: &[&str]) -> Result<(), String> {
     let words = as_postgres(&format!("{}/{tool}", postgres_programs()));
     let mut command = Command::new(&words[0]);
-    command.args(&words[1..]).arg("-D").arg(server.data()).arg("--no-sync").args(arguments);
-    let output = command.env("LC_ALL", "C").current_dir("/").output().unwrap();
-    output.status.success().then_some(()).ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
+    command
+        .args(&words[1..])
+        .arg("-D")
+        .arg(server.data())
+        .arg("--no-sync")
+        .args(arguments);
+    let output = command
+        .env("LC_ALL", "C")
+        .current_dir("/")
+        .output()
+        .unwrap();
+    output
+        .status
+        .success()
+        .then_some(())
+        .ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
 /// Creates the data directory that every cluster starts from.
 pub fn create_model(server: &Server) {
-    run_tool(server, "initdb", &["--username=postgres", "--auth=trust", "--wal-segsize=1"]).unwrap();
-    let access = "local all all trust\nhost all all samenet trust\nhost replication rotated samenet scram-sha-256\n\
+    run_tool(
+        server,
+        "initdb",
+        &["--username=postgres", "--auth=trust", "--wal-segsize=1"],
+    )
+    .unwrap();
+    let access = "local all all trust\nhost all all samenet trust\n\
+                  host replication rotated samenet scram-sha-256\n\
                   host replication all samenet trust\n";
     std::fs::write(server.data().join("pg_hba.conf"), access).unwrap();
     let path = server.data().join("postgresql.conf");
     let includes = "include_if_exists '../role.conf'\ninclude_if_exists '../limit.conf'\n";
     std::fs::write(&path, std::fs::read_to_string(&path).unwrap() + includes).unwrap();
     server.start();
-    assert!(within(60.0, || server.answers()), "PostgreSQL does not start");
+    assert!(
+        within(60.0, || server.answers()),
+        "PostgreSQL does not start"
+    );
     server.sql(&SCHEMA).unwrap();
     server.stop();
 }
@@ -129,11 +175,21 @@ pub fn create_model(server: &Server) {
 /// Makes the server a standby, with a new copy of the writer's data.
 pub fn rebuild(server: &Server, writer: &Server, slot: Option<&str>) -> Result<(), String> {
     server.erase();
-    let source = format!("--dbname=host={} user=repl connect_timeout=2", writer.host.address);
-    let mut arguments = vec!["--checkpoint=fast", "--write-recovery-conf", "--no-manifest", &source];
+    let source = format!(
+        "--dbname=host={} user=repl connect_timeout=2",
+        writer.host.address
+    );
+    let mut arguments = vec![
+        "--checkpoint=fast",
+        "--write-recovery-conf",
+        "--no-manifest",
+        &source,
+    ];
     if let Some(slot) = slot {
         // The slot may exist.
-        let _ = writer.sql(&[&format!("SELECT pg_create_physical_replication_slot('{slot}', true)")]);
+        let _ = writer.sql(&[&format!(
+            "SELECT pg_create_physical_replication_slot('{slot}', true)"
+        )]);
         arguments.extend(["--slot", slot]);
     }
     run_tool(server, "pg_basebackup", &arguments)?;
@@ -145,7 +201,9 @@ pub fn rebuild(server: &Server, writer: &Server, slot: Option<&str>) -> Result<(
 fn remove_recovery_target(server: &Server) {
     let path = server.data().join("postgresql.auto.conf");
     let old = std::fs::read_to_string(&path).unwrap();
-    let kept = old.split_inclusive('\n').filter(|line| !line.starts_with("recovery_target_time "));
+    let kept = old
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with("recovery_target_time "));
     std::fs::write(path, String::from_iter(kept)).unwrap();
 }
 

@@ -1,4 +1,5 @@
-//! Makes servers differ as they do in production, for one round, and follows what exists on only one of them.
+//! Makes servers differ as they do in production, for one round, and follows what exists on only
+//! one of them.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
@@ -13,8 +14,9 @@ use crate::server::Server;
 use crate::story::within;
 use crate::{mariadb, postgres};
 
-/// Each applies to the writer, unless it has a standby's distance from the writer in the order of regions.
-/// They are applied in this order, because the creation of a slot waits for prepared transactions.
+/// Each applies to the writer, unless it has a standby's distance from the writer in the order of
+/// regions. They are applied in this order, because the creation of a slot waits for prepared
+/// transactions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Quirk {
     /// All servers archive with pgBackRest.
@@ -52,7 +54,12 @@ impl Quirk {
         let distance = random.usize(1..layout.regions);
         let (contents, obstacles) = match layout.product {
             Product::Postgres => (
-                vec![LogicalSlot, UnloggedRow, FailingArchive, PreparedTransactions],
+                vec![
+                    LogicalSlot,
+                    UnloggedRow,
+                    FailingArchive,
+                    PreparedTransactions,
+                ],
                 vec![
                     LinkedLog,
                     FileOfRoot(distance - 1),
@@ -66,11 +73,23 @@ impl Quirk {
             Product::SpanningPatroni => (vec![], vec![]),
             Product::Mariadb => (vec![], vec![Delay(distance)]),
             Product::Valkey => (
-                vec![Memory { distance, is_enough: true }],
-                vec![Memory { distance, is_enough: false }, NeverPromote(distance)],
+                vec![Memory {
+                    distance,
+                    is_enough: true,
+                }],
+                vec![
+                    Memory {
+                        distance,
+                        is_enough: false,
+                    },
+                    NeverPromote(distance),
+                ],
             ),
         };
-        let mut quirks: Vec<Self> = contents.into_iter().filter(|_| random.u8(..3) == 0).collect();
+        let mut quirks: Vec<Self> = contents
+            .into_iter()
+            .filter(|_| random.u8(..3) == 0)
+            .collect();
         let has_obstacle = random.usize(..10) < obstacles.len().min(5);
         let obstacle = random.choice(obstacles);
         if has_obstacle {
@@ -94,7 +113,10 @@ impl Quirk {
     }
 
     pub fn name(self) -> String {
-        format!("{self:?}").chars().take_while(char::is_ascii_alphabetic).collect()
+        format!("{self:?}")
+            .chars()
+            .take_while(char::is_ascii_alphabetic)
+            .collect()
     }
 }
 
@@ -113,7 +135,9 @@ impl Unique {
         match self {
             Self::Slot => data.join("pg_replslot/reader").exists(),
             Self::UnloggedRow => server.is_some_and(|server| {
-                server.sql(&["TABLE shop.sessions"]).is_ok_and(|rows| !rows.is_empty())
+                server
+                    .sql(&["TABLE shop.sessions"])
+                    .is_ok_and(|rows| !rows.is_empty())
             }),
             Self::Segment(name) => data.join("pg_wal").join(name).exists(),
         }
@@ -131,7 +155,8 @@ pub struct Quirks {
 }
 
 impl Quirks {
-    /// With `may_evict`, a Valkey server without enough memory would destroy data instead of refusing writes.
+    /// With `may_evict`, a Valkey server without enough memory would destroy data instead of
+    /// refusing writes.
     pub fn apply(cluster: &Cluster, all: &[Quirk], origin: usize, may_evict: bool) -> Self {
         let writer = &cluster.servers[origin];
         let mut unique = Vec::new();
@@ -146,7 +171,10 @@ impl Quirks {
                         "ALTER SYSTEM SET recovery_target_time = '{}'",
                         run(writer, &["SELECT now()"])[0][0]
                     );
-                    run(writer, &[&time, "ALTER SYSTEM SET recovery_target_action = promote"]);
+                    run(
+                        writer,
+                        &[&time, "ALTER SYSTEM SET recovery_target_action = promote"],
+                    );
                 }
                 Quirk::RotatedPassword => {
                     let login = format!("host={} user=rotated password=old", at(1).host.address);
@@ -159,7 +187,10 @@ impl Quirks {
                     );
                 }
                 Quirk::LogicalSlot => {
-                    run(writer, &["SELECT pg_create_logical_replication_slot('reader', 'pgoutput')"]);
+                    run(
+                        writer,
+                        &["SELECT pg_create_logical_replication_slot('reader', 'pgoutput')"],
+                    );
                     unique.push(Unique::Slot);
                 }
                 Quirk::UnloggedRow => {
@@ -168,12 +199,18 @@ impl Quirks {
                 }
                 Quirk::FailingArchive => {
                     fs::write(writer.directory().join(postgres::ARCHIVE_FAILS), "").unwrap();
-                    let switch = ["SELECT txid_current()", "SELECT pg_walfile_name(pg_switch_wal())"];
+                    let switch = [
+                        "SELECT txid_current()",
+                        "SELECT pg_walfile_name(pg_switch_wal())",
+                    ];
                     unique.push(Unique::Segment(run(writer, &switch).remove(0).remove(0)));
                 }
-                Quirk::PreparedTransactions => cluster.applications.prepare(postgres::PREPARED_MAX / 2),
+                Quirk::PreparedTransactions => {
+                    cluster.applications.prepare(postgres::PREPARED_MAX / 2)
+                }
                 Quirk::LinkedLog => while_frozen(writer, || {
-                    fs::rename(writer.data().join("pg_wal"), writer.directory().join("wal")).unwrap();
+                    fs::rename(writer.data().join("pg_wal"), writer.directory().join("wal"))
+                        .unwrap();
                     symlink(writer.directory().join("wal"), writer.data().join("pg_wal")).unwrap();
                 }),
                 Quirk::FileOfRoot(distance) => {
@@ -183,7 +220,14 @@ impl Quirks {
                 }
                 Quirk::HigherLimit(distance) => set_limit(at(distance), limit(writer) + 1),
                 Quirk::Delay(distance) if writer.product == Product::Mariadb => {
-                    run(at(distance), &["STOP SLAVE", "CHANGE MASTER TO MASTER_DELAY = 60", "START SLAVE"]);
+                    run(
+                        at(distance),
+                        &[
+                            "STOP SLAVE",
+                            "CHANGE MASTER TO MASTER_DELAY = 60",
+                            "START SLAVE",
+                        ],
+                    );
                 }
                 Quirk::Delay(distance) => {
                     postgres::configure(at(distance), "role", "recovery_min_apply_delay = 60s")
@@ -193,18 +237,37 @@ impl Quirks {
                         postgres::configure(server, "role", "synchronous_standby_names = '*'");
                     }
                 }
-                Quirk::Memory { distance, is_enough } => {
+                Quirk::Memory {
+                    distance,
+                    is_enough,
+                } => {
                     let size = if is_enough { "1gb" } else { "1kb" };
-                    let policy = if may_evict { "allkeys-lru" } else { "noeviction" };
-                    run(at(distance), &[&format!("CONFIG SET maxmemory {size} maxmemory-policy {policy}")]);
+                    let policy = if may_evict {
+                        "allkeys-lru"
+                    } else {
+                        "noeviction"
+                    };
+                    run(
+                        at(distance),
+                        &[&format!(
+                            "CONFIG SET maxmemory {size} maxmemory-policy {policy}"
+                        )],
+                    );
                 }
-                Quirk::NeverPromote(distance) => drop(run(at(distance), &["CONFIG SET replica-priority 0"])),
+                Quirk::NeverPromote(distance) => {
+                    drop(run(at(distance), &["CONFIG SET replica-priority 0"]))
+                }
             }
         }
-        Self { all: all.to_vec(), origin, unique }
+        Self {
+            all: all.to_vec(),
+            origin,
+            unique,
+        }
     }
 
-    /// Undoes what keeps a server from accepting writes or from catching up, and ends the two-phase commits.
+    /// Undoes what keeps a server from accepting writes or from catching up, and ends the two-phase
+    /// commits.
     pub fn relax(&self, cluster: &Cluster) {
         cluster.applications.prepare(0);
         if !self.all.is_empty() {
@@ -214,7 +277,10 @@ impl Quirks {
                     Product::Postgres => postgres::configure(server, "role", ""),
                     Product::Mariadb => mariadb::end_delay(server),
                     Product::Valkey => {
-                        server.sql(&["CONFIG SET maxmemory 0 replica-priority 100", "CONFIG REWRITE"]);
+                        server.sql(&[
+                            "CONFIG SET maxmemory 0 replica-priority 100",
+                            "CONFIG REWRITE",
+                        ]);
                     }
                     Product::RegionalPatroni | Product::SpanningPatroni => {}
                 }
@@ -230,7 +296,9 @@ impl Quirks {
             let log = server.directory().join("wal");
             if link.is_symlink() {
                 while_frozen(server, || {
-                    fs::remove_file(&link).and_then(|()| fs::rename(&log, &link)).unwrap()
+                    fs::remove_file(&link)
+                        .and_then(|()| fs::rename(&log, &link))
+                        .unwrap()
                 });
             }
             // A restore or a rebuild leaves it behind.
@@ -251,16 +319,26 @@ impl Quirks {
             Unique::Segment(name) if writer != self.origin => postgres::has_archived(server, name),
             _ => unique.is_in(&server.data(), Some(server)),
         };
-        self.unique.iter().find(|it| !is_there(it)).map(|it| format!("{it:?} of {}", REGIONS[self.origin]))
+        self.unique
+            .iter()
+            .find(|it| !is_there(it))
+            .map(|it| format!("{it:?} of {}", REGIONS[self.origin]))
     }
 
     /// Makes the servers alike again.
     pub fn undo(&mut self, cluster: &Cluster, writer: usize) {
         self.relax(cluster);
         self.remove_obstacles(cluster, writer);
-        for server in cluster.servers.iter().filter(|server| server.product == Product::Postgres) {
+        for server in cluster
+            .servers
+            .iter()
+            .filter(|server| server.product == Product::Postgres)
+        {
             let _ = fs::remove_file(server.directory().join(postgres::ARCHIVE_FAILS));
-            let _ = server.sql(&["SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = 'reader'"]);
+            let _ = server.sql(&[
+                "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE \
+                 slot_name = 'reader'",
+            ]);
             if server.region == writer && self.all.contains(&Quirk::UnloggedRow) {
                 let _ = server.sql(&["TRUNCATE shop.sessions"]);
             }
@@ -280,11 +358,18 @@ fn while_frozen(server: &Server, change: impl FnOnce()) {
 /// The server's `max_locks_per_transaction`.
 fn limit(server: &Server) -> u32 {
     let text = fs::read_to_string(server.directory().join("limit.conf")).unwrap_or_default();
-    text.rsplit(' ').next().and_then(|number| number.parse().ok()).unwrap_or(64)
+    text.rsplit(' ')
+        .next()
+        .and_then(|number| number.parse().ok())
+        .unwrap_or(64)
 }
 
 fn set_limit(server: &Server, limit: u32) {
-    postgres::configure(server, "limit", &format!("max_locks_per_transaction = {limit}"));
+    postgres::configure(
+        server,
+        "limit",
+        &format!("max_locks_per_transaction = {limit}"),
+    );
     server.stop();
     server.start();
     within(PATIENCE, || server.answers() || !server.runs());

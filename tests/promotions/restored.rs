@@ -1,5 +1,5 @@
-//! A MariaDB writer that was restored gives the GTIDs of its lost commits to other commits. Random rounds rarely reach
-//! the rejoin of a replica that has the lost ones.
+//! A MariaDB writer that was restored gives the GTIDs of its lost commits to other commits. Random
+//! rounds rarely reach the rejoin of a replica that has the lost ones.
 
 use fastrand::Rng;
 
@@ -26,9 +26,12 @@ const LAYOUT: Layout = Layout {
 
 /// Commits one row for each number. The applications' rows are lower.
 fn commit(server: &Server, numbers: std::ops::Range<u64>) {
-    let inserts: Vec<_> =
-        numbers.map(|n| format!("INSERT INTO shop.orders VALUES ({})", 1_000_000 + n)).collect();
-    server.sql(&inserts.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+    let inserts: Vec<_> = numbers
+        .map(|n| format!("INSERT INTO shop.orders VALUES ({})", 1_000_000 + n))
+        .collect();
+    server
+        .sql(&inserts.iter().map(String::as_str).collect::<Vec<_>>())
+        .unwrap();
 }
 
 /// The writer loses `lost` commits and then makes `new` ones, while the daemon is down.
@@ -41,17 +44,25 @@ fn rejoin_after_restore(lost: u64, new: u64) -> Result<bool, Flag> {
     let replica = &cluster.servers[1];
     writer.take_snapshot();
     commit(writer, 0..lost);
-    assert!(within(PATIENCE, || cluster.follows(1, 0) && replica.has(1_000_000 + lost - 1)));
+    assert!(within(PATIENCE, || cluster.follows(1, 0)
+        && replica.has(1_000_000 + lost - 1)));
     writer.load(&writer.snapshot());
     writer.start();
     let is_refused =
         |status: Vec<Vec<String>>| status[0][10] == "No" && status[0].contains(&"1236".to_owned());
-    assert!(within(PATIENCE, || replica.sql(&["SHOW SLAVE STATUS"]).is_ok_and(is_refused)));
+    assert!(within(PATIENCE, || replica
+        .sql(&["SHOW SLAVE STATUS"])
+        .is_ok_and(is_refused)));
     writer.sql(&["SET GLOBAL read_only = OFF"]).unwrap();
     commit(writer, lost..lost + new);
     cluster.sites.start();
     assert!(within(PATIENCE, || sole_writer(&cluster) == Some(0)));
-    rejoin::run(&mut cluster, &mut History::default(), &mut Rng::with_seed(1), (1, 0))
+    rejoin::run(
+        &mut cluster,
+        &mut History::default(),
+        &mut Rng::with_seed(1),
+        (1, 0),
+    )
 }
 
 #[test]

@@ -43,8 +43,20 @@ impl Server {
     pub fn new(product: Product, region: usize, host: Host, log: PathBuf) -> Self {
         let scratch = Scratch::new("server");
         give_away(scratch.path());
-        let state = Mutex::new(State { program: None, wanted: false, allowed: true, crashes: 0 });
-        Self { product, region, host, log, state, scratch }
+        let state = Mutex::new(State {
+            program: None,
+            wanted: false,
+            allowed: true,
+            crashes: 0,
+        });
+        Self {
+            product,
+            region,
+            host,
+            log,
+            state,
+            scratch,
+        }
     }
 
     pub fn directory(&self) -> &Path {
@@ -90,22 +102,33 @@ impl Server {
     }
 
     pub fn runs(&self) -> bool {
-        self.state().program.as_mut().is_some_and(|program| !program.has_ended())
+        self.state()
+            .program
+            .as_mut()
+            .is_some_and(|program| !program.has_ended())
     }
 
     /// Fails the test, with the end of the log, if the server has exited with an error.
     pub fn assert_has_not_failed(&self) {
-        self.state().program.iter().for_each(Program::assert_has_not_failed);
+        self.state()
+            .program
+            .iter()
+            .for_each(Program::assert_has_not_failed);
     }
 
     fn launch_if_due(&self, state: &mut State) {
-        if !state.wanted || !state.allowed || state.program.as_mut().is_some_and(|old| !old.has_ended()) {
+        if !state.wanted
+            || !state.allowed
+            || state.program.as_mut().is_some_and(|old| !old.has_ended())
+        {
             return;
         }
-        // With namespaces of its own, a killed server leaves neither child processes nor shared memory behind.
+        // With namespaces of its own, a killed server leaves neither child processes nor shared
+        // memory behind.
         let mut command = Command::new("unshare");
         command.args(["--ipc", "--fork", "--kill-child=KILL"]);
-        // An agent has to find the server's processes by their numbers. `end` kills the children of such a server.
+        // An agent has to find the server's processes by their numbers. `end` kills the children of
+        // such a server.
         if !self.product.has_agents() {
             command.args(["--pid", "--mount-proc"]);
         }
@@ -120,8 +143,10 @@ impl Server {
             Product::Valkey => valkey::command_line(self),
             Product::RegionalPatroni | Product::SpanningPatroni => patroni::command_line(self),
         });
-        state.program =
-            Some(self.host.run(|| Program::start(&mut command, "a database server", &self.log).may_exit()));
+        state.program = Some(
+            self.host
+                .run(|| Program::start(&mut command, "a database server", &self.log).may_exit()),
+        );
     }
 
     pub fn kill(&self) {
@@ -131,7 +156,11 @@ impl Server {
     /// Shuts the server down cleanly.
     pub fn stop(&self) {
         self.signal(Signal::CONT);
-        self.end(if self.product == Product::Postgres { Signal::INT } else { Signal::TERM });
+        self.end(if self.product == Product::Postgres {
+            Signal::INT
+        } else {
+            Signal::TERM
+        });
     }
 
     fn end(&self, signal: Signal) {
@@ -171,16 +200,27 @@ impl Server {
         self.directory().join("snapshot")
     }
 
-    /// Runs statements as the superuser and returns the rows of the last one. The session ends at once, because a
-    /// lasting one would block planned moves.
+    /// Runs statements as the superuser and returns the rows of the last one. The session ends at
+    /// once, because a lasting one would block planned moves.
     pub fn sql(&self, statements: &[&str]) -> Result<Rows, String> {
-        let user = if self.product == Product::Mariadb { "root" } else { "postgres" };
+        let user = if self.product == Product::Mariadb {
+            "root"
+        } else {
+            "postgres"
+        };
         let mut session = Session::open(self.product, &self.host.address, user)?;
-        statements.iter().try_fold(Rows::new(), |_, statement| session.query(statement))
+        statements
+            .iter()
+            .try_fold(Rows::new(), |_, statement| session.query(statement))
     }
 
     pub fn answers(&self) -> bool {
-        self.sql(&[if self.product == Product::Valkey { "DBSIZE" } else { "SELECT 1" }]).is_ok()
+        self.sql(&[if self.product == Product::Valkey {
+            "DBSIZE"
+        } else {
+            "SELECT 1"
+        }])
+        .is_ok()
     }
 
     pub fn has(&self, row: u64) -> bool {
@@ -198,11 +238,16 @@ impl Server {
         }
         // The MySQL client limits the size of a result.
         let mut rows = BTreeSet::new();
-        let prepared = if self.product.is_postgres() { postgres::prepared(self)? } else { Vec::new() };
+        let prepared = if self.product.is_postgres() {
+            postgres::prepared(self)?
+        } else {
+            Vec::new()
+        };
         loop {
             let last = rows.last().copied().unwrap_or(0);
-            let page = self
-                .sql(&[&format!("SELECT id FROM shop.orders WHERE id > {last} ORDER BY id LIMIT {PAGE}")])?;
+            let page = self.sql(&[&format!(
+                "SELECT id FROM shop.orders WHERE id > {last} ORDER BY id LIMIT {PAGE}"
+            )])?;
             rows.extend(page.iter().map(|row| row[0].parse::<u64>().unwrap()));
             if page.len() < PAGE {
                 rows.extend(prepared);
@@ -230,7 +275,9 @@ impl Drop for Server {
 
 /// Sends a signal to the server's first process and waits for its end. Kills it after 6 s.
 fn end(state: &mut State, signal: Signal) {
-    let Some(mut program) = state.program.take() else { return };
+    let Some(mut program) = state.program.take() else {
+        return;
+    };
     for signal in [signal, Signal::KILL] {
         let first = children(program.pid());
         state.crashes += usize::from(signal == Signal::KILL);
@@ -274,11 +321,26 @@ fn send(pid: u32, signal: Signal) {
 }
 
 fn children(parent: u32) -> Vec<u32> {
-    let threads = std::fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
-    let lists = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok());
-    lists.collect::<Vec<_>>().join(" ").split_whitespace().map(|pid| pid.parse().unwrap()).collect()
+    let threads = std::fs::read_dir(format!("/proc/{parent}/task"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let lists =
+        threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok());
+    lists
+        .collect::<Vec<_>>()
+        .join(" ")
+        .split_whitespace()
+        .map(|pid| pid.parse().unwrap())
+        .collect()
 }
 
 fn copy_directory(from: &Path, to: &Path) -> bool {
-    Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap().success()
+    Command::new("cp")
+        .arg("-a")
+        .arg(from)
+        .arg(to)
+        .status()
+        .unwrap()
+        .success()
 }

@@ -61,10 +61,21 @@ impl<'a> Sites<'a> {
             daemon.write("rejoin.yaml", &layout.rejoin_workflow());
             File::create(&log).unwrap();
             std::os::unix::fs::symlink(&log, daemon.directory().join("daemon.log")).unwrap();
-            Site { daemon, host: net.host(layout.site_host(site)), log: File::open(log).unwrap() }
+            Site {
+                daemon,
+                host: net.host(layout.site_host(site)),
+                log: File::open(log).unwrap(),
+            }
         };
-        let answers = (0..layout.regions).map(|region| net.address(region)).collect();
-        Self { sites: (0..layout.sites).map(prepare).collect(), answers, leader: Cell::default(), story }
+        let answers = (0..layout.regions)
+            .map(|region| net.address(region))
+            .collect();
+        Self {
+            sites: (0..layout.sites).map(prepare).collect(),
+            answers,
+            leader: Cell::default(),
+            story,
+        }
     }
 
     pub fn configuration(&self) -> PathBuf {
@@ -99,10 +110,15 @@ impl<'a> Sites<'a> {
         let running = || (0..self.sites.len()).filter(|site| self.sites[*site].daemon.runs());
         let leads = |site: &usize| {
             let status = self.get_from(*site, "/v1/status");
-            list(&status["sites"]).iter().any(|entry| entry["here"] == true && entry["leads"] == true)
+            list(&status["sites"])
+                .iter()
+                .any(|entry| entry["here"] == true && entry["leads"] == true)
         };
-        let leader =
-            if self.sites.len() > 1 { [known].into_iter().chain(running()).find(leads) } else { None };
+        let leader = if self.sites.len() > 1 {
+            [known].into_iter().chain(running()).find(leads)
+        } else {
+            None
+        };
         let leader = leader.or_else(|| running().next()).unwrap_or(0);
         self.leader.set((leader, now()));
         leader
@@ -114,15 +130,20 @@ impl<'a> Sites<'a> {
     }
 
     fn get_from(&self, site: usize, path: &str) -> Value {
-        let answer =
-            self.sites[site].daemon.control_request("GET", path, "").filter(|(code, _)| *code == 200);
-        answer.and_then(|(_, body)| serde_json::from_str(&body).ok()).unwrap_or_default()
+        let answer = self.sites[site]
+            .daemon
+            .control_request("GET", path, "")
+            .filter(|(code, _)| *code == 200);
+        answer
+            .and_then(|(_, body)| serde_json::from_str(&body).ok())
+            .unwrap_or_default()
     }
 
     /// All executions, oldest first.
     pub fn executions(&self) -> Vec<Value> {
         let mut executions = list(&self.get("/v1/executions")).to_vec();
-        executions.sort_by(|one, other| seconds(&one["started"]).total_cmp(&seconds(&other["started"])));
+        executions
+            .sort_by(|one, other| seconds(&one["started"]).total_cmp(&seconds(&other["started"])));
         executions
     }
 
@@ -134,16 +155,27 @@ impl<'a> Sites<'a> {
     }
 
     pub fn has_moved_since(&self, time: f64) -> bool {
-        self.moves().iter().any(|execution| seconds(&execution["started"]) > time)
+        self.moves()
+            .iter()
+            .any(|execution| seconds(&execution["started"]) > time)
     }
 
     /// The region that all running sites send clients to.
     pub fn region_in_dns(&self) -> Option<usize> {
-        let mut answers = self.sites.iter().filter(|site| site.daemon.runs()).map(|site| {
-            site.host.run(|| client::addresses(SocketAddr::from(([127, 0, 0, 1], 53)), SERVICE_NAME))
-        });
-        let first = answers.next().filter(|first| answers.all(|other| other == *first))?;
-        self.answers.iter().position(|address| first == [address.as_str()])
+        let mut answers = self
+            .sites
+            .iter()
+            .filter(|site| site.daemon.runs())
+            .map(|site| {
+                site.host
+                    .run(|| client::addresses(SocketAddr::from(([127, 0, 0, 1], 53)), SERVICE_NAME))
+            });
+        let first = answers
+            .next()
+            .filter(|first| answers.all(|other| other == *first))?;
+        self.answers
+            .iter()
+            .position(|address| first == [address.as_str()])
     }
 
     /// Runs a command at the leading site, and notes it in the story with its output.
@@ -155,7 +187,13 @@ impl<'a> Sites<'a> {
     pub fn reverse_servers(&self) {
         for (number, Site { daemon, .. }) in self.sites.iter().enumerate() {
             let text = daemon.read("pointsman.yaml");
-            let listed = text.split_once("across: {").unwrap().1.split_once('}').unwrap().0;
+            let listed = text
+                .split_once("across: {")
+                .unwrap()
+                .1
+                .split_once('}')
+                .unwrap()
+                .0;
             daemon.write(
                 "pointsman.yaml",
                 &text.replace(listed, &Vec::from_iter(listed.rsplit(", ")).join(", ")),
@@ -168,8 +206,10 @@ impl<'a> Sites<'a> {
         let mut command = binary();
         command.env("POINTSMAN_CONFIG", self.sites[site].daemon.config());
         command.env("POINTSMAN_SITE", format!("site{site}"));
-        let output = CommandOutput::from(command.args(arguments.split_whitespace()).output().unwrap());
-        self.story.note(format!("$ pointsman {arguments}\n{output}"));
+        let output =
+            CommandOutput::from(command.args(arguments.split_whitespace()).output().unwrap());
+        self.story
+            .note(format!("$ pointsman {arguments}\n{output}"));
         output
     }
 
@@ -205,7 +245,9 @@ pub fn text(value: &Value) -> &str {
 
 /// A timestamp in seconds since the epoch; infinite if the value is missing.
 pub fn seconds(value: &Value) -> f64 {
-    text(value).parse::<jiff::Timestamp>().map_or(f64::INFINITY, |time| time.as_duration().as_secs_f64())
+    text(value)
+        .parse::<jiff::Timestamp>()
+        .map_or(f64::INFINITY, |time| time.as_duration().as_secs_f64())
 }
 
 /// Whether an execution makes progress without an operator.

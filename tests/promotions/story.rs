@@ -10,7 +10,8 @@ use pointsman_io::Clock;
 
 use crate::common::Scratch;
 
-/// A directory with `story.txt` and the logs of all programs. It is removed unless [`Story::keep`] is called.
+/// A directory with `story.txt` and the logs of all programs. It is removed unless [`Story::keep`]
+/// is called.
 pub struct Story {
     seed: u64,
     scratch: Scratch,
@@ -21,7 +22,11 @@ impl Story {
     pub fn new(seed: u64) -> Self {
         let scratch = Scratch::new(&format!("story-{seed}"));
         let file = File::create(scratch.path().join("story.txt")).unwrap();
-        Self { seed, scratch, file }
+        Self {
+            seed,
+            scratch,
+            file,
+        }
     }
 
     /// Adds an entry with the present time.
@@ -41,7 +46,10 @@ impl Story {
         let name = format!("promotions/seed-{}-{}", self.seed, std::process::id());
         let kept = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
         std::fs::create_dir_all(&kept).unwrap();
-        for file in std::fs::read_dir(self.scratch.path()).unwrap().map(Result::unwrap) {
+        for file in std::fs::read_dir(self.scratch.path())
+            .unwrap()
+            .map(Result::unwrap)
+        {
             std::fs::copy(file.path(), kept.join(file.file_name())).unwrap();
         }
         kept.join("story.txt")

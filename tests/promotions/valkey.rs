@@ -9,8 +9,8 @@ use crate::common::{Program, cache, find};
 use crate::layout::REGIONS;
 use crate::server::Server;
 
-/// The settings that docs/how-to/fail-over-redis.md asks for, and a short timeout for an unresponsive primary. Saving
-/// is slow, so that faults can hit it.
+/// The settings that docs/how-to/fail-over-redis.md asks for, and a short timeout for an
+/// unresponsive primary. Saving is slow, so that faults can hit it.
 const SETTINGS: &str = "protected-mode no
 appendonly yes
 appendfsync always
@@ -41,28 +41,40 @@ pub const COMMIT_BYTES: usize = "*3\r\n$4\r\nSADD\r\n$6\r\norders\r\n$1\r\n1\r\n
 
 pub fn program() -> PathBuf {
     let valkey = cache().join("conda/bin/valkey-server");
-    if valkey.exists() { valkey } else { find("redis-server", "redis-server", &[]) }
+    if valkey.exists() {
+        valkey
+    } else {
+        find("redis-server", "redis-server", &[])
+    }
 }
 
-/// The configuration file is in the data directory, so that a restore brings back the server's role too.
+/// The configuration file is in the data directory, so that a restore brings back the server's role
+/// too.
 fn configuration(server: &Server) -> PathBuf {
     server.data().join("valkey.conf")
 }
 
 pub fn command_line(server: &Server) -> Vec<String> {
-    [program(), configuration(server)].map(|path| path.display().to_string()).into()
+    [program(), configuration(server)]
+        .map(|path| path.display().to_string())
+        .into()
 }
 
 /// Makes the server an empty primary, or a replica of `writer`.
 pub fn create(server: &Server, writer: Option<&Server>) {
     server.erase();
     std::fs::create_dir(server.data()).unwrap();
-    let source =
-        writer.map_or_else(String::new, |writer| format!("replicaof {} 6379\n", writer.host.address));
-    let sentinel = manual_line("user sentinel-eu ").replace("-eu", &format!("-{}", REGIONS[server.region]));
+    let source = writer.map_or_else(String::new, |writer| {
+        format!("replicaof {} 6379\n", writer.host.address)
+    });
+    let sentinel =
+        manual_line("user sentinel-eu ").replace("-eu", &format!("-{}", REGIONS[server.region]));
     let logins = format!("requirepass {PASSWORD}\nmasterauth {PASSWORD}\n{sentinel}\n");
-    let text =
-        format!("bind {}\ndir {}\n{SETTINGS}{logins}{source}", server.host.address, server.data().display());
+    let text = format!(
+        "bind {}\ndir {}\n{SETTINGS}{logins}{source}",
+        server.host.address,
+        server.data().display()
+    );
     std::fs::write(configuration(server), text).unwrap();
 }
 
@@ -80,20 +92,28 @@ pub fn start_sentinel(server: &Server, log: &Path) -> Program {
     }
     std::fs::write(&path, text).unwrap();
     let mut command = Command::new(program());
-    server.host.run(|| Program::start(command.arg(&path).arg("--sentinel"), "a Sentinel", log))
+    server
+        .host
+        .run(|| Program::start(command.arg(&path).arg("--sentinel"), "a Sentinel", log))
 }
 
 /// The steps of all rejoins, among other things that the server has done.
 pub fn steps(server: &Server) -> Vec<String> {
     let log = std::fs::read_to_string(server.log()).unwrap();
-    let found = log.lines().filter_map(|line| STEPS.into_iter().find(|step| line.contains(step)));
+    let found = log
+        .lines()
+        .filter_map(|line| STEPS.into_iter().find(|step| line.contains(step)));
     found.map(|step| format!("the log has `{step}`")).collect()
 }
 
 /// The files that fences and rejoins have saved.
 pub fn saved(server: &Server) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(server.data()).unwrap().map(|entry| entry.unwrap().path());
-    paths.filter(|path| path.to_string_lossy().contains("dump.rdb.pointsman-")).collect()
+    let paths = std::fs::read_dir(server.data())
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    paths
+        .filter(|path| path.to_string_lossy().contains("dump.rdb.pointsman-"))
+        .collect()
 }
 
 /// Makes the server a primary with the data of a saved file.
@@ -105,16 +125,24 @@ pub fn load_saved(server: &Server, file: &Path) {
 }
 
 pub fn promote(server: &Server) -> Result<(), String> {
-    server.sql(&["REPLICAOF NO ONE", "CONFIG REWRITE"]).map(drop)
+    server
+        .sql(&["REPLICAOF NO ONE", "CONFIG REWRITE"])
+        .map(drop)
 }
 
 pub fn rows(server: &Server) -> Result<BTreeSet<u64>, String> {
-    Ok(server.sql(&["SMEMBERS orders"])?.iter().map(|row| row[0].parse().unwrap()).collect())
+    Ok(server
+        .sql(&["SMEMBERS orders"])?
+        .iter()
+        .map(|row| row[0].parse().unwrap())
+        .collect())
 }
 
 /// Address of the server that this one replicates from.
 pub fn source(server: &Server) -> Option<String> {
     let lines = server.sql(&["INFO replication"]).ok()?.concat();
     let field = |name: &str| lines.iter().find_map(|line| line.strip_prefix(name));
-    field("master_link_status:up").and(field("master_host:")).map(str::to_owned)
+    field("master_link_status:up")
+        .and(field("master_host:"))
+        .map(str::to_owned)
 }

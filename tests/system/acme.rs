@@ -1,5 +1,5 @@
-//! Certificates by DNS-01: two real ACME clients change a zone by dynamic updates, and a real ACME server validates the
-//! records.
+//! Certificates by DNS-01: two real ACME clients change a zone by dynamic updates, and a real ACME
+//! server validates the records.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::net::SocketAddr;
@@ -30,7 +30,10 @@ impl Pebble {
         let file = |name: &str| scratch.path().join(name);
         let key = rcgen::KeyPair::generate().unwrap();
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
-        let certificate = rcgen::CertificateParams::new(names).unwrap().self_signed(&key).unwrap();
+        let certificate = rcgen::CertificateParams::new(names)
+            .unwrap()
+            .self_signed(&key)
+            .unwrap();
         std::fs::write(file("server.pem"), certificate.pem()).unwrap();
         std::fs::write(file("server.key"), key.serialize_pem()).unwrap();
         let port = ports::free();
@@ -44,7 +47,10 @@ impl Pebble {
             "tlsPort": 9,
         }});
         std::fs::write(file("config.json"), config.to_string()).unwrap();
-        command.arg("-config").arg(file("config.json")).args(["-dnsserver", &dns.to_string()]);
+        command
+            .arg("-config")
+            .arg(file("config.json"))
+            .args(["-dnsserver", &dns.to_string()]);
         command.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0")]);
         let program = Program::start(&mut command, "pebble", &file("log"));
         until("Pebble to listen", Duration::from_secs(20), || {
@@ -52,7 +58,12 @@ impl Pebble {
         });
         let url = format!("https://127.0.0.1:{port}/dir");
         let authority = file("server.pem");
-        Self { url, authority, _program: program, scratch }
+        Self {
+            url,
+            authority,
+            _program: program,
+            scratch,
+        }
     }
 
     /// Runs a client to fetch a certificate, and checks that this file contains the certificate.
@@ -62,7 +73,11 @@ impl Pebble {
             .map(|printed| String::from_utf8_lossy(&printed).into_owned())
             .concat();
         let log = std::fs::read_to_string(self.scratch.path().join("log")).unwrap();
-        assert!(output.status.success(), "{printed}\n{log}\n{}", daemon.log());
+        assert!(
+            output.status.success(),
+            "{printed}\n{log}\n{}",
+            daemon.log()
+        );
         let certificate = std::fs::read_to_string(self.scratch.path().join(certificate)).unwrap();
         assert!(certificate.contains("BEGIN CERTIFICATE"), "{printed}");
     }
@@ -73,7 +88,8 @@ fn prepare(name: &str) -> Daemon {
     let mut daemon = Daemon::prepare(name);
     write_key(&daemon);
     daemon.write("a.zone", ZONE);
-    let allow = "{key: transfer-key, names: [\"_acme-challenge\", \"_acme-challenge.*\"], types: [TXT]}";
+    let allow =
+        "{key: transfer-key, names: [\"_acme-challenge\", \"_acme-challenge.*\"], types: [TXT]}";
     let zone = format!("  - {{name: a.test, file: a.zone, updates: {{allow: [{allow}]}}}}\n");
     daemon.write("pointsman.yaml", &configuration(&zone, ""));
     daemon.start();
@@ -82,7 +98,12 @@ fn prepare(name: &str) -> Daemon {
 
 /// Whether no record of a challenge is left below this name.
 fn is_clean(daemon: &Daemon, name: &str) -> bool {
-    dig(daemon.dns(), &["+short", &format!("_acme-challenge.{name}"), "TXT"]).trim().is_empty()
+    dig(
+        daemon.dns(),
+        &["+short", &format!("_acme-challenge.{name}"), "TXT"],
+    )
+    .trim()
+    .is_empty()
 }
 
 #[test]
@@ -97,8 +118,20 @@ fn lego_gets_a_certificate() {
         .env("RFC2136_TSIG_KEY", "transfer-key")
         .env("RFC2136_TSIG_SECRET", SECRET)
         .env("RFC2136_SEQUENCE_INTERVAL", "0")
-        .args(["--server", &pebble.url, "--accept-tos", "--email", "admin@a.test"])
-        .args(["--dns", "rfc2136", "--dns.resolvers", &dns, "--dns.disable-cp"])
+        .args([
+            "--server",
+            &pebble.url,
+            "--accept-tos",
+            "--email",
+            "admin@a.test",
+        ])
+        .args([
+            "--dns",
+            "rfc2136",
+            "--dns.resolvers",
+            &dns,
+            "--dns.disable-cp",
+        ])
         // Both names of the certificate have their challenge records at the same DNS name.
         .args(["--domains", "a.test", "--domains", "*.a.test", "--path"])
         .arg(pebble.scratch.path().join("lego"))
@@ -121,14 +154,34 @@ fn certbot_gets_a_certificate() {
     );
     std::fs::write(directory.join("login.ini"), login).unwrap();
     certbot.env("REQUESTS_CA_BUNDLE", &pebble.authority);
-    for (option, place) in [("--config-dir", "certbot"), ("--work-dir", "work"), ("--logs-dir", "logs")] {
+    for (option, place) in [
+        ("--config-dir", "certbot"),
+        ("--work-dir", "work"),
+        ("--logs-dir", "logs"),
+    ] {
         certbot.arg(option).arg(directory.join(place));
     }
     certbot
-        .args(["certonly", "-n", "--agree-tos", "--register-unsafely-without-email", "--server", &pebble.url])
-        .args(["--dns-rfc2136", "--dns-rfc2136-propagation-seconds", "0", "--dns-rfc2136-credentials"])
+        .args([
+            "certonly",
+            "-n",
+            "--agree-tos",
+            "--register-unsafely-without-email",
+            "--server",
+            &pebble.url,
+        ])
+        .args([
+            "--dns-rfc2136",
+            "--dns-rfc2136-propagation-seconds",
+            "0",
+            "--dns-rfc2136-credentials",
+        ])
         .arg(directory.join("login.ini"))
         .args(["-d", "www.a.test"]);
-    pebble.issues(&mut certbot, &daemon, "certbot/live/www.a.test/fullchain.pem");
+    pebble.issues(
+        &mut certbot,
+        &daemon,
+        "certbot/live/www.a.test/fullchain.pem",
+    );
     assert!(is_clean(&daemon, "www.a.test"));
 }

@@ -1,4 +1,5 @@
-//! Agents against real servers and programs: the outcome that an agent reports must be what really happened.
+//! Agents against real servers and programs: the outcome that an agent reports must be what really
+//! happened.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::collections::BTreeMap;
@@ -16,8 +17,9 @@ use pointsman_base::{SecretRef, Token};
 use pointsman_config::{HostPort, MailTls};
 use pointsman_io::Net;
 use pointsman_workflow::{
-    Act, Call, CapacityHook, CapacityOp, DialOp, ExecOp, ExecutionId, HttpObserve, HttpOp, Mailboxes,
-    NotifyOp, Op, Outcome, PagerdutyService, Provider, Receiver, RetryAdvice, Text, Until, WaitOp,
+    Act, Call, CapacityHook, CapacityOp, DialOp, ExecOp, ExecutionId, HttpObserve, HttpOp,
+    Mailboxes, NotifyOp, Op, Outcome, PagerdutyService, Provider, Receiver, RetryAdvice, Text,
+    Until, WaitOp,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -32,7 +34,10 @@ fn call(op: Op) -> Call {
         stage: "prescale".to_owned(),
         attempt: 1,
         act: Act::Apply,
-        token: Token { epoch: 3, index: 412 },
+        token: Token {
+            epoch: 3,
+            index: 412,
+        },
         op,
         timeout: Duration::from_secs(2),
         began: None,
@@ -45,7 +50,10 @@ fn call(op: Op) -> Call {
 async fn perform(call: &Call) -> Outcome {
     let started = now();
     let outcome = Agents::new(Net::new()).perform(call).await;
-    assert!(now() - started < call.timeout + Duration::from_millis(1500), "it ends in time: {outcome:?}");
+    assert!(
+        now() - started < call.timeout + Duration::from_millis(1500),
+        "it ends in time: {outcome:?}"
+    );
     outcome
 }
 
@@ -54,7 +62,11 @@ async fn apply(op: Op) -> Outcome {
 }
 
 async fn observe(op: Op) -> Outcome {
-    perform(&Call { act: Act::Observe, ..call(op) }).await
+    perform(&Call {
+        act: Act::Observe,
+        ..call(op)
+    })
+    .await
 }
 
 #[track_caller]
@@ -88,23 +100,26 @@ where
     F: Fn(&str, usize) -> Response + Clone + Send + Sync + 'static,
 {
     let seen: Seen = Arc::default();
-    let handle =
-        move |State(seen): State<Seen>, method: Method, uri: Uri, headers: HeaderMap, body: Bytes| {
-            let answer = answer.clone();
-            async move {
-                let n = {
-                    let mut seen = seen.lock().unwrap();
-                    seen.push((
-                        method,
-                        uri.path().to_owned(),
-                        headers,
-                        String::from_utf8_lossy(&body).into_owned(),
-                    ));
-                    seen.len()
-                };
-                answer(uri.path(), n)
-            }
-        };
+    let handle = move |State(seen): State<Seen>,
+                       method: Method,
+                       uri: Uri,
+                       headers: HeaderMap,
+                       body: Bytes| {
+        let answer = answer.clone();
+        async move {
+            let n = {
+                let mut seen = seen.lock().unwrap();
+                seen.push((
+                    method,
+                    uri.path().to_owned(),
+                    headers,
+                    String::from_utf8_lossy(&body).into_owned(),
+                ));
+                seen.len()
+            };
+            answer(uri.path(), n)
+        }
+    };
     let router = Router::new().fallback(handle).with_state(Arc::clone(&seen));
     (Server::http(router).await, seen)
 }
@@ -130,32 +145,54 @@ async fn http_sends_an_idempotency_key_and_a_fencing_token() {
     let token = scratch.path().join("token");
     std::fs::write(&token, "s3cret\n").unwrap();
     let headers = [
-        ("authorization".to_owned(), Text::Secret(SecretRef::File(token.clone()))),
+        (
+            "authorization".to_owned(),
+            Text::Secret(SecretRef::File(token.clone())),
+        ),
         ("x-plain".to_owned(), Text::Plain("yes".to_owned())),
     ];
-    let op = Op::Http(HttpOp { headers: headers.into(), ..http(&server.url("/things?a=b")) });
+    let op = Op::Http(HttpOp {
+        headers: headers.into(),
+        ..http(&server.url("/things?a=b"))
+    });
     is_applied(&apply(op.clone()).await, "answers 201");
     // A second attempt has the same idempotency key and a higher token.
-    let again = Call { attempt: 2, token: Token { epoch: 4, index: 1 }, ..call(op.clone()) };
+    let again = Call {
+        attempt: 2,
+        token: Token { epoch: 4, index: 1 },
+        ..call(op.clone())
+    };
     is_applied(&perform(&again).await, "answers 201");
     let seen = seen.lock().unwrap().clone();
-    let keys: Vec<_> =
-        seen.iter().map(|(.., headers, _)| headers["idempotency-key"].to_str().unwrap()).collect();
+    let keys: Vec<_> = seen
+        .iter()
+        .map(|(.., headers, _)| headers["idempotency-key"].to_str().unwrap())
+        .collect();
     assert_eq!(keys, ["petstore-failover-7/prescale"; 2]);
     assert_eq!(seen[0].2["fence-token"], "3.412");
     assert_eq!(seen[1].2["fence-token"], "4.1");
     assert_eq!(
-        (seen[0].2["authorization"].to_str().unwrap(), &seen[0].2["x-plain"]),
+        (
+            seen[0].2["authorization"].to_str().unwrap(),
+            &seen[0].2["x-plain"]
+        ),
         ("s3cret", &"yes".parse().unwrap())
     );
     assert_eq!(
-        (seen[0].2["content-type"].to_str().unwrap(), seen[0].3.as_str()),
+        (
+            seen[0].2["content-type"].to_str().unwrap(),
+            seen[0].3.as_str()
+        ),
         ("application/json", "{\"x\":1}")
     );
 
     // A secret that cannot be read: nothing was sent, so the outcome is "not applied".
     std::fs::remove_file(&token).unwrap();
-    is_not_applied(&apply(op).await, RetryAdvice::Backoff, "cannot read the secret");
+    is_not_applied(
+        &apply(op).await,
+        RetryAdvice::Backoff,
+        "cannot read the secret",
+    );
     assert_eq!(seen.len(), 2);
 }
 
@@ -163,15 +200,37 @@ async fn http_sends_an_idempotency_key_and_a_fencing_token() {
 async fn http_nothing_sent_is_not_applied() {
     let port = ports::free();
     let refused = apply(Op::Http(http(&format!("http://127.0.0.1:{port}/")))).await;
-    is_not_applied(&refused, RetryAdvice::Backoff, &format!("connection refused by http://127.0.0.1:{port}"));
+    is_not_applied(
+        &refused,
+        RetryAdvice::Backoff,
+        &format!("connection refused by http://127.0.0.1:{port}"),
+    );
     let unresolved = apply(Op::Http(http("http://no-such-host..invalid/"))).await;
-    is_not_applied(&unresolved, RetryAdvice::Backoff, "cannot resolve no-such-host..invalid");
-    for (url, description) in [("ftp://x/", "not a URL"), ("nonsense", "not a URL"), ("http://", "not a URL")]
-    {
-        is_not_applied(&apply(Op::Http(http(url))).await, RetryAdvice::Never, description);
+    is_not_applied(
+        &unresolved,
+        RetryAdvice::Backoff,
+        "cannot resolve no-such-host..invalid",
+    );
+    for (url, description) in [
+        ("ftp://x/", "not a URL"),
+        ("nonsense", "not a URL"),
+        ("http://", "not a URL"),
+    ] {
+        is_not_applied(
+            &apply(Op::Http(http(url))).await,
+            RetryAdvice::Never,
+            description,
+        );
     }
-    let odd = HttpOp { method: "GE T".to_owned(), ..http("http://127.0.0.1/") };
-    is_not_applied(&apply(Op::Http(odd)).await, RetryAdvice::Never, "not a method");
+    let odd = HttpOp {
+        method: "GE T".to_owned(),
+        ..http("http://127.0.0.1/")
+    };
+    is_not_applied(
+        &apply(Op::Http(odd)).await,
+        RetryAdvice::Never,
+        "not a method",
+    );
 
     // The server's certificate is not trusted: the request was never sent.
     let scratch = Scratch::new("tls");
@@ -191,7 +250,11 @@ async fn http_nothing_sent_is_not_applied() {
         }
     })
     .await;
-    let outcome = apply(Op::Http(http(&format!("https://localhost:{}/", tls.port())))).await;
+    let outcome = apply(Op::Http(http(&format!(
+        "https://localhost:{}/",
+        tls.port()
+    ))))
+    .await;
     is_not_applied(&outcome, RetryAdvice::Backoff, "certificate");
     assert_eq!(requests.load(Ordering::SeqCst), 0);
 
@@ -200,7 +263,11 @@ async fn http_nothing_sent_is_not_applied() {
         while stream.read(&mut [0; 1024]).await.is_ok_and(|n| n > 0) {}
     })
     .await;
-    let outcome = apply(Op::Http(http(&format!("https://127.0.0.1:{}/", hangs.port())))).await;
+    let outcome = apply(Op::Http(http(&format!(
+        "https://127.0.0.1:{}/",
+        hangs.port()
+    ))))
+    .await;
     is_not_applied(&outcome, RetryAdvice::Backoff, "no connection to");
 }
 
@@ -216,7 +283,9 @@ async fn http_sent_and_not_answered_is_unknown() {
                 "garbage" => drop(stream.write_all(b"what?\r\n\r\n").await),
                 "half" => drop(stream.write_all(b"HTTP/1.1 200 OK\r\ncont").await),
                 _ => {
-                    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).unwrap();
+                    socket2::SockRef::from(&stream)
+                        .set_linger(Some(Duration::ZERO))
+                        .unwrap();
                 }
             }
         })
@@ -224,8 +293,15 @@ async fn http_sent_and_not_answered_is_unknown() {
     for what in ["hangs", "closes", "garbage", "half", "reset"] {
         let server = then(what).await;
         let outcome = apply(Op::Http(http(&server.url("/")))).await;
-        assert!(matches!(outcome, Outcome::Unknown { .. }), "{what}: {outcome:?}");
-        assert_eq!(server.connections(), 1, "{what}: sent once, and not again behind our back");
+        assert!(
+            matches!(outcome, Outcome::Unknown { .. }),
+            "{what}: {outcome:?}"
+        );
+        assert_eq!(
+            server.connections(),
+            1,
+            "{what}: sent once, and not again behind our back"
+        );
     }
     // Headers arrive slowly and without end: the attempt ends at its timeout.
     let slow = Server::start(|mut stream: TcpStream| async move {
@@ -236,15 +312,22 @@ async fn http_sent_and_not_answered_is_unknown() {
         }
     })
     .await;
-    is_unknown(&apply(Op::Http(http(&slow.url("/")))).await, "did not answer in time");
-    // The status has arrived and the body has no end: the outcome is "applied", and the body is read up to a limit.
+    is_unknown(
+        &apply(Op::Http(http(&slow.url("/")))).await,
+        "did not answer in time",
+    );
+    // The status has arrived and the body has no end: the outcome is "applied", and the body is
+    // read up to a limit.
     let endless = Server::start(|mut stream: TcpStream| async move {
         let _ = stream.read(&mut [0; 4096]).await;
         let _ = stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await;
         while stream.write_all(&[b'a'; 16384]).await.is_ok() {}
     })
     .await;
-    is_applied(&apply(Op::Http(http(&endless.url("/")))).await, "answers 200");
+    is_applied(
+        &apply(Op::Http(http(&endless.url("/")))).await,
+        "answers 200",
+    );
 }
 
 #[tokio::test]
@@ -256,9 +339,19 @@ async fn http_status_codes_determine_the_outcome() {
             "/timeout" => StatusCode::GATEWAY_TIMEOUT.into_response(),
             "/broken" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
             "/bad" => (StatusCode::BAD_REQUEST, "no such\nthing").into_response(),
-            "/busy" => (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "17")]).into_response(),
-            "/limit" => (StatusCode::TOO_MANY_REQUESTS, [(header::RETRY_AFTER, "3")]).into_response(),
-            "/stale" => (StatusCode::PRECONDITION_FAILED, problem, r#"{"type":"https://x/stale-token"}"#)
+            "/busy" => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                [(header::RETRY_AFTER, "17")],
+            )
+                .into_response(),
+            "/limit" => {
+                (StatusCode::TOO_MANY_REQUESTS, [(header::RETRY_AFTER, "3")]).into_response()
+            }
+            "/stale" => (
+                StatusCode::PRECONDITION_FAILED,
+                problem,
+                r#"{"type":"https://x/stale-token"}"#,
+            )
                 .into_response(),
             _ => StatusCode::ACCEPTED.into_response(),
         }
@@ -268,12 +361,27 @@ async fn http_status_codes_determine_the_outcome() {
     for path in ["/gateway", "/timeout", "/broken"] {
         is_unknown(&ask(path).await, "answers 50");
     }
-    is_not_applied(&ask("/bad").await, RetryAdvice::Never, "answers 400: no such thing");
-    is_not_applied(&ask("/busy").await, RetryAdvice::After(Duration::from_secs(17)), "503");
-    is_not_applied(&ask("/limit").await, RetryAdvice::After(Duration::from_secs(3)), "429");
+    is_not_applied(
+        &ask("/bad").await,
+        RetryAdvice::Never,
+        "answers 400: no such thing",
+    );
+    is_not_applied(
+        &ask("/busy").await,
+        RetryAdvice::After(Duration::from_secs(17)),
+        "503",
+    );
+    is_not_applied(
+        &ask("/limit").await,
+        RetryAdvice::After(Duration::from_secs(3)),
+        "429",
+    );
     assert!(matches!(ask("/stale").await, Outcome::Stale { .. }));
     // An unexpected success status may mean that the request is being carried out.
-    let strict = HttpOp { expect: vec![(200, 200)], ..http(&server.url("/else")) };
+    let strict = HttpOp {
+        expect: vec![(200, 200)],
+        ..http(&server.url("/else"))
+    };
     is_unknown(&apply(Op::Http(strict)).await, "202");
 }
 
@@ -282,7 +390,9 @@ async fn http_follows_no_redirect_that_changes_the_request() {
     let (elsewhere, seen_elsewhere) = server(|_, _| StatusCode::OK.into_response()).await;
     let target = elsewhere.url("/");
     let (server, seen) = server(move |path, _| {
-        let to = |status: StatusCode, to: &str| (status, [(header::LOCATION, to.to_owned())]).into_response();
+        let to = |status: StatusCode, to: &str| {
+            (status, [(header::LOCATION, to.to_owned())]).into_response()
+        };
         match path {
             "/away" => to(StatusCode::TEMPORARY_REDIRECT, &target),
             "/slash" => to(StatusCode::PERMANENT_REDIRECT, "/slash/"),
@@ -293,8 +403,15 @@ async fn http_follows_no_redirect_that_changes_the_request() {
     })
     .await;
     let ask = async |path: &str| apply(Op::Http(http(&server.url(path)))).await;
-    is_not_applied(&ask("/away").await, RetryAdvice::Never, &format!("redirect to {}", elsewhere.url("")));
-    assert!(seen_elsewhere.lock().unwrap().is_empty(), "it never reached the other host");
+    is_not_applied(
+        &ask("/away").await,
+        RetryAdvice::Never,
+        &format!("redirect to {}", elsewhere.url("")),
+    );
+    assert!(
+        seen_elsewhere.lock().unwrap().is_empty(),
+        "it never reached the other host"
+    );
     // A redirect on the same host is followed with the same method.
     is_applied(&ask("/slash").await, "200");
     assert_eq!(seen.lock().unwrap().last().unwrap().0, Method::POST);
@@ -314,18 +431,43 @@ async fn http_observes_without_changing() {
     })
     .await;
     let with = |path: &str| {
-        let look = HttpObserve { url: server.url(path), applied: 200, not_applied: 404 };
-        Op::Http(HttpOp { observe: Some(look), ..http(&server.url("/things")) })
+        let look = HttpObserve {
+            url: server.url(path),
+            applied: 200,
+            not_applied: 404,
+        };
+        Op::Http(HttpOp {
+            observe: Some(look),
+            ..http(&server.url("/things"))
+        })
     };
     is_applied(&observe(with("/there")).await, "it has happened");
-    is_not_applied(&observe(with("/gone")).await, RetryAdvice::Backoff, "it has not happened");
+    is_not_applied(
+        &observe(with("/gone")).await,
+        RetryAdvice::Backoff,
+        "it has not happened",
+    );
     is_unknown(&observe(with("/odd")).await, "matches neither");
-    is_unknown(&observe(Op::Http(http(&server.url("/things")))).await, "no `observe` request");
-    let nobody =
-        HttpObserve { url: format!("http://127.0.0.1:{}/", ports::free()), applied: 200, not_applied: 404 };
-    let unreachable = Op::Http(HttpOp { observe: Some(nobody), ..http(&server.url("/things")) });
+    is_unknown(
+        &observe(Op::Http(http(&server.url("/things")))).await,
+        "no `observe` request",
+    );
+    let nobody = HttpObserve {
+        url: format!("http://127.0.0.1:{}/", ports::free()),
+        applied: 200,
+        not_applied: 404,
+    };
+    let unreachable = Op::Http(HttpOp {
+        observe: Some(nobody),
+        ..http(&server.url("/things"))
+    });
     is_unknown(&observe(unreachable).await, "refused");
-    assert!(seen.lock().unwrap().iter().all(|(method, ..)| method == Method::GET));
+    assert!(
+        seen.lock()
+            .unwrap()
+            .iter()
+            .all(|(method, ..)| method == Method::GET)
+    );
 }
 
 // ── notify ──
@@ -343,7 +485,10 @@ async fn notify_sends_a_deduplication_key() {
     let op = |url: Text| {
         Op::Notify(NotifyOp {
             channel: "ops".to_owned(),
-            to: Receiver::Webhook { url, headers: BTreeMap::new() },
+            to: Receiver::Webhook {
+                url,
+                headers: BTreeMap::new(),
+            },
             message: "eu-west is \"out\"".to_owned(),
             settled: false,
             incident: None,
@@ -357,7 +502,11 @@ async fn notify_sends_a_deduplication_key() {
     assert_eq!(body["text"], "eu-west is \"out\"");
     assert_eq!(body["dedup_key"], "petstore-failover-7/prescale");
     assert_eq!(headers["idempotency-key"], "petstore-failover-7/prescale");
-    is_not_applied(&apply(op(Text::Plain(server.url("/none")))).await, RetryAdvice::Never, "404");
+    is_not_applied(
+        &apply(op(Text::Plain(server.url("/none")))).await,
+        RetryAdvice::Never,
+        "404",
+    );
     is_unknown(&observe(secret.clone()).await, "it is unknown whether");
     // The URL is a secret: no outcome shows it.
     std::fs::write(&place, "not-a-url-but-secret").unwrap();
@@ -380,35 +529,67 @@ async fn chats_and_pagers_get_their_own_format() {
             resolves: Vec::new(),
         })
     };
-    let slack = Receiver::Slack { slack: Text::Plain(server.url("/slack")) };
+    let slack = Receiver::Slack {
+        slack: Text::Plain(server.url("/slack")),
+    };
     is_applied(&apply(op(slack, false)).await, "`ops` was notified");
-    let service = PagerdutyService { url: server.url("/pager"), key: Text::Plain("key".to_owned()) };
+    let service = PagerdutyService {
+        url: server.url("/pager"),
+        key: Text::Plain("key".to_owned()),
+    };
     for settled in [false, true] {
-        let to = Receiver::Pagerduty { pagerduty: service.clone() };
+        let to = Receiver::Pagerduty {
+            pagerduty: service.clone(),
+        };
         is_applied(&apply(op(to, settled)).await, "`ops` was notified");
     }
     // An approval request, then the execution's failure, which resolves the request's incident.
     for (incident, resolves) in [("question", vec![]), ("over", vec!["question".to_owned()])] {
-        let Op::Notify(message) = op(Receiver::Pagerduty { pagerduty: service.clone() }, false) else {
+        let Op::Notify(message) = op(
+            Receiver::Pagerduty {
+                pagerduty: service.clone(),
+            },
+            false,
+        ) else {
             panic!()
         };
         is_applied(
-            &apply(Op::Notify(NotifyOp { incident: Some(incident.to_owned()), resolves, ..message })).await,
+            &apply(Op::Notify(NotifyOp {
+                incident: Some(incident.to_owned()),
+                resolves,
+                ..message
+            }))
+            .await,
             "`ops`",
         );
     }
-    let bodies: Vec<serde_json::Value> =
-        seen.lock().unwrap().iter().map(|(.., body)| serde_json::from_str(body).unwrap()).collect();
-    assert_eq!(bodies[0], serde_json::json!({"text": "&lt;!channel&gt; eu &amp; us\nwhat to do"}));
+    let bodies: Vec<serde_json::Value> = seen
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|(.., body)| serde_json::from_str(body).unwrap())
+        .collect();
+    assert_eq!(
+        bodies[0],
+        serde_json::json!({"text": "&lt;!channel&gt; eu &amp; us\nwhat to do"})
+    );
     let brief = |body: &serde_json::Value| {
-        ["routing_key", "event_action", "dedup_key"].map(|key| body[key].as_str().unwrap().to_owned())
+        ["routing_key", "event_action", "dedup_key"]
+            .map(|key| body[key].as_str().unwrap().to_owned())
     };
     assert_eq!(brief(&bodies[1]), ["key", "trigger", "petstore-failover-7"]);
     assert_eq!(brief(&bodies[2]), ["key", "resolve", "petstore-failover-7"]);
     assert_eq!(bodies[1]["payload"]["summary"], "<!channel> eu & us");
     let [question, failure, resolved] = [3, 4, 5].map(|n| brief(&bodies[n]));
-    assert_eq!([&question[1], &failure[1], &resolved[1]], ["trigger", "trigger", "resolve"]);
-    assert!(question[2] != "petstore-failover-7" && question[2] != failure[2] && question[2] == resolved[2]);
+    assert_eq!(
+        [&question[1], &failure[1], &resolved[1]],
+        ["trigger", "trigger", "resolve"]
+    );
+    assert!(
+        question[2] != "petstore-failover-7"
+            && question[2] != failure[2]
+            && question[2] == resolved[2]
+    );
 }
 
 #[tokio::test]
@@ -420,8 +601,17 @@ async fn a_mail_server_takes_the_message() {
     let port = ports::free();
     let log = scratch.path().join("log");
     let mut command = std::process::Command::new("/usr/bin/python3");
-    command.args(["-u", "-m", "aiosmtpd", "-n", "-l", &format!("127.0.0.1:{port}")]);
-    command.args(["-c", "picky.Handler", "stdout"]).current_dir(scratch.path());
+    command.args([
+        "-u",
+        "-m",
+        "aiosmtpd",
+        "-n",
+        "-l",
+        &format!("127.0.0.1:{port}"),
+    ]);
+    command
+        .args(["-c", "picky.Handler", "stdout"])
+        .current_dir(scratch.path());
     let handler = "\
 from aiosmtpd.handlers import Debugging
 class Handler(Debugging):
@@ -440,7 +630,10 @@ class Handler(Debugging):
     });
     let op = |tls: MailTls, to: &str| {
         let mail = Mailboxes {
-            server: HostPort { host: "127.0.0.1".to_owned(), port },
+            server: HostPort {
+                host: "127.0.0.1".to_owned(),
+                port,
+            },
             tls,
             login: None,
             from: "pointsman@example.com".to_owned(),
@@ -457,24 +650,47 @@ class Handler(Debugging):
         })
     };
     for _ in 0..2 {
-        is_applied(&apply(op(MailTls::Never, "on-call@example.com")).await, "took the mail");
+        is_applied(
+            &apply(op(MailTls::Never, "on-call@example.com")).await,
+            "took the mail",
+        );
     }
     let text = std::fs::read_to_string(&log).unwrap();
-    let ids: std::collections::BTreeSet<_> =
-        text.lines().filter(|line| line.starts_with("Message-ID")).collect();
-    assert!(ids.len() == 1 && text.matches("To: on-call@example.com").count() == 2, "{text}");
+    let ids: std::collections::BTreeSet<_> = text
+        .lines()
+        .filter(|line| line.starts_with("Message-ID"))
+        .collect();
+    assert!(
+        ids.len() == 1 && text.matches("To: on-call@example.com").count() == 2,
+        "{text}"
+    );
     let both = op(MailTls::Never, "left@example.com on-call@example.com");
-    is_applied(&apply(both).await, "took the mail, but not for left@example.com");
-    is_not_applied(&apply(op(MailTls::Never, "left@example.com")).await, RetryAdvice::Never, "no such user");
+    is_applied(
+        &apply(both).await,
+        "took the mail, but not for left@example.com",
+    );
+    is_not_applied(
+        &apply(op(MailTls::Never, "left@example.com")).await,
+        RetryAdvice::Never,
+        "no such user",
+    );
     // If STARTTLS is required, no message is sent to a server without TLS.
     is_not_applied(
         &apply(op(MailTls::Starttls, "on-call@example.com")).await,
         RetryAdvice::Backoff,
         "STARTTLS",
     );
-    is_not_applied(&apply(op(MailTls::Never, "nobody")).await, RetryAdvice::Never, "is not a mail address");
+    is_not_applied(
+        &apply(op(MailTls::Never, "nobody")).await,
+        RetryAdvice::Never,
+        "is not a mail address",
+    );
     drop(server);
-    is_not_applied(&apply(op(MailTls::Never, "on-call@example.com")).await, RetryAdvice::Backoff, "`mail`");
+    is_not_applied(
+        &apply(op(MailTls::Never, "on-call@example.com")).await,
+        RetryAdvice::Backoff,
+        "`mail`",
+    );
 }
 
 // ── capacity ──
@@ -498,23 +714,37 @@ fn capacity(url: &str) -> Op {
 async fn capacity_polls_until_the_capacity_is_available() {
     let (server, seen) = server(|path, n| match path {
         "/now" => StatusCode::NO_CONTENT.into_response(),
-        // 202 Accepted: the agent polls the status URL, gets some errors, and sees the work done after two more
-        // requests.
-        "/later" => (StatusCode::ACCEPTED, [(header::LOCATION, "/status/1"), (header::RETRY_AFTER, "0")])
+        // 202 Accepted: the agent polls the status URL, gets some errors, and sees the work done
+        // after two more requests.
+        "/later" => (
+            StatusCode::ACCEPTED,
+            [(header::LOCATION, "/status/1"), (header::RETRY_AFTER, "0")],
+        )
             .into_response(),
-        "/status/1" if n < 4 => {
-            (StatusCode::SERVICE_UNAVAILABLE, [(header::RETRY_AFTER, "0")]).into_response()
-        }
+        "/status/1" if n < 4 => (
+            StatusCode::SERVICE_UNAVAILABLE,
+            [(header::RETRY_AFTER, "0")],
+        )
+            .into_response(),
         "/status/1" => StatusCode::OK.into_response(),
-        "/away" => {
-            (StatusCode::ACCEPTED, [(header::LOCATION, "http://127.0.0.1:1/"), (header::RETRY_AFTER, "0")])
-                .into_response()
+        "/away" => (
+            StatusCode::ACCEPTED,
+            [
+                (header::LOCATION, "http://127.0.0.1:1/"),
+                (header::RETRY_AFTER, "0"),
+            ],
+        )
+            .into_response(),
+        "/forgets" if n == 1 => {
+            (StatusCode::ACCEPTED, [(header::RETRY_AFTER, "0")]).into_response()
         }
-        "/forgets" if n == 1 => (StatusCode::ACCEPTED, [(header::RETRY_AFTER, "0")]).into_response(),
         _ => StatusCode::GONE.into_response(),
     })
     .await;
-    is_applied(&apply(capacity(&server.url("/now"))).await, "us-east is at 150 % of its capacity");
+    is_applied(
+        &apply(capacity(&server.url("/now"))).await,
+        "us-east is at 150 % of its capacity",
+    );
     let (method, _, headers, body) = seen.lock().unwrap()[0].clone();
     assert_eq!(
         (method, headers["idempotency-key"].to_str().unwrap()),
@@ -526,13 +756,28 @@ async fn capacity_polls_until_the_capacity_is_available() {
 
     seen.lock().unwrap().clear();
     is_applied(&apply(capacity(&server.url("/later"))).await, "answers 200");
-    let asked: Vec<String> =
-        seen.lock().unwrap().iter().map(|(method, path, ..)| format!("{method} {path}")).collect();
-    assert_eq!(asked, ["POST /later", "GET /status/1", "GET /status/1", "GET /status/1"]);
+    let asked: Vec<String> = seen
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|(method, path, ..)| format!("{method} {path}"))
+        .collect();
+    assert_eq!(
+        asked,
+        [
+            "POST /later",
+            "GET /status/1",
+            "GET /status/1",
+            "GET /status/1"
+        ]
+    );
 
     // The hook accepts the request and later does not know it: the outcome is unknown.
     seen.lock().unwrap().clear();
-    is_unknown(&apply(capacity(&server.url("/forgets"))).await, "took the request, and now answers 410");
+    is_unknown(
+        &apply(capacity(&server.url("/forgets"))).await,
+        "took the request, and now answers 410",
+    );
     // A status URL on another host is not used.
     seen.lock().unwrap().clear();
     let outcome = apply(capacity(&server.url("/away"))).await;
@@ -556,65 +801,146 @@ async fn capacity_observes() {
     })
     .await;
     is_applied(&observe(capacity(&server.url("/there"))).await, "us-east");
-    is_not_applied(&observe(capacity(&server.url("/none"))).await, RetryAdvice::Backoff, "no such request");
-    is_unknown(&observe(capacity(&server.url("/at-work"))).await, "did not finish in time");
+    is_not_applied(
+        &observe(capacity(&server.url("/none"))).await,
+        RetryAdvice::Backoff,
+        "no such request",
+    );
+    is_unknown(
+        &observe(capacity(&server.url("/at-work"))).await,
+        "did not finish in time",
+    );
     is_unknown(&observe(capacity(&server.url("/broken"))).await, "500");
 }
 
 // ── wait ──
 
 fn wait(until: Until, consecutive: u32) -> Op {
-    Op::Wait(WaitOp { until, holds: None, interval: Duration::from_millis(50), consecutive, step: false })
+    Op::Wait(WaitOp {
+        until,
+        holds: None,
+        interval: Duration::from_millis(50),
+        consecutive,
+        step: false,
+    })
 }
 
 #[tokio::test]
 async fn wait_waits() {
     let started = now();
-    is_applied(&apply(wait(Until::Elapsed(Duration::from_millis(300)), 1)).await, "waited for 300ms");
+    is_applied(
+        &apply(wait(Until::Elapsed(Duration::from_millis(300)), 1)).await,
+        "waited for 300ms",
+    );
     assert!(now() - started >= Duration::from_millis(300));
     let long = apply(wait(Until::Elapsed(Duration::from_secs(60)), 1)).await;
     is_not_applied(&long, RetryAdvice::Never, "raise attempt_timeout");
-    assert!(now() - started < Duration::from_secs(2), "it does not wait for what cannot be");
+    assert!(
+        now() - started < Duration::from_secs(2),
+        "it does not wait for what cannot be"
+    );
 
     // A restart does not reset the wait.
     let minute = wait(Until::Elapsed(Duration::from_secs(60)), 1);
     let began = |seconds| Some(pointsman_io::Clock.now().wall - Duration::from_secs(seconds));
-    let observed = |seconds| Call { act: Act::Observe, began: began(seconds), ..call(minute.clone()) };
-    is_not_applied(&perform(&observed(20)).await, RetryAdvice::Backoff, "of 1m are left");
+    let observed = |seconds| Call {
+        act: Act::Observe,
+        began: began(seconds),
+        ..call(minute.clone())
+    };
+    is_not_applied(
+        &perform(&observed(20)).await,
+        RetryAdvice::Backoff,
+        "of 1m are left",
+    );
     is_applied(&perform(&observed(61)).await, "waited for 1m");
-    is_applied(&perform(&Call { began: began(59), ..call(minute.clone()) }).await, "waited for 1m");
+    is_applied(
+        &perform(&Call {
+            began: began(59),
+            ..call(minute.clone())
+        })
+        .await,
+        "waited for 1m",
+    );
 
     let (server, seen) = server(|_, n| match n {
         1 | 2 | 4 => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         _ => StatusCode::OK.into_response(),
     })
     .await;
-    let until = Until::Http { url: server.url("/healthz"), status: vec![(200, 200)] };
+    let until = Until::Http {
+        url: server.url("/healthz"),
+        status: vec![(200, 200)],
+    };
     is_applied(&apply(wait(until.clone(), 3)).await, "answers 200");
     // The answers were 503 503 200 503 200 200 200: the last three are in a row.
     assert_eq!(seen.lock().unwrap().len(), 7);
 
-    // A `holds` condition may fail once or twice, but not three times in a row, and not at the end of the wait.
+    // A `holds` condition may fail once or twice, but not three times in a row, and not at the end
+    // of the wait.
     let stays = |until: Until| {
         let holds = Some(Box::new(until));
         let interval = Duration::from_millis(50);
         let time = Until::Elapsed(Duration::from_millis(300));
-        Op::Wait(WaitOp { until: time, holds, interval, consecutive: 3, step: false })
+        Op::Wait(WaitOp {
+            until: time,
+            holds,
+            interval,
+            consecutive: 3,
+            step: false,
+        })
     };
-    let good = Until::Http { url: server.url("/healthz"), status: vec![(200, 200)] };
+    let good = Until::Http {
+        url: server.url("/healthz"),
+        status: vec![(200, 200)],
+    };
     is_applied(&apply(stays(good)).await, "answers 200");
-    let bad = Until::Http { url: server.url("/healthz"), status: vec![(299, 299)] };
-    is_not_applied(&apply(stays(bad.clone())).await, RetryAdvice::Never, "3 times in a row");
+    let bad = Until::Http {
+        url: server.url("/healthz"),
+        status: vec![(299, 299)],
+    };
+    is_not_applied(
+        &apply(stays(bad.clone())).await,
+        RetryAdvice::Never,
+        "3 times in a row",
+    );
     let Op::Wait(slow) = stays(bad) else { panic!() };
-    let slow = WaitOp { interval: Duration::from_millis(250), ..slow };
-    is_not_applied(&apply(Op::Wait(slow)).await, RetryAdvice::Never, "3 times in a row");
+    let slow = WaitOp {
+        interval: Duration::from_millis(250),
+        ..slow
+    };
+    is_not_applied(
+        &apply(Op::Wait(slow)).await,
+        RetryAdvice::Never,
+        "3 times in a row",
+    );
 
-    let never = Until::Http { url: server.url("/"), status: vec![(299, 299)] };
-    is_not_applied(&apply(wait(never, 1)).await, RetryAdvice::Backoff, "does not hold yet: ");
-    let nobody = HostPort { host: "127.0.0.1".to_owned(), port: ports::free() };
-    is_not_applied(&apply(wait(Until::Tcp { address: nobody }, 1)).await, RetryAdvice::Backoff, "refused");
-    let somebody = HostPort { host: "127.0.0.1".to_owned(), port: server.port() };
-    is_applied(&apply(wait(Until::Tcp { address: somebody }, 2)).await, "accepts connections");
+    let never = Until::Http {
+        url: server.url("/"),
+        status: vec![(299, 299)],
+    };
+    is_not_applied(
+        &apply(wait(never, 1)).await,
+        RetryAdvice::Backoff,
+        "does not hold yet: ",
+    );
+    let nobody = HostPort {
+        host: "127.0.0.1".to_owned(),
+        port: ports::free(),
+    };
+    is_not_applied(
+        &apply(wait(Until::Tcp { address: nobody }, 1)).await,
+        RetryAdvice::Backoff,
+        "refused",
+    );
+    let somebody = HostPort {
+        host: "127.0.0.1".to_owned(),
+        port: server.port(),
+    };
+    is_applied(
+        &apply(wait(Until::Tcp { address: somebody }, 2)).await,
+        "accepts connections",
+    );
 }
 
 // ── exec ──
@@ -634,19 +960,43 @@ fn gone(pid: &str) -> bool {
 
 #[tokio::test]
 async fn exec_exit_codes_have_their_meaning() {
-    is_applied(&apply(Op::Exec(exec("echo done; exit 0"))).await, "exited with 0; stdout: done");
+    is_applied(
+        &apply(Op::Exec(exec("echo done; exit 0"))).await,
+        "exited with 0; stdout: done",
+    );
     is_not_applied(
         &apply(Op::Exec(exec("echo later >&2; exit 75"))).await,
         RetryAdvice::Backoff,
         "75; stderr: later",
     );
-    is_not_applied(&apply(Op::Exec(exec("exit 78"))).await, RetryAdvice::Never, "78");
+    is_not_applied(
+        &apply(Op::Exec(exec("exit 78"))).await,
+        RetryAdvice::Never,
+        "78",
+    );
     is_unknown(&apply(Op::Exec(exec("exit 1"))).await, "exited with 1");
-    is_unknown(&apply(Op::Exec(exec("kill -9 $$"))).await, "killed by signal 9");
-    let missing = ExecOp { argv: vec!["/no/such/program".to_owned()], ..exec("") };
-    is_not_applied(&apply(Op::Exec(missing)).await, RetryAdvice::Never, "cannot run `/no/such/program`");
-    let nothing = ExecOp { argv: Vec::new(), ..exec("") };
-    is_not_applied(&apply(Op::Exec(nothing)).await, RetryAdvice::Never, "no program");
+    is_unknown(
+        &apply(Op::Exec(exec("kill -9 $$"))).await,
+        "killed by signal 9",
+    );
+    let missing = ExecOp {
+        argv: vec!["/no/such/program".to_owned()],
+        ..exec("")
+    };
+    is_not_applied(
+        &apply(Op::Exec(missing)).await,
+        RetryAdvice::Never,
+        "cannot run `/no/such/program`",
+    );
+    let nothing = ExecOp {
+        argv: Vec::new(),
+        ..exec("")
+    };
+    is_not_applied(
+        &apply(Op::Exec(nothing)).await,
+        RetryAdvice::Never,
+        "no program",
+    );
 }
 
 #[tokio::test]
@@ -664,11 +1014,17 @@ async fn exec_gets_a_clean_environment_with_what_it_needs() {
     let secret = scratch.path().join("secret");
     std::fs::write(&secret, "hunter2").unwrap();
     let mut op = exec("env");
-    op.env.insert("MINE".to_owned(), Text::Plain("yes".to_owned()));
-    op.env.insert("PASSWORD".to_owned(), Text::Secret(SecretRef::File(secret)));
-    let Outcome::Applied { outputs, .. } = apply(Op::Exec(op.clone())).await else { panic!() };
-    let environment: BTreeMap<&str, &str> =
-        outputs["stdout"].lines().filter_map(|line| line.split_once('=')).collect();
+    op.env
+        .insert("MINE".to_owned(), Text::Plain("yes".to_owned()));
+    op.env
+        .insert("PASSWORD".to_owned(), Text::Secret(SecretRef::File(secret)));
+    let Outcome::Applied { outputs, .. } = apply(Op::Exec(op.clone())).await else {
+        panic!()
+    };
+    let environment: BTreeMap<&str, &str> = outputs["stdout"]
+        .lines()
+        .filter_map(|line| line.split_once('='))
+        .collect();
     for (name, value) in [
         ("POINTSMAN_EXECUTION", "petstore-failover-7"),
         ("POINTSMAN_STAGE", "prescale"),
@@ -685,10 +1041,15 @@ async fn exec_gets_a_clean_environment_with_what_it_needs() {
     assert!(environment.contains_key("PATH"));
     // Cargo sets this variable for the test process; the program must not inherit our environment.
     assert!(
-        std::env::var_os("CARGO_MANIFEST_DIR").is_some() && !environment.contains_key("CARGO_MANIFEST_DIR")
+        std::env::var_os("CARGO_MANIFEST_DIR").is_some()
+            && !environment.contains_key("CARGO_MANIFEST_DIR")
     );
     op.env.insert("A=B".to_owned(), Text::Plain(String::new()));
-    is_not_applied(&apply(Op::Exec(op)).await, RetryAdvice::Never, "not the name of a variable");
+    is_not_applied(
+        &apply(Op::Exec(op)).await,
+        RetryAdvice::Never,
+        "not the name of a variable",
+    );
 }
 
 #[tokio::test]
@@ -697,34 +1058,56 @@ async fn exec_dies_as_a_group_at_the_deadline() {
     let file = scratch.path().join("pids");
     // A child and a grandchild that both ignore SIGTERM.
     let script = format!(
-        "trap '' TERM; sh -c 'trap \"\" TERM; echo $$ >> {0}; sleep 60' & echo $$ >> {0}; echo at work; wait",
+        "trap '' TERM; sh -c 'trap \"\" TERM; echo $$ >> {0}; sleep 60' & echo $$ >> {0}; echo at \
+         work; wait",
         file.display()
     );
     let outcome = apply(Op::Exec(exec(&script))).await;
-    is_unknown(&outcome, "timed out after 2 s and was killed; stdout: at work");
+    is_unknown(
+        &outcome,
+        "timed out after 2 s and was killed; stdout: at work",
+    );
     let pids = std::fs::read_to_string(&file).unwrap();
     assert_eq!(pids.lines().count(), 2);
-    until("both to be gone", Duration::from_secs(5), || pids.lines().all(gone));
+    until("both to be gone", Duration::from_secs(5), || {
+        pids.lines().all(gone)
+    });
 }
 
 #[tokio::test]
 async fn exec_is_killed_when_the_call_is_cancelled() {
     let scratch = Scratch::new("dropped");
     let file = scratch.path().join("pids");
-    let script = format!("sh -c 'echo $$ >> {0}; sleep 60' & echo $$ >> {0}; wait", file.display());
-    let call = Call { timeout: Duration::from_secs(60), ..call(Op::Exec(exec(&script))) };
+    let script = format!(
+        "sh -c 'echo $$ >> {0}; sleep 60' & echo $$ >> {0}; wait",
+        file.display()
+    );
+    let call = Call {
+        timeout: Duration::from_secs(60),
+        ..call(Op::Exec(exec(&script)))
+    };
     let agents = Agents::new(Net::new());
     let performing = tokio::time::timeout(Duration::from_millis(500), agents.perform(&call));
     assert!(performing.await.is_err());
     let pids = std::fs::read_to_string(&file).unwrap();
     assert_eq!(pids.lines().count(), 2);
-    until("both to be gone", Duration::from_secs(5), || pids.lines().all(gone));
+    until("both to be gone", Duration::from_secs(5), || {
+        pids.lines().all(gone)
+    });
 }
 
 #[tokio::test]
 async fn exec_output_is_bounded_and_never_blocks_the_program() {
-    let outcome = apply(Op::Exec(exec("head -c 3000000 /dev/zero | tr '\\0' a; echo; echo the end"))).await;
-    let Outcome::Applied { detail, outputs, .. } = &outcome else { panic!("{outcome:?}") };
+    let outcome = apply(Op::Exec(exec(
+        "head -c 3000000 /dev/zero | tr '\\0' a; echo; echo the end",
+    )))
+    .await;
+    let Outcome::Applied {
+        detail, outputs, ..
+    } = &outcome
+    else {
+        panic!("{outcome:?}")
+    };
     assert!(
         outputs["stdout"].ends_with("the end") && outputs["stdout"].len() <= 4096,
         "the last bytes are kept"
@@ -739,13 +1122,28 @@ async fn exec_output_is_bounded_and_never_blocks_the_program() {
 
 #[tokio::test]
 async fn exec_observes() {
-    let with = |script: &str| Op::Exec(ExecOp { observe: Some(exec(script).argv), ..exec("exit 9") });
+    let with = |script: &str| {
+        Op::Exec(ExecOp {
+            observe: Some(exec(script).argv),
+            ..exec("exit 9")
+        })
+    };
     is_applied(&observe(with("exit 0")).await, "exited with 0");
-    is_not_applied(&observe(with("exit 1")).await, RetryAdvice::Backoff, "exited with 1");
+    is_not_applied(
+        &observe(with("exit 1")).await,
+        RetryAdvice::Backoff,
+        "exited with 1",
+    );
     is_unknown(&observe(with("exit 75")).await, "exited with 75");
     is_unknown(&observe(with("sleep 60")).await, "timed out");
-    is_unknown(&observe(Op::Exec(exec("exit 0"))).await, "has no `observe` command");
-    let missing = ExecOp { observe: Some(vec!["/no/such".to_owned()]), ..exec("") };
+    is_unknown(
+        &observe(Op::Exec(exec("exit 0"))).await,
+        "has no `observe` command",
+    );
+    let missing = ExecOp {
+        observe: Some(vec!["/no/such".to_owned()]),
+        ..exec("")
+    };
     is_unknown(&observe(Op::Exec(missing)).await, "cannot run");
 }
 
@@ -764,7 +1162,13 @@ async fn no_proxy_is_taken_from_the_environment() {
         let mut again = tokio::process::Command::new(std::env::current_exe().unwrap());
         again.args(["--exact", "agents::no_proxy_is_taken_from_the_environment"]);
         again.env("POINTSMAN_TEST_TARGET", server.url("/"));
-        for name in ["http_proxy", "HTTP_PROXY", "https_proxy", "all_proxy", "ALL_PROXY"] {
+        for name in [
+            "http_proxy",
+            "HTTP_PROXY",
+            "https_proxy",
+            "all_proxy",
+            "ALL_PROXY",
+        ] {
             again.env(name, "http://127.0.0.1:1");
         }
         crate::common::assert_one_test_passed(&again.kill_on_drop(true).output().await.unwrap());

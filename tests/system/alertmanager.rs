@@ -37,7 +37,9 @@ fn program() -> PathBuf {
 /// Starts only the daemon.
 fn start(name: &str) -> Deployment {
     program();
-    let mut site = Deployment::new(name, &[]).with_http().with_port("alertmanager");
+    let mut site = Deployment::new(name, &[])
+        .with_http()
+        .with_port("alertmanager");
     site.configure(CONFIG);
     site.write("token", "hunter2\n");
     site.start();
@@ -45,7 +47,13 @@ fn start(name: &str) -> Deployment {
 }
 
 fn ask(site: &Deployment, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
-    http::request(&site.address("alertmanager").to_string(), method, path, "", body)
+    http::request(
+        &site.address("alertmanager").to_string(),
+        method,
+        path,
+        "",
+        body,
+    )
 }
 
 /// Starts Alertmanager with this token, and additional settings for the webhook.
@@ -69,11 +77,24 @@ fn start_with(site: &Deployment, configuration: &str) -> Program {
     let directory = site.daemon.directory();
     let mut command = Command::new(program());
     command
-        .arg(format!("--config.file={}", directory.join("alertmanager.yml").display()))
-        .arg(format!("--storage.path={}", directory.join("alertmanager").display()))
-        .arg(format!("--web.listen-address={}", site.address("alertmanager")))
+        .arg(format!(
+            "--config.file={}",
+            directory.join("alertmanager.yml").display()
+        ))
+        .arg(format!(
+            "--storage.path={}",
+            directory.join("alertmanager").display()
+        ))
+        .arg(format!(
+            "--web.listen-address={}",
+            site.address("alertmanager")
+        ))
         .arg("--cluster.listen-address=");
-    let alertmanager = Program::start(&mut command, "alertmanager", &directory.join("alertmanager.log"));
+    let alertmanager = Program::start(
+        &mut command,
+        "alertmanager",
+        &directory.join("alertmanager.log"),
+    );
     until("Alertmanager to be ready", PATIENCE, || {
         ask(site, "GET", "/-/ready", "").is_some_and(|(status, _)| status == 200)
     });
@@ -88,7 +109,11 @@ fn post(site: &Deployment, path: &str, body: &Value) {
 
 /// Sends an alert to Alertmanager, as Prometheus does.
 fn alert(site: &Deployment, name: &str, region: &str, fires: bool) {
-    let ends = if fires { "2099-01-01T00:00:00Z" } else { "2026-01-02T00:00:00Z" };
+    let ends = if fires {
+        "2099-01-01T00:00:00Z"
+    } else {
+        "2026-01-02T00:00:00Z"
+    };
     let alert = json!([{
         "labels": {"alertname": name, "region": region},
         "annotations": {"summary": format!("{name} in {region}")},
@@ -98,17 +123,24 @@ fn alert(site: &Deployment, name: &str, region: &str, fires: bool) {
 }
 
 fn why(site: &Deployment) -> String {
-    site.daemon.region("west")["why"].as_str().unwrap().to_owned()
+    site.daemon.region("west")["why"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 #[track_caller]
 fn until_west(site: &Deployment, health: &str, description: &str) {
     let came = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        until(&format!("west to be {health}: {description}"), PATIENCE, || {
-            std::thread::sleep(Duration::from_millis(50));
-            let west = site.daemon.region("west");
-            west["health"] == health && west["why"].as_str().unwrap().contains(description)
-        });
+        until(
+            &format!("west to be {health}: {description}"),
+            PATIENCE,
+            || {
+                std::thread::sleep(Duration::from_millis(50));
+                let west = site.daemon.region("west");
+                west["health"] == health && west["why"].as_str().unwrap().contains(description)
+            },
+        );
     }));
     assert!(came.is_ok(), "{}", site.daemon.region("west"));
 }
@@ -118,9 +150,14 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
     let site = start("alertmanager");
     until_west(&site, "unknown", "has sent nothing yet");
     let alertmanager = start_alertmanager(&site, "hunter2", "");
-    // No watched alert fires, but without the watchdog alert it is not known whether alerts are being delivered.
+    // No watched alert fires, but without the watchdog alert it is not known whether alerts are
+    // being delivered.
     alert(&site, "Watchdog", "none", true);
-    until_west(&site, "unknown", "Alertmanager `prod` has reported no such alert");
+    until_west(
+        &site,
+        "unknown",
+        "Alertmanager `prod` has reported no such alert",
+    );
     until_west(&site, "healthy", "");
     alert(&site, "Down", "east", true);
     alert(&site, "Down", "west", true);
@@ -130,10 +167,15 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
     until_west(&site, "unreachable", "`Lost` fires");
     alert(&site, "Lost", "west", false);
     until_west(&site, "healthy", "");
-    let notified = site.daemon.metric("pointsman_alertmanager_notifications_total{alertmanager=\"prod\"}");
+    let notified = site
+        .daemon
+        .metric("pointsman_alertmanager_notifications_total{alertmanager=\"prod\"}");
     assert!(notified > Some(4.0), "{notified:?}");
     let probed = site.daemon.cli(&["probe", "west"]);
-    assert!(probed.succeeded() && probed.out.contains("POST /v1/alertmanager/prod"), "{probed}");
+    assert!(
+        probed.succeeded() && probed.out.contains("POST /v1/alertmanager/prod"),
+        "{probed}"
+    );
 
     // An alert that is silenced in Alertmanager no longer affects the region's health.
     alert(&site, "Down", "west", true);
@@ -144,7 +186,11 @@ fn alerts_of_a_real_alertmanager_fail_and_pass() {
     });
     post(&site, "/api/v2/silences", &silence);
     until_west(&site, "unknown", "neither repeated nor resolved");
-    assert_eq!(site.daemon.region("west")["last_known"], "unreachable", "unknown changes nothing");
+    assert_eq!(
+        site.daemon.region("west")["last_known"],
+        "unreachable",
+        "unknown changes nothing"
+    );
 
     drop(alertmanager);
     until_west(&site, "unknown", "has sent nothing for");
@@ -178,7 +224,10 @@ fn truncated_alerts_or_refused_webhooks_make_health_unknown() {
 #[test]
 fn the_shipped_rules_hide_only_the_consequences_of_an_outage() {
     let site = Deployment::new("inhibition", &[]).with_port("alertmanager");
-    let _alertmanager = start_with(&site, include_str!("../../config/prometheus/alertmanager.yml"));
+    let _alertmanager = start_with(
+        &site,
+        include_str!("../../config/prometheus/alertmanager.yml"),
+    );
     let alerts = [
         ("RegionNotHealthy", "region", "west", true),
         ("ServiceNotHealthy", "region", "west", false),
@@ -193,7 +242,10 @@ fn the_shipped_rules_hide_only_the_consequences_of_an_outage() {
     let mut expected = Vec::new();
     for (name, label, value, pages) in alerts {
         let name = format!("Pointsman{name}");
-        assert!(include_str!("../../config/prometheus/alerts.yml").contains(&format!("alert: {name}\n")));
+        assert!(
+            include_str!("../../config/prometheus/alerts.yml")
+                .contains(&format!("alert: {name}\n"))
+        );
         let labels = json!({"alertname": name, "severity": "critical", label: value});
         post(&site, "/api/v2/alerts", &json!([{"labels": labels}]));
         expected.extend(pages.then_some(labels));

@@ -9,11 +9,15 @@ use crate::common::find;
 
 /// `www` answers with the addresses of two regions, and the other services with that of `us`.
 fn config(count: &str, regions: [&str; 2], services: &[&str]) -> String {
-    let regions = regions
-        .map(|name| format!("  {name}: {{layers: {{reach: [{{tcp: {{address: '127.0.0.1:9'}}}}]}}}}\n"));
+    let regions = regions.map(|name| {
+        format!("  {name}: {{layers: {{reach: [{{tcp: {{address: '127.0.0.1:9'}}}}]}}}}\n")
+    });
     let services = services.iter().map(|name| {
         let keys = match *name {
-            "www" => "policy: {all: [eu, us]}, answers: {eu: {alias: ns1.gtm.example.com}, us: 192.0.2.2}",
+            "www" => {
+                "policy: {all: [eu, us]}, answers: {eu: {alias: ns1.gtm.example.com}, us: \
+                 192.0.2.2}"
+            }
             _ => "policy: {all: [us]}, answers: {us: 192.0.2.2}",
         };
         format!("  {name}: {{names: [{name}.gtm.example.com], all_down: serve_all, {keys}}}\n")
@@ -21,7 +25,8 @@ fn config(count: &str, regions: [&str; 2], services: &[&str]) -> String {
     let regions = regions.concat();
     let services = services.collect::<String>();
     complete(&format!(
-        "dns: {{open_after: 1s, udp_threads: 2, resolvers: ['127.0.0.1:9'], {count}}}\nregions:\n{regions}services:\n{services}"
+        "dns: {{open_after: 1s, udp_threads: 2, resolvers: ['127.0.0.1:9'], {count}}}\nregions:\n\
+         {regions}services:\n{services}"
     ))
 }
 
@@ -33,7 +38,8 @@ fn reload(daemon: &Daemon, config: &str) {
 }
 
 fn counted(daemon: &Daemon, service: &str, region: &str) -> Option<u64> {
-    let name = format!("pointsman_service_answers_total{{service=\"{service}\",region=\"{region}\"}}");
+    let name =
+        format!("pointsman_service_answers_total{{service=\"{service}\",region=\"{region}\"}}");
     daemon.metric(&name).map(|count| count as u64)
 }
 
@@ -53,30 +59,53 @@ fn reloads_turn_the_counters_on_limit_the_series_and_turn_them_off() {
     assert_eq!(["www", "shop", "mail"].map(ask), [2, 1, 1]);
     let server = format!("@{}", daemon.dns().ip());
     let port = daemon.dns().port().to_string();
-    let over_tcp = Command::new(dig).args([&server, "-p", &port, "+tcp", "www.gtm.example.com"]).output();
+    let over_tcp = Command::new(dig)
+        .args([&server, "-p", &port, "+tcp", "www.gtm.example.com"])
+        .output();
     assert!(over_tcp.unwrap().status.success());
     for command in ["query", "explain"] {
         let output = daemon.cli(&[command, "www.gtm.example.com"]);
         assert!(output.out.contains("www"), "{output}");
     }
-    let pairs = [("www", "eu"), ("www", "us"), ("shop", "us"), ("(other)", "us")];
+    let pairs = [
+        ("www", "eu"),
+        ("www", "us"),
+        ("shop", "us"),
+        ("(other)", "us"),
+    ];
     let all = || pairs.map(|(service, region)| counted(&daemon, service, region));
     assert_eq!(all(), [Some(2), Some(2), None, Some(2)]);
-    assert_eq!(daemon.metric("pointsman_service_answers_overflow_services"), Some(2.0));
+    assert_eq!(
+        daemon.metric("pointsman_service_answers_overflow_services"),
+        Some(2.0)
+    );
     let shop = &daemon.get("/v1/answers?service=shop")["services"][0]["regions"][0];
     assert!(shop["total"] == 1 && shop["share"] == 1.0, "{shop}");
-    assert_eq!(daemon.request("GET", "/v1/answers?region=moon", "").unwrap().0, 404);
+    assert_eq!(
+        daemon
+            .request("GET", "/v1/answers?region=moon", "")
+            .unwrap()
+            .0,
+        404
+    );
 
     reload(&daemon, &with("count_answers: {services: [shop]}"));
     assert_eq!(["www", "shop"].map(ask), [2, 1]);
     assert_eq!(all(), [None, None, Some(1), Some(2)]);
 
-    for (count, error) in
-        [("[shpo]", "did you mean `shop`?"), ("[]", "the list of services to count is empty")]
-    {
-        daemon.write("pointsman.yaml", &with(&format!("count_answers: {{services: {count}}}")));
+    for (count, error) in [
+        ("[shpo]", "did you mean `shop`?"),
+        ("[]", "the list of services to count is empty"),
+    ] {
+        daemon.write(
+            "pointsman.yaml",
+            &with(&format!("count_answers: {{services: {count}}}")),
+        );
         let output = daemon.cli(&["check"]);
-        assert!(!output.succeeded() && output.to_string().contains(error), "{output}");
+        assert!(
+            !output.succeeded() && output.to_string().contains(error),
+            "{output}"
+        );
     }
 
     reload(&daemon, &with(""));
@@ -88,7 +117,11 @@ fn no_answer_is_lost_or_misplaced_by_reloads_under_load() {
     let mut daemon = Daemon::prepare("answer-counts-reloads");
     let configs = [
         config("count_answers: {}", ["eu", "us"], &["www", "shop", "idle"]),
-        config("count_answers: {}", ["us", "eu"], &["new", "idle", "shop", "www"]),
+        config(
+            "count_answers: {}",
+            ["us", "eu"],
+            &["new", "idle", "shop", "www"],
+        ),
     ];
     daemon.write("pointsman.yaml", &configs[0]);
     daemon.start();
@@ -107,15 +140,23 @@ fn no_answer_is_lost_or_misplaced_by_reloads_under_load() {
         let mut sent = 0;
         while !reloads.is_finished() {
             sent += 1;
-            received += crate::common::client::addresses(server, "shop.gtm.example.com").len() as u64;
+            received +=
+                crate::common::client::addresses(server, "shop.gtm.example.com").len() as u64;
         }
         (received, sent)
     });
     // A reply can arrive after the client has given up.
     let count = counted(&daemon, "shop", "us").unwrap();
-    assert!(received > 0 && (received..=sent).contains(&count), "{count} of {received} to {sent}");
+    assert!(
+        received > 0 && (received..=sent).contains(&count),
+        "{count} of {received} to {sent}"
+    );
     for (service, region) in [("www", "eu"), ("www", "us"), ("idle", "us")] {
-        assert_eq!(counted(&daemon, service, region), Some(0), "{service} {region}");
+        assert_eq!(
+            counted(&daemon, service, region),
+            Some(0),
+            "{service} {region}"
+        );
     }
     assert_eq!(counted(&daemon, "new", "us"), None);
 }

@@ -21,7 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const TOPIC: &str = "pointsman.calls";
 const ARTICLE: &str = include_str!("../integration/workflow/article.yaml");
 
-/// Two remote agents that share a topic, the servers that they use, and the deployment that calls them.
+/// Two remote agents that share a topic, the servers that they use, and the deployment that calls
+/// them.
 struct AgentBus {
     kafka: Kafka,
     /// Accepts connections and never answers, as a frozen broker does.
@@ -64,12 +65,13 @@ impl AgentBus {
         );
         self.site.daemon.write("bus.yaml", &format!("{bus}}}\n"));
         let [old, new] = self.database.each_ref().map(|server| server.port);
-        let [points, app] = [("points", "points"), ("app", "apples")].map(|(name, value)| {
-            match self.database[0].password(name, value) {
-                pointsman_base::SecretRef::File(path) => path.display().to_string(),
-                other => panic!("not a file: {other}"),
-            }
-        });
+        let [points, app] =
+            [("points", "points"), ("app", "apples")].map(|(name, value)| {
+                match self.database[0].password(name, value) {
+                    pointsman_base::SecretRef::File(path) => path.display().to_string(),
+                    other => panic!("not a file: {other}"),
+                }
+            });
         self.site.configure(&format!(
             "\
 dns: {{open_after: 1s}}
@@ -117,20 +119,28 @@ stages:
 "
             ),
         );
-        let thaw = format!("stages: {{thaw: {{agent: exec, spec: {{command: [{place}/thaw]}}}}}}\n");
+        let thaw =
+            format!("stages: {{thaw: {{agent: exec, spec: {{command: [{place}/thaw]}}}}}}\n");
         self.site.daemon.write("thaw.yaml", &thaw);
         script(
             &self.site.daemon.directory().join("freeze"),
             &format!("echo began >> {place}/done; sleep 1; echo ended >> {place}/done"),
         );
-        script(&self.site.daemon.directory().join("is-frozen"), &format!("grep -q ended {place}/done"));
+        script(
+            &self.site.daemon.directory().join("is-frozen"),
+            &format!("grep -q ended {place}/done"),
+        );
     }
 
     fn start_agent(&mut self, n: usize) {
         let directory = self.site.daemon.directory();
         let mut command = binary();
-        command.args(["agent", "run", "--log", "json", "--bus"]).arg(directory.join("bus.yaml"));
-        command.arg("--state").arg(directory.join(format!("agent{n}")));
+        command
+            .args(["agent", "run", "--log", "json", "--bus"])
+            .arg(directory.join("bus.yaml"));
+        command
+            .arg("--state")
+            .arg(directory.join(format!("agent{n}")));
         let log = directory.join(format!("agent{n}.log"));
         self.agents[n] = Some(Program::start(&mut command, "agent", &log));
     }
@@ -150,16 +160,23 @@ stages:
 
     #[track_caller]
     fn begin(&self, workflow: &str) {
-        self.site.daemon.order(&["workflow", "run", workflow, "--from", "region-b"]);
+        self.site
+            .daemon
+            .order(&["workflow", "run", workflow, "--from", "region-b"]);
     }
 
     /// Every message of the topic, by partition.
     async fn messages(&self) -> Vec<Vec<RecordAndOffset>> {
-        let client = ClientBuilder::new(vec![self.kafka.address(0)]).build().await.unwrap();
+        let client = ClientBuilder::new(vec![self.kafka.address(0)])
+            .build()
+            .await
+            .unwrap();
         let mut all = Vec::new();
         for number in 0..2 {
-            let partition =
-                client.partition_client(TOPIC, number, UnknownTopicHandling::Error).await.unwrap();
+            let partition = client
+                .partition_client(TOPIC, number, UnknownTopicHandling::Error)
+                .await
+                .unwrap();
             all.push(partition.fetch_records(0, 1..1 << 20, 100).await.unwrap().0);
         }
         all
@@ -167,11 +184,19 @@ stages:
 
     /// Writes to every partition.
     async fn send(&self, records: &[Record]) {
-        let client = ClientBuilder::new(vec![self.kafka.address(0)]).build().await.unwrap();
+        let client = ClientBuilder::new(vec![self.kafka.address(0)])
+            .build()
+            .await
+            .unwrap();
         for number in 0..2 {
-            let partition =
-                client.partition_client(TOPIC, number, UnknownTopicHandling::Error).await.unwrap();
-            partition.produce(records.to_vec(), Compression::NoCompression).await.unwrap();
+            let partition = client
+                .partition_client(TOPIC, number, UnknownTopicHandling::Error)
+                .await
+                .unwrap();
+            partition
+                .produce(records.to_vec(), Compression::NoCompression)
+                .await
+                .unwrap();
         }
     }
 }
@@ -188,17 +213,34 @@ async fn stages_go_over_kafka_and_happen_once() {
     let record = format!(r#"{{"id":{id},"granted":"2020-01-01T00:00:00Z"}}"#);
     assert!(
         bus.etcd
-            .ctl(0, &["put", &format!("/pointsman-agents/leases/{id}"), &record, "--lease", &old_lease])
+            .ctl(
+                0,
+                &[
+                    "put",
+                    &format!("/pointsman-agents/leases/{id}"),
+                    &record,
+                    "--lease",
+                    &old_lease
+                ]
+            )
             .0
     );
 
     // Each agent reports its missing prerequisites.
     until("the agents to miss a program", PATIENCE, || {
-        bus.site.daemon.cli(&["workflow", "ready"]).out.matches("thaw` is not an executable program").count()
+        bus.site
+            .daemon
+            .cli(&["workflow", "ready"])
+            .out
+            .matches("thaw` is not an executable program")
+            .count()
             == 2
     });
     let place = bus.site.daemon.directory();
-    script(&place.join("thaw"), &format!("echo thawed >> {}/done", place.display()));
+    script(
+        &place.join("thaw"),
+        &format!("echo thawed >> {}/done", place.display()),
+    );
 
     // The article's workflow does not mention remote agents.
     bus.begin("article");
@@ -206,19 +248,57 @@ async fn stages_go_over_kafka_and_happen_once() {
     assert_eq!(bus.database[1].times_promoted(), 1);
     let headline = bus.site.daemon.executions().remove(0).headline;
     assert!(headline.contains("petstore-db"), "{headline}");
-    assert_eq!(bus.site.target("region-a").times_asked_for_room(), 1, "{}", bus.logs());
-    assert_eq!(bus.times_logged("\"agent.call\"").iter().sum::<usize>(), 3, "{}", bus.logs());
+    assert_eq!(
+        bus.site.target("region-a").times_asked_for_room(),
+        1,
+        "{}",
+        bus.logs()
+    );
+    assert_eq!(
+        bus.times_logged("\"agent.call\"").iter().sum::<usize>(),
+        3,
+        "{}",
+        bus.logs()
+    );
 
-    let leases = bus.etcd.ctl(0, &["get", "--prefix", "--keys-only", "/pointsman-agents/leases/"]).1;
-    assert_eq!(leases.split_whitespace().count(), 1, "all calls share one lease: {leases}");
+    let leases = bus
+        .etcd
+        .ctl(
+            0,
+            &[
+                "get",
+                "--prefix",
+                "--keys-only",
+                "/pointsman-agents/leases/",
+            ],
+        )
+        .1;
+    assert_eq!(
+        leases.split_whitespace().count(),
+        1,
+        "all calls share one lease: {leases}"
+    );
     assert!(!bus.etcd.ctl(0, &["lease", "list"]).1.contains(&old_lease));
 
     // Every message is delivered again on both partitions, together with malformed messages.
-    let mut again: Vec<Record> =
-        bus.messages().await.into_iter().flatten().map(|found| found.record).collect();
+    let mut again: Vec<Record> = bus
+        .messages()
+        .await
+        .into_iter()
+        .flatten()
+        .map(|found| found.record)
+        .collect();
     assert_eq!(again.len(), 3);
-    let strange = Record { value: Some(b"\0\xff".to_vec()), ..again[0].clone() };
-    let bare = Record { key: None, value: None, headers: [].into(), timestamp: again[0].timestamp };
+    let strange = Record {
+        value: Some(b"\0\xff".to_vec()),
+        ..again[0].clone()
+    };
+    let bare = Record {
+        key: None,
+        value: None,
+        headers: [].into(),
+        timestamp: again[0].timestamp,
+    };
     again.extend([strange, bare]);
     bus.send(&again).await;
     bus.kafka.produce(TOPIC, "hello", "zstd");
@@ -227,11 +307,24 @@ async fn stages_go_over_kafka_and_happen_once() {
     bus.begin("freeze");
     let done = bus.site.daemon.directory().join("done");
     until("the program to run", PATIENCE, || done.exists());
-    let one = bus.times_logged("/freeze is carried out").iter().position(|times| *times == 1).unwrap();
+    let one = bus
+        .times_logged("/freeze is carried out")
+        .iter()
+        .position(|times| *times == 1)
+        .unwrap();
     bus.agents[one] = None;
     bus.site.daemon.until_execution(State::Succeeded);
-    assert_eq!(bus.site.daemon.read("done"), "began\nended\n", "once means once");
-    assert_eq!(bus.site.target("region-a").times_asked_for_room(), 1, "{}", bus.logs());
+    assert_eq!(
+        bus.site.daemon.read("done"),
+        "began\nended\n",
+        "once means once"
+    );
+    assert_eq!(
+        bus.site.target("region-a").times_asked_for_room(),
+        1,
+        "{}",
+        bus.logs()
+    );
     let skipped = bus.times_logged("\"agent.skipped\"")[1 - one];
     assert_eq!(skipped, 5, "{}", bus.logs());
 
@@ -240,10 +333,16 @@ async fn stages_go_over_kafka_and_happen_once() {
     bus.begin("freeze");
     until("the program to run", PATIENCE, || done.exists());
     bus.etcd.kill(0);
-    until("the program to end", PATIENCE, || bus.site.daemon.read("done").contains("ended"));
+    until("the program to end", PATIENCE, || {
+        bus.site.daemon.read("done").contains("ended")
+    });
     bus.etcd.start_member(0);
     bus.site.daemon.until_execution(State::Succeeded);
-    assert_eq!(bus.site.daemon.read("done"), "began\nended\n", "once means once");
+    assert_eq!(
+        bus.site.daemon.read("done"),
+        "began\nended\n",
+        "once means once"
+    );
 
     // The broker is down when the call is made.
     bus.start_agent(one);
@@ -253,7 +352,10 @@ async fn stages_go_over_kafka_and_happen_once() {
     until("the call to be made", PATIENCE, || calls() == 1);
     bus.kafka.start_node(0);
     bus.site.daemon.until_execution(State::Succeeded);
-    assert_eq!((bus.site.daemon.read("done").as_str(), calls()), ("began\nended\nthawed\n", 1));
+    assert_eq!(
+        (bus.site.daemon.read("done").as_str(), calls()),
+        ("began\nended\nthawed\n", 1)
+    );
 
     // The agents pass the conformance test that third-party agents must pass.
     let file = bus.site.daemon.directory().join("bus.yaml");
@@ -261,12 +363,26 @@ async fn stages_go_over_kafka_and_happen_once() {
     let config = bus.site.daemon.config();
     let kill = format!("kill -9 {}", bus.agents[0].as_ref().unwrap().pid());
     let test = std::thread::spawn(move || {
-        pointsman(&config, &["agent", "test", "--bus", file.to_str().unwrap(), "--restart", &kill])
+        pointsman(
+            &config,
+            &[
+                "agent",
+                "test",
+                "--bus",
+                file.to_str().unwrap(),
+                "--restart",
+                &kill,
+            ],
+        )
     });
     bus.agents[0].as_mut().unwrap().wait();
     bus.start_agent(0);
     let output = test.join().unwrap();
-    assert!(output.succeeded() && output.out.lines().count() == 11, "{output}\n{}", bus.logs());
+    assert!(
+        output.succeeded() && output.out.lines().count() == 11,
+        "{output}\n{}",
+        bus.logs()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -282,7 +398,8 @@ async fn the_example_agent_performs_a_repeated_call_once() {
     let broker = kafka.address(0);
     let endpoint = etcd.url(0);
     let bus = format!(
-        "{{kafka: {{brokers: [\"{broker}\"], topic: {TOPIC}}}, etcd: {{endpoints: [\"{endpoint}\"]}}"
+        "{{kafka: {{brokers: [\"{broker}\"], topic: {TOPIC}}}, etcd: {{endpoints: \
+         [\"{endpoint}\"]}}"
     );
     let mut site = Deployment::new("bus-example", &["region-a", "region-b"]);
     site.configure(&format!(
@@ -294,7 +411,10 @@ workflows: [{{file: freeze.yaml}}]
 "
     ));
     site.write("bus.yaml", &format!("{bus}}}\n"));
-    site.write("freeze.yaml", "stages: {freeze: {agent: exec, spec: {command: [<directory>/freeze]}}}\n");
+    site.write(
+        "freeze.yaml",
+        "stages: {freeze: {agent: exec, spec: {command: [<directory>/freeze]}}}\n",
+    );
     let directory = site.daemon.directory().to_owned();
     let place = directory.display();
     site.write("hold", "");
@@ -307,27 +427,59 @@ workflows: [{{file: freeze.yaml}}]
     command.arg(&broker).arg(TOPIC).arg(&endpoint).env_clear();
     let _agent = Program::start(&mut command, "agent", &directory.join("agent.log"));
     until("the agent to register", PATIENCE, || {
-        etcd.ctl(0, &["get", "--prefix", "/pointsman-agents/agents/"]).1.contains(TOPIC)
+        etcd.ctl(0, &["get", "--prefix", "/pointsman-agents/agents/"])
+            .1
+            .contains(TOPIC)
     });
     site.start();
-    site.daemon.order(&["workflow", "run", "freeze", "--from", "region-b"]);
-    until("the program to run", PATIENCE, || directory.join("done").exists());
+    site.daemon
+        .order(&["workflow", "run", "freeze", "--from", "region-b"]);
+    until("the program to run", PATIENCE, || {
+        directory.join("done").exists()
+    });
 
     // The record is repeated while the program runs, and again after the program has ended.
     let client = ClientBuilder::new(vec![broker]).build().await.unwrap();
-    let partition = client.partition_client(TOPIC, 0, UnknownTopicHandling::Error).await.unwrap();
-    let record = partition.fetch_records(0, 1..1 << 20, 100).await.unwrap().0.remove(0).record;
-    let ignored = || site.daemon.read("agent.log").matches("/freeze is ignored").count();
-    partition.produce(vec![record.clone()], Compression::NoCompression).await.unwrap();
-    until("the first repeat to be ignored", PATIENCE, || ignored() >= 1);
+    let partition = client
+        .partition_client(TOPIC, 0, UnknownTopicHandling::Error)
+        .await
+        .unwrap();
+    let record = partition
+        .fetch_records(0, 1..1 << 20, 100)
+        .await
+        .unwrap()
+        .0
+        .remove(0)
+        .record;
+    let ignored = || {
+        site.daemon
+            .read("agent.log")
+            .matches("/freeze is ignored")
+            .count()
+    };
+    partition
+        .produce(vec![record.clone()], Compression::NoCompression)
+        .await
+        .unwrap();
+    until("the first repeat to be ignored", PATIENCE, || {
+        ignored() >= 1
+    });
     std::fs::remove_file(directory.join("hold")).unwrap();
     site.daemon.until_execution(State::Succeeded);
-    partition.produce(vec![record], Compression::NoCompression).await.unwrap();
-    until("the second repeat to be ignored", PATIENCE, || ignored() >= 2);
+    partition
+        .produce(vec![record], Compression::NoCompression)
+        .await
+        .unwrap();
+    until("the second repeat to be ignored", PATIENCE, || {
+        ignored() >= 2
+    });
     assert_eq!(site.daemon.read("done"), "ran\n");
 
     let file = directory.join("bus.yaml");
-    let output = pointsman(&site.daemon.config(), &["agent", "test", "--bus", file.to_str().unwrap()]);
+    let output = pointsman(
+        &site.daemon.config(),
+        &["agent", "test", "--bus", file.to_str().unwrap()],
+    );
     assert!(output.succeeded(), "{output}");
 }
 

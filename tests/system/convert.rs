@@ -1,5 +1,5 @@
-//! `pointsman convert gdnsd` with the shipped binary: a real gdnsd and a daemon with the converted configuration watch
-//! the same servers and must give the same answers.
+//! `pointsman convert gdnsd` with the shipped binary: a real gdnsd and a daemon with the converted
+//! configuration watch the same servers and must give the same answers.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::collections::BTreeSet;
@@ -22,9 +22,13 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const DRAWS: usize = 24;
 /// The option code of the client subnet.
 const SUBNET: u16 = 8;
-/// Networks that resolvers ask for, as the option has them: 10.1.0.0/16, 10.9.0.0/16, 2001:db8::/32.
-const NETWORKS: [&[u8]; 3] =
-    [&[0, 1, 16, 0, 10, 1], &[0, 1, 16, 0, 10, 9], &[0, 2, 32, 0, 0x20, 0x01, 0x0d, 0xb8]];
+/// Networks that resolvers ask for, as the option has them: 10.1.0.0/16, 10.9.0.0/16,
+/// 2001:db8::/32.
+const NETWORKS: [&[u8]; 3] = [
+    &[0, 1, 16, 0, 10, 1],
+    &[0, 1, 16, 0, 10, 9],
+    &[0, 2, 32, 0, 0x20, 0x01, 0x0d, 0xb8],
+];
 
 /// `PORT`: of the servers that are watched.
 const CONFIG: &str = r#"
@@ -76,7 +80,8 @@ plugins => {
   }
 }
 "#;
-const PACE: &str = "interval => 2, timeout => 1, up_thresh => 1, ok_thresh => 1, down_thresh => 1\n";
+const PACE: &str =
+    "interval => 2, timeout => 1, up_thresh => 1, ok_thresh => 1, down_thresh => 1\n";
 const ZONE: &str = "\
 @ SOA ns1 h 1 3600 600 86400 60
 @ NS ns1
@@ -137,7 +142,11 @@ impl Web {
         let listener = TcpListener::bind((address, port)).unwrap();
         let works = Arc::new(AtomicBool::new(true));
         let ended = Arc::new(AtomicBool::new(false));
-        let web = Self { address: listener.local_addr().unwrap(), works, ended };
+        let web = Self {
+            address: listener.local_addr().unwrap(),
+            works,
+            ended,
+        };
         let works = Arc::clone(&web.works);
         let ended = Arc::clone(&web.ended);
         std::thread::spawn(move || {
@@ -145,12 +154,18 @@ impl Web {
                 if ended.load(Ordering::Relaxed) {
                     return;
                 }
-                let status = if works.load(Ordering::Relaxed) { "200 OK" } else { "503 Service Unavailable" };
+                let status = if works.load(Ordering::Relaxed) {
+                    "200 OK"
+                } else {
+                    "503 Service Unavailable"
+                };
                 // A check that only connects sends nothing, and closes.
                 let _ = stream.set_read_timeout(Some(Duration::from_millis(500)));
                 if stream.read(&mut [0; 4096]).is_ok_and(|octets| octets > 0) {
-                    let _ =
-                        write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
+                    let _ = write!(
+                        stream,
+                        "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
+                    );
                 }
             }
         });
@@ -175,17 +190,40 @@ fn write(home: &Path, files: &[(&str, &str)]) {
 }
 
 fn convert(home: &Path, to: &Path) -> CommandOutput {
-    binary().args(["convert", "gdnsd"]).arg(home).arg("--to").arg(to).output().unwrap().into()
+    binary()
+        .args(["convert", "gdnsd"])
+        .arg(home)
+        .arg("--to")
+        .arg(to)
+        .output()
+        .unwrap()
+        .into()
 }
 
 /// The records that a server answers, sorted, without their TTLs.
-fn answer(server: SocketAddr, name: &str, rtype: RecordType, network: Option<&[u8]>) -> Option<String> {
+fn answer(
+    server: SocketAddr,
+    name: &str,
+    rtype: RecordType,
+    network: Option<&[u8]>,
+) -> Option<String> {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
-    let options = network.map(|network| (SUBNET, network.to_vec())).into_iter().collect();
-    let edns = AskEdns { payload: 1232, options, ..AskEdns::default() };
+    socket
+        .set_read_timeout(Some(Duration::from_secs(2)))
+        .unwrap();
+    let options = network
+        .map(|network| (SUBNET, network.to_vec()))
+        .into_iter()
+        .collect();
+    let edns = AskEdns {
+        payload: 1232,
+        options,
+        ..AskEdns::default()
+    };
     let name = Name::parse(&format!("{name}.example.com")).unwrap();
-    socket.send_to(&ask_by_edns(7, &name, rtype, Some(&edns)), server).ok()?;
+    socket
+        .send_to(&ask_by_edns(7, &name, rtype, Some(&edns)), server)
+        .ok()?;
     let mut octets = [0; 1232];
     let length = socket.recv(&mut octets).ok()?;
     let message = Message::read(&octets[..length]).ok()?;
@@ -203,11 +241,17 @@ fn answer(server: SocketAddr, name: &str, rtype: RecordType, network: Option<&[u
 fn answers(server: SocketAddr) -> Vec<(String, BTreeSet<Option<String>>)> {
     let mut all = Vec::new();
     for name in NAMES {
-        let draws = if ["lot", "groups", "names"].contains(&name) { DRAWS } else { 1 };
+        let draws = if ["lot", "groups", "names"].contains(&name) {
+            DRAWS
+        } else {
+            1
+        };
         let networks: &[_] = if name == "near" { &NETWORKS } else { &[] };
         for rtype in [RecordType::A, RecordType::AAAA, RecordType::MX] {
             for network in std::iter::once(None).chain(networks.iter().copied().map(Some).clone()) {
-                let seen = (0..draws).map(|_| answer(server, name, rtype, network)).collect();
+                let seen = (0..draws)
+                    .map(|_| answer(server, name, rtype, network))
+                    .collect();
                 all.push((format!("{name} {rtype} {network:?}"), seen));
             }
         }
@@ -229,7 +273,9 @@ impl Pair {
         let home = scratch.path();
         let theirs: SocketAddr = ([127, 0, 0, 1], ports::free_for_both()).into();
         for (name, text) in files {
-            let text = text.replace("HOME", home.to_str().unwrap()).replace("DNS", &theirs.to_string());
+            let text = text
+                .replace("HOME", home.to_str().unwrap())
+                .replace("DNS", &theirs.to_string());
             write(home, &[(name, &text)]);
         }
         let mut daemon = Daemon::prepare("converted");
@@ -240,13 +286,26 @@ impl Pair {
             std::fs::rename(entry.path(), daemon.directory().join(entry.file_name())).unwrap();
         }
         let text = std::fs::read_to_string(daemon.config()).unwrap();
-        daemon.write("pointsman.yaml", &text.replace(&theirs.to_string(), "127.0.0.1:0"));
+        daemon.write(
+            "pointsman.yaml",
+            &text.replace(&theirs.to_string(), "127.0.0.1:0"),
+        );
 
         let mut command = Command::new(gdnsd);
-        let gdnsd = Program::start(command.arg("-c").arg(home).arg("start"), "gdnsd", &home.join("log"));
-        until("gdnsd to answer", PATIENCE, || answer(theirs, "ns1", RecordType::A, None).is_some());
+        let gdnsd = Program::start(
+            command.arg("-c").arg(home).arg("start"),
+            "gdnsd",
+            &home.join("log"),
+        );
+        until("gdnsd to answer", PATIENCE, || {
+            answer(theirs, "ns1", RecordType::A, None).is_some()
+        });
         daemon.start();
-        Self { _gdnsd: gdnsd, theirs, daemon }
+        Self {
+            _gdnsd: gdnsd,
+            theirs,
+            daemon,
+        }
     }
 }
 
@@ -274,37 +333,51 @@ fn a_converted_configuration_answers_like_gdnsd() {
         ([false, true, false], "127.0.0.22"),
         ([true, true, true], "127.0.0.21"),
     ] {
-        webs.iter().zip(works).for_each(|(web, works)| web.works.store(works, Ordering::Relaxed));
+        webs.iter()
+            .zip(works)
+            .for_each(|(web, works)| web.works.store(works, Ordering::Relaxed));
         // Wait until both have probed every server again.
         std::thread::sleep(Duration::from_secs(3));
         let start = now();
         loop {
             let theirs = answers(pair.theirs);
             let ours = answers(pair.daemon.dns());
-            let differ: Vec<_> = theirs.iter().zip(&ours).filter(|(theirs, ours)| theirs != ours).collect();
+            let differ: Vec<_> = theirs
+                .iter()
+                .zip(&ours)
+                .filter(|(theirs, ours)| theirs != ours)
+                .collect();
             let expected = Some(format!("NOERROR A {primary}"));
             if differ.is_empty() && answer(pair.theirs, "pair", RecordType::A, None) == expected {
                 break;
             }
-            assert!(now() - start < PATIENCE, "{works:?}: gdnsd, Pointsman: {differ:#?}");
+            assert!(
+                now() - start < PATIENCE,
+                "{works:?}: gdnsd, Pointsman: {differ:#?}"
+            );
             std::thread::sleep(Duration::from_millis(200));
         }
     }
     pair.daemon.stop();
 }
 
-/// Of five addresses. Some subsets have exactly half of the total, which is the default `up_thresh`.
+/// Of five addresses. Some subsets have exactly half of the total, which is the default
+/// `up_thresh`.
 const WEIGHTS: [usize; 5] = [2, 3, 3, 4, 4];
 /// The second datacenter, which is always up.
 const STANDBY: &str = "127.0.0.50";
 
-/// There are two rows of five servers. Bit N of a combination selects the row of its address N, so that the failure
-/// of one row produces all 32 combinations at once.
+/// There are two rows of five servers. Bit N of a combination selects the row of its address N, so
+/// that the failure of one row produces all 32 combinations at once.
 fn member(combination: usize, position: usize) -> String {
-    format!("127.0.0.{}", 30 + 10 * (combination >> position & 1) + position)
+    format!(
+        "127.0.0.{}",
+        30 + 10 * (combination >> position & 1) + position
+    )
 }
 
-/// The configuration and the zone with the names `PLUGIN-COMBINATION` and `nested-PLUGIN-COMBINATION`.
+/// The configuration and the zone with the names `PLUGIN-COMBINATION` and
+/// `nested-PLUGIN-COMBINATION`.
 fn all_combinations(port: u16) -> (String, String) {
     let mut zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\n".to_owned();
     let mut plugins = String::new();
@@ -313,15 +386,27 @@ fn all_combinations(port: u16) -> (String, String) {
         plugins += &format!("{plugin} => {{ service_types => web\n");
         for combination in 0..32 {
             let name = format!("{plugin}-{combination}");
-            let members = WEIGHTS.iter().enumerate().map(|(position, weight)| match plugin {
-                "multifo" => format!("{position} => {}", member(combination, position)),
-                _ => format!("{position} => [ {}, {weight} ]", member(combination, position)),
-            });
-            plugins += &format!("{name} => {{ {} }}\n", members.collect::<Vec<_>>().join(", "));
-            nested += &format!(
-                "nested-{name} => {{ datacenters => [ a, b ], dcmap => {{ a => %{plugin}!{name}, b => {STANDBY} }} }}\n"
+            let members = WEIGHTS
+                .iter()
+                .enumerate()
+                .map(|(position, weight)| match plugin {
+                    "multifo" => format!("{position} => {}", member(combination, position)),
+                    _ => format!(
+                        "{position} => [ {}, {weight} ]",
+                        member(combination, position)
+                    ),
+                });
+            plugins += &format!(
+                "{name} => {{ {} }}\n",
+                members.collect::<Vec<_>>().join(", ")
             );
-            zone += &format!("{name} 60 DYNA {plugin}!{name}\nnested-{name} 60 DYNA metafo!nested-{name}\n");
+            nested += &format!(
+                "nested-{name} => {{ datacenters => [ a, b ], dcmap => {{ a => %{plugin}!{name}, b \
+                 => {STANDBY} }} }}\n"
+            );
+            zone += &format!(
+                "{name} 60 DYNA {plugin}!{name}\nnested-{name} 60 DYNA metafo!nested-{name}\n"
+            );
         }
         plugins += "}\n";
     }
@@ -333,20 +418,30 @@ fn all_combinations(port: u16) -> (String, String) {
     (config, zone)
 }
 
-/// The answers that gdnsd's manual promises. Without them, two servers could agree because neither has probed yet.
-fn expected_answers(kind: &str, combination: usize, healthy_row: usize) -> BTreeSet<Option<String>> {
+/// The answers that gdnsd's manual promises. Without them, two servers could agree because neither
+/// has probed yet.
+fn expected_answers(
+    kind: &str,
+    combination: usize,
+    healthy_row: usize,
+) -> BTreeSet<Option<String>> {
     let is_weighted = kind.ends_with("weighted");
     let weight = |position: usize| if is_weighted { WEIGHTS[position] } else { 1 };
     let is_healthy = |position: &usize| combination >> position & 1 == healthy_row;
-    let is_up = 2 * (0..5).filter(is_healthy).map(weight).sum::<usize>() >= (0..5).map(weight).sum();
+    let is_up =
+        2 * (0..5).filter(is_healthy).map(weight).sum::<usize>() >= (0..5).map(weight).sum();
     let answered = (0..5).filter(|position| !is_up || is_healthy(position));
-    let mut addresses: Vec<_> = answered.map(|position| member(combination, position)).collect();
+    let mut addresses: Vec<_> = answered
+        .map(|position| member(combination, position))
+        .collect();
     addresses.sort();
     if !is_up && kind.starts_with("nested") {
         addresses = vec![STANDBY.to_owned()];
     }
     let answers = addresses.chunks(if is_weighted { 1 } else { 5 });
-    answers.map(|addresses| Some(format!("NOERROR A {}", addresses.join(", A ")))).collect()
+    answers
+        .map(|addresses| Some(format!("NOERROR A {}", addresses.join(", A "))))
+        .collect()
 }
 
 #[test]
@@ -354,30 +449,49 @@ fn expected_answers(kind: &str, combination: usize, healthy_row: usize) -> BTree
 fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
     let scratch = Scratch::new("gdnsd-pools");
     let port = ports::free();
-    let rows = [0, 31].map(|row| [0, 1, 2, 3, 4].map(|position| Web::start(&member(row, position), port)));
+    let rows =
+        [0, 31].map(|row| [0, 1, 2, 3, 4].map(|position| Web::start(&member(row, position), port)));
     let _standby = Web::start(STANDBY, port);
     let (config, zone) = all_combinations(port);
-    let mut pair = Pair::start(&scratch, &[("config", &config), ("zones/example.com", &zone)]);
-    assert_eq!(std::fs::read_to_string(pair.daemon.config()).unwrap().matches("{pool: ").count(), 4 * 32);
+    let mut pair = Pair::start(
+        &scratch,
+        &[("config", &config), ("zones/example.com", &zone)],
+    );
+    assert_eq!(
+        std::fs::read_to_string(pair.daemon.config())
+            .unwrap()
+            .matches("{pool: ")
+            .count(),
+        4 * 32
+    );
     // In the second round, every failed address recovers and every other address fails.
     for healthy_row in [0, 1] {
         for (row, webs) in rows.iter().enumerate() {
-            webs.iter().for_each(|web| web.works.store(row == healthy_row, Ordering::Relaxed));
+            webs.iter()
+                .for_each(|web| web.works.store(row == healthy_row, Ordering::Relaxed));
         }
         for kind in ["multifo", "weighted", "nested-multifo", "nested-weighted"] {
-            let draws = if kind.ends_with("weighted") { 2 * DRAWS } else { 2 };
+            let draws = if kind.ends_with("weighted") {
+                2 * DRAWS
+            } else {
+                2
+            };
             for combination in 0..32 {
                 let name = format!("{kind}-{combination}");
                 let expected = expected_answers(kind, combination, healthy_row);
                 for (who, server) in [("gdnsd", pair.theirs), ("Pointsman", pair.daemon.dns())] {
                     let start = now();
                     loop {
-                        let seen: BTreeSet<_> =
-                            (0..draws).map(|_| answer(server, &name, RecordType::A, None)).collect();
+                        let seen: BTreeSet<_> = (0..draws)
+                            .map(|_| answer(server, &name, RecordType::A, None))
+                            .collect();
                         if seen == expected {
                             break;
                         }
-                        assert!(now() - start < PATIENCE, "{name}: {who} answers {seen:?}, not {expected:?}");
+                        assert!(
+                            now() - start < PATIENCE,
+                            "{name}: {who} answers {seen:?}, not {expected:?}"
+                        );
                         std::thread::sleep(Duration::from_millis(100));
                     }
                 }
@@ -391,23 +505,34 @@ fn pools_answer_like_gdnsd_for_every_combination_of_five_addresses() {
 fn forty_addresses_need_forty_checks_and_are_all_answered() {
     let scratch = Scratch::new("gdnsd-forty");
     let port = ports::free();
-    let addresses: Vec<_> = (101..=140).map(|number| format!("127.0.0.{number}")).collect();
-    let _webs: Vec<_> = addresses[1..].iter().map(|address| Web::start(address, port)).collect();
+    let addresses: Vec<_> = (101..=140)
+        .map(|number| format!("127.0.0.{number}"))
+        .collect();
+    let _webs: Vec<_> = addresses[1..]
+        .iter()
+        .map(|address| Web::start(address, port))
+        .collect();
     let config = format!(
         "options => {{ listen => DNS, run_dir => HOME/run, state_dir => HOME/state }}
          service_types => {{ port => {{ plugin => tcp_connect, port => {port}, {PACE} }} }}
          plugins => {{ multifo => {{ service_types => port, www => [ {} ] }} }}",
         addresses.join(", ")
     );
-    let zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\nwww 60 DYNA multifo!www\n";
-    let mut pair = Pair::start(&scratch, &[("config", &config), ("zones/example.com", zone)]);
+    let zone =
+        "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\nwww 60 DYNA multifo!www\n";
+    let mut pair = Pair::start(
+        &scratch,
+        &[("config", &config), ("zones/example.com", zone)],
+    );
     let checked = pointsman(&pair.daemon.config(), &["check"]);
     assert!(checked.to_string().contains(" 40 checks"), "{checked}");
     let expected = Some(format!("NOERROR A {}", addresses[1..].join(", A ")));
     for server in [pair.theirs, pair.daemon.dns()] {
-        until(&format!("{server} to answer with the 39 healthy addresses"), PATIENCE, || {
-            answer(server, "www", RecordType::A, None) == expected
-        });
+        until(
+            &format!("{server} to answer with the 39 healthy addresses"),
+            PATIENCE,
+            || answer(server, "www", RecordType::A, None) == expected,
+        );
     }
     pair.daemon.stop();
 }
@@ -416,9 +541,11 @@ fn forty_addresses_need_forty_checks_and_are_all_answered() {
 fn clients_are_routed_by_location_as_in_gdnsd() {
     let scratch = Scratch::new("gdnsd-world");
     // Nothing is monitored, so that nothing is probed either.
-    let config =
-        format!("options => {{ listen => DNS, run_dir => HOME/run, state_dir => HOME/state }}{}", world())
-            .replace("service_types => www,", "");
+    let config = format!(
+        "options => {{ listen => DNS, run_dir => HOME/run, state_dir => HOME/state }}{}",
+        world()
+    )
+    .replace("service_types => www,", "");
     let files = [
         ("config", config.as_str()),
         ("geoip/nets", "198.51.100.0/24 => de\n"),
@@ -458,7 +585,10 @@ fn clients_are_routed_by_location_as_in_gdnsd() {
             seen.insert(theirs);
         }
     }
-    assert!(seen.len() > 6, "clients are sent to different places: {seen:?}");
+    assert!(
+        seen.len() > 6,
+        "clients are sent to different places: {seen:?}"
+    );
     pair.daemon.stop();
 }
 
@@ -478,15 +608,26 @@ fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
             } }
         }";
     let zone = "@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1\nns1 A 127.0.0.1\n\
-                all 60 DYNA multifo!all\npool 60 DYNA multifo!pool\nwww 60 DYNA metafo!www\napi 60 DYNA metafo!api\n";
+                all 60 DYNA multifo!all\npool 60 DYNA multifo!pool\nwww 60 DYNA metafo!www\n\
+                api 60 DYNA metafo!api\n";
     let state = "192.0.2.2/* => DOWN\n*/eu => DOWN\nmetafo/api/eu => UP\n";
-    let files = [("config", config), ("zones/example.com", zone), ("state/admin_state", state)];
+    let files = [
+        ("config", config),
+        ("zones/example.com", zone),
+        ("state/admin_state", state),
+    ];
     let mut pair = Pair::start(&scratch, &files);
 
     let program = binary().get_program().to_owned();
-    let path = format!("{}:/usr/bin:/bin", Path::new(&program).parent().unwrap().display());
+    let path = format!(
+        "{}:/usr/bin:/bin",
+        Path::new(&program).parent().unwrap().display()
+    );
     let mut script = Command::new("/bin/sh");
-    script.arg(pair.daemon.directory().join("admin_state.sh")).arg("-c").arg(pair.daemon.config());
+    script
+        .arg(pair.daemon.directory().join("admin_state.sh"))
+        .arg("-c")
+        .arg(pair.daemon.config());
     let output: CommandOutput = script.env("PATH", path).output().unwrap().into();
     assert!(output.succeeded(), "{output}");
     for (name, records) in [
@@ -496,9 +637,11 @@ fn the_script_of_admin_state_takes_out_what_gdnsd_takes_out() {
         ("api", "A 192.0.2.4"),
     ] {
         for server in [pair.theirs, pair.daemon.dns()] {
-            until(&format!("{server} to answer {name} with {records}"), PATIENCE, || {
-                answer(server, name, RecordType::A, None) == Some(format!("NOERROR {records}"))
-            });
+            until(
+                &format!("{server} to answer {name} with {records}"),
+                PATIENCE,
+                || answer(server, name, RecordType::A, None) == Some(format!("NOERROR {records}")),
+            );
         }
     }
     pair.daemon.stop();
@@ -595,7 +738,8 @@ nested 60 DYNA metafo!nested
 ";
 
 fn world() -> String {
-    let database = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/geoip/GeoLite2-City-Test.mmdb");
+    let database =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/geoip/GeoLite2-City-Test.mmdb");
     WORLD.replace("DATABASE", database.to_str().unwrap())
 }
 
@@ -608,7 +752,10 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
         (
             &[
                 ("zones/example.com", plain),
-                ("zones/0-25.2.0.192.in-addr.arpa", "@ SOA a. b. 1 2 3 4 5\n@ NS a.\n"),
+                (
+                    "zones/0-25.2.0.192.in-addr.arpa",
+                    "@ SOA a. b. 1 2 3 4 5\n@ NS a.\n",
+                ),
             ],
             &[],
         ),
@@ -618,7 +765,10 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
                 ("`lock_mem` has no counterpart", "pointsman.yaml"),
                 ("`tcp_proxy` has no counterpart", "pointsman.yaml"),
                 ("the file is read at each `interval`", "pointsman.yaml"),
-                ("`up_thresh` counts addresses by the first of their service types alone", "pointsman.yaml"),
+                (
+                    "`up_thresh` counts addresses by the first of their service types alone",
+                    "pointsman.yaml",
+                ),
                 ("`reflect` has no counterpart", "zones/example.com"),
                 ("in a group with unequal weights", "pointsman.yaml"),
                 ("with `multi` and unequal weights", "pointsman.yaml"),
@@ -631,9 +781,15 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
                 ("zones/example.com", WORLD_ZONE),
             ],
             &[
-                ("`Dallas` is not a country or a top-level subdivision", "pointsman.yaml"),
+                (
+                    "`Dallas` is not a country or a top-level subdivision",
+                    "pointsman.yaml",
+                ),
                 ("gdnsd gives these clients no address", "pointsman.yaml"),
-                ("`nearest` chooses among single regions", "zones/example.com"),
+                (
+                    "`nearest` chooses among single regions",
+                    "zones/example.com",
+                ),
             ],
         ),
     ];
@@ -648,20 +804,42 @@ fn every_converted_configuration_passes_the_check_and_says_what_is_missing() {
         assert!(checked.succeeded(), "{checked}");
         for (note, file) in notes {
             let text = std::fs::read_to_string(new.join(file)).unwrap();
-            assert!(output.err.contains(note) && text.contains(note), "{note}: {output}\n{text}");
+            assert!(
+                output.err.contains(note) && text.contains(note),
+                "{note}: {output}\n{text}"
+            );
         }
         let again = convert(&home, &new);
-        assert!(again.code == Some(1) && again.err.contains(new.to_str().unwrap()), "{again}");
+        assert!(
+            again.code == Some(1) && again.err.contains(new.to_str().unwrap()),
+            "{again}"
+        );
     }
 }
 
 #[test]
 fn errors_have_a_location_and_a_hint() {
     for (config, place, hint) in [
-        ("options => {\n  listen => any", "config:1:12", "add the missing `}`"),
-        ("$include{nothing}", "config:1:1", "put the file there, or correct its path"),
-        ("options => {}\nplugins => { simplefoo => {} }", "config:2:14", "did you mean `simplefo`?"),
-        ("service_types => { a => { plugin => htp_status } }", "config:1:37", "convert a copy with"),
+        (
+            "options => {\n  listen => any",
+            "config:1:12",
+            "add the missing `}`",
+        ),
+        (
+            "$include{nothing}",
+            "config:1:1",
+            "put the file there, or correct its path",
+        ),
+        (
+            "options => {}\nplugins => { simplefoo => {} }",
+            "config:2:14",
+            "did you mean `simplefo`?",
+        ),
+        (
+            "service_types => { a => { plugin => htp_status } }",
+            "config:1:37",
+            "convert a copy with",
+        ),
         (
             "plugins => { multifo => { a => { service_types => wbe, 1 => 192.0.2.1 } } }",
             "config:1:51",
@@ -676,12 +854,18 @@ fn errors_have_a_location_and_a_hint() {
             &home,
             &[
                 ("config", config),
-                ("zones/example.com", "@ SOA a. b. 1 2 3 4 5\n@ NS a.\na DYNA multifo!a\n"),
+                (
+                    "zones/example.com",
+                    "@ SOA a. b. 1 2 3 4 5\n@ NS a.\na DYNA multifo!a\n",
+                ),
             ],
         );
         let output = convert(&home, &new);
         assert_eq!(output.code, Some(1), "{output}");
-        assert!(output.err.contains(place) && output.err.contains(hint), "{config}: {output}");
+        assert!(
+            output.err.contains(place) && output.err.contains(hint),
+            "{config}: {output}"
+        );
         assert!(!new.exists(), "nothing is written");
     }
 }

@@ -1,4 +1,5 @@
-//! The database agent with regions that Patroni manages: the agent and Patroni do not interfere with each other.
+//! The database agent with regions that Patroni manages: the agent and Patroni do not interfere
+//! with each other.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::time::Duration;
@@ -7,7 +8,9 @@ use pointsman_base::SecretRef;
 use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{MaximumLag, PatroniRest, UnreachableWriter};
 use pointsman_io::Clock;
-use pointsman_workflow::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, RetryAdvice, State};
+use pointsman_workflow::{
+    ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, RetryAdvice, State,
+};
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::patroni::Region;
@@ -27,7 +30,11 @@ impl Regions {
         let east = Region::start("east", None);
         east.sql(ROLES);
         let west = Region::start("west", Some(&east.wait_for_leader()));
-        Self { east, west, scratch: Scratch::new("patroni-secrets") }
+        Self {
+            east,
+            west,
+            scratch: Scratch::new("patroni-secrets"),
+        }
     }
 
     fn secret(&self, name: &str, value: &str) -> SecretRef {
@@ -37,9 +44,14 @@ impl Regions {
     }
 
     fn op(&self, role: DatabaseRole, region: &str) -> DatabaseOp {
-        let nodes = [("east", &self.east), ("west", &self.west)].into_iter().flat_map(|(region, servers)| {
-            servers.targets().map(|target| DatabaseNode { region: region.to_owned(), target })
-        });
+        let nodes = [("east", &self.east), ("west", &self.west)]
+            .into_iter()
+            .flat_map(|(region, servers)| {
+                servers.targets().map(|target| DatabaseNode {
+                    region: region.to_owned(),
+                    target,
+                })
+            });
         let login = Some(("admin".to_owned(), self.secret("patroni", "patroni")));
         DatabaseOp {
             cluster: "petstore-db".to_owned(),
@@ -92,7 +104,8 @@ fn writes(region: &Region) -> bool {
 
 /// Whether the leader receives the log of another region.
 pub(crate) fn follows(region: &Region) -> bool {
-    const FOLLOWS: &str = "SELECT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_stat_wal_receiver)";
+    const FOLLOWS: &str =
+        "SELECT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_stat_wal_receiver)";
     region.leader().is_some() && region.try_sql(FOLLOWS).as_deref() == Ok("t")
 }
 
@@ -102,21 +115,34 @@ fn orders(region: &Region) -> String {
 
 /// The command that a text ends with.
 fn command(text: &str) -> &str {
-    &text[text.find("patronictl").unwrap_or_else(|| panic!("no command in: {text}"))..]
+    &text[text
+        .find("patronictl")
+        .unwrap_or_else(|| panic!("no command in: {text}"))..]
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writer_moves_there_and_back_and_each_region_fails_over_automatically() {
     let mut regions = Regions::start();
-    regions.east.sql("INSERT INTO orders (note) SELECT 'before' FROM generate_series(1, 100)");
+    regions
+        .east
+        .sql("INSERT INTO orders (note) SELECT 'before' FROM generate_series(1, 100)");
 
     // A user who may not change Patroni's configuration is refused before anything is fenced.
     let mut stranger = regions.writer("west");
     stranger.patroni.as_mut().unwrap().login = None;
-    not_applied(apply(PROMOTE, stranger).await, RetryAdvice::Never, "restapi.authentication");
-    regions.east.sql("SET ROLE app; INSERT INTO orders (note) VALUES ('still let in')");
+    not_applied(
+        apply(PROMOTE, stranger).await,
+        RetryAdvice::Never,
+        "restapi.authentication",
+    );
+    regions
+        .east
+        .sql("SET ROLE app; INSERT INTO orders (note) VALUES ('still let in')");
 
-    let moved = applied(apply(PROMOTE, regions.writer("west")).await, "west was promoted");
+    let moved = applied(
+        apply(PROMOTE, regions.writer("west")).await,
+        "west was promoted",
+    );
     assert!(moved.outputs.contains_key("fence_lsn"), "{}", moved.detail);
     assert!(moved.owed.is_none());
     assert!(writes(&regions.west));
@@ -127,38 +153,62 @@ async fn the_writer_moves_there_and_back_and_each_region_fails_over_automaticall
     let first = regions.west.wait_for_leader();
     let written = regions.west.sql("SELECT pg_current_wal_lsn()");
     let replayed = format!("SELECT replay_lsn >= '{written}' FROM pg_stat_replication");
-    until("the standby to have the promotion", Duration::from_secs(60), || {
-        regions.west.try_sql(&replayed).as_deref() == Ok("t")
-    });
+    until(
+        "the standby to have the promotion",
+        Duration::from_secs(60),
+        || regions.west.try_sql(&replayed).as_deref() == Ok("t"),
+    );
     regions.west.kill_leader();
-    until("west to have another writer", Duration::from_secs(60), || {
-        regions.west.leader().is_some_and(|leader| leader != first) && writes(&regions.west)
-    });
+    until(
+        "west to have another writer",
+        Duration::from_secs(60),
+        || regions.west.leader().is_some_and(|leader| leader != first) && writes(&regions.west),
+    );
     applied(apply(PROMOTE, regions.writer("west")).await, "west was");
 
     // The source region is made a follower by the command that the stage prints.
-    let left = applied(apply(DEMOTE, regions.op(DatabaseRole::Reader, "east")).await, "patronictl");
+    let left = applied(
+        apply(DEMOTE, regions.op(DatabaseRole::Reader, "east")).await,
+        "patronictl",
+    );
     regions.east.patronictl(command(&left.detail));
-    until("east to follow", Duration::from_secs(60), || follows(&regions.east));
+    until("east to follow", Duration::from_secs(60), || {
+        follows(&regions.east)
+    });
 
-    // West loses Patroni's store: Patroni demotes the writer there, and could elect a leader at any time.
+    // West loses Patroni's store: Patroni demotes the writer there, and could elect a leader at any
+    // time.
     let log = log_of(&regions.west);
     regions.west.kill_store();
-    until("west to be without a leader", Duration::from_secs(60), || regions.west.leader().is_none());
-    asks(apply(PROMOTE, regions.writer("east")).await, "Patroni has no leader in west");
+    until(
+        "west to be without a leader",
+        Duration::from_secs(60),
+        || regions.west.leader().is_none(),
+    );
+    asks(
+        apply(PROMOTE, regions.writer("east")).await,
+        "Patroni has no leader in west",
+    );
     let unasked = DatabaseOp {
         unreachable_writer: UnreachableWriter::Promote,
         writer_log: Some(Box::new(log)),
         ..regions.writer("east")
     };
     let back = applied(apply(PROMOTE, unasked).await, "east was promoted");
-    let owed = back.owed.expect("west is to be fenced as soon as it has a leader");
+    let owed = back
+        .owed
+        .expect("west is to be fenced as soon as it has a leader");
     assert_eq!(owed.region, "west");
-    let pointsman_workflow::Op::Database(fence) = owed.op else { panic!("{:?}", owed.op) };
+    let pointsman_workflow::Op::Database(fence) = owed.op else {
+        panic!("{:?}", owed.op)
+    };
 
-    // Its store is back, and with it a second primary, which nobody can write to once the fence is up.
+    // Its store is back, and with it a second primary, which nobody can write to once the fence is
+    // up.
     regions.west.start_store();
-    until("west to have a primary", Duration::from_secs(60), || writes(&regions.west));
+    until("west to have a primary", Duration::from_secs(60), || {
+        writes(&regions.west)
+    });
     applied(apply(DEMOTE, fence).await, "west is fenced");
     let shut = "SELECT count(*) FROM pg_roles WHERE rolname IN ('app', 'web') AND rolcanlogin";
     assert_eq!(regions.west.sql(shut), "0");
@@ -201,24 +251,48 @@ workflows: [{{file: move.yaml, when: {{region: west, turns: [unreachable], for: 
     daemon.write(
         "move.yaml",
         "version: 1\nstages:\n  promote: {agent: database, spec: {cluster: db, role: writer}}\n  \
-         demote: {agent: database, spec: {cluster: db, role: reader}}\n  dial: {agent: dial, spec: {service: shop}}\n",
+         demote: {agent: database, spec: {cluster: db, role: reader}}\n  \
+         dial: {agent: dial, spec: {service: shop}}\n",
     );
     daemon.start();
-    until("the workflow to be ready", PATIENCE, || daemon.cli(&["workflow", "ready"]).succeeded());
+    until("the workflow to be ready", PATIENCE, || {
+        daemon.cli(&["workflow", "ready"]).succeeded()
+    });
     let moved = |nth: usize, how: &str, address: &str| {
         until("the move", PATIENCE, || {
-            daemon.executions().iter().filter(|view| view.state.is_over()).count() == nth
+            daemon
+                .executions()
+                .iter()
+                .filter(|view| view.state.is_over())
+                .count()
+                == nth
         });
-        let view = daemon.executions().into_iter().max_by_key(|view| view.id.number()).unwrap();
-        assert!(view.state == State::Succeeded && view.stages[0].why.contains(how), "{view:#?}");
+        let view = daemon
+            .executions()
+            .into_iter()
+            .max_by_key(|view| view.id.number())
+            .unwrap();
+        assert!(
+            view.state == State::Succeeded && view.stages[0].why.contains(how),
+            "{view:#?}"
+        );
         assert_eq!(daemon.addresses("shop.gtm.example.com"), [address]);
     };
 
     cluster.sql("INSERT INTO orders (note) VALUES ('before')");
-    let output = daemon.cli(&["workflow", "run", "move", "--from", "east", "--reason", "work"]);
+    let output = daemon.cli(&[
+        "workflow", "run", "move", "--from", "east", "--reason", "work",
+    ]);
     assert!(output.succeeded(), "{output}");
-    moved(1, "Patroni has switched over to all1, on timeline 2", "192.0.2.2");
-    assert_eq!((cluster.wait_for_leader(), orders(&cluster)), (west, "1".to_owned()));
+    moved(
+        1,
+        "Patroni has switched over to all1, on timeline 2",
+        "192.0.2.2",
+    );
+    assert_eq!(
+        (cluster.wait_for_leader(), orders(&cluster)),
+        (west, "1".to_owned())
+    );
 
     // The workflow starts long before the leader key expires, and leaves the promotion to Patroni.
     cluster.wait_for_standby();
@@ -230,8 +304,19 @@ workflows: [{{file: move.yaml, when: {{region: west, turns: [unreachable], for: 
 
 fn log_of(region: &Region) -> WriterLog {
     let number = |sql: &str| region.sql(sql).parse::<i64>().unwrap();
-    let position = u64::try_from(number("SELECT (pg_current_wal_lsn() - '0/0'::pg_lsn)::bigint")).unwrap();
-    let timeline = number("SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint");
+    let position = u64::try_from(number(
+        "SELECT (pg_current_wal_lsn() - '0/0'::pg_lsn)::bigint",
+    ))
+    .unwrap();
+    let timeline =
+        number("SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint");
     let system = number("SELECT system_identifier FROM pg_control_system()").cast_unsigned();
-    WriterLog::new(system, u32::try_from(timeline).unwrap(), LogMark { position, at: Clock.now().wall })
+    WriterLog::new(
+        system,
+        u32::try_from(timeline).unwrap(),
+        LogMark {
+            position,
+            at: Clock.now().wall,
+        },
+    )
 }

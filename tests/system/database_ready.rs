@@ -19,14 +19,19 @@ use crate::common::{ports, until, until_async};
 use crate::database::{PROMOTE, Pair, apply, gives_up_after, not_applied, nothing_changed};
 
 async fn look(op: &DatabaseOp) -> Vec<ReadinessFinding> {
-    Agents::new(Net::new()).ready(&Op::Database(op.clone())).await
+    Agents::new(Net::new())
+        .ready(&Op::Database(op.clone()))
+        .await
 }
 
 /// The findings, one per line: `!` marks one that would stop the move, `-` advice.
 async fn found(op: &DatabaseOp) -> String {
     let mark = |finding: &ReadinessFinding| if finding.stops { '!' } else { '-' };
     let findings = look(op).await;
-    findings.iter().map(|finding| format!("{} {}\n", mark(finding), finding.what)).collect()
+    findings
+        .iter()
+        .map(|finding| format!("{} {}\n", mark(finding), finding.what))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,9 +54,11 @@ async fn a_fence_that_would_shut_nobody_out_is_an_obstacle() {
 async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
     let pair = Pair::start();
     gives_up_after(&pair.west, "10s");
-    until_async("nothing to be left to say", Duration::from_secs(20), async || {
-        found(&pair.writer("west")).await.is_empty()
-    })
+    until_async(
+        "nothing to be left to say",
+        Duration::from_secs(20),
+        async || found(&pair.writer("west")).await.is_empty(),
+    )
     .await;
     pair.east.sql(
         "REVOKE EXECUTE ON FUNCTION pg_promote(boolean, integer) FROM pointsman; ALTER ROLE pointsman NOCREATEROLE;
@@ -59,7 +66,10 @@ async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
     );
     pair.east.wait_for(&pair.west);
     let findings = look(&pair.writer("west")).await;
-    assert!(findings.iter().any(|finding| finding.stops), "{findings:#?}");
+    assert!(
+        findings.iter().any(|finding| finding.stops),
+        "{findings:#?}"
+    );
     let script = script(&findings);
     let port = pair.east.port;
     let expected = [
@@ -70,7 +80,11 @@ async fn all_missing_privileges_are_listed_in_one_script_that_grants_them() {
         "GRANT CREATE ON DATABASE \"postgres\" TO \"pointsman\";".to_owned(),
         "GRANT pg_monitor TO \"pointsman\";".to_owned(),
     ];
-    assert_eq!(script.lines().collect::<Vec<_>>(), expected, "each once, on the writer");
+    assert_eq!(
+        script.lines().collect::<Vec<_>>(),
+        expected,
+        "each once, on the writer"
+    );
     nothing_changed(&pair);
     // A member role with NOINHERIT has none of these privileges.
     pair.east.sql(&script);
@@ -90,12 +104,18 @@ async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
         server.sql("SELECT pg_reload_conf()");
     };
     let finds = async |op: &DatabaseOp, description: &str| {
-        until_async(description, Duration::from_secs(20), async || found(op).await.contains(description))
-            .await;
+        until_async(description, Duration::from_secs(20), async || {
+            found(op).await.contains(description)
+        })
+        .await;
     };
     let op = pair.writer("west");
-    finds(&op, "- a promotion past a writer that falls silent waits until west gives up on it, for up to 1m")
-        .await;
+    finds(
+        &op,
+        "- a promotion past a writer that falls silent waits until west gives up on it, for up to \
+         1m",
+    )
+    .await;
     set(&pair.west, "wal_receiver_timeout = 0");
     finds(&op, "! west never gives up on a silent writer").await;
     gives_up_after(&pair.west, "5s");
@@ -105,7 +125,8 @@ async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
     set(&pair.west, "synchronous_standby_names = 'east'");
     finds(
         &op,
-        "! once west is the writer its commits wait for ever: synchronous_standby_names is 'east' there",
+        "! once west is the writer its commits wait for ever: synchronous_standby_names is 'east' \
+         there",
     )
     .await;
     set(&pair.west, "synchronous_standby_names = ''");
@@ -114,20 +135,35 @@ async fn obstacles_that_would_stop_or_slow_a_promotion_are_found() {
     // Each finding comes with the SQL that resolves it, for the server that it concerns.
     let findings = look(&op).await;
     pair.west.sql(&script(&findings));
-    until_async("all to be well", Duration::from_secs(20), async || found(&op).await.is_empty()).await;
+    until_async("all to be well", Duration::from_secs(20), async || {
+        found(&op).await.is_empty()
+    })
+    .await;
 
     let mut wrong = pair.writer("west");
     wrong.application.roles = vec!["app".to_owned(), "ghost".to_owned()];
     finds(&wrong, "! east has no role `ghost` to shut out").await;
     let mut wrong = pair.writer("west");
     wrong.application.proof = Some(("app".to_owned(), Some(pair.east.password("wrong", "pears"))));
-    finds(&wrong, "! east: `app`, which is used to verify writes, cannot log in").await;
+    finds(
+        &wrong,
+        "! east: `app`, which is used to verify writes, cannot log in",
+    )
+    .await;
 
     set(&pair.west, "primary_conninfo = ''");
-    finds(&op, "! west receives nothing from east: it has no connection to the writer").await;
-    pair.east.sql("INSERT INTO orders (note) SELECT repeat('x', 700) FROM generate_series(1, 3000)");
-    finds(&op, "behind: if the writer were lost now, an operator would be asked (maximum_lag_on_failover)")
-        .await;
+    finds(
+        &op,
+        "! west receives nothing from east: it has no connection to the writer",
+    )
+    .await;
+    pair.east
+        .sql("INSERT INTO orders (note) SELECT repeat('x', 700) FROM generate_series(1, 3000)");
+    finds(
+        &op,
+        "behind: if the writer were lost now, an operator would be asked (maximum_lag_on_failover)",
+    )
+    .await;
     pair.west.kill();
     finds(&op, "! west cannot be inspected: connection refused").await;
 }
@@ -141,7 +177,12 @@ async fn a_pooler_is_detected_and_nothing_is_changed_through_it() {
     let address = format!("127.0.0.1:{}", pooler.port);
     let names_pooler = |text: &str| text.contains(&address) && text.contains("pool_mode");
     let findings = look(&op).await;
-    assert!(findings.iter().any(|finding| finding.stops && names_pooler(&finding.what)), "{findings:?}");
+    assert!(
+        findings
+            .iter()
+            .any(|finding| finding.stops && names_pooler(&finding.what)),
+        "{findings:?}"
+    );
     let why = not_applied(apply(PROMOTE, op).await, RetryAdvice::Backoff, "east");
     assert!(names_pooler(&why), "{why}");
     nothing_changed(&pair);
@@ -164,7 +205,9 @@ async fn the_daemon_reports_obstacles_before_a_workflow_runs() {
     })
     .await;
     let mut daemon = Daemon::prepare("ready");
-    let pointsman_base::SecretRef::File(password) = pair.east.password("points", "points") else { panic!() };
+    let pointsman_base::SecretRef::File(password) = pair.east.password("points", "points") else {
+        panic!()
+    };
     let gone = ports::free();
     daemon.write(
         "pointsman.yaml",
@@ -219,22 +262,38 @@ stages:
     pair.east.sql("REVOKE pg_signal_backend FROM pointsman");
     daemon.start();
     let until_logged = |arguments: &[&str], words: &str| {
-        until(words, Duration::from_secs(40), || daemon.cli(arguments).out.contains(words));
+        until(words, Duration::from_secs(40), || {
+            daemon.cli(arguments).out.contains(words)
+        });
         daemon.cli(arguments)
     };
     let output = until_logged(&["workflow", "ready", "move"], "move  not ready");
     assert_eq!(output.code, Some(1), "{output}");
     assert!(
-        output.out.contains("GRANT pg_signal_backend TO \"pointsman\";") && !output.out.contains("page"),
+        output
+            .out
+            .contains("GRANT pg_signal_backend TO \"pointsman\";")
+            && !output.out.contains("page"),
         "{output}"
     );
     let output = until_logged(&["workflow", "ready"], "page  not ready");
-    assert!(output.out.contains("`on-call`") && output.out.contains("connection refused"), "{output}");
+    assert!(
+        output.out.contains("`on-call`") && output.out.contains("connection refused"),
+        "{output}"
+    );
     let status = daemon.cli(&["status"]).out;
-    assert!(names(&status, "promote") && status.contains(" workflow ready move`"), "{status}");
-    let metric = |name: &str| daemon.metric(&format!("pointsman_workflow_ready{{workflow=\"{name}\"}}"));
+    assert!(
+        names(&status, "promote") && status.contains(" workflow ready move`"),
+        "{status}"
+    );
+    let metric =
+        |name: &str| daemon.metric(&format!("pointsman_workflow_ready{{workflow=\"{name}\"}}"));
     assert_eq!((metric("move"), metric("page")), (Some(0.0), Some(0.0)));
-    assert!(!daemon.event("workflow.not_ready").is_null(), "{}", daemon.log());
+    assert!(
+        !daemon.event("workflow.not_ready").is_null(),
+        "{}",
+        daemon.log()
+    );
     assert_eq!(daemon.cli(&["workflow", "ready", "other"]).code, Some(3));
 
     // The problem is solved, and the daemon notices.

@@ -1,5 +1,5 @@
-//! The database agent against real Redis and Valkey: there is never more than one writer, no acknowledged write is lost
-//! in a planned move, and no server discards data that only it has.
+//! The database agent against real Redis and Valkey: there is never more than one writer, no
+//! acknowledged write is lost in a planned move, and no server discards data that only it has.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 mod rejoin;
@@ -14,15 +14,17 @@ use pointsman_base::SecretRef;
 use pointsman_cluster::{LogMark, WriterLog};
 use pointsman_config::{DatabaseTarget, HostPort, MaximumLag, PostgresTls, UnreachableWriter};
 use pointsman_io::{Clock, Net};
-use pointsman_workflow::{DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, Outcome, RetryAdvice, State};
+use pointsman_workflow::{
+    DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, Outcome, RetryAdvice, State,
+};
 use rustix::process::Signal;
 
 use crate::common::daemon::{Daemon, complete};
 use crate::common::redis_servers::{Client, PATIENCE, Server};
 use crate::common::{find, find_conda, ports, until};
 use crate::database::{
-    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, asks_about, bare_op, call, exactly, fenced,
-    has_all, never_two_writers, not_applied, observe, perform, unfenced,
+    DEMOTE, PROMOTE, WRITES, applied, apply, approved, asks, asks_about, bare_op, call, exactly,
+    fenced, has_all, never_two_writers, not_applied, observe, perform, unfenced,
 };
 
 const REGIONS: [&str; 3] = ["east", "west", "south"];
@@ -32,34 +34,62 @@ fn redis() -> PathBuf {
 }
 
 fn loopback(port: u16) -> HostPort {
-    HostPort { host: "127.0.0.1".to_owned(), port }
+    HostPort {
+        host: "127.0.0.1".to_owned(),
+        port,
+    }
 }
 
 fn node(region: &str, server: &Server) -> DatabaseNode {
     let address = loopback(server.port);
     let user = "pointsman".to_owned();
-    let target = DatabaseTarget { address, user, database: String::new(), tls: PostgresTls::Disable };
-    DatabaseNode { region: region.to_owned(), target }
+    let target = DatabaseTarget {
+        address,
+        user,
+        database: String::new(),
+        tls: PostgresTls::Disable,
+    };
+    DatabaseNode {
+        region: region.to_owned(),
+        target,
+    }
 }
 
 fn writer(servers: &[Server], region: &str) -> DatabaseOp {
-    let nodes = REGIONS.iter().zip(servers).map(|(region, server)| node(region, server));
+    let nodes = REGIONS
+        .iter()
+        .zip(servers)
+        .map(|(region, server)| node(region, server));
     DatabaseOp {
         password: Some(SecretRef::File(servers[0].file("password"))),
         redis: true,
-        maximum_lag: MaximumLag { time: PATIENCE, ..MaximumLag::default() },
+        maximum_lag: MaximumLag {
+            time: PATIENCE,
+            ..MaximumLag::default()
+        },
         ..bare_op("carts", nodes.collect(), DatabaseRole::Writer, region)
     }
 }
 
 fn reader(servers: &[Server], region: &str) -> DatabaseOp {
-    DatabaseOp { role: DatabaseRole::Reader, ..writer(servers, region) }
+    DatabaseOp {
+        role: DatabaseRole::Reader,
+        ..writer(servers, region)
+    }
 }
 
-/// A promotion of west that needs no approval within the bounds, with east's position as the checks record it.
+/// A promotion of west that needs no approval within the bounds, with east's position as the checks
+/// record it.
 fn unattended(servers: &[Server]) -> DatabaseOp {
     let position = servers[0].info("master_repl_offset").parse().unwrap();
-    let mut log = serde_json::json!(WriterLog::new(0, 0, LogMark { position, at: Clock.now().wall }));
+    let mut log = serde_json::json!(WriterLog::new(
+        0,
+        0,
+        LogMark {
+            position,
+            at: Clock.now().wall
+        }
+    ));
     log["name"] = servers[0].info("master_replid").into();
     DatabaseOp {
         unreachable_writer: UnreachableWriter::Promote,
@@ -72,11 +102,14 @@ fn unattended(servers: &[Server]) -> DatabaseOp {
 fn lose_east(servers: &mut [Server]) {
     servers[0].kill();
     for replica in &servers[1..] {
-        until("the link to go down", PATIENCE, || replica.info("master_link_status") == "down");
+        until("the link to go down", PATIENCE, || {
+            replica.info("master_link_status") == "down"
+        });
     }
 }
 
-/// Drops attempts after longer and longer times, as a crash of the daemon would, until one of them ends.
+/// Drops attempts after longer and longer times, as a crash of the daemon would, until one of them
+/// ends.
 async fn interrupted_until_done(attempt: impl Fn() -> pointsman_workflow::Call) -> Outcome {
     let mut time = Duration::from_micros(500);
     loop {
@@ -90,14 +123,27 @@ async fn interrupted_until_done(attempt: impl Fn() -> pointsman_workflow::Call) 
 /// The findings of a readiness test that would stop a move, each with its fix.
 async fn obstacles(op: DatabaseOp) -> String {
     let found = Agents::new(Net::new()).ready(&Op::Database(op)).await;
-    found.iter().filter(|finding| finding.stops).map(|finding| format!("{finding:?}\n")).collect()
+    found
+        .iter()
+        .filter(|finding| finding.stops)
+        .map(|finding| format!("{finding:?}\n"))
+        .collect()
 }
 
 /// A move to west and the readiness test both name the problem, and nothing changes.
 async fn is_refused(servers: &[Server], words: &[&str]) {
-    let reason = not_applied(apply(PROMOTE, writer(servers, "west")).await, RetryAdvice::Backoff, words[0]);
+    let reason = not_applied(
+        apply(PROMOTE, writer(servers, "west")).await,
+        RetryAdvice::Backoff,
+        words[0],
+    );
     let found = obstacles(writer(servers, "west")).await;
-    assert!(words.iter().all(|words| reason.contains(words) && found.contains(words)), "{reason}\n{found}");
+    assert!(
+        words
+            .iter()
+            .all(|words| reason.contains(words) && found.contains(words)),
+        "{reason}\n{found}"
+    );
     assert!(servers[0].accepts_writes());
     assert_eq!(servers[1].info("master_port"), servers[0].port.to_string());
 }
@@ -108,16 +154,20 @@ async fn moves_there_and_back(program: &Path) {
     assert_eq!(obstacles(writer(&servers, "west")).await, "");
     let mut all = Vec::new();
     let mut idle = Client::open(east.port).unwrap();
-    for (number, from, to, region) in
-        [(1, east, west, "west"), (2, west, east, "east"), (3, east, west, "west")]
-    {
+    for (number, from, to, region) in [
+        (1, east, west, "west"),
+        (2, west, east, "east"),
+        (3, east, west, "west"),
+    ] {
         let old = from.writer();
         let new = to.writer();
         let stage = format!("move-{number}");
         old.until_acknowledged(WRITES);
         let promotion = call(&stage, writer(&servers, region));
-        let done =
-            applied(perform(promotion.clone()).await, &format!("{region} was promoted, by move {number}"));
+        let done = applied(
+            perform(promotion.clone()).await,
+            &format!("{region} was promoted, by move {number}"),
+        );
         assert!(done.owed.is_none(), "{}", done.detail);
         new.until_acknowledged(WRITES);
         let old = old.stop();
@@ -128,10 +178,15 @@ async fn moves_there_and_back(program: &Path) {
             to.wait_for(replica);
             assert!(!replica.accepts_writes());
         }
-        servers.iter().for_each(|server| has_all(&server.notes(), &all));
+        servers
+            .iter()
+            .for_each(|server| has_all(&server.notes(), &all));
 
         // As after a crash: the move is reported as done, and not done twice.
-        applied(observe(&stage, writer(&servers, region)).await, &format!("by move {number}"));
+        applied(
+            observe(&stage, writer(&servers, region)).await,
+            &format!("by move {number}"),
+        );
         applied(
             apply(&stage, writer(&servers, region)).await,
             &format!("by an earlier attempt, by move {number}"),
@@ -144,8 +199,14 @@ async fn moves_there_and_back(program: &Path) {
             all.clear();
         }
     }
-    assert!(idle.ask("PING").is_err(), "the fence makes applications connect again");
-    applied(apply(DEMOTE, reader(&servers, "east")).await, "east is already a reader");
+    assert!(
+        idle.ask("PING").is_err(),
+        "the fence makes applications connect again"
+    );
+    applied(
+        apply(DEMOTE, reader(&servers, "east")).await,
+        "east is already a reader",
+    );
     assert_eq!(west.info("sync_full"), "0", "no server needed a new copy");
 
     // Each server keeps its new role after a crash.
@@ -169,14 +230,25 @@ async fn the_fence_survives_a_restart() {
     let program = redis();
     let mut servers: [Server; 2] = Server::cluster(&program, "");
     let done = fenced(apply(DEMOTE, reader(&servers, "east")).await, "east");
-    assert_eq!(done.outputs["fence_offset"], servers[0].info("master_repl_offset"));
+    assert_eq!(
+        done.outputs["fence_offset"],
+        servers[0].info("master_repl_offset")
+    );
     servers[0].wait_for(&servers[1]);
     lose_east(&mut servers);
     servers[0].start();
     assert!(!servers[0].accepts_writes());
-    assert!(servers.iter().all(|server| server.notes().contains("first")));
-    // The restart has changed east's replication ID, so nothing shows any more that west has all of its data.
-    asks(apply(PROMOTE, writer(&servers, "west")).await, "east shares no replication ID with west");
+    assert!(
+        servers
+            .iter()
+            .all(|server| server.notes().contains("first"))
+    );
+    // The restart has changed east's replication ID, so nothing shows any more that west has all of
+    // its data.
+    asks(
+        apply(PROMOTE, writer(&servers, "west")).await,
+        "east shares no replication ID with west",
+    );
     assert!(!servers[1].accepts_writes());
 }
 
@@ -189,7 +261,11 @@ async fn an_interrupted_move_is_completed_or_undone() {
     west.stall();
     east.run("SADD orders late");
     fenced(apply(DEMOTE, reader(&servers, "east")).await, "east");
-    not_applied(apply(PROMOTE, writer(&servers, "west")).await, RetryAdvice::Backoff, "receives nothing");
+    not_applied(
+        apply(PROMOTE, writer(&servers, "west")).await,
+        RetryAdvice::Backoff,
+        "receives nothing",
+    );
     assert!(east.accepts_writes() && !west.accepts_writes());
 
     // An attempt has stopped after it detached west, and its session is still open.
@@ -206,7 +282,10 @@ async fn an_interrupted_move_is_completed_or_undone() {
         "a later attempt is running",
     );
     earlier.ask("CLIENT SETNAME pointsman-lock-1.1").unwrap();
-    applied(apply(PROMOTE, writer(&servers, "west")).await, "nothing is lost");
+    applied(
+        apply(PROMOTE, writer(&servers, "west")).await,
+        "nothing is lost",
+    );
     assert!(earlier.ask("PING").is_err());
     assert!(west.notes().contains("late") && west.accepts_writes() && !east.accepts_writes());
 }
@@ -215,8 +294,10 @@ async fn unsafe_servers_are_refused(program: &Path) {
     let mut servers: [Server; 2] = Server::cluster(program, "");
     for at in [0, 1] {
         servers[at].run("CONFIG SET appendonly no");
-        let what =
-            format!("{} saves no data: as the primary it would restart empty and writable", REGIONS[at]);
+        let what = format!(
+            "{} saves no data: as the primary it would restart empty and writable",
+            REGIONS[at]
+        );
         is_refused(&servers, &[&what, "CONFIG SET appendonly yes"]).await;
         servers[at].run("CONFIG SET appendonly yes");
     }
@@ -241,8 +322,14 @@ async fn unsafe_servers_are_refused(program: &Path) {
     servers[0].kill();
     servers[0].start_without_a_file();
     servers[0].wait_for(&servers[1]);
-    is_refused(&servers, &["a restart of east would undo its fence", "start it with a configuration file"])
-        .await;
+    is_refused(
+        &servers,
+        &[
+            "a restart of east would undo its fence",
+            "start it with a configuration file",
+        ],
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -277,7 +364,11 @@ async fn sentinels_redis_cluster_and_one_server_with_two_names_are_refused() {
     let servers: [Server; 2] = Server::cluster(&program, "");
     let mut twice = writer(&servers, "west");
     twice.nodes[1].target.address.port = servers[0].port;
-    not_applied(apply(PROMOTE, twice).await, RetryAdvice::Never, "are the same server");
+    not_applied(
+        apply(PROMOTE, twice).await,
+        RetryAdvice::Never,
+        "are the same server",
+    );
 
     let _sentinel = servers[0].sentinel();
     is_refused(&servers, &["Sentinels monitor east"]).await;
@@ -288,8 +379,12 @@ async fn sentinels_redis_cluster_and_one_server_with_two_names_are_refused() {
     );
     assert!(servers[0].accepts_writes());
 
-    let nodes = [(); 2]
-        .map(|()| Server::new(&program, &format!("cluster-enabled yes\ncluster-port {}", ports::free())));
+    let nodes = [(); 2].map(|()| {
+        Server::new(
+            &program,
+            &format!("cluster-enabled yes\ncluster-port {}", ports::free()),
+        )
+    });
     not_applied(
         apply(PROMOTE, writer(&nodes, "west")).await,
         RetryAdvice::Backoff,
@@ -304,18 +399,43 @@ async fn a_dead_primary_is_replaced_and_saved(program: &Path) {
     let within = unattended(&servers);
     lose_east(&mut servers);
 
-    let beyond = DatabaseOp { maximum_lag: MaximumLag { log: 10, ..within.maximum_lag }, ..within.clone() };
-    asks_about(apply(PROMOTE, beyond).await, |it| matches!(it, Hazard::Loss { .. }));
-    let asking = DatabaseOp { unreachable_writer: UnreachableWriter::Ask, ..within };
-    let question = asks_about(apply(PROMOTE, asking.clone()).await, unfenced(servers[0].port));
+    let beyond = DatabaseOp {
+        maximum_lag: MaximumLag {
+            log: 10,
+            ..within.maximum_lag
+        },
+        ..within.clone()
+    };
+    asks_about(apply(PROMOTE, beyond).await, |it| {
+        matches!(it, Hazard::Loss { .. })
+    });
+    let asking = DatabaseOp {
+        unreachable_writer: UnreachableWriter::Ask,
+        ..within
+    };
+    let question = asks_about(
+        apply(PROMOTE, asking.clone()).await,
+        unfenced(servers[0].port),
+    );
     assert!(question.contains(" 36 bytes"), "{question}");
     assert!(!servers[1].accepts_writes(), "asking changes nothing");
-    let done =
-        applied(perform(approved(call(PROMOTE, asking), &question)).await, "west was promoted, by move 1");
+    let done = applied(
+        perform(approved(call(PROMOTE, asking), &question)).await,
+        "west was promoted, by move 1",
+    );
     assert_eq!(done.outputs["lost_bytes_at_least"], "36");
-    assert!(done.outputs.contains_key("old_writer_offset"), "{:?}", done.outputs);
-    let Op::Database(fence) = done.owed.unwrap().op else { panic!("a fence is owed") };
-    assert!(matches!(apply("owed", fence.clone()).await, Outcome::Unreachable { .. }));
+    assert!(
+        done.outputs.contains_key("old_writer_offset"),
+        "{:?}",
+        done.outputs
+    );
+    let Op::Database(fence) = done.owed.unwrap().op else {
+        panic!("a fence is owed")
+    };
+    assert!(matches!(
+        apply("owed", fence.clone()).await,
+        Outcome::Unreachable { .. }
+    ));
 
     servers[0].start();
     let fenced = applied(apply("owed", fence).await, "east stays fenced");
@@ -329,13 +449,28 @@ async fn a_dead_primary_is_replaced_and_saved(program: &Path) {
     assert!(servers[1].accepts_writes());
 
     // An operator runs the printed command. The saved file outlasts the resynchronisation.
-    let after = |words: &str| fenced.detail.split_once(words).unwrap().1.split([' ', ';']).next().unwrap();
+    let after = |words: &str| {
+        fenced
+            .detail
+            .split_once(words)
+            .unwrap()
+            .1
+            .split([' ', ';'])
+            .next()
+            .unwrap()
+    };
     let saved = PathBuf::from(after(" saved in ").trim_end_matches('.'));
     until("the file to be saved", PATIENCE, || saved.exists());
-    servers[0].run(&format!("REPLICAOF 127.0.0.1 {}", after("REPLICAOF 127.0.0.1 ")));
+    servers[0].run(&format!(
+        "REPLICAOF 127.0.0.1 {}",
+        after("REPLICAOF 127.0.0.1 ")
+    ));
     servers[1].wait_for(&servers[0]);
     assert!(!servers[0].notes().contains("late"));
-    assert_eq!(servers[0].run("CONFIG GET dbfilename"), "dbfilename\ndump.rdb");
+    assert_eq!(
+        servers[0].run("CONFIG GET dbfilename"),
+        "dbfilename\ndump.rdb"
+    );
     assert!(rejoin::saved_notes(program, saved.to_str().unwrap()).contains("late"));
 }
 
@@ -361,15 +496,24 @@ async fn a_silent_primary_is_replaced_once_its_replica_has_given_up() {
         west.info("master_last_io_seconds_ago").parse().unwrap_or(0) > 1
     });
     let waiting = apply(PROMOTE, op.clone()).await;
-    let Outcome::NotApplied { reason, retry: RetryAdvice::After(_), .. } = &waiting else {
+    let Outcome::NotApplied {
+        reason,
+        retry: RetryAdvice::After(_),
+        ..
+    } = &waiting
+    else {
         panic!("{waiting:?}")
     };
     assert!(reason.contains("repl-timeout"), "{reason}");
     assert!(!west.accepts_writes());
     west.run("CONFIG SET repl-timeout 2");
-    until("west to give up", PATIENCE, || west.info("master_link_status") == "down");
+    until("west to give up", PATIENCE, || {
+        west.info("master_link_status") == "down"
+    });
     let done = applied(apply(PROMOTE, op).await, "west was promoted");
-    let Op::Database(fence) = done.owed.unwrap().op else { panic!("a fence is owed") };
+    let Op::Database(fence) = done.owed.unwrap().op else {
+        panic!("a fence is owed")
+    };
 
     east.signal(Signal::CONT);
     east.run("SADD orders late");
@@ -389,8 +533,14 @@ async fn a_replica_with_more_data_is_detached_and_saved() {
     servers[0].wait_for(&servers[2]);
     let op = unattended(&servers);
     lose_east(&mut servers);
-    let question = asks(apply(PROMOTE, op.clone()).await, "south has 36 bytes that west lacks");
-    let done = applied(perform(approved(call(PROMOTE, op), &question)).await, "south stays fenced");
+    let question = asks(
+        apply(PROMOTE, op.clone()).await,
+        "south has 36 bytes that west lacks",
+    );
+    let done = applied(
+        perform(approved(call(PROMOTE, op), &question)).await,
+        "south stays fenced",
+    );
     assert_eq!(done.outputs["lost_bytes"], "36");
     // This server does not allow another name for the file.
     assert!(
@@ -411,14 +561,24 @@ async fn a_replica_whose_offset_says_nothing_is_not_promoted_unasked() {
     std::fs::remove_dir_all(servers[1].file("appendonlydir")).unwrap();
     servers[1].start();
     // The old primary's offset is within the bound, although west is empty.
-    asks(apply(PROMOTE, op).await, "The loss is unknown: west has another replication ID");
+    asks(
+        apply(PROMOTE, op).await,
+        "The loss is unknown: west has another replication ID",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_unknown_loss() {
     let program = redis();
     let mut servers: [Server; 2] = Server::cluster(&program, "appendonly no\nsave 3600 1");
-    is_refused(&servers, &["east has saved no snapshot yet", "west has saved no snapshot yet"]).await;
+    is_refused(
+        &servers,
+        &[
+            "east has saved no snapshot yet",
+            "west has saved no snapshot yet",
+        ],
+    )
+    .await;
     for server in &servers {
         server.run("SAVE");
     }
@@ -428,11 +588,20 @@ async fn a_primary_that_returns_from_an_older_snapshot_follows_and_reports_an_un
     let op = unattended(&servers);
     lose_east(&mut servers);
     let done = applied(apply(PROMOTE, op).await, "has everything up to");
-    let Op::Database(fence) = done.owed.unwrap().op else { panic!("a fence is owed") };
+    let Op::Database(fence) = done.owed.unwrap().op else {
+        panic!("a fence is owed")
+    };
     servers[0].start();
-    let fenced = applied(apply("owed", fence).await, "an unknown number of transactions");
+    let fenced = applied(
+        apply("owed", fence).await,
+        "an unknown number of transactions",
+    );
     servers[1].wait_for(&servers[0]);
-    assert!(!servers[0].accepts_writes() && servers[0].notes().contains("second"), "{}", fenced.detail);
+    assert!(
+        !servers[0].accepts_writes() && servers[0].notes().contains("second"),
+        "{}",
+        fenced.detail
+    );
 }
 
 /// A daemon with the workflow file `move.yaml`. `cluster`: the keys that name the servers.
@@ -491,7 +660,10 @@ async fn the_daemon_fails_over(program: &Path) {
 
     servers[0].kill();
     until("the workflow to end", PATIENCE, || {
-        daemon.executions().pop().is_some_and(|view| view.state.is_over())
+        daemon
+            .executions()
+            .pop()
+            .is_some_and(|view| view.state.is_over())
     });
     let view = daemon.executions().pop().unwrap();
     assert!(matches!(view.state, State::Succeeded), "{view:#?}");
@@ -500,12 +672,20 @@ async fn the_daemon_fails_over(program: &Path) {
     assert_eq!(daemon.addresses("shop.gtm.example.com"), ["198.51.100.10"]);
 
     servers[0].start();
-    until("the old primary to be fenced", PATIENCE, || servers[0].info("master_port") == "0");
-    until("its data to be saved", PATIENCE, || servers[0].file("dump.rdb").exists());
+    until("the old primary to be fenced", PATIENCE, || {
+        servers[0].info("master_port") == "0"
+    });
+    until("its data to be saved", PATIENCE, || {
+        servers[0].file("dump.rdb").exists()
+    });
     // The daemon restores a fence that somebody removes.
-    until("the obligation to end", PATIENCE, || daemon.get("/v1/obligations") == serde_json::json!([]));
+    until("the obligation to end", PATIENCE, || {
+        daemon.get("/v1/obligations") == serde_json::json!([])
+    });
     servers[0].run("REPLICAOF NO ONE");
-    until("the fence to be restored", PATIENCE, || servers[0].info("master_port") == "0");
+    until("the fence to be restored", PATIENCE, || {
+        servers[0].info("master_port") == "0"
+    });
     assert!(servers[1].accepts_writes());
 }
 
@@ -521,10 +701,15 @@ fn a_fenced_primary_whose_replica_cannot_catch_up_is_offered_as_the_writer() {
     let servers: [Server; 2] = Server::cluster(&program, "");
     let [east, west] = servers.each_ref().map(|server| loopback(server.port));
     let cluster = format!("across: {{east: [\"{east}\"], west: [\"{west}\"]}}");
-    let mut daemon = prepare_daemon(&servers[0], &cluster, "  - {file: move.yaml}\n  - {file: fence.yaml}");
+    let mut daemon = prepare_daemon(
+        &servers[0],
+        &cluster,
+        "  - {file: move.yaml}\n  - {file: fence.yaml}",
+    );
     daemon.write(
         "fence.yaml",
-        "version: 1\nname: fence\nstages:\n  fence: {agent: database, needs: [], spec: {cluster: carts, role: reader}}\n",
+        "version: 1\nname: fence\nstages:\n  \
+         fence: {agent: database, needs: [], spec: {cluster: carts, role: reader}}\n",
     );
     daemon.start();
     until("both regions to be healthy", PATIENCE, || {
@@ -533,19 +718,36 @@ fn a_fenced_primary_whose_replica_cannot_catch_up_is_offered_as_the_writer() {
     servers[1].stall();
     servers[0].run("SADD orders late");
     let run = |command: &str| {
-        let output = daemon.cli(&command.split(' ').chain(["--reason", "test"]).collect::<Vec<_>>());
+        let output = daemon.cli(
+            &command
+                .split(' ')
+                .chain(["--reason", "test"])
+                .collect::<Vec<_>>(),
+        );
         assert!(output.succeeded(), "{output}");
     };
     run("workflow run fence --from east --to west --even-if-unfit");
-    until("east to be fenced", PATIENCE, || !servers[0].accepts_writes());
+    until("east to be fenced", PATIENCE, || {
+        !servers[0].accepts_writes()
+    });
     servers[1].resume();
 
-    let advised = || daemon.get("/v1/status")["database_alerts"][0]["command"].as_str().map(str::to_owned);
+    let advised = || {
+        daemon.get("/v1/status")["database_alerts"][0]["command"]
+            .as_str()
+            .map(str::to_owned)
+    };
     until("the alert", 2 * PATIENCE, || advised().is_some());
     let command = advised().unwrap();
     assert!(command.contains("--to east"), "{command}");
-    run(command.trim_start_matches("pointsman ").split(" --reason").next().unwrap());
-    until("east to accept writes", PATIENCE, || servers[0].accepts_writes());
+    run(command
+        .trim_start_matches("pointsman ")
+        .split(" --reason")
+        .next()
+        .unwrap());
+    until("east to accept writes", PATIENCE, || {
+        servers[0].accepts_writes()
+    });
     servers[0].wait_for(&servers[1]);
     assert!(servers[1].notes().contains("late") && !servers[1].accepts_writes());
 }

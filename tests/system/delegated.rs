@@ -1,9 +1,10 @@
-//! Runs delegation checkers on a zone that is served here: zonemaster, which registries run before they delegate, and
-//! dnsviz, which operators use when a zone does not validate.
+//! Runs delegation checkers on a zone that is served here: zonemaster, which registries run before
+//! they delegate, and dnsviz, which operators use when a zone does not validate.
 //!
-//! Two network namespaces hold a small internet: BIND serves a root and a parent, signed with its own tools, and the
-//! daemon serves the delegated zone, with two names and four addresses. Neither checker may find a fault, and both must
-//! find a wrong DS, which shows that the checks are effective.
+//! Two network namespaces hold a small internet: BIND serves a root and a parent, signed with its
+//! own tools, and the daemon serves the delegated zone, with two names and four addresses. Neither
+//! checker may find a fault, and both must find a wrong DS, which shows that the checks are
+//! effective.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
 use std::path::{Path, PathBuf};
@@ -19,8 +20,8 @@ const ZONE: &str = "gtm.example.com";
 const DAEMON: usize = 0;
 /// The host with BIND and the checkers.
 const WORLD: usize = 1;
-// Addresses in separate networks, outside of the special-purpose ranges, in which zonemaster accepts no name
-// server (its test Address01). They are reachable only through the switch.
+// Addresses in separate networks, outside of the special-purpose ranges, in which zonemaster
+// accepts no name server (its test Address01). They are reachable only through the switch.
 const DAEMON_ADDRESSES: [&str; 4] = ["45.10.1.53", "91.20.2.53", "2a0a:1::53", "2a0b:2::53"];
 const WORLD_ADDRESSES: [&str; 9] = [
     "80.50.5.53",
@@ -82,7 +83,8 @@ ns1.gtm  A    45.10.1.53
 ns2.gtm  A    91.20.2.53
          AAAA 2a0b:2::53
 ";
-/// The root zone, including the reverse names of the daemon's addresses, and their autonomous systems for zonemaster.
+/// The root zone, including the reverse names of the daemon's addresses, and their autonomous
+/// systems for zonemaster.
 const ROOT: &str = "\
 $TTL 86400
 .                 SOA  a.root. hostmaster.example.com. 1 14400 3600 1209600 300
@@ -182,15 +184,19 @@ struct Keys {
     configured: &'static str,
 }
 
-const ONE_KEY: Keys =
-    Keys { algorithm: "ECDSAP256SHA256", flags: &[&["-f", "KSK"]], configured: "{parent: {servers: []}}" };
+const ONE_KEY: Keys = Keys {
+    algorithm: "ECDSAP256SHA256",
+    flags: &[&["-f", "KSK"]],
+    configured: "{parent: {servers: []}}",
+};
 const PAIR: Keys = Keys {
     algorithm: "ED25519",
     flags: &[&["-f", "KSK"], &[]],
     configured: "{algorithm: ed25519, keys: ksk_zsk, parent: {servers: []}}",
 };
 
-/// The running programs and their hosts. Fields are dropped in order: programs before the hosts that they run on.
+/// The running programs and their hosts. Fields are dropped in order: programs before the hosts
+/// that they run on.
 struct Internet {
     _named: Program,
     daemon: Daemon,
@@ -217,27 +223,53 @@ impl Internet {
         daemon.write("pointsman.yaml", &CONFIG.replace("DNSSEC", keys.configured));
         let make = |algorithm: &str, zone: &str, flags: &[&str]| {
             let words = [&["-q", "-a", algorithm], flags, &[zone]].concat();
-            run(Command::new(&keygen), &words, &directory).out.trim().to_owned()
+            run(Command::new(&keygen), &words, &directory)
+                .out
+                .trim()
+                .to_owned()
         };
         let key = |zone: &str, flags: &[&str]| make("ECDSAP256SHA256", zone, flags);
-        // Import keys that the parent knows already: the DS of a new key would be held back until caches have
-        // lost the unsigned answers.
-        let old: Vec<_> = keys.flags.iter().map(|flags| make(keys.algorithm, ZONE, flags)).collect();
-        let old: Vec<_> = old.iter().map(|key| directory.join(key).to_str().unwrap().to_owned()).collect();
+        // Import keys that the parent knows already: the DS of a new key would be held back until
+        // caches have lost the unsigned answers.
+        let old: Vec<_> = keys
+            .flags
+            .iter()
+            .map(|flags| make(keys.algorithm, ZONE, flags))
+            .collect();
+        let old: Vec<_> = old
+            .iter()
+            .map(|key| directory.join(key).to_str().unwrap().to_owned())
+            .collect();
         let files = old.iter().map(|file| &file[..]);
-        let output = daemon.cli(&["keys", "import", ZONE].into_iter().chain(files).collect::<Vec<_>>());
+        let output = daemon.cli(
+            &["keys", "import", ZONE]
+                .into_iter()
+                .chain(files)
+                .collect::<Vec<_>>(),
+        );
         assert!(output.succeeded(), "{output}");
         let ds = daemon.cli(&["keys", "ds", ZONE]);
         assert!(ds.succeeded(), "{ds}");
         daemon.start_by(net.on(DAEMON, BINARY));
 
-        daemon.write("example.com.zone", &format!("{PARENT}{}", parents_word(&ds.out)));
-        for (name, text) in [("root.zone", ROOT), ("hints", HINTS), ("lab.zone", LAB), ("named.conf", NAMED)]
-        {
+        daemon.write(
+            "example.com.zone",
+            &format!("{PARENT}{}", parents_word(&ds.out)),
+        );
+        for (name, text) in [
+            ("root.zone", ROOT),
+            ("hints", HINTS),
+            ("lab.zone", LAB),
+            ("named.conf", NAMED),
+        ] {
             daemon.write(name, text);
         }
-        // `-g` adds the DS records of the zones that were signed before; the parent's file has them already.
-        for (zone, file, more) in [("example.com", "example.com", None), (".", "root", Some("-g"))] {
+        // `-g` adds the DS records of the zones that were signed before; the parent's file has them
+        // already.
+        for (zone, file, more) in [
+            ("example.com", "example.com", None),
+            (".", "root", Some("-g")),
+        ] {
             key(zone, &["-f", "KSK"]);
             key(zone, &[]);
             let signed = format!("{file}.signed");
@@ -248,7 +280,9 @@ impl Internet {
             run(Command::new(&signzone), &words, &directory);
         }
         let mut command = net.on(WORLD, named.to_str().unwrap());
-        command.args(["-g", "-n", "1", "-c", "named.conf"]).current_dir(&directory);
+        command
+            .args(["-g", "-n", "1", "-c", "named.conf"])
+            .current_dir(&directory);
         let log = directory.join("named.log");
         let named = Program::start(&mut command, "named", &log);
         until("the world to be served", PATIENCE, || {
@@ -256,22 +290,48 @@ impl Internet {
             output.lines().any(|line| line.ends_with(" running"))
         });
         until("both regions to be healthy", PATIENCE, || {
-            ["eu-west", "us-east"].iter().all(|region| daemon.health(region) == "healthy")
+            ["eu-west", "us-east"]
+                .iter()
+                .all(|region| daemon.health(region) == "healthy")
         });
-        Self { _named: named, daemon, net, zonemaster, dnsviz }
+        Self {
+            _named: named,
+            daemon,
+            net,
+            zonemaster,
+            dnsviz,
+        }
     }
 
     fn file(&self, name: &str) -> String {
-        self.daemon.directory().join(name).to_str().unwrap().to_owned()
+        self.daemon
+            .directory()
+            .join(name)
+            .to_str()
+            .unwrap()
+            .to_owned()
     }
 
     /// All messages of zonemaster, and those above the level INFO.
     fn zonemaster(&self) -> (Vec<String>, Vec<String>) {
         let hints = self.file("hints");
-        let words = ["--level", "INFO", "--raw", "--show-testcase", "--no-progress", "--hints", &hints, ZONE];
+        let words = [
+            "--level",
+            "INFO",
+            "--raw",
+            "--show-testcase",
+            "--no-progress",
+            "--hints",
+            &hints,
+            ZONE,
+        ];
         let command = self.net.on(WORLD, "timeout");
         let program = [COMMAND_SECONDS, self.zonemaster.to_str().unwrap()];
-        let output = within(command, &[&program, &words[..]].concat(), self.daemon.directory());
+        let output = within(
+            command,
+            &[&program, &words[..]].concat(),
+            self.daemon.directory(),
+        );
         let lines: Vec<_> = output.to_string().lines().map(str::to_owned).collect();
         // Example: "0.54 INFO DNSSEC10 DS10_HAS_NSEC ns_ip_list=..."
         let is_finding = |line: &&String| line.split_whitespace().nth(1) != Some("INFO");
@@ -281,26 +341,56 @@ impl Internet {
 
     /// Lets dnsviz query names of every kind, and the whole chain of trust above them.
     fn probe(&self) {
-        let names =
-            ["", "storefront.", "media.", "portal.", "shop.", "nothing.", "x.wild.", "b.", "lab.", "x.lab."]
-                .map(|label| format!("{label}{ZONE}"));
+        let names = [
+            "",
+            "storefront.",
+            "media.",
+            "portal.",
+            "shop.",
+            "nothing.",
+            "x.wild.",
+            "b.",
+            "lab.",
+            "x.lab.",
+        ]
+        .map(|label| format!("{label}{ZONE}"));
         let hints = self.file("hints");
         let probe = self.file("probe.json");
-        // dnsviz reads its root hints only from this file. `ip netns exec` gives the program its own mounts,
-        // so that no other process sees the change.
-        let script = "mount --bind \"$1\" /usr/share/dnsviz/hints/named.root && shift && exec \"$@\"";
+        // dnsviz reads its root hints only from this file. `ip netns exec` gives the program its
+        // own mounts, so that no other process sees the change.
+        let script =
+            "mount --bind \"$1\" /usr/share/dnsviz/hints/named.root && shift && exec \"$@\"";
         let mut description = vec![COMMAND_SECONDS, "sh", "-c", script, "sh", &hints];
-        description.extend([self.dnsviz.to_str().unwrap(), "probe", "-A", "-E", "-a", "."]);
+        description.extend([
+            self.dnsviz.to_str().unwrap(),
+            "probe",
+            "-A",
+            "-E",
+            "-a",
+            ".",
+        ]);
         description.extend(["-R", TYPES, "-o", &probe]);
         description.extend(names.iter().map(String::as_str));
-        within(self.net.on(WORLD, "timeout"), &description, self.daemon.directory());
+        within(
+            self.net.on(WORLD, "timeout"),
+            &description,
+            self.daemon.directory(),
+        );
     }
 
     /// dnsviz's findings from this severity on; null if there are none.
     fn grok(&self, level: &str) -> Value {
         let description = ["grok", "-l", level, "-r", &self.file("probe.json")];
-        let output = run(Command::new(&self.dnsviz), &description, self.daemon.directory());
-        if output.out.trim().is_empty() { Value::Null } else { serde_json::from_str(&output.out).unwrap() }
+        let output = run(
+            Command::new(&self.dnsviz),
+            &description,
+            self.daemon.directory(),
+        );
+        if output.out.trim().is_empty() {
+            Value::Null
+        } else {
+            serde_json::from_str(&output.out).unwrap()
+        }
     }
 }
 
@@ -313,7 +403,12 @@ fn run(program: Command, words: &[&str], directory: &Path) -> CommandOutput {
 
 /// The same for a command that includes its time limit.
 fn within(mut command: Command, words: &[&str], directory: &Path) -> CommandOutput {
-    let output: CommandOutput = command.args(words).current_dir(directory).output().unwrap().into();
+    let output: CommandOutput = command
+        .args(words)
+        .current_dir(directory)
+        .output()
+        .unwrap()
+        .into();
     assert!(output.succeeded(), "{words:?}: {:?} {output}", output.code);
     output
 }
@@ -323,7 +418,10 @@ fn count(value: &Value, status: &str) -> usize {
     match value {
         Value::Object(fields) => {
             let here = usize::from(fields.get("status").is_some_and(|told| told == status));
-            here + fields.values().map(|value| count(value, status)).sum::<usize>()
+            here + fields
+                .values()
+                .map(|value| count(value, status))
+                .sum::<usize>()
         }
         Value::Array(values) => values.iter().map(|value| count(value, status)).sum(),
         _ => 0,
@@ -336,26 +434,46 @@ fn delegation_checkers_find_no_fault() {
     find_nothing(&internet);
 }
 
-/// The same for a zone with separate key-signing and zone-signing keys, and with the other algorithm.
+/// The same for a zone with separate key-signing and zone-signing keys, and with the other
+/// algorithm.
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn delegation_checkers_find_no_fault_with_split_keys() {
     let internet = Internet::start("paired", &PAIR, str::to_owned);
     find_nothing(&internet);
     let dnskeys = internet.daemon.cli(&["keys", "status", ZONE]).out;
-    assert!(dnskeys.contains("ksk") && dnskeys.contains("zsk") && dnskeys.contains("ed25519"), "{dnskeys}");
+    assert!(
+        dnskeys.contains("ksk") && dnskeys.contains("zsk") && dnskeys.contains("ed25519"),
+        "{dnskeys}"
+    );
 }
 
 fn find_nothing(internet: &Internet) {
     let (lines, findings) = internet.zonemaster();
     assert!(findings.is_empty(), "zonemaster: {findings:#?}");
     // The checkers got as far as testing keys, denial of existence, CDS, EDNS and the zone itself.
-    let has = |tag| lines.iter().any(|line| line.split_whitespace().nth(3) == Some(tag));
-    assert!(has("HAS_PARENT") || has("B01_PARENT_FOUND"), "no parent: {lines:#?}");
-    for tag in ["ADDRESSES_MATCH", "ALGORITHM_OK", "DS10_HAS_NSEC", "DS15_HAS_CDS_AND_CDNSKEY"]
-        .into_iter()
-        .chain(["EDNS0_SUPPORT", "NO_UPWARD_REFERRAL", "CASE_QUERIES_RESULTS_OK", "ONE_SOA"])
-    {
+    let has = |tag| {
+        lines
+            .iter()
+            .any(|line| line.split_whitespace().nth(3) == Some(tag))
+    };
+    assert!(
+        has("HAS_PARENT") || has("B01_PARENT_FOUND"),
+        "no parent: {lines:#?}"
+    );
+    for tag in [
+        "ADDRESSES_MATCH",
+        "ALGORITHM_OK",
+        "DS10_HAS_NSEC",
+        "DS15_HAS_CDS_AND_CDNSKEY",
+    ]
+    .into_iter()
+    .chain([
+        "EDNS0_SUPPORT",
+        "NO_UPWARD_REFERRAL",
+        "CASE_QUERIES_RESULTS_OK",
+        "ONE_SOA",
+    ]) {
         assert!(has(tag), "no {tag}: {lines:#?}");
     }
 
@@ -363,13 +481,28 @@ fn find_nothing(internet: &Internet) {
     let findings = internet.grok("warning");
     assert!(findings.is_null(), "dnsviz: {findings:#}");
     let everything = internet.grok("info");
-    assert_eq!(count(&everything, "INVALID") + count(&everything, "BOGUS"), 0);
+    assert_eq!(
+        count(&everything, "INVALID") + count(&everything, "BOGUS"),
+        0
+    );
     let delegation = |zone: &str| everything[zone]["delegation"]["status"].clone();
     assert_eq!(delegation("gtm.example.com."), "SECURE");
     assert_eq!(delegation("lab.gtm.example.com."), "INSECURE");
-    for label in ["storefront", "media", "portal", "shop", "nothing", "x.wild", "b"] {
+    for label in [
+        "storefront",
+        "media",
+        "portal",
+        "shop",
+        "nothing",
+        "x.wild",
+        "b",
+    ] {
         let name = format!("{label}.{ZONE}.");
-        assert!(count(&everything[&name], "VALID") > 0, "{name}: {:#}", everything[&name]);
+        assert!(
+            count(&everything[&name], "VALID") > 0,
+            "{name}: {:#}",
+            everything[&name]
+        );
     }
 }
 
@@ -387,5 +520,8 @@ fn delegation_checkers_find_a_wrong_ds() {
     assert!(findings.iter().any(|line| is_error(&line)), "{lines:#?}");
     internet.probe();
     let findings = internet.grok("error");
-    assert_eq!(findings["gtm.example.com."]["delegation"]["status"], "BOGUS", "{findings:#}");
+    assert_eq!(
+        findings["gtm.example.com."]["delegation"]["status"], "BOGUS",
+        "{findings:#}"
+    );
 }

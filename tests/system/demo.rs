@@ -1,5 +1,5 @@
-//! The demo, which is what new users run first: it must show the whole failover, with stand-ins and with real
-//! programs, and leave nothing behind, however it ends.
+//! The demo, which is what new users run first: it must show the whole failover, with stand-ins and
+//! with real programs, and leave nothing behind, however it ends.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::path::Path;
@@ -12,8 +12,8 @@ use crate::common::{Program, Scratch, find, until};
 
 /// The demo takes some 15 s, and twice that with real programs; the rest is for a busy machine.
 const STORY_MAX: Duration = Duration::from_secs(180);
-/// After Ctrl-C the demo waits up to 5 s for a call in flight, and then ends ten programs in turn. The limit is below
-/// the 30 s after which the demo gives up on a daemon that does not stop.
+/// After Ctrl-C the demo waits up to 5 s for a call in flight, and then ends ten programs in turn.
+/// The limit is below the 30 s after which the demo gives up on a daemon that does not stop.
 const END_MAX: Duration = Duration::from_secs(25);
 const COLUMNS: usize = 100;
 const KILLED: &str = "two of three store members in eu-west are killed";
@@ -30,24 +30,40 @@ impl<'a> Demo<'a> {
         std::fs::create_dir_all(scratch.path().join("tmp")).unwrap();
         let log = scratch.path().join(format!("{name}.log"));
         let mut command = Command::new(env!("CARGO_BIN_EXE_pointsman"));
-        command.arg("demo").args(arguments).env("TMPDIR", scratch.path().join("tmp"));
+        command
+            .arg("demo")
+            .args(arguments)
+            .env("TMPDIR", scratch.path().join("tmp"));
         // Variables that a user may have set must not reach the programs that the demo starts.
-        command.env("PGPORT", "1").env("PGDATA", "/nowhere").env("ETCD_NAME", "nobody");
+        command
+            .env("PGPORT", "1")
+            .env("PGDATA", "/nowhere")
+            .env("ETCD_NAME", "nobody");
         let program = Program::start(&mut command, "the demo", &log).may_exit();
-        Self { program, scratch, log }
+        Self {
+            program,
+            scratch,
+            log,
+        }
     }
 
     /// The output so far, with wrapped lines joined again.
     fn text(&self) -> String {
-        std::fs::read_to_string(&self.log).unwrap().replace("\n                     ", " ")
+        std::fs::read_to_string(&self.log)
+            .unwrap()
+            .replace("\n                     ", " ")
     }
 
     fn until_it_says(&mut self, description: &str) {
-        until(&format!("the demo to say `{description}`"), STORY_MAX, || {
-            let text = self.text();
-            assert!(!self.program.has_ended(), "{text}");
-            text.contains(description)
-        });
+        until(
+            &format!("the demo to say `{description}`"),
+            STORY_MAX,
+            || {
+                let text = self.text();
+                assert!(!self.program.has_ended(), "{text}");
+                text.contains(description)
+            },
+        );
     }
 
     fn until_it_ends(&mut self, within: Duration) {
@@ -58,7 +74,12 @@ impl<'a> Demo<'a> {
     fn left_nothing(&self) {
         let root = self.scratch.path().join("tmp");
         let left = |root: &Path| std::fs::read_dir(root).unwrap().count();
-        assert_eq!((left(&root), processes_of(&root)), (0, Vec::new()), "{}", self.text());
+        assert_eq!(
+            (left(&root), processes_of(&root)),
+            (0, Vec::new()),
+            "{}",
+            self.text()
+        );
     }
 }
 
@@ -66,13 +87,22 @@ impl<'a> Demo<'a> {
 fn processes_of(path: &Path) -> Vec<String> {
     let path = path.to_str().unwrap();
     let lines = std::fs::read_dir("/proc").unwrap().flatten();
-    let lines = lines.filter_map(|entry| std::fs::read_to_string(entry.path().join("cmdline")).ok());
-    lines.filter(|line| line.contains(path)).map(|line| line.replace('\0', " ")).collect()
+    let lines =
+        lines.filter_map(|entry| std::fs::read_to_string(entry.path().join("cmdline")).ok());
+    lines
+        .filter(|line| line.contains(path))
+        .map(|line| line.replace('\0', " "))
+        .collect()
 }
 
 fn require_tools() {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let further: Vec<_> = versions.map(|entry| entry.path().join("bin").display().to_string()).collect();
+    let versions = std::fs::read_dir("/usr/lib/postgresql")
+        .into_iter()
+        .flatten()
+        .flatten();
+    let further: Vec<_> = versions
+        .map(|entry| entry.path().join("bin").display().to_string())
+        .collect();
     let further: Vec<&str> = further.iter().map(String::as_str).collect();
     find("etcd", "etcd-server", &[]);
     find("initdb", "postgresql", &further);
@@ -82,7 +112,9 @@ fn require_tools() {
 fn in_order(text: &str, facts: &[&str]) {
     let mut rest = text;
     for fact in facts {
-        let Some(at) = rest.find(fact) else { panic!("not said, or too early: `{fact}`\n{text}") };
+        let Some(at) = rest.find(fact) else {
+            panic!("not said, or too early: `{fact}`\n{text}")
+        };
         rest = &rest[at + fact.len()..];
     }
 }
@@ -100,13 +132,21 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             "verdict   eu-west/quorum/sessions: fail: 2 of 3 voters refuse connections",
             "-> no_quorum (flip",
             "is live: storefront answers us-east (policy failover)",
-            if real { "us-east was promoted, on timeline 2" } else { promoted },
+            if real {
+                "us-east was promoted, on timeline 2"
+            } else {
+                promoted
+            },
             "is live: petstore answers us-east (dialled by petstore-failover-",
             "the two members come back",
             "-> healthy (flip",
             "is live: storefront answers eu-west (policy failover)",
             "for petstore an operator now runs the workflow the other way",
-            if real { "eu-west was promoted, on timeline 3" } else { promoted },
+            if real {
+                "eu-west was promoted, on timeline 3"
+            } else {
+                promoted
+            },
             "is live: petstore answers eu-west (dialled by petstore-failover-",
         ],
     );
@@ -114,25 +154,48 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
         in_order(
             &text,
             &[
-                "petstore-db is protected: the standby in us-east streams from the writer in eu-west",
+                "petstore-db is protected: the standby in us-east streams from the writer in \
+                 eu-west",
                 "PostgreSQL in eu-west, the writer, crashes too",
                 "us-east was promoted, on timeline 2",
                 "petstore-db is not protected",
                 "PostgreSQL in eu-west starts again, as a primary",
                 "eu-west is fenced",
                 "eu-west was rewound, and follows us-east",
-                "petstore-db is protected: the standby in eu-west streams from the writer in us-east",
+                "petstore-db is protected: the standby in eu-west streams from the writer in \
+                 us-east",
                 "eu-west was promoted, on timeline 3",
                 "us-east is fenced: a login as `app` is refused",
                 "us-east was repointed, and follows eu-west",
-                "petstore-db is protected: the standby in us-east streams from the writer in eu-west",
+                "petstore-db is protected: the standby in us-east streams from the writer in \
+                 eu-west",
             ],
         );
     }
-    in_order(&text, &["verdict   eu-west/quorum/sessions: pass: 3 of 3 voters follow", KILLED]);
+    in_order(
+        &text,
+        &[
+            "verdict   eu-west/quorum/sessions: pass: 3 of 3 voters follow",
+            KILLED,
+        ],
+    );
     // The region's web server answers all the time: only the quorum is lost.
-    in_order(&text, &[KILLED, "sample    eu-west/service/http: pass: status 200", "members come back"]);
-    in_order(&text, &[KILLED, "prescale (capacity) applied: us-east is at 100 %", "members come back"]);
+    in_order(
+        &text,
+        &[
+            KILLED,
+            "sample    eu-west/service/http: pass: status 200",
+            "members come back",
+        ],
+    );
+    in_order(
+        &text,
+        &[
+            KILLED,
+            "prescale (capacity) applied: us-east is at 100 %",
+            "members come back",
+        ],
+    );
     in_order(
         &text,
         &[
@@ -154,25 +217,46 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
             "quorum loss detected      after ",
             "petstore in us-east       after ",
             "unanswered DNS queries    0 of ",
-            if real { "lost committed writes     0 of " } else { "lost committed writes     not measured" },
+            if real {
+                "lost committed writes     0 of "
+            } else {
+                "lost committed writes     not measured"
+            },
         ],
     );
     let mut generations: Vec<u32> = Vec::new();
     for (at, words) in text.match_indices("table     table ") {
-        generations.push(text[at + words.len()..].split(' ').next().unwrap().parse().unwrap());
+        generations.push(
+            text[at + words.len()..]
+                .split(' ')
+                .next()
+                .unwrap()
+                .parse()
+                .unwrap(),
+        );
     }
     assert!(generations.is_sorted(), "{generations:?}");
     generations.dedup();
     assert!(generations.len() >= 5, "{generations:?}");
     // The demo's claims match the actual state.
-    assert_eq!(text.contains("simulated  in each region a web server, and the client"), real, "{text}");
-    assert_eq!(text.contains("writes that were taken, eu-west has"), real, "{text}");
+    assert_eq!(
+        text.contains("simulated  in each region a web server, and the client"),
+        real,
+        "{text}"
+    );
+    assert_eq!(
+        text.contains("writes that were taken, eu-west has"),
+        real,
+        "{text}"
+    );
     let raw = std::fs::read_to_string(&demo.log).unwrap();
     // A path stays in one piece, so that it can be copied.
     let is_path = |line: &str| {
         line.starts_with("  files") || (line.trim().starts_with('/') && !line.trim().contains(' '))
     };
-    let long = raw.lines().find(|line| !is_path(line) && line.chars().count() > COLUMNS);
+    let long = raw
+        .lines()
+        .find(|line| !is_path(line) && line.chars().count() > COLUMNS);
     assert_eq!(long, None, "too long to read");
 }
 
@@ -180,7 +264,10 @@ fn tells_the_story(demo: &mut Demo<'_>, real: bool) {
 fn show_the_whole_failover(names: &[&str], real: bool) {
     let scratch = Scratch::new("demo");
     let arguments: &[&str] = if real { &["--real"] } else { &[] };
-    let mut demos: Vec<_> = names.iter().map(|name| Demo::start(&scratch, name, arguments)).collect();
+    let mut demos: Vec<_> = names
+        .iter()
+        .map(|name| Demo::start(&scratch, name, arguments))
+        .collect();
     for demo in &mut demos {
         tells_the_story(demo, real);
     }
@@ -213,7 +300,10 @@ fn interrupted(arguments: &[&str], after: &str) {
     demo.program.signal(Signal::INT);
     demo.until_it_ends(END_MAX);
     assert!(!demo.program.succeeded(), "half a story is not a success");
-    assert!(demo.text().contains("interrupted; everything that the demo had started is ended"));
+    assert!(
+        demo.text()
+            .contains("interrupted; everything that the demo had started is ended")
+    );
     demo.left_nothing();
 }
 
@@ -227,9 +317,17 @@ fn an_interrupted_demo_cleans_up() {
 fn an_interrupted_demo_with_real_programs_cleans_up() {
     require_tools();
     // During the start, in the middle of the failover, and while an agent works.
-    let moments = ["(removed at the end", "promote-database (database) begins", "rejoin ("];
+    let moments = [
+        "(removed at the end",
+        "promote-database (database) begins",
+        "rejoin (",
+    ];
     let picked = pointsman_test_support::every(3, "interrupted");
-    for (_, moment) in moments.into_iter().enumerate().filter(|(nth, _)| picked(*nth)) {
+    for (_, moment) in moments
+        .into_iter()
+        .enumerate()
+        .filter(|(nth, _)| picked(*nth))
+    {
         interrupted(&["--real"], moment);
     }
 }
@@ -241,7 +339,10 @@ fn a_killed_demo_with_real_programs_leaves_nothing_behind() {
     let mut demo = Demo::start(&scratch, "demo", &["--real"]);
     demo.until_it_says(KILLED);
     let root = scratch.path().join("tmp");
-    assert!(processes_of(&root).len() > 4, "otherwise the rest proves nothing");
+    assert!(
+        processes_of(&root).len() > 4,
+        "otherwise the rest proves nothing"
+    );
     demo.program.kill();
     until("everything to go", END_MAX, || {
         std::fs::read_dir(&root).unwrap().count() == 0 && processes_of(&root).is_empty()
@@ -255,7 +356,12 @@ fn files_are_kept_on_request() {
     demo.until_it_says("serves gtm.example.com");
     demo.program.signal(Signal::TERM);
     demo.until_it_ends(END_MAX);
-    let kept = std::fs::read_dir(scratch.path().join("tmp")).unwrap().next().unwrap().unwrap().path();
+    let kept = std::fs::read_dir(scratch.path().join("tmp"))
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
     assert!(kept.join("pointsman.yaml").is_file() && kept.join("state").is_dir());
 }
 
@@ -269,5 +375,8 @@ fn missing_programs_are_named() {
     let words = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(3), "{words}");
     assert!(words.contains("apt install etcd-server"), "{words}");
-    assert!(words.contains("`demo`"), "the alternative is named: {words}");
+    assert!(
+        words.contains("`demo`"),
+        "the alternative is named: {words}"
+    );
 }

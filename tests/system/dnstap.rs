@@ -34,34 +34,70 @@ services:
             let server = daemon.dns().ip();
             let port = daemon.dns().port().to_string();
             let mut dig = Command::new("dig");
-            dig.args([&format!("@{server}"), "-p", &port, how, "+short", "shop.gtm.example.com", "A"]);
-            assert_eq!(String::from_utf8(dig.output().unwrap().stdout).unwrap(), "192.0.2.1\n");
+            dig.args([
+                &format!("@{server}"),
+                "-p",
+                &port,
+                how,
+                "+short",
+                "shop.gtm.example.com",
+                "A",
+            ]);
+            assert_eq!(
+                String::from_utf8(dig.output().unwrap().stdout).unwrap(),
+                "192.0.2.1\n"
+            );
         }
     };
     let counted = |what: &str| {
         let wanted = format!("\"{what}\"");
         let metrics = daemon.metrics();
-        let line = metrics.lines().find(|line| line.contains(&wanted) && !line.starts_with('#'));
-        line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).unwrap_or_default()
+        let line = metrics
+            .lines()
+            .find(|line| line.contains(&wanted) && !line.starts_with('#'));
+        line.and_then(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
+            .unwrap_or_default()
     };
     ask(4, "+notcp");
-    until("copies to be counted as lost while nobody receives", PATIENCE, || counted("dnstap_lost") >= 1.0);
+    until(
+        "copies to be counted as lost while nobody receives",
+        PATIENCE,
+        || counted("dnstap_lost") >= 1.0,
+    );
 
     let socket = daemon.directory().join("tap.sock");
     let file = daemon.directory().join("answers.fstrm");
     let mut command = Command::new(capture);
-    command.args(["-t", "protobuf:dnstap.Dnstap", "-u"]).arg(&socket).arg("-w").arg(&file);
-    let capture = Program::start(&mut command, "fstrm_capture", &daemon.directory().join("capture.log"));
+    command
+        .args(["-t", "protobuf:dnstap.Dnstap", "-u"])
+        .arg(&socket)
+        .arg("-w")
+        .arg(&file);
+    let capture = Program::start(
+        &mut command,
+        "fstrm_capture",
+        &daemon.directory().join("capture.log"),
+    );
     // The level of the newest log line about the socket.
     let level = || {
         let log = daemon.log();
-        let mut lines = log.lines().rev().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        lines.find(|line| line["path"] == socket.to_str().unwrap()).unwrap_or_default()["level"].clone()
+        let mut lines = log
+            .lines()
+            .rev()
+            .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        lines
+            .find(|line| line["path"] == socket.to_str().unwrap())
+            .unwrap_or_default()["level"]
+            .clone()
     };
-    until("the daemon to find the receiver", PATIENCE, || level() == "INFO");
+    until("the daemon to find the receiver", PATIENCE, || {
+        level() == "INFO"
+    });
     ask(6, "+notcp");
     ask(2, "+tcp");
-    until("copies to be taken", PATIENCE, || counted("dnstap_taken") >= 3.0);
+    until("copies to be taken", PATIENCE, || {
+        counted("dnstap_taken") >= 3.0
+    });
     // The receiver writes its file when it ends.
     capture.signal(rustix::process::Signal::TERM);
     until("the daemon to miss the receiver", PATIENCE, || {
@@ -73,6 +109,9 @@ services:
     let lines = |what: &str| copies.lines().filter(|line| line.trim() == what).count();
     assert!(lines("type: AUTH_RESPONSE") >= 3, "{copies}");
     assert!(lines("socket_protocol: UDP") >= 2, "{copies}");
-    assert!(copies.contains("identity: fra1") && copies.contains("192.0.2.1"), "{copies}");
+    assert!(
+        copies.contains("identity: fra1") && copies.contains("192.0.2.1"),
+        "{copies}"
+    );
     assert!(copies.contains(r#"query_address: "127.0.0.1""#), "{copies}");
 }

@@ -1,10 +1,15 @@
-//! Complete failovers: the shipped binary with real etcd, real PostgreSQL and a real resolver. Regions fail,
-//! the daemon notices, moves roles and traffic, and is killed in the middle of that; the bounds that
-//! `pointsman check` has printed must hold.
+//! Complete failovers: the shipped binary with real etcd, real PostgreSQL and a real resolver.
+//! Regions fail, the daemon notices, moves roles and traffic, and is killed in the middle of that;
+//! the bounds that `pointsman check` has printed must hold.
 //!
-//! No test asserts that something is fast. A bound that the daemon prints is asserted with [`SLACK`] added
-//! for the machine, whose cores run everything at once.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+//! No test asserts that something is fast. A bound that the daemon prints is asserted with
+//! [`SLACK`] added for the machine, whose cores run everything at once.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -94,8 +99,13 @@ channels:
 fn wait_for_stage(site: &Deployment, stage: &str, state: &str) {
     until(&format!("{stage} to be {state}"), PATIENCE, || {
         let executions = site.daemon.executions();
-        assert!(executions.len() <= 1, "one flip, one execution: {executions:#?}");
-        let view = executions.first().and_then(|view| view.stages.iter().find(|s| s.name == stage).cloned());
+        assert!(
+            executions.len() <= 1,
+            "one flip, one execution: {executions:#?}"
+        );
+        let view = executions
+            .first()
+            .and_then(|view| view.stages.iter().find(|s| s.name == stage).cloned());
         view.is_some_and(|view| view.state.as_str() == state)
     });
 }
@@ -103,10 +113,17 @@ fn wait_for_stage(site: &Deployment, stage: &str, state: &str) {
 /// Waits until the only execution has succeeded.
 fn wait_for_success(site: &Deployment) -> ExecutionView {
     until("the workflow to be over", PATIENCE, || {
-        site.daemon.executions().iter().any(|view| view.state.is_over())
+        site.daemon
+            .executions()
+            .iter()
+            .any(|view| view.state.is_over())
     });
     let mut executions = site.daemon.executions();
-    assert_eq!(executions.len(), 1, "one flip, one execution: {executions:#?}");
+    assert_eq!(
+        executions.len(),
+        1,
+        "one flip, one execution: {executions:#?}"
+    );
     let view = executions.remove(0);
     assert_eq!(view.state, State::Succeeded, "{view:#?}");
     view
@@ -132,7 +149,9 @@ fn region(name: &str, answer: &Answer) -> Option<Region> {
     };
     match answer {
         Answer::Address(address, _) if *address == Ipv4Addr::new(192, 0, 2, last) => Some(EuWest),
-        Answer::Address(address, _) if *address == Ipv4Addr::new(198, 51, 100, last) => Some(UsEast),
+        Answer::Address(address, _) if *address == Ipv4Addr::new(198, 51, 100, last) => {
+            Some(UsEast)
+        }
         _ => None,
     }
 }
@@ -156,8 +175,8 @@ fn etcd_cluster(regions: &[(&str, &Etcd)]) -> String {
     )
 }
 
-/// The workflow that moves the petstore, stage by stage. With a gate, it moves traffic only once the gate's
-/// page answers 200.
+/// The workflow that moves the petstore, stage by stage. With a gate, it moves traffic only once
+/// the gate's page answers 200.
 fn petstore_failover(gate: Option<&str>) -> String {
     let (stage, before_dial) = match gate {
         Some(url) => (
@@ -197,7 +216,8 @@ stages:
     )
 }
 
-/// A primary in eu-west and its standby in us-east, with an application on each side that writes whenever it can.
+/// A primary in eu-west and its standby in us-east, with an application on each side that writes
+/// whenever it can.
 struct Database {
     west: Postgres,
     east: Postgres,
@@ -215,12 +235,13 @@ impl Database {
     }
 
     fn cluster(&self) -> String {
-        let [points, app] = [("points", "points"), ("app", "apples")].map(|(name, value)| {
-            match self.west.password(name, value) {
-                pointsman_base::SecretRef::File(path) => path.display().to_string(),
-                other => panic!("not a file: {other}"),
-            }
-        });
+        let [points, app] =
+            [("points", "points"), ("app", "apples")].map(|(name, value)| {
+                match self.west.password(name, value) {
+                    pointsman_base::SecretRef::File(path) => path.display().to_string(),
+                    other => panic!("not a file: {other}"),
+                }
+            });
         format!(
             "  petstore-db:
     postgres:
@@ -236,51 +257,96 @@ impl Database {
 
     fn writers(&self) -> Writers {
         Writers {
-            // One application reconnects for each few writes; the other keeps its connection, which the fence
-            // must cut.
+            // One application reconnects for each few writes; the other keeps its connection, which
+            // the fence must cut.
             west: [self.west.writer("app"), self.west.writer_that_stays("app")],
             east: self.east.writer("app"),
         }
     }
 
-    /// Checks that the writer role has moved to us-east once, that there were never two writers, and that no
-    /// acknowledged write is lost.
+    /// Checks that the writer role has moved to us-east once, that there were never two writers,
+    /// and that no acknowledged write is lost.
     async fn moved_once(&self, writers: Writers) {
         let [west, stays] = writers.west;
         let mut west = west.stop().await;
         let east = writers.east.stop().await;
         west.extend(stays.stop().await);
-        assert!(west.len() > 20 && east.len() > 20, "both sides wrote: {} {}", west.len(), east.len());
+        assert!(
+            west.len() > 20 && east.len() > 20,
+            "both sides wrote: {} {}",
+            west.len(),
+            east.len()
+        );
         let last = west.iter().map(|write| write.acknowledged).max().unwrap();
         let first = east.iter().map(|write| write.acknowledged).min().unwrap();
         assert!(first > last, "two writers at once, for {:?}", last - first);
-        eprintln!("without a writer for {:?}, as applications saw it", first - last);
+        eprintln!(
+            "without a writer for {:?}, as applications saw it",
+            first - last
+        );
 
         // The same by the servers' timestamps, which come from one clock here.
         let from = |server: &Postgres| format!("note LIKE '{}-%'", server.port);
         let old = from(&self.west);
         let new = from(&self.east);
-        let order = format!("SELECT max(at) FILTER (WHERE {old}) < min(at) FILTER (WHERE {new}) FROM orders");
-        assert_eq!(self.east.sql(&order), "t", "a row was written in eu-west after one in us-east");
+        let order = format!(
+            "SELECT max(at) FILTER (WHERE {old}) < min(at) FILTER (WHERE {new}) FROM orders"
+        );
+        assert_eq!(
+            self.east.sql(&order),
+            "t",
+            "a row was written in eu-west after one in us-east"
+        );
 
-        let notes: std::collections::HashSet<String> =
-            self.east.sql("SELECT note FROM orders").lines().map(str::to_owned).collect();
-        let lost: Vec<&Write> =
-            west.iter().chain(&east).filter(|write| !notes.contains(&write.note)).collect();
-        assert!(lost.is_empty(), "{} acknowledged writes are lost: {:?}", lost.len(), lost.first());
+        let notes: std::collections::HashSet<String> = self
+            .east
+            .sql("SELECT note FROM orders")
+            .lines()
+            .map(str::to_owned)
+            .collect();
+        let lost: Vec<&Write> = west
+            .iter()
+            .chain(&east)
+            .filter(|write| !notes.contains(&write.note))
+            .collect();
+        assert!(
+            lost.is_empty(),
+            "{} acknowledged writes are lost: {:?}",
+            lost.len(),
+            lost.first()
+        );
 
         self.promoted_once();
     }
 
     fn promoted_once(&self) {
-        assert_eq!((self.west.times_promoted(), self.east.times_promoted()), (0, 1));
+        assert_eq!(
+            (self.west.times_promoted(), self.east.times_promoted()),
+            (0, 1)
+        );
         assert_eq!(self.east.histories(), ["00000002.history"]);
-        until("the new timeline to be in the control file", PATIENCE, || {
-            self.east.sql("SELECT timeline_id FROM pg_control_checkpoint()") == "2"
-        });
-        assert_eq!(self.west.sql("SELECT timeline_id FROM pg_control_checkpoint()"), "1");
+        until(
+            "the new timeline to be in the control file",
+            PATIENCE,
+            || {
+                self.east
+                    .sql("SELECT timeline_id FROM pg_control_checkpoint()")
+                    == "2"
+            },
+        );
+        assert_eq!(
+            self.west
+                .sql("SELECT timeline_id FROM pg_control_checkpoint()"),
+            "1"
+        );
         let app_may = "SELECT rolcanlogin FROM pg_roles WHERE rolname = 'app'";
-        assert_eq!((self.west.sql(app_may).as_str(), self.east.sql(app_may).as_str()), ("f", "t"));
+        assert_eq!(
+            (
+                self.west.sql(app_may).as_str(),
+                self.east.sql(app_may).as_str()
+            ),
+            ("f", "t")
+        );
     }
 }
 
@@ -290,20 +356,31 @@ impl Database {
 #[track_caller]
 fn one_after_the_other(view: &ExecutionView, stages: &[&str]) {
     let mut order: Vec<&StageView> = view.stages.iter().collect();
-    assert!(order.iter().all(|stage| stage.state.as_str() == "applied"), "{view:#?}");
+    assert!(
+        order.iter().all(|stage| stage.state.as_str() == "applied"),
+        "{view:#?}"
+    );
     order.sort_by_key(|stage| stage.began);
     let names: Vec<_> = order.iter().map(|stage| stage.name.as_str()).collect();
     assert_eq!(names, stages, "{view:#?}");
     for pair in order.windows(2) {
         let times: [Timestamp; 2] = [pair[0].ended.unwrap(), pair[1].began.unwrap()];
-        assert!(times[0] <= times[1], "{} began before {} was over: {view:#?}", pair[1].name, pair[0].name);
+        assert!(
+            times[0] <= times[1],
+            "{} began before {} was over: {view:#?}",
+            pair[1].name,
+            pair[0].name
+        );
     }
 }
 
-/// Name, state and attempts of each stage. Times are left out: the running daemon has them in nanoseconds,
-/// the journal in microseconds.
+/// Name, state and attempts of each stage. Times are left out: the running daemon has them in
+/// nanoseconds, the journal in microseconds.
 fn outline(view: &ExecutionView) -> Vec<(&str, &str, u32)> {
-    view.stages.iter().map(|stage| (stage.name.as_str(), stage.state.as_str(), stage.attempts)).collect()
+    view.stages
+        .iter()
+        .map(|stage| (stage.name.as_str(), stage.state.as_str(), stage.attempts))
+        .collect()
 }
 
 /// `pointsman workflow show`, from the running daemon or from the store that it left.
@@ -327,11 +404,20 @@ fn promises(daemon: &Daemon) -> [Promise; 2] {
     let text = daemon.cli(&["check"]);
     assert_eq!(text.code, Some(0), "{text}");
     let span = |value: &serde_json::Value| {
-        let part = |key: &str| value[key].as_u64().unwrap_or_else(|| panic!("not a span: {value}"));
+        let part = |key: &str| {
+            value[key]
+                .as_u64()
+                .unwrap_or_else(|| panic!("not a span: {value}"))
+        };
         Duration::new(part("secs"), u32::try_from(part("nanos")).unwrap())
     };
     ["storefront", "petstore"].map(|service| {
-        let of = guarantees.as_array().unwrap().iter().find(|of| of["service"] == service).unwrap();
+        let of = guarantees
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|of| of["service"] == service)
+            .unwrap();
         let detections = of["detection"].as_array().unwrap();
         let eu = &detections.iter().find(|pair| pair[0] == "eu-west").unwrap()[1];
         let promise = Promise {
@@ -339,12 +425,17 @@ fn promises(daemon: &Daemon) -> [Promise; 2] {
             detection: span(&eu["within"]),
             staleness: span(&of["staleness_max"]),
             ttl: span(&of["ttl"]),
-            dwell: of.get("dwell_min").filter(|dwell| !dwell.is_null()).map(span),
+            dwell: of
+                .get("dwell_min")
+                .filter(|dwell| !dwell.is_null())
+                .map(span),
         };
         // The text output has the same bound.
         let bound = pointsman_base::rounded_up_span(promise.detection);
         assert!(
-            text.out.lines().any(|line| line.contains(&bound) && line.contains(&promise.check)),
+            text.out
+                .lines()
+                .any(|line| line.contains(&bound) && line.contains(&promise.check)),
             "{text}"
         );
         promise
@@ -380,8 +471,14 @@ async fn quorum_is_lost(how: How) {
     let mut site = prepare("failover");
     let sessions = etcd_cluster(&[("eu-west", &eu_etcd), ("us-east", &us_etcd)]);
     let clusters = format!("clusters:\n{sessions}{}", database.cluster());
-    site.daemon.write("petstore-failover.yaml", &petstore_failover(None));
-    configure(&site, &clusters, ["sessions", "sessions"], "petstore-failover.yaml");
+    site.daemon
+        .write("petstore-failover.yaml", &petstore_failover(None));
+    configure(
+        &site,
+        &clusters,
+        ["sessions", "sessions"],
+        "petstore-failover.yaml",
+    );
     let [storefront, petstore] = promises(&site.daemon);
     site.start();
     assert_eq!(site.daemon.dns(), site.address("dns"));
@@ -392,7 +489,11 @@ async fn quorum_is_lost(how: How) {
 
     let leader = eu_etcd.leader();
     let others: Vec<usize> = (0..3).filter(|n| *n != leader).collect();
-    let victims = if how == How::Stopped { [leader, others[0]] } else { [others[0], others[1]] };
+    let victims = if how == How::Stopped {
+        [leader, others[0]]
+    } else {
+        [others[0], others[1]]
+    };
     let broken = now();
     for n in victims {
         match how {
@@ -402,8 +503,15 @@ async fn quorum_is_lost(how: How) {
     }
     let detected = wait_for_no_quorum(&site.daemon);
     let took = detected - broken;
-    eprintln!("{how:?}: no_quorum after {took:?}, promised within {:?}", storefront.detection);
-    assert!(took <= storefront.detection + SLACK, "{took:?} > {:?}", storefront.detection);
+    eprintln!(
+        "{how:?}: no_quorum after {took:?}, promised within {:?}",
+        storefront.detection
+    );
+    assert!(
+        took <= storefront.detection + SLACK,
+        "{took:?} > {:?}",
+        storefront.detection
+    );
     if how == How::Stopped {
         // The region counts as lost only after its cluster has had time to elect another leader.
         assert!(took >= TIME_TO_TRUTH, "{took:?}");
@@ -414,7 +522,10 @@ async fn quorum_is_lost(how: How) {
     let view = wait_for_success(&site);
     let over = now();
     one_after_the_other(&view, &["prescale", "promote", "dial", "tell"]);
-    assert_eq!((view.deactivate.as_str(), view.activate.as_str()), ("eu-west", "us-east"));
+    assert_eq!(
+        (view.deactivate.as_str(), view.activate.as_str()),
+        ("eu-west", "us-east")
+    );
     sleep(petstore.ttl + SLACK).await;
 
     // ── the quorum returns ──
@@ -425,23 +536,39 @@ async fn quorum_is_lost(how: How) {
             How::Killed => eu_etcd.start_member(n),
         }
     }
-    until("eu-west to be healthy again", PATIENCE, || site.daemon.health("eu-west") == "healthy");
+    until("eu-west to be healthy again", PATIENCE, || {
+        site.daemon.health("eu-west") == "healthy"
+    });
     until("storefront to be back in eu-west", PATIENCE, || {
-        client.newest(STOREFRONT).is_some_and(|answer| region(STOREFRONT, &answer) == Some(EuWest))
+        client
+            .newest(STOREFRONT)
+            .is_some_and(|answer| region(STOREFRONT, &answer) == Some(EuWest))
     });
     // Time for anything else that might wrongly move back automatically.
     sleep(storefront.ttl + SLACK).await;
     let seen = client.stop();
     database.moved_once(writers).await;
 
-    let turns = Turns { broken, detected, over, healing };
+    let turns = Turns {
+        broken,
+        detected,
+        over,
+        healing,
+    };
     story_of_the_client(&seen, &turns, [&storefront, &petstore]);
     assert_eq!(
-        (site.target("us-east").times_asked_for_room(), site.target("eu-west").times_asked_for_room()),
+        (
+            site.target("us-east").times_asked_for_room(),
+            site.target("eu-west").times_asked_for_room()
+        ),
         (1, 0)
     );
     told_once(site.target("us-east"), &view);
-    assert_eq!(show(&site.daemon), wait_for_success(&site), "the API and the command line agree");
+    assert_eq!(
+        show(&site.daemon),
+        wait_for_success(&site),
+        "the API and the command line agree"
+    );
     the_report_tells_it_all(&site.daemon);
     // The journal alone has the same result.
     site.daemon.stop();
@@ -461,22 +588,39 @@ fn the_report_tells_it_all(daemon: &Daemon) {
         "promote",
         "clients are sent to us-east 100 %",
     ] {
-        assert!(output.succeeded() && output.out.contains(description), "{description}: {output}");
+        assert!(
+            output.succeeded() && output.out.contains(description),
+            "{description}: {output}"
+        );
     }
     let file = daemon.directory().join("report.html");
-    let output = daemon.cli(&["workflow", "report", "petstore-failover", "--html", file.to_str().unwrap()]);
+    let output = daemon.cli(&[
+        "workflow",
+        "report",
+        "petstore-failover",
+        "--html",
+        file.to_str().unwrap(),
+    ]);
     assert!(output.succeeded(), "{output}");
     let page = std::fs::read_to_string(file).unwrap();
-    assert!(page.contains("<td>promote</td>") && !page.contains("src=") && !page.contains("href="), "{page}");
+    assert!(
+        page.contains("<td>promote</td>") && !page.contains("src=") && !page.contains("href="),
+        "{page}"
+    );
 }
 
-/// Waits until the daemon reports `no_quorum` for eu-west, and returns when it first did. Before that eu-west
-/// may only be unknown, and us-east must stay healthy.
+/// Waits until the daemon reports `no_quorum` for eu-west, and returns when it first did. Before
+/// that eu-west may only be unknown, and us-east must stay healthy.
 fn wait_for_no_quorum(daemon: &Daemon) -> Instant {
     until("eu-west to have no quorum", PATIENCE, || {
         let status = daemon.status();
-        let [eu, us] = ["eu-west", "us-east"]
-            .map(|name| status.regions.iter().find(|region| region.name == name).unwrap());
+        let [eu, us] = ["eu-west", "us-east"].map(|name| {
+            status
+                .regions
+                .iter()
+                .find(|region| region.name == name)
+                .unwrap()
+        });
         assert!(eu.health != Health::Unreachable, "{eu:?}");
         assert!(!us.health.is_bad(), "{us:?}");
         eu.health == Health::NoQuorum
@@ -504,45 +648,106 @@ struct Turns {
 
 /// Checks the answers that a client behind the resolver got.
 fn story_of_the_client(seen: &[Seen], turns: &Turns, [storefront, petstore]: [&Promise; 2]) {
-    let &Turns { broken, detected, over, healing } = turns;
+    let &Turns {
+        broken,
+        detected,
+        over,
+        healing,
+    } = turns;
     // No answer is an error or any other address.
-    let wrong: Vec<_> = seen.iter().filter(|seen| region(seen.name, &seen.answer).is_none()).collect();
-    assert!(wrong.is_empty(), "{} of {} answers: {:?}", wrong.len(), seen.len(), wrong[0]);
+    let wrong: Vec<_> = seen
+        .iter()
+        .filter(|seen| region(seen.name, &seen.answer).is_none())
+        .collect();
+    assert!(
+        wrong.is_empty(),
+        "{} of {} answers: {:?}",
+        wrong.len(),
+        seen.len(),
+        wrong[0]
+    );
     let of = |name: &str| -> Vec<(Instant, Instant, Region)> {
         let of = seen.iter().filter(|seen| seen.name == name);
-        of.map(|seen| (seen.asked, seen.answered, region(name, &seen.answer).unwrap())).collect()
+        of.map(|seen| {
+            (
+                seen.asked,
+                seen.answered,
+                region(name, &seen.answer).unwrap(),
+            )
+        })
+        .collect()
     };
     let shop = of(STOREFRONT);
     let pets = of(PETSTORE);
     for answers in [&shop, &pets] {
-        let before: Vec<_> = answers.iter().filter(|(_, answered, _)| *answered < broken).collect();
-        assert!(before.len() > 10 && before.iter().all(|(.., region)| *region == EuWest), "{before:?}");
+        let before: Vec<_> = answers
+            .iter()
+            .filter(|(_, answered, _)| *answered < broken)
+            .collect();
+        assert!(
+            before.len() > 10 && before.iter().all(|(.., region)| *region == EuWest),
+            "{before:?}"
+        );
     }
 
     // Health moves the storefront: the last client leaves eu-west within the printed bound.
-    let stale = shop.iter().filter(|(asked, _, region)| *asked < healing && *region == EuWest);
+    let stale = shop
+        .iter()
+        .filter(|(asked, _, region)| *asked < healing && *region == EuWest);
     let left = stale.map(|(asked, ..)| *asked).max().unwrap();
-    assert!(left <= detected + storefront.ttl + SLACK, "{:?} after it was known", left - detected);
+    assert!(
+        left <= detected + storefront.ttl + SLACK,
+        "{:?} after it was known",
+        left - detected
+    );
     let took = left.saturating_duration_since(broken);
-    eprintln!("the last client left the storefront after {took:?}, promised {:?}", storefront.staleness);
-    assert!(took <= storefront.staleness + SLACK, "{took:?} > {:?}", storefront.staleness);
-    // The workflow moves the petstore: no client is sent to eu-west once the workflow has ended and the TTL
-    // has passed.
-    let stale = pets.iter().filter(|(.., region)| *region == EuWest).map(|(asked, ..)| *asked);
+    eprintln!(
+        "the last client left the storefront after {took:?}, promised {:?}",
+        storefront.staleness
+    );
+    assert!(
+        took <= storefront.staleness + SLACK,
+        "{took:?} > {:?}",
+        storefront.staleness
+    );
+    // The workflow moves the petstore: no client is sent to eu-west once the workflow has ended and
+    // the TTL has passed.
+    let stale = pets
+        .iter()
+        .filter(|(.., region)| *region == EuWest)
+        .map(|(asked, ..)| *asked);
     let left = stale.max().unwrap();
-    assert!(left <= over + petstore.ttl + SLACK, "{:?} after it was over", left - over);
+    assert!(
+        left <= over + petstore.ttl + SLACK,
+        "{:?} after it was over",
+        left - over
+    );
     // The petstore stays in us-east: no answer for eu-west comes after one for us-east.
-    let first = pets.iter().position(|(.., region)| *region == UsEast).expect("the petstore has moved");
-    assert!(pets[first..].iter().all(|(.., region)| *region == UsEast), "the petstore went back by itself");
+    let first = pets
+        .iter()
+        .position(|(.., region)| *region == UsEast)
+        .expect("the petstore has moved");
+    assert!(
+        pets[first..].iter().all(|(.., region)| *region == UsEast),
+        "the petstore went back by itself"
+    );
 
     // The storefront returns, but not before the failback delay is over.
-    let back = shop.iter().find(|(asked, _, region)| *asked > healing && *region == EuWest).unwrap();
+    let back = shop
+        .iter()
+        .find(|(asked, _, region)| *asked > healing && *region == EuWest)
+        .unwrap();
     let out = back.1 - healing;
     let dwell = storefront.dwell.expect("it fails back by itself");
-    eprintln!("the storefront was back {out:?} after healing began, promised no sooner than {dwell:?}");
+    eprintln!(
+        "the storefront was back {out:?} after healing began, promised no sooner than {dwell:?}"
+    );
     assert!(out >= dwell, "{out:?} < {dwell:?}");
     assert_eq!(shop.last().unwrap().2, EuWest);
-    assert!(petstore.dwell.is_none(), "nothing takes the petstore back but a person or a workflow");
+    assert!(
+        petstore.dwell.is_none(),
+        "nothing takes the petstore back but a person or a workflow"
+    );
 }
 
 // ── 2: the daemon is killed in the middle ──
@@ -553,9 +758,14 @@ async fn a_killed_daemon_resumes_its_execution() {
     let mut etcd = Etcd::start(3);
     let database = Database::start();
     let mut site = prepare("killed");
-    let clusters = format!("clusters:\n{}{}", etcd_cluster(&[("eu-west", &etcd)]), database.cluster());
+    let clusters = format!(
+        "clusters:\n{}{}",
+        etcd_cluster(&[("eu-west", &etcd)]),
+        database.cluster()
+    );
     let gate = site.target("us-east").url("/gate");
-    site.daemon.write("petstore-failover.yaml", &petstore_failover(Some(&gate)));
+    site.daemon
+        .write("petstore-failover.yaml", &petstore_failover(Some(&gate)));
     configure(&site, &clusters, ["sessions", ""], "petstore-failover.yaml");
     site.start();
     let writers = database.writers();
@@ -565,17 +775,27 @@ async fn a_killed_daemon_resumes_its_execution() {
     site.target("us-east").set_stalled(true);
     etcd.kill(0);
     etcd.kill(1);
-    until("the hook to be asked", PATIENCE, || site.target("us-east").times_asked_for_room() == 1);
+    until("the hook to be asked", PATIENCE, || {
+        site.target("us-east").times_asked_for_room() == 1
+    });
     assert_eq!(answered_regions(&site), [Some(UsEast), Some(EuWest)]);
     site.daemon.kill();
-    assert!(show(&site.daemon).stages.iter().all(|stage| stage.state.as_str() != "applied"));
+    assert!(
+        show(&site.daemon)
+            .stages
+            .iter()
+            .all(|stage| stage.state.as_str() != "applied")
+    );
     site.target("us-east").set_stalled(false);
     restart(&mut site, [UsEast, EuWest]);
 
     // Killed at some point of the promotion: before the fence, after it, or when it is done.
     until("the promotion to begin", PATIENCE, || {
         let executions = site.daemon.executions();
-        executions[0].stages.iter().any(|stage| stage.name == "promote" && stage.began.is_some())
+        executions[0]
+            .stages
+            .iter()
+            .any(|stage| stage.name == "promote" && stage.began.is_some())
     });
     let instant = Duration::from_millis(pointsman_test_support::seed() % 1500);
     sleep(instant).await;
@@ -591,7 +811,11 @@ async fn a_killed_daemon_resumes_its_execution() {
     site.daemon.kill();
     restart(&mut site, [UsEast, EuWest]);
     wait_for_stage(&site, "gate", "running");
-    assert_eq!(answered_regions(&site), [Some(UsEast), Some(EuWest)], "nobody dials before the gate is open");
+    assert_eq!(
+        answered_regions(&site),
+        [Some(UsEast), Some(EuWest)],
+        "nobody dials before the gate is open"
+    );
     site.target("us-east").open_gate();
     let view = wait_for_success(&site);
 
@@ -604,8 +828,16 @@ async fn a_killed_daemon_resumes_its_execution() {
     assert_eq!(answered_regions(&site), [Some(UsEast), Some(UsEast)]);
 
     one_after_the_other(&view, &["prescale", "promote", "gate", "dial", "tell"]);
-    assert_eq!(site.target("us-east").times_room_was_made(), 1, "the same key every time it was asked");
-    assert_eq!(site.target("us-east").times_asked_for_room(), 2, "once by each daemon that was interested");
+    assert_eq!(
+        site.target("us-east").times_room_was_made(),
+        1,
+        "the same key every time it was asked"
+    );
+    assert_eq!(
+        site.target("us-east").times_asked_for_room(),
+        2,
+        "once by each daemon that was interested"
+    );
     told_once(site.target("us-east"), &view);
     database.moved_once(writers).await;
 }
@@ -614,17 +846,28 @@ async fn a_killed_daemon_resumes_its_execution() {
 #[track_caller]
 fn restart(site: &mut Deployment, expected: [Region; 2]) {
     site.daemon.start();
-    assert_eq!(answered_regions(site), expected.map(Some), "from persisted state");
+    assert_eq!(
+        answered_regions(site),
+        expected.map(Some),
+        "from persisted state"
+    );
     let log = site.daemon.log();
-    assert!(log.contains("DNS is served from the state of the previous process"), "{log}");
+    assert!(
+        log.contains("DNS is served from the state of the previous process"),
+        "{log}"
+    );
 }
 
-/// Waits until eu-west is `no_quorum`, or unknown with that as its last known health: a new process may not
-/// be able to measure it.
+/// Waits until eu-west is `no_quorum`, or unknown with that as its last known health: a new process
+/// may not be able to measure it.
 fn wait_for_no_quorum_or_word_of_it(daemon: &Daemon) {
     until("eu-west to be known as before", PATIENCE, || {
         let status = daemon.status();
-        let eu = status.regions.iter().find(|region| region.name == "eu-west").unwrap();
+        let eu = status
+            .regions
+            .iter()
+            .find(|region| region.name == "eu-west")
+            .unwrap();
         eu.health == Health::NoQuorum || eu.last_known == Some(Health::NoQuorum)
     });
 }
@@ -674,7 +917,10 @@ stages:
     assert_eq!(site.daemon.health("eu-west"), "unreachable");
     one_after_the_other(&view, &["reserve", "announce", "settle", "move"]);
     assert_eq!(view.workflow, "article");
-    assert_eq!(site.target("us-east").puts(), ["room for eu-west in us-east"]);
+    assert_eq!(
+        site.target("us-east").puts(),
+        ["room for eu-west in us-east"]
+    );
     assert_eq!(std::fs::read_to_string(&trace).unwrap(), "us-east\n");
     let settle = &view.stages[2];
     let waited = settle.ended.unwrap().duration_since(settle.began.unwrap());
@@ -686,7 +932,10 @@ stages:
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_configuration_changes_nothing() {
     let mut site = prepare("reload");
-    site.daemon.write("petstore-failover.yaml", "stages: {move: {agent: dial, spec: {service: petstore}}}\n");
+    site.daemon.write(
+        "petstore-failover.yaml",
+        "stages: {move: {agent: dial, spec: {service: petstore}}}\n",
+    );
     configure(&site, "", ["", ""], "petstore-failover.yaml");
     site.start();
     let client = Client::start(site.address("dns"), &[STOREFRONT, PETSTORE]);
@@ -696,19 +945,32 @@ async fn a_broken_configuration_changes_nothing() {
     assert_eq!(reloaded(), Some(1.0));
 
     // One of the errors is in a line that would also have changed the answers.
-    let broken = good.replace("{a: [192.0.2.10]}", &format!("{{a: [{other}], b: [192.0.2.1]}}"));
-    let line = broken.lines().position(|line| line.contains(other)).unwrap();
+    let broken = good.replace(
+        "{a: [192.0.2.10]}",
+        &format!("{{a: [{other}], b: [192.0.2.1]}}"),
+    );
+    let line = broken
+        .lines()
+        .position(|line| line.contains(other))
+        .unwrap();
     let column = broken.lines().nth(line).unwrap().find("b: [").unwrap();
     let place = format!("pointsman.yaml:{}:{}", line + 1, column + 1);
     site.daemon.write("pointsman.yaml", &broken);
     let table = site.daemon.status().generation;
-    // The path of the control socket is in the same broken file, and the command finds it all the same.
+    // The path of the control socket is in the same broken file, and the command finds it all the
+    // same.
     let output = site.daemon.cli(&["reload"]);
     assert_eq!(output.code, Some(1), "{output}");
     assert!(output.err.contains(&place), "no {place} in: {}", output.err);
     assert_eq!(reloaded(), Some(0.0));
     assert_eq!(answered_regions(&site), [Some(EuWest), Some(EuWest)]);
-    let told = || site.daemon.status().refused_reloads.iter().any(|reload| reload.zone.is_none());
+    let told = || {
+        site.daemon
+            .status()
+            .refused_reloads
+            .iter()
+            .any(|reload| reload.zone.is_none())
+    };
     assert!(told());
     site.daemon.until_problem("not_loaded", None);
     let failures = || site.daemon.log().matches("daemon.reload_failed").count();
@@ -720,37 +982,79 @@ async fn a_broken_configuration_changes_nothing() {
     until("the signal to be taken", PATIENCE, || failures() == 2);
     assert_eq!(reloaded(), Some(0.0));
     assert_eq!(answered_regions(&site), [Some(EuWest), Some(EuWest)]);
-    assert_eq!(site.daemon.status().generation, table, "the table is the one that it was");
-    assert!(site.daemon.status().regions.iter().all(|region| region.health == Health::Healthy));
+    assert_eq!(
+        site.daemon.status().generation,
+        table,
+        "the table is the one that it was"
+    );
+    assert!(
+        site.daemon
+            .status()
+            .regions
+            .iter()
+            .all(|region| region.health == Health::Healthy)
+    );
     sleep(Duration::from_secs(1)).await;
     let seen = client.stop();
-    let wrong: Vec<_> = seen.iter().filter(|seen| region(seen.name, &seen.answer) != Some(EuWest)).collect();
-    assert!(seen.len() > 10 && wrong.is_empty(), "{} of {}: {:?}", wrong.len(), seen.len(), wrong.first());
+    let wrong: Vec<_> = seen
+        .iter()
+        .filter(|seen| region(seen.name, &seen.answer) != Some(EuWest))
+        .collect();
+    assert!(
+        seen.len() > 10 && wrong.is_empty(),
+        "{} of {}: {:?}",
+        wrong.len(),
+        seen.len(),
+        wrong.first()
+    );
 
     // A valid configuration is applied, by signal and by command, and no query is lost.
     let client = Client::start(site.address("dns"), &[STOREFRONT, PETSTORE]);
-    site.daemon.write("pointsman.yaml", &good.replace("192.0.2.10", other));
+    site.daemon
+        .write("pointsman.yaml", &good.replace("192.0.2.10", other));
     site.daemon.hang_up();
     let answers = |address: &str| match query(site.address("dns"), STOREFRONT) {
         Answer::Address(found, _) => found.to_string() == address,
         Answer::Other(why) => panic!("{why}"),
     };
-    until("the new address to be answered", PATIENCE, || answers(other));
+    until("the new address to be answered", PATIENCE, || {
+        answers(other)
+    });
     // The table is served before anything is reported.
-    until("the reload to be reported", PATIENCE, || reloaded() == Some(1.0));
+    until("the reload to be reported", PATIENCE, || {
+        reloaded() == Some(1.0)
+    });
     assert!(site.daemon.status().generation > table);
     site.daemon.write("pointsman.yaml", &good);
     let output = site.daemon.cli(&["reload"]);
     assert_eq!(output.code, Some(0), "{output}");
-    until("the old address to be answered", PATIENCE, || answers("192.0.2.10"));
+    until("the old address to be answered", PATIENCE, || {
+        answers("192.0.2.10")
+    });
     for n in 0..20 {
-        let text = if n % 2 == 0 { good.replace("192.0.2.10", other) } else { good.clone() };
+        let text = if n % 2 == 0 {
+            good.replace("192.0.2.10", other)
+        } else {
+            good.clone()
+        };
         site.daemon.write("pointsman.yaml", &text);
         site.daemon.hang_up();
         sleep(Duration::from_millis(100)).await;
     }
     let seen = client.stop();
-    let lost: Vec<_> = seen.iter().filter(|seen| matches!(seen.answer, Answer::Other(_))).collect();
-    assert!(seen.len() > 20 && lost.is_empty(), "{} of {}: {:?}", lost.len(), seen.len(), lost.first());
-    assert!(site.daemon.executions().is_empty(), "no reload starts a workflow");
+    let lost: Vec<_> = seen
+        .iter()
+        .filter(|seen| matches!(seen.answer, Answer::Other(_)))
+        .collect();
+    assert!(
+        seen.len() > 20 && lost.is_empty(),
+        "{} of {}: {:?}",
+        lost.len(),
+        seen.len(),
+        lost.first()
+    );
+    assert!(
+        site.daemon.executions().is_empty(),
+        "no reload starts a workflow"
+    );
 }

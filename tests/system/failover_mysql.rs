@@ -1,4 +1,5 @@
-//! The shipped binary moves the writer of a real MariaDB, and the clients with it, when the writer's server is lost.
+//! The shipped binary moves the writer of a real MariaDB, and the clients with it, when the
+//! writer's server is lost.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 use std::time::Duration;
@@ -67,7 +68,9 @@ async fn the_writer_and_the_clients_move_when_its_server_dies() {
     );
     daemon.start();
     for region in ["east", "west"] {
-        until(&format!("{region} to be healthy"), PATIENCE, || daemon.health(region) == "healthy");
+        until(&format!("{region} to be healthy"), PATIENCE, || {
+            daemon.health(region) == "healthy"
+        });
     }
     let application = servers[0].writer();
     application.until_acknowledged(20).await;
@@ -76,7 +79,10 @@ async fn the_writer_and_the_clients_move_when_its_server_dies() {
 
     servers[0].kill();
     until("the workflow to end", PATIENCE, || {
-        daemon.executions().pop().is_some_and(|view| view.state.is_over())
+        daemon
+            .executions()
+            .pop()
+            .is_some_and(|view| view.state.is_over())
     });
     let view = daemon.executions().pop().unwrap();
     assert!(matches!(view.state, State::Succeeded), "{view:#?}");

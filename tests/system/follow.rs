@@ -21,14 +21,16 @@ const WORKFLOW: &str = "version: 1\nname: first\nstages: {pause: {agent: wait, s
 
 fn config(address: u8) -> String {
     complete(&format!(
-        "follow: true\nreload_guard: {{enforce: true}}\nregions: {{eu: {{}}, us: {{}}}}\nservices:\n  {}",
+        "follow: true\nreload_guard: {{enforce: true}}\nregions: {{eu: {{}}, us: {{}}}}\n\
+         services:\n  {}",
         service("www", address)
     ))
 }
 
 fn service(name: &str, address: u8) -> String {
     format!(
-        "{name}: {{names: [{name}.gtm.example.com], policy: {{failover: [eu]}}, answers: {{eu: 192.0.2.{address}}}}}\n"
+        "{name}: {{names: [{name}.gtm.example.com], policy: {{failover: [eu]}}, answers: {{eu: \
+         192.0.2.{address}}}}}\n"
     )
 }
 
@@ -53,7 +55,12 @@ fn reloads(daemon: &Daemon) -> usize {
 }
 
 fn refusal(daemon: &Daemon) -> String {
-    daemon.status().refused_reloads.pop().map(|refused| refused.why).unwrap_or_default()
+    daemon
+        .status()
+        .refused_reloads
+        .pop()
+        .map(|refused| refused.why)
+        .unwrap_or_default()
 }
 
 #[test]
@@ -62,7 +69,10 @@ fn a_refused_change_is_reported_once_and_the_next_one_is_applied() {
     let guarded = config(2).split_once("services:").unwrap().0.to_owned();
     let cases = [
         (config(2).replace("failover", "failower"), "failower"),
-        (config(2).replace("name: fra1", "name: nyc1"), "restart the daemon"),
+        (
+            config(2).replace("name: fra1", "name: nyc1"),
+            "restart the daemon",
+        ),
         (guarded, "--accept"),
     ];
     for (text, why) in &cases {
@@ -75,7 +85,9 @@ fn a_refused_change_is_reported_once_and_the_next_one_is_applied() {
     assert_eq!(reloads(&daemon), cases.len());
 
     swap(&daemon, &config(3));
-    until("the change", PATIENCE, || answers(&daemon, "www", 3) && refusal(&daemon).is_empty());
+    until("the change", PATIENCE, || {
+        answers(&daemon, "www", 3) && refusal(&daemon).is_empty()
+    });
     assert_eq!(daemon.metric("pointsman_config_reload_success"), Some(1.0));
 }
 
@@ -87,15 +99,27 @@ fn included_files_workflows_and_zones_are_followed() {
     daemon.start();
 
     daemon.write("conf.d/api.yaml", "services: [\n");
-    until("the error", PATIENCE, || refusal(&daemon).contains("api.yaml"));
+    until("the error", PATIENCE, || {
+        refusal(&daemon).contains("api.yaml")
+    });
     daemon.write(
         "conf.d/api.yaml",
-        &format!("workflows: [{{file: ../flow.yaml}}]\nservices:\n  {}", service("api", 2)),
+        &format!(
+            "workflows: [{{file: ../flow.yaml}}]\nservices:\n  {}",
+            service("api", 2)
+        ),
     );
-    until("the missing workflow", PATIENCE, || refusal(&daemon).contains("flow.yaml"));
+    until("the missing workflow", PATIENCE, || {
+        refusal(&daemon).contains("flow.yaml")
+    });
     daemon.write("flow.yaml", WORKFLOW);
-    until("the included service", PATIENCE, || answers(&daemon, "api", 2));
-    daemon.write("gtm.example.com.zone", &format!("{ZONE}mail A 192.0.2.25\n"));
+    until("the included service", PATIENCE, || {
+        answers(&daemon, "api", 2)
+    });
+    daemon.write(
+        "gtm.example.com.zone",
+        &format!("{ZONE}mail A 192.0.2.25\n"),
+    );
     until("the record", PATIENCE, || answers(&daemon, "mail", 25));
 }
 
@@ -154,15 +178,24 @@ fn a_rollback_stays_until_an_operator_reloads() {
 
 #[test]
 fn a_file_that_is_cut_off_neither_ends_following_nor_removes_the_last_zone() {
-    let whole =
-        |address: u8| complete(&format!("follow: true\nreload_guard: {{enforce: true}}\n# {address}\n"));
+    let whole = |address: u8| {
+        complete(&format!(
+            "follow: true\nreload_guard: {{enforce: true}}\n# {address}\n"
+        ))
+    };
     let daemon = start("follow-cut", &whole(1));
     swap(&daemon, &whole(1).replace("follow: true\n", ""));
-    until("the refusal", PATIENCE, || refusal(&daemon).contains("`follow: true`"));
+    until("the refusal", PATIENCE, || {
+        refusal(&daemon).contains("`follow: true`")
+    });
     swap(&daemon, &whole(1).replace("zones:", "# zones:"));
-    until("the guard", PATIENCE, || refusal(&daemon).contains("--accept"));
+    until("the guard", PATIENCE, || {
+        refusal(&daemon).contains("--accept")
+    });
     swap(&daemon, &whole(2));
-    until("the restored file", PATIENCE, || refusal(&daemon).is_empty());
+    until("the restored file", PATIENCE, || {
+        refusal(&daemon).is_empty()
+    });
     assert!(answers(&daemon, "ns1", 53));
 }
 
@@ -170,8 +203,14 @@ fn a_file_that_is_cut_off_neither_ends_following_nor_removes_the_last_zone() {
 fn a_stopping_daemon_leaves_a_change_to_the_next_one() {
     let delayed = |address| config(address) + "dns: {shutdown_delay: 5m}\n";
     let daemon = start("follow-stop", &delayed(1));
-    kill_process(Pid::from_raw(daemon.pid().try_into().unwrap()).unwrap(), Signal::TERM).unwrap();
-    until("the delay", PATIENCE, || !daemon.event("daemon.stop_delayed").is_null());
+    kill_process(
+        Pid::from_raw(daemon.pid().try_into().unwrap()).unwrap(),
+        Signal::TERM,
+    )
+    .unwrap();
+    until("the delay", PATIENCE, || {
+        !daemon.event("daemon.stop_delayed").is_null()
+    });
     swap(&daemon, &delayed(2));
     sleep(POLLS);
     assert!(reloads(&daemon) == 0 && answers(&daemon, "www", 1));
@@ -185,10 +224,19 @@ fn a_change_waits_for_an_upgrade_and_is_applied_if_that_fails() {
     daemon.start_by(Command::new(program(&daemon)));
     // A successor that prepares until the test lets it fail.
     let gate = daemon.directory().join("gate");
-    let wait = format!("for _ in $(seq 600); do [ -e {} ] && break; sleep 0.1; done; exit 1", gate.display());
+    let wait = format!(
+        "for _ in $(seq 600); do [ -e {} ] && break; sleep 0.1; done; exit 1",
+        gate.display()
+    );
     install_script(&daemon, &wait);
-    kill_process(Pid::from_raw(daemon.pid().try_into().unwrap()).unwrap(), Signal::USR2).unwrap();
-    until("the upgrade", PATIENCE, || !daemon.event("daemon.upgrading").is_null());
+    kill_process(
+        Pid::from_raw(daemon.pid().try_into().unwrap()).unwrap(),
+        Signal::USR2,
+    )
+    .unwrap();
+    until("the upgrade", PATIENCE, || {
+        !daemon.event("daemon.upgrading").is_null()
+    });
 
     swap(&daemon, &config(2));
     sleep(POLLS);

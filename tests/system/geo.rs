@@ -1,5 +1,5 @@
-//! Geo databases from an operator's view: queried on the command line, replaced while the daemon serves,
-//! broken, and repaired.
+//! Geo databases from an operator's view: queried on the command line, replaced while the daemon
+//! serves, broken, and repaired.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -33,7 +33,10 @@ store: {embedded: {path: state}}
 "#;
 
 fn database(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/geoip").join(name).with_extension("mmdb")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .join("tests/geoip")
+        .join(name)
+        .with_extension("mmdb")
 }
 
 /// Replaces a file by renaming a finished one, as an updater does.
@@ -47,7 +50,10 @@ fn replace(daemon: &Daemon, bytes: &[u8]) {
 fn prepare(name: &str, database_name: &str) -> Daemon {
     let daemon = Daemon::prepare(name);
     daemon.write("pointsman.yaml", CONFIG);
-    daemon.write("networks.txt", "192.0.2.0/24 office # all of it\n192.0.2.128/25 lab\n");
+    daemon.write(
+        "networks.txt",
+        "192.0.2.0/24 office # all of it\n192.0.2.128/25 lab\n",
+    );
     replace(&daemon, &std::fs::read(database(database_name)).unwrap());
     daemon
 }
@@ -57,10 +63,15 @@ fn geo(daemon: &Daemon) -> GeoView {
 }
 
 fn kinds(daemon: &Daemon) -> Vec<String> {
-    geo(daemon).databases.into_iter().map(|database| database.kind).collect()
+    geo(daemon)
+        .databases
+        .into_iter()
+        .map(|database| database.kind)
+        .collect()
 }
 
-/// Sends one query after the other without repeating any; counts the queries, and those without an answer.
+/// Sends one query after the other without repeating any; counts the queries, and those without an
+/// answer.
 struct Querier {
     stop: Arc<AtomicBool>,
     thread: thread::JoinHandle<(u32, u32)>,
@@ -74,7 +85,9 @@ impl Querier {
         let thread = thread::spawn(move || {
             let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
             socket.connect(server).unwrap();
-            socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+            socket
+                .set_read_timeout(Some(Duration::from_secs(5)))
+                .unwrap();
             let name = Name::parse("ns1.gtm.example.com").unwrap();
             let mut asked = 0;
             let mut lost = 0;
@@ -83,8 +96,13 @@ impl Querier {
                 let id = asked as u16;
                 socket.send(&ask(id, &name, RecordType::A, None)).unwrap();
                 asked += 1;
-                let answer = socket.recv(&mut buffer).ok().and_then(|len| Message::read(&buffer[..len]).ok());
-                lost += u32::from(!answer.is_some_and(|answer| answer.to_string().contains("192.0.2.53")));
+                let answer = socket
+                    .recv(&mut buffer)
+                    .ok()
+                    .and_then(|len| Message::read(&buffer[..len]).ok());
+                lost += u32::from(
+                    !answer.is_some_and(|answer| answer.to_string().contains("192.0.2.53")),
+                );
                 thread::sleep(Duration::from_millis(2));
             }
             (asked, lost)
@@ -105,8 +123,13 @@ fn a_shorter_interval_takes_effect_with_the_reload() {
     daemon.start();
     daemon.edit("1h", "100ms");
     daemon.run(&["reload"]);
-    replace(&daemon, &std::fs::read(database("GeoLite2-City-Test")).unwrap());
-    until("the City database to be taken over", PATIENCE, || kinds(&daemon)[0] == "GeoLite2-City");
+    replace(
+        &daemon,
+        &std::fs::read(database("GeoLite2-City-Test")).unwrap(),
+    );
+    until("the City database to be taken over", PATIENCE, || {
+        kinds(&daemon)[0] == "GeoLite2-City"
+    });
 }
 
 #[test]
@@ -117,16 +140,31 @@ fn databases_are_replaced_while_the_daemon_serves() {
     assert_eq!(daemon.metric("pointsman_geo_reload_success"), Some(1.0));
     let querier = Querier::start(&daemon);
 
-    replace(&daemon, &std::fs::read(database("GeoLite2-City-Test")).unwrap());
-    until("the City database to be taken over", PATIENCE, || kinds(&daemon)[0] == "GeoLite2-City");
-    assert!(daemon.event("geo.reloaded")["message"].as_str().unwrap().contains("GeoLite2-City"));
+    replace(
+        &daemon,
+        &std::fs::read(database("GeoLite2-City-Test")).unwrap(),
+    );
+    until("the City database to be taken over", PATIENCE, || {
+        kinds(&daemon)[0] == "GeoLite2-City"
+    });
+    assert!(
+        daemon.event("geo.reloaded")["message"]
+            .as_str()
+            .unwrap()
+            .contains("GeoLite2-City")
+    );
     let view = geo(&daemon);
-    assert!(view.trouble.is_none() && view.databases[0].built.is_some(), "{view:?}");
+    assert!(
+        view.trouble.is_none() && view.databases[0].built.is_some(),
+        "{view:?}"
+    );
 
     // A truncated file: the previous database stays in use.
     let asn = std::fs::read(database("GeoLite2-ASN-Test")).unwrap();
     replace(&daemon, &asn[..asn.len() / 2]);
-    until("the broken file to be noticed", PATIENCE, || geo(&daemon).trouble.is_some());
+    until("the broken file to be noticed", PATIENCE, || {
+        geo(&daemon).trouble.is_some()
+    });
     let view = geo(&daemon);
     let trouble = view.trouble.unwrap();
     assert!(trouble.contains("/geo.mmdb"), "{trouble}");
@@ -135,27 +173,47 @@ fn databases_are_replaced_while_the_daemon_serves() {
     assert_eq!(daemon.metric("pointsman_geo_reload_success"), Some(0.0));
     daemon.until_problem("not_loaded", None);
     let checked = daemon.cli(&["check"]);
-    assert!(checked.code == Some(1) && checked.err.contains("pointsman.yaml:8:19"), "{checked}");
+    assert!(
+        checked.code == Some(1) && checked.err.contains("pointsman.yaml:8:19"),
+        "{checked}"
+    );
 
     // A list with an error is rejected in the same way.
     replace(&daemon, &asn);
-    until("the ASN database to be taken over", PATIENCE, || kinds(&daemon)[0] == "GeoLite2-ASN");
+    until("the ASN database to be taken over", PATIENCE, || {
+        kinds(&daemon)[0] == "GeoLite2-ASN"
+    });
     assert_eq!(geo(&daemon).trouble, None);
     daemon.write("networks.txt", "192.0.2.0/24 office\n192.0.2.1/24 lab\n");
-    until("the broken list to be noticed", PATIENCE, || geo(&daemon).trouble.is_some());
+    until("the broken list to be noticed", PATIENCE, || {
+        geo(&daemon).trouble.is_some()
+    });
     let trouble = geo(&daemon).trouble.unwrap();
-    assert!(trouble.contains("networks.txt:2:1: 192.0.2.1/24"), "{trouble}");
+    assert!(
+        trouble.contains("networks.txt:2:1: 192.0.2.1/24"),
+        "{trouble}"
+    );
     std::fs::remove_file(daemon.directory().join("networks.txt")).unwrap();
     until("the missing list to be noticed", PATIENCE, || {
-        geo(&daemon).trouble.is_some_and(|trouble| trouble.contains("cannot read"))
+        geo(&daemon)
+            .trouble
+            .is_some_and(|trouble| trouble.contains("cannot read"))
     });
-    daemon.write("networks.txt", "2001:db8::/32 six\n192.0.2.0/24 office\n10.0.0.0/8 inside\n");
-    until("the mended list to be taken over", PATIENCE, || geo(&daemon).databases[1].networks == 3);
+    daemon.write(
+        "networks.txt",
+        "2001:db8::/32 six\n192.0.2.0/24 office\n10.0.0.0/8 inside\n",
+    );
+    until("the mended list to be taken over", PATIENCE, || {
+        geo(&daemon).databases[1].networks == 3
+    });
     assert_eq!(geo(&daemon).trouble, None);
     assert_eq!(daemon.metric("pointsman_geo_reload_success"), Some(1.0));
 
     // SIGHUP reads the files too, without waiting for the watcher.
-    replace(&daemon, &std::fs::read(database("GeoLite2-Country-Test")).unwrap());
+    replace(
+        &daemon,
+        &std::fs::read(database("GeoLite2-Country-Test")).unwrap(),
+    );
     let output = daemon.cli(&["reload"]);
     assert!(output.succeeded(), "{output}");
     assert_eq!(kinds(&daemon)[0], "GeoLite2-Country");
@@ -169,16 +227,28 @@ fn databases_are_replaced_while_the_daemon_serves() {
 #[test]
 fn the_geo_data_of_an_address_can_be_looked_up() {
     let daemon = prepare("geo-ask", "GeoLite2-City-Test");
-    let output: Value = daemon.cli_json(&["geo", "81.2.69.142", "192.0.2.200", "2002:5102:458e::1"]);
-    let [gb, lab, inside] = &output["addresses"].as_array().unwrap()[..] else { panic!("{output}") };
+    let output: Value =
+        daemon.cli_json(&["geo", "81.2.69.142", "192.0.2.200", "2002:5102:458e::1"]);
+    let [gb, lab, inside] = &output["addresses"].as_array().unwrap()[..] else {
+        panic!("{output}")
+    };
     assert_eq!(gb["country"], "GB");
     assert_eq!(gb["subdivision"], "GB-ENG");
-    assert_eq!(gb["location"], json!({"latitude": 51.5142, "longitude": -0.0931}));
+    assert_eq!(
+        gb["location"],
+        json!({"latitude": 51.5142, "longitude": -0.0931})
+    );
     assert_eq!(lab["networks"], json!(["lab"]));
     assert_eq!(lab["network"], "192.0.2.128/25");
-    assert_eq!((&inside["stands_for"], &inside["country"]), (&json!("81.2.69.142"), &json!("GB")));
+    assert_eq!(
+        (&inside["stands_for"], &inside["country"]),
+        (&json!("81.2.69.142"), &json!("GB"))
+    );
     let output = daemon.cli(&["geo", "203.0.113.1"]);
-    assert!(output.succeeded() && output.out.contains("nothing"), "{output}");
+    assert!(
+        output.succeeded() && output.out.contains("nothing"),
+        "{output}"
+    );
     assert!(output.out.contains("GeoLite2-City"), "{output}");
 
     // Every broken file is reported with the error's location.
@@ -200,16 +270,35 @@ fn the_geo_data_of_an_address_can_be_looked_up() {
         output.err.contains("pointsman.yaml:8:28") && !output.err.contains("pointsman.yaml:8:19"),
         "{output}"
     );
-    daemon.write("pointsman.yaml", &CONFIG.replace("[geo.mmdb], networks: [networks.txt]", "[no.mmdb]"));
+    daemon.write(
+        "pointsman.yaml",
+        &CONFIG.replace("[geo.mmdb], networks: [networks.txt]", "[no.mmdb]"),
+    );
     let output = daemon.cli(&["check"]);
-    assert!(output.err.contains("cannot read") && output.err.contains("no.mmdb"), "{output}");
+    assert!(
+        output.err.contains("cannot read") && output.err.contains("no.mmdb"),
+        "{output}"
+    );
 }
 
 /// dig's output for a client in this network.
 fn dig(program: &Path, server: SocketAddr, client: &str) -> String {
     let port = server.port().to_string();
-    let arguments = ["@127.0.0.1", "-p", &port, "+time=5", "+tries=1", "-r", "shop.gtm.example.com", "A"];
-    let output = Command::new(program).args(arguments).arg(format!("+subnet={client}")).output().unwrap();
+    let arguments = [
+        "@127.0.0.1",
+        "-p",
+        &port,
+        "+time=5",
+        "+tries=1",
+        "-r",
+        "shop.gtm.example.com",
+        "A",
+    ];
+    let output = Command::new(program)
+        .args(arguments)
+        .arg(format!("+subnet={client}"))
+        .output()
+        .unwrap();
     String::from_utf8(output.stdout).unwrap()
 }
 
@@ -217,8 +306,8 @@ fn dig(program: &Path, server: SocketAddr, client: &str) -> String {
 #[test]
 fn rules_that_never_match_are_reported() {
     let daemon = prepare("geo-words", "GeoLite2-City-Test");
-    let layers =
-        "{layers: {reach: [{tcp: {address: \"127.0.0.1:9\"}}]}, location: {latitude: 1, longitude: 2}}";
+    let layers = "{layers: {reach: [{tcp: {address: \"127.0.0.1:9\"}}]}, location: {latitude: 1, \
+                  longitude: 2}}";
     let services = format!(
         "regions: {{eu: {layers}, us: {layers}}}
 services:
@@ -249,10 +338,17 @@ services:
     ] {
         assert!(output.contains(description), "{description}: {output}");
     }
-    assert!(!output.contains("`XK`") && !output.contains("pointsman.yaml:20:"), "{output}");
+    assert!(
+        !output.contains("`XK`") && !output.contains("pointsman.yaml:20:"),
+        "{output}"
+    );
     // There are no locations in country databases, nor without any database.
     for geo in ["databases: [country.mmdb]", "databases: []"] {
-        std::fs::copy(database("GeoLite2-Country-Test"), daemon.directory().join("country.mmdb")).unwrap();
+        std::fs::copy(
+            database("GeoLite2-Country-Test"),
+            daemon.directory().join("country.mmdb"),
+        )
+        .unwrap();
         let output = check(&CONFIG.replace("databases: [geo.mmdb]", geo));
         assert!(output.contains("`nearest`"), "{geo}: {output}");
         assert!(output.contains("pointsman.yaml:20:"), "{output}");
@@ -293,18 +389,49 @@ services:
     until("both regions to be healthy", PATIENCE, || {
         daemon.health("eu") == "healthy" && daemon.health("us") == "healthy"
     });
-    assert!(led("81.2.69.142/32", "192.0.2.1", "31"), "{}", shown("81.2.69.142/32"));
-    assert!(led("192.0.2.128/25", "192.0.2.1", "25"), "{}", shown("192.0.2.128/25"));
-    assert!(led("192.0.2.0/25", "192.0.2.2", "25"), "{}", shown("192.0.2.0/25"));
+    assert!(
+        led("81.2.69.142/32", "192.0.2.1", "31"),
+        "{}",
+        shown("81.2.69.142/32")
+    );
+    assert!(
+        led("192.0.2.128/25", "192.0.2.1", "25"),
+        "{}",
+        shown("192.0.2.128/25")
+    );
+    assert!(
+        led("192.0.2.0/25", "192.0.2.2", "25"),
+        "{}",
+        shown("192.0.2.0/25")
+    );
     // 81.0.0.0 and 89.0.0.0 differ from the fifth bit on.
-    assert!(led("89.160.20.0/24", "192.0.2.2", "5"), "{}", shown("89.160.20.0/24"));
+    assert!(
+        led("89.160.20.0/24", "192.0.2.2", "5"),
+        "{}",
+        shown("89.160.20.0/24")
+    );
 
     // A database without countries: all clients outside the lab get the default.
-    replace(&daemon, &std::fs::read(database("GeoLite2-ASN-Test")).unwrap());
-    until("clients to be led elsewhere", PATIENCE, || led("81.2.69.142/32", "192.0.2.2", "1"));
-    assert!(led("192.0.2.128/25", "192.0.2.1", "25"), "{}", shown("192.0.2.128/25"));
+    replace(
+        &daemon,
+        &std::fs::read(database("GeoLite2-ASN-Test")).unwrap(),
+    );
+    until("clients to be led elsewhere", PATIENCE, || {
+        led("81.2.69.142/32", "192.0.2.2", "1")
+    });
+    assert!(
+        led("192.0.2.128/25", "192.0.2.1", "25"),
+        "{}",
+        shown("192.0.2.128/25")
+    );
     // A list without the lab: all clients get the same answer.
     daemon.write("networks.txt", "192.0.2.0/24 office\n");
-    until("the list to be taken over", PATIENCE, || led("192.0.2.128/25", "192.0.2.2", "0"));
-    assert!(led("81.2.69.142/32", "192.0.2.2", "0"), "{}", shown("81.2.69.142/32"));
+    until("the list to be taken over", PATIENCE, || {
+        led("192.0.2.128/25", "192.0.2.2", "0")
+    });
+    assert!(
+        led("81.2.69.142/32", "192.0.2.2", "0"),
+        "{}",
+        shown("81.2.69.142/32")
+    );
 }

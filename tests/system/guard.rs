@@ -1,5 +1,5 @@
-//! A writer with a guard, under a real systemd, while machines are cut off and processes die: it is stopped before
-//! another server takes over, and no approval is needed.
+//! A writer with a guard, under a real systemd, while machines are cut off and processes die: it is
+//! stopped before another server takes over, and no approval is needed.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
 
 mod installed;
@@ -67,17 +67,31 @@ impl Supervisor for Watcher {
 
 /// An application that writes whenever it can, and records the time of each commit.
 fn application(net: &Net, server: &Postgres, notes: &Path) -> Program {
-    let host = if server.host.address == net.address(EU) { EU } else { US };
-    let script = "while :; do \"$3/psql\" -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES ('x')\" 2>/dev/null \
-        && date +%s%N >> \"$2\"; sleep 0.2; done";
-    let login = format!("{} user=web dbname=postgres connect_timeout=1", server.place());
+    let host = if server.host.address == net.address(EU) {
+        EU
+    } else {
+        US
+    };
+    let script = "while :; do \"$3/psql\" -X -q \"$1\" -c \"INSERT INTO orders (note) VALUES \
+                  ('x')\" 2>/dev/null && date +%s%N >> \"$2\"; sleep 0.2; done";
+    let login = format!(
+        "{} user=web dbname=postgres connect_timeout=1",
+        server.place()
+    );
     let mut command = net.on(host, "/bin/sh");
-    command.args(["-c", script, "sh", &login]).arg(notes).arg(postgres_programs());
+    command
+        .args(["-c", script, "sh", &login])
+        .arg(notes)
+        .arg(postgres_programs());
     Program::start(&mut command, "application", &notes.with_extension("log"))
 }
 
 fn commits(notes: &Path) -> Vec<u64> {
-    std::fs::read_to_string(notes).unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect()
+    std::fs::read_to_string(notes)
+        .unwrap_or_default()
+        .lines()
+        .filter_map(|line| line.parse().ok())
+        .collect()
 }
 
 /// `server`: the server's command line; `arguments`: additional arguments of the guard.
@@ -85,20 +99,24 @@ fn units(daemon: &Daemon, net: &Net, server: &str, arguments: &str) -> [(&'stati
     let config = daemon.config().display().to_string();
     let site = format!("http://{}:8053", net.address(SITE));
     let guard = format!(
-        "[Unit]\nWants={SERVER}\n[Service]\nType=notify\nWatchdogSec=1s\nRestart=always\nRestartSec=200ms\n\
-         TimeoutStartSec=infinity\nExecStart={BINARY} guard shop-db eu {arguments} --config {config} \
-         --lease {}s --stops-within 2s --ask {site} --log json\n",
+        "[Unit]\nWants={SERVER}\n[Service]\nType=notify\nWatchdogSec=1s\nRestart=always\n\
+         RestartSec=200ms\n\
+         TimeoutStartSec=infinity\n\
+         ExecStart={BINARY} guard shop-db eu {arguments} --config {config} --lease {}s \
+         --stops-within 2s --ask {site} --log json\n",
         LEASE.as_secs()
     );
     let server = format!(
-        "[Unit]\nBindsTo={GUARD}\nAfter={GUARD}\nStartLimitIntervalSec=0\n[Service]\nExecStart={server}\nKillSignal=SIGQUIT\nTimeoutStopSec=1s\n"
+        "[Unit]\nBindsTo={GUARD}\nAfter={GUARD}\nStartLimitIntervalSec=0\n[Service]\n\
+         ExecStart={server}\nKillSignal=SIGQUIT\nTimeoutStopSec=1s\n"
     );
     [(GUARD, guard), (SERVER, server)]
 }
 
 fn postgres_cluster(eu: &Postgres, us: &Postgres) -> String {
     format!(
-        "postgres: {{across: {{eu: [{} user=pointsman], us: [{} user=pointsman]}}, password: {{file: points}}}}",
+        "postgres: {{across: {{eu: [{} user=pointsman], us: [{} user=pointsman]}}, password: \
+         {{file: points}}}}",
         eu.place(),
         us.place()
     )
@@ -106,7 +124,8 @@ fn postgres_cluster(eu: &Postgres, us: &Postgres) -> String {
 
 fn mysql_cluster(eu: &Server, us: &Server) -> String {
     format!(
-        "mysql: {{across: {{eu: ['{}'], us: ['{}']}}, user: pointsman, password: {{file: points}}, tls: {{ca: '{}'}}}}",
+        "mysql: {{across: {{eu: ['{}'], us: ['{}']}}, user: pointsman, password: {{file: points}}, \
+         tls: {{ca: '{}'}}}}",
         eu.address(),
         us.address(),
         eu.ca().display()
@@ -126,15 +145,36 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     us.sql("SELECT pg_reload_conf()");
     let mut daemon = Daemon::prepare("guard");
     let cluster = postgres_cluster(&eu, &us);
-    configure(&daemon, &net, &etcd, &cluster, [&eu, &us].map(|server| server.target().address));
+    configure(
+        &daemon,
+        &net,
+        &etcd,
+        &cluster,
+        [&eu, &us].map(|server| server.target().address),
+    );
     net.host(SITE).run(|| daemon.start());
 
-    // The server runs under systemd from now on. Each of its restarts may take longer than the trigger's hold-down.
+    // The server runs under systemd from now on. Each of its restarts may take longer than the
+    // trigger's hold-down.
     until("automation to be off", PATIENCE, || {
-        daemon.cli(&["automation", "off", "--expires", "10m", "--reason", "restarts"]).succeeded()
+        daemon
+            .cli(&[
+                "automation",
+                "off",
+                "--expires",
+                "10m",
+                "--reason",
+                "restarts",
+            ])
+            .succeeded()
     });
     eu.shut_down();
-    let units = units(&daemon, &net, &eu.command_line(), &format!("--data {}", eu.data().display()));
+    let units = units(
+        &daemon,
+        &net,
+        &eu.command_line(),
+        &format!("--data {}", eu.data().display()),
+    );
     let systemd = Systemd::start(&net.host(EU), &units);
     assert_eq!(systemd.state(SERVER), "inactive");
     let (begun, output) = systemd.ctl(&["start", SERVER]);
@@ -147,21 +187,36 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
 
     // If the guard dies or hangs, the server is stopped too, and both restart.
     for signal in ["KILL", "STOP"] {
-        let server = systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1;
-        assert!(systemd.ctl(&["kill", "--kill-whom=main", &format!("--signal={signal}"), GUARD]).0);
+        let server = systemd
+            .ctl(&["show", "--property=MainPID", "--value", SERVER])
+            .1;
+        assert!(
+            systemd
+                .ctl(&[
+                    "kill",
+                    "--kill-whom=main",
+                    &format!("--signal={signal}"),
+                    GUARD
+                ])
+                .0
+        );
         until("the server to be stopped with its guard", PATIENCE, || {
             !Path::new(&format!("/proc/{server}")).exists()
         });
         until("both to run again", PATIENCE, runs);
     }
 
-    // All of etcd is down: the writer keeps running far beyond the lease, as long as the site confirms that it promotes
-    // no server.
-    let server = systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1;
+    // All of etcd is down: the writer keeps running far beyond the lease, as long as the site
+    // confirms that it promotes no server.
+    let server = systemd
+        .ctl(&["show", "--property=MainPID", "--value", SERVER])
+        .1;
     etcd.kill(0);
     std::thread::sleep(LEASE + LEASE / 4);
     assert_eq!(
-        systemd.ctl(&["show", "--property=MainPID", "--value", SERVER]).1,
+        systemd
+            .ctl(&["show", "--property=MainPID", "--value", SERVER])
+            .1,
         server,
         "it was not restarted"
     );
@@ -170,39 +225,82 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
         daemon.status().sites.iter().all(|site| site.connected)
     });
     eu.wait_for(&us);
-    until("the writer to be healthy again", PATIENCE, || daemon.health("eu") == "healthy");
-    assert!(daemon.cli(&["automation", "on", "--reason", "restarted"]).succeeded());
-    assert!(daemon.executions().is_empty(), "a restart has started the failover");
+    until("the writer to be healthy again", PATIENCE, || {
+        daemon.health("eu") == "healthy"
+    });
+    assert!(
+        daemon
+            .cli(&["automation", "on", "--reason", "restarted"])
+            .succeeded()
+    );
+    assert!(
+        daemon.executions().is_empty(),
+        "a restart has started the failover"
+    );
 
     // The region is cut off, with an application that keeps writing there.
     let notes = Scratch::new("guard-notes");
     let [old, new] = ["eu", "us"].map(|region| notes.path().join(region));
     let applications = [application(&net, &eu, &old), application(&net, &us, &new)];
-    until("the application to write", PATIENCE, || commits(&old).len() > 5);
+    until("the application to write", PATIENCE, || {
+        commits(&old).len() > 5
+    });
     let cut = Clock.now().wall;
     net.cut(EU, SITE);
     net.cut(EU, US);
     until("the writer to move", PATIENCE, || {
-        daemon.executions().iter().any(|view| view.state == State::Succeeded)
+        daemon
+            .executions()
+            .iter()
+            .any(|view| view.state == State::Succeeded)
     });
     let view = daemon.executions().remove(0);
-    assert_eq!(view.stages[0].outputs.get(STOPPED_BY_GUARD).map(String::as_str), Some("eu"), "{view:#?}");
-    until("the application to write there", PATIENCE, || commits(&new).len() > 5);
+    assert_eq!(
+        view.stages[0]
+            .outputs
+            .get(STOPPED_BY_GUARD)
+            .map(String::as_str),
+        Some("eu"),
+        "{view:#?}"
+    );
+    until("the application to write there", PATIENCE, || {
+        commits(&new).len() > 5
+    });
     let last = commits(&old).into_iter().max().unwrap();
     let first = commits(&new).into_iter().min().unwrap();
-    assert!(last < first, "two writers at once, for {} ms", (last - first) / 1_000_000);
+    assert!(
+        last < first,
+        "two writers at once, for {} ms",
+        (last - first) / 1_000_000
+    );
     eprintln!("without a writer for {} ms", (first - last) / 1_000_000);
-    // No server is promoted before the lease has ended, however soon the old writer has been stopped.
-    let waited = Duration::from_nanos(first).saturating_sub(Duration::from_nanos(cut.as_nanosecond() as u64));
-    assert!(waited > LEASE - LEASE / 4, "promoted {waited:?} after the cut");
+    // No server is promoted before the lease has ended, however soon the old writer has been
+    // stopped.
+    let waited = Duration::from_nanos(first)
+        .saturating_sub(Duration::from_nanos(cut.as_nanosecond() as u64));
+    assert!(
+        waited > LEASE - LEASE / 4,
+        "promoted {waited:?} after the cut"
+    );
 
     // The region is back: its server may start as a standby, but not as a writer.
     net.heal_all();
-    until("the guard to name the execution that has barred it", PATIENCE, || {
-        systemd.ctl(&["show", "--property=StatusText", "--value", GUARD]).1.contains(&view.id.to_string())
-    });
+    until(
+        "the guard to name the execution that has barred it",
+        PATIENCE,
+        || {
+            systemd
+                .ctl(&["show", "--property=StatusText", "--value", GUARD])
+                .1
+                .contains(&view.id.to_string())
+        },
+    );
     assert!(!runs());
-    assert_eq!(commits(&old).into_iter().max().unwrap(), last, "nobody has written there since");
+    assert_eq!(
+        commits(&old).into_iter().max().unwrap(),
+        last,
+        "nobody has written there since"
+    );
     drop(applications);
     let _host = rejoins_by_trigger(&daemon, &net, &systemd, &eu);
     assert_eq!(eu.sql("SELECT pg_is_in_recovery()"), "t");
@@ -210,31 +308,55 @@ fn an_unreachable_writer_is_stopped_before_another_one_takes_over() {
     // A standby needs no lease, and `workflow ready` does not report a missing one.
     let ready = daemon.cli(&["workflow", "ready"]);
     assert!(!ready.out.contains("has no lease"), "{ready}");
-    assert!(ready.out.contains("pointsman guard shop-db eu --install"), "{ready}");
+    assert!(
+        ready.out.contains("pointsman guard shop-db eu --install"),
+        "{ready}"
+    );
 }
 
 /// Adds an agent and a trigger, and waits until they have made the stopped server a standby.
-fn rejoins_by_trigger(daemon: &Daemon, net: &Net, systemd: &Systemd, server: &Postgres) -> DatabaseHost {
+fn rejoins_by_trigger(
+    daemon: &Daemon,
+    net: &Net,
+    systemd: &Systemd,
+    server: &Postgres,
+) -> DatabaseHost {
     let mut host = net.host(SITE).run(|| DatabaseHost::start(server));
-    // The server's user cannot reach the test's systemd, so the commands ask this thread through a file.
+    // The server's user cannot reach the test's systemd, so the commands ask this thread through a
+    // file.
     let request = host.file().with_file_name("request");
     let command = |verb: &str| {
-        let script = format!("ln -s {verb} {0}; while [ -L {0} ]; do sleep 0.1; done", request.display());
+        let script = format!(
+            "ln -s {verb} {0}; while [ -L {0} ]; do sleep 0.1; done",
+            request.display()
+        );
         format!("{verb}: [/bin/sh, -c, {script:?}]\n")
     };
-    let file = std::fs::read_to_string(host.file()).unwrap().replace("cluster: db", "cluster: shop-db");
-    let kept = file.split_inclusive('\n').filter(|line| !line.starts_with("st")).collect::<String>();
+    let file = std::fs::read_to_string(host.file())
+        .unwrap()
+        .replace("cluster: db", "cluster: shop-db");
+    let kept = file
+        .split_inclusive('\n')
+        .filter(|line| !line.starts_with("st"))
+        .collect::<String>();
     std::fs::write(host.file(), kept + &command("stop") + &command("start")).unwrap();
     host.stop_agent();
     net.host(SITE).run(|| host.start_agent());
 
     let stage = "{agent: database, runs_on: db-eu, attempt_timeout: 2m, \
                  spec: {cluster: shop-db, role: standby, lost_commits: save}}";
-    daemon.write("rejoin.yaml", &format!("version: 1\nstages:\n  rejoin: {stage}\n"));
-    let entry = "{file: rejoin.yaml, when: {region: eu, returns: shop-db, for: 1s, even_if_stopped: true}}";
+    daemon.write(
+        "rejoin.yaml",
+        &format!("version: 1\nstages:\n  rejoin: {stage}\n"),
+    );
+    let entry =
+        "{file: rejoin.yaml, when: {region: eu, returns: shop-db, for: 1s, even_if_stopped: true}}";
     let workflows = format!("agents: {{db-eu: {}}}\nworkflows: [{entry}, ", host.entry());
     let configuration = std::fs::read_to_string(daemon.config()).unwrap();
-    daemon.write("pointsman.yaml", &configuration.replace("workflows: [", &workflows));
+    daemon.write(
+        "pointsman.yaml",
+        &configuration.replace("workflows: [", &workflows),
+    );
     let reload = daemon.cli(&["reload"]);
     assert!(reload.succeeded(), "{reload}");
     until("the rejoin to succeed", PATIENCE * 2, || {
@@ -243,7 +365,10 @@ fn rejoins_by_trigger(daemon: &Daemon, net: &Net, systemd: &Systemd, server: &Po
             assert!(is_done, "{output}");
             std::fs::remove_file(&request).unwrap();
         }
-        daemon.executions().iter().any(|view| view.workflow == "rejoin" && view.state == State::Succeeded)
+        daemon
+            .executions()
+            .iter()
+            .any(|view| view.workflow == "rejoin" && view.state == State::Succeeded)
     });
     assert_eq!(host.kept().len(), 1, "the commits after the cut are saved");
     host
@@ -267,24 +392,34 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
     let _alone = Systemd::turn();
     let net = Net::start(3);
     let etcd = Etcd::start_on(&[net.host(SITE)]);
-    let [eu, us] = &mut Server::cluster_on(kind, &[net.host(EU), net.host(US)])[..] else { panic!("two") };
+    let [eu, us] = &mut Server::cluster_on(kind, &[net.host(EU), net.host(US)])[..] else {
+        panic!("two")
+    };
     let mut daemon = Daemon::prepare("guard-mysql");
     let cluster = mysql_cluster(eu, us);
     configure(&daemon, &net, &etcd, &cluster, [eu.address(), us.address()]);
     // No agent runs there: with guards, the daemon has to do it.
-    let agent = "agents: {beside: {url: 'http://127.0.0.1:9', token: {file: points}, carries: [database]}}\n";
-    daemon.write("pointsman.yaml", &(std::fs::read_to_string(daemon.config()).unwrap() + agent));
+    let agent = "agents: {beside: {url: 'http://127.0.0.1:9', token: {file: points}, carries: \
+                 [database]}}\n";
+    daemon.write(
+        "pointsman.yaml",
+        &(std::fs::read_to_string(daemon.config()).unwrap() + agent),
+    );
     eu.shut_down();
     let units = units(&daemon, &net, &format!("{:?}", eu.command()), "");
     // No site is running yet that could confirm that the store is current.
-    let allowed = net.host(SITE).run(|| daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
+    let allowed = net
+        .host(SITE)
+        .run(|| daemon.cli(&["guard", "shop-db", "eu", "--forget"]));
     assert!(allowed.succeeded(), "{allowed}");
     let systemd = Systemd::start(&net.host(EU), &units);
     let (begun, output) = systemd.ctl(&["start", SERVER]);
     assert!(begun, "{output}");
     eu.until_up();
     until("the guard to have a lease", PATIENCE, || {
-        etcd.ctl(0, &["get", "--prefix", "/"]).1.contains("eu/lease/")
+        etcd.ctl(0, &["get", "--prefix", "/"])
+            .1
+            .contains("eu/lease/")
     });
     eu.sql("SET GLOBAL read_only = OFF");
     net.host(SITE).run(|| daemon.start());
@@ -292,19 +427,29 @@ fn is_stopped_and_comes_back_read_only(kind: &Kind) {
         ["eu", "us"].iter().all(|at| daemon.health(at) == "healthy")
     });
 
-    let writes = |server: &Server| server.try_sql("SELECT @@global.read_only").as_deref() == Ok("0");
+    let writes =
+        |server: &Server| server.try_sql("SELECT @@global.read_only").as_deref() == Ok("0");
     assert!(writes(eu));
     net.cut(EU, SITE);
     net.cut(EU, US);
     until("the writer to move", PATIENCE, || writes(us));
     assert!(!writes(eu), "two writers at once");
-    until("the execution to end", PATIENCE, || daemon.executions()[0].state == State::Succeeded);
-    assert_eq!(daemon.executions()[0].stages[0].outputs[STOPPED_BY_GUARD], "eu");
+    until("the execution to end", PATIENCE, || {
+        daemon.executions()[0].state == State::Succeeded
+    });
+    assert_eq!(
+        daemon.executions()[0].stages[0].outputs[STOPPED_BY_GUARD],
+        "eu"
+    );
 
     // Without a lease the server keeps running as long as it is read-only.
     eu.until_up();
     eu.sql("SET GLOBAL read_only = OFF");
-    until("the guard to stop it again", Duration::from_secs(10), || !writes(eu));
+    until(
+        "the guard to stop it again",
+        Duration::from_secs(10),
+        || !writes(eu),
+    );
 }
 
 /// The test writes the guard's keys itself, so that it controls when the lease ends.
@@ -313,17 +458,24 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
     let mut pair = Pair::start();
     let etcd = Etcd::start(1);
     let store = store(&etcd);
-    let [guard, lease] =
-        ["guard", "lease"].map(|key| format!("{}guards/petstore-db/east/{key}/server", store.prefix));
+    let [guard, lease] = ["guard", "lease"]
+        .map(|key| format!("{}guards/petstore-db/east/{key}/server", store.prefix));
     let install = || assert!(etcd.ctl(0, &["put", &guard, r#"{"lease": 1}"#]).0);
     install();
     assert!(etcd.ctl(0, &["put", &lease, "7"]).0);
-    let op = DatabaseOp { writer_log: Some(Box::new(log_of(&pair.east))), ..pair.writer("west") };
+    let op = DatabaseOp {
+        writer_log: Some(Box::new(log_of(&pair.east))),
+        ..pair.writer("west")
+    };
     pair.east.wait_for(&pair.west);
     pair.east.kill();
-    let agents = Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
+    let agents =
+        Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
 
-    let short = Call { timeout: Duration::from_secs(9), ..call(PROMOTE, op.clone()) };
+    let short = Call {
+        timeout: Duration::from_secs(9),
+        ..call(PROMOTE, op.clone())
+    };
     not_applied(
         agents.perform(&short).await,
         RetryAdvice::After(Duration::from_secs(1)),
@@ -334,13 +486,25 @@ async fn nobody_is_promoted_while_the_old_writers_lease_lasts() {
     forget(&store, "petstore-db", "east").await.unwrap();
     install();
     assert_eq!(etcd.ctl(0, &["del", &lease]).1.trim(), "1");
-    applied(agents.perform(&call(PROMOTE, op)).await, "its guard has stopped it");
+    applied(
+        agents.perform(&call(PROMOTE, op)).await,
+        "its guard has stopped it",
+    );
 }
 
 /// The guards' part of the sites' etcd.
 pub(crate) fn store(etcd: &Etcd) -> EtcdStore {
-    let store = format!("{{embedded: {{path: state}}, etcd: {{endpoints: ['{}']}}}}", etcd.url(0));
-    config(&complete(&format!("store: {store}\nregions: {{east: {{}}}}\n"))).store.etcd.clone().unwrap()
+    let store = format!(
+        "{{embedded: {{path: state}}, etcd: {{endpoints: ['{}']}}}}",
+        etcd.url(0)
+    );
+    config(&complete(&format!(
+        "store: {store}\nregions: {{east: {{}}}}\n"
+    )))
+    .store
+    .etcd
+    .clone()
+    .unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -349,18 +513,36 @@ async fn the_new_writers_guard_is_checked_first_and_a_cleanly_stopped_guard_is_b
     let etcd = Etcd::start(1);
     let store = store(&etcd);
     let key = |key: &str| format!("{}guards/petstore-db/{key}", store.prefix);
-    let agents = Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
-    assert!(etcd.ctl(0, &["put", &key("west/guard/server"), r#"{"lease": 1}"#]).0);
-    let short = Call { timeout: Duration::from_secs(9), ..call(PROMOTE, pair.writer("west")) };
-    not_applied(agents.perform(&short).await, RetryAdvice::Backoff, "would stop the new writer at once");
+    let agents =
+        Agents::new(Default::default()).guarded(Guards::at(store.clone(), Arc::new(1.into())));
+    assert!(
+        etcd.ctl(0, &["put", &key("west/guard/server"), r#"{"lease": 1}"#])
+            .0
+    );
+    let short = Call {
+        timeout: Duration::from_secs(9),
+        ..call(PROMOTE, pair.writer("west"))
+    };
+    not_applied(
+        agents.perform(&short).await,
+        RetryAdvice::Backoff,
+        "would stop the new writer at once",
+    );
     nothing_changed(&pair);
 
     assert!(etcd.ctl(0, &["put", &key("west/lease/server"), "7"]).0);
     let promotion = call(PROMOTE, pair.writer("west"));
     pair.east.shut_down();
     let question = asks(agents.perform(&promotion).await, "cannot be reached");
-    applied(agents.perform(&approved(promotion, &question)).await, "west was promoted");
-    assert!(etcd.ctl(0, &["get", &key("east/barred")]).1.contains(PROMOTE));
+    applied(
+        agents.perform(&approved(promotion, &question)).await,
+        "west was promoted",
+    );
+    assert!(
+        etcd.ctl(0, &["get", &key("east/barred")])
+            .1
+            .contains(PROMOTE)
+    );
 }
 
 /// The guard's own work, without systemd.
@@ -372,7 +554,11 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
     let asked = Arc::new(AtomicUsize::new(0));
     let alone = move || {
         let knows = asked.fetch_add(1, Ordering::Relaxed) >= 2;
-        std::future::ready(if knows { StatusCode::OK } else { StatusCode::CONFLICT })
+        std::future::ready(if knows {
+            StatusCode::OK
+        } else {
+            StatusCode::CONFLICT
+        })
     };
     let site = servers::Server::http(Router::new().fallback(alone)).await;
     // A second site has TLS, with a certificate from a private CA.
@@ -381,9 +567,13 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
     let secure = servers::Server::start(move |stream| {
         let handshake = acceptor.accept(stream);
         async move {
-            let Ok(mut stream) = handshake.await else { return };
+            let Ok(mut stream) = handshake.await else {
+                return;
+            };
             let _ = stream.read(&mut [0; 4096]).await;
-            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
+            let _ = stream
+                .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
+                .await;
             let _ = stream.shutdown().await;
         }
     })
@@ -400,7 +590,9 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
         server: GuardedServer::Postgres(data.path().to_owned()),
         lease,
         stops_within,
-        sites: [site.url("/"), format!("https://{}", secure.address)].map(|url| url.parse().unwrap()).into(),
+        sites: [site.url("/"), format!("https://{}", secure.address)]
+            .map(|url| url.parse().unwrap())
+            .into(),
         sites_ca: Some(certificates.ca),
     };
     let (tell, mut runs) = tokio::sync::watch::channel(false);
@@ -412,7 +604,8 @@ async fn a_barred_guard_is_known_and_a_writer_outlives_sites_that_are_slow_to_no
     forget(&store, "db", "east").await.unwrap();
     runs.wait_for(|runs| *runs).await.unwrap();
     etcd.kill(0);
-    let ended = tokio::time::timeout(lease - stops_within + Duration::from_secs(1), &mut guard).await;
+    let ended =
+        tokio::time::timeout(lease - stops_within + Duration::from_secs(1), &mut guard).await;
     assert!(ended.is_err(), "{ended:?}");
 }
 
@@ -445,7 +638,8 @@ workflows: [{{file: move.yaml, when: {{region: eu, turns: [no_quorum, unreachabl
     daemon.write("points", "points\n");
     daemon.write(
         "move.yaml",
-        "version: 1\nstages:\n  promote: {agent: database, spec: {cluster: shop-db, role: writer}}\n  \
+        "version: 1\nstages:\n  \
+         promote: {agent: database, spec: {cluster: shop-db, role: writer}}\n  \
          dial: {agent: dial, spec: {service: shop}}\n",
     );
 }

@@ -1,5 +1,5 @@
-//! Real guards under a real systemd while etcd goes backwards: the writer keeps running, and the replaced one never
-//! starts.
+//! Real guards under a real systemd while etcd goes backwards: the writer keeps running, and the
+//! replaced one never starts.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::sync::Arc;
@@ -37,11 +37,13 @@ fn units(daemon: &Daemon, region: &str, postgres: &Postgres) -> [(String, String
     let data = postgres.data().display();
     let guard_text = format!(
         "[Service]\nType=notify\nWatchdogSec=2s\nTimeoutStartSec=infinity\n\
-         ExecStart={BINARY} guard shop-db {region} --data {data} --config {} --stops-within 1s --lease 16s --log json\n",
+         ExecStart={BINARY} guard shop-db {region} --data {data} --config {} --stops-within 1s \
+         --lease 16s --log json\n",
         config.display()
     );
     let server_text = format!(
-        "[Unit]\nBindsTo={0}\nAfter={0}\n[Service]\nExecStart={1}\nKillSignal=SIGQUIT\nTimeoutStopSec=1s\n",
+        "[Unit]\nBindsTo={0}\nAfter={0}\n[Service]\nExecStart={1}\nKillSignal=SIGQUIT\n\
+         TimeoutStopSec=1s\n",
         guard(region),
         postgres.command_line()
     );
@@ -90,14 +92,26 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
     configure(&daemon, &etcd, &pair);
     pair.west.shut_down();
     pair.east.shut_down();
-    let units = [units(&daemon, "eu", &pair.east), units(&daemon, "us", &pair.west)].concat();
-    let units: Vec<_> = units.iter().map(|(name, text)| (name.as_str(), text.clone())).collect();
+    let units = [
+        units(&daemon, "eu", &pair.east),
+        units(&daemon, "us", &pair.west),
+    ]
+    .concat();
+    let units: Vec<_> = units
+        .iter()
+        .map(|(name, text)| (name.as_str(), text.clone()))
+        .collect();
     let systemd = Systemd::start(&Host::here(), &units);
-    let show = |property: &str, unit: &str| systemd.ctl(&["show", "--value", "--property", property, unit]).1;
+    let show = |property: &str, unit: &str| {
+        systemd
+            .ctl(&["show", "--value", "--property", property, unit])
+            .1
+    };
     let prefix = store(&etcd).prefix;
     let bar = |region: &str| format!("{prefix}guards/shop-db/{region}/barred");
 
-    // The snapshot has a bar from an earlier move for the future writer, and none for the future old writer.
+    // The snapshot has a bar from an earlier move for the future writer, and none for the future
+    // old writer.
     daemon.start();
     assert!(etcd.ctl(0, &["put", &bar("us"), "move-0-abcd/promote"]).0);
     assert!(systemd.ctl(&["start", &server("eu"), &server("us")]).0);
@@ -106,7 +120,10 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
     });
     pair.east.wait_for(&pair.west);
     let snapshot = daemon.directory().join("etcd.db");
-    assert!(etcd.ctl(0, &["snapshot", "save", snapshot.to_str().unwrap()]).0);
+    assert!(
+        etcd.ctl(0, &["snapshot", "save", snapshot.to_str().unwrap()])
+            .0
+    );
 
     let power_off = || {
         systemd.ctl(&["kill", "--signal=KILL", &guard("eu")]);
@@ -114,7 +131,10 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
     };
     power_off();
     until("the writer to move", PATIENCE, || {
-        daemon.executions().iter().any(|view| view.state == State::Succeeded)
+        daemon
+            .executions()
+            .iter()
+            .any(|view| view.state == State::Succeeded)
     });
     let writer = show("MainPID", &server("us"));
 
@@ -129,19 +149,36 @@ fn the_replaced_writer_stays_down_and_the_new_one_keeps_running() {
         assert!(systemd.ctl(&["start", "--no-block", &server("eu")]).0);
         let has_started = || show("ActiveState", &guard("eu")) == "active";
         std::thread::sleep(CONFIRMED);
-        assert!(!has_started(), "{event}: the old writer has started before the bars were rebuilt");
+        assert!(
+            !has_started(),
+            "{event}: the old writer has started before the bars were rebuilt"
+        );
 
         daemon.start();
-        until(&format!("{event}: the old writer to be barred"), PATIENCE, || {
-            assert!(!has_started(), "{event}: the old writer has started");
-            // Only the status of a barred guard names an execution.
-            show("StatusText", &guard("eu")).contains("move-")
-        });
+        until(
+            &format!("{event}: the old writer to be barred"),
+            PATIENCE,
+            || {
+                assert!(!has_started(), "{event}: the old writer has started");
+                // Only the status of a barred guard names an execution.
+                show("StatusText", &guard("eu")).contains("move-")
+            },
+        );
         assert_eq!(etcd.ctl(0, &["get", &bar("us")]).1.trim(), "", "{event}");
-        until(&format!("{event}: the writer's guard to have a lease"), PATIENCE, || {
-            etcd.ctl(0, &["get", "--prefix", &prefix]).1.contains("us/lease/")
-        });
-        assert_eq!(show("MainPID", &server("us")), writer, "{event}: the writer was stopped");
+        until(
+            &format!("{event}: the writer's guard to have a lease"),
+            PATIENCE,
+            || {
+                etcd.ctl(0, &["get", "--prefix", &prefix])
+                    .1
+                    .contains("us/lease/")
+            },
+        );
+        assert_eq!(
+            show("MainPID", &server("us")),
+            writer,
+            "{event}: the writer was stopped"
+        );
         power_off();
     }
     assert_eq!(pair.west.sql("SELECT pg_is_in_recovery()"), "f");
@@ -153,23 +190,49 @@ async fn a_missing_lease_proves_nothing_until_a_full_lease_has_passed() {
     let etcd = Etcd::start(1);
     let store = store(&etcd);
     let lease = Duration::from_secs(6);
-    let put =
-        |key: &str, value: &str| assert!(etcd.ctl(0, &["put", &format!("{}{key}", store.prefix), value]).0);
+    let put = |key: &str, value: &str| {
+        assert!(
+            etcd.ctl(0, &["put", &format!("{}{key}", store.prefix), value])
+                .0
+        )
+    };
     put("guards/petstore-db/east/guard/server", r#"{"lease": 6}"#);
     put("leader", r#"{"site": "fra1", "instance": "1"}"#);
-    let op = DatabaseOp { writer_log: Some(Box::new(log_of(&pair.east))), ..pair.writer("west") };
+    let op = DatabaseOp {
+        writer_log: Some(Box::new(log_of(&pair.east))),
+        ..pair.writer("west")
+    };
     pair.east.wait_for(&pair.west);
     pair.east.kill();
-    // The site has been connected for longer than the lease, so only the rollback can delay the promotion.
+    // The site has been connected for longer than the lease, so only the rollback can delay the
+    // promotion.
     let guards = Guards::at(store.clone(), Arc::new(1.into()));
     let agents = Agents::new(Default::default()).guarded(guards.clone());
-    assert!(guards.bars("petstore-db", "nyc1").await.is_err(), "only the leader rebuilds the bars");
-    until("the site's clock to pass the lease", PATIENCE, || Clock.mono().0 > lease);
+    assert!(
+        guards.bars("petstore-db", "nyc1").await.is_err(),
+        "only the leader rebuilds the bars"
+    );
+    until("the site's clock to pass the lease", PATIENCE, || {
+        Clock.mono().0 > lease
+    });
 
     let rolled_back = now();
-    guards.bars("petstore-db", "fra1").await.unwrap().rebuild(None).await.unwrap();
-    applied(agents.perform(&call(PROMOTE, op)).await, "its guard has stopped it");
-    assert!(now() - rolled_back > lease, "promoted after {:?}", now() - rolled_back);
+    guards
+        .bars("petstore-db", "fra1")
+        .await
+        .unwrap()
+        .rebuild(None)
+        .await
+        .unwrap();
+    applied(
+        agents.perform(&call(PROMOTE, op)).await,
+        "its guard has stopped it",
+    );
+    assert!(
+        now() - rolled_back > lease,
+        "promoted after {:?}",
+        now() - rolled_back
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,8 +258,19 @@ async fn a_writer_that_is_barred_after_its_lease_was_lost_holds_a_lease_while_it
     runs.wait_for(|runs| *runs).await.unwrap();
 
     assert!(etcd.ctl(0, &["del", "--prefix", &store.prefix]).0);
-    assert!(etcd.ctl(0, &["put", &key("barred"), "move-7-abcd/promote"]).0);
-    let why = tokio::time::timeout(PATIENCE, guard).await.unwrap().unwrap().unwrap_err();
+    assert!(
+        etcd.ctl(0, &["put", &key("barred"), "move-7-abcd/promote"])
+            .0
+    );
+    let why = tokio::time::timeout(PATIENCE, guard)
+        .await
+        .unwrap()
+        .unwrap()
+        .unwrap_err();
     assert!(why.contains("another region"), "{why}");
-    assert!(etcd.ctl(0, &["get", &key("lease/server")]).1.contains("lease/server"));
+    assert!(
+        etcd.ctl(0, &["get", &key("lease/server")])
+            .1
+            .contains("lease/server")
+    );
 }

@@ -14,12 +14,17 @@ use crate::common::{Program, Scratch, assert_servers_run, shared, until};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn server(scratch: &Scratch, script: &str) -> Program {
-    Program::start(Command::new("sh").args(["-c", script]), "the server", &scratch.path().join("log"))
+    Program::start(
+        Command::new("sh").args(["-c", script]),
+        "the server",
+        &scratch.path().join("log"),
+    )
 }
 
 /// The message with which a wait for something that never happens fails.
 fn failure_of_a_wait() -> String {
-    let failure = catch_unwind(AssertUnwindSafe(|| until("nothing", PATIENCE, || false))).unwrap_err();
+    let failure =
+        catch_unwind(AssertUnwindSafe(|| until("nothing", PATIENCE, || false))).unwrap_err();
     *failure.downcast().unwrap()
 }
 
@@ -67,7 +72,10 @@ fn a_shared_directory_is_filled_again_only_after_a_failure() {
     assert!(std::panic::catch_unwind(|| fill("half")).is_err());
     fill("whole");
     fill("again");
-    assert_eq!(["half", "whole", "again"].map(|name| path.join(name).exists()), [false, true, false]);
+    assert_eq!(
+        ["half", "whole", "again"].map(|name| path.join(name).exists()),
+        [false, true, false]
+    );
 }
 
 // ── the examples of docs/development/testing.md ──
@@ -80,7 +88,18 @@ fn clients_leave_a_failed_region() {
     assert_eq!(site.answer(), "fra");
     site.fail("fra");
     assert_eq!(site.answer(), "ams");
-    site.daemon.expect_kind(&["region", "drain", "ams", "--expires", "1h", "--reason", "test"], "guard");
+    site.daemon.expect_kind(
+        &[
+            "region",
+            "drain",
+            "ams",
+            "--expires",
+            "1h",
+            "--reason",
+            "test",
+        ],
+        "guard",
+    );
 }
 
 #[test]

@@ -12,9 +12,20 @@ const DIAL: &str = "dial: {agent: dial, spec: {service: shop}}";
 
 fn started(more: &str, first_stage: &str) -> Deployment {
     let mut site = Deployment::new("incidents", &["eu", "us"]).with_port("closed");
-    let shop = site.shop_with(&["switched_by: workflow", "ttl: {min: 1s, max: 1s}", "objectives: {rto: 6s}"]);
-    site.configure(&format!("services: {shop}\nworkflows: [{{file: move.yaml, when: {{region: eu, turns: [unreachable], for: 500ms}}}}]\n{more}"));
-    site.write("move.yaml", &format!("version: 1\nstages:\n  {first_stage}\n  {DIAL}\n"));
+    let shop = site.shop_with(&[
+        "switched_by: workflow",
+        "ttl: {min: 1s, max: 1s}",
+        "objectives: {rto: 6s}",
+    ]);
+    site.configure(&format!(
+        "services: {shop}\n\
+         workflows: [{{file: move.yaml, when: {{region: eu, turns: [unreachable], for: 500ms}}}}]\n\
+         {more}"
+    ));
+    site.write(
+        "move.yaml",
+        &format!("version: 1\nstages:\n  {first_stage}\n  {DIAL}\n"),
+    );
     site.start();
     site
 }
@@ -22,40 +33,68 @@ fn started(more: &str, first_stage: &str) -> Deployment {
 #[test]
 fn a_failing_channel_is_shown_and_only_the_test_command_sends_a_message() {
     let site = started(
-        "channels: {good: {webhook: 'http://<us>/told'}, dead: {webhook: 'http://<closed>/'}, typo: {webhook: 'http://<us>/tlod'}}",
+        "channels: {good: {webhook: 'http://<us>/told'}, dead: {webhook: 'http://<closed>/'}, \
+         typo: {webhook: 'http://<us>/tlod'}}",
         "",
     );
     let up = || {
         ["good", "dead", "typo"].map(|name| {
-            site.daemon.metric(&format!("pointsman_channel_up{{channel=\"{name}\"}}")) == Some(1.0)
+            site.daemon
+                .metric(&format!("pointsman_channel_up{{channel=\"{name}\"}}"))
+                == Some(1.0)
         })
     };
     site.daemon.run(&["workflow", "ready"]);
     site.daemon.until_problem("channel", None);
-    assert_eq!((up(), site.target("us").messages().len()), ([true, false, true], 0));
+    assert_eq!(
+        (up(), site.target("us").messages().len()),
+        ([true, false, true], 0)
+    );
 
     let test = site.daemon.cli(&["channel", "test"]);
     assert!(test.code == Some(1) && test.out.contains("404"), "{test}");
     site.daemon.run(&["workflow", "ready"]);
-    assert_eq!((up(), site.target("us").messages().len()), ([true, false, false], 1));
+    assert_eq!(
+        (up(), site.target("us").messages().len()),
+        ([true, false, false], 1)
+    );
 
-    assert!(site.daemon.cli(&["channel", "test", "god"]).to_string().contains("good"));
+    assert!(
+        site.daemon
+            .cli(&["channel", "test", "god"])
+            .to_string()
+            .contains("good")
+    );
     site.daemon.edit("tlod", "told");
     site.daemon.run(&["reload"]);
     site.daemon.run(&["channel", "test", "typo"]);
-    assert_eq!((up(), site.target("us").messages().len()), ([true, false, true], 2));
+    assert_eq!(
+        (up(), site.target("us").messages().len()),
+        ([true, false, true], 2)
+    );
 }
 
 #[test]
 fn a_dry_run_probes_only_changed_checks_that_read() {
     let site = started("", "");
-    assert!(!site.daemon.run(&["reload", "--dry-run"]).out.contains("probed"));
+    assert!(
+        !site
+            .daemon
+            .run(&["reload", "--dry-run"])
+            .out
+            .contains("probed")
+    );
     let url = |region, path| format!("\"{}\"", site.target(region).url(path));
-    site.daemon.edit(&url("eu", "/healthz"), &url("eu", "/helthz"));
-    site.daemon.edit(&url("us", "/healthz"), &(url("us", "/capacity") + ", method: POST"));
+    site.daemon
+        .edit(&url("eu", "/healthz"), &url("eu", "/helthz"));
+    site.daemon.edit(
+        &url("us", "/healthz"),
+        &(url("us", "/capacity") + ", method: POST"),
+    );
     let out = site.daemon.run(&["reload", "--dry-run"]).out;
     assert!(
-        out.contains("eu/service/http does not pass") && out.contains("0 passed, 1 failed, 1 not probed"),
+        out.contains("eu/service/http does not pass")
+            && out.contains("0 passed, 1 failed, 1 not probed"),
         "{out}"
     );
     assert_eq!(site.target("us").times_asked_for_room(), 0);
@@ -70,40 +109,77 @@ fn the_advised_command_gets_past_an_unknown_outcome_and_the_report_shows_the_mis
     site.target("us").set_stalled(true);
     site.fail("eu");
     let paused = site.daemon.until_execution(State::Paused);
-    assert_eq!(paused.decisions[0].choices, [OrderVerb::NotApplied, OrderVerb::Applied]);
-    until("the page", PATIENCE, || !site.target("eu").messages().is_empty());
+    assert_eq!(
+        paused.decisions[0].choices,
+        [OrderVerb::NotApplied, OrderVerb::Applied]
+    );
+    until("the page", PATIENCE, || {
+        !site.target("eu").messages().is_empty()
+    });
     assert_eq!(site.target("us").times_asked_for_room(), 1);
 
     site.target("us").set_stalled(false);
     let page = site.target("eu").messages().remove(0);
-    let advice =
-        page.split("To continue").nth(1).unwrap().lines().next().unwrap().split_once(": ").unwrap().1;
+    let advice = page
+        .split("To continue")
+        .nth(1)
+        .unwrap()
+        .lines()
+        .next()
+        .unwrap()
+        .split_once(": ")
+        .unwrap()
+        .1;
     assert!(paste(advice).succeeded(), "{page}");
     site.daemon.until_execution(State::Succeeded);
     let report: Value = site.daemon.cli_json(&["workflow", "report"]);
-    assert!(site.answer() == "us" && report["verdicts"][0]["met"] == false, "{report:#}");
+    assert!(
+        site.answer() == "us" && report["verdicts"][0]["met"] == false,
+        "{report:#}"
+    );
 }
 
 #[test]
 fn both_moves_of_a_drill_have_one_verdict_and_one_timeline() {
     let site = started("", "");
     for (lasts, passes, count) in [("2s", true, 2), ("1h", false, 4)] {
-        site.daemon.order(&["workflow", "drill", "move", "--from", "eu", "--whole", "--expires", lasts]);
+        site.daemon.order(&[
+            "workflow",
+            "drill",
+            "move",
+            "--from",
+            "eu",
+            "--whole",
+            "--expires",
+            lasts,
+        ]);
         if !passes {
             until("the move", PATIENCE, || site.answer() == "us");
             site.fail("us");
         }
         until("the move back", PATIENCE, || {
-            site.daemon.executions().iter().filter(|it| it.state.is_over()).count() == count
+            site.daemon
+                .executions()
+                .iter()
+                .filter(|it| it.state.is_over())
+                .count()
+                == count
         });
         let [there, back] = [2, 1].map(|n| {
-            site.daemon.cli_json::<Value>(&["workflow", "report", &site.daemon.executions()[count - n].id.0])
+            site.daemon.cli_json::<Value>(&[
+                "workflow",
+                "report",
+                &site.daemon.executions()[count - n].id.0,
+            ])
         });
         assert!(
             there["verdicts"][0]["about"] == "drill" && there["verdicts"][0]["met"] == passes,
             "{there:#}"
         );
         assert_eq!(there["verdicts"], back["verdicts"]);
-        assert!(back["steps"][0]["about"] == there["execution"]["id"], "{back:#}");
+        assert!(
+            back["steps"][0]["about"] == there["execution"]["id"],
+            "{back:#}"
+        );
     }
 }

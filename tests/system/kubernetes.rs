@@ -1,4 +1,5 @@
-//! Checks of nodes, the addresses of load balancers, and external-dns, mostly against a real API server (long tests).
+//! Checks of nodes, the addresses of load balancers, and external-dns, mostly against a real API
+//! server (long tests).
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use std::time::Duration;
@@ -22,24 +23,34 @@ async fn a_list_of_nodes_that_is_too_large_is_read_in_pages() {
         let node = json!({"status": {"conditions": [{"type": "Ready", "status": "True"}]}});
         match uri.query().unwrap().rsplit('&').next().unwrap() {
             "resourceVersion=0" => " ".repeat(17 << 20),
-            "continue=" => json!({"metadata": {"continue": "a+b"}, "items": [node, node]}).to_string(),
+            "continue=" => {
+                json!({"metadata": {"continue": "a+b"}, "items": [node, node]}).to_string()
+            }
             "continue=a%2Bb" => json!({"metadata": {}, "items": [node]}).to_string(),
             other => panic!("{other}"),
         }
     };
     let server = Server::http(Router::new().fallback(list)).await;
     let mut daemon = Daemon::prepare("kubernetes-pages");
-    let cluster =
-        format!("{{name: k, cluster: {{server: \"{}\", insecure-skip-tls-verify: true}}}}", server.url(""));
+    let cluster = format!(
+        "{{name: k, cluster: {{server: \"{}\", insecure-skip-tls-verify: true}}}}",
+        server.url("")
+    );
     let context = "{name: c, context: {cluster: k, user: \"\"}}";
     daemon.write(
         "kubeconfig",
         &format!("{{current-context: c, contexts: [{context}], clusters: [{cluster}]}}"),
     );
-    let region = "{kubernetes: {kubeconfig: {file: kubeconfig}}, layers: {service: [{kubernetes: {}}]}}";
-    daemon.write("pointsman.yaml", &complete(&format!("regions: {{eu: {region}}}\n")));
+    let region =
+        "{kubernetes: {kubeconfig: {file: kubeconfig}}, layers: {service: [{kubernetes: {}}]}}";
+    daemon.write(
+        "pointsman.yaml",
+        &complete(&format!("regions: {{eu: {region}}}\n")),
+    );
     daemon.start();
-    until("all nodes", PATIENCE, || daemon.region("eu").to_string().contains("3 of 3"));
+    until("all nodes", PATIENCE, || {
+        daemon.region("eu").to_string().contains("3 of 3")
+    });
 }
 
 #[test]
@@ -54,27 +65,42 @@ fn a_region_follows_its_nodes_and_zones() {
     };
     for zone in ["eu-a", "eu-b", "us-a", "us-b"] {
         let labels = json!({"topology.kubernetes.io/region": zone[..2], "topology.kubernetes.io/zone": zone});
-        kubernetes.ask("POST", "/api/v1/nodes", &json!({"metadata": {"name": zone, "labels": labels}}));
+        kubernetes.ask(
+            "POST",
+            "/api/v1/nodes",
+            &json!({"metadata": {"name": zone, "labels": labels}}),
+        );
         set(zone, "True");
     }
     let regions = ["eu", "us"].map(|name| {
-        let cluster = format!("kubernetes: {{kubeconfig: {{file: {}}}}}", kubernetes.admin().display());
+        let cluster = format!(
+            "kubernetes: {{kubeconfig: {{file: {}}}}}",
+            kubernetes.admin().display()
+        );
         format!(
-            "  {name}: {{{cluster}, layers: {{service: [{{kubernetes: {{region: {name}, zones: 2}}}}]}}}}\n"
+            "  {name}: {{{cluster}, layers: {{service: [{{kubernetes: {{region: {name}, zones: \
+             2}}}}]}}}}\n"
         )
     });
     let mut daemon = Daemon::prepare("kubernetes-nodes");
     let checks = "defaults: {check: {interval: 1s, timeout: 900ms, fall: 1, rise: 1}}";
-    daemon.write("pointsman.yaml", &complete(&format!("{checks}\nregions:\n{}", regions.concat())));
+    daemon.write(
+        "pointsman.yaml",
+        &complete(&format!("{checks}\nregions:\n{}", regions.concat())),
+    );
     daemon.start();
     let turn = |health: [&str; 2]| {
-        until(&format!("{health:?}"), PATIENCE, || ["eu", "us"].map(|name| daemon.health(name)) == health);
+        until(&format!("{health:?}"), PATIENCE, || {
+            ["eu", "us"].map(|name| daemon.health(name)) == health
+        });
     };
     turn(["healthy", "healthy"]);
     set("eu-b", "Unknown");
     until("eu to fail", PATIENCE, || {
         let region = daemon.region("eu").to_string();
-        ["eu-a: 1 of 1", "eu-b: 0 of 1", "2 zones"].iter().all(|count| region.contains(count))
+        ["eu-a: 1 of 1", "eu-b: 0 of 1", "2 zones"]
+            .iter()
+            .all(|count| region.contains(count))
     });
     turn(["unreachable", "healthy"]);
     set("eu-b", "True");
@@ -135,12 +161,17 @@ fn answers_follow_load_balancers() {
     let mut daemon = Daemon::prepare("exposed");
     let services_of = |kind: &str| {
         format!(
-            "  {kind}:\n    names: [{kind}.gtm.example.com]\n    policy: {{failover: [eu]}}\n    ttl: {{min: 1s, max: 5s}}\n    answers: {{eu: {{kubernetes: {{{kind}: shop/web}}}}}}\n"
+            "  {kind}:\n    names: [{kind}.gtm.example.com]\n    policy: {{failover: [eu]}}\n    \
+             ttl: {{min: 1s, max: 5s}}\n    \
+             answers: {{eu: {{kubernetes: {{{kind}: shop/web}}}}}}\n"
         )
     };
     let config = format!(
-        "version: 1\nmode: answer\nsite: {{name: fra1}}\nlisten: {{dns: [\"127.0.0.1:0\"], control: control.sock}}\nstore: {{embedded: {{path: state}}}}\n\
-         zones: [{{name: gtm.example.com, file: gtm.example.com.zone}}]\nregions: {{eu: {{kubernetes: {{kubeconfig: {{file: {}}}}}}}}}\nservices:\n{}",
+        "version: 1\nmode: answer\nsite: {{name: fra1}}\n\
+         listen: {{dns: [\"127.0.0.1:0\"], control: control.sock}}\n\
+         store: {{embedded: {{path: state}}}}\n\
+         zones: [{{name: gtm.example.com, file: gtm.example.com.zone}}]\n\
+         regions: {{eu: {{kubernetes: {{kubeconfig: {{file: {}}}}}}}}}\nservices:\n{}",
         kubernetes.admin().display(),
         ["ingress", "service", "gateway"].map(services_of).concat()
     );
@@ -154,7 +185,11 @@ fn answers_follow_load_balancers() {
     follows(&daemon, "ingress", "192.0.2.1");
     follows(&daemon, "service", "192.0.2.2");
     follows(&daemon, "gateway", "192.0.2.3");
-    assert!(daemon.cli(&["status"]).out.contains("ingress shop/web"), "{}", daemon.cli(&["status"]));
+    assert!(
+        daemon.cli(&["status"]).out.contains("ingress shop/web"),
+        "{}",
+        daemon.cli(&["status"])
+    );
     kubernetes.expose(&format!("{ingresses}/web"), &balancer("192.0.2.9"));
     follows(&daemon, "ingress", "192.0.2.9");
     // Neither an empty status nor an unreachable API server removes an address.
@@ -164,11 +199,16 @@ fn answers_follow_load_balancers() {
     kubernetes.silence();
     std::thread::sleep(Duration::from_secs(25));
     assert_eq!(daemon.addresses("service.gtm.example.com"), ["192.0.2.2"]);
-    assert!(daemon.cli(&["status"]).out.contains("stale"), "{}", daemon.cli(&["status"]));
+    assert!(
+        daemon.cli(&["status"]).out.contains("stale"),
+        "{}",
+        daemon.cli(&["status"])
+    );
     daemon.stop();
 }
 
-/// external-dns keeps a zone in sync with the services of a cluster, by dynamic updates and transfers.
+/// external-dns keeps a zone in sync with the services of a cluster, by dynamic updates and
+/// transfers.
 #[test]
 #[ignore = "long: part of `make test-long`"]
 fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
@@ -178,7 +218,8 @@ fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
     write_key(&daemon);
     daemon.write(
         "a.zone",
-        "$TTL 300\n@ SOA ns1 admin 1 3600 600 86400 60\n@ NS ns1\nns1 A 192.0.2.53\nold A 192.0.2.1\n",
+        "$TTL 300\n@ SOA ns1 admin 1 3600 600 86400 60\n@ NS ns1\nns1 A 192.0.2.53\n\
+         old A 192.0.2.1\n",
     );
     let zone = "  - {name: a.test, file: a.zone, transfer: {allow: [{key: transfer-key}]}, \
                 updates: {allow: [{key: transfer-key}]}}\n";
@@ -206,12 +247,26 @@ fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
             "--provider=rfc2136",
         ]);
         command.arg(format!("--kubeconfig={}", kubernetes.admin().display()));
-        command.args([format!("--rfc2136-host={host}"), format!("--rfc2136-port={port}")]);
-        command.args(["--rfc2136-zone=a.test", "--rfc2136-tsig-keyname=transfer-key", "--rfc2136-tsig-axfr"]);
-        command.args(["--rfc2136-tsig-secret-alg=hmac-sha256", &format!("--rfc2136-tsig-secret={SECRET}")]);
+        command.args([
+            format!("--rfc2136-host={host}"),
+            format!("--rfc2136-port={port}"),
+        ]);
+        command.args([
+            "--rfc2136-zone=a.test",
+            "--rfc2136-tsig-keyname=transfer-key",
+            "--rfc2136-tsig-axfr",
+        ]);
+        command.args([
+            "--rfc2136-tsig-secret-alg=hmac-sha256",
+            &format!("--rfc2136-tsig-secret={SECRET}"),
+        ]);
         let output = command.output().unwrap();
         let printed = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(output.status.success() && !printed.contains("level=error"), "{printed}\n{}", daemon.log());
+        assert!(
+            output.status.success() && !printed.contains("level=error"),
+            "{printed}\n{}",
+            daemon.log()
+        );
     };
     for address in ["192.0.2.80", "192.0.2.81"] {
         let status = json!({"loadBalancer": {"ingress": [{"ip": address}]}});
@@ -221,6 +276,14 @@ fn external_dns_keeps_a_zone_in_sync_with_the_cluster() {
     }
     kubernetes.curl("DELETE", &format!("{services}/web"), "");
     sync();
-    assert_eq!(daemon.addresses("web.a.test"), [""; 0], "what external-dns has set is gone");
-    assert_eq!(daemon.addresses("old.a.test"), ["192.0.2.1"], "what it has not stays");
+    assert_eq!(
+        daemon.addresses("web.a.test"),
+        [""; 0],
+        "what external-dns has set is gone"
+    );
+    assert_eq!(
+        daemon.addresses("old.a.test"),
+        ["192.0.2.1"],
+        "what it has not stays"
+    );
 }

@@ -19,11 +19,17 @@ fn fails_over_while_nobody_reads(site: &mut Deployment, mut shell: Command, scri
     site.configure("");
     shell.args(["-c", script]).arg(tested());
     site.daemon.launch(shell);
-    until("the control socket", PATIENCE, || site.daemon.control_request("GET", "/readyz", "").is_some());
+    until("the control socket", PATIENCE, || {
+        site.daemon.control_request("GET", "/readyz", "").is_some()
+    });
     for nth in 0..ORDERS {
         let reason = format!("{nth} {}", "x".repeat(900));
         let order = json!({"owner": "ada", "reason": reason, "what": "automation_on"}).to_string();
-        assert!(site.daemon.control_request("POST", "/v1/orders", &order).is_some());
+        assert!(
+            site.daemon
+                .control_request("POST", "/v1/orders", &order)
+                .is_some()
+        );
     }
     site.daemon.until_health("fra", "healthy");
     let before = client::addresses(site.address("dns"), SHOP);
@@ -32,8 +38,9 @@ fn fails_over_while_nobody_reads(site: &mut Deployment, mut shell: Command, scri
 }
 
 fn assert_all_in_order(reasons: impl Iterator<Item = String>) {
-    let numbers =
-        reasons.take(ORDERS).map(|reason| reason.split(' ').next().unwrap().parse::<usize>().unwrap());
+    let numbers = reasons
+        .take(ORDERS)
+        .map(|reason| reason.split(' ').next().unwrap().parse::<usize>().unwrap());
     assert_eq!(Vec::from_iter(numbers), Vec::from_iter(0..ORDERS));
 }
 
@@ -41,13 +48,24 @@ fn assert_all_in_order(reasons: impl Iterator<Item = String>) {
 fn standard_error() {
     let mut site = Deployment::new("log-pipe", &["fra", "ams"]);
     let path = site.daemon.directory().join("pipe");
-    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
-    let pipe = std::fs::File::options().read(true).write(true).open(&path).unwrap();
+    assert!(
+        Command::new("mkfifo")
+            .arg(&path)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let pipe = std::fs::File::options()
+        .read(true)
+        .write(true)
+        .open(&path)
+        .unwrap();
     let script = format!(r#"exec "$0" "$@" 2>{}"#, path.display());
     fails_over_while_nobody_reads(&mut site, Command::new("sh"), &script);
 
-    let lines =
-        BufReader::new(pipe).lines().filter_map(|it| serde_json::from_str::<Value>(&it.unwrap()).ok());
+    let lines = BufReader::new(pipe)
+        .lines()
+        .filter_map(|it| serde_json::from_str::<Value>(&it.unwrap()).ok());
     let requests = lines.filter(|line| line["event"] == "audit.request");
     assert_all_in_order(requests.map(|line| line["reason"].as_str().unwrap().to_owned()));
 }
@@ -77,8 +95,14 @@ fn journald() {
     });
     let requests = entries.filter(|entry| entry["POINTSMAN_EVENT"] == "audit.request");
     assert_all_in_order(requests.map(|entry| {
-        assert_eq!([&entry["PRIORITY"], &entry["SYSLOG_IDENTIFIER"]], ["5", "pointsman"]);
-        assert!(entry["MESSAGE"].as_str().unwrap().contains("ada"), "{entry}");
+        assert_eq!(
+            [&entry["PRIORITY"], &entry["SYSLOG_IDENTIFIER"]],
+            ["5", "pointsman"]
+        );
+        assert!(
+            entry["MESSAGE"].as_str().unwrap().contains("ada"),
+            "{entry}"
+        );
         entry["POINTSMAN_REASON"].as_str().unwrap().to_owned()
     }));
 }

@@ -51,14 +51,24 @@ struct MailServer {
 
 impl MailServer {
     async fn start(troubles: &[(&str, Trouble)]) -> Self {
-        let troubles = troubles.iter().map(|(name, trouble)| ((*name).to_owned(), *trouble)).collect();
-        let state = Arc::new(Mutex::new(State { troubles, ..State::default() }));
+        let troubles = troubles
+            .iter()
+            .map(|(name, trouble)| ((*name).to_owned(), *trouble))
+            .collect();
+        let state = Arc::new(Mutex::new(State {
+            troubles,
+            ..State::default()
+        }));
         let shared = Arc::clone(&state);
         let server = Server::start(move |stream| {
             let state = Arc::clone(&shared);
             async move { drop(converse(stream, &state).await) }
         });
-        Self { server: server.await, state, agents: Agents::new(Net::new()) }
+        Self {
+            server: server.await,
+            state,
+            agents: Agents::new(Net::new()),
+        }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -66,21 +76,36 @@ impl MailServer {
     }
 
     fn copies(&self, names: &[&str]) -> Vec<usize> {
-        names.iter().map(|name| self.state().copies.iter().filter(|it| it == name).count()).collect()
+        names
+            .iter()
+            .map(|name| self.state().copies.iter().filter(|it| it == name).count())
+            .collect()
     }
 
     /// One attempt to send a question, whose text differs between attempts.
     async fn ask(&self, names: &[&str], attempt: u32) -> Outcome {
-        self.send(names, attempt, &format!("the writer was lost {attempt} s ago"), false).await
+        self.send(
+            names,
+            attempt,
+            &format!("the writer was lost {attempt} s ago"),
+            false,
+        )
+        .await
     }
 
     async fn send(&self, names: &[&str], attempt: u32, message: &str, settled: bool) -> Outcome {
         let mail = Mailboxes {
-            server: HostPort { host: "127.0.0.1".to_owned(), port: self.server.port() },
+            server: HostPort {
+                host: "127.0.0.1".to_owned(),
+                port: self.server.port(),
+            },
             tls: MailTls::Never,
             login: None,
             from: "pointsman@example.com".to_owned(),
-            to: names.iter().map(|name| format!("{name}@example.com")).collect(),
+            to: names
+                .iter()
+                .map(|name| format!("{name}@example.com"))
+                .collect(),
         };
         let op = NotifyOp {
             channel: "team".to_owned(),
@@ -151,9 +176,17 @@ async fn converse(stream: TcpStream, state: &Mutex<State>) -> std::io::Result<()
             }
             "DATA" => {
                 writer.write_all(b"354 continue\r\n").await?;
-                while lines.next_line().await?.ok_or(std::io::ErrorKind::UnexpectedEof)? != "." {}
+                while lines
+                    .next_line()
+                    .await?
+                    .ok_or(std::io::ErrorKind::UnexpectedEof)?
+                    != "."
+                {}
                 let names = accepted.take().unwrap();
-                if names.iter().any(|name| trouble(name) == Some(Trouble::RefusedWithText)) {
+                if names
+                    .iter()
+                    .any(|name| trouble(name) == Some(Trouble::RefusedWithText))
+                {
                     "554 an address is not verified"
                 } else {
                     state.lock().unwrap().copies.extend(names);
@@ -176,8 +209,13 @@ const TEAM: [&str; 3] = ["ann", "bob", "eve"];
 #[tokio::test]
 async fn all_recipients_share_one_connection() {
     let server = MailServer::start(&[]).await;
-    assert!(is_applied(&server.ask(&["ann", "bob", "ann", "eve"], 1).await));
-    assert_eq!((server.copies(&TEAM), server.server.connections()), (vec![1, 1, 1], 1));
+    assert!(is_applied(
+        &server.ask(&["ann", "bob", "ann", "eve"], 1).await
+    ));
+    assert_eq!(
+        (server.copies(&TEAM), server.server.connections()),
+        (vec![1, 1, 1], 1)
+    );
 }
 
 #[tokio::test]
@@ -197,7 +235,10 @@ async fn a_refused_recipient_is_named_and_not_tried_again() {
     for trouble in [Trouble::Refused, Trouble::RefusedWithText] {
         let server = MailServer::start(&[("bob", trouble)]).await;
         let outcome = server.ask(&TEAM, 1).await;
-        assert!(is_applied(&outcome) && outcome.kind_and_text().1.contains("bob@"), "{outcome:?}");
+        assert!(
+            is_applied(&outcome) && outcome.kind_and_text().1.contains("bob@"),
+            "{outcome:?}"
+        );
         assert_eq!(server.copies(&TEAM), [1, 0, 1], "{trouble:?}");
     }
 }
@@ -208,7 +249,10 @@ async fn only_the_recipient_in_trouble_waits_for_its_end() {
         let server = MailServer::start(&[("bob", trouble)]).await;
         for attempt in 1..=2 {
             let outcome = server.ask(&TEAM, attempt).await;
-            assert!(!is_applied(&outcome) && outcome.kind_and_text().1.contains("bob@"), "{outcome:?}");
+            assert!(
+                !is_applied(&outcome) && outcome.kind_and_text().1.contains("bob@"),
+                "{outcome:?}"
+            );
         }
         assert_eq!(server.copies(&TEAM), [1, 0, 1], "{trouble:?}");
 
@@ -238,9 +282,15 @@ async fn a_new_message_with_the_same_key_goes_to_everybody() {
     server.ask(&TEAM, 1).await;
     assert_eq!(server.copies(&TEAM), [2, 0, 2], "a question has returned");
 
-    server.send(&TEAM, 1, "2 workflows have succeeded", true).await;
-    server.send(&TEAM, 2, "2 workflows have succeeded", true).await;
-    server.send(&TEAM, 3, "3 workflows have succeeded", true).await;
+    server
+        .send(&TEAM, 1, "2 workflows have succeeded", true)
+        .await;
+    server
+        .send(&TEAM, 2, "2 workflows have succeeded", true)
+        .await;
+    server
+        .send(&TEAM, 3, "3 workflows have succeeded", true)
+        .await;
     assert_eq!(server.copies(&TEAM), [4, 0, 4]);
 }
 
@@ -248,17 +298,32 @@ async fn a_new_message_with_the_same_key_goes_to_everybody() {
 async fn the_daemon_repeats_a_question_only_for_a_deferred_recipient() {
     let server = MailServer::start(&[("bob", Trouble::Deferred)]).await;
     let mut site = Deployment::new("mail", &["fra", "ams"]);
-    site.write("ask.yaml", "version: 1\nstages:\n  ask: {agent: approval, spec: {question: Move?}}\n");
+    site.write(
+        "ask.yaml",
+        "version: 1\nstages:\n  ask: {agent: approval, spec: {question: Move?}}\n",
+    );
     site.configure(&format!(
-        "mode: act\nworkflows: [{{file: ask.yaml}}]\nchannels: {{team: {{mail: {{server: '{}', tls: never, \
-         from: pointsman@example.com, to: [ann@example.com, bob@example.com, eve@example.com]}}}}}}\n",
+        "mode: act\nworkflows: [{{file: ask.yaml}}]\n\
+         channels: {{team: {{mail: {{server: '{}', tls: never, from: pointsman@example.com, to: \
+         [ann@example.com, bob@example.com, eve@example.com]}}}}}}\n",
         server.server.address
     ));
     site.start();
-    site.daemon.order(&["workflow", "run", "ask", "--from", "fra", "--to", "ams"]);
+    site.daemon
+        .order(&["workflow", "run", "ask", "--from", "fra", "--to", "ams"]);
 
-    until("a retry", PATIENCE, || server.state().tries.iter().filter(|it| *it == "bob").count() >= 2);
+    until("a retry", PATIENCE, || {
+        server
+            .state()
+            .tries
+            .iter()
+            .filter(|it| *it == "bob")
+            .count()
+            >= 2
+    });
     server.state().troubles.clear();
-    until("the deferred copy", PATIENCE, || server.copies(&["bob"]) == [1]);
+    until("the deferred copy", PATIENCE, || {
+        server.copies(&["bob"]) == [1]
+    });
     assert_eq!(server.copies(&TEAM), [1, 1, 1]);
 }

@@ -1,5 +1,5 @@
-//! The shipped binary with real servers, resolvers and networks, each on loopback or in network namespaces of
-//! its own.
+//! The shipped binary with real servers, resolvers and networks, each on loopback or in network
+//! namespaces of its own.
 //!
 //! Each module is an area: `make test ONLY=upgrade` runs one.
 
@@ -16,10 +16,10 @@ mod answer_counts;
 mod anycast;
 mod api;
 mod bus;
+mod capacity;
 mod changes;
 mod checks;
 mod conformance;
-mod capacity;
 mod containers;
 mod convert;
 mod crashes;
@@ -48,12 +48,11 @@ mod guard_rollback;
 mod guides;
 mod harness;
 mod helm;
+mod hints;
+mod history;
 mod incidents;
 mod included;
 mod invalid_start;
-mod partial_failure;
-mod hints;
-mod history;
 mod keys;
 mod kubernetes;
 mod latency;
@@ -63,12 +62,13 @@ mod mail;
 mod octodns;
 mod operations;
 mod orders;
-mod planned_moves;
-mod pools;
 mod outbound_proxy;
 mod output;
 mod package;
 mod page;
+mod partial_failure;
+mod planned_moves;
+mod pools;
 mod pools_shown;
 mod primaries;
 mod prometheus_check;
@@ -79,8 +79,8 @@ mod release;
 mod released;
 mod released_databases;
 mod reload_guard;
-mod review;
 mod remote_agents;
+mod review;
 mod route53;
 mod schedule;
 mod schema;

@@ -7,7 +7,9 @@ use crate::common::daemon::Daemon;
 use crate::common::{cache, find};
 use crate::transfer::world::{SECRET, configuration, dig, write_key};
 
-const ZONE: &str = "$TTL 300\n@ SOA ns1 admin 1 3600 600 86400 60\n@ NS ns1\nns1 A 192.0.2.53\nold A 192.0.2.1\nwww A 192.0.2.80\n";
+const ZONE: &str = "$TTL 300\n@ SOA ns1 admin 1 3600 600 86400 60\n@ NS ns1\nns1 A 192.0.2.53\n\
+                    old A 192.0.2.1\n\
+                    www A 192.0.2.80\n";
 const WANTED: &str = "\
 '': {type: NS, ttl: 300, value: ns1.a.test.}
 ns1: {type: A, ttl: 300, value: 192.0.2.53}
@@ -51,10 +53,20 @@ zones: {{a.test.: {{sources: [files], targets: [pointsman]}}}}
     std::fs::write(files.join("config.yaml"), config).unwrap();
     let sync = |more: &[&str]| {
         let mut command = Command::new(&sync);
-        let output = command.arg("--config-file").arg(files.join("config.yaml")).args(more).output().unwrap();
-        let printed =
-            [output.stdout, output.stderr].map(|printed| String::from_utf8_lossy(&printed).into_owned());
-        assert!(output.status.success(), "{}\n{}", printed.concat(), daemon.log());
+        let output = command
+            .arg("--config-file")
+            .arg(files.join("config.yaml"))
+            .args(more)
+            .output()
+            .unwrap();
+        let printed = [output.stdout, output.stderr]
+            .map(|printed| String::from_utf8_lossy(&printed).into_owned());
+        assert!(
+            output.status.success(),
+            "{}\n{}",
+            printed.concat(),
+            daemon.log()
+        );
         printed.concat()
     };
     sync(&["--doit", "--force"]);

@@ -1,5 +1,5 @@
-//! Operation of the shipped binary: a full disk, restarts, sockets and ports, monitoring, the systemd units, and
-//! invalid files.
+//! Operation of the shipped binary: a full disk, restarts, sockets and ports, monitoring, the
+//! systemd units, and invalid files.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
 use std::collections::BTreeSet;
@@ -94,17 +94,23 @@ struct Disk {
 }
 
 impl Disk {
-    /// A small file system of its own, if this machine allows mounting one. Otherwise the kernel's limit on
-    /// file sizes takes its place: writes fail just as suddenly, with another error.
+    /// A small file system of its own, if this machine allows mounting one. Otherwise the kernel's
+    /// limit on file sizes takes its place: writes fail just as suddenly, with another error.
     fn new(path: PathBuf) -> Self {
         std::fs::create_dir_all(&path).unwrap();
         let mut mount = Command::new("mount");
-        mount.args(["-t", "tmpfs", "-o", "size=8m,mode=0755", "pointsman-test"]).arg(&path);
-        let mounted = mount.stderr(Stdio::null()).status().is_ok_and(|status| status.success());
+        mount
+            .args(["-t", "tmpfs", "-o", "size=8m,mode=0755", "pointsman-test"])
+            .arg(&path);
+        let mounted = mount
+            .stderr(Stdio::null())
+            .status()
+            .is_ok_and(|status| status.success());
         Self { path, mounted }
     }
 
-    /// Command that starts the program so that a write beyond the limit returns an error and does not kill it.
+    /// Command that starts the program so that a write beyond the limit returns an error and does
+    /// not kill it.
     fn command() -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\"", BINARY]);
@@ -115,7 +121,10 @@ impl Disk {
         if self.mounted {
             let mut ballast = std::fs::File::create(self.path.join("ballast")).unwrap();
             for size in [65_536, 4096] {
-                while ballast.write(&vec![7; size]).is_ok_and(|written| written > 0) {}
+                while ballast
+                    .write(&vec![7; size])
+                    .is_ok_and(|written| written > 0)
+                {}
             }
         } else {
             limit(daemon, Some(1));
@@ -124,7 +133,11 @@ impl Disk {
 
     fn remount(&self, how: &str) {
         let mut mount = Command::new("mount");
-        let status = mount.args(["-o", &format!("remount,{how}")]).arg(&self.path).status().unwrap();
+        let status = mount
+            .args(["-o", &format!("remount,{how}")])
+            .arg(&self.path)
+            .status()
+            .unwrap();
         assert!(status.success(), "remount,{how}");
     }
 
@@ -149,7 +162,10 @@ impl Drop for Disk {
 fn limit(daemon: &Daemon, bytes: Option<u64>) {
     let pid = Pid::from_raw(daemon.pid() as i32);
     let before = rustix::process::getrlimit(Resource::Fsize);
-    let limit = Rlimit { current: bytes, maximum: before.maximum };
+    let limit = Rlimit {
+        current: bytes,
+        maximum: before.maximum,
+    };
     rustix::process::prlimit(pid, Resource::Fsize, limit).unwrap();
 }
 
@@ -165,28 +181,44 @@ fn a_full_disk_pauses_workflows_and_nothing_else() {
     disk.fill(daemon);
     site.target("eu-west").set_healthy(false);
     until_answered(daemon, "storefront", US);
-    until("the store to be told failing", PATIENCE, || daemon.metric("pointsman_store_healthy") == Some(0.0));
+    until("the store to be told failing", PATIENCE, || {
+        daemon.metric("pointsman_store_healthy") == Some(0.0)
+    });
     let blocked = "pointsman_trigger{workflow=\"petstore-failover\",state=\"blocked\"}";
-    until("the workflow to be told blocked", PATIENCE, || daemon.metric(blocked) == Some(1.0));
+    until("the workflow to be told blocked", PATIENCE, || {
+        daemon.metric(blocked) == Some(1.0)
+    });
     let status = daemon.get("/v1/status");
     assert_eq!(status["automation"]["enabled"], false, "{status}");
     let because = status["automation"]["because"].to_string();
     assert!(because.contains("store"), "{because}");
 
-    // Health still moves traffic in both directions. The service that a workflow moves stays where it is.
+    // Health still moves traffic in both directions. The service that a workflow moves stays where
+    // it is.
     site.target("eu-west").set_healthy(true);
     until_answered(daemon, "storefront", EU);
     site.target("eu-west").set_healthy(false);
     until_answered(daemon, "storefront", US);
-    until("the workflow to be told blocked", PATIENCE, || daemon.metric(blocked) == Some(1.0));
+    until("the workflow to be told blocked", PATIENCE, || {
+        daemon.metric(blocked) == Some(1.0)
+    });
     assert_eq!(daemon.addresses("petstore.gtm.example.com"), [EU]);
-    assert_eq!(site.target("us-east").puts().len(), 0, "nothing acts while it cannot be written");
+    assert_eq!(
+        site.target("us-east").puts().len(),
+        0,
+        "nothing acts while it cannot be written"
+    );
 
     disk.free(daemon);
     until_answered(daemon, "petstore", US);
-    until("the store to be well again", PATIENCE, || daemon.metric("pointsman_store_healthy") == Some(1.0));
+    until("the store to be well again", PATIENCE, || {
+        daemon.metric("pointsman_store_healthy") == Some(1.0)
+    });
     assert_eq!(site.target("us-east").puts().len(), 1, "once");
-    assert_eq!(daemon.metric("pointsman_journal_facts_lost_total"), Some(0.0));
+    assert_eq!(
+        daemon.metric("pointsman_journal_facts_lost_total"),
+        Some(0.0)
+    );
     site.daemon.stop();
 }
 
@@ -197,8 +229,18 @@ fn a_deleted_state_directory_is_reported() {
     site.start();
     let daemon = &site.daemon;
     std::fs::remove_dir_all(daemon.directory().join("state")).unwrap();
-    let message = daemon
-        .expect_kind(&["region", "hold", "us-east", "--expires", "1h", "--reason", "test"], "not_stored");
+    let message = daemon.expect_kind(
+        &[
+            "region",
+            "hold",
+            "us-east",
+            "--expires",
+            "1h",
+            "--reason",
+            "test",
+        ],
+        "not_stored",
+    );
     assert!(message.contains("was deleted"), "{message}");
     assert_eq!(daemon.metric("pointsman_store_healthy"), Some(0.0));
     assert_eq!(daemon.addresses("storefront.gtm.example.com"), [EU]);
@@ -211,23 +253,31 @@ fn a_deleted_state_directory_is_reported() {
 #[test]
 fn a_wait_stage_ends_when_its_execution_is_cancelled() {
     let mut site = prepare("waits");
-    let text = "version: 1\nname: petstore-failover\nstages:\n  rest: {agent: wait, spec: {for: 1h}}\n";
+    let text =
+        "version: 1\nname: petstore-failover\nstages:\n  rest: {agent: wait, spec: {for: 1h}}\n";
     site.daemon.write("petstore-failover.yaml", text);
     site.start();
-    site.daemon.order(&["workflow", "run", "petstore-failover", "--from", "eu-west"]);
+    site.daemon
+        .order(&["workflow", "run", "petstore-failover", "--from", "eu-west"]);
     until("the stage to wait", PATIENCE, || {
         site.daemon.log().contains("petstore-failover")
             && site.daemon.executions()[0].stages[0].state.as_str() == "running"
     });
-    site.daemon.order(&["workflow", "cancel", "petstore-failover"]);
-    until("the execution to be over", PATIENCE, || site.daemon.executions()[0].state.is_over());
+    site.daemon
+        .order(&["workflow", "cancel", "petstore-failover"]);
+    until("the execution to be over", PATIENCE, || {
+        site.daemon.executions()[0].state.is_over()
+    });
 }
 
-/// In mode `observe` no socket is opened, but with `Type=notify` systemd still waits for the ready message.
+/// In mode `observe` no socket is opened, but with `Type=notify` systemd still waits for the ready
+/// message.
 #[test]
 fn observe_mode_notifies_systemd_of_readiness() {
     let daemon = Daemon::prepare("observes");
-    let text = "version: 1\nmode: observe\nsite: {name: fra1}\nlisten: {dns: [], control: control.sock}\nregions: {eu-west: {}}\n";
+    let text = "version: 1\nmode: observe\nsite: {name: fra1}\n\
+                listen: {dns: [], control: control.sock}\n\
+                regions: {eu-west: {}}\n";
     daemon.write("pointsman.yaml", text);
     let manager = UnixDatagram::bind(daemon.directory().join("notify.sock")).unwrap();
     manager.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -236,14 +286,20 @@ fn observe_mode_notifies_systemd_of_readiness() {
     let mut daemon = daemon;
     daemon.launch(command);
     let mut told = [0; 512];
-    let mut hear =
-        || manager.recv(&mut told).map(|octets| String::from_utf8_lossy(&told[..octets]).into_owned());
-    while !hear().unwrap_or_else(|why| panic!("{why}: {}", daemon.log())).contains("READY=1") {}
+    let mut hear = || {
+        manager
+            .recv(&mut told)
+            .map(|octets| String::from_utf8_lossy(&told[..octets]).into_owned())
+    };
+    while !hear()
+        .unwrap_or_else(|why| panic!("{why}: {}", daemon.log()))
+        .contains("READY=1")
+    {}
     daemon.stop();
 }
 
-/// Operators often try a restart first. It must not undo what a workflow or an operator has moved: the old
-/// writer is out of date.
+/// Operators often try a restart first. It must not undo what a workflow or an operator has moved:
+/// the old writer is out of date.
 #[test]
 fn a_restart_on_an_unwritable_disk_keeps_all_state() {
     let mut site = prepare("restart");
@@ -253,8 +309,11 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
     }
     site.daemon.edit("path: state", "path: disk/state");
     site.start();
-    site.daemon.run(&["dial", "petstore", "us-east=100", "--reason", "maintenance"]);
-    let served = site.daemon.get("/v1/status")["generation"].as_u64().unwrap();
+    site.daemon
+        .run(&["dial", "petstore", "us-east=100", "--reason", "maintenance"]);
+    let served = site.daemon.get("/v1/status")["generation"]
+        .as_u64()
+        .unwrap();
     for on_disk in ["full", "read-only"] {
         if on_disk == "full" {
             disk.fill(&site.daemon);
@@ -267,13 +326,27 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
         site.daemon.start();
         let daemon = &site.daemon;
         let first = daemon.event("daemon.serving")["table"].as_u64().unwrap();
-        assert!(first > served, "{on_disk}: table {first} is served after table {served}");
-        assert_eq!(daemon.addresses("petstore.gtm.example.com"), [US], "{on_disk}: {}", daemon.log());
+        assert!(
+            first > served,
+            "{on_disk}: table {first} is served after table {served}"
+        );
+        assert_eq!(
+            daemon.addresses("petstore.gtm.example.com"),
+            [US],
+            "{on_disk}: {}",
+            daemon.log()
+        );
         // Writes succeed on a full disk until the free pages inside the store's file are used up.
         until("the store to fail", PATIENCE, || {
             let fails = daemon.metric("pointsman_store_healthy") == Some(0.0);
             if !fails {
-                daemon.cli(&["dial", "petstore", "us-east=100", "--reason", &"x".repeat(200)]);
+                daemon.cli(&[
+                    "dial",
+                    "petstore",
+                    "us-east=100",
+                    "--reason",
+                    &"x".repeat(200),
+                ]);
             }
             fails
         });
@@ -281,31 +354,52 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
         site.target("eu-west").set_healthy(false);
         daemon.until_health("eu-west", "unreachable");
         let blocked = "pointsman_trigger{workflow=\"petstore-failover\",state=\"blocked\"}";
-        until("the workflow to be told blocked", PATIENCE, || daemon.metric(blocked) == Some(1.0));
+        until("the workflow to be told blocked", PATIENCE, || {
+            daemon.metric(blocked) == Some(1.0)
+        });
         let because = daemon.get("/v1/status")["automation"]["because"].to_string();
         let cure = "it is tried again every 10s";
-        // A store that could still be opened on a full disk recovers automatically once there is room.
+        // A store that could still be opened on a full disk recovers automatically once there is
+        // room.
         let opened = on_disk == "full" && because.contains("the store is failing: No space left");
-        assert!(opened || (because.contains("cannot") && because.contains(cure)), "{because}");
+        assert!(
+            opened || (because.contains("cannot") && because.contains(cure)),
+            "{because}"
+        );
         assert!(!because.contains("move it away"), "{because}");
         site.target("eu-west").set_healthy(true);
         daemon.until_health("eu-west", "healthy");
     }
-    assert_eq!(site.target("us-east").puts().len(), 0, "no workflow without a journal");
+    assert_eq!(
+        site.target("us-east").puts().len(),
+        0,
+        "no workflow without a journal"
+    );
 
     // Once there is room, orders given meanwhile are written without a restart, and survive one.
     site.daemon.expect_kind(
-        &["region", "hold", "eu-west", "--expires", "1h", "--reason", "maintenance"],
+        &[
+            "region",
+            "hold",
+            "eu-west",
+            "--expires",
+            "1h",
+            "--reason",
+            "maintenance",
+        ],
         "not_stored",
     );
     disk.remount("rw");
     disk.free(&site.daemon);
-    until("the store to be opened", PATIENCE, || site.daemon.metric("pointsman_store_healthy") == Some(1.0));
+    until("the store to be opened", PATIENCE, || {
+        site.daemon.metric("pointsman_store_healthy") == Some(1.0)
+    });
     assert_eq!(site.daemon.addresses("petstore.gtm.example.com"), [US]);
     site.daemon.kill();
     site.start();
     assert_eq!(site.daemon.region("eu-west")["duty"], "held");
-    site.daemon.run(&["region", "release", "eu-west", "--reason", "done"]);
+    site.daemon
+        .run(&["region", "release", "eu-west", "--reason", "done"]);
     assert_eq!(site.daemon.addresses("petstore.gtm.example.com"), [US]);
 }
 
@@ -314,7 +408,10 @@ fn a_restart_on_an_unwritable_disk_keeps_all_state() {
 /// The time that the unit allows for stopping.
 fn stop_timeout() -> Duration {
     let unit = include_str!("../../systemd/pointsman.service");
-    let line = unit.lines().find_map(|line| line.strip_prefix("TimeoutStopSec=")).unwrap();
+    let line = unit
+        .lines()
+        .find_map(|line| line.strip_prefix("TimeoutStopSec="))
+        .unwrap();
     Duration::from_secs(line.strip_suffix('s').unwrap().parse().unwrap())
 }
 
@@ -326,17 +423,25 @@ fn stops_cleanly_and_in_time_also_while_an_agent_hangs() {
     let dns = site.daemon.dns();
     let start = now();
     site.daemon.stop();
-    assert!(now() - start < Duration::from_secs(5), "nothing was under way");
+    assert!(
+        now() - start < Duration::from_secs(5),
+        "nothing was under way"
+    );
     assert!(!control.exists(), "the socket is gone with its daemon");
     drop(TcpListener::bind(dns).unwrap());
 
     site.start();
     site.target("us-east").set_stalled(true);
     site.target("eu-west").set_healthy(false);
-    until("the agent to hang", PATIENCE, || site.target("us-east").puts().len() == 1);
+    until("the agent to hang", PATIENCE, || {
+        site.target("us-east").puts().len() == 1
+    });
     let start = now();
     site.daemon.stop();
-    assert!(now() - start < stop_timeout(), "before systemd loses its patience");
+    assert!(
+        now() - start < stop_timeout(),
+        "before systemd loses its patience"
+    );
     let log = site.daemon.log();
     assert!(log.contains(r#""calls":1"#), "{log}");
 }
@@ -350,12 +455,20 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
         let config = std::fs::read_to_string(daemon.config()).unwrap();
         let (before, after) = config.split_once("listen: {").unwrap();
         let after = after.split_once('\n').unwrap().1;
-        daemon.write("second.yaml", &format!("{before}listen: {{{listen}}}\n{after}"));
+        daemon.write(
+            "second.yaml",
+            &format!("{before}listen: {{{listen}}}\n{after}"),
+        );
         let log = daemon.directory().join("second.log");
         let _ = std::fs::remove_file(&log);
         let mut command = binary();
-        command.args(["serve", "--log", "json", "--config"]).arg(daemon.directory().join("second.yaml"));
-        (Program::start(&mut command, "the second daemon", &log).may_exit(), log)
+        command
+            .args(["serve", "--log", "json", "--config"])
+            .arg(daemon.directory().join("second.yaml"));
+        (
+            Program::start(&mut command, "the second daemon", &log).may_exit(),
+            log,
+        )
     };
     let ended = |(mut program, log): (Program, PathBuf)| {
         program.wait();
@@ -367,24 +480,39 @@ fn a_second_daemon_reports_what_is_in_use_and_by_which_process() {
     let dns = daemon.dns();
     let port = dns.port();
     let output = ended(run(&format!("dns: [\"{dns}\"], control: second.sock")));
-    assert!(output.contains(&format!("{dns} (TCP): {}", Errno::ADDRINUSE)), "{output}");
-    assert!(output.contains(&format!("ss -lntp sport = :{port}")), "{output}");
+    assert!(
+        output.contains(&format!("{dns} (TCP): {}", Errno::ADDRINUSE)),
+        "{output}"
+    );
+    assert!(
+        output.contains(&format!("ss -lntp sport = :{port}")),
+        "{output}"
+    );
     let http = TcpListener::bind("127.0.0.1:0").unwrap();
     let taken = http.local_addr().unwrap();
-    let output = ended(run(&format!("dns: [\"127.0.0.1:0\"], http: \"{taken}\", control: second.sock")));
-    assert!(output.contains(&taken.to_string()) && output.contains("`listen: http:`"), "{output}");
+    let output = ended(run(&format!(
+        "dns: [\"127.0.0.1:0\"], http: \"{taken}\", control: second.sock"
+    )));
+    assert!(
+        output.contains(&taken.to_string()) && output.contains("`listen: http:`"),
+        "{output}"
+    );
     // The control socket stays with the daemon that has it.
     let output = ended(run("dns: [\"127.0.0.1:0\"], control: control.sock"));
     assert!(output.contains("control.sock"), "{output}");
     assert_eq!(daemon.health("eu-west"), "healthy");
 
-    // The store is in use: the start is refused, and the message names the process. A second daemon would not
-    // know the dials.
+    // The store is in use: the start is refused, and the message names the process. A second daemon
+    // would not know the dials.
     let output = ended(run("dns: [\"127.0.0.1:0\"], control: second.sock"));
     let refusal = format!("process {})", daemon.pid());
     assert!(output.contains(&refusal), "{output}");
     assert!(!output.contains("daemon.serving"), "{output}");
-    assert_eq!(daemon.metric("pointsman_store_healthy"), Some(1.0), "the first has noticed nothing");
+    assert_eq!(
+        daemon.metric("pointsman_store_healthy"),
+        Some(1.0),
+        "the first has noticed nothing"
+    );
 }
 
 #[test]
@@ -400,15 +528,28 @@ fn does_without_huge_pages() {
 fn raises_the_open_file_limit_and_warns_if_it_is_low() {
     let mut site = prepare("descriptors");
     let mut command = Command::new("sh");
-    command.args(["-c", "set -e; ulimit -Sn 300; ulimit -Hn 900; exec \"$0\" \"$@\"", BINARY]);
+    command.args([
+        "-c",
+        "set -e; ulimit -Sn 300; ulimit -Hn 900; exec \"$0\" \"$@\"",
+        BINARY,
+    ]);
     site.daemon.start_by(command);
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", site.daemon.pid())).unwrap();
-    let open_files = limits.lines().find(|line| line.starts_with("Max open files")).unwrap();
-    let numbers: Vec<_> = open_files.split_whitespace().filter_map(|word| word.parse::<u64>().ok()).collect();
+    let open_files = limits
+        .lines()
+        .find(|line| line.starts_with("Max open files"))
+        .unwrap();
+    let numbers: Vec<_> = open_files
+        .split_whitespace()
+        .filter_map(|word| word.parse::<u64>().ok())
+        .collect();
     assert_eq!(numbers, [900, 900], "{limits}");
     let told = site.daemon.event("descriptors.few");
     assert_eq!(told["allowed"], 900, "{told}");
-    assert!(told["message"].to_string().contains("LimitNOFILE"), "{told}");
+    assert!(
+        told["message"].to_string().contains("LimitNOFILE"),
+        "{told}"
+    );
 }
 
 #[test]
@@ -418,16 +559,27 @@ fn table_generations_only_grow() {
     let mut changes = 0;
     for round in 0..8u64 {
         site.daemon.start();
-        let first = site.daemon.event("daemon.serving")["table"].as_u64().unwrap();
-        assert!(first > served, "round {round}: table {first} is served after table {served}");
+        let first = site.daemon.event("daemon.serving")["table"]
+            .as_u64()
+            .unwrap();
+        assert!(
+            first > served,
+            "round {round}: table {first} is served after table {served}"
+        );
         served = served.max(first);
-        // Every other process is killed at once, before its first write is confirmed; the others while tables change.
+        // Every other process is killed at once, before its first write is confirmed; the others
+        // while tables change.
         if round % 2 == 1 {
             site.target("eu-west").set_healthy(round % 4 == 1);
             let end = now() + Duration::from_millis(700 + 130 * round);
             while now() < end {
-                let generation = site.daemon.get("/v1/status")["generation"].as_u64().unwrap();
-                assert!(generation >= served, "table {generation} is served after table {served}");
+                let generation = site.daemon.get("/v1/status")["generation"]
+                    .as_u64()
+                    .unwrap();
+                assert!(
+                    generation >= served,
+                    "table {generation} is served after table {served}"
+                );
                 changes += u64::from(generation > served);
                 served = generation;
             }
@@ -443,11 +595,19 @@ fn serves_on_the_sockets_that_systemd_passes() {
     let mut site = prepare("activation");
     let address = site.address("dns");
     let listen = address.to_string();
-    // `systemd-socket-activate` makes sockets of one kind only, but passes on those that it was given.
+    // `systemd-socket-activate` makes sockets of one kind only, but passes on those that it was
+    // given.
     let mut command = Command::new(&activate);
-    command.args(["--listen", &listen]).arg(&activate).args(["--datagram", "--listen", &listen, BINARY]);
+    command.args(["--listen", &listen]).arg(&activate).args([
+        "--datagram",
+        "--listen",
+        &listen,
+        BINARY,
+    ]);
     site.daemon.launch(command);
-    until("the tool to listen", PATIENCE, || TcpStream::connect(address).is_ok());
+    until("the tool to listen", PATIENCE, || {
+        TcpStream::connect(address).is_ok()
+    });
     // Queries that arrive during the start wait in the socket, as during a restart.
     let mut answered = Vec::new();
     until("the first answer", PATIENCE, || {
@@ -455,14 +615,18 @@ fn serves_on_the_sockets_that_systemd_passes() {
         !answered.is_empty()
     });
     // The daemon answers shortly before it reports that it serves.
-    until("the daemon to say that it serves", PATIENCE, || !site.daemon.event("daemon.serving").is_null());
+    until("the daemon to say that it serves", PATIENCE, || {
+        !site.daemon.event("daemon.serving").is_null()
+    });
     // The daemon cannot have bound the port itself, because this process still listens on it.
     assert_eq!(site.daemon.dns(), address);
     assert_eq!(answered, [EU]);
     let mut stream = TcpStream::connect(address).unwrap();
     let name = Name::parse("storefront.gtm.example.com").unwrap();
     let query = ask(9, &name, RecordType::A, None);
-    stream.write_all(&(query.len() as u16).to_be_bytes()).unwrap();
+    stream
+        .write_all(&(query.len() as u16).to_be_bytes())
+        .unwrap();
     stream.write_all(&query).unwrap();
     let mut length = [0; 2];
     stream.read_exact(&mut length).unwrap();
@@ -475,10 +639,17 @@ fn serves_on_the_sockets_that_systemd_passes() {
     let mut command = Command::new(&activate);
     command.args(["--listen", &listen, BINARY]);
     site.daemon.launch(command);
-    until("the tool to listen", PATIENCE, || TcpStream::connect(address).is_ok());
+    until("the tool to listen", PATIENCE, || {
+        TcpStream::connect(address).is_ok()
+    });
     assert!(!site.daemon.ends_well());
     let output = site.daemon.log();
-    assert!(output.contains(&format!("systemd passed only one of UDP and TCP for {address}")), "{output}");
+    assert!(
+        output.contains(&format!(
+            "systemd passed only one of UDP and TCP for {address}"
+        )),
+        "{output}"
+    );
 }
 
 #[test]
@@ -491,8 +662,17 @@ fn only_the_control_socket_accepts_orders() {
     assert!(metadata.file_type().is_socket());
     assert_eq!(metadata.permissions().mode() & 0o777, 0o660);
 
-    let over_http = |method: &str, path: &str, body: &str| daemon.request(method, path, body).unwrap().0;
-    let paths = ["/", "/healthz", "/readyz", "/metrics", "/v1/status", "/v1/executions", "/v1/obligations"];
+    let over_http =
+        |method: &str, path: &str, body: &str| daemon.request(method, path, body).unwrap().0;
+    let paths = [
+        "/",
+        "/healthz",
+        "/readyz",
+        "/metrics",
+        "/v1/status",
+        "/v1/executions",
+        "/v1/obligations",
+    ];
     for path in paths {
         assert_eq!(over_http("GET", path, ""), 200, "{path}");
         for method in ["POST", "PUT", "PATCH", "DELETE"] {
@@ -503,10 +683,19 @@ fn only_the_control_socket_accepts_orders() {
     for path in ["/v1/orders", "/v1/reload"] {
         assert_eq!(over_http("POST", path, order), 404, "{path}");
     }
-    // Zone transfers are restricted by the configuration, and this listener cannot identify its clients.
+    // Zone transfers are restricted by the configuration, and this listener cannot identify its
+    // clients.
     assert_eq!(over_http("GET", "/v1/zone?name=gtm.example.com", ""), 404);
     assert_eq!(daemon.region("eu-west")["duty"], "active");
-    daemon.run(&["region", "drain", "eu-west", "--reason", "test", "--expires", "1h"]);
+    daemon.run(&[
+        "region",
+        "drain",
+        "eu-west",
+        "--reason",
+        "test",
+        "--expires",
+        "1h",
+    ]);
     assert_eq!(daemon.region("eu-west")["duty"], "drained");
     until_answered(daemon, "storefront", US);
 }
@@ -521,9 +710,18 @@ fn repository() -> &'static Path {
 fn tool(program: &Path, arguments: &[&str], input: &str) -> CommandOutput {
     let mut command = Command::new(program);
     command.args(arguments).current_dir(repository());
-    let mut child =
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+    let mut child = command
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    child
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(input.as_bytes())
+        .unwrap();
     child.wait_with_output().unwrap().into()
 }
 
@@ -534,14 +732,27 @@ fn two_sites_that_report_the_same_state_cause_one_alert() {
     let scratch = Scratch::new("two-sites");
     let rules = repository().join("config/prometheus/alerts.yml");
     let once = include_str!("../prometheus/alerts_test.yml");
-    let once = once.replace("../../config/prometheus/alerts.yml", rules.to_str().unwrap());
+    let once = once.replace(
+        "../../config/prometheus/alerts.yml",
+        rules.to_str().unwrap(),
+    );
     let twice: Vec<String> = once
         .lines()
-        .flat_map(|line| match line.split_once("series: '").and_then(|(_, series)| series.split_once('{')) {
-            Some((name, labels)) if !labels.contains("instance=") => ["ams1", "fra1"]
-                .map(|site| line.replace(&format!("{name}{{"), &format!("{name}{{instance=\"{site}\",")))
-                .to_vec(),
-            _ => vec![line.to_owned()],
+        .flat_map(|line| {
+            match line
+                .split_once("series: '")
+                .and_then(|(_, series)| series.split_once('{'))
+            {
+                Some((name, labels)) if !labels.contains("instance=") => ["ams1", "fra1"]
+                    .map(|site| {
+                        line.replace(
+                            &format!("{name}{{"),
+                            &format!("{name}{{instance=\"{site}\","),
+                        )
+                    })
+                    .to_vec(),
+                _ => vec![line.to_owned()],
+            }
         })
         .collect();
     assert!(twice.len() > once.lines().count() + 20);
@@ -563,24 +774,41 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     }
     let mut site = prepare("prometheus");
     // A cluster whose members do not run is still evaluated.
-    let voters: Vec<_> = (0..3).map(|_| format!("\"http://127.0.0.1:{}\"", ports::free())).collect();
+    let voters: Vec<_> = (0..3)
+        .map(|_| format!("\"http://127.0.0.1:{}\"", ports::free()))
+        .collect();
     let config = std::fs::read_to_string(site.daemon.config()).unwrap();
-    let cluster =
-        format!("clusters:\n  sessions: {{etcd: {{inside: {{ap-south: [{}]}}}}}}\n", voters.join(", "));
+    let cluster = format!(
+        "clusters:\n  sessions: {{etcd: {{inside: {{ap-south: [{}]}}}}}}\n",
+        voters.join(", ")
+    );
     let third = "  ap-south:\n    layers:\n      quorum: [sessions]\nservices:\n";
-    let config = config.replace("regions:\n", &format!("{cluster}regions:\n")).replace("services:\n", third);
+    let config = config
+        .replace("regions:\n", &format!("{cluster}regions:\n"))
+        .replace("services:\n", third);
     // A service with a check of its own, and a signed zone, so that their metrics exist too.
-    let own = format!("{{us-east: {{service: [{{tcp: {{address: \"{}\"}}}}]}}}}", site.address("us-east"));
-    let config = config.replacen("    failback:", &format!("    layers: {own}\n    failback:"), 1);
-    let config =
-        config.replace("gtm.example.com.zone}", "gtm.example.com.zone, dnssec: {parent: {servers: []}}}");
+    let own = format!(
+        "{{us-east: {{service: [{{tcp: {{address: \"{}\"}}}}]}}}}",
+        site.address("us-east")
+    );
+    let config = config.replacen(
+        "    failback:",
+        &format!("    layers: {own}\n    failback:"),
+        1,
+    );
+    let config = config.replace(
+        "gtm.example.com.zone}",
+        "gtm.example.com.zone, dnssec: {parent: {servers: []}}}",
+    );
     // A latency map, for the same reason.
-    site.daemon.write("latency.map", include_str!("../../config/latency.map"));
+    site.daemon
+        .write("latency.map", include_str!("../../config/latency.map"));
     let config = config + "geo: {latency: latency.map}\n";
     // A certificate for clients over TLS, for the same reason.
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate = rcgen::CertificateParams::new(vec!["ns1.example.com".to_owned()]).unwrap();
-    site.daemon.write("server.pem", &certificate.self_signed(&key).unwrap().pem());
+    site.daemon
+        .write("server.pem", &certificate.self_signed(&key).unwrap().pem());
     site.daemon.write("server.key", &key.serialize_pem());
     let config = config.replace(
         "listen: {",
@@ -591,7 +819,9 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
     let daemon = &site.daemon;
     daemon.until_health("eu-west", "healthy");
     site.target("eu-west").set_healthy(false);
-    until("a flip and a stage to be counted", PATIENCE, || site.target("us-east").puts().len() == 1);
+    until("a flip and a stage to be counted", PATIENCE, || {
+        site.target("us-east").puts().len() == 1
+    });
     until_answered(daemon, "petstore", US);
 
     let metrics = daemon.metrics();
@@ -606,12 +836,17 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         .filter_map(|line| line.split(['{', ' ']).next())
         .collect();
     let alerts = include_str!("../../config/prometheus/alerts.yml");
-    let expressions = alerts.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
-    let words =
-        expressions.flat_map(|expression| expression.split(|c: char| !c.is_alphanumeric() && c != '_'));
-    let used: BTreeSet<_> = words.filter(|word| word.starts_with("pointsman_")).collect();
+    let expressions = alerts
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("expr: "));
+    let words = expressions
+        .flat_map(|expression| expression.split(|c: char| !c.is_alphanumeric() && c != '_'));
+    let used: BTreeSet<_> = words
+        .filter(|word| word.starts_with("pointsman_"))
+        .collect();
     assert!(used.len() > 10, "{used:?}");
-    // Some metrics belong to systems that this test does not have; look for them in the source code.
+    // Some metrics belong to systems that this test does not have; look for them in the source
+    // code.
     let elsewhere = [
         "pointsman_alias_state",
         "pointsman_channel_up",
@@ -649,8 +884,15 @@ fn prometheus_accepts_the_metrics_and_the_alerts() {
         include_str!("../../crates/daemon/control/src/telemetry/scrape.rs"),
         include_str!("../../crates/daemon/control/src/telemetry/steering.rs")
     );
-    assert!(elsewhere.iter().all(|metric| source.matches(&format!("\"{metric}\"")).count() > 1));
-    let missing: Vec<_> = used.difference(&exposed).filter(|metric| !elsewhere.contains(*metric)).collect();
+    assert!(
+        elsewhere
+            .iter()
+            .all(|metric| source.matches(&format!("\"{metric}\"")).count() > 1)
+    );
+    let missing: Vec<_> = used
+        .difference(&exposed)
+        .filter(|metric| !elsewhere.contains(*metric))
+        .collect();
     assert!(missing.is_empty(), "{missing:?} are not among {exposed:?}");
     // Every label value that an alert names is exposed too.
     for (label, values) in [
@@ -683,10 +925,19 @@ fn the_unit_is_valid_and_hardened() {
     let verified = tool(&analyze, &["verify", &units[0], &units[1]], "");
     assert!(verified.succeeded(), "{verified}");
     let complaints = verified.to_string();
-    let ours: Vec<_> = complaints.lines().filter(|line| line.contains("pointsman")).collect();
+    let ours: Vec<_> = complaints
+        .lines()
+        .filter(|line| line.contains("pointsman"))
+        .collect();
     assert!(ours.is_empty(), "{ours:?}");
     // The exposure score ranges from 0 (fully confined) to 100 (not confined).
-    let security = ["security", "--offline=true", "--threshold=20", "--no-pager", &units[0]];
+    let security = [
+        "security",
+        "--offline=true",
+        "--threshold=20",
+        "--no-pager",
+        &units[0],
+    ];
     let judged = tool(&analyze, &security, "");
     assert!(judged.succeeded(), "{judged}");
 }
@@ -719,7 +970,11 @@ fn the_committed_configuration_can_be_copied_to_where_the_unit_expects_it() {
     let there = scratch.path().join("pointsman");
     let copied = tool(
         Path::new("cp"),
-        &["-r", repository().join("config").to_str().unwrap(), there.to_str().unwrap()],
+        &[
+            "-r",
+            repository().join("config").to_str().unwrap(),
+            there.to_str().unwrap(),
+        ],
         "",
     );
     assert!(copied.succeeded(), "{copied}");
@@ -918,7 +1173,13 @@ fn copy_of_the_set(scratch: &Scratch) -> PathBuf {
 fn break_it(scratch: &Scratch, broken: &Broken) {
     let path = scratch.path().join(broken.file);
     let text = std::fs::read_to_string(&path).unwrap();
-    assert_eq!(text.matches(broken.from).count(), 1, "`{}` once in {}", broken.from, broken.file);
+    assert_eq!(
+        text.matches(broken.from).count(),
+        1,
+        "`{}` once in {}",
+        broken.from,
+        broken.file
+    );
     std::fs::write(path, text.replace(broken.from, broken.to)).unwrap();
 }
 
@@ -931,16 +1192,27 @@ fn every_error_is_shown_with_its_location_and_a_fix() {
         for command in [&["check"][..], &["serve", "--log", "json"]] {
             let output = pointsman(&config, command);
             let printed = &output.err;
-            let about = format!("{command:?} with `{}` for `{}`:\n{printed}", broken.to, broken.from);
+            let about = format!(
+                "{command:?} with `{}` for `{}`:\n{printed}",
+                broken.to, broken.from
+            );
             assert_eq!(output.code, Some(1), "{about}");
             assert!(output.out.is_empty(), "{about}");
-            let error = printed.split("error: ").find(|error| error.contains(broken.says));
+            let error = printed
+                .split("error: ")
+                .find(|error| error.contains(broken.says));
             let error = error.unwrap_or_else(|| panic!("not told `{}`: {about}", broken.says));
             // The message shows the location, the line, and a marker below the error.
-            let place = format!("--> {}:{}\n", scratch.path().join(broken.file).display(), broken.at);
+            let place = format!(
+                "--> {}:{}\n",
+                scratch.path().join(broken.file).display(),
+                broken.at
+            );
             assert!(error.contains(&place), "not `{place}`: {about}");
             let line = broken.at.split(':').next().unwrap();
-            let quoted = error.lines().find(|quoted| quoted.trim_start().starts_with(&format!("{line} |")));
+            let quoted = error
+                .lines()
+                .find(|quoted| quoted.trim_start().starts_with(&format!("{line} |")));
             assert!(quoted.is_some() && error.contains('^'), "{about}");
             assert!(error.contains(broken.cure), "no cure: {about}");
         }
@@ -954,7 +1226,10 @@ fn devices_and_endless_pipes_are_refused() {
     let config = copy_of_the_set(&scratch);
     let pipe = scratch.path().join("pipe");
     tool(Path::new("mkfifo"), &[pipe.to_str().unwrap()], "");
-    for (file, at) in [(ZONE_FILE, "config/pointsman.yaml:14:"), (WORKFLOW, "config/pointsman.yaml:")] {
+    for (file, at) in [
+        (ZONE_FILE, "config/pointsman.yaml:14:"),
+        (WORKFLOW, "config/pointsman.yaml:"),
+    ] {
         let path = scratch.path().join(file);
         let text = std::fs::read_to_string(&path).unwrap();
         for endless in [Path::new("/dev/zero"), &pipe] {
@@ -962,14 +1237,20 @@ fn devices_and_endless_pipes_are_refused() {
             std::os::unix::fs::symlink(endless, &path).unwrap();
             let output = pointsman(&config, &["check"]);
             assert_eq!(output.code, Some(1), "{output}");
-            assert!(output.err.contains("it is not a regular file") && output.err.contains(at), "{output}");
+            assert!(
+                output.err.contains("it is not a regular file") && output.err.contains(at),
+                "{output}"
+            );
         }
         std::fs::remove_file(&path).unwrap();
         std::fs::write(&path, text).unwrap();
     }
     // A file named on the command line may be a pipe, but its size is limited.
     let output = pointsman(Path::new("/dev/zero"), &["check"]);
-    assert!(output.code == Some(3) && output.err.contains("67108864"), "{output}");
+    assert!(
+        output.code == Some(3) && output.err.contains("67108864"),
+        "{output}"
+    );
 }
 
 /// The exit code tells scripts whether a file is invalid or is missing.
@@ -977,12 +1258,22 @@ fn devices_and_endless_pipes_are_refused() {
 fn a_missing_file_has_another_exit_code_than_an_invalid_one() {
     let scratch = Scratch::new("no-file");
     let none = scratch.path().join("nosuch.yaml");
-    for command in
-        [&["check"][..], &["keys", "list"], &["workflow", "lint"], &["query", "www.x.test"], &["serve"]]
-    {
+    for command in [
+        &["check"][..],
+        &["keys", "list"],
+        &["workflow", "lint"],
+        &["query", "www.x.test"],
+        &["serve"],
+    ] {
         let output = pointsman(&none, command);
-        assert!(output.code == Some(3) && output.err.contains("nosuch.yaml"), "{command:?}: {output}");
-        assert!(!output.err.contains("errors") && !output.err.contains("1 error"), "{command:?}: {output}");
+        assert!(
+            output.code == Some(3) && output.err.contains("nosuch.yaml"),
+            "{command:?}: {output}"
+        );
+        assert!(
+            !output.err.contains("errors") && !output.err.contains("1 error"),
+            "{command:?}: {output}"
+        );
     }
 }
 
@@ -1004,8 +1295,15 @@ fn all_errors_are_reported_at_once() {
         let printed = &output.err;
         assert_eq!(output.code, Some(1));
         for broken in &together {
-            assert!(printed.contains(broken.says), "`{}` is missing:\n{printed}", broken.says);
+            assert!(
+                printed.contains(broken.says),
+                "`{}` is missing:\n{printed}",
+                broken.says
+            );
         }
-        assert!(printed.contains(&format!(": {} errors\n", together.len())), "{printed}");
+        assert!(
+            printed.contains(&format!(": {} errors\n", together.len())),
+            "{printed}"
+        );
     }
 }

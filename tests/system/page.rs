@@ -7,10 +7,10 @@ pub(crate) mod chromium;
 mod hostile;
 mod incident;
 mod keycloak;
-mod phone;
 mod login;
 mod operator;
 mod orders;
+mod phone;
 mod scale;
 mod world;
 
@@ -51,7 +51,11 @@ services:
 }
 
 fn curl(arguments: &[&str]) -> String {
-    let output = Command::new("curl").arg("-s").args(arguments).output().unwrap();
+    let output = Command::new("curl")
+        .arg("-s")
+        .args(arguments)
+        .output()
+        .unwrap();
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
@@ -61,12 +65,21 @@ fn browsers_get_a_page_and_scripts_the_list() {
     let daemon = start("page");
     let url = format!("http://{}/", daemon.http.unwrap());
     assert!(curl(&[&url]).starts_with("pointsman\n"));
-    let page = curl(&["-i", "-H", "Accept: text/html,application/xhtml+xml,*/*;q=0.8", &url]);
+    let page = curl(&[
+        "-i",
+        "-H",
+        "Accept: text/html,application/xhtml+xml,*/*;q=0.8",
+        &url,
+    ]);
     assert!(
-        page.contains("<!doctype html>") && page.contains("content-security-policy: default-src 'none'"),
+        page.contains("<!doctype html>")
+            && page.contains("content-security-policy: default-src 'none'"),
         "{page}"
     );
-    assert!(!page.contains("http://") && !page.contains("https://"), "nothing comes from elsewhere");
+    assert!(
+        !page.contains("http://") && !page.contains("https://"),
+        "nothing comes from elsewhere"
+    );
 }
 
 #[test]
@@ -74,24 +87,47 @@ fn the_page_cannot_be_framed_and_bad_requests_are_refused() {
     find("curl", "curl", &[]);
     let daemon = start("page-refusals");
     for path in ["", "page.js", "page.css", "parts/dom.js"] {
-        let head =
-            curl(&["-I", "-H", "Accept: text/html", &format!("http://{}/{path}", daemon.http.unwrap())]);
-        assert!(head.contains("frame-ancestors 'none'") && !head.contains("unsafe"), "{head}");
+        let head = curl(&[
+            "-I",
+            "-H",
+            "Accept: text/html",
+            &format!("http://{}/{path}", daemon.http.unwrap()),
+        ]);
+        assert!(
+            head.contains("frame-ancestors 'none'") && !head.contains("unsafe"),
+            "{head}"
+        );
     }
     for (path, code, detail) in [
         ("services?offset=-1", 400, "offset"),
-        ("services?condition=fine", 400, "expected one of `no_answer`"),
+        (
+            "services?condition=fine",
+            400,
+            "expected one of `no_answer`",
+        ),
         ("region", 400, "missing field `name`"),
         ("region?name=mars", 404, "there is no region `mars`"),
-        ("service?name=www.gtm.example.com", 404, "there is no service"),
+        (
+            "service?name=www.gtm.example.com",
+            404,
+            "there is no service",
+        ),
         ("cluster?name=x", 404, "there is no cluster"),
         ("execution?name=x", 404, "there is no execution"),
     ] {
-        let (status, body) = daemon.request("GET", &format!("/v1/page/{path}"), "").unwrap();
-        assert!(status == code && body.contains(detail), "{path}: {status} {body}");
+        let (status, body) = daemon
+            .request("GET", &format!("/v1/page/{path}"), "")
+            .unwrap();
+        assert!(
+            status == code && body.contains(detail),
+            "{path}: {status} {body}"
+        );
     }
     let beyond = daemon.get(&format!("/v1/page/services?offset={}", u64::MAX));
-    assert_eq!(beyond["view"]["rows"][0]["name"], "www", "a list that has shrunk shows its last page");
+    assert_eq!(
+        beyond["view"]["rows"][0]["name"], "www",
+        "a list that has shrunk shows its last page"
+    );
 }
 
 /// Prometheus has a result for each expression of the dashboard.
@@ -104,14 +140,23 @@ fn every_dashboard_expression_has_a_result() {
     let port = ports::free();
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     let group = format!(
-        "clusters: {{s: {{etcd: {{inside: {{eu-west: [\"http://127.0.0.1:{port}\"]}}}}}}}}\nregions:\n"
+        "clusters: {{s: {{etcd: {{inside: {{eu-west: [\"http://127.0.0.1:{port}\"]}}}}}}}}\n\
+         regions:\n"
     );
     let config = config.replace("regions:\n", &group);
-    let config = config
-        .replace("layers: {service: [", &format!("layers: {{service: [{{tcp: {{address: \"{http}\"}}}}, "));
-    daemon.write("w.yaml", "version: 1\nname: move\nstages:\n  dial: {agent: dial, spec: {service: www}}\n");
+    let config = config.replace(
+        "layers: {service: [",
+        &format!("layers: {{service: [{{tcp: {{address: \"{http}\"}}}}, "),
+    );
+    daemon.write(
+        "w.yaml",
+        "version: 1\nname: move\nstages:\n  dial: {agent: dial, spec: {service: www}}\n",
+    );
     let config = config.replace("mode: answer", "mode: act") + "workflows: [{file: w.yaml}]\n";
-    let config = config.replace("eu-west:\n    location", "us-east: {}\n  eu-west:\n    location");
+    let config = config.replace(
+        "eu-west:\n    location",
+        "us-east: {}\n  eu-west:\n    location",
+    );
     daemon.write("pointsman.yaml", &(config + "dns: {count_answers: {}}\n"));
     daemon.stop();
     daemon.start();
@@ -120,29 +165,41 @@ fn every_dashboard_expression_has_a_result() {
     let scratch = Scratch::new("dashboard-prometheus");
     let file = scratch.path().join("prometheus.yml");
     let text = format!(
-        "global: {{scrape_interval: 1s}}\nscrape_configs: [{{job_name: it, static_configs: [{{targets: [\"{http}\"]}}]}}]\n"
+        "global: {{scrape_interval: 1s}}\n\
+         scrape_configs: [{{job_name: it, static_configs: [{{targets: [\"{http}\"]}}]}}]\n"
     );
     std::fs::write(&file, text).unwrap();
     let mut command = Command::new(prometheus);
     command.arg(format!("--config.file={}", file.display()));
-    command.arg(format!("--storage.tsdb.path={}", scratch.path().join("data").display()));
+    command.arg(format!(
+        "--storage.tsdb.path={}",
+        scratch.path().join("data").display()
+    ));
     command.arg(format!("--web.listen-address=127.0.0.1:{port}"));
     let _prometheus = Program::start(&mut command, "prometheus", &scratch.path().join("log"));
     let dashboard: serde_json::Value =
         serde_json::from_str(include_str!("../../config/grafana/pointsman.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap().iter();
     let expressions = panels.flat_map(|panel| panel["targets"].as_array().unwrap());
-    let expressions: Vec<&str> = expressions.map(|target| target["expr"].as_str().unwrap()).collect();
+    let expressions: Vec<&str> = expressions
+        .map(|target| target["expr"].as_str().unwrap())
+        .collect();
     assert!(expressions.len() >= 10);
     for expression in expressions {
         let query = format!("query={expression}");
         let url = format!("http://127.0.0.1:{port}/api/v1/query");
-        until(&format!("a result of {expression}"), Duration::from_secs(60), || {
-            let output = curl(&["--data-urlencode", &query, &url]);
-            serde_json::from_str::<serde_json::Value>(&output).is_ok_and(|output| {
-                assert_ne!(output["status"], "error", "{output}");
-                output["data"]["result"].as_array().is_some_and(|result| !result.is_empty())
-            })
-        });
+        until(
+            &format!("a result of {expression}"),
+            Duration::from_secs(60),
+            || {
+                let output = curl(&["--data-urlencode", &query, &url]);
+                serde_json::from_str::<serde_json::Value>(&output).is_ok_and(|output| {
+                    assert_ne!(output["status"], "error", "{output}");
+                    output["data"]["result"]
+                        .as_array()
+                        .is_some_and(|result| !result.is_empty())
+                })
+            },
+        );
     }
 }

@@ -14,12 +14,14 @@ use crate::dnssec::resolvers::{addresses, is_secure, resolve};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A signed zone in which `shop` has a pool in `eu`, with an nginx at each of the first addresses of the loopback.
+/// A signed zone in which `shop` has a pool in `eu`, with an nginx at each of the first addresses
+/// of the loopback.
 fn start(name: &str, servers: u8, keys: &str) -> (Deployment, Vec<WebServer>) {
     let mut deployment = Deployment::new(name, &["eu", "us"]);
     let port = ports::free();
     let only_shop = format!("if ($host != {SHOP}) {{ return 421; }}");
-    let nginx = (1..=servers).map(|last| WebServer::start(&Host::loopback(last), &[(port, "")], &only_shop));
+    let nginx = (1..=servers)
+        .map(|last| WebServer::start(&Host::loopback(last), &[(port, "")], &only_shop));
     let nginx = nginx.collect();
     deployment.configure(&format!(
         "zones: [{{name: gtm.example.com, file: gtm.example.com.zone, dnssec: {{parent: {{servers: []}}}}}}]
@@ -40,20 +42,26 @@ services:
 }
 
 fn last_octets(addresses: &[String]) -> Vec<u8> {
-    let mut octets: Vec<u8> =
-        addresses.iter().map(|it| it.rsplit('.').next().unwrap().parse().unwrap()).collect();
+    let mut octets: Vec<u8> = addresses
+        .iter()
+        .map(|it| it.rsplit('.').next().unwrap().parse().unwrap())
+        .collect();
     octets.sort_unstable();
     octets
 }
 
 #[track_caller]
 fn until_answer(deployment: &Deployment, expected: &[u8]) {
-    until(&format!("{expected:?}"), PATIENCE, || last_octets(&deployment.daemon.addresses(SHOP)) == expected);
+    until(&format!("{expected:?}"), PATIENCE, || {
+        last_octets(&deployment.daemon.addresses(SHOP)) == expected
+    });
 }
 
 fn validator(Deployment { daemon, .. }: &Deployment) -> Unbound {
     let keys = resolve(daemon.dns(), "gtm.example.com", RecordType::DNSKEY);
-    let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
+    let keys = keys.sections[0]
+        .iter()
+        .filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
     Unbound::validating("gtm.example.com", daemon.dns(), &anchors)
 }
@@ -86,11 +94,16 @@ fn a_killed_server_leaves_the_signed_answers_and_the_others_stay() {
 #[test]
 fn a_whole_pool_without_hints_is_signed() {
     let (deployment, _nginx) = start("pool-whole", 2, "");
-    deployment.daemon.edit("eu: {pool: web,", "eu: {pool: web} #");
+    deployment
+        .daemon
+        .edit("eu: {pool: web,", "eu: {pool: web} #");
     deployment.daemon.run(&["reload"]);
     let unbound = validator(&deployment);
     let answer = resolve(unbound.address, SHOP, RecordType::A);
-    assert!(is_secure(&answer) && last_octets(&addresses(&answer)) == [1, 2], "{answer:?}");
+    assert!(
+        is_secure(&answer) && last_octets(&addresses(&answer)) == [1, 2],
+        "{answer:?}"
+    );
 }
 
 #[test]
@@ -105,11 +118,25 @@ fn hints_and_the_additional_section_have_the_same_subset() {
     for rtype in [RecordType::HTTPS, RecordType::SVCB].repeat(10) {
         let answer = resolve(daemon.dns(), SHOP, rtype);
         let record = answer.sections[0][0].to_string();
-        let hints: Vec<_> = record.split_once("ipv4hint=").unwrap().1.split(',').map(str::to_owned).collect();
-        let additional =
-            answer.sections[2].iter().filter(|it| it.rtype == RecordType::A).map(ToString::to_string);
-        assert_eq!(last_octets(&hints), last_octets(&Vec::from_iter(additional)));
-        assert!(hints.len() == 2 && !last_octets(&hints).contains(&1), "{record}");
+        let hints: Vec<_> = record
+            .split_once("ipv4hint=")
+            .unwrap()
+            .1
+            .split(',')
+            .map(str::to_owned)
+            .collect();
+        let additional = answer.sections[2]
+            .iter()
+            .filter(|it| it.rtype == RecordType::A)
+            .map(ToString::to_string);
+        assert_eq!(
+            last_octets(&hints),
+            last_octets(&Vec::from_iter(additional))
+        );
+        assert!(
+            hints.len() == 2 && !last_octets(&hints).contains(&1),
+            "{record}"
+        );
         assert!(is_secure(&resolve(unbound.address, SHOP, rtype)));
     }
 }
@@ -118,17 +145,33 @@ fn hints_and_the_additional_section_have_the_same_subset() {
 fn drains_are_guarded_survive_a_crash_and_expire() {
     let (mut deployment, _nginx) = start("pool-drain", 2, "");
     let order = |deployment: &Deployment, line: &str| {
-        deployment.daemon.cli(&Vec::from_iter(line.split(' ').chain(["--reason", "test"])))
+        deployment
+            .daemon
+            .cli(&Vec::from_iter(line.split(' ').chain(["--reason", "test"])))
     };
-    assert_eq!(order(&deployment, "address drain 127.0.0.3 --expires 1h").code, Some(1));
+    assert_eq!(
+        order(&deployment, "address drain 127.0.0.3 --expires 1h").code,
+        Some(1)
+    );
     assert!(
-        order(&deployment, "address drain 127.0.0.1 --expires 1h --dry-run").out.contains("(A 127.0.0.2")
+        order(
+            &deployment,
+            "address drain 127.0.0.1 --expires 1h --dry-run"
+        )
+        .out
+        .contains("(A 127.0.0.2")
     );
     assert!(order(&deployment, "address drain 127.0.0.1 --expires 1h").succeeded());
-    assert!(order(&deployment, "address drain 127.0.0.2 --expires 1h").err.contains("--even-if-empty"));
+    assert!(
+        order(&deployment, "address drain 127.0.0.2 --expires 1h")
+            .err
+            .contains("--even-if-empty")
+    );
     assert!(order(&deployment, "region drain eu --service shop --expires 1h").succeeded());
     assert!(
-        order(&deployment, "region drain us --service shop --expires 1h").err.contains("--even-if-empty")
+        order(&deployment, "region drain us --service shop --expires 1h")
+            .err
+            .contains("--even-if-empty")
     );
     deployment.daemon.kill();
     deployment.start();

@@ -36,19 +36,31 @@ pub struct Primary {
 
 impl Primary {
     pub fn bind(zone: &str) -> Self {
-        Self::start(tool("named", "bind9").args(["-f", "-c", "server.conf"]), zone, |home, port| {
-            format!(
-                "options {{ directory \"{home}\"; managed-keys-directory \"{home}\"; session-keyfile \"{home}/session.key\"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }}; pid-file none; recursion no; dnssec-validation no; }};\n\
-                 controls {{ }};\nkey transfer-key {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};\n\
-                 zone a.test {{ type primary; file \"zone\"; allow-update {{ key transfer-key; }}; allow-transfer {{ any; }}; notify no; }};\n"
-            )
-        })
+        Self::start(
+            tool("named", "bind9").args(["-f", "-c", "server.conf"]),
+            zone,
+            |home, port| {
+                format!(
+                    "options {{ directory \"{home}\"; managed-keys-directory \"{home}\"; \
+                     session-keyfile \"{home}/session.key\"; listen-on port {port} {{ 127.0.0.1; \
+                     }}; listen-on-v6 {{ none; }}; pid-file none; recursion no; dnssec-validation \
+                     no; }};\n\
+                     controls {{ }};\n\
+                     key transfer-key {{ algorithm hmac-sha256; secret \"{SECRET}\"; }};\n\
+                     zone a.test {{ type primary; file \"zone\"; allow-update {{ key transfer-key; \
+                     }}; allow-transfer {{ any; }}; notify no; }};\n"
+                )
+            },
+        )
     }
 
     fn knot(zone: &str) -> Self {
-        Self::start(tool("knotd", "knot").args(["-c", "server.conf"]), zone, |home, port| {
-            format!(
-                "\
+        Self::start(
+            tool("knotd", "knot").args(["-c", "server.conf"]),
+            zone,
+            |home, port| {
+                format!(
+                    "\
 server:
     rundir: \"{home}\"
     listen: 127.0.0.1@{port}
@@ -71,46 +83,68 @@ zone:
     file: \"{home}/zone\"
     acl: [updated, fetched]
 "
-            )
-        })
+                )
+            },
+        )
     }
 
     fn powerdns(zone: &str) -> Self {
         let config = ["--config-dir=.", "--config-name=a"];
-        Self::start(tool("pdns_server", "pdns-server").args(config), zone, |home, port| {
-            let text = format!(
-                "launch=gsqlite3\ngsqlite3-database={home}/zones\nlocal-address=127.0.0.1:{port}\nsocket-dir={home}\n\
-                 dnsupdate=yes\nsecurity-poll-suffix=\n"
-            );
-            std::fs::write(format!("{home}/pdns-a.conf"), &text).unwrap();
-            let run = |command: &mut Command| {
-                let output = command.current_dir(home).output().unwrap();
-                assert!(output.status.success(), "{command:?}: {output:?}");
-            };
-            run(tool("sqlite3", "sqlite3")
-                .args(["zones", ".read /usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql"]));
-            for arguments in [
-                &["load-zone", "a.test", "zone"][..],
-                &["import-tsig-key", "transfer-key", "hmac-sha256", SECRET],
-                &["set-meta", "a.test", "TSIG-ALLOW-DNSUPDATE", "transfer-key"],
-            ] {
-                run(tool("pdnsutil", "pdns-server").args(config).args(arguments));
-            }
-            text
-        })
+        Self::start(
+            tool("pdns_server", "pdns-server").args(config),
+            zone,
+            |home, port| {
+                let text = format!(
+                    "launch=gsqlite3\ngsqlite3-database={home}/zones\n\
+                     local-address=127.0.0.1:{port}\nsocket-dir={home}\n\
+                     dnsupdate=yes\nsecurity-poll-suffix=\n"
+                );
+                std::fs::write(format!("{home}/pdns-a.conf"), &text).unwrap();
+                let run = |command: &mut Command| {
+                    let output = command.current_dir(home).output().unwrap();
+                    assert!(output.status.success(), "{command:?}: {output:?}");
+                };
+                run(tool("sqlite3", "sqlite3").args([
+                    "zones",
+                    ".read /usr/share/pdns-backend-sqlite3/schema/schema.sqlite3.sql",
+                ]));
+                for arguments in [
+                    &["load-zone", "a.test", "zone"][..],
+                    &["import-tsig-key", "transfer-key", "hmac-sha256", SECRET],
+                    &["set-meta", "a.test", "TSIG-ALLOW-DNSUPDATE", "transfer-key"],
+                ] {
+                    run(tool("pdnsutil", "pdns-server").args(config).args(arguments));
+                }
+                text
+            },
+        )
     }
 
     /// `configure` gets the server's directory and port, and returns the text of `server.conf`.
-    fn start(command: &mut Command, zone: &str, configure: impl FnOnce(&str, u16) -> String) -> Self {
+    fn start(
+        command: &mut Command,
+        zone: &str,
+        configure: impl FnOnce(&str, u16) -> String,
+    ) -> Self {
         let scratch = Scratch::new("primary");
         let port = ports::free_for_both();
         let home = scratch.path();
         std::fs::write(home.join("zone"), zone).unwrap();
-        std::fs::write(home.join("server.conf"), configure(home.to_str().unwrap(), port)).unwrap();
+        std::fs::write(
+            home.join("server.conf"),
+            configure(home.to_str().unwrap(), port),
+        )
+        .unwrap();
         let program = Program::start(command.current_dir(home), "the primary", &home.join("log"));
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        until("the primary to answer", PATIENCE, || fetch(address, "a.test", &[]).is_some());
-        Self { address, _program: program, _scratch: scratch }
+        until("the primary to answer", PATIENCE, || {
+            fetch(address, "a.test", &[]).is_some()
+        });
+        Self {
+            address,
+            _program: program,
+            _scratch: scratch,
+        }
     }
 }
 
@@ -142,14 +176,30 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
     let op = |region: &str, secret: &str| {
         let records = [
             ("eu".to_owned(), vec!["www A 192.0.2.10".to_owned()]),
-            ("us".to_owned(), vec!["www 30 A 198.51.100.10".to_owned(), "www 30 A 198.51.100.11".to_owned()]),
+            (
+                "us".to_owned(),
+                vec![
+                    "www 30 A 198.51.100.10".to_owned(),
+                    "www 30 A 198.51.100.11".to_owned(),
+                ],
+            ),
         ];
         std::fs::write(scratch.path().join("secret"), secret).unwrap();
         let secret = SecretRef::File(scratch.path().join("secret"));
-        let key = UpdateKey { name: "transfer-key.".into(), algorithm: TsigAlgorithm::Sha256, secret };
+        let key = UpdateKey {
+            name: "transfer-key.".into(),
+            algorithm: TsigAlgorithm::Sha256,
+            secret,
+        };
         let host = ZoneHost::Server { server, key };
         let region = region.into();
-        Op::Update(UpdateOp { host, zone: "a.test.".into(), region, records: records.into(), ttl: 60 })
+        Op::Update(UpdateOp {
+            host,
+            zone: "a.test.".into(),
+            region,
+            records: records.into(),
+            ttl: 60,
+        })
     };
     let perform = async |op: Op, act: Act, (epoch, index): (u64, u64), stage: &str| {
         let call = Call {
@@ -189,13 +239,26 @@ async fn late_calls_and_wrong_keys_change_nothing(primary: &Primary) {
         let done = perform(op("us", SECRET), Act::Apply, (1, 2), "dns").await;
         assert!(done.starts_with("applied"), "{done}");
     }
-    assert!(perform(op("us", SECRET), Act::Observe, (1, 2), "dns").await.starts_with("applied"));
+    assert!(
+        perform(op("us", SECRET), Act::Observe, (1, 2), "dns")
+            .await
+            .starts_with("applied")
+    );
     let late = perform(op("eu", SECRET), Act::Apply, (0, 11), "back").await;
-    assert!(late.starts_with("stale") && late.contains(" 1.2 "), "{late}");
+    assert!(
+        late.starts_with("stale") && late.contains(" 1.2 "),
+        "{late}"
+    );
     let overtaken = perform(op("eu", SECRET), Act::Apply, (1, 1), "back").await;
-    assert!(overtaken.starts_with("not_applied") && overtaken.contains(" 1.2 "), "{overtaken}");
+    assert!(
+        overtaken.starts_with("not_applied") && overtaken.contains(" 1.2 "),
+        "{overtaken}"
+    );
     let refused = perform(op("eu", WRONG), Act::Apply, (1, 3), "back").await;
-    assert!(refused.starts_with("not_applied") && rejects_key(&refused), "{refused}");
+    assert!(
+        refused.starts_with("not_applied") && rejects_key(&refused),
+        "{refused}"
+    );
     assert_eq!(www(), ["198.51.100.10", "198.51.100.11"]);
     is_ready_and_unchanged().await;
 }
@@ -206,18 +269,34 @@ fn stages_side_by_side_all_get_through(primary: &Primary) {
     let mut site = Deployment::new("primaries", &["eu", "us"]);
     let stages = (0..STAGES).map(|n| {
         let records = format!("{{eu: ['s{n} A 192.0.2.1'], us: ['s{n} A 192.0.2.2']}}");
-        let spec =
-            format!("server: '{}', key: transfer-key, zone: a.test, records: {records}", primary.address);
+        let spec = format!(
+            "server: '{}', key: transfer-key, zone: a.test, records: {records}",
+            primary.address
+        );
         format!("  s{n}: {{agent: update, wave: 1, spec: {{{spec}}}}}\n")
     });
-    let defaults = "defaults: {retry: {max_attempts: 20, initial_interval: 200ms, max_interval: 1s}}";
-    site.write("move.yaml", &format!("version: 1\n{defaults}\nstages:\n{}", String::from_iter(stages)));
+    let defaults =
+        "defaults: {retry: {max_attempts: 20, initial_interval: 200ms, max_interval: 1s}}";
+    site.write(
+        "move.yaml",
+        &format!(
+            "version: 1\n{defaults}\nstages:\n{}",
+            String::from_iter(stages)
+        ),
+    );
     site.write("secret", SECRET);
-    site.configure("workflows: [{file: move.yaml}]\nkeys: {transfer-key: {algorithm: hmac-sha256, secret: {file: secret}}}\n");
+    site.configure(
+        "workflows: [{file: move.yaml}]\n\
+         keys: {transfer-key: {algorithm: hmac-sha256, secret: {file: secret}}}\n",
+    );
     site.start();
     let daemon = &site.daemon;
     until("the workflow to start", PATIENCE, || {
-        daemon.cli(&["workflow", "run", "move", "--from", "eu", "--reason", "test"]).succeeded()
+        daemon
+            .cli(&[
+                "workflow", "run", "move", "--from", "eu", "--reason", "test",
+            ])
+            .succeeded()
     });
     until("the execution to succeed", PATIENCE, || {
         let view = daemon.executions().remove(0);
@@ -225,6 +304,9 @@ fn stages_side_by_side_all_get_through(primary: &Primary) {
         view.state == State::Succeeded
     });
     for n in 0..STAGES {
-        assert_eq!(client::addresses(primary.address, &format!("s{n}.a.test")), ["192.0.2.2"]);
+        assert_eq!(
+            client::addresses(primary.address, &format!("s{n}.a.test")),
+            ["192.0.2.2"]
+        );
     }
 }

@@ -38,12 +38,16 @@ fn start(name: &str, options: &str) -> Deployment {
 
 /// Sends a report; returns the status and body of the answer.
 fn send(site: &Deployment, name: &str, token: &str, body: &str) -> (u16, String) {
-    let authorization =
-        if token.is_empty() { String::new() } else { format!("authorization: Bearer {token}\r\n") };
+    let authorization = if token.is_empty() {
+        String::new()
+    } else {
+        format!("authorization: Bearer {token}\r\n")
+    };
     let mut stream = TcpStream::connect(site.address("http")).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let head = format!(
-        "POST /v1/push/{name} HTTP/1.1\r\nhost: pointsman\r\nconnection: close\r\n{authorization}content-length: {}\r\n\r\n",
+        "POST /v1/push/{name} HTTP/1.1\r\nhost: pointsman\r\nconnection: close\r\n\
+         {authorization}content-length: {}\r\n\r\n",
         body.len()
     );
     stream.write_all(head.as_bytes()).unwrap();
@@ -52,9 +56,15 @@ fn send(site: &Deployment, name: &str, token: &str, body: &str) -> (u16, String)
     let mut answer = Vec::new();
     let _ = stream.read_to_end(&mut answer);
     let answer = String::from_utf8(answer).unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_else(|| panic!("no answer: {answer}"));
+    let (head, body) = answer
+        .split_once("\r\n\r\n")
+        .unwrap_or_else(|| panic!("no answer: {answer}"));
     let body: Value = serde_json::from_str(body).unwrap();
-    let words = body["said"].as_str().or(body["detail"].as_str()).unwrap().to_owned();
+    let words = body["said"]
+        .as_str()
+        .or(body["detail"].as_str())
+        .unwrap()
+        .to_owned();
     (head.split(' ').nth(1).unwrap().parse().unwrap(), words)
 }
 
@@ -67,7 +77,10 @@ fn report(site: &Deployment, report: &Value) {
 }
 
 fn why(site: &Deployment) -> String {
-    site.daemon.region("west")["why"].as_str().unwrap().to_owned()
+    site.daemon.region("west")["why"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 fn pass() -> Value {
@@ -77,8 +90,15 @@ fn pass() -> Value {
 #[test]
 fn answers_follow_pushed_reports() {
     let mut site = start("push", "ttl: 2s");
-    assert_eq!(site.daemon.health("west"), "unknown", "until the first report");
-    report(&site, &json!({"status": "pass", "reason": "drained", "facts": {"lag_seconds": 0.5}}));
+    assert_eq!(
+        site.daemon.health("west"),
+        "unknown",
+        "until the first report"
+    );
+    report(
+        &site,
+        &json!({"status": "pass", "reason": "drained", "facts": {"lag_seconds": 0.5}}),
+    );
     site.daemon.until_health("west", "healthy");
     let check = site.daemon.region("west")["checks"][0].clone();
     assert_eq!(check["name"], "west/service/orders");
@@ -103,7 +123,9 @@ fn answers_follow_pushed_reports() {
 
     // After ten intervals the log reports that once, and once more when it is over.
     let lines = |event: &str| site.daemon.log().matches(&format!("\"{event}\"")).count();
-    until("the log to tell of it", PATIENCE, || lines("check.unmeasured") > 0);
+    until("the log to tell of it", PATIENCE, || {
+        lines("check.unmeasured") > 0
+    });
     std::thread::sleep(Duration::from_millis(1500));
     assert_eq!((lines("check.unmeasured"), lines("check.measured")), (1, 0));
     let told = site.daemon.event("check.unmeasured");
@@ -112,17 +134,25 @@ fn answers_follow_pushed_reports() {
     // After a restart there is no report yet, and the region keeps its last known health.
     report(&site, &pass());
     site.daemon.until_health("west", "healthy");
-    until("the log to tell of its end", PATIENCE, || lines("check.measured") == 1);
+    until("the log to tell of its end", PATIENCE, || {
+        lines("check.measured") == 1
+    });
     assert_eq!(lines("check.unmeasured"), 1);
     site.daemon.stop();
     site.daemon.start();
     let west = site.daemon.region("west");
-    assert_eq!((&west["health"], &west["last_known"]), (&json!("unknown"), &json!("healthy")));
+    assert_eq!(
+        (&west["health"], &west["last_known"]),
+        (&json!("unknown"), &json!("healthy"))
+    );
     report(&site, &pass());
     site.daemon.until_health("west", "healthy");
     let counted = "pointsman_push_reports_total{check=\"west/service/orders\",says=\"pass\"}";
     assert_eq!(site.daemon.metric(counted), Some(1.0));
-    let age = site.daemon.metric("pointsman_push_age_seconds{check=\"west/service/orders\"}").unwrap();
+    let age = site
+        .daemon
+        .metric("pointsman_push_age_seconds{check=\"west/service/orders\"}")
+        .unwrap();
     assert!((0.0..10.0).contains(&age), "{age}");
 }
 
@@ -134,14 +164,28 @@ fn only_reports_with_the_token_are_accepted() {
     assert_eq!(status, 401, "{description}");
     let wrong = send(&site, "orders", "hunter3", &good);
     assert_eq!(wrong.0, 401);
-    assert_eq!(send(&site, "nobody", "hunter2", &good), wrong, "who guesses names learns nothing");
+    assert_eq!(
+        send(&site, "nobody", "hunter2", &good),
+        wrong,
+        "who guesses names learns nothing"
+    );
     assert_eq!(send(&site, "orders", "hunter2", "pass").0, 400);
     assert_eq!(send(&site, "orders", "hunter2", &"x".repeat(20_000)).0, 413);
-    assert_eq!(send(&site, "orders", "wrong", &"x".repeat(20_000)).0, 401, "before the body is looked at");
+    assert_eq!(
+        send(&site, "orders", "wrong", &"x".repeat(20_000)).0,
+        401,
+        "before the body is looked at"
+    );
     let answer = site.daemon.request("GET", "/v1/push/orders", "").unwrap();
     assert_eq!(answer.0, 405, "nothing is to be read there");
-    until("the refusals to be told", PATIENCE, || why(&site).contains("refused since"));
-    assert_eq!(site.daemon.metric("pointsman_push_refused_total{to=\"push\",why=\"denied\"}"), Some(4.0));
+    until("the refusals to be told", PATIENCE, || {
+        why(&site).contains("refused since")
+    });
+    assert_eq!(
+        site.daemon
+            .metric("pointsman_push_refused_total{to=\"push\",why=\"denied\"}"),
+        Some(4.0)
+    );
     assert!(!site.daemon.log().contains("hunter"), "a token in the log");
 
     // The token changes without a restart.
@@ -157,7 +201,8 @@ fn only_reports_with_the_token_are_accepted() {
     let mut slow = TcpStream::connect(site.address("http")).unwrap();
     site.daemon.write("token", "hunter2");
     slow.set_read_timeout(Some(PATIENCE)).unwrap();
-    let head = "POST /v1/push/orders HTTP/1.1\r\nhost: p\r\nauthorization: Bearer hunter2\r\ncontent-length: 100\r\n\r\n{";
+    let head = "POST /v1/push/orders HTTP/1.1\r\nhost: p\r\nauthorization: Bearer hunter2\r\n\
+                content-length: 100\r\n\r\n{";
     slow.write_all(head.as_bytes()).unwrap();
     let mut answer = [0; 12];
     slow.read_exact(&mut answer).unwrap();
@@ -169,9 +214,14 @@ fn missing_reports_withdraw_the_region_if_silence_is_fail() {
     let site = start("push-silence", "ttl: 1s, silence: fail");
     report(&site, &pass());
     site.daemon.until_health("west", "healthy");
-    // The other region still answers, so the missing reports are not caused by the site's own network.
+    // The other region still answers, so the missing reports are not caused by the site's own
+    // network.
     site.daemon.until_health("west", "unreachable");
-    assert!(why(&site).contains(" 1s"), "the ttl is named: {}", why(&site));
+    assert!(
+        why(&site).contains(" 1s"),
+        "the ttl is named: {}",
+        why(&site)
+    );
     assert_eq!(site.daemon.addresses("shop.gtm.example.com"), ["192.0.2.2"]);
     report(&site, &pass());
     site.daemon.until_health("west", "healthy");
@@ -188,12 +238,19 @@ fn a_sequence_number_that_was_too_high_does_not_fail_the_region() {
         std::thread::sleep(Duration::from_millis(300));
         let report = json!({"status": "pass", "sequence": refused});
         let (status, description) = send(&site, "orders", "hunter2", &report.to_string());
-        assert!(status == 200 || status == 409 && description.contains(" 2s"), "{status} {description}");
+        assert!(
+            status == 200 || status == 409 && description.contains(" 2s"),
+            "{status} {description}"
+        );
         status == 200
     });
     assert!(refused > 3, "a replay is refused");
     site.daemon.until_health("west", "healthy");
-    assert!(!site.daemon.log().contains("unreachable"), "{}", site.daemon.log());
+    assert!(
+        !site.daemon.log().contains("unreachable"),
+        "{}",
+        site.daemon.log()
+    );
 }
 
 #[test]
@@ -205,7 +262,10 @@ fn reports_missed_while_the_daemon_was_frozen_do_not_fail_the_region() {
     std::thread::sleep(Duration::from_secs(1));
     report(&site, &pass());
     let log = site.daemon.log();
-    assert!(log.contains("`push`") && !log.contains("unreachable"), "{log}");
+    assert!(
+        log.contains("`push`") && !log.contains("unreachable"),
+        "{log}"
+    );
     // From then on reports count as usual.
     site.daemon.until_health("west", "unreachable");
 }

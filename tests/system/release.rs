@@ -35,15 +35,21 @@ fn run(command: &mut Command) -> String {
 }
 
 fn release(out: &Path) -> Command {
-    let mut command = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/release/release.py"));
+    let mut command =
+        Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/release/release.py"));
     command.arg("--binary").arg(tested()).arg("--out").arg(out);
     command
 }
 
 /// The files in `SHA256SUMS`, which must match.
 fn verified(out: &Path) -> Vec<String> {
-    let checked = run(Command::new("sha256sum").args(["--check", "SHA256SUMS"]).current_dir(out));
-    checked.lines().map(|line| line.split_once(':').unwrap().0.to_owned()).collect()
+    let checked = run(Command::new("sha256sum")
+        .args(["--check", "SHA256SUMS"])
+        .current_dir(out));
+    checked
+        .lines()
+        .map(|line| line.split_once(':').unwrap().0.to_owned())
+        .collect()
 }
 
 fn json(path: &Path) -> Value {
@@ -62,16 +68,26 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
     let here = scratch.path();
     let out = scratch.path().join("out");
     run(release(&out).args(["--only", "image"]));
-    let [archive] = &verified(&out)[..] else { panic!("one file") };
+    let [archive] = &verified(&out)[..] else {
+        panic!("one file")
+    };
     let from = format!("oci-archive:out/{archive}");
     let to = format!("oci:layout:{VERSION}");
-    run(Command::new(skopeo).args(["copy", &from, &to]).current_dir(here));
-    run(Command::new(umoci).args(["unpack", "--image", &to[4..], "bundle"]).current_dir(here));
+    run(Command::new(skopeo)
+        .args(["copy", &from, &to])
+        .current_dir(here));
+    run(Command::new(umoci)
+        .args(["unpack", "--image", &to[4..], "bundle"])
+        .current_dir(here));
 
     let root = here.join("bundle/rootfs");
     let process = &json(&here.join("bundle/config.json"))["process"];
-    assert_eq!([&process["user"]["uid"], &process["user"]["gid"]], [65532; 2]);
-    let authorities = std::fs::read_to_string(root.join("etc/ssl/certs/ca-certificates.crt")).unwrap();
+    assert_eq!(
+        [&process["user"]["uid"], &process["user"]["gid"]],
+        [65532; 2]
+    );
+    let authorities =
+        std::fs::read_to_string(root.join("etc/ssl/certs/ca-certificates.crt")).unwrap();
     assert!(authorities.matches("BEGIN CERTIFICATE").count() > 50);
     let dns = SocketAddr::from(([127, 0, 0, 1], ports::free_for_both()));
     let config = format!(
@@ -80,10 +96,24 @@ fn the_image_is_valid_and_its_program_answers_without_privileges() {
     );
     std::fs::write(root.join("etc/pointsman/pointsman.yaml"), config).unwrap();
     std::fs::write(root.join("etc/pointsman/zone"), ZONE).unwrap();
-    let strings = |key: &str| process[key].as_array().unwrap().iter().map(|it| it.as_str().unwrap());
+    let strings = |key: &str| {
+        process[key]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|it| it.as_str().unwrap())
+    };
     let mut command = Command::new(find("unshare", "util-linux", &[]));
-    command.env_clear().envs(strings("env").map(|pair| pair.split_once('=').unwrap()));
-    command.args(["--pid", "--fork", "--mount-proc", "--setuid=65532", "--setgid=65532"]);
+    command
+        .env_clear()
+        .envs(strings("env").map(|pair| pair.split_once('=').unwrap()));
+    command.args([
+        "--pid",
+        "--fork",
+        "--mount-proc",
+        "--setuid=65532",
+        "--setgid=65532",
+    ]);
     command.arg("--root").arg(&root).args(strings("args"));
     let log = here.join("log");
     let _container = Container(Program::start(&mut command, "pointsman", &log));
@@ -107,9 +137,17 @@ fn the_bill_of_materials_is_valid_and_has_a_licence_for_everything() {
     let bill = json(&path);
     let components = bill["components"].as_array().unwrap();
     let has = |name: &str| components.iter().any(|component| component["name"] == name);
-    assert!(["tokio", "pointsman-query", "libc6", "ca-certificates"].into_iter().all(has));
+    assert!(
+        ["tokio", "pointsman-query", "libc6", "ca-certificates"]
+            .into_iter()
+            .all(has)
+    );
     assert!(!has("proptest"), "only tests use it");
-    assert!(components.iter().all(|component| component["licenses"][0]["expression"].is_string()));
+    assert!(
+        components
+            .iter()
+            .all(|component| component["licenses"][0]["expression"].is_string())
+    );
 }
 
 #[test]
@@ -122,14 +160,23 @@ fn a_release_has_all_artefacts_and_its_image_is_reproducible() {
     run(release(&first).env("HELM", &helm));
     let files = verified(&first);
     for kind in [".tar.gz", ".deb", ".oci.tar", ".tgz", ".cdx.json"] {
-        assert!(files.iter().any(|file| file.ends_with(kind)), "{kind}: {files:?}");
+        assert!(
+            files.iter().any(|file| file.ends_with(kind)),
+            "{kind}: {files:?}"
+        );
     }
     // The links of the chart's directory have become files.
     let mut template = Command::new(helm);
-    template.arg("template").arg(first.join(format!("pointsman-{VERSION}.tgz")));
+    template
+        .arg("template")
+        .arg(first.join(format!("pointsman-{VERSION}.tgz")));
     assert!(run(template.args(["--set", "prometheusRule.enabled=true"])).contains("PointsmanDown"));
 
     run(release(&second).args(["--only", "image", "sbom"]));
     let sums = |out: &Path| std::fs::read_to_string(out.join("SHA256SUMS")).unwrap();
-    assert!(sums(&second).lines().all(|line| sums(&first).contains(line)));
+    assert!(
+        sums(&second)
+            .lines()
+            .all(|line| sums(&first).contains(line))
+    );
 }

@@ -1,6 +1,10 @@
 //! Later versions must keep what a released version accepted, printed and stored: see
 //! `tests/released/README.md`.
-#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests read the clock and fail loudly")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "tests read the clock and fail loudly"
+)]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -24,8 +28,8 @@ use crate::upgrade::install;
 const PATIENCE: Duration = Duration::from_secs(20);
 const TRANSCRIPT: &str = "transcript.jsonl";
 const EVENTS: &str = "events.json";
-/// The time at which the samples were made: orders in them have not expired, and their keys are still in the
-/// same phase.
+/// The time at which the samples were made: orders in them have not expired, and their keys are
+/// still in the same phase.
 const THEN: &str = "2026-12-20T02:30:00Z";
 
 fn samples() -> PathBuf {
@@ -37,25 +41,43 @@ pub fn release(commit: &str) -> PathBuf {
     let variable = format!("POINTSMAN_TEST_{}", commit.to_uppercase());
     let given = std::env::var_os(&variable).map(PathBuf::from);
     given.unwrap_or_else(|| {
-        find_foreign(&format!("pointsman-{commit}"), &format!("{variable} or a build of that commit"))
+        find_foreign(
+            &format!("pointsman-{commit}"),
+            &format!("{variable} or a build of that commit"),
+        )
     })
 }
 
-/// Prepares a daemon with the released state. `which` selects the state after an orderly stop or after a kill.
+/// Prepares a daemon with the released state. `which` selects the state after an orderly stop or
+/// after a kill.
 fn on_the_state(name: &str, which: &str) -> Daemon {
     let mut daemon = Daemon::prepare(name);
     let mut tar = Command::new("tar");
-    tar.args(["xz", "--strip-components=1", "-C"]).arg(daemon.directory());
-    assert!(tar.arg("-f").arg(samples().join("state.tar.gz")).status().unwrap().success());
+    tar.args(["xz", "--strip-components=1", "-C"])
+        .arg(daemon.directory());
+    assert!(
+        tar.arg("-f")
+            .arg(samples().join("state.tar.gz"))
+            .status()
+            .unwrap()
+            .success()
+    );
     if which != "state" {
         std::fs::remove_dir_all(daemon.directory().join("state")).unwrap();
-        std::fs::rename(daemon.directory().join(which), daemon.directory().join("state")).unwrap();
+        std::fs::rename(
+            daemon.directory().join(which),
+            daemon.directory().join("state"),
+        )
+        .unwrap();
     }
     let [dns, http] = [(); 2].map(|()| ports::free_for_both());
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     assert!(config.contains("127.0.0.1:21610") && config.contains("127.0.0.1:21611"));
     let config = config.replace("127.0.0.1:21610", &format!("127.0.0.1:{dns}"));
-    daemon.write("pointsman.yaml", &config.replace("127.0.0.1:21611", &format!("127.0.0.1:{http}")));
+    daemon.write(
+        "pointsman.yaml",
+        &config.replace("127.0.0.1:21611", &format!("127.0.0.1:{http}")),
+    );
     daemon.http = Some(([127, 0, 0, 1], http).into());
     daemon
 }
@@ -74,12 +96,18 @@ fn is_whole(daemon: &Daemon) {
     assert_eq!(daemon.addresses("cart.gtm.test"), ["192.0.2.32"]);
     let status = daemon.get("/v1/status");
     let mut services = status["services"].as_array().unwrap().iter();
-    let shop = services.find(|service| service["name"] == "shop").unwrap().to_string();
+    let shop = services
+        .find(|service| service["name"] == "shop")
+        .unwrap()
+        .to_string();
     assert!(shop.contains("dialled by ops"), "{shop}");
     assert!(status["generation"].as_u64().unwrap() > 1000, "{status}");
 
-    let states: BTreeMap<_, _> =
-        daemon.executions().into_iter().map(|view| (view.id.to_string(), view.state)).collect();
+    let states: BTreeMap<_, _> = daemon
+        .executions()
+        .into_iter()
+        .map(|view| (view.id.to_string(), view.state))
+        .collect();
     let expected = [
         ("cancelled-34-yge7", State::Cancelled),
         ("finishes-17-7re7", State::Succeeded),
@@ -87,15 +115,26 @@ fn is_whole(daemon: &Daemon) {
         ("runs-20-mrcu", State::Running),
         ("stuck-29-52pb", State::Paused),
     ];
-    assert_eq!(states, expected.map(|(id, state)| (id.to_owned(), state)).into());
+    assert_eq!(
+        states,
+        expected.map(|(id, state)| (id.to_owned(), state)).into()
+    );
 
     let keys = daemon.cli(&["keys", "list"]);
     for tag in ["49455", "31999", "29073", "39262"] {
         assert!(keys.out.contains(tag), "{keys}");
     }
     // The serial continues from 9 after the daemon's restart, whatever the file says.
-    let serial = status["zones"].as_array().unwrap().iter().find(|zone| zone["name"] == "counted.test.");
-    assert!(serial.unwrap()["serial"].as_u64().unwrap() >= 9, "{}", status["zones"]);
+    let serial = status["zones"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|zone| zone["name"] == "counted.test.");
+    assert!(
+        serial.unwrap()["serial"].as_u64().unwrap() >= 9,
+        "{}",
+        status["zones"]
+    );
 }
 
 #[test]
@@ -105,7 +144,10 @@ fn a_released_state_directory_loads_completely() {
         let command = at_that_time(&tested());
         daemon.start_by(command);
         until("cancelled to be over", PATIENCE, || {
-            daemon.executions().iter().any(|view| view.state == State::Cancelled)
+            daemon
+                .executions()
+                .iter()
+                .any(|view| view.state == State::Cancelled)
         });
         is_whole(&daemon);
         // The same from the store that this version has written.
@@ -122,7 +164,13 @@ fn the_history_has_what_a_released_version_stored() {
     daemon.start_by(command);
     let history = history(&daemon, "");
     assert_eq!(history.warnings, [""; 0]);
-    for topic in [Topic::Override, Topic::Dial, Topic::ExecutionStart, Topic::Steer, Topic::ExecutionEnd] {
+    for topic in [
+        Topic::Override,
+        Topic::Dial,
+        Topic::ExecutionStart,
+        Topic::Steer,
+        Topic::ExecutionEnd,
+    ] {
         assert!(topics(&history).contains(&topic), "{topic:?}: {history:?}");
     }
     let view = explain(&daemon, "www", history.recorded_from.unwrap());
@@ -144,9 +192,17 @@ fn configurations_are_still_accepted() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests");
     std::os::unix::fs::symlink(tests, configurations.join("shipped/tests")).unwrap();
     let mut count = 0;
-    for name in ["shipped/config/pointsman.yaml", "shipped/config/reference.yaml", "odd/pointsman.yaml"] {
-        let output: CommandOutput =
-            Command::new(tested()).arg("check").arg(configurations.join(name)).output().unwrap().into();
+    for name in [
+        "shipped/config/pointsman.yaml",
+        "shipped/config/reference.yaml",
+        "odd/pointsman.yaml",
+    ] {
+        let output: CommandOutput = Command::new(tested())
+            .arg("check")
+            .arg(configurations.join(name))
+            .output()
+            .unwrap()
+            .into();
         assert_eq!(output.code, Some(0), "{name}: {output}");
         count += output.out.lines().count();
     }
@@ -160,9 +216,19 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
     if let Some(arguments) = step["cli"].as_array() {
         let arguments = arguments.iter().map(|argument| argument.as_str().unwrap());
         let mut command = at_time(&tested(), time);
-        command.current_dir(daemon.directory()).args(["--config", "pointsman.yaml"]).args(arguments);
+        command
+            .current_dir(daemon.directory())
+            .args(["--config", "pointsman.yaml"])
+            .args(arguments);
         let output = CommandOutput::from(command.output().unwrap());
-        return (output.code.unwrap().into(), if output.out.is_empty() { output.err } else { output.out });
+        return (
+            output.code.unwrap().into(),
+            if output.out.is_empty() {
+                output.err
+            } else {
+                output.out
+            },
+        );
     }
     if let Some(arguments) = step["curl"].as_array() {
         let mut curl = Command::new("curl");
@@ -175,8 +241,11 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
             "-w",
             "\n%{http_code}",
         ]);
-        let output =
-            CommandOutput::from(curl.args(arguments.iter().map(|it| it.as_str().unwrap())).output().unwrap());
+        let output = CommandOutput::from(
+            curl.args(arguments.iter().map(|it| it.as_str().unwrap()))
+                .output()
+                .unwrap(),
+        );
         let (body, code) = output.out.rsplit_once('\n').unwrap();
         return (code.parse().unwrap(), body.to_owned());
     }
@@ -189,12 +258,16 @@ fn ask(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
     answer.map_or((0, String::new()), |(code, body)| (code.into(), body))
 }
 
-/// Newer guards may refuse an old order and name the flag that overrides them: the order is then repeated
-/// with that flag.
+/// Newer guards may refuse an old order and name the flag that overrides them: the order is then
+/// repeated with that flag.
 fn ask_all_the_same(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, String) {
     let (code, output) = ask(daemon, time, step);
-    let flag = output.split_whitespace().find(|word| word.starts_with("--even-if-"));
-    let Some(flag) = flag else { return (code, output) };
+    let flag = output
+        .split_whitespace()
+        .find(|word| word.starts_with("--even-if-"));
+    let Some(flag) = flag else {
+        return (code, output);
+    };
     if step["code"] == code {
         return (code, output);
     }
@@ -202,15 +275,17 @@ fn ask_all_the_same(daemon: &Daemon, time: Timestamp, step: &Value) -> (i64, Str
     match step["cli"].as_array_mut() {
         Some(arguments) => arguments.push(json!(flag)),
         None => {
-            let order = step["body"]["what"].as_object_mut().and_then(|what| what.values_mut().next());
+            let order = step["body"]["what"]
+                .as_object_mut()
+                .and_then(|what| what.values_mut().next());
             order.unwrap()[flag.trim_start_matches('-').replace('-', "_")] = json!(true);
         }
     }
     ask(daemon, time, &step)
 }
 
-/// Whether a client that could read the old answer can read the new one: every key is still there, with a
-/// value of the same type.
+/// Whether a client that could read the old answer can read the new one: every key is still there,
+/// with a value of the same type.
 fn keeps(old: &Value, new: &Value, at: &str, lost: &mut Vec<String>) {
     match (old, new) {
         (Value::Null, _) | (_, Value::Null) => {}
@@ -242,19 +317,42 @@ fn keeps(old: &Value, new: &Value, at: &str, lost: &mut Vec<String>) {
 fn series(metrics: &str) -> BTreeSet<String> {
     let name = |line: &str| {
         let (series, _) = line.rsplit_once(' ')?;
-        let Some((name, labels)) = series.split_once('{') else { return Some(series.to_owned()) };
-        let labels = labels.trim_end_matches('}').split("\",").filter_map(|label| label.split_once('='));
-        Some(format!("{name}{{{}}}", labels.map(|(name, _)| name).collect::<Vec<_>>().join(",")))
+        let Some((name, labels)) = series.split_once('{') else {
+            return Some(series.to_owned());
+        };
+        let labels = labels
+            .trim_end_matches('}')
+            .split("\",")
+            .filter_map(|label| label.split_once('='));
+        Some(format!(
+            "{name}{{{}}}",
+            labels.map(|(name, _)| name).collect::<Vec<_>>().join(",")
+        ))
     };
-    let kinds = metrics.lines().filter(|line| line.starts_with("# TYPE")).map(str::to_owned);
-    kinds.chain(metrics.lines().filter(|line| !line.starts_with('#')).filter_map(name)).collect()
+    let kinds = metrics
+        .lines()
+        .filter(|line| line.starts_with("# TYPE"))
+        .map(str::to_owned);
+    kinds
+        .chain(
+            metrics
+                .lines()
+                .filter(|line| !line.starts_with('#'))
+                .filter_map(name),
+        )
+        .collect()
 }
 
 /// The log's events, with the fields that each of them always had.
 fn events(log: &str) -> BTreeMap<String, BTreeSet<String>> {
     let mut events = BTreeMap::<String, BTreeSet<String>>::new();
-    for line in log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
-        let Some(event) = line["event"].as_str() else { continue };
+    for line in log
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+    {
+        let Some(event) = line["event"].as_str() else {
+            continue;
+        };
         let fields: BTreeSet<_> = line.as_object().unwrap().keys().cloned().collect();
         events
             .entry(event.to_owned())
@@ -270,13 +368,15 @@ fn transcript() {
     let command = at_that_time(&tested());
     daemon.start_by(command);
     until("the regions to be known", PATIENCE, || {
-        ["eu", "us", "ap"].iter().all(|region| daemon.health(region) == "healthy")
+        ["eu", "us", "ap"]
+            .iter()
+            .all(|region| daemon.health(region) == "healthy")
     });
     replay(&mut daemon, &samples(), THEN.parse().unwrap());
 }
 
-/// Repeats the requests of a folder's transcript, stops the daemon, and compares answers and log events with
-/// the recorded ones. With `POINTSMAN_BLESS` it records them instead.
+/// Repeats the requests of a folder's transcript, stops the daemon, and compares answers and log
+/// events with the recorded ones. With `POINTSMAN_BLESS` it records them instead.
 pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
     let file = folder.join(TRANSCRIPT);
     let text = std::fs::read_to_string(&file).unwrap();
@@ -297,14 +397,27 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
             written += &format!("{step}\n");
             continue;
         }
-        let asked =
-            step.as_object().unwrap().iter().next().map(|(kind, what)| format!("{kind} {what}")).unwrap();
+        let asked = step
+            .as_object()
+            .unwrap()
+            .iter()
+            .next()
+            .map(|(kind, what)| format!("{kind} {what}"))
+            .unwrap();
         if step["code"] != code {
-            lost.push(format!("{asked}: {code}, and was {}: {output}", step["code"]));
+            lost.push(format!(
+                "{asked}: {code}, and was {}: {output}",
+                step["code"]
+            ));
         }
         if step["get"] == "/metrics" {
-            let entries = |value: &Value| serde_json::from_value::<BTreeSet<String>>(value.clone()).unwrap();
-            lost.extend(entries(&step["said"]).difference(&entries(&output)).cloned());
+            let entries =
+                |value: &Value| serde_json::from_value::<BTreeSet<String>>(value.clone()).unwrap();
+            lost.extend(
+                entries(&step["said"])
+                    .difference(&entries(&output))
+                    .cloned(),
+            );
         } else {
             keeps(&step["said"], &output, &asked, &mut lost)
         }
@@ -313,14 +426,21 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
     let events = events(&daemon.log());
     if bless {
         std::fs::write(file, written).unwrap();
-        return std::fs::write(folder.join(EVENTS), serde_json::to_string_pretty(&events).unwrap()).unwrap();
+        return std::fs::write(
+            folder.join(EVENTS),
+            serde_json::to_string_pretty(&events).unwrap(),
+        )
+        .unwrap();
     }
     let old = std::fs::read_to_string(folder.join(EVENTS)).unwrap();
-    for (event, fields) in serde_json::from_str::<BTreeMap<String, BTreeSet<String>>>(&old).unwrap() {
+    for (event, fields) in serde_json::from_str::<BTreeMap<String, BTreeSet<String>>>(&old).unwrap()
+    {
         match events.get(&event) {
-            Some(new) => {
-                lost.extend(fields.difference(new).map(|field| format!("event {event}: no `{field}`")))
-            }
+            Some(new) => lost.extend(
+                fields
+                    .difference(new)
+                    .map(|field| format!("event {event}: no `{field}`")),
+            ),
             None => lost.push(format!("event {event} is not logged")),
         }
     }
@@ -329,8 +449,8 @@ pub fn replay(daemon: &mut Daemon, folder: &Path, time: Timestamp) {
 
 // ── downgrades and failed upgrades ──
 
-/// A daemon with the released state whose program file can be replaced, and its process group, which all
-/// successors belong to.
+/// A daemon with the released state whose program file can be replaced, and its process group,
+/// which all successors belong to.
 struct Replaceable {
     daemon: Daemon,
     group: Pid,
@@ -347,7 +467,10 @@ impl Replaceable {
         daemon.start_by(at_that_time(&daemon.directory().join("pointsman")));
         let group = Pid::from_raw(daemon.pid() as i32).unwrap();
         until("cancelled to be over", PATIENCE, || {
-            daemon.executions().iter().any(|view| view.state == State::Cancelled)
+            daemon
+                .executions()
+                .iter()
+                .any(|view| view.state == State::Cancelled)
         });
         is_whole(&daemon);
         Self { daemon, group }
@@ -360,33 +483,55 @@ impl Drop for Replaceable {
     }
 }
 
-/// Upgrades to a program that opens the store and answers, but dies before it reports that it serves: the old process
-/// must continue as before.
+/// Upgrades to a program that opens the store and answers, but dies before it reports that it
+/// serves: the old process must continue as before.
 fn goes_on_after_a_failed_upgrade(name: &str, old: &Path) {
     let mut it = Replaceable::start(name, old);
     let daemon = &mut it.daemon;
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     install(daemon, BINARY.as_ref());
     // The successor cannot create its control socket, which it does last.
-    let nowhere = config.replace("control: control.sock", "control: pointsman.yaml/control.sock");
+    let nowhere = config.replace(
+        "control: control.sock",
+        "control: pointsman.yaml/control.sock",
+    );
     std::fs::write(daemon.config(), nowhere).unwrap();
     let control = daemon.control();
     let output = daemon.cli(&["upgrade", "--control", control.to_str().unwrap()]);
     std::fs::write(daemon.config(), config).unwrap();
-    assert!(output.code == Some(1) && output.err.contains("ended before it was serving"), "{output}");
+    assert!(
+        output.code == Some(1) && output.err.contains("ended before it was serving"),
+        "{output}"
+    );
     is_whole(daemon);
-    assert!(daemon.status().automation.enabled, "{:?}", daemon.status().automation);
+    assert!(
+        daemon.status().automation.enabled,
+        "{:?}",
+        daemon.status().automation
+    );
     // The old process still accepts orders and writes them.
     let output = daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
     assert!(output.succeeded(), "{output}");
 
-    // The successor had opened the store, but left nothing in the journal that an old version would have to read.
+    // The successor had opened the store, but left nothing in the journal that an old version would
+    // have to read.
     daemon.stop();
     let reader = Reader::open(&daemon.directory().join("state")).unwrap();
-    let epochs: BTreeSet<u64> = reader.records(0, usize::MAX).unwrap().iter().map(|it| it.epoch).collect();
+    let epochs: BTreeSet<u64> = reader
+        .records(0, usize::MAX)
+        .unwrap()
+        .iter()
+        .map(|it| it.epoch)
+        .collect();
     let epoch = reader.head().unwrap().epoch;
-    assert!(epochs.contains(&epoch) && epochs.contains(&(epoch - 2)), "{epochs:?}");
-    assert!(!epochs.contains(&(epoch - 1)), "the successor wrote: {epochs:?}");
+    assert!(
+        epochs.contains(&epoch) && epochs.contains(&(epoch - 2)),
+        "{epochs:?}"
+    );
+    assert!(
+        !epochs.contains(&(epoch - 1)),
+        "the successor wrote: {epochs:?}"
+    );
 }
 
 #[test]
@@ -414,6 +559,8 @@ fn is_upgraded(released: &Path) {
     assert!(output.succeeded(), "{output}");
     assert!(it.daemon.ends_well());
     is_whole(&it.daemon);
-    let output = it.daemon.cli(&["region", "release", "us", "--reason", "looked at it"]);
+    let output = it
+        .daemon
+        .cli(&["region", "release", "us", "--reason", "looked at it"]);
     assert!(output.succeeded(), "{output}");
 }

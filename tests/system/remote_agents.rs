@@ -1,4 +1,5 @@
-//! Stages that agents on other machines carry out: the shipped one, and the one-page example in Python.
+//! Stages that agents on other machines carry out: the shipped one, and the one-page example in
+//! Python.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -20,15 +21,23 @@ struct Agent(Child);
 
 impl Agent {
     fn start(mut command: Command, address: SocketAddr) -> Self {
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        until("the agent to listen", PATIENCE, || TcpStream::connect(address).is_ok());
+        let child = command
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap();
+        until("the agent to listen", PATIENCE, || {
+            TcpStream::connect(address).is_ok()
+        });
         Self(child)
     }
 
     fn example(directory: &Path, address: SocketAddr) -> Self {
         let mut python = Command::new("/usr/bin/python3");
         python.arg(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("config/agent.py"));
-        python.arg(address.port().to_string()).args(["token", "python"].map(|name| directory.join(name)));
+        python
+            .arg(address.port().to_string())
+            .args(["token", "python"].map(|name| directory.join(name)));
         Self::start(python, address)
     }
 
@@ -60,7 +69,10 @@ fn address() -> SocketAddr {
 
 fn test(address: SocketAddr, token: &Path, more: &[&str]) -> (bool, String) {
     let mut command = binary();
-    command.args(["agent", "test", &format!("http://{address}"), "--token"]).arg(token).args(more);
+    command
+        .args(["agent", "test", &format!("http://{address}"), "--token"])
+        .arg(token)
+        .args(more);
     let output = command.output().unwrap();
     (
         output.status.success(),
@@ -82,7 +94,10 @@ fn the_shipped_agent_and_the_example_pass_the_test() {
         // Twice: what an agent remembers of an earlier test must not matter.
         for _ in 0..2 {
             let (passed, output) = test(address, &token, &[]);
-            assert!(passed && output.lines().count() == 9, "{address}:\n{output}");
+            assert!(
+                passed && output.lines().count() == 9,
+                "{address}:\n{output}"
+            );
         }
     }
     // No agent listens at this address.
@@ -104,7 +119,9 @@ fn an_agent_that_loses_its_state_when_killed_fails_the_test() {
         let token = directory.join("token");
         let kill = format!("kill -9 {}", agent.0.id());
         let tested = std::thread::spawn(move || test(address, &token, &["--restart", &kill]));
-        until("the agent to be killed", PATIENCE, || agent.0.try_wait().unwrap().is_some());
+        until("the agent to be killed", PATIENCE, || {
+            agent.0.try_wait().unwrap().is_some()
+        });
         if forgets {
             std::fs::remove_dir_all(directory.join("agent")).unwrap();
         }
@@ -118,7 +135,8 @@ fn an_agent_that_loses_its_state_when_killed_fails_the_test() {
     }
 }
 
-/// The promotion may have happened, and the database does not answer: no number of checks makes that "not applied".
+/// The promotion may have happened, and the database does not answer: no number of checks makes
+/// that "not applied".
 #[tokio::test]
 async fn an_observation_that_cannot_reach_the_database_leaves_the_outcome_unknown() {
     let scratch = Daemon::prepare("agent-doubt");
@@ -127,8 +145,13 @@ async fn an_observation_that_cannot_reach_the_database_leaves_the_outcome_unknow
     let target = json!({"address": {"host": "127.0.0.1", "port": ports::free()}, "user": "u", "database": "d", "tls": "disable"});
     let promotion = json!({"database": {"cluster": "db", "role": "writer", "region": "us", "unreachable_writer": "ask",
         "nodes": [{"region": "us", "target": target}], "application": {"roles": []}}});
-    for (index, (act, op)) in
-        [("apply", &lost), ("observe", &promotion), ("observe", &promotion)].iter().enumerate()
+    for (index, (act, op)) in [
+        ("apply", &lost),
+        ("observe", &promotion),
+        ("observe", &promotion),
+    ]
+    .iter()
+    .enumerate()
     {
         let order = json!({"execution": "move-1-abcd", "stage": "promote", "attempt": 1, "act": act, "op": op,
             "token": {"epoch": 1, "index": index}, "timeout_seconds": 2});
@@ -144,20 +167,35 @@ fn an_agent_with_a_certificate_of_a_private_ca_is_trusted_by_that_ca() {
     let directory = daemon.directory();
     let certificates = crate::common::servers::certificates(directory);
     let mut command = binary();
-    command.args(["agent", "run", "--listen", &agent.to_string()]).current_dir(directory);
-    command.args(["--token", "token", "--state", "agent", "--certificate"]).arg(&certificates.server.0);
+    command
+        .args(["agent", "run", "--listen", &agent.to_string()])
+        .current_dir(directory);
+    command
+        .args(["--token", "token", "--state", "agent", "--certificate"])
+        .arg(&certificates.server.0);
     command.arg("--key").arg(&certificates.server.1);
     let _agent = Agent::start(command, agent);
     let stage = "{agent: exec, runs_on: in-west, spec: {command: [/bin/true], idempotent: true}}";
-    daemon.write("move.yaml", &format!("version: 1\nstages:\n  it: {stage}\n"));
+    daemon.write(
+        "move.yaml",
+        &format!("version: 1\nstages:\n  it: {stage}\n"),
+    );
     let config = std::fs::read_to_string(daemon.config()).unwrap();
-    let config = config.replace(&format!("\"http://{agent}\""), &format!("\"https://{agent}\"CA"));
+    let config = config.replace(
+        &format!("\"http://{agent}\""),
+        &format!("\"https://{agent}\"CA"),
+    );
     let mut daemon = daemon;
-    for (ca, is_trusted) in [(String::new(), false), (format!(", ca: {}", certificates.ca.display()), true)] {
+    for (ca, is_trusted) in [
+        (String::new(), false),
+        (format!(", ca: {}", certificates.ca.display()), true),
+    ] {
         daemon.write("pointsman.yaml", &config.replace("CA", &ca));
         daemon.start();
         until("healthy regions", PATIENCE, || {
-            ["west", "east"].iter().all(|it| daemon.health(it) == "healthy")
+            ["west", "east"]
+                .iter()
+                .all(|it| daemon.health(it) == "healthy")
         });
         let ready = daemon.cli(&["workflow", "ready"]);
         assert_eq!(ready.succeeded(), is_trusted, "{ready}");
@@ -168,16 +206,27 @@ fn an_agent_with_a_certificate_of_a_private_ca_is_trusted_by_that_ca() {
 #[test]
 fn a_non_loopback_listener_needs_a_certificate() {
     let mut command = binary();
-    let arguments =
-        ["agent", "run", "--listen", "0.0.0.0:0", "--token", "/etc/hostname", "--state", "/nowhere"];
+    let arguments = [
+        "agent",
+        "run",
+        "--listen",
+        "0.0.0.0:0",
+        "--token",
+        "/etc/hostname",
+        "--state",
+        "/nowhere",
+    ];
     let output = command.args(arguments).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let refusal = String::from_utf8(output.stderr).unwrap();
-    assert!(refusal.contains("--certificate") && refusal.contains("--key"), "{refusal}");
+    assert!(
+        refusal.contains("--certificate") && refusal.contains("--key"),
+        "{refusal}"
+    );
 }
 
-/// A workflow runs a program in the source region. The agent is killed while the program runs, and again before it can
-/// report the result. The program runs once.
+/// A workflow runs a program in the source region. The agent is killed while the program runs, and
+/// again before it can report the result. The program runs once.
 #[test]
 fn a_stage_is_carried_out_once_although_its_agent_is_killed() {
     let agent = address();
@@ -206,14 +255,25 @@ stages:
         &directory.join("freeze"),
         &format!("echo began >> {place}/done; sleep 1; echo ended >> {place}/done"),
     );
-    script(&directory.join("is-frozen"), &format!("grep -q ended {place}/done"));
+    script(
+        &directory.join("is-frozen"),
+        &format!("grep -q ended {place}/done"),
+    );
     let running = Agent::shipped(&directory, agent);
     begin(&mut daemon);
-    until("the program to run", PATIENCE, || directory.join("done").exists());
+    until("the program to run", PATIENCE, || {
+        directory.join("done").exists()
+    });
     drop(running);
     let _again = Agent::shipped(&directory, agent);
-    until("the execution to be over", PATIENCE, || daemon.executions()[0].state.is_over());
-    assert_eq!(std::fs::read_to_string(directory.join("done")).unwrap(), "began\nended\n", "once means once");
+    until("the execution to be over", PATIENCE, || {
+        daemon.executions()[0].state.is_over()
+    });
+    assert_eq!(
+        std::fs::read_to_string(directory.join("done")).unwrap(),
+        "began\nended\n",
+        "once means once"
+    );
     assert_eq!(daemon.executions()[0].state, State::Succeeded);
 }
 
@@ -224,26 +284,44 @@ fn a_program_that_fails_runs_once_and_an_operator_is_asked() {
         let (mut daemon, _regions) = with_agent("agent-fails", agent);
         let program = daemon.directory().join("freeze");
         let done = daemon.directory().join("done");
-        script(&program, &format!("echo $WORD >> {}; exit 3", done.display()));
+        script(
+            &program,
+            &format!("echo $WORD >> {}; exit 3", done.display()),
+        );
         let spec = format!("{{command: [{}], env: {{WORD: ran}}}}", program.display());
-        let stage = format!("{{agent: exec, runs_on: in-west, retry: {{max_interval: 1s}}, spec: {spec}}}");
-        daemon.write("move.yaml", &format!("version: 1\nstages: {{freeze: {stage}}}"));
+        let stage =
+            format!("{{agent: exec, runs_on: in-west, retry: {{max_interval: 1s}}, spec: {spec}}}");
+        daemon.write(
+            "move.yaml",
+            &format!("version: 1\nstages: {{freeze: {stage}}}"),
+        );
         let _agent = start(daemon.directory(), agent);
         begin(&mut daemon);
-        until("an operator to be asked", PATIENCE, || !daemon.executions()[0].decisions.is_empty());
+        until("an operator to be asked", PATIENCE, || {
+            !daemon.executions()[0].decisions.is_empty()
+        });
         let asked = daemon.executions().remove(0).decisions.remove(0).what;
-        assert!(asked.starts_with("unresolved") && asked.ends_with(" 3"), "{asked}");
+        assert!(
+            asked.starts_with("unresolved") && asked.ends_with(" 3"),
+            "{asked}"
+        );
         assert_eq!(std::fs::read_to_string(done).unwrap(), "ran\n");
         let output = daemon.cli(&["workflow", "cancel", "--reason", "enough"]);
-        assert!(output.succeeded() && output.err.contains("resolve"), "{output}");
+        assert!(
+            output.succeeded() && output.err.contains("resolve"),
+            "{output}"
+        );
         assert!(!daemon.executions()[0].state.is_over());
     }
 }
 
-/// A daemon with the agent `in-west` and a workflow `move` that is yet to be written, and its two regions.
+/// A daemon with the agent `in-west` and a workflow `move` that is yet to be written, and its two
+/// regions.
 fn with_agent(name: &str, agent: SocketAddr) -> (Daemon, [TcpListener; 2]) {
     let regions = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let [west, east] = regions.each_ref().map(|region| region.local_addr().unwrap());
+    let [west, east] = regions
+        .each_ref()
+        .map(|region| region.local_addr().unwrap());
     let daemon = Daemon::prepare(name);
     let text = complete(&format!(
         "\
@@ -271,9 +349,13 @@ workflows: [{{file: move.yaml}}]
 fn begin(daemon: &mut Daemon) {
     daemon.start();
     until("both regions to be healthy", PATIENCE, || {
-        ["west", "east"].iter().all(|region| daemon.health(region) == "healthy")
+        ["west", "east"]
+            .iter()
+            .all(|region| daemon.health(region) == "healthy")
     });
-    let output = daemon.cli(&["workflow", "run", "move", "--from", "west", "--reason", "work"]);
+    let output = daemon.cli(&[
+        "workflow", "run", "move", "--from", "west", "--reason", "work",
+    ]);
     assert_eq!(output.code, Some(0), "{}", output.err);
 }
 

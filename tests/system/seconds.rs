@@ -1,4 +1,5 @@
-//! How soon a failed web server is noticed: with the default settings, no later than `pointsman check` promises.
+//! How soon a failed web server is noticed: with the default settings, no later than
+//! `pointsman check` promises.
 
 use std::process::Command;
 use std::time::Duration;
@@ -27,7 +28,9 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
     let mut servers: Vec<Program> = [REFUSES, SILENT, STAYS]
         .map(|host| {
             let mut command: Command = net.on(host, &python.to_string_lossy());
-            command.args(["-m", "http.server", "80", "--directory"]).arg(scratch.path());
+            command
+                .args(["-m", "http.server", "80", "--directory"])
+                .arg(scratch.path());
             Program::start(&mut command, "http.server", &scratch.path().join("log"))
         })
         .into();
@@ -48,18 +51,25 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
     );
     daemon.start_by(net.on(SITE, BINARY));
     for host in [REFUSES, SILENT, STAYS] {
-        until("all to be well", Duration::from_secs(20), || daemon.health(&format!("r{host}")) == "healthy");
+        until("all to be well", Duration::from_secs(20), || {
+            daemon.health(&format!("r{host}")) == "healthy"
+        });
     }
 
     let output: Value = daemon.cli_json(&["check"]);
     let promised = |host: usize, bound: &str| -> Duration {
         let mut regions = output[0]["detection"].as_array().unwrap().iter();
-        let region = regions.find(|region| region[0] == format!("r{host}")).unwrap();
+        let region = regions
+            .find(|region| region[0] == format!("r{host}"))
+            .unwrap();
         serde_json::from_value(region[1][bound].clone()).unwrap()
     };
     let refused = promised(REFUSES, "refused");
     let silent = promised(SILENT, "within");
-    assert!(refused <= Duration::from_secs(6) && silent <= Duration::from_secs(10), "{output}");
+    assert!(
+        refused <= Duration::from_secs(6) && silent <= Duration::from_secs(10),
+        "{output}"
+    );
 
     servers[0].kill();
     until("the dead one to be known", refused + SLACK, || {
@@ -72,7 +82,8 @@ fn a_failed_web_server_is_detected_within_the_printed_bound() {
     assert_eq!(daemon.health(&format!("r{STAYS}")), "healthy");
 }
 
-/// Released versions printed a shorter bound for clusters, and their configurations must keep starting.
+/// Released versions printed a shorter bound for clusters, and their configurations must keep
+/// starting.
 #[test]
 fn an_objective_that_only_the_members_own_timeout_breaks_is_a_warning() {
     let daemon = Daemon::prepare("objective");

@@ -25,7 +25,10 @@ use crate::zoo;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 fn limits() -> DnsLimits {
-    DnsLimits { tcp_idle: Duration::from_secs(2), ..zoo::config(zoo::CONFIG).dns }
+    DnsLimits {
+        tcp_idle: Duration::from_secs(2),
+        ..zoo::config(zoo::CONFIG).dns
+    }
 }
 
 struct Running {
@@ -36,25 +39,44 @@ struct Running {
 
 fn start(addresses: &[&str], threads: usize, limits: &DnsLimits) -> Running {
     let addresses: Vec<_> = addresses.iter().map(|text| text.parse().unwrap()).collect();
-    run(Sockets::bind(&addresses, threads).unwrap_or_else(|why| panic!("{why}")), limits)
+    run(
+        Sockets::bind(&addresses, threads).unwrap_or_else(|why| panic!("{why}")),
+        limits,
+    )
 }
 
 fn run(sockets: Sockets, limits: &DnsLimits) -> Running {
     let addresses = sockets.tcp_addresses();
     let table = Arc::new(ArcSwap::from_pointee(zoo::table()));
     let server = DnsServer::start(sockets, Arc::clone(&table), limits, None).unwrap();
-    Running { server, table, addresses }
+    Running {
+        server,
+        table,
+        addresses,
+    }
 }
 
 fn query(name: &str, rtype: RecordType) -> Vec<u8> {
-    ask(7, &Name::parse(&format!("{name}.example.com")).unwrap(), rtype, Some(1232))
+    ask(
+        7,
+        &Name::parse(&format!("{name}.example.com")).unwrap(),
+        rtype,
+        Some(1232),
+    )
 }
 
-/// Sends a query over UDP from a connected socket, which receives only from the address that it has queried.
+/// Sends a query over UDP from a connected socket, which receives only from the address that it has
+/// queried.
 fn over_udp(server: SocketAddr, query: &[u8]) -> Option<Message> {
-    let any: IpAddr = if server.is_ipv4() { [0; 4].into() } else { [0u8; 16].into() };
+    let any: IpAddr = if server.is_ipv4() {
+        [0; 4].into()
+    } else {
+        [0u8; 16].into()
+    };
     let socket = UdpSocket::bind((any, 0)).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(2))).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(2)))
+        .unwrap();
     socket.connect(server).unwrap();
     socket.send(query).unwrap();
     let mut buffer = [0; 2048];
@@ -114,9 +136,18 @@ fn answers_over_udp_and_tcp_on_both_families() {
             assert_eq!(over_tcp(*address, &query), udp);
         }
     }
-    eventually("counts are told", || running.server.counts()[Counter::NoError] == 8);
+    eventually("counts are told", || {
+        running.server.counts()[Counter::NoError] == 8
+    });
     let counts = running.server.stop();
-    assert_eq!((counts[Counter::Udp], counts[Counter::Tcp], counts[Counter::TcpAccepted]), (4, 4, 4));
+    assert_eq!(
+        (
+            counts[Counter::Udp],
+            counts[Counter::Tcp],
+            counts[Counter::TcpAccepted]
+        ),
+        (4, 4, 4)
+    );
 }
 
 #[test]
@@ -138,30 +169,51 @@ fn dig_agrees() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let port = running.addresses[0].port().to_string();
     let dig = |args: &[&str]| {
-        let output =
-            Command::new("dig").args(["@127.0.0.1", "-p", &port, "+time=2", "+tries=1"]).args(args).output();
+        let output = Command::new("dig")
+            .args(["@127.0.0.1", "-p", &port, "+time=2", "+tries=1"])
+            .args(args)
+            .output();
         String::from_utf8(output.unwrap().stdout).unwrap()
     };
-    assert_eq!(dig(&["+short", "storefront.example.com", "A"]), "192.0.2.10\n");
-    assert_eq!(dig(&["+short", "shop.example.com", "A"]), "storefront.example.com.\n192.0.2.10\n");
+    assert_eq!(
+        dig(&["+short", "storefront.example.com", "A"]),
+        "192.0.2.10\n"
+    );
+    assert_eq!(
+        dig(&["+short", "shop.example.com", "A"]),
+        "storefront.example.com.\n192.0.2.10\n"
+    );
     // dig repeats the query over TCP automatically.
-    assert_eq!(dig(&["+short", "big.example.com", "TXT"]).lines().count(), 11);
+    assert_eq!(
+        dig(&["+short", "big.example.com", "TXT"]).lines().count(),
+        11
+    );
     let text = dig(&["-x", "192.0.2.1"]);
     assert!(text.contains("status: REFUSED"), "{text}");
     // Cookies and padding do not disturb a server that does not use them.
     let text = dig(&["+cookie", "+dnssec", "host.example.com", "A"]);
     assert!(
-        text.contains("status: NOERROR") && text.contains("udp: 1232") && text.contains("flags: do"),
+        text.contains("status: NOERROR")
+            && text.contains("udp: 1232")
+            && text.contains("flags: do"),
         "{text}"
     );
-    assert!(!text.contains("malformed") && !text.contains("Warning"), "{text}");
+    assert!(
+        !text.contains("malformed") && !text.contains("Warning"),
+        "{text}"
+    );
     // Our output of a message is the same as dig's.
-    let ours = over_udp(running.addresses[0], &query("lab", RecordType::A)).unwrap().to_string();
+    let ours = over_udp(running.addresses[0], &query("lab", RecordType::A))
+        .unwrap()
+        .to_string();
     let theirs = dig(&["+norec", "lab.example.com", "A"]);
     let records = |text: &str| {
-        let lines = text.lines().filter(|line| !line.starts_with(';') && !line.is_empty());
-        let mut lines: Vec<_> =
-            lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        let lines = text
+            .lines()
+            .filter(|line| !line.starts_with(';') && !line.is_empty());
+        let mut lines: Vec<_> = lines
+            .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect();
         lines.sort();
         lines
     };
@@ -172,11 +224,14 @@ fn dig_agrees() {
 fn answers_come_from_the_address_that_was_asked() {
     let running = start(&["0.0.0.0:0"], 1, &limits());
     let port = running.addresses[0].port();
-    // Every address of 127/8 is local. Unless the server sets the source address, replies to a local client
-    // leave from 127.0.0.1.
+    // Every address of 127/8 is local. Unless the server sets the source address, replies to a
+    // local client leave from 127.0.0.1.
     for last in [1, 2, 77] {
         let asked = SocketAddr::from(([127, 0, 0, last], port));
-        assert!(over_udp(asked, &query("host", RecordType::A)).is_some(), "{asked}");
+        assert!(
+            over_udp(asked, &query("host", RecordType::A)).is_some(),
+            "{asked}"
+        );
     }
 }
 
@@ -187,11 +242,16 @@ fn answers_come_from_the_address_that_was_asked_of_several() {
     if std::env::var_os(INSIDE).is_none() {
         let this = std::env::current_exe().unwrap();
         let script = format!(
-            "ip link set lo up && ip -6 addr add fd00::1/128 dev lo nodad && ip -6 addr add fd00::2/128 dev lo nodad && \
-             ip addr add 10.0.0.1/32 dev lo && ip addr add 10.0.0.2/32 dev lo && exec {} --exact sockets::answers_come_from_the_address_that_was_asked_of_several",
+            "ip link set lo up && ip -6 addr add fd00::1/128 dev lo nodad && ip -6 addr add \
+             fd00::2/128 dev lo nodad && ip addr add 10.0.0.1/32 dev lo && ip addr add 10.0.0.2/32 \
+             dev lo && exec {} --exact \
+             sockets::answers_come_from_the_address_that_was_asked_of_several",
             this.display()
         );
-        let output = Command::new("unshare").args(["-rn", "sh", "-c", &script]).env(INSIDE, "1").output();
+        let output = Command::new("unshare")
+            .args(["-rn", "sh", "-c", &script])
+            .env(INSIDE, "1")
+            .output();
         match output {
             Ok(output) if output.stdout.is_empty() => lacks("network namespaces (unshare -rn, ip)"),
             Ok(output) => crate::common::assert_one_test_passed(&output),
@@ -200,12 +260,29 @@ fn answers_come_from_the_address_that_was_asked_of_several() {
         return;
     }
     let running = start(&["0.0.0.0:0", "[::]:0"], 1, &limits());
-    for address in ["127.0.0.1", "10.0.0.1", "10.0.0.2", "::1", "fd00::1", "fd00::2"] {
+    for address in [
+        "127.0.0.1",
+        "10.0.0.1",
+        "10.0.0.2",
+        "::1",
+        "fd00::1",
+        "fd00::2",
+    ] {
         let address: IpAddr = address.parse().unwrap();
-        let bound = running.addresses.iter().find(|bound| bound.is_ipv4() == address.is_ipv4()).unwrap();
+        let bound = running
+            .addresses
+            .iter()
+            .find(|bound| bound.is_ipv4() == address.is_ipv4())
+            .unwrap();
         let asked = SocketAddr::new(address, bound.port());
-        assert!(over_udp(asked, &query("host", RecordType::A)).is_some(), "{asked}");
-        assert_eq!(over_tcp(asked, &query("host", RecordType::A)).rcode(), Rcode::NOERROR);
+        assert!(
+            over_udp(asked, &query("host", RecordType::A)).is_some(),
+            "{asked}"
+        );
+        assert_eq!(
+            over_tcp(asked, &query("host", RecordType::A)).rcode(),
+            Rcode::NOERROR
+        );
     }
 }
 
@@ -245,7 +322,11 @@ fn nothing_is_lost_while_tables_are_swapped() {
                 let mut answers = live.all_answers().to_vec();
                 let service = &config.services[ServiceId(0)];
                 answers[0] = Answers::compile(service, &Audience::unlocated(service), &choice);
-                table.store(Arc::new(Table::new(generation, Arc::clone(live.image()), answers)));
+                table.store(Arc::new(Table::new(
+                    generation,
+                    Arc::clone(live.image()),
+                    answers,
+                )));
                 thread::sleep(Duration::from_millis(10));
             }
             generation.0
@@ -274,12 +355,21 @@ fn nothing_is_lost_while_tables_are_swapped() {
             })
         })
         .collect();
-    let seen: Vec<_> = clients.into_iter().map(|client| client.join().unwrap()).collect();
+    let seen: Vec<_> = clients
+        .into_iter()
+        .map(|client| client.join().unwrap())
+        .collect();
     done.store(true, Ordering::Relaxed);
     let swaps = swapping.join().unwrap();
-    assert!(swaps > 10 && seen.iter().all(|seen| seen[0] > 0 && seen[1] > 0), "{swaps} swaps, {seen:?}");
+    assert!(
+        swaps > 10 && seen.iter().all(|seen| seen[0] > 0 && seen[1] > 0),
+        "{swaps} swaps, {seen:?}"
+    );
     let counts = running.server.stop();
-    assert_eq!((counts[Counter::Udp], counts[Counter::NoError]), (QUERIES as u64, QUERIES as u64));
+    assert_eq!(
+        (counts[Counter::Udp], counts[Counter::NoError]),
+        (QUERIES as u64, QUERIES as u64)
+    );
 }
 
 #[test]
@@ -289,7 +379,11 @@ fn stops_at_once() {
     over_udp(running.addresses[0], &query("host", RecordType::A)).unwrap();
     let started = Instant::now();
     running.server.stop();
-    assert!(started.elapsed() < Duration::from_millis(300), "{:?}", started.elapsed());
+    assert!(
+        started.elapsed() < Duration::from_millis(300),
+        "{:?}",
+        started.elapsed()
+    );
     drop(idle);
     // The port is free again.
     let again = Sockets::bind(&[running.addresses[0]], 1);
@@ -301,9 +395,14 @@ fn queued_queries_are_answered_at_shutdown() {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let client = UdpSocket::bind("127.0.0.1:0").unwrap();
     for _ in 0..200 {
-        client.send_to(&query("host", RecordType::A), socket.local_addr().unwrap()).unwrap();
+        client
+            .send_to(&query("host", RecordType::A), socket.local_addr().unwrap())
+            .unwrap();
     }
-    let running = run(Sockets::adopt(vec![vec![socket]], vec![], 1).unwrap(), &limits());
+    let running = run(
+        Sockets::adopt(vec![vec![socket]], vec![], 1).unwrap(),
+        &limits(),
+    );
     assert_eq!(running.server.stop()[Counter::NoError], 200);
 }
 
@@ -312,18 +411,27 @@ fn several_threads_share_an_adopted_socket() {
     let udp = UdpSocket::bind(("127.0.0.1", ports::free_for_both())).unwrap();
     let tcp = std::net::TcpListener::bind(udp.local_addr().unwrap()).unwrap();
     let copy = udp.try_clone().unwrap();
-    let running = run(Sockets::adopt(vec![vec![udp]], vec![tcp], 3).unwrap(), &limits());
+    let running = run(
+        Sockets::adopt(vec![vec![udp]], vec![tcp], 3).unwrap(),
+        &limits(),
+    );
     for _ in 0..50 {
         assert!(over_udp(running.addresses[0], &query("host", RecordType::A)).is_some());
     }
     over_tcp(running.addresses[0], &query("host", RecordType::A));
     let address = running.addresses[0];
     running.server.stop();
-    // The server does not own this socket and leaves it open: new queries wait in it for the next process.
+    // The server does not own this socket and leaves it open: new queries wait in it for the next
+    // process.
     let client = UdpSocket::bind("127.0.0.1:0").unwrap();
     client.set_read_timeout(Some(PATIENCE)).unwrap();
-    client.send_to(&query("host", RecordType::A), address).unwrap();
-    let next = run(Sockets::adopt(vec![vec![copy]], vec![], 1).unwrap(), &limits());
+    client
+        .send_to(&query("host", RecordType::A), address)
+        .unwrap();
+    let next = run(
+        Sockets::adopt(vec![vec![copy]], vec![], 1).unwrap(),
+        &limits(),
+    );
     assert!(client.recv(&mut [0; 512]).is_ok());
     drop(next);
 }
@@ -333,15 +441,22 @@ fn a_failure_to_listen_names_the_cause_and_a_fix() {
     let running = start(&["127.0.0.1:0"], 1, &limits());
     let taken = running.addresses[0];
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
-    assert!(why.contains(&format!("{taken} (TCP): ")) && why.contains("ss -lntp"), "{why}");
+    assert!(
+        why.contains(&format!("{taken} (TCP): ")) && why.contains("ss -lntp"),
+        "{why}"
+    );
     // A port that is in use over UDP, but not over TCP.
     let free_over_tcp =
         |socket: &UdpSocket| std::net::TcpListener::bind(socket.local_addr().unwrap()).is_ok();
-    let udp_only =
-        std::iter::repeat_with(|| UdpSocket::bind("127.0.0.1:0").unwrap()).find(free_over_tcp).unwrap();
+    let udp_only = std::iter::repeat_with(|| UdpSocket::bind("127.0.0.1:0").unwrap())
+        .find(free_over_tcp)
+        .unwrap();
     let taken = udp_only.local_addr().unwrap();
     let why = Sockets::bind(&[taken], 1).unwrap_err().to_string();
-    assert!(why.contains(&format!("{taken} (UDP): ")) && why.contains("ss -lnup"), "{why}");
+    assert!(
+        why.contains(&format!("{taken} (UDP): ")) && why.contains("ss -lnup"),
+        "{why}"
+    );
 }
 
 // ── TCP ──
@@ -355,7 +470,8 @@ fn queries_may_come_in_pieces_and_all_at_once() {
         stream.write_all(&[octet]).unwrap();
     }
     assert_eq!(read_frame(&mut stream).unwrap().rcode(), Rcode::NOERROR);
-    // Two hundred queries at once: the answers come in the same order, and do not fit into one write.
+    // Two hundred queries at once: the answers come in the same order, and do not fit into one
+    // write.
     let many: Vec<u8> = (0..200u16)
         .flat_map(|id| {
             let mut query = query(if id & 1 == 0 { "big" } else { "none" }, RecordType::TXT);
@@ -368,7 +484,14 @@ fn queries_may_come_in_pieces_and_all_at_once() {
     for id in 0..200u16 {
         let message = read_frame(&mut stream).unwrap();
         assert_eq!(message.id, id);
-        assert_eq!(message.rcode(), if id & 1 == 0 { Rcode::NOERROR } else { Rcode::NXDOMAIN });
+        assert_eq!(
+            message.rcode(),
+            if id & 1 == 0 {
+                Rcode::NOERROR
+            } else {
+                Rcode::NXDOMAIN
+            }
+        );
     }
     writing.join().unwrap();
 }
@@ -389,22 +512,37 @@ fn a_connection_that_sends_garbage_is_closed() {
         stream.write_all(&rubbish).unwrap();
         assert!(is_closed(&mut stream), "{rubbish:x?}");
     }
-    eventually("they are counted", || running.server.counts()[Counter::TcpBroken] == 5);
+    eventually("they are counted", || {
+        running.server.counts()[Counter::TcpBroken] == 5
+    });
     // A malformed query gets an error, and the connection stays open.
     let mut stream = connect(running.addresses[0]);
-    stream.write_all(&frame(&query("host", RecordType::A)[..20])).unwrap();
+    stream
+        .write_all(&frame(&query("host", RecordType::A)[..20]))
+        .unwrap();
     assert_eq!(read_frame(&mut stream).unwrap().rcode(), Rcode::FORMERR);
-    stream.write_all(&frame(&query("host", RecordType::A))).unwrap();
+    stream
+        .write_all(&frame(&query("host", RecordType::A)))
+        .unwrap();
     assert_eq!(read_frame(&mut stream).unwrap().rcode(), Rcode::NOERROR);
 }
 
 #[test]
 fn connections_are_limited_in_number() {
-    let limits = DnsLimits { tcp_connections_max: 4, tcp_connections_per_client_max: 3, ..limits() };
+    let limits = DnsLimits {
+        tcp_connections_max: 4,
+        tcp_connections_per_client_max: 3,
+        ..limits()
+    };
     let running = start(&["127.0.0.1:0", "[::1]:0"], 1, &limits);
-    let [ipv4, ipv6] = running.addresses[..] else { panic!() };
+    let [ipv4, ipv6] = running.addresses[..] else {
+        panic!()
+    };
     let works = |stream: &mut TcpStream| {
-        stream.write_all(&frame(&query("host", RecordType::A))).is_ok() && read_frame(stream).is_ok()
+        stream
+            .write_all(&frame(&query("host", RecordType::A)))
+            .is_ok()
+            && read_frame(stream).is_ok()
     };
     let mut open: Vec<_> = (0..3).map(|_| connect(ipv4)).collect();
     assert!(open.iter_mut().all(works));
@@ -436,7 +574,9 @@ fn idle_connections_do_not_lock_out_other_clients() {
         ..limits()
     };
     let running = start(&["127.0.0.1:0", "[::1]:0"], 1, &limits);
-    let [ipv4, ipv6] = running.addresses[..] else { panic!() };
+    let [ipv4, ipv6] = running.addresses[..] else {
+        panic!()
+    };
     let mut silent: Vec<_> = (0..8).map(|_| connect(ipv4)).collect();
     // One of them sends single bytes, which does not protect it.
     silent[0].write_all(&[0]).unwrap();
@@ -449,7 +589,10 @@ fn idle_connections_do_not_lock_out_other_clients() {
 
 #[test]
 fn idle_connections_time_out() {
-    let limits = DnsLimits { tcp_idle: Duration::from_millis(300), ..limits() };
+    let limits = DnsLimits {
+        tcp_idle: Duration::from_millis(300),
+        ..limits()
+    };
     let running = start(&["127.0.0.1:0"], 1, &limits);
     let started = Instant::now();
     let mut silent = connect(running.addresses[0]);
@@ -465,22 +608,34 @@ fn idle_connections_time_out() {
         }
     });
     assert!(is_closed(&mut silent) && is_closed(&mut trickling));
-    assert!((250..5000).contains(&started.elapsed().as_millis()), "{:?}", started.elapsed());
+    assert!(
+        (250..5000).contains(&started.elapsed().as_millis()),
+        "{:?}",
+        started.elapsed()
+    );
     trickle.join().unwrap();
 }
 
 #[test]
 fn a_client_that_does_not_read_is_disconnected() {
-    let limits = DnsLimits { tcp_idle: Duration::from_millis(300), ..limits() };
+    let limits = DnsLimits {
+        tcp_idle: Duration::from_millis(300),
+        ..limits()
+    };
     let running = start(&["127.0.0.1:0"], 1, &limits);
     let mut stream = connect(running.addresses[0]);
-    let many: Vec<u8> = (0..100).flat_map(|_| frame(&query("big", RecordType::TXT))).collect();
-    // The client reads nothing: its answers fill all buffers, and after a timeout the server closes the connection.
+    let many: Vec<u8> = (0..100)
+        .flat_map(|_| frame(&query("big", RecordType::TXT)))
+        .collect();
+    // The client reads nothing: its answers fill all buffers, and after a timeout the server closes
+    // the connection.
     let started = Instant::now();
     while stream.write_all(&many).is_ok() {
         assert!(started.elapsed() < PATIENCE * 2, "it takes everything");
     }
-    eventually("it is counted", || running.server.counts()[Counter::TcpBroken] == 1);
+    eventually("it is counted", || {
+        running.server.counts()[Counter::TcpBroken] == 1
+    });
     // Other clients are answered all the time.
     over_tcp(running.addresses[0], &query("host", RecordType::A));
 }

@@ -1,4 +1,5 @@
-//! Many teams in one daemon: their files, channels and lists, and the evacuation of all their services.
+//! Many teams in one daemon: their files, channels and lists, and the evacuation of all their
+//! services.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::sync::{Arc, Mutex};
@@ -52,28 +53,42 @@ impl Teams {
         let site = Deployment::new(name, &["eu", "us"]);
         std::fs::create_dir(site.daemon.directory().join("conf.d")).unwrap();
         let dial = "dial: {agent: dial, spec: {service: '${service}'}}";
-        site.write("move.yaml", &format!("version: 1\nparameters: {{service: ''}}\nstages: {{{dial}}}\n"));
-        site.write("ask.yaml", "version: 1\nstages: {sure: {agent: approval, spec: {question: Really}}}\n");
+        site.write(
+            "move.yaml",
+            &format!("version: 1\nparameters: {{service: ''}}\nstages: {{{dial}}}\n"),
+        );
+        site.write(
+            "ask.yaml",
+            "version: 1\nstages: {sure: {agent: approval, spec: {question: Really}}}\n",
+        );
         for team in ["red", "blue"] {
-            let mut text =
-                format!("channels: {{{team}: {{webhook: '{}{team}'}}}}\nservices:\n", server.url("/"));
+            let mut text = format!(
+                "channels: {{{team}: {{webhook: '{}{team}'}}}}\nservices:\n",
+                server.url("/")
+            );
             let mut entries = "workflows:\n".to_owned();
             for name in (0..EACH).map(|n| format!("{team}{n}")) {
                 text += &format!(
                     "  {name}: {{names: {name}.gtm.example.com, policy: {{failover: [eu, us]}}, \
                      switched_by: workflow, answers: {{eu: 192.0.2.1, us: 192.0.2.2}}}}\n"
                 );
-                entries +=
-                    &format!("  - {{name: {name}, file: ../move.yaml, parameters: {{service: {name}}}}}\n");
+                entries += &format!(
+                    "  - {{name: {name}, file: ../move.yaml, parameters: {{service: {name}}}}}\n"
+                );
             }
             site.write(&format!("conf.d/{team}.yaml"), &(text + &entries));
         }
         site.configure(&format!(
-            "include: conf.d\ndefaults: {{check: {{interval: 10s, rise: 1}}}}\nworkflows: [{{file: ask.yaml}}]\n\
+            "include: conf.d\ndefaults: {{check: {{interval: 10s, rise: 1}}}}\n\
+             workflows: [{{file: ask.yaml}}]\n\
              channels: {{main: {{slack: {{url: '{}'}}}}}}\n",
             server.url("/main")
         ));
-        Self { site, chat, _server: server }
+        Self {
+            site,
+            chat,
+            _server: server,
+        }
     }
 
     fn start(name: &str) -> Self {
@@ -88,7 +103,10 @@ impl Teams {
     }
 
     fn printed(&self, line: &str) -> String {
-        self.site.daemon.cli(&Vec::from_iter(line.split(' '))).to_string()
+        self.site
+            .daemon
+            .cli(&Vec::from_iter(line.split(' ')))
+            .to_string()
     }
 
     fn messages(&self, channel: &str) -> Vec<String> {
@@ -105,7 +123,9 @@ impl Teams {
     fn moved(&self) -> Vec<String> {
         let names = (0..EACH).flat_map(|n| [format!("red{n}"), format!("blue{n}")]);
         names
-            .filter(|it| self.site.daemon.addresses(&format!("{it}.gtm.example.com")) == ["192.0.2.2"])
+            .filter(|it| {
+                self.site.daemon.addresses(&format!("{it}.gtm.example.com")) == ["192.0.2.2"]
+            })
             .collect()
     }
 }
@@ -115,31 +135,56 @@ fn a_limited_channel_is_left_alone_then_gets_the_question_first_and_the_successe
     let mut teams = Teams::prepare("teams-queue");
     for file in ["conf.d/red.yaml", "conf.d/blue.yaml"] {
         let triggered = "when: {region: eu, turns: [unreachable], for: 5s}, file:";
-        teams.site.write(file, &teams.site.daemon.read(file).replace("file:", triggered));
+        teams.site.write(
+            file,
+            &teams.site.daemon.read(file).replace("file:", triggered),
+        );
     }
-    teams.site.daemon.edit("interval: 10s", "interval: 2s, timeout: 1900ms, fall: 2");
+    teams
+        .site
+        .daemon
+        .edit("interval: 10s", "interval: 2s, timeout: 1900ms, fall: 2");
     teams.site.start();
     let refused = || teams.chat.lock().unwrap().refused.clone();
     teams.chat.lock().unwrap().is_limited = true;
     teams.site.fail("eu");
     until("all failovers", PATIENCE, || {
-        teams.site.daemon.executions().iter().filter(|it| it.state.is_over()).count() == 2 * EACH
+        teams
+            .site
+            .daemon
+            .executions()
+            .iter()
+            .filter(|it| it.state.is_over())
+            .count()
+            == 2 * EACH
     });
     teams.order("workflow run ask --from eu");
     teams.site.daemon.until_execution(State::Paused);
     until("the first refusal", PATIENCE, || !refused().is_empty());
     let before = refused().len();
-    until("two more attempts", PATIENCE, || refused().len() >= before + 2);
+    until("two more attempts", PATIENCE, || {
+        refused().len() >= before + 2
+    });
     teams.chat.lock().unwrap().is_limited = false;
-    assert!(refused()[before + 1].since(refused()[before]) >= Duration::from_secs(4), "{:?}", refused());
+    assert!(
+        refused()[before + 1].since(refused()[before]) >= Duration::from_secs(4),
+        "{:?}",
+        refused()
+    );
 
     until("the successes", PATIENCE, || {
-        teams.messages("main").concat().contains("16 workflows have succeeded")
+        teams
+            .messages("main")
+            .concat()
+            .contains("16 workflows have succeeded")
     });
     let main = teams.messages("main");
     assert!(main[0].contains("Really") && main.len() <= 4, "{main:#?}");
     let red = teams.messages("red");
-    assert!(red.len() == EACH && !red.concat().contains("blue"), "{red:#?}");
+    assert!(
+        red.len() == EACH && !red.concat().contains("blue"),
+        "{red:#?}"
+    );
 }
 
 #[test]
@@ -148,7 +193,10 @@ fn one_order_brings_back_only_what_the_evacuation_has_moved() {
     teams.order("workflow run red0 --from eu");
     teams.site.daemon.until_execution(State::Succeeded);
     let preview = teams.order(&format!("{EVACUATE} --dry-run"));
-    assert!(preview.contains("blue7") && !preview.contains("red0"), "{preview}");
+    assert!(
+        preview.contains("blue7") && !preview.contains("red0"),
+        "{preview}"
+    );
     assert_eq!(teams.moved(), ["red0"]);
     teams.order(EVACUATE);
     assert_eq!((teams.moved().len(), teams.site.answer()), (2 * EACH, "us"));
@@ -161,7 +209,11 @@ fn one_order_brings_back_only_what_the_evacuation_has_moved() {
 #[test]
 fn lists_are_short_and_can_be_filtered_by_team_and_state() {
     let teams = Teams::start("teams-lists");
-    assert!(!teams.printed("status").contains("blue7"), "{}", teams.printed("status"));
+    assert!(
+        !teams.printed("status").contains("blue7"),
+        "{}",
+        teams.printed("status")
+    );
     teams.order("workflow run blue3 --from eu");
     teams.site.daemon.until_execution(State::Succeeded);
     for (line, shown, hidden) in [
@@ -171,20 +223,45 @@ fn lists_are_short_and_can_be_filtered_by_team_and_state() {
         ("status --team green", "blue", "red7"),
     ] {
         let printed = teams.printed(line);
-        assert!(printed.contains(shown) && !printed.contains(hidden), "{line}: {printed}");
+        assert!(
+            printed.contains(shown) && !printed.contains(hidden),
+            "{line}: {printed}"
+        );
     }
-    let count =
-        |query: &str| teams.site.daemon.get(&format!("/v1/executions?{query}")).as_array().unwrap().len();
-    assert_eq!(["team=blue", "team=red", "state=succeeded", "state=failed"].map(count), [1, 0, 1, 0]);
+    let count = |query: &str| {
+        teams
+            .site
+            .daemon
+            .get(&format!("/v1/executions?{query}"))
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    assert_eq!(
+        ["team=blue", "team=red", "state=succeeded", "state=failed"].map(count),
+        [1, 0, 1, 0]
+    );
 }
 
 #[test]
 fn mistakes_in_a_teams_file_are_reported_at_their_place() {
     let teams = Teams::prepare("teams-errors");
-    let good = teams.site.daemon.read("conf.d/red.yaml").replace("name: red1,", "name: red1, after: [red0],");
+    let good = teams
+        .site
+        .daemon
+        .read("conf.d/red.yaml")
+        .replace("name: red1,", "name: red1, after: [red0],");
     for (from, to, error) in [
-        ("name: red0,", "name: red0, after: [red1],", "neither could start"),
-        ("name: red0,", "name: red0, after: [red0],", "neither could start"),
+        (
+            "name: red0,",
+            "name: red0, after: [red1],",
+            "neither could start",
+        ),
+        (
+            "name: red0,",
+            "name: red0, after: [red0],",
+            "neither could start",
+        ),
         ("name: red0,", "name: red0, after: [green0],", "`green0`"),
         ("name: red0,", "name: red0, channels: [green],", "`green`"),
         ("channels: {red:", "channels: {blue:", "`blue`"),
@@ -192,6 +269,9 @@ fn mistakes_in_a_teams_file_are_reported_at_their_place() {
         teams.site.write("conf.d/red.yaml", &good.replace(from, to));
         let output = teams.site.daemon.cli(&["check"]);
         let text = output.to_string();
-        assert!(!output.succeeded() && text.contains(error) && text.contains("red.yaml:"), "{to}: {text}");
+        assert!(
+            !output.succeeded() && text.contains(error) && text.contains("red.yaml:"),
+            "{to}: {text}"
+        );
     }
 }

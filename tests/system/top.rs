@@ -20,9 +20,16 @@ struct Window {
 
 impl Window {
     fn open(daemon: &Daemon) -> Self {
-        let window = Self { tmux: find("tmux", "tmux", &[]), scratch: Scratch::new("tmux") };
+        let window = Self {
+            tmux: find("tmux", "tmux", &[]),
+            scratch: Scratch::new("tmux"),
+        };
         let directory = window.scratch.path();
-        let script = format!("echo $$ > pid; exec {:?} --config {:?} top\n", tested(), daemon.config());
+        let script = format!(
+            "echo $$ > pid; exec {:?} --config {:?} top\n",
+            tested(),
+            daemon.config()
+        );
         std::fs::write(directory.join("top"), script).unwrap();
         window.tmux(&[
             "new-session",
@@ -41,14 +48,21 @@ impl Window {
 
     fn command(&self) -> Command {
         let mut tmux = Command::new(&self.tmux);
-        tmux.env_clear().env("PATH", "/usr/bin:/bin").env("LANG", "C.UTF-8");
-        tmux.args(["-f", "/dev/null", "-S"]).arg(self.scratch.path().join("socket"));
+        tmux.env_clear()
+            .env("PATH", "/usr/bin:/bin")
+            .env("LANG", "C.UTF-8");
+        tmux.args(["-f", "/dev/null", "-S"])
+            .arg(self.scratch.path().join("socket"));
         tmux
     }
 
     fn tmux(&self, arguments: &[&str]) -> String {
         let output = self.command().args(arguments).output().unwrap();
-        assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{arguments:?}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8(output.stdout).unwrap()
     }
 
@@ -75,18 +89,28 @@ impl Window {
 
     fn has_colour(&self) -> bool {
         let screen = self.tmux(&["capture-pane", "-p", "-e"]);
-        regex::Regex::new(r"\x1b\[([0-9]+;)*[34][0-8][;m]").unwrap().is_match(&screen)
+        regex::Regex::new(r"\x1b\[([0-9]+;)*[34][0-8][;m]")
+            .unwrap()
+            .is_match(&screen)
     }
 
     fn read(&self, file: &str) -> String {
-        std::fs::read_to_string(self.scratch.path().join(file)).unwrap_or_default().trim().to_owned()
+        std::fs::read_to_string(self.scratch.path().join(file))
+            .unwrap_or_default()
+            .trim()
+            .to_owned()
     }
 
     fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_raw(self.read("pid").parse().unwrap()).unwrap(), signal).unwrap();
+        kill_process(
+            Pid::from_raw(self.read("pid").parse().unwrap()).unwrap(),
+            signal,
+        )
+        .unwrap();
     }
 
-    /// Waits for the shell, and checks that the screen, the cursor and the line settings are as before.
+    /// Waits for the shell, and checks that the screen, the cursor and the line settings are as
+    /// before.
     #[track_caller]
     fn assert_restored(&self) {
         until("the terminal to be restored", PATIENCE, || {
@@ -99,7 +123,9 @@ impl Window {
         self.wait_for(&["earlier 42"]);
         let _ = std::fs::remove_file(self.scratch.path().join("after"));
         self.run("clear; echo earlier 42; stty -g > after");
-        until("the line settings", PATIENCE, || !self.read("after").is_empty());
+        until("the line settings", PATIENCE, || {
+            !self.read("after").is_empty()
+        });
         assert_eq!(self.read("after"), self.read("before"));
     }
 }
@@ -115,8 +141,8 @@ fn incident() -> Daemon {
     let mut daemon = Daemon::prepare("top");
     let services = (0..100).map(|number| {
         format!(
-            "  shop-{number:02}: {{names: [s{number}.gtm.example.com], policy: {{failover: [fra, ams]}}, \
-             answers: {{fra: {{a: [192.0.2.10]}}, ams: {{a: [198.51.100.10]}}}}}}\n"
+            "  shop-{number:02}: {{names: [s{number}.gtm.example.com], policy: {{failover: [fra, \
+             ams]}}, answers: {{fra: {{a: [192.0.2.10]}}, ams: {{a: [198.51.100.10]}}}}}}\n"
         )
     });
     let config = "\
@@ -128,14 +154,21 @@ regions:
 workflows: [{file: move.yaml}]
 services:
 ";
-    daemon.write("pointsman.yaml", &complete(&(config.to_owned() + &services.collect::<String>())));
-    daemon
-        .write("move.yaml", "version: 1\nstages: {sure: {agent: approval, spec: {question: Leave 東京?}}}\n");
+    daemon.write(
+        "pointsman.yaml",
+        &complete(&(config.to_owned() + &services.collect::<String>())),
+    );
+    daemon.write(
+        "move.yaml",
+        "version: 1\nstages: {sure: {agent: approval, spec: {question: Leave 東京?}}}\n",
+    );
     daemon.start();
     until("both verdicts", PATIENCE, || {
         daemon.health("fra") == "unreachable" && daemon.health("ams") == "healthy"
     });
-    let output = daemon.cli(&["workflow", "run", "move", "--from", "fra", "--to", "ams", "--reason", "test"]);
+    let output = daemon.cli(&[
+        "workflow", "run", "move", "--from", "fra", "--to", "ams", "--reason", "test",
+    ]);
     assert!(output.succeeded(), "{output}");
     daemon
 }
@@ -163,7 +196,11 @@ fn shows_an_incident_and_scrolls_filters_and_resizes() {
     window.tmux(&["resize-window", "-x3", "-y2"]);
     window.tmux(&["resize-window", "-x120", "-y40"]);
     until("the keys in the last line", PATIENCE, || {
-        window.wait_for(&PROBLEMS).lines().nth(39).is_some_and(|line| line.contains("q quit"))
+        window
+            .wait_for(&PROBLEMS)
+            .lines()
+            .nth(39)
+            .is_some_and(|line| line.contains("q quit"))
     });
     window.press(&["q"]);
     window.assert_restored();
@@ -184,11 +221,22 @@ fn says_that_its_data_is_stale_while_the_daemon_hangs_or_is_gone() {
     daemon.pause();
     window.wait_for(&["STALE since"]);
     window.press(&["p"]);
-    window.wait_for(&["STALE since", "waiting for the daemon", "[Problems]", "fra has been unreachable"]);
+    window.wait_for(&[
+        "STALE since",
+        "waiting for the daemon",
+        "[Problems]",
+        "fra has been unreachable",
+    ]);
     daemon.kill();
-    window.wait_for(&["STALE since", "cannot be reached", "fra has been unreachable"]);
+    window.wait_for(&[
+        "STALE since",
+        "cannot be reached",
+        "fra has been unreachable",
+    ]);
     daemon.start();
-    until("current data", PATIENCE, || !window.wait_for(&["site fra1"]).contains("STALE"));
+    until("current data", PATIENCE, || {
+        !window.wait_for(&["site fra1"]).contains("STALE")
+    });
 }
 
 #[test]
@@ -196,10 +244,18 @@ fn a_slow_command_shows_its_progress_and_erases_it() {
     let daemon = incident();
     let window = Window::open(&daemon);
     daemon.pause();
-    window.run(&format!("{:?} --config {:?} api revoked", tested(), daemon.config()));
+    window.run(&format!(
+        "{:?} --config {:?} api revoked",
+        tested(),
+        daemon.config()
+    ));
     window.wait_for(&["working ("]);
     daemon.resume();
-    assert!(!window.wait_for(&["nothing is revoked"]).contains("working ("));
+    assert!(
+        !window
+            .wait_for(&["nothing is revoked"])
+            .contains("working (")
+    );
 }
 
 #[test]
@@ -215,7 +271,11 @@ fn restores_the_terminal() {
         window.signal(signal);
         window.assert_restored();
     }
-    for (line, key) in [("sh top", "C-z"), ("fg", "C-c"), ("sh top < /dev/null", "q")] {
+    for (line, key) in [
+        ("sh top", "C-z"),
+        ("fg", "C-c"),
+        ("sh top < /dev/null", "q"),
+    ] {
         start(line);
         window.press(&[key]);
         window.assert_restored();
@@ -246,6 +306,12 @@ fn refuses_output_that_is_not_a_terminal() {
     let daemon = absent();
     let message = "`top` needs a terminal; `status` prints the same once";
     let output = daemon.cli(&["top"]);
-    assert_eq!((output.code, output.out.as_str(), output.err.trim_end()), (Some(1), "", message));
-    assert_eq!(daemon.cli_json::<serde_json::Value>(&["top"]), serde_json::json!({"error": message}));
+    assert_eq!(
+        (output.code, output.out.as_str(), output.err.trim_end()),
+        (Some(1), "", message)
+    );
+    assert_eq!(
+        daemon.cli_json::<serde_json::Value>(&["top"]),
+        serde_json::json!({"error": message})
+    );
 }

@@ -41,7 +41,10 @@ fn prepare(name: &str) -> Daemon {
     let daemon = Daemon::prepare(name);
     daemon.write("pointsman.yaml", CONFIG);
     daemon.write("a.zone", ZONE);
-    daemon.write("office.zone", "$TTL 60\nhost A 10.0.0.1\nintranet A 10.0.0.2\nwww TXT inside\n");
+    daemon.write(
+        "office.zone",
+        "$TTL 60\nhost A 10.0.0.1\nintranet A 10.0.0.2\nwww TXT inside\n",
+    );
     daemon.write("networks.txt", "127.0.0.1/32 office\n");
     daemon
 }
@@ -51,7 +54,9 @@ fn outside(daemon: &Daemon, name: &str) -> String {
     let socket = UdpSocket::bind("127.0.0.9:0").unwrap();
     socket.set_read_timeout(Some(PATIENCE)).unwrap();
     let name = Name::parse(name).unwrap();
-    socket.send_to(&ask(1, &name, RecordType::A, Some(1232)), daemon.dns()).unwrap();
+    socket
+        .send_to(&ask(1, &name, RecordType::A, Some(1232)), daemon.dns())
+        .unwrap();
     let mut answer = [0; 1232];
     let octets = socket.recv(&mut answer).unwrap();
     Message::read(&answer[..octets]).unwrap().to_string()
@@ -64,23 +69,41 @@ fn a_changed_view_is_applied_and_a_broken_one_is_not() {
     assert_eq!(daemon.addresses("host.signed.example.com"), ["10.0.0.1"]);
     assert!(outside(&daemon, "host.signed.example.com").contains("192.0.2.1"));
     assert!(outside(&daemon, "intranet.signed.example.com").contains("NXDOMAIN"));
-    let asked = daemon.cli(&["query", "host.signed.example.com", "A", "--client", "127.0.0.1"]);
-    assert!(asked.succeeded() && asked.out.contains("10.0.0.1"), "{asked}");
+    let asked = daemon.cli(&[
+        "query",
+        "host.signed.example.com",
+        "A",
+        "--client",
+        "127.0.0.1",
+    ]);
+    assert!(
+        asked.succeeded() && asked.out.contains("10.0.0.1"),
+        "{asked}"
+    );
 
     daemon.write("office.zone", "$TTL 60\nhost A 10.0.0.7\n");
     until("the view's file to be followed", PATIENCE, || {
         daemon.addresses("host.signed.example.com") == ["10.0.0.7"]
     });
     until("the view to be kept", PATIENCE, || {
-        let kept = daemon.directory().join("state/zones/signed.example.com@office");
+        let kept = daemon
+            .directory()
+            .join("state/zones/signed.example.com@office");
         std::fs::read_to_string(kept).is_ok_and(|text| text.contains("10.0.0.7"))
     });
     daemon.stop();
     daemon.write("office.zone", "$TTL 60\nhost A 10.0.0.700\n");
     daemon.start();
-    assert_eq!(daemon.addresses("host.signed.example.com"), ["10.0.0.7"], "as it was served last");
+    assert_eq!(
+        daemon.addresses("host.signed.example.com"),
+        ["10.0.0.7"],
+        "as it was served last"
+    );
     let refused = daemon.status().zones[0].refused.clone().unwrap();
-    assert!(refused.contains("office.zone:2:8: `10.0.0.700`"), "{refused}");
+    assert!(
+        refused.contains("office.zone:2:8: `10.0.0.700`"),
+        "{refused}"
+    );
 
     daemon.write("networks.txt", "127.0.0.9/32 office\n");
     until("the networks to be followed", PATIENCE, || {
@@ -95,7 +118,9 @@ fn views_of_a_signed_zone_are_signed() {
     let mut daemon = prepare("views-signed");
     daemon.start();
     let keys = resolve(daemon.dns(), "signed.example.com", RecordType::DNSKEY);
-    let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
+    let keys = keys.sections[0]
+        .iter()
+        .filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
     let unbound = Unbound::validating("signed.example.com", daemon.dns(), &anchors);
     for (name, rtype, expected) in [
@@ -108,8 +133,19 @@ fn views_of_a_signed_zone_are_signed() {
         ("www", RecordType::TXT, "inside"),
         ("www", RecordType::A, "192.0.2.10"),
     ] {
-        let answer = resolve(unbound.address, &format!("{name}.signed.example.com"), rtype);
-        assert!(is_secure(&answer), "{name} {rtype}: {answer}\n{}", daemon.log());
-        assert!(answer.to_string().contains(expected), "{name} {rtype}: {answer}");
+        let answer = resolve(
+            unbound.address,
+            &format!("{name}.signed.example.com"),
+            rtype,
+        );
+        assert!(
+            is_secure(&answer),
+            "{name} {rtype}: {answer}\n{}",
+            daemon.log()
+        );
+        assert!(
+            answer.to_string().contains(expected),
+            "{name} {rtype}: {answer}"
+        );
     }
 }

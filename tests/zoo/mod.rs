@@ -1,4 +1,5 @@
-//! Data for tests and benches: a zone with every kind of record and name, and a service of each kind.
+//! Data for tests and benches: a zone with every kind of record and name, and a service of each
+//! kind.
 #![allow(dead_code, reason = "each test takes what it needs")]
 
 use std::net::IpAddr;
@@ -65,7 +66,8 @@ web        HTTPS 1 host alpn=h2
 storefront TXT   \"beside a service\"
 ";
 
-/// Names to query, below the apex: existing ones, ones that a wildcard or DNAME synthesises, and missing ones.
+/// Names to query, below the apex: existing ones, ones that a wildcard or DNAME synthesises, and
+/// missing ones.
 pub const NAMES: &[&str] = &[
     "host",
     "HOST",
@@ -148,10 +150,15 @@ pub const SERVICE_TTL: u32 = 20;
 
 /// Parses a configuration; fails the test if it has mistakes.
 pub fn config(text: &str) -> Config {
-    let around =
-        Environment { directory: PathBuf::new(), state: None, runtime: None, processors: 1, site: None };
-    let (config, _) =
-        config::parse(&SourceText::new("config", text), &around).unwrap_or_else(|wrong| panic!("{wrong}"));
+    let around = Environment {
+        directory: PathBuf::new(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    let (config, _) = config::parse(&SourceText::new("config", text), &around)
+        .unwrap_or_else(|wrong| panic!("{wrong}"));
     config
 }
 
@@ -168,26 +175,38 @@ pub fn zone(apex: &str, text: &str) -> Zone {
 pub fn try_zone(apex: &str, text: &str) -> Option<Zone> {
     let mut include = |_: &std::path::Path| Err("no files here".to_owned());
     let apex = Name::parse(apex).expect("it is a name");
-    Some(zone::parse(&SourceText::new("zone", text), &apex, &mut include).ok()?.0)
+    Some(
+        zone::parse(&SourceText::new("zone", text), &apex, &mut include)
+            .ok()?
+            .0,
+    )
 }
 
 /// A table with [`ZONE`] and the services of [`CONFIG`], while all regions are healthy.
 pub fn table() -> Table {
     let config = config(CONFIG);
-    let (image, _) =
-        Image::build(&[zone("example.com", ZONE)], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
+    let (image, _) = Image::build(&[zone("example.com", ZONE)], &config)
+        .unwrap_or_else(|wrong| panic!("{wrong}"));
     let eu = RegionId(0);
     let us = RegionId(1);
-    let answers = config.services.names().zip(config.services.values()).map(|(name, service)| {
-        let pick = match name {
-            "spread" => Pick::One(vec![(eu, 1), (us, 3)]),
-            "together" => Pick::All(vec![eu, us]),
-            "dark" => Pick::Nodata,
-            "broken" => Pick::Servfail,
-            _ => Pick::One(vec![(eu, 1)]),
-        };
-        Answers::compile(service, &Audience::unlocated(service), &Choice::of(pick, SERVICE_TTL))
-    });
+    let answers = config
+        .services
+        .names()
+        .zip(config.services.values())
+        .map(|(name, service)| {
+            let pick = match name {
+                "spread" => Pick::One(vec![(eu, 1), (us, 3)]),
+                "together" => Pick::All(vec![eu, us]),
+                "dark" => Pick::Nodata,
+                "broken" => Pick::Servfail,
+                _ => Pick::One(vec![(eu, 1)]),
+            };
+            Answers::compile(
+                service,
+                &Audience::unlocated(service),
+                &Choice::of(pick, SERVICE_TTL),
+            )
+        });
     Table::new(Generation(1), image, answers.collect())
 }
 
@@ -205,8 +224,8 @@ pub fn add_subnet(query: &mut Vec<u8>, subnet: &Prefix) {
     query.extend(octets);
 }
 
-/// A configuration with a service whose answers depend on the client's location, on a weighted choice and on
-/// the client's network, and lead to another service and to records of every type.
+/// A configuration with a service whose answers depend on the client's location, on a weighted
+/// choice and on the client's network, and lead to another service and to records of every type.
 pub const LED: &str = "\
 version: 1
 mode: answer
@@ -236,7 +255,8 @@ services:
     answers: {eu: {cname: led}, us: {cname: host}}
 ";
 
-/// A table with [`LED`], for clients located by MaxMind's test database, while all regions are eligible.
+/// A table with [`LED`], for clients located by MaxMind's test database, while all regions are
+/// eligible.
 pub fn led() -> Table {
     led_beside("")
 }
@@ -246,7 +266,10 @@ pub fn led_beside(lines: &str) -> Table {
     let config = config(LED);
     let zone = zone("example.com", &format!("{ZONE}{lines}"));
     let (image, _) = Image::build(&[zone], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
-    let city = std::fs::read(format!("{}/tests/geoip/GeoLite2-City-Test.mmdb", env!("CARGO_MANIFEST_DIR")));
+    let city = std::fs::read(format!(
+        "{}/tests/geoip/GeoLite2-City-Test.mmdb",
+        env!("CARGO_MANIFEST_DIR")
+    ));
     let city = read_mmdb("city", &city.expect("it is there")).expect("it is sound");
     let world = GeoWorld::build([city]).expect("it is small");
     let audiences = Audience::of_all(&config.services, &world).expect("clients are of few kinds");
@@ -262,7 +285,11 @@ pub fn led_beside(lines: &str) -> Table {
         readiness: pointsman_policy::EndpointReadiness::Ready,
         could_change_in: Duration::from_secs(SERVICE_TTL.into()),
     });
-    let members = config.regions.ids().map(|id| (id, Membership::In)).collect();
+    let members = config
+        .regions
+        .ids()
+        .map(|id| (id, Membership::In))
+        .collect();
     let scene = Scene {
         regions: &config.regions,
         eligibility: &eligibility,
@@ -278,9 +305,17 @@ pub fn led_beside(lines: &str) -> Table {
         steer: pointsman_policy::Steer::NONE,
         now: Mono(Duration::ZERO),
     };
-    let answers = config.services.values().zip(&audiences).map(|(service, audience)| {
-        Answers::compile(service, audience, &choose(service, audience.trees(), &scene))
-    });
+    let answers = config
+        .services
+        .values()
+        .zip(&audiences)
+        .map(|(service, audience)| {
+            Answers::compile(
+                service,
+                audience,
+                &choose(service, audience.trees(), &scene),
+            )
+        });
     Table::new(Generation(1), image, answers.collect())
 }
 
@@ -288,7 +323,14 @@ pub fn led_beside(lines: &str) -> Table {
 pub fn with_options(mut query: Vec<u8>, options: &[(u16, &[u8])]) -> Vec<u8> {
     let octets: Vec<u8> = options
         .iter()
-        .flat_map(|(code, data)| [&code.to_be_bytes()[..], &(data.len() as u16).to_be_bytes(), data].concat())
+        .flat_map(|(code, data)| {
+            [
+                &code.to_be_bytes()[..],
+                &(data.len() as u16).to_be_bytes(),
+                data,
+            ]
+            .concat()
+        })
         .collect();
     let len_at = query.len() - 2;
     query.splice(len_at.., (octets.len() as u16).to_be_bytes());
@@ -296,10 +338,12 @@ pub fn with_options(mut query: Vec<u8>, options: &[(u16, &[u8])]) -> Vec<u8> {
     query
 }
 
-/// DNS options with NSID, identity queries, and cookies with this `handling`; `limit` is a `rate_limit` key or empty.
+/// DNS options with NSID, identity queries, and cookies with this `handling`; `limit` is a
+/// `rate_limit` key or empty.
 pub fn dns_runtime(handling: &str, limit: &str) -> DnsRuntime {
     let dns = format!(
-        "dns: {{nsid: test1, chaos: {{id: test1, version: zoo}}, cookies: {{handling: {handling}}}, {limit}}}\n"
+        "dns: {{nsid: test1, chaos: {{id: test1, version: zoo}}, cookies: {{handling: \
+         {handling}}}, {limit}}}\n"
     );
     let config = config(&CONFIG.replacen("zones:", &format!("{dns}zones:"), 1));
     DnsRuntime::new(&config, vec![COOKIE_SECRET])
@@ -311,11 +355,25 @@ pub const COOKIE_SECRET: CookieSecret = CookieSecret(*b"sixteen  octets!");
 /// The full cookie, client and server part, that a client sends from its second query on.
 pub fn cookie(client: IpAddr, now: u32) -> Vec<u8> {
     let table = table().with_dns_runtime(Arc::new(dns_runtime("offer", "")));
-    let query = with_options(ask(1, &Name::root(), RecordType::A, Some(512)), &[(10, b"clientsO")]);
+    let query = with_options(
+        ask(1, &Name::root(), RecordType::A, Some(512)),
+        &[(10, b"clientsO")],
+    );
     let mut out = [0; 512];
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), now);
-    let asker = Asker { client, transport: Transport::Udp };
+    let asker = Asker {
+        client,
+        transport: Transport::Udp,
+    };
     let len = answer(&query, &mut out, &table, &asker, &mut worker).expect("it answers");
-    let options = Message::read(&out[..len]).expect("it can be read").opt.expect("it has EDNS").options;
-    options.into_iter().find(|(code, _)| *code == 10).expect("it has a cookie").1
+    let options = Message::read(&out[..len])
+        .expect("it can be read")
+        .opt
+        .expect("it has EDNS")
+        .options;
+    options
+        .into_iter()
+        .find(|(code, _)| *code == 10)
+        .expect("it has a cookie")
+        .1
 }

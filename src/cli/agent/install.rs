@@ -1,4 +1,5 @@
-//! `agent install`: sets up the agent of the database server on this host. The server keeps running.
+//! `agent install`: sets up the agent of the database server on this host. The server keeps
+//! running.
 
 use std::fs::{DirBuilder, File};
 use std::io::Write as _;
@@ -17,7 +18,9 @@ use super::local_server::{ConfiguredServer, LocalServer, literal};
 use crate::cli::account::Account;
 use crate::cli::args::{AgentInstallation, Common};
 use crate::cli::exit::{Done, Exit};
-use crate::cli::systemd::{DIRECTORY, ensure_no_second_site, property, quoted, systemctl, write_public};
+use crate::cli::systemd::{
+    DIRECTORY, ensure_no_second_site, property, quoted, systemctl, write_public,
+};
 use crate::cli::text::{complain, print_message};
 
 /// By then an agent has opened its files and its port, or has failed.
@@ -26,11 +29,14 @@ const STARTS_WITHIN: Duration = Duration::from_secs(3);
 const RULE_TESTS: u32 = 10;
 
 pub(super) fn run(common: &Common, given: &AgentInstallation) -> Done {
-    let path = absolute(&common.config).map_err(|why| Exit::Missing(format!("`--config`: {why}")))?;
+    let path =
+        absolute(&common.config).map_err(|why| Exit::Missing(format!("`--config`: {why}")))?;
     let (config, _) = sys::load_config(&path)?;
     if !given.no_service {
         if !Path::new("/run/systemd/system").exists() {
-            return Err(Exit::No("systemd does not run here: add `--no-service`".to_owned()));
+            return Err(Exit::No(
+                "systemd does not run here: add `--no-service`".to_owned(),
+            ));
         }
         ensure_no_second_site(common, &config).map_err(Exit::No)?;
     }
@@ -38,7 +44,11 @@ pub(super) fn run(common: &Common, given: &AgentInstallation) -> Done {
     installer.write_files().map_err(Exit::No)?;
     let (host, _) = sys::load_database_host(&installer.file("yaml"))?;
     installer.create_work_directory(&host).map_err(Exit::No)?;
-    let done = if given.no_service { installer.instructions(&host) } else { installer.start_service(&host) };
+    let done = if given.no_service {
+        installer.instructions(&host)
+    } else {
+        installer.start_service(&host)
+    };
     print_message(common.output, &done.map_err(Exit::No)?);
     Ok(())
 }
@@ -54,18 +64,28 @@ struct Installer<'a> {
 }
 
 impl<'a> Installer<'a> {
-    fn new(config: &'a Config, directory: PathBuf, given: &'a AgentInstallation) -> Result<Self, String> {
+    fn new(
+        config: &'a Config,
+        directory: PathBuf,
+        given: &'a AgentInstallation,
+    ) -> Result<Self, String> {
         let name = &given.name;
         let agent = config
             .agents
             .get(name)
             .ok_or_else(|| no_such("agent", name, &Vec::from_iter(config.agents.keys())))?;
-        let Reached::Http { url, token: SecretRef::File(token), .. } = &agent.reached else {
+        let Reached::Http {
+            url,
+            token: SecretRef::File(token),
+            ..
+        } = &agent.reached
+        else {
             return Err(format!(
                 "give the agent `{name}` a `url` and `token: {{file: …}}` in the configuration"
             ));
         };
-        let address = HostPort::of_url(url).ok_or_else(|| format!("the `url` of `{name}` has no host"))?;
+        let address =
+            HostPort::of_url(url).ok_or_else(|| format!("the `url` of `{name}` has no host"))?;
         let server = LocalServer::find(
             ConfiguredServer::find(config, &address.host, given.member.as_deref())?,
             given,
@@ -81,14 +101,24 @@ impl<'a> Installer<'a> {
             as_user(&server.account, || File::open(path)).map_err(|why| {
                 let user = server.account.user();
                 let path = path.display();
-                format!("{user} cannot read the agent's {what} {path}: {why}. Copy it from a site, and give that user access")
+                format!(
+                    "{user} cannot read the agent's {what} {path}: {why}. Copy it from a site, and \
+                     give that user access"
+                )
             })?;
         }
-        Ok(Self { given, directory, server, listen: listen_address(&address), credentials })
+        Ok(Self {
+            given,
+            directory,
+            server,
+            listen: listen_address(&address),
+            credentials,
+        })
     }
 
     fn file(&self, extension: &str) -> PathBuf {
-        self.directory.join(format!("agent-{}.{extension}", self.given.name))
+        self.directory
+            .join(format!("agent-{}.{extension}", self.given.name))
     }
 
     fn write_files(&self) -> Result<(), String> {
@@ -98,55 +128,83 @@ impl<'a> Installer<'a> {
         }
         let path = self.file("yaml");
         if path.exists() {
-            complain(&format!("keeping {}; delete it to have it written again\n", path.display()));
+            complain(&format!(
+                "keeping {}; delete it to have it written again\n",
+                path.display()
+            ));
             return Ok(());
         }
         write_public(&path, &self.server.describe(&self.given.login, &password))
     }
 
     fn write_passfile(&self, password: PathBuf) -> Result<PathBuf, String> {
-        let password =
-            read_secret_now(&SecretRef::File(password)).map_err(|why| format!("`--password-file`: {why}"))?;
-        let [user, password] =
-            [&self.given.login, password.reveal()].map(|it| it.replace('\\', r"\\").replace(':', r"\:"));
+        let password = read_secret_now(&SecretRef::File(password))
+            .map_err(|why| format!("`--password-file`: {why}"))?;
+        let [user, password] = [&self.given.login, password.reveal()]
+            .map(|it| it.replace('\\', r"\\").replace(':', r"\:"));
         let path = self.file("pgpass");
         let written = replace_file(&path, &self.file("new"), 0o600, |file| {
             self.server.account.take(file.get_ref())?;
             writeln!(file, "*:*:*:{user}:{password}")
         });
-        written.map_err(|why| format!("cannot write {}: {why}; run this command as root", path.display()))?;
+        written.map_err(|why| {
+            format!(
+                "cannot write {}: {why}; run this command as root",
+                path.display()
+            )
+        })?;
         Ok(path)
     }
 
     /// The server's user creates it, because root must not follow that user's links.
     fn create_work_directory(&self, host: &DatabaseHost) -> Result<(), String> {
-        let LocalServer { account, data, configured, .. } = &self.server;
-        if host.data.canonicalize().ok().as_ref() != Some(data) || host.server != *configured.address {
+        let LocalServer {
+            account,
+            data,
+            configured,
+            ..
+        } = &self.server;
+        if host.data.canonicalize().ok().as_ref() != Some(data)
+            || host.server != *configured.address
+        {
             return Err(format!(
-                "{} does not describe {} in {}: correct or delete that file, and repeat this command",
+                "{} does not describe {} in {}: correct or delete that file, and repeat this \
+                 command",
                 self.file("yaml").display(),
                 configured.address,
                 data.display()
             ));
         }
-        as_user(account, || DirBuilder::new().recursive(true).mode(0o700).create(&host.work)).map_err(|why| {
+        as_user(account, || {
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&host.work)
+        })
+        .map_err(|why| {
             format!(
-                "{} cannot create {}: {why}. A rejoin renames the data directory, so move the data to a directory \
-                 whose parent that user can write",
-                account.user(), host.work.display()
+                "{} cannot create {}: {why}. A rejoin renames the data directory, so move the data \
+                 to a directory whose parent that user can write",
+                account.user(),
+                host.work.display()
             )
         })
     }
 
     /// The command line without `--state`.
     fn command(&self, quote: impl Fn(&str) -> String) -> Result<String, String> {
-        let program = env::current_exe().map_err(|why| format!("cannot find this program: {why}"))?;
+        let program =
+            env::current_exe().map_err(|why| format!("cannot find this program: {why}"))?;
         let mut line = format!(
             "{} agent run --listen {}",
             quote(&program.to_string_lossy()),
             quote(&self.listen.to_string())
         );
-        for (option, path) in self.credentials.iter().chain([&("database", self.file("yaml"))]) {
+        for (option, path) in self
+            .credentials
+            .iter()
+            .chain([&("database", self.file("yaml"))])
+        {
             line += &format!(" --{option} {}", quote(&path.to_string_lossy()));
         }
         Ok(line)
@@ -171,7 +229,11 @@ impl<'a> Installer<'a> {
         if let Some(unit) = &self.server.unit {
             allow_restarts(account, &property(unit, "Id")?, &state)?;
         }
-        let writable = host.data.ancestors().find(|it| host.work.starts_with(it)).unwrap_or(&host.data);
+        let writable = host
+            .data
+            .ancestors()
+            .find(|it| host.work.starts_with(it))
+            .unwrap_or(&host.data);
         let text = format!(
             include_str!("agent.service"),
             name = self.given.name,
@@ -189,20 +251,34 @@ impl<'a> Installer<'a> {
         let first = property(&unit, "MainPID")?;
         thread::sleep(STARTS_WITHIN);
         if first == "0" || property(&unit, "MainPID")? != first {
-            return Err(format!("the agent has failed, and `journalctl -u {unit}` says why"));
+            return Err(format!(
+                "the agent has failed, and `journalctl -u {unit}` says why"
+            ));
         }
-        Ok(format!("{unit} listens on {}; `pointsman workflow ready` at a site tests it", self.listen))
+        Ok(format!(
+            "{unit} listens on {}; `pointsman workflow ready` at a site tests it",
+            self.listen
+        ))
     }
 }
 
-fn as_user<T: Send>(account: &Account, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+fn as_user<T: Send>(
+    account: &Account,
+    work: impl FnOnce() -> io::Result<T> + Send,
+) -> io::Result<T> {
     account.run(work)?
 }
 
 /// A name may resolve to loopback on its own host, and an address may be translated.
 fn listen_address(url: &HostPort) -> SocketAddr {
-    let candidates = url.host.parse().into_iter().chain([Ipv6Addr::UNSPECIFIED.into()]);
-    let usable = candidates.into_iter().find(|address| UdpSocket::bind(SocketAddr::new(*address, 0)).is_ok());
+    let candidates = url
+        .host
+        .parse()
+        .into_iter()
+        .chain([Ipv6Addr::UNSPECIFIED.into()]);
+    let usable = candidates
+        .into_iter()
+        .find(|address| UdpSocket::bind(SocketAddr::new(*address, 0)).is_ok());
     SocketAddr::new(usable.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), url.port)
 }
 
@@ -210,18 +286,31 @@ fn listen_address(url: &HostPort) -> SocketAddr {
 fn allow_restarts(account: &Account, unit: &str, name: &str) -> Result<(), String> {
     // The test starts the unit, which changes nothing only if it is active.
     if property(unit, "ActiveState")? != "active" {
-        return Err(format!("{unit} is not active: start it, or correct `--unit`"));
+        return Err(format!(
+            "{unit} is not active: start it, or correct `--unit`"
+        ));
     }
-    let rule = format!(include_str!("agent.rules"), user = literal(account.user()), unit = literal(unit));
-    write_public(Path::new(&format!("/etc/polkit-1/rules.d/50-{name}.rules")), &rule)?;
+    let rule = format!(
+        include_str!("agent.rules"),
+        user = literal(account.user()),
+        unit = literal(unit)
+    );
+    write_public(
+        Path::new(&format!("/etc/polkit-1/rules.d/50-{name}.rules")),
+        &rule,
+    )?;
     let is_allowed = (0..RULE_TESTS).any(|_| {
         thread::sleep(Duration::from_millis(500));
-        let output = account.command("systemctl").args(["--no-ask-password", "start", "--", unit]).output();
+        let output = account
+            .command("systemctl")
+            .args(["--no-ask-password", "start", "--", unit])
+            .output();
         output.is_ok_and(|it| it.status.success())
     });
     is_allowed.then_some(()).ok_or_else(|| {
         format!(
-            "{} may not start {unit}: install polkit 0.106 or later (Debian's package `polkitd`), and repeat this command",
+            "{} may not start {unit}: install polkit 0.106 or later (Debian's package `polkitd`), \
+             and repeat this command",
             account.user()
         )
     })

@@ -6,7 +6,9 @@ use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 
 use pointsman_agent::{ServerProcess, ServerProgram};
-use pointsman_config::{ClusterKind, Config, Conninfo, Endpoint, HostPort, PostgresOptions, PostgresTls};
+use pointsman_config::{
+    ClusterKind, Config, Conninfo, Endpoint, HostPort, PostgresOptions, PostgresTls,
+};
 
 use crate::cli::account::Account;
 use crate::cli::args::AgentInstallation;
@@ -25,7 +27,11 @@ impl<'a> ConfiguredServer<'a> {
     pub fn find(config: &'a Config, host: &str, named: Option<&str>) -> Result<Self, String> {
         let mut all = Vec::new();
         for (id, cluster) in config.clusters.iter() {
-            for member in cluster.groups.iter().flat_map(|group| &config.groups[*group].members) {
+            for member in cluster
+                .groups
+                .iter()
+                .flat_map(|group| &config.groups[*group].members)
+            {
                 let (address, postgres) = match (&cluster.kind, &member.endpoint) {
                     (ClusterKind::Postgres(options), Endpoint::Postgres(it)) => {
                         (&it.address, Some((options, it.tls)))
@@ -33,15 +39,26 @@ impl<'a> ConfiguredServer<'a> {
                     (ClusterKind::Mysql(_), Endpoint::Port(address)) => (address, None),
                     _ => continue,
                 };
-                all.push(Self { cluster: config.clusters.name(id), address, postgres });
+                all.push(Self {
+                    cluster: config.clusters.name(id),
+                    address,
+                    postgres,
+                });
             }
         }
-        all.retain(|it| named.map_or(it.address.host == host, |named| it.address.to_string() == named));
+        all.retain(|it| {
+            named.map_or(it.address.host == host, |named| {
+                it.address.to_string() == named
+            })
+        });
         let count = all.len();
         let place = named.unwrap_or(host);
         let only = if count == 1 { all.pop() } else { None };
         only.ok_or_else(|| {
-            format!("the configuration has {count} PostgreSQL, MySQL or MariaDB servers at {place}: name this host's with `--member HOST:PORT`")
+            format!(
+                "the configuration has {count} PostgreSQL, MySQL or MariaDB servers at {place}: \
+                 name this host's with `--member HOST:PORT`"
+            )
         })
     }
 }
@@ -58,17 +75,24 @@ pub(super) struct LocalServer<'a> {
 }
 
 impl<'a> LocalServer<'a> {
-    pub fn find(configured: ConfiguredServer<'a>, given: &AgentInstallation) -> Result<Self, String> {
+    pub fn find(
+        configured: ConfiguredServer<'a>,
+        given: &AgentInstallation,
+    ) -> Result<Self, String> {
         if given.member.is_none() && !is_here(configured.address) {
             return Err(format!(
-                "{} belongs to the server {1}, which is not an address of this host. Run this command on that \
-                 server's host; if the address is translated, add `--member {1}`",
+                "{} belongs to the server {1}, which is not an address of this host. Run this \
+                 command on that server's host; if the address is translated, add `--member {1}`",
                 given.name, configured.address
             ));
         }
         let process = running(&configured, given.data.as_deref())?;
-        let hidden =
-            || format!("cannot inspect the server's process {}: run this command as root", process.id());
+        let hidden = || {
+            format!(
+                "cannot inspect the server's process {}: run this command as root",
+                process.id()
+            )
+        };
         let unit = match (configured.postgres, &given.unit) {
             (Some((options, _)), None) if options.patroni.is_some() => None,
             (Some((options, _)), Some(_)) if options.patroni.is_some() => {
@@ -76,7 +100,8 @@ impl<'a> LocalServer<'a> {
             }
             (_, Some(named)) => Some(named.clone()),
             (_, None) => Some(unit_of(&process).filter(|unit| is_main_process(unit, &process)).ok_or(
-                "cannot tell which unit runs the server: start the server with `systemctl start`, or add `--unit`",
+                "cannot tell which unit runs the server: start the server with `systemctl start`, \
+                 or add `--unit`",
             )?),
         };
         Ok(Self {
@@ -100,35 +125,49 @@ impl<'a> LocalServer<'a> {
                 literal(login(options, tls, user, password))
             ),
             None if self.program.ends_with("mariadbd") => format!(
-                "mariadb:\n  data: {data}\n  program: {program}\n  options: {}\n  tools: /usr/bin\n  \
-                 backup: [ssh, -o, BatchMode=yes, \"${{host}}\", mariadb-backup, --backup, --stream=xbstream, --user=mysql]\n",
+                "mariadb:\n  data: {data}\n  program: {program}\n  options: {}\n  \
+                 tools: /usr/bin\n  \
+                 backup: [ssh, -o, BatchMode=yes, \"${{host}}\", mariadb-backup, --backup, \
+                 --stream=xbstream, --user=mysql]\n",
                 literal(self.option_file())
             ),
             None => format!(
-                "mysql:\n  data: {data}\n  program: {program}\n  options: {}\n  clone: {{user: {}, password: {{file: {}}}}}\n",
+                "mysql:\n  data: {data}\n  program: {program}\n  options: {}\n  \
+                 clone: {{user: {}, password: {{file: {}}}}}\n",
                 literal(self.option_file()),
                 literal(user),
                 literal(password)
             ),
         };
         let mut text = format!(
-            "# The database server on this host. `pointsman agent install` writes this file if it is missing.\n\
+            "# The database server on this host. `pointsman agent install` writes this file if it \
+             is missing.\n\
              cluster: {}\nserver: {}\n{product}work: {}\n",
             literal(self.configured.cluster),
             literal(self.configured.address.to_string()),
             literal(format!("{}-pointsman", self.data.display()))
         );
         if let Some(unit) = self.unit.as_ref().map(literal) {
-            text += &format!("stop: [systemctl, stop, {unit}]\nstart: [systemctl, start, {unit}]\n");
+            text +=
+                &format!("stop: [systemctl, stop, {unit}]\nstart: [systemctl, start, {unit}]\n");
         }
         text
     }
 
     fn option_file(&self) -> String {
         const DEBIAN: &str = "/etc/mysql/my.cnf";
-        let line = fs::read_to_string(format!("/proc/{}/cmdline", self.process.id())).unwrap_or_default();
-        let named = line.split('\0').find_map(|word| word.strip_prefix("--defaults-file="));
-        named.unwrap_or(if Path::new(DEBIAN).exists() { DEBIAN } else { "/etc/my.cnf" }).to_owned()
+        let line =
+            fs::read_to_string(format!("/proc/{}/cmdline", self.process.id())).unwrap_or_default();
+        let named = line
+            .split('\0')
+            .find_map(|word| word.strip_prefix("--defaults-file="));
+        named
+            .unwrap_or(if Path::new(DEBIAN).exists() {
+                DEBIAN
+            } else {
+                "/etc/my.cnf"
+            })
+            .to_owned()
     }
 }
 
@@ -136,17 +175,32 @@ fn is_here(address: &HostPort) -> bool {
     UdpSocket::bind((address.host.as_str(), 0)).is_ok()
 }
 
-fn running(configured: &ConfiguredServer<'_>, data: Option<&Path>) -> Result<ServerProcess, String> {
-    let program = if configured.postgres.is_some() { ServerProgram::Postgres } else { ServerProgram::Mysql };
+fn running(
+    configured: &ConfiguredServer<'_>,
+    data: Option<&Path>,
+) -> Result<ServerProcess, String> {
+    let program = if configured.postgres.is_some() {
+        ServerProgram::Postgres
+    } else {
+        ServerProgram::Mysql
+    };
     let data = data
-        .map(|it| it.canonicalize().map_err(|why| format!("`--data` {}: {why}", it.display())))
+        .map(|it| {
+            it.canonicalize()
+                .map_err(|why| format!("`--data` {}: {why}", it.display()))
+        })
         .transpose()?;
-    match Vec::from_iter(program.servers().filter(|it| data.is_none() || it.directory() == data))[..] {
+    match Vec::from_iter(
+        program
+            .servers()
+            .filter(|it| data.is_none() || it.directory() == data),
+    )[..]
+    {
         [only] => Ok(only),
-        [] if data.is_some() => {
-            Err("no server runs in the directory of `--data`: start it, and run this command as root"
-                .to_owned())
-        }
+        [] if data.is_some() => Err(
+            "no server runs in the directory of `--data`: start it, and run this command as root"
+                .to_owned(),
+        ),
         [] => Err(format!(
             "no database server runs here: start {}, and run this command on its host",
             configured.address
@@ -168,8 +222,14 @@ fn login(options: &PostgresOptions, tls: PostgresTls, user: &str, passfile: &Pat
         PostgresTls::VerifyFull => "verify-full",
     };
     // Before version 16, libpq cannot find the system's CA certificates.
-    let bundles = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"].map(Path::new);
-    let system = bundles.into_iter().find(|it| tls == PostgresTls::VerifyFull && it.exists());
+    let bundles = [
+        "/etc/ssl/certs/ca-certificates.crt",
+        "/etc/pki/tls/certs/ca-bundle.crt",
+    ]
+    .map(Path::new);
+    let system = bundles
+        .into_iter()
+        .find(|it| tls == PostgresTls::VerifyFull && it.exists());
     let login = Conninfo::parse(&format!("sslmode={mode}"))
         .expect("the mode is a word")
         .with("user", user)

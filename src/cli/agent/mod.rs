@@ -30,28 +30,73 @@ pub(super) fn run(common: &Common, command: AgentCommand) -> Done {
         .build()
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     match command {
-        AgentCommand::Run { bus: Some(bus), state, log, .. } => {
-            runtime.block_on(serve_bus(&bus, &state, log))
-        }
-        AgentCommand::Run { listen, token, state, certificate, key, database, pgbouncer, log, .. } => {
-            let (listen, token) = listen.zip(token).expect("they are required unless there is a bus");
-            let files = certificate.zip(key).map(|(certificate, key)| PemFiles { certificate, key });
-            let host = database.map(|path| loaded(sys::load_database_host(&path))).transpose()?;
-            let pgbouncer = pgbouncer.map(|path| loaded(sys::load_pgbouncer(&path))).transpose()?;
-            runtime.block_on(serve(listen, SecretRef::File(token), &state, files, host, pgbouncer, log))
+        AgentCommand::Run {
+            bus: Some(bus),
+            state,
+            log,
+            ..
+        } => runtime.block_on(serve_bus(&bus, &state, log)),
+        AgentCommand::Run {
+            listen,
+            token,
+            state,
+            certificate,
+            key,
+            database,
+            pgbouncer,
+            log,
+            ..
+        } => {
+            let (listen, token) = listen
+                .zip(token)
+                .expect("they are required unless there is a bus");
+            let files = certificate
+                .zip(key)
+                .map(|(certificate, key)| PemFiles { certificate, key });
+            let host = database
+                .map(|path| loaded(sys::load_database_host(&path)))
+                .transpose()?;
+            let pgbouncer = pgbouncer
+                .map(|path| loaded(sys::load_pgbouncer(&path)))
+                .transpose()?;
+            runtime.block_on(serve(
+                listen,
+                SecretRef::File(token),
+                &state,
+                files,
+                host,
+                pgbouncer,
+                log,
+            ))
         }
         AgentCommand::Install(given) => install::run(common, &given),
         AgentCommand::Discard { directory } => {
             pointsman_agent::discard(&directory).map_err(|why| Exit::No(why.to_string()))
         }
-        AgentCommand::Test { url, token, ca, bus, op, restart } => {
+        AgentCommand::Test {
+            url,
+            token,
+            ca,
+            bus,
+            op,
+            restart,
+        } => {
             let reached = match url.zip(token) {
-                Some((url, token)) => Reached::Http { url, token: SecretRef::File(token), ca },
-                None => {
-                    Reached::Bus { bus: Box::new(load(&bus.expect("it is required unless there is a URL"))?) }
-                }
+                Some((url, token)) => Reached::Http {
+                    url,
+                    token: SecretRef::File(token),
+                    ca,
+                },
+                None => Reached::Bus {
+                    bus: Box::new(load(&bus.expect("it is required unless there is a URL"))?),
+                },
             };
-            runtime.block_on(test::run(common.output, reached, op.as_deref(), restart.as_deref()))
+            runtime.block_on(test::run(
+                common.output,
+                reached,
+                op.as_deref(),
+                restart.as_deref(),
+            ))
         }
     }
 }
@@ -69,13 +114,15 @@ async fn serve(
     read_secret_now(&token).map_err(|failure| missing(failure.description))?;
     if files.is_none() && !listen.ip().is_loopback() {
         return Err(Exit::No(format!(
-            "{listen} is reachable from other machines, and anyone who intercepts the token can run programs here: add `--certificate` and `--key`"
+            "{listen} is reachable from other machines, and anyone who intercepts the token can \
+             run programs here: add `--certificate` and `--key`"
         )));
     }
     let tls = files.map(|files| tls(files).map_err(missing)).transpose()?;
     let (pooler, keeper) = pgbouncer.map(|it| Pooler::new(it, state)).unzip();
     let worker = Worker::open_with(state, host, pooler.clone());
-    let worker = worker.map_err(|why| missing(format!("{} cannot be used: {why}", state.display())))?;
+    let worker =
+        worker.map_err(|why| missing(format!("{} cannot be used: {why}", state.display())))?;
     let listener = TcpListener::bind(listen).await;
     let listener = listener.map_err(|why| missing(format!("cannot listen on {listen}: {why}")))?;
     let address = listener.local_addr().unwrap_or(listen);
@@ -87,7 +134,8 @@ async fn serve(
         serving.await;
         return Ok(());
     };
-    let listen = |kind| signal(kind).map_err(|why| missing(format!("cannot listen for signals: {why}")));
+    let listen =
+        |kind| signal(kind).map_err(|why| missing(format!("cannot listen for signals: {why}")));
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut keeper = tokio::spawn(keeper);
@@ -118,9 +166,14 @@ async fn serve_bus(bus: &Path, state: &Path, log: LogFormat) -> Done {
     let taker = Taker::open(state, bus).map_err(Exit::Missing)?;
     sys::start_logging(log).map_err(Exit::Missing)?;
     let name = taker.name();
-    info!(event = "agent.ready", name, topic, "agent {name} receives calls from topic {topic}");
+    info!(
+        event = "agent.ready",
+        name, topic, "agent {name} receives calls from topic {topic}"
+    );
     taker.run().await;
-    Err(Exit::Missing("a task of the agent ended unexpectedly".to_owned()))
+    Err(Exit::Missing(
+        "a task of the agent ended unexpectedly".to_owned(),
+    ))
 }
 
 fn tls(files: PemFiles) -> Result<Arc<ServerConfig>, String> {
@@ -136,5 +189,9 @@ fn tls(files: PemFiles) -> Result<Arc<ServerConfig>, String> {
     let builder = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|why| format!("cannot set up TLS: {why}"))?;
-    Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(certificate)))
+    Ok(Arc::new(
+        builder
+            .with_no_client_auth()
+            .with_cert_resolver(certificate),
+    ))
 }

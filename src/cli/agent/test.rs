@@ -25,7 +25,12 @@ const BEGINS_WITHIN: Duration = Duration::from_secs(1);
 /// What was expected of an agent, its answer, and whether the answer is acceptable.
 type Checked = (&'static str, Outcome, bool);
 
-pub(super) async fn run(output: Output, reached: Reached, op: Option<&Path>, restart: Option<&str>) -> Done {
+pub(super) async fn run(
+    output: Output,
+    reached: Reached,
+    op: Option<&Path>,
+    restart: Option<&str>,
+) -> Done {
     let op = operation(op)?;
     let restart = restart.map(|command| move || shell(command));
     let restart = restart.as_ref().map(|restart| restart as Restart<'_>);
@@ -50,7 +55,12 @@ fn shell(command: &str) -> Result<(), String> {
 
 fn program(argv: &[&str]) -> Op {
     let argv = argv.iter().map(|word| (*word).to_owned()).collect();
-    Op::Exec(ExecOp { argv, env: [].into(), observe: None, idempotent: false })
+    Op::Exec(ExecOp {
+        argv,
+        env: [].into(),
+        observe: None,
+        idempotent: false,
+    })
 }
 
 /// The agent under test, which gets repeated, late and missing calls.
@@ -109,16 +119,30 @@ impl Tested {
             (what, outcome, holds)
         };
         Ok([
-            one_of("still refuses a late call after it was killed", late, &["stale", "not_applied"]),
-            one_of("remembers a completed call after it was killed", done, &["applied"]),
-            one_of("does not report an interrupted call as not applied", begun, &["applied", "unknown"]),
+            one_of(
+                "still refuses a late call after it was killed",
+                late,
+                &["stale", "not_applied"],
+            ),
+            one_of(
+                "remembers a completed call after it was killed",
+                done,
+                &["applied"],
+            ),
+            one_of(
+                "does not report an interrupted call as not applied",
+                begun,
+                &["applied", "unknown"],
+            ),
         ])
     }
 }
 
 /// The operation of the test calls: the one in `file`, or running the program `true`.
 fn operation(file: Option<&Path>) -> Result<Op, Exit> {
-    let Some(file) = file else { return Ok(program(&["true"])) };
+    let Some(file) = file else {
+        return Ok(program(&["true"]));
+    };
     let text = std::fs::read_to_string(file);
     let text = text.map_err(|why| Exit::Missing(format!("{}: {why}", file.display())))?;
     serde_json::from_str(&text).map_err(|why| Exit::No(format!("{}: {why}", file.display())))
@@ -132,13 +156,33 @@ async fn test(
     restart: Option<Restart<'_>>,
 ) -> Result<Tried, Exit> {
     let run = format!("{:x}", Clock.now().wall.as_nanosecond());
-    let reached = Reached::Http { url: url.to_owned(), token, ca: ca.clone() };
-    let remote = RemoteOp { agent: "tested".to_owned(), reached, op: Box::new(op), also: Vec::new() };
-    let tested = Tested { agents: Agents::new(Net::new()), remote, run };
+    let reached = Reached::Http {
+        url: url.to_owned(),
+        token,
+        ca: ca.clone(),
+    };
+    let remote = RemoteOp {
+        agent: "tested".to_owned(),
+        reached,
+        op: Box::new(op),
+        also: Vec::new(),
+    };
+    let tested = Tested {
+        agents: Agents::new(Net::new()),
+        remote,
+        run,
+    };
 
     // Any readable file that is not the token will do.
-    let reached = Reached::Http { url: url.to_owned(), token: SecretRef::File("/etc/hostname".into()), ca };
-    let stranger = RemoteOp { reached, ..tested.remote.clone() };
+    let reached = Reached::Http {
+        url: url.to_owned(),
+        token: SecretRef::File("/etc/hostname".into()),
+        ca,
+    };
+    let stranger = RemoteOp {
+        reached,
+        ..tested.remote.clone()
+    };
     let refused = tested.ask_as(stranger, "refused", 1, Act::Apply).await;
     let first = tested.ask("once", 5, Act::Apply).await;
     if let Outcome::Unreachable { reason, .. } = &first {
@@ -150,16 +194,47 @@ async fn test(
     let observed = tested.ask("once", 7, Act::Observe).await;
     let never_came = tested.ask("late", 5, Act::Observe).await;
     let late = tested.ask("late", 4, Act::Apply).await;
-    let both = tokio::join!(tested.ask("twice", 5, Act::Apply), tested.ask("twice", 5, Act::Apply));
+    let both = tokio::join!(
+        tested.ask("twice", 5, Act::Apply),
+        tested.ask("twice", 5, Act::Apply)
+    );
 
     let results = [
-        ("refuses a wrong token", &refused, refused.kind_and_text().1.contains(" answers 40")),
-        ("performs a call", &first, first.kind_and_text().0 == "applied"),
-        ("answers a repeated call as the first one", &repeated, repeated == first),
-        ("refuses a call that is older than the last one", &older, older.kind_and_text().0 == "stale"),
-        ("does not repeat the operation for a later attempt", &newer, newer == first),
-        ("knows afterwards that it was done", &observed, observed.kind_and_text().0 == "applied"),
-        ("knows that a call never came", &never_came, never_came.kind_and_text().0 == "not_applied"),
+        (
+            "refuses a wrong token",
+            &refused,
+            refused.kind_and_text().1.contains(" answers 40"),
+        ),
+        (
+            "performs a call",
+            &first,
+            first.kind_and_text().0 == "applied",
+        ),
+        (
+            "answers a repeated call as the first one",
+            &repeated,
+            repeated == first,
+        ),
+        (
+            "refuses a call that is older than the last one",
+            &older,
+            older.kind_and_text().0 == "stale",
+        ),
+        (
+            "does not repeat the operation for a later attempt",
+            &newer,
+            newer == first,
+        ),
+        (
+            "knows afterwards that it was done",
+            &observed,
+            observed.kind_and_text().0 == "applied",
+        ),
+        (
+            "knows that a call never came",
+            &never_came,
+            never_came.kind_and_text().0 == "not_applied",
+        ),
         (
             "refuses that call if it comes after all",
             &late,
@@ -171,8 +246,9 @@ async fn test(
             both.0 == both.1 && both.0.kind_and_text().0 == "applied",
         ),
     ];
-    let mut results: Vec<Checked> =
-        results.map(|(what, outcome, holds)| (what, outcome.clone(), holds)).into();
+    let mut results: Vec<Checked> = results
+        .map(|(what, outcome, holds)| (what, outcome.clone(), holds))
+        .into();
     if let Some(restart) = restart {
         results.extend(tested.killed(restart).await.map_err(Exit::Missing)?);
     }
@@ -180,7 +256,14 @@ async fn test(
         .into_iter()
         .map(|(what, outcome, holds)| {
             let (kind, description) = outcome.kind_and_text();
-            (what, if holds { Ok(()) } else { Err(format!("it answers `{kind}`, {description}")) })
+            (
+                what,
+                if holds {
+                    Ok(())
+                } else {
+                    Err(format!("it answers `{kind}`, {description}"))
+                },
+            )
         })
         .collect();
     Ok(tried)
@@ -191,14 +274,19 @@ fn print_results(output: Output, who: &str, tried: &Tried) -> Done {
         Ok(()) => format!("ok      {what}\n"),
         Err(why) => format!("FAILED  {what}: {why}\n"),
     });
-    let tests = tried.iter().map(|(what, found)| json!({"test": what, "failure": found.as_ref().err()}));
+    let tests = tried
+        .iter()
+        .map(|(what, found)| json!({"test": what, "failure": found.as_ref().err()}));
     let tests = tests.collect();
     let failed = tried.iter().filter(|(_, found)| found.is_err()).count();
     if output == Output::Text {
         print(&lines.collect::<String>());
     }
     if failed > 0 {
-        let message = format!("{who} cannot be relied on: {failed} of {} tests failed", tried.len());
+        let message = format!(
+            "{who} cannot be relied on: {failed} of {} tests failed",
+            tried.len()
+        );
         return Err(Exit::No(message).with_field("tests", tests));
     }
     if output == Output::Json {

@@ -10,13 +10,13 @@ use super::Why;
 
 #[derive(Subcommand, Debug)]
 pub enum ApiCommand {
-    /// Creates a token, and prints its entry for `api.credentials`. Needs no daemon. The token works once the entry is
-    /// in the configuration and the daemon has reloaded.
+    /// Creates a token, and prints its entry for `api.credentials`. Needs no daemon. The token
+    /// works once the entry is in the configuration and the daemon has reloaded.
     Token(TokenArguments),
     /// Shows the identity and the roles with which `--server` is used.
     Whoami,
-    /// Ends the access of a credential or a person at all connected sites, and their open sign-ins. It needs no reload,
-    /// never expires, and does not affect the control socket.
+    /// Ends the access of a credential or a person at all connected sites, and their open sign-ins.
+    /// It needs no reload, never expires, and does not affect the control socket.
     Revoke(AccessArguments),
     /// Lifts a revocation.
     Reinstate(AccessArguments),
@@ -32,7 +32,12 @@ pub struct TokenArguments {
     #[arg(value_parser = parse_name)]
     pub name: String,
     /// The person who holds the token.
-    #[arg(long, value_name = "NAME", value_parser = parse_name, required_unless_present = "program")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_parser = parse_name,
+        required_unless_present = "program"
+    )]
     pub person: Option<String>,
     /// The program that holds the token.
     #[arg(long, value_name = "NAME", value_parser = parse_name, conflicts_with = "person")]
@@ -61,7 +66,9 @@ pub struct AccessArguments {
 }
 
 fn parse_name(text: &str) -> Result<String, &'static str> {
-    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let is_plain = text
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     if is_plain && (1..=63).contains(&text.len()) {
         Ok(text.to_owned())
     } else {

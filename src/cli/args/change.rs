@@ -46,8 +46,8 @@ fn parse_trial(text: &str) -> Result<Duration, String> {
 
 #[derive(Args, Debug)]
 pub struct DiffArguments {
-    /// Two configuration files are compared with each other. One is compared with the running daemon; by default that
-    /// of `--config`.
+    /// Two configuration files are compared with each other. One is compared with the running
+    /// daemon; by default that of `--config`.
     #[arg(value_name = "FILE", num_args = 0..=2)]
     pub files: Vec<PathBuf>,
     /// Lists every change, instead of the first ten of each section.
@@ -63,7 +63,8 @@ pub struct DiffArguments {
 pub enum FailOn {
     /// Anything changes.
     Change,
-    /// The reload guard finds something, whether or not it is enforced, or a reload would be refused.
+    /// The reload guard finds something, whether or not it is enforced, or a reload would be
+    /// refused.
     Hazard,
 }
 
@@ -77,7 +78,8 @@ pub struct CheckArguments {
     /// Also resolves the alias targets.
     #[arg(long)]
     pub resolve: bool,
-    /// Lists every service separately; by default services with the same guarantees are listed together.
+    /// Lists every service separately; by default services with the same guarantees are listed
+    /// together.
     #[arg(long)]
     pub all_services: bool,
     /// Exits with 1 in this case.

@@ -7,8 +7,8 @@ use super::{DryRun, Why};
 
 #[derive(Subcommand, Debug)]
 pub enum DatabaseCommand {
-    /// Moves a database and all its services out of a region, with one promotion. If the writer has left already, the
-    /// remaining services follow it.
+    /// Moves a database and all its services out of a region, with one promotion. If the writer has
+    /// left already, the remaining services follow it.
     Move {
         /// The name of the cluster.
         cluster: String,
@@ -23,8 +23,9 @@ pub enum DatabaseCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// States that a standby has the writer's data, after the writer's log went backwards. Use it once you have rebuilt
-    /// the standby or compared its data. If you are wrong, a failover loses commits without reporting them.
+    /// States that a standby has the writer's data, after the writer's log went backwards. Use it
+    /// once you have rebuilt the standby or compared its data. If you are wrong, a failover loses
+    /// commits without reporting them.
     Confirm {
         /// The name of the cluster.
         cluster: String,

@@ -18,7 +18,8 @@ pub enum EvacuationCommand {
     Pause(OpenEvacuation),
     /// Continues a paused evacuation.
     Resume(OpenEvacuation),
-    /// Ends an evacuation without the drain. Running executions continue, and nothing is moved back.
+    /// Ends an evacuation without the drain. Running executions continue, and nothing is moved
+    /// back.
     Cancel(OpenEvacuation),
 }
 

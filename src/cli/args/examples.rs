@@ -5,14 +5,16 @@ use clap::Command;
 
 const EXAMPLES: &[&str] = &[
     "pointsman init",
-    "pointsman init website --name www.gtm.example.com --region eu-west=192.0.2.10 --region us-east=198.51.100.10 --name-server fra1=203.0.113.53",
+    "pointsman init website --name www.gtm.example.com --region eu-west=192.0.2.10 --region \
+     us-east=198.51.100.10 --name-server fra1=203.0.113.53",
     "pointsman doctor",
     "pointsman doctor --skip delegation --fail-on warning -o json",
     "pointsman serve --config /etc/pointsman/pointsman.yaml",
     "pointsman check",
     "pointsman channel test",
     "pointsman schema workflow",
-    "pointsman api token alice-laptop --person alice --role on-call --expires 90d --file alice.token",
+    "pointsman api token alice-laptop --person alice --role on-call --expires 90d --file \
+     alice.token",
     "pointsman api revoke --credential alice-laptop --reason stolen",
     "pointsman api reinstate --person alice --reason returned",
     "pointsman api revoked",
@@ -35,7 +37,8 @@ const EXAMPLES: &[&str] = &[
     "pointsman history --since 2h --service storefront",
     "pointsman region drain eu-west --expires 2h --reason \"kernel update\"",
     "pointsman region drain eu-west --expires 2h --reason \"kernel update\" --dry-run",
-    "pointsman region drain eu-west --expires 2h --reason \"kernel update\" --wait=95% --timeout 30m",
+    "pointsman region drain eu-west --expires 2h --reason \"kernel update\" --wait=95% --timeout \
+     30m",
     "pointsman region drain eu-west --service storefront --expires 1h --reason \"deployment\"",
     "pointsman region force eu-west --expires 1h --reason \"faulty checks\"",
     "pointsman region hold eu-west --expires 1d --reason \"disks must be replaced first\"",
@@ -57,16 +60,19 @@ const EXAMPLES: &[&str] = &[
     "pointsman workflow run petstore-failover --from eu-west --to us-east --reason \"a drill\"",
     "pointsman workflow drill storefront-failover --from eu-west --reason \"every first Monday\"",
     "pointsman workflow approve --reason \"eu-west is gone for good\"",
-    "pointsman workflow approve petstore-failover --question 3f9c01d27be4 --reason \"eu-west is gone\"",
+    "pointsman workflow approve petstore-failover --question 3f9c01d27be4 --reason \"eu-west is \
+     gone\"",
     "pointsman workflow decline --reason \"eu-west is coming back\"",
     "pointsman workflow pause petstore-failover --reason \"check the standby first\"",
     "pointsman workflow resume petstore-failover --reason \"the standby is fine\"",
     "pointsman workflow cancel petstore-failover --reason \"eu-west is back\"",
     "pointsman workflow retry petstore-failover promote-database --reason \"disk space freed\"",
     "pointsman workflow skip petstore-failover prescale --reason \"scaled by hand\"",
-    "pointsman workflow resolve petstore-failover prescale --as applied --reason \"seen in the console\"",
+    "pointsman workflow resolve petstore-failover prescale --as applied --reason \"seen in the \
+     console\"",
     "pointsman guard petstore-db eu-west --install --ask http://ns1.example.com:8053",
-    "pointsman agent run --listen 127.0.0.1:8054 --token /etc/pointsman/token --state /var/lib/pointsman-agent",
+    "pointsman agent run --listen 127.0.0.1:8054 --token /etc/pointsman/token --state \
+     /var/lib/pointsman-agent",
     "pointsman agent run --bus /etc/pointsman/bus.yaml --state /var/lib/pointsman-agent",
     "pointsman agent install db-eu-west_1",
     "pointsman agent discard /var/lib/postgresql/pointsman/saved-rejoin-12-k3fq.1",
@@ -82,7 +88,8 @@ const EXAMPLES: &[&str] = &[
     "pointsman keys continue --without sin1 --reason \"sin1 is switched off\"",
     "pointsman keys unsign gtm.example.com",
     "pointsman zone export gtm.example.com",
-    "pointsman zone reset gtm.example.com _acme-challenge.gtm.example.com TXT --reason \"left over\"",
+    "pointsman zone reset gtm.example.com _acme-challenge.gtm.example.com TXT --reason \"left \
+     over\"",
     "pointsman region drain eu-west --move --parallel 50 --expires 8h --reason \"power work\"",
     "pointsman region release eu-west --move --parallel 50 --reason \"power is back\"",
     "pointsman evacuation show",
@@ -91,7 +98,8 @@ const EXAMPLES: &[&str] = &[
     "pointsman evacuation cancel eu-west --reason \"work postponed\"",
     "pointsman database move petstore-db --from eu-west --reason \"disk replacement\"",
     "pointsman workflow list --team payments --state blocked",
-    "pointsman database confirm petstore-db db2.example.com:5432 --reason \"rebuilt with pg_basebackup\"",
+    "pointsman database confirm petstore-db db2.example.com:5432 --reason \"rebuilt with \
+     pg_basebackup\"",
     "pointsman store adopt --reason \"the disk was replaced\"",
     "pointsman store start-empty --reason \"etcd is not installed yet\"",
     "pointsman backup /var/backups/pointsman.tar.gz",
@@ -106,18 +114,33 @@ const EXAMPLES: &[&str] = &[
 
 /// Adds each example to the help of its command.
 pub fn add_to(root: Command) -> Command {
-    EXAMPLES.iter().fold(root, |command, example| with_example(command, example, example.split(' ').skip(1)))
+    EXAMPLES.iter().fold(root, |command, example| {
+        with_example(command, example, example.split(' ').skip(1))
+    })
 }
 
-/// Adds the example to the subcommand that it calls. `words`: the example's arguments below `command`.
-fn with_example<'a>(command: Command, example: &str, mut words: impl Iterator<Item = &'a str>) -> Command {
-    match words.next().filter(|word| command.find_subcommand(word).is_some()) {
+/// Adds the example to the subcommand that it calls. `words`: the example's arguments below
+/// `command`.
+fn with_example<'a>(
+    command: Command,
+    example: &str,
+    mut words: impl Iterator<Item = &'a str>,
+) -> Command {
+    match words
+        .next()
+        .filter(|word| command.find_subcommand(word).is_some())
+    {
         Some(word) => {
             let words: Vec<&str> = words.collect();
-            command.mut_subcommand(word, |inner| with_example(inner, example, words.into_iter()))
+            command.mut_subcommand(word, |inner| {
+                with_example(inner, example, words.into_iter())
+            })
         }
         None => {
-            let before = command.get_after_help().map(|help| format!("{help}\n\n")).unwrap_or_default();
+            let before = command
+                .get_after_help()
+                .map(|help| format!("{help}\n\n"))
+                .unwrap_or_default();
             command.after_help(format!("{before}Example: {example}"))
         }
     }
@@ -144,9 +167,15 @@ mod tests {
     }
 
     fn every_leaf(command: &Command) {
-        let mut inner = command.get_subcommands().filter(|inner| !inner.is_hide_set()).peekable();
+        let mut inner = command
+            .get_subcommands()
+            .filter(|inner| !inner.is_hide_set())
+            .peekable();
         if inner.peek().is_none() {
-            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+            let help = command
+                .get_after_help()
+                .map(ToString::to_string)
+                .unwrap_or_default();
             // The description of `completions` has one.
             let is_shown = help.contains("Example: ") || command.get_name() == "completions";
             assert!(is_shown, "`{}` has no example", command.get_name());

@@ -11,7 +11,10 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
         &[
             ("demo", "Demonstrates a failover on this machine"),
             ("init", "Writes the files of a first installation"),
-            ("check", "Validates the files, and prints the failover times"),
+            (
+                "check",
+                "Validates the files, and prints the failover times",
+            ),
             ("serve", "Runs the daemon"),
             ("doctor", "Checks an installation from end to end"),
             ("channel", "Sends a test message"),
@@ -20,7 +23,10 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "See what is happening",
         &[
-            ("status", "Shows regions, services and workflows, problems first"),
+            (
+                "status",
+                "Shows regions, services and workflows, problems first",
+            ),
             ("top", "Shows the status full-screen"),
             ("explain", "Shows why a name gets its answer"),
             ("history", "Lists orders, flips, reloads and executions"),
@@ -34,7 +40,10 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("address", "Drains or releases one address of a pool"),
             ("dial", "Sets each region's share of a service"),
             ("workflow", "Starts, approves, shows and steers workflows"),
-            ("database", "Moves a database with all its services, or confirms a standby"),
+            (
+                "database",
+                "Moves a database with all its services, or confirms a standby",
+            ),
             ("evacuation", "Shows, pauses and cancels an evacuation"),
             ("automation", "Switches all workflows off and on"),
             ("site", "Drains or releases an anycast site"),
@@ -82,15 +91,20 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
 ];
 
 fn names() -> impl Iterator<Item = &'static str> {
-    GROUPS.iter().flat_map(|(_, commands)| commands.iter().map(|(name, _)| *name))
+    GROUPS
+        .iter()
+        .flat_map(|(_, commands)| commands.iter().map(|(name, _)| *name))
 }
 
 /// Puts the commands into the order of their groups.
 pub fn sort(root: Command) -> Command {
-    names().enumerate().fold(root, |root, (nth, name)| root.mut_subcommand(name, |it| it.display_order(nth)))
+    names().enumerate().fold(root, |root, (nth, name)| {
+        root.mut_subcommand(name, |it| it.display_order(nth))
+    })
 }
 
-/// Replaces clap's list of commands. That hides the commands, so the result is unfit for completions and man pages.
+/// Replaces clap's list of commands. That hides the commands, so the result is unfit for
+/// completions and man pages.
 pub fn list_in_help(root: Command) -> Command {
     let header = *root.get_styles().get_header();
     let literal = *root.get_styles().get_literal();
@@ -101,9 +115,13 @@ pub fn list_in_help(root: Command) -> Command {
             let _ = writeln!(template, "  {literal}{name:<12}{literal:#} {summary}");
         }
     }
-    template += "\n`pointsman help COMMAND` has the details and an example.\n\n{all-args}{after-help}";
-    let root = names().fold(root, |root, name| root.mut_subcommand(name, |it| it.hide(true)));
-    root.help_template(template).override_usage("pointsman [OPTIONS] <COMMAND>")
+    template +=
+        "\n`pointsman help COMMAND` has the details and an example.\n\n{all-args}{after-help}";
+    let root = names().fold(root, |root, name| {
+        root.mut_subcommand(name, |it| it.hide(true))
+    });
+    root.help_template(template)
+        .override_usage("pointsman [OPTIONS] <COMMAND>")
 }
 
 #[cfg(test)]
@@ -113,10 +131,23 @@ mod tests {
     #[test]
     fn the_help_lists_every_command_once_and_in_a_group() {
         let help = parser().render_help().to_string();
-        assert!(!help.contains("Commands:"), "add the command to GROUPS:\n{help}");
-        assert_eq!(help.lines().find(|line| line.ends_with(':')), Some("First steps:"));
-        for inner in command().get_subcommands().filter(|inner| !inner.is_hide_set()) {
-            assert_eq!(help.matches(&format!("\n  {} ", inner.get_name())).count(), 1, "{inner}");
+        assert!(
+            !help.contains("Commands:"),
+            "add the command to GROUPS:\n{help}"
+        );
+        assert_eq!(
+            help.lines().find(|line| line.ends_with(':')),
+            Some("First steps:")
+        );
+        for inner in command()
+            .get_subcommands()
+            .filter(|inner| !inner.is_hide_set())
+        {
+            assert_eq!(
+                help.matches(&format!("\n  {} ", inner.get_name())).count(),
+                1,
+                "{inner}"
+            );
         }
     }
 }

@@ -14,8 +14,8 @@ pub struct GuardArguments {
     pub cluster: String,
     /// The server's region.
     pub region: String,
-    /// Installs the guard as a systemd service with these options, starts it, and verifies that it guards the server.
-    /// The server must be running, and keeps running.
+    /// Installs the guard as a systemd service with these options, starts it, and verifies that it
+    /// guards the server. The server must be running, and keeps running.
     #[arg(long, conflicts_with_all = ["uninstall", "forget"])]
     pub install: bool,
     /// Stops and removes the guard that `--install` has installed. The server keeps running.
@@ -27,8 +27,8 @@ pub struct GuardArguments {
     /// PostgreSQL: the server's data directory. `--install` finds it if the host runs one server.
     #[arg(long, value_name = "DIRECTORY")]
     pub data: Option<PathBuf>,
-    /// Which of the region's servers it is, if there are several: HOST:PORT as in the configuration, or with PostgreSQL
-    /// any name.
+    /// Which of the region's servers it is, if there are several: HOST:PORT as in the
+    /// configuration, or with PostgreSQL any name.
     #[arg(long, default_value = "server")]
     pub name: String,
     /// The length of the guard's lease: a promotion waits this long for an unreachable server.
@@ -37,15 +37,16 @@ pub struct GuardArguments {
     /// The longest time that systemd needs to stop the server, in any state.
     #[arg(long, value_parser = parse_span, value_name = "DURATION", default_value = "5s")]
     pub stops_within: Duration,
-    /// The URL of a site's HTTP API. Repeat it for every site. If all of etcd is lost, the writer keeps running while
-    /// every site confirms that it promotes no server.
+    /// The URL of a site's HTTP API. Repeat it for every site. If all of etcd is lost, the writer
+    /// keeps running while every site confirms that it promotes no server.
     #[arg(long = "ask", value_name = "URL")]
     pub sites: Vec<Url>,
     /// The CA certificates for `https` URLs in `--ask`; by default those of the system.
     #[arg(long, value_name = "FILE", requires = "sites")]
     pub ask_ca: Option<PathBuf>,
-    /// Deletes this region's guard state from etcd, including any ban on its server being the writer. For the next 30 s
-    /// the server may start as the writer, even if etcd has lost data or no site is running.
+    /// Deletes this region's guard state from etcd, including any ban on its server being the
+    /// writer. For the next 30 s the server may start as the writer, even if etcd has lost data or
+    /// no site is running.
     #[arg(long)]
     pub forget: bool,
     /// The log format.

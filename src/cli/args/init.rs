@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use pointsman_scaffold::{
-    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer, RegionAnswer, System,
-    WitnessAnswer,
+    ChannelAnswer, DatabaseServer, Domain, FailbackTime, HttpUrl, Label, NameServer, RegionAnswer,
+    System, WitnessAnswer,
 };
 
 const SITES: &str = "Three sites";
@@ -31,49 +31,74 @@ pub struct InitArguments {
     /// The directory to write to. For /etc/pointsman, the next steps use systemd.
     #[arg(long, value_name = "DIRECTORY", default_value = ".")]
     pub to: PathBuf,
-    /// The DNS name that clients use. A name like shop.example.com becomes a CNAME of shop.gtm.example.com.
+    /// The DNS name that clients use. A name like shop.example.com becomes a CNAME of
+    /// shop.gtm.example.com.
     #[arg(long)]
     pub name: Option<Domain>,
-    /// The zone that you delegate to Pointsman; by default `--name` without its first label, or `gtm` below that if it is
-    /// a whole domain.
+    /// The zone that you delegate to Pointsman; by default `--name` without its first label, or
+    /// `gtm` below that if it is a whole domain.
     #[arg(long)]
     pub zone: Option<Domain>,
-    /// A region, and the IP address or host name that its clients get. Give two, the preferred one first.
+    /// A region, and the IP address or host name that its clients get. Give two, the preferred one
+    /// first.
     #[arg(long = "region", value_name = "NAME=ADDRESS")]
     pub regions: Vec<RegionAnswer>,
     /// The health check, which is sent to each region's address; by default `https://NAME/`.
     #[arg(long, value_name = "URL")]
     pub check: Option<HttpUrl>,
-    /// A site that serves DNS, its public IP address, and the region that it runs in, if any. Give one or three, or two
-    /// and `--witness`.
+    /// A site that serves DNS, its public IP address, and the region that it runs in, if any. Give
+    /// one or three, or two and `--witness`.
     #[arg(long = "name-server", value_name = "SITE=IP[@REGION]")]
     pub name_servers: Vec<NameServer>,
     /// The resolver for the daemon and `doctor`; by default those of the system.
     #[arg(long, value_name = "IP[:PORT]", value_parser = resolver)]
     pub resolver: Option<SocketAddr>,
-    /// Where notifications go: the URL of a webhook, such as Slack's, or an integration key of PagerDuty.
+    /// Where notifications go: the URL of a webhook, such as Slack's, or an integration key of
+    /// PagerDuty.
     #[arg(long, value_name = "URL|KEY")]
     pub channel: Option<ChannelAnswer>,
-    /// Where the status page and the metrics are served, without a login; by default 127.0.0.1:8053, or 0.0.0.0:8053 in a pod.
+    /// Where the status page and the metrics are served, without a login; by default
+    /// 127.0.0.1:8053, or 0.0.0.0:8053 in a pod.
     #[arg(long, value_name = "IP:PORT")]
     pub http: Option<SocketAddr>,
-    /// Contacts no server. A database then needs `--system`, and its writer must be in the first region.
+    /// Contacts no server. A database then needs `--system`, and its writer must be in the first
+    /// region.
     #[arg(long)]
     pub offline: bool,
-    /// A third site outside both regions, which votes and serves no DNS. Guards reach it at HOST, by default its name.
+    /// A third site outside both regions, which votes and serves no DNS. Guards reach it at HOST,
+    /// by default its name.
     #[arg(long, value_name = "SITE[=HOST]", help_heading = SITES)]
     pub witness: Option<WitnessAnswer>,
-    /// The members of the etcd cluster that the sites share. A single site needs one only for guards.
+    /// The members of the etcd cluster that the sites share. A single site needs one only for
+    /// guards.
     #[arg(long, value_name = "URL", value_delimiter = ',', help_heading = SITES)]
     pub etcd: Vec<HttpUrl>,
     /// The CA certificates that verify etcd; by default those of the system.
-    #[arg(long, value_name = "FILE", value_parser = absolute, requires = "etcd", help_heading = SITES)]
+    #[arg(
+        long,
+        value_name = "FILE",
+        value_parser = absolute,
+        requires = "etcd",
+        help_heading = SITES
+    )]
     pub etcd_ca: Option<PathBuf>,
     /// The client certificate for etcd.
-    #[arg(long, value_name = "FILE", value_parser = absolute, requires_all = ["etcd", "etcd_key"], help_heading = SITES)]
+    #[arg(
+        long,
+        value_name = "FILE",
+        value_parser = absolute,
+        requires_all = ["etcd", "etcd_key"],
+        help_heading = SITES
+    )]
     pub etcd_cert: Option<PathBuf>,
     /// The key of that certificate.
-    #[arg(long, value_name = "FILE", value_parser = absolute, requires = "etcd_cert", help_heading = SITES)]
+    #[arg(
+        long,
+        value_name = "FILE",
+        value_parser = absolute,
+        requires = "etcd_cert",
+        help_heading = SITES
+    )]
     pub etcd_key: Option<PathBuf>,
     /// A database server. Give at least one for each region.
     #[arg(long = "database", value_name = "REGION=HOST:PORT", help_heading = DATABASE)]
@@ -81,7 +106,8 @@ pub struct InitArguments {
     /// `postgres`, `mysql`, `mariadb` or `redis`; by default it is detected.
     #[arg(long, help_heading = DATABASE)]
     pub system: Option<System>,
-    /// An existing user, used once to find the writer; by default `postgres`, `root` or Redis's default user.
+    /// An existing user, used once to find the writer; by default `postgres`, `root` or Redis's
+    /// default user.
     #[arg(long, value_name = "USER", conflicts_with = "offline", help_heading = DATABASE)]
     pub login: Option<String>,
     /// The file with that user's password, which is not copied.
@@ -90,28 +116,48 @@ pub struct InitArguments {
     /// Requires TLS, and verifies the database servers with these CA certificates.
     #[arg(long, value_name = "FILE", value_parser = absolute, help_heading = DATABASE)]
     pub database_ca: Option<PathBuf>,
-    /// The time in UTC at which the writer moves back to its present region after a failover, or `never`; by default 03:00.
+    /// The time in UTC at which the writer moves back to its present region after a failover, or
+    /// `never`; by default 03:00.
     #[arg(long, value_name = "HH:MM", help_heading = DATABASE)]
     pub failback: Option<FailbackTime>,
-    /// Sets up no rejoin, agents or failback, so that you must make an old writer a standby yourself.
+    /// Sets up no rejoin, agents or failback, so that you must make an old writer a standby
+    /// yourself.
     #[arg(long, conflicts_with = "failback", help_heading = DATABASE)]
     pub no_rejoin: bool,
     /// The port of Patroni's REST API; by default 8008.
     #[arg(long, value_name = "PORT", conflicts_with = "offline", help_heading = MANAGED)]
     pub patroni_port: Option<u16>,
     /// The CA certificates of that API, if it has TLS.
-    #[arg(long, value_name = "FILE", value_parser = absolute, conflicts_with = "offline", help_heading = MANAGED)]
+    #[arg(
+        long,
+        value_name = "FILE",
+        value_parser = absolute,
+        conflicts_with = "offline",
+        help_heading = MANAGED
+    )]
     pub patroni_ca: Option<PathBuf>,
     /// The user in Patroni's `restapi.authentication`.
-    #[arg(long, value_name = "USER", requires = "patroni_password_file", conflicts_with = "offline", help_heading = MANAGED)]
+    #[arg(
+        long,
+        value_name = "USER",
+        requires = "patroni_password_file",
+        conflicts_with = "offline",
+        help_heading = MANAGED
+    )]
     pub patroni_user: Option<String>,
     /// The file with that user's password, which is copied.
     #[arg(long, value_name = "FILE", requires = "patroni_user", help_heading = MANAGED)]
     pub patroni_password_file: Option<PathBuf>,
     /// A Sentinel. Give all of both regions; only those in the writer's region may monitor it.
-    #[arg(long = "sentinel", value_name = "REGION=HOST:PORT", conflicts_with = "offline", help_heading = MANAGED)]
+    #[arg(
+        long = "sentinel",
+        value_name = "REGION=HOST:PORT",
+        conflicts_with = "offline",
+        help_heading = MANAGED
+    )]
     pub sentinels: Vec<DatabaseServer>,
-    /// The file with the password of the Sentinels' default user, if their login differs from the servers'. It is not copied.
+    /// The file with the password of the Sentinels' default user, if their login differs from the
+    /// servers'. It is not copied.
     #[arg(long, value_name = "FILE", requires = "sentinels", help_heading = MANAGED)]
     pub sentinel_password_file: Option<PathBuf>,
     /// The namespace that may declare names below `apps.ZONE`; by default `default`.
@@ -131,5 +177,7 @@ fn absolute(text: &str) -> std::io::Result<PathBuf> {
 }
 
 fn resolver(text: &str) -> Result<SocketAddr, std::net::AddrParseError> {
-    text.parse().map(|address| SocketAddr::new(address, 53)).or_else(|_| text.parse())
+    text.parse()
+        .map(|address| SocketAddr::new(address, 53))
+        .or_else(|_| text.parse())
 }

@@ -10,8 +10,8 @@ use super::order::Why;
 pub enum KeysCommand {
     #[command(flatten)]
     OnFiles(KeyFilesCommand),
-    /// Lets rollovers continue without a site, until that site has the newest keys. Validation fails for clients if
-    /// the site still answers queries.
+    /// Lets rollovers continue without a site, until that site has the newest keys. Validation
+    /// fails for clients if the site still answers queries.
     Continue {
         /// The site that rollovers wait for.
         #[arg(long, value_name = "SITE")]
@@ -35,7 +35,8 @@ pub enum KeyFilesCommand {
         /// The zone.
         zone: String,
     },
-    /// Generates the keys that a zone lacks. With a single site, the daemon does this at its first start.
+    /// Generates the keys that a zone lacks. With a single site, the daemon does this at its first
+    /// start.
     Generate {
         /// The zone.
         zone: String,
@@ -48,8 +49,8 @@ pub enum KeyFilesCommand {
         #[arg(required = true)]
         files: Vec<PathBuf>,
     },
-    /// Starts a key rollover. The new key becomes active once it has propagated to caches and, for a KSK or CSK, the
-    /// parent has its DS record.
+    /// Starts a key rollover. The new key becomes active once it has propagated to caches and, for
+    /// a KSK or CSK, the parent has its DS record.
     Roll {
         /// The zone.
         zone: String,
@@ -64,8 +65,8 @@ pub enum KeyFilesCommand {
         /// The key's tag.
         tag: u16,
     },
-    /// Performs the rollover steps that are due. Only needed if you copy the key files to several sites; otherwise the
-    /// daemon does this automatically.
+    /// Performs the rollover steps that are due. Only needed if you copy the key files to several
+    /// sites; otherwise the daemon does this automatically.
     Advance {
         /// The zone.
         zone: String,
@@ -74,8 +75,8 @@ pub enum KeyFilesCommand {
     Unsign {
         /// The zone.
         zone: String,
-        /// Confirms that no server of the parent has a DS record. Also works for a zone whose keys are lost and whose
-        /// `dnssec:` was removed.
+        /// Confirms that no server of the parent has a DS record. Also works for a zone whose keys
+        /// are lost and whose `dnssec:` was removed.
         #[arg(long, conflicts_with = "cancel")]
         ds_gone: bool,
         /// Cancels `keys unsign`: the zone stays signed.

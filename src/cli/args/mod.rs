@@ -3,6 +3,7 @@
 mod agent;
 mod api;
 mod change;
+mod channel;
 mod database;
 mod doctor;
 mod drain;
@@ -22,7 +23,6 @@ mod reference;
 mod remote;
 mod schema;
 mod site;
-mod channel;
 mod workflow;
 
 pub use self::database::DatabaseCommand;
@@ -57,7 +57,13 @@ use pointsman_sys::LogFormat;
 
 /// A health-sensing global traffic manager.
 #[derive(Parser, Debug)]
-#[command(name = "pointsman", version, long_version = LONG_VERSION, max_term_width = 100, after_help = EXIT_CODES)]
+#[command(
+    name = "pointsman",
+    version,
+    long_version = LONG_VERSION,
+    max_term_width = 100,
+    after_help = EXIT_CODES
+)]
 pub struct Arguments {
     #[command(flatten)]
     pub common: Common,
@@ -67,7 +73,9 @@ pub struct Arguments {
 
 /// The definition of the command line, with an example for each command.
 pub fn command() -> clap::Command {
-    groups::sort(offline::hide_remote_options(examples::add_to(Arguments::command())))
+    groups::sort(offline::hide_remote_options(examples::add_to(
+        Arguments::command(),
+    )))
 }
 
 /// The definition that reads the arguments. Its help lists the commands by task.
@@ -76,13 +84,20 @@ pub fn parser() -> clap::Command {
 }
 
 /// The version, and what `build.rs` knows about the build.
-const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("POINTSMAN_BUILD_ID"), ")");
+const LONG_VERSION: &str = concat!(
+    env!("CARGO_PKG_VERSION"),
+    " (",
+    env!("POINTSMAN_BUILD_ID"),
+    ")"
+);
 
-const EXIT_CODES: &str = "Exit codes: 0 success · 1 a file has errors, an order was refused, or a region is not \
-healthy · 2 usage error · 3 the daemon cannot be reached, or a file cannot be read";
+const EXIT_CODES: &str = "Exit codes: 0 success · 1 a file has errors, an order was refused, or a \
+     region is not healthy · 2 usage error · 3 the daemon cannot be reached, or a file cannot be \
+     read";
 
-const PROBE_EXIT_CODES: &str = "Exit codes: 0 all checks pass and all clusters have a quorum · 1 a check fails · \
-2 usage error · 3 no check fails but one could not be measured, or the configuration cannot be read";
+const PROBE_EXIT_CODES: &str = "Exit codes: 0 all checks pass and all clusters have a quorum · 1 a \
+     check fails · 2 usage error · 3 no check fails but one could not be measured, or the \
+     configuration cannot be read";
 
 /// The default configuration file.
 pub const CONFIG: &str = "/etc/pointsman/pointsman.yaml";
@@ -115,15 +130,19 @@ pub struct Common {
 impl Common {
     /// The same options without `--server`, to reach the daemon on this machine.
     pub fn local(&self) -> Self {
-        Self { remote: Remote::default(), ..self.clone() }
+        Self {
+            remote: Remote::default(),
+            ..self.clone()
+        }
     }
 }
 
 fn parse_upgrade_wait(text: &str) -> Result<Duration, String> {
     match parse_span(text).map_err(|why| why.to_string())? {
-        wait if wait > UPGRADE_WAIT_MAX => {
-            Err(format!("an upgrade waits at most {}", show_span(UPGRADE_WAIT_MAX)))
-        }
+        wait if wait > UPGRADE_WAIT_MAX => Err(format!(
+            "an upgrade waits at most {}",
+            show_span(UPGRADE_WAIT_MAX)
+        )),
         wait => Ok(wait),
     }
 }
@@ -139,8 +158,8 @@ pub enum Output {
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    /// Writes the files of a first installation, and prints the next steps. Asks for what the options leave open. Changes
-    /// nothing on your servers, and never overwrites a file.
+    /// Writes the files of a first installation, and prints the next steps. Asks for what the
+    /// options leave open. Changes nothing on your servers, and never overwrites a file.
     Init(Box<InitArguments>),
     /// Checks an installation from end to end, and prints a fix for each finding. Changes nothing.
     #[command(after_help = doctor::EXIT_CODES)]
@@ -154,25 +173,27 @@ pub enum Command {
         #[arg(long, value_name = "HASH", value_delimiter = ',')]
         accept: Vec<String>,
     },
-    /// Validates the configuration, its zones and its workflows. Prints all errors, or else the guaranteed failover
-    /// times.
+    /// Validates the configuration, its zones and its workflows. Prints all errors, or else the
+    /// guaranteed failover times.
     Check(CheckArguments),
-    /// Prints a JSON Schema, with which editors complete and validate files. Needs no configuration.
+    /// Prints a JSON Schema, with which editors complete and validate files. Needs no
+    /// configuration.
     Schema(SchemaArguments),
-    /// Creates tokens for the API, shows the permissions of a credential, and prints the OpenAPI document.
+    /// Creates tokens for the API, shows the permissions of a credential, and prints the OpenAPI
+    /// document.
     #[command(subcommand)]
     Api(ApiCommand),
     /// Converts the configuration of another DNS server, and lists what cannot be converted.
     #[command(subcommand)]
     Convert(ConvertCommand),
-    /// Prints what the server answers while every region is healthy, as dig does. Needs no daemon. The only network
-    /// traffic is to resolve alias targets.
+    /// Prints what the server answers while every region is healthy, as dig does. Needs no daemon.
+    /// The only network traffic is to resolve alias targets.
     Query(Query),
-    /// Predicts what happens if a region, a site, a cluster or the store is lost. Contacts no target and changes
-    /// nothing. Needs no daemon, except with `--live`.
+    /// Predicts what happens if a region, a site, a cluster or the store is lost. Contacts no
+    /// target and changes nothing. Needs no daemon, except with `--live`.
     WhatIf(WhatIfArguments),
-    /// Simulates the failures in a scenario file and checks its assertions. Exits with 1 if an assertion fails. Needs no
-    /// daemon.
+    /// Simulates the failures in a scenario file and checks its assertions. Exits with 1 if an
+    /// assertion fails. Needs no daemon.
     Test(TestArguments),
     /// Shows what the configured geo databases say about addresses. Needs no daemon.
     Geo {
@@ -186,28 +207,30 @@ pub enum Command {
     /// Runs configured checks once and shows their results, phase by phase. Needs no daemon.
     #[command(after_help = PROBE_EXIT_CODES)]
     Probe {
-        /// Checks by their names in `status` (eu-west/service/http), prefixes of such names (eu-west, eu-west/service),
-        /// or clusters. For a cluster, every voter is probed. For checks that only receive reports (push,
-        /// alertmanager), the running daemon's verdict is shown. REGION/load measures the load of a region.
+        /// Checks by their names in `status` (eu-west/service/http), prefixes of such names
+        /// (eu-west, eu-west/service), or clusters. For a cluster, every voter is probed. For
+        /// checks that only receive reports (push, alertmanager), the running daemon's verdict is
+        /// shown. REGION/load measures the load of a region.
         #[arg(required = true, value_name = "CHECK")]
         names: Vec<String>,
     },
-    /// Shows regions, clusters, services and workflows as the daemon sees them, problems first. Exits with 1 if any
-    /// region is
-    /// neither healthy nor degraded, whatever the filter.
+    /// Shows regions, clusters, services and workflows as the daemon sees them, problems first.
+    /// Exits with 1 if any region is neither healthy nor degraded, whatever the filter.
     Status {
-        /// Lists only the entries whose name contains one of these texts, ignoring case. A service also matches by
-        /// its DNS names. The summary of problems is always complete.
+        /// Lists only the entries whose name contains one of these texts, ignoring case. A service
+        /// also matches by its DNS names. The summary of problems is always complete.
         #[arg(value_name = "NAME")]
         names: Vec<String>,
         /// Lists only the entries that have a problem.
         #[arg(long)]
         problems: bool,
-        /// Lists only the services, workflows and clusters of the included file with this name, without its extension.
+        /// Lists only the services, workflows and clusters of the included file with this name,
+        /// without its extension.
         #[arg(long)]
         team: Option<String>,
     },
-    /// Shows the status full-screen, problems first, and refreshes it every 2 s. `/` filters, and `q` quits.
+    /// Shows the status full-screen, problems first, and refreshes it every 2 s. `/` filters, and
+    /// `q` quits.
     Top,
     /// Shows which regions are in the answer for a name, and why the others are not.
     Explain {
@@ -216,8 +239,8 @@ pub enum Command {
         /// The client's address, or its EDNS client subnet such as 192.0.2.0/24.
         #[arg(long, value_name = "ADDRESS")]
         client: Option<Prefix>,
-        /// Shows what this site answered at an earlier time: how long ago, such as 2h, or a time such as
-        /// 2026-03-01T14:05:00Z. Exits with 1 if that answer is not recorded.
+        /// Shows what this site answered at an earlier time: how long ago, such as 2h, or a time
+        /// such as 2026-03-01T14:05:00Z. Exits with 1 if that answer is not recorded.
         #[arg(long, value_name = "TIME")]
         at: Option<When>,
     },
@@ -234,7 +257,11 @@ pub enum Command {
         /// The service.
         service: String,
         /// The shares, such as eu-west=100; regions that are left out get none.
-        #[arg(required_unless_present = "release", value_parser = share, value_name = "REGION=SHARE")]
+        #[arg(
+            required_unless_present = "release",
+            value_parser = share,
+            value_name = "REGION=SHARE"
+        )]
         shares: Vec<(String, u32)>,
         /// How long the dial lasts, at most 72h; by default until it is released.
         #[arg(long, value_parser = parse_span, value_name = "DURATION")]
@@ -244,7 +271,8 @@ pub enum Command {
         release: bool,
         #[command(flatten)]
         even_if: EvenIf,
-        /// Proceeds even if an execution still needs an approval for the same move. Implied on the control socket.
+        /// Proceeds even if an execution still needs an approval for the same move. Implied on the
+        /// control socket.
         #[arg(long)]
         even_if_unapproved: bool,
         #[command(flatten)]
@@ -252,13 +280,15 @@ pub enum Command {
         #[command(flatten)]
         why: Why,
     },
-    /// Switches automation off and on. While it is off, no workflow starts or continues. Answers still follow health.
+    /// Switches automation off and on. While it is off, no workflow starts or continues. Answers
+    /// still follow health.
     #[command(subcommand)]
     Automation(AutomationCommand),
     /// Shows whether this site should be announced by BGP, and drains and releases sites.
     #[command(subcommand)]
     Site(SiteCommand),
-    /// Shows and steers what `region drain --move`, `region release --move` and `database move` have begun.
+    /// Shows and steers what `region drain --move`, `region release --move` and `database move`
+    /// have begun.
     #[command(subcommand)]
     Evacuation(EvacuationCommand),
     /// Tests the notification channels.
@@ -267,12 +297,14 @@ pub enum Command {
     /// Checks, starts, shows and steers workflows.
     #[command(subcommand)]
     Workflow(WorkflowCommand),
-    /// Runs on a database server's machine, and makes systemd stop the server if it is a writer without a lease.
+    /// Runs on a database server's machine, and makes systemd stop the server if it is a writer
+    /// without a lease.
     Guard(GuardArguments),
     /// Runs and tests remote agents, which run workflow stages on other machines.
     #[command(subcommand)]
     Agent(AgentCommand),
-    /// Manages the DNSSEC key files of signed zones. A running daemon applies changes within seconds.
+    /// Manages the DNSSEC key files of signed zones. A running daemon applies changes within
+    /// seconds.
     #[command(subcommand)]
     Keys(KeysCommand),
     /// Shows the records of a zone as they are served, and undoes dynamic updates.
@@ -284,26 +316,34 @@ pub enum Command {
     /// Repairs the daemon's stored state.
     #[command(subcommand)]
     Store(StoreCommand),
-    /// Writes a consistent copy of the running site's state, with its DNSSEC keys, to a file that only you can read.
+    /// Writes a consistent copy of the running site's state, with its DNSSEC keys, to a file that
+    /// only you can read.
     Backup {
         /// The file to write, in tar.gz format; `-` for standard output.
         file: PathBuf,
     },
-    /// Replaces the state of a stopped site with a backup. Sets the previous state aside, and keeps newer DNSSEC keys.
+    /// Replaces the state of a stopped site with a backup. Sets the previous state aside, and keeps
+    /// newer DNSSEC keys.
     Restore {
         /// A file that `backup` wrote.
         file: PathBuf,
     },
     /// Applies the configuration on disk, as SIGHUP does. Prints the changes, or the errors.
     Reload(ReloadArguments),
-    /// Compares two configurations by their effect: answers now and with each region lost, records, checks, triggers
-    /// and dials. Two files are compared without a daemon, secrets or a site name.
+    /// Compares two configurations by their effect: answers now and with each region lost, records,
+    /// checks, triggers and dials. Two files are compared without a daemon, secrets or a site name.
     Diff(DiffArguments),
-    /// Replaces the daemon with a new process of the binary on disk, without losing a query. If the new process fails
-    /// to start, the running daemon continues.
+    /// Replaces the daemon with a new process of the binary on disk, without losing a query. If the
+    /// new process fails to start, the running daemon continues.
     Upgrade {
-        /// How long to wait for running stages of workflows before the upgrade is refused; at most 7m.
-        #[arg(long, value_parser = parse_upgrade_wait, value_name = "DURATION", default_value = "5m")]
+        /// How long to wait for running stages of workflows before the upgrade is refused; at most
+        /// 7m.
+        #[arg(
+            long,
+            value_parser = parse_upgrade_wait,
+            value_name = "DURATION",
+            default_value = "5m"
+        )]
         wait: Duration,
     },
     /// Prints a shell's completion script. To load it: `source <(pointsman completions bash)`.
@@ -319,8 +359,8 @@ pub enum Command {
     },
     /// Demonstrates a failover on this machine, in under a minute.
     Demo {
-        /// Uses the installed etcd and PostgreSQL instead of simulated ones, and also shows how a crashed writer is fenced
-        /// and rejoins.
+        /// Uses the installed etcd and PostgreSQL instead of simulated ones, and also shows how a
+        /// crashed writer is fenced and rejoins.
         #[arg(long)]
         real: bool,
         /// Keeps the configuration, the journal and the logs afterwards.
@@ -343,7 +383,8 @@ pub enum ConvertCommand {
 
 #[derive(Subcommand, Debug)]
 pub enum ZoneCommand {
-    /// Prints a zone as a master file: the records of its zone file, with all dynamic updates applied.
+    /// Prints a zone as a master file: the records of its zone file, with all dynamic updates
+    /// applied.
     Export {
         /// The zone.
         zone: String,
@@ -364,18 +405,21 @@ pub enum ZoneCommand {
 
 #[derive(Subcommand, Debug)]
 pub enum StoreCommand {
-    /// Adopts the fencing state that the databases keep, so that workflows can change database roles again. Run it
-    /// after the state directory was lost or restored. If etcd has lost data, use `--from`.
+    /// Adopts the fencing state that the databases keep, so that workflows can change database
+    /// roles again. Run it after the state directory was lost or restored. If etcd has lost data,
+    /// use `--from`.
     Adopt {
-        /// Writes the named site's copy of the shared state back to etcd, after etcd was restored or wiped.
-        /// Changes that only other copies have are lost. `status` shows what each copy has.
+        /// Writes the named site's copy of the shared state back to etcd, after etcd was restored
+        /// or wiped. Changes that only other copies have are lost. `status` shows what each copy
+        /// has.
         #[arg(long, value_name = "SITE")]
         from: Option<String>,
         #[command(flatten)]
         why: Why,
     },
-    /// Lets a site that has no shared state and cannot reach etcd answer from its files. Clients may then be sent to a
-    /// region that a workflow has left, and names from dynamic updates do not exist.
+    /// Lets a site that has no shared state and cannot reach etcd answer from its files. Clients
+    /// may then be sent to a region that a workflow has left, and names from dynamic updates do not
+    /// exist.
     StartEmpty {
         #[command(flatten)]
         why: Why,
@@ -405,7 +449,12 @@ pub struct Query {
     #[arg(long, conflicts_with = "no_edns")]
     pub dnssec: bool,
     /// The largest UDP answer that the client accepts.
-    #[arg(long, default_value_t = 1232, value_name = "OCTETS", conflicts_with = "no_edns")]
+    #[arg(
+        long,
+        default_value_t = 1232,
+        value_name = "OCTETS",
+        conflicts_with = "no_edns"
+    )]
     pub bufsize: u16,
     /// Sends the query without EDNS.
     #[arg(long)]
@@ -420,8 +469,8 @@ pub struct Query {
 
 #[derive(Subcommand, Debug)]
 pub enum Region {
-    /// Takes traffic off the region, even if it is healthy. Lists the writers and services that stay until a workflow
-    /// moves them.
+    /// Takes traffic off the region, even if it is healthy. Lists the writers and services that
+    /// stay until a workflow moves them.
     #[command(after_help = drain::EXIT_CODES)]
     Drain {
         #[command(flatten)]
@@ -429,8 +478,8 @@ pub enum Region {
         /// Drains the region only for this service.
         #[arg(long, conflicts_with_all = ["moves", "wait", "even_if_overloaded"])]
         service: Option<String>,
-        /// First runs the workflows that move database writers and their services out of the region. The daemon continues
-        /// if this command is interrupted.
+        /// First runs the workflows that move database writers and their services out of the
+        /// region. The daemon continues if this command is interrupted.
         #[arg(long = "move", conflicts_with = "idempotency_key")]
         moves: bool,
         /// The most workflows that `--move` runs at once.
@@ -528,9 +577,12 @@ pub enum AutomationCommand {
 }
 
 fn share(text: &str) -> Result<(String, u32), String> {
-    let (region, share) =
-        text.split_once('=').ok_or_else(|| format!("`{text}` is not of the form region=share"))?;
-    let share = share.parse().map_err(|_| format!("`{share}` is not a whole number"))?;
+    let (region, share) = text
+        .split_once('=')
+        .ok_or_else(|| format!("`{text}` is not of the form region=share"))?;
+    let share = share
+        .parse()
+        .map_err(|_| format!("`{share}` is not a whole number"))?;
     Ok((region.to_owned(), share))
 }
 
@@ -555,7 +607,13 @@ mod tests {
     fn check_assumes_the_default_lease_of_guards() {
         let command = super::Arguments::command();
         let mut arguments = command.find_subcommand("guard").unwrap().get_arguments();
-        let default = &arguments.find(|it| it.get_id() == "lease").unwrap().get_default_values()[0];
-        assert_eq!(*default, *pointsman_base::show_span(pointsman_store_protocol::guards::DEFAULT_LEASE));
+        let default = &arguments
+            .find(|it| it.get_id() == "lease")
+            .unwrap()
+            .get_default_values()[0];
+        assert_eq!(
+            *default,
+            *pointsman_base::show_span(pointsman_store_protocol::guards::DEFAULT_LEASE)
+        );
     }
 }

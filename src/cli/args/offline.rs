@@ -1,5 +1,5 @@
-//! Keeps the remote options out of the help of commands that never use the API. Those commands still accept the
-//! options, because scripts pass them to every command.
+//! Keeps the remote options out of the help of commands that never use the API. Those commands
+//! still accept the options, because scripts pass them to every command.
 
 use clap::{Arg, Command};
 
@@ -38,9 +38,13 @@ const OFFLINE: &[&str] = &[
 ];
 
 pub fn hide_remote_options(root: Command) -> Command {
-    let remote = root.get_arguments().filter(|option| option.get_help_heading() == Some(HEADING));
+    let remote = root
+        .get_arguments()
+        .filter(|option| option.get_help_heading() == Some(HEADING));
     let hidden: Vec<Arg> = remote.map(|option| option.clone().hide(true)).collect();
-    OFFLINE.iter().fold(root, |root, path| shadow(root, path, &hidden))
+    OFFLINE
+        .iter()
+        .fold(root, |root, path| shadow(root, path, &hidden))
 }
 
 /// A command does not inherit a global option if it has its own with the same ID.
@@ -63,8 +67,16 @@ mod tests {
             let help = parser().try_get_matches_from(format!("pointsman {path} --help").split(' '));
             help.unwrap_err().to_string().contains("--server-ca")
         };
-        assert!(!["check", "init", "agent run", "keys list"].into_iter().any(lists));
-        assert!(["status", "doctor", "what-if", "keys continue"].into_iter().all(lists));
+        assert!(
+            !["check", "init", "agent run", "keys list"]
+                .into_iter()
+                .any(lists)
+        );
+        assert!(
+            ["status", "doctor", "what-if", "keys continue"]
+                .into_iter()
+                .all(lists)
+        );
     }
 
     #[test]
@@ -75,7 +87,14 @@ mod tests {
             "pointsman keys --server a:1 list",
         ] {
             let matches = parser().try_get_matches_from(line.split(' ')).unwrap();
-            assert!(Arguments::from_arg_matches(&matches).unwrap().common.remote.is_used(), "{line}");
+            assert!(
+                Arguments::from_arg_matches(&matches)
+                    .unwrap()
+                    .common
+                    .remote
+                    .is_used(),
+                "{line}"
+            );
         }
     }
 }

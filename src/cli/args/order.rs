@@ -15,7 +15,8 @@ pub struct Why {
     /// Who gives the order; by default the user who is logged in.
     #[arg(long, env = OWNER_VARIABLE)]
     pub owner: Option<String>,
-    /// Makes the order safe to repeat: with the same key within 24h, it returns the first answer and does nothing.
+    /// Makes the order safe to repeat: with the same key within 24h, it returns the first answer
+    /// and does nothing.
     #[arg(long, value_name = "KEY")]
     pub idempotency_key: Option<IdempotencyKey>,
 }
@@ -23,7 +24,8 @@ pub struct Why {
 /// Whether an order is only previewed.
 #[derive(Args, Debug, Clone, Copy)]
 pub struct DryRun {
-    /// Shows which answers the order would change and whether it would be refused, and changes nothing.
+    /// Shows which answers the order would change and whether it would be refused, and changes
+    /// nothing.
     #[arg(long)]
     pub dry_run: bool,
 }

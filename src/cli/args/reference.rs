@@ -49,7 +49,11 @@ fn page() -> String {
 }
 
 fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
-    let mut shown = Vec::from_iter(command.get_subcommands().filter(|inner| !inner.is_hide_set()));
+    let mut shown = Vec::from_iter(
+        command
+            .get_subcommands()
+            .filter(|inner| !inner.is_hide_set()),
+    );
     shown.sort_by_key(|inner| inner.get_display_order());
     shown.into_iter()
 }
@@ -58,7 +62,12 @@ fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
 fn about(command: &Command) -> String {
     format!(
         "{}.",
-        command.get_long_about().or(command.get_about()).unwrap().to_string().trim_end_matches('.')
+        command
+            .get_long_about()
+            .or(command.get_about())
+            .unwrap()
+            .to_string()
+            .trim_end_matches('.')
     )
 }
 
@@ -80,8 +89,9 @@ fn section(out: &mut String, command: &Command, path: &str) {
 
 /// The table of a command's own arguments, or of the global ones. Empty if there are none.
 fn arguments(command: &Command, global: bool) -> String {
-    let is_listed =
-        |arg: &&Arg| arg.is_global_set() == global && !matches!(arg.get_id().as_str(), "help" | "version");
+    let is_listed = |arg: &&Arg| {
+        arg.is_global_set() == global && !matches!(arg.get_id().as_str(), "help" | "version")
+    };
     let rows: String = command.get_arguments().filter(is_listed).map(row).collect();
     if rows.is_empty() {
         rows
@@ -91,16 +101,29 @@ fn arguments(command: &Command, global: bool) -> String {
 }
 
 fn row(arg: &Arg) -> String {
-    let short = arg.get_short().map(|short| format!("`-{short}`, ")).unwrap_or_default();
-    let mut description = format!("{}.", arg.get_help().unwrap().to_string().trim_end_matches('.'));
+    let short = arg
+        .get_short()
+        .map(|short| format!("`-{short}`, "))
+        .unwrap_or_default();
+    let mut description = format!(
+        "{}.",
+        arg.get_help().unwrap().to_string().trim_end_matches('.')
+    );
     let mut default = String::new();
     if arg.get_action().takes_values() {
-        let values = arg.get_possible_values().into_iter().map(|value| match value.get_help() {
-            Some(help) => format!("<br>`{}`: {help}.", value.get_name()),
-            None => format!("<br>`{}`", value.get_name()),
-        });
+        let values = arg
+            .get_possible_values()
+            .into_iter()
+            .map(|value| match value.get_help() {
+                Some(help) => format!("<br>`{}`: {help}.", value.get_name()),
+                None => format!("<br>`{}`", value.get_name()),
+            });
         description.extend(values);
-        default.extend(arg.get_default_values().iter().map(|value| format!("`{}`", value.display())));
+        default.extend(
+            arg.get_default_values()
+                .iter()
+                .map(|value| format!("`{}`", value.display())),
+        );
     }
     if let Some(variable) = arg.get_env() {
         write!(description, "<br>Environment: `{}`.", variable.display()).unwrap();
@@ -113,13 +136,27 @@ fn row(arg: &Arg) -> String {
 
 /// The exit codes and the examples that end a command's help.
 fn after_help(command: &Command) -> String {
-    let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let help = command
+        .get_after_help()
+        .map(ToString::to_string)
+        .unwrap_or_default();
     let mut parts = Vec::new();
-    if let Some(codes) = help.lines().find_map(|line| line.strip_prefix("Exit codes: ")) {
-        let rows = codes.split(" · ").map(|code| format!("| {} |\n", code.replacen(' ', " | ", 1)));
-        parts.push(format!("| Exit code | Meaning |\n|---|---|\n{}", rows.collect::<String>()));
+    if let Some(codes) = help
+        .lines()
+        .find_map(|line| line.strip_prefix("Exit codes: "))
+    {
+        let rows = codes
+            .split(" · ")
+            .map(|code| format!("| {} |\n", code.replacen(' ', " | ", 1)));
+        parts.push(format!(
+            "| Exit code | Meaning |\n|---|---|\n{}",
+            rows.collect::<String>()
+        ));
     }
-    let examples: Vec<&str> = help.lines().filter_map(|line| line.strip_prefix("Example: ")).collect();
+    let examples: Vec<&str> = help
+        .lines()
+        .filter_map(|line| line.strip_prefix("Example: "))
+        .collect();
     if !examples.is_empty() {
         parts.push(format!("```sh\n{}\n```\n", examples.join("\n")));
     }
@@ -134,5 +171,9 @@ fn the_page_is_up_to_date() {
         std::fs::write(&file, &page).unwrap();
     }
     let is_current = std::fs::read_to_string(&file).is_ok_and(|text| text == page);
-    assert!(is_current, "{} is stale: run this test with POINTSMAN_BLESS=1", file.display());
+    assert!(
+        is_current,
+        "{} is stale: run this test with POINTSMAN_BLESS=1",
+        file.display()
+    );
 }

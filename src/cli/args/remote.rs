@@ -7,7 +7,8 @@ use std::path::PathBuf;
 use clap::Args;
 use pointsman_config::{HostPort, parse_host_port};
 
-/// The environment variable that holds a token. There is no option for it, because other users can read arguments.
+/// The environment variable that holds a token. There is no option for it, because other users can
+/// read arguments.
 pub const TOKEN_VARIABLE: &str = "POINTSMAN_TOKEN";
 const SERVER: &str = "POINTSMAN_SERVER";
 const CA: &str = "POINTSMAN_SERVER_CA";
@@ -19,8 +20,8 @@ pub(super) const HEADING: &str = "Remote options";
 
 #[derive(Args, Debug, Clone, Default)]
 pub struct Remote {
-    /// Uses the API at this address instead of the control socket. Several addresses, separated by commas, are tried
-    /// in order.
+    /// Uses the API at this address instead of the control socket. Several addresses, separated by
+    /// commas, are tried in order.
     #[arg(long = "server", global = true, env = SERVER, help_heading = HEADING)]
     #[arg(value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_server)]
     pub servers: Vec<Server>,
@@ -52,10 +53,13 @@ impl fmt::Display for Server {
 }
 
 fn parse_server(text: &str) -> Result<Server, String> {
-    let address = text.trim().trim_start_matches("https://").trim_end_matches('/');
-    parse_host_port(address)
-        .map(Server)
-        .map_err(|_| "write it like 192.0.2.1:8443 or [2001:db8::1]:8443; the API always uses TLS".to_owned())
+    let address = text
+        .trim()
+        .trim_start_matches("https://")
+        .trim_end_matches('/');
+    parse_host_port(address).map(Server).map_err(|_| {
+        "write it like 192.0.2.1:8443 or [2001:db8::1]:8443; the API always uses TLS".to_owned()
+    })
 }
 
 impl Remote {
@@ -74,9 +78,17 @@ impl Remote {
         let options = [
             ("--server", SERVER, Some(servers.join(",").into())),
             ("--server-ca", CA, path(&self.server_ca)),
-            ("--server-name", NAME, self.server_name.clone().map(OsString::from)),
+            (
+                "--server-name",
+                NAME,
+                self.server_name.clone().map(OsString::from),
+            ),
             ("--token-file", TOKEN_FILE, path(&self.token_file)),
-            ("--client-certificate", CERTIFICATE, path(&self.client_certificate)),
+            (
+                "--client-certificate",
+                CERTIFICATE,
+                path(&self.client_certificate),
+            ),
             ("--client-key", KEY, path(&self.client_key)),
         ];
         let needed = options.into_iter().filter_map(|(option, variable, value)| {

@@ -7,15 +7,18 @@ use pointsman_base::parse_span;
 
 use super::order::Why;
 
-const ANYCAST_EXIT_CODES: &str = "Exit codes: 0 announce · 1 withdraw, also if the daemon does not answer within 2s · \
-2 usage error · 3 the configuration cannot be read, or the daemon is too old · 5 announce as a last resort";
+const ANYCAST_EXIT_CODES: &str = "Exit codes: 0 announce · 1 withdraw, also if the daemon does not \
+     answer within 2s · 2 usage error · 3 the configuration cannot be read, or the daemon is too \
+     old · 5 announce as a last resort";
 
 #[derive(Subcommand, Debug)]
 pub enum SiteCommand {
-    /// Tells a BGP health checker whether to announce this site, announce it as a last resort, or withdraw it.
+    /// Tells a BGP health checker whether to announce this site, announce it as a last resort, or
+    /// withdraw it.
     #[command(after_help = ANYCAST_EXIT_CODES)]
     Anycast,
-    /// Withdraws a site from anycast for a limited time. The site continues to answer the queries that reach it.
+    /// Withdraws a site from anycast for a limited time. The site continues to answer the queries
+    /// that reach it.
     Drain {
         /// The site to drain.
         #[arg(id = "name", value_name = "SITE")]

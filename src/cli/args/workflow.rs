@@ -21,7 +21,10 @@ pub enum WorkflowCommand {
         #[arg(long)]
         team: Option<String>,
         /// Lists only the workflows whose triggers have this state, or the executions that have it.
-        #[arg(long, value_parser = ["manual", "idle", "holding", "blocked", "ran", "running", "paused", "failing", "cancelling", "succeeded", "failed", "cancelled"])]
+        #[arg(
+            long,
+            value_parser = ["manual", "idle", "holding", "blocked", "ran", "running", "paused", "failing", "cancelling", "succeeded", "failed", "cancelled"]
+        )]
         state: Option<String>,
     },
     /// Shows one execution: its stages, attempts, and what it waits for.
@@ -29,8 +32,8 @@ pub enum WorkflowCommand {
         /// The execution, or its workflow; by default the newest.
         execution: Option<String>,
     },
-    /// Prints the incident report of an execution: when the failure began, when it was detected, what was done and why,
-    /// and what was lost.
+    /// Prints the incident report of an execution: when the failure began, when it was detected,
+    /// what was done and why, and what was lost.
     Report {
         /// The execution, or its workflow; by default the newest.
         execution: Option<String>,
@@ -38,14 +41,14 @@ pub enum WorkflowCommand {
         #[arg(long, value_name = "FILE")]
         html: Option<std::path::PathBuf>,
     },
-    /// Tests whether workflows could run now, rehearses the next outage, and shows how to fix any obstacles. Exits
-    /// with 1 if a workflow is not ready.
+    /// Tests whether workflows could run now, rehearses the next outage, and shows how to fix any
+    /// obstacles. Exits with 1 if a workflow is not ready.
     Ready {
         /// The workflow; by default all.
         workflow: Option<String>,
     },
-    /// Shows what a workflow would do, stage by stage, and how long that took before. Changes nothing. If a daemon
-    /// runs, also shows the current obstacles.
+    /// Shows what a workflow would do, stage by stage, and how long that took before. Changes
+    /// nothing. If a daemon runs, also shows the current obstacles.
     Plan {
         /// The workflow.
         workflow: String,
@@ -80,9 +83,9 @@ pub enum WorkflowCommand {
         #[command(flatten)]
         why: Why,
     },
-    /// Sends a small share of the clients to a workflow's target region for a limited time. Moves no database and runs
-    /// no program. The drill passes if the target region stays healthy until the end. With `--whole`, the workflow
-    /// itself runs, and everything moves back at the end.
+    /// Sends a small share of the clients to a workflow's target region for a limited time. Moves
+    /// no database and runs no program. The drill passes if the target region stays healthy until
+    /// the end. With `--whole`, the workflow itself runs, and everything moves back at the end.
     Drill {
         /// The workflow.
         workflow: String,
@@ -111,7 +114,8 @@ pub enum WorkflowCommand {
     Approve {
         #[command(flatten)]
         guarded: Guarded,
-        /// The ID of the question that you have read. The order is refused if the stage asks another one by now.
+        /// The ID of the question that you have read. The order is refused if the stage asks
+        /// another one by now.
         #[arg(long, value_name = "ID")]
         question: Option<String>,
     },
@@ -119,7 +123,8 @@ pub enum WorkflowCommand {
     Decline {
         #[command(flatten)]
         steered: Steered,
-        /// The ID of the question that you have read. The order is refused if the stage asks another one by now.
+        /// The ID of the question that you have read. The order is refused if the stage asks
+        /// another one by now.
         #[arg(long, value_name = "ID")]
         question: Option<String>,
     },
@@ -133,7 +138,8 @@ pub enum WorkflowCommand {
     Retry(Steered),
     /// Skips a stage: the execution continues without it.
     Skip(Guarded),
-    /// Records the outcome of a stage that Pointsman could not determine. Also closes an obligation, given its number.
+    /// Records the outcome of a stage that Pointsman could not determine. Also closes an
+    /// obligation, given its number.
     Resolve {
         #[command(flatten)]
         steered: Steered,

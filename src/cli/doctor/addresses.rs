@@ -22,13 +22,22 @@ pub(super) async fn examine(setup: &Setup) -> Vec<Diagnosis> {
         let found = resolvers.addresses(&name).await;
         (name, found)
     });
-    let names: BTreeMap<_, Result<BTreeSet<_>, String>> = lookups.buffer_unordered(AT_ONCE).collect().await;
+    let names: BTreeMap<_, Result<BTreeSet<_>, String>> =
+        lookups.buffer_unordered(AT_ONCE).collect().await;
     let paths = Paths::of(setup, &names);
     let attempts = stream::iter(paths.targets()).map(async |target| {
-        let to = HostPort { host: target.ip().to_string(), port: target.port() };
-        match Contact::new(WAIT).connect(&net, &to, Close::Gracefully).await {
+        let to = HostPort {
+            host: target.ip().to_string(),
+            port: target.port(),
+        };
+        match Contact::new(WAIT)
+            .connect(&net, &to, Close::Gracefully)
+            .await
+        {
             Ok(_) => (target, Connection::Accepted),
-            Err(failure) if failure.class == FailureClass::Unmeasured => (target, Connection::NotTried),
+            Err(failure) if failure.class == FailureClass::Unmeasured => {
+                (target, Connection::NotTried)
+            }
             Err(failure) => (target, Connection::Failed(failure.description)),
         }
     });

@@ -15,12 +15,20 @@ const WAIT: Duration = Duration::from_secs(5);
 /// `Date` headers, each with the daemon's time when it arrived. `now`: the daemon's time.
 pub(super) async fn of_web_servers(config: &Config, now: Timestamp) -> Vec<(String, Timestamp)> {
     let net = Net::new();
-    let checks = config.checks.values().filter_map(|check| match &check.kind {
-        CheckKind::Http(http) if matches!(http.method, HttpMethod::Get | HttpMethod::Head) => Some(http),
-        _ => None,
-    });
+    let checks = config
+        .checks
+        .values()
+        .filter_map(|check| match &check.kind {
+            CheckKind::Http(http) if matches!(http.method, HttpMethod::Get | HttpMethod::Head) => {
+                Some(http)
+            }
+            _ => None,
+        });
     let each = checks.take(SERVERS_MAX).map(async |check| {
-        let trust = TrustFiles { ca: check.ca.clone(), identity: check.identity.clone() };
+        let trust = TrustFiles {
+            ca: check.ca.clone(),
+            identity: check.identity.clone(),
+        };
         let request = Request {
             connect: check.connect.as_ref(),
             version: check.version,
@@ -33,7 +41,10 @@ pub(super) async fn of_web_servers(config: &Config, now: Timestamp) -> Vec<(Stri
         if headers.contains_key(header::AGE) {
             return None;
         }
-        Some((date.to_str().ok()?.to_owned(), now.checked_add(contact.took()).ok()?))
+        Some((
+            date.to_str().ok()?.to_owned(),
+            now.checked_add(contact.took()).ok()?,
+        ))
     });
     join_all(each).await.into_iter().flatten().collect()
 }

@@ -17,11 +17,17 @@ use rustix::io::Errno;
 use crate::cli::account::Account;
 
 pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diagnosis> {
-    let secrets = setup.config.secrets.iter().filter_map(|secret| match secret {
-        SecretRef::File(path) => Some(path.clone()),
-        SecretRef::Env(_) | SecretRef::Credential(_) => None,
-    });
-    let pem = possible_pem_files(setup).into_iter().filter(|path| path.is_file());
+    let secrets = setup
+        .config
+        .secrets
+        .iter()
+        .filter_map(|secret| match secret {
+            SecretRef::File(path) => Some(path.clone()),
+            SecretRef::Env(_) | SecretRef::Credential(_) => None,
+        });
+    let pem = possible_pem_files(setup)
+        .into_iter()
+        .filter(|path| path.is_file());
     let read: BTreeSet<_> = ConfigFiles::find(file)
         .all()
         .into_iter()
@@ -29,17 +35,28 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
         .chain(pem)
         .flat_map(absolute)
         .collect();
-    let view = View { root: account.root() };
+    let view = View {
+        root: account.root(),
+    };
     // Under `DynamicUser` the directory is a link that only the running service can follow.
     let is_hidden = view.root.is_none() && setup.config.state_directory().is_symlink();
-    let written = if is_hidden { Vec::new() } else { state(&setup.config) };
+    let written = if is_hidden {
+        Vec::new()
+    } else {
+        state(&setup.config)
+    };
 
     let tested = account.run(|| {
-        let read = read.iter().filter_map(|path| view.defect(path, Access::READ_OK, Defect::Unreadable));
-        let written =
-            written.iter().filter_map(|path| view.defect(path, Access::WRITE_OK, Defect::Unwritable));
+        let read = read
+            .iter()
+            .filter_map(|path| view.defect(path, Access::READ_OK, Defect::Unreadable));
+        let written = written
+            .iter()
+            .filter_map(|path| view.defect(path, Access::WRITE_OK, Defect::Unwritable));
         // The daemon removes its temporary files at any time.
-        Vec::from_iter(read.chain(written.filter(|(_, defect)| !matches!(defect, Defect::Missing(_)))))
+        Vec::from_iter(
+            read.chain(written.filter(|(_, defect)| !matches!(defect, Defect::Missing(_)))),
+        )
     });
     let user = account.user();
     let group = account.group();
@@ -49,25 +66,49 @@ pub(super) fn examine(file: &Path, setup: &Setup, account: &Account) -> Vec<Diag
             "run `pointsman doctor` as root",
         )];
     };
-    defects.extend(secrets.filter(|path| is_exposed(path)).map(|path| (path, Defect::Exposed)));
-    defects.iter().map(|(path, defect)| finding(path, defect, &user, &group)).collect()
+    defects.extend(
+        secrets
+            .filter(|path| is_exposed(path))
+            .map(|path| (path, Defect::Exposed)),
+    );
+    defects
+        .iter()
+        .map(|(path, defect)| finding(path, defect, &user, &group))
+        .collect()
 }
 
-/// The directories that the daemon writes, with their entries. A command that root has run may own some.
+/// The directories that the daemon writes, with their entries. A command that root has run may own
+/// some.
 fn state(config: &Config) -> Vec<PathBuf> {
-    let keys = config.zones.iter().filter_map(|zone| Some(zone.dnssec.as_ref()?.directory.as_path()));
-    let own = keys.filter(|it| it.starts_with(config.state_directory())).chain([config.state_directory()]);
-    let entries =
-        |directory| fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let keys = config
+        .zones
+        .iter()
+        .filter_map(|zone| Some(zone.dnssec.as_ref()?.directory.as_path()));
+    let own = keys
+        .filter(|it| it.starts_with(config.state_directory()))
+        .chain([config.state_directory()]);
+    let entries = |directory| {
+        fs::read_dir(directory)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+    };
     let all = own.flat_map(|directory| entries(directory).chain([directory.to_owned()]));
     // The directory may be the root of a volume.
-    all.filter(|path| !path.ends_with("lost+found")).flat_map(absolute).collect()
+    all.filter(|path| !path.ends_with("lost+found"))
+        .flat_map(absolute)
+        .collect()
 }
 
 fn is_exposed(path: &Path) -> bool {
-    let others_may = |path: &Path, bit| path.metadata().is_ok_and(|it| it.permissions().mode() & bit != 0);
-    path.canonicalize()
-        .is_ok_and(|path| others_may(&path, 0o4) && path.ancestors().skip(1).all(|it| others_may(it, 0o1)))
+    let others_may = |path: &Path, bit| {
+        path.metadata()
+            .is_ok_and(|it| it.permissions().mode() & bit != 0)
+    };
+    path.canonicalize().is_ok_and(|path| {
+        others_may(&path, 0o4) && path.ancestors().skip(1).all(|it| others_may(it, 0o1))
+    })
 }
 
 /// The file system as the daemon sees it, or else as this process does.
@@ -78,7 +119,9 @@ struct View {
 impl View {
     fn test(&self, path: &Path, wanted: Access) -> Result<(), Errno> {
         match (&self.root, path.strip_prefix("/")) {
-            (Some(root), Ok(below)) => accessat(root, Path::new(".").join(below), wanted, AtFlags::empty()),
+            (Some(root), Ok(below)) => {
+                accessat(root, Path::new(".").join(below), wanted, AtFlags::empty())
+            }
             _ => access(path, wanted),
         }
     }
@@ -89,9 +132,15 @@ impl View {
         if ![Errno::ACCESS, Errno::PERM, Errno::ROFS].contains(&error) {
             return Some((path.to_owned(), Defect::Missing(error.to_string())));
         }
-        let target =
-            fs::read_link(path).map_or_else(|_| path.to_owned(), |target| path.with_file_name(target));
-        let closed = target.ancestors().skip(1).filter(|it| self.test(it, Access::EXEC_OK).is_err()).last();
-        Some(closed.map_or((path.to_owned(), denied), |directory| (directory.to_owned(), Defect::Closed)))
+        let target = fs::read_link(path)
+            .map_or_else(|_| path.to_owned(), |target| path.with_file_name(target));
+        let closed = target
+            .ancestors()
+            .skip(1)
+            .filter(|it| self.test(it, Access::EXEC_OK).is_err())
+            .last();
+        Some(closed.map_or((path.to_owned(), denied), |directory| {
+            (directory.to_owned(), Defect::Closed)
+        }))
     }
 }

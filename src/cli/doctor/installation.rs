@@ -26,7 +26,11 @@ impl Installation {
     pub(super) fn load(common: &Common, report: &mut Examination) -> Result<Self, Exit> {
         let status = client::get::<Status>(common, "/v1/status", &[]);
         if common.remote.is_used() {
-            return Ok(Self { status: Some(status?), setup: change::served(common)?.0, is_served: true });
+            return Ok(Self {
+                status: Some(status?),
+                setup: change::served(common)?.0,
+                is_served: true,
+            });
         }
         let file = ConfigFile::read(&common.config)?;
         let status = match status {
@@ -41,17 +45,28 @@ impl Installation {
         if let Some(status) = &status {
             pointsman_sys::name_site(status.site.clone());
         }
-        let site = common.site.as_deref().or(status.as_ref().map(|it| it.site.as_str()));
+        let site = common
+            .site
+            .as_deref()
+            .or(status.as_ref().map(|it| it.site.as_str()));
         let checked = check_sites::load(&file, site);
         let (Ok((_, diagnostics)) | Err(diagnostics)) = &checked;
-        report.examine(Area::Configuration, || configuration::diagnosed(diagnostics));
-        let on_disk = checked.map(|(setups, _)| Arc::clone(&setups[0])).or_else(|_| file.analyse(site));
+        report.examine(Area::Configuration, || {
+            configuration::diagnosed(diagnostics)
+        });
+        let on_disk = checked
+            .map(|(setups, _)| Arc::clone(&setups[0]))
+            .or_else(|_| file.analyse(site));
 
         let Some(status) = status else {
             let setup = on_disk?;
             // Later steps read the files again, which needs the name of a site.
             pointsman_sys::name_site(setup.config.site.name.clone());
-            return Ok(Self { setup, status: None, is_served: false });
+            return Ok(Self {
+                setup,
+                status: None,
+                is_served: false,
+            });
         };
         let served = change::served(common).map(|(setup, _)| setup);
         report.examine(Area::Configuration, || match (&on_disk, &served) {
@@ -62,16 +77,29 @@ impl Installation {
             )],
             (Err(_), Ok(_)) => Vec::new(),
         });
-        Ok(Self { is_served: served.is_ok(), setup: served.or(on_disk)?, status: Some(status) })
+        Ok(Self {
+            is_served: served.is_ok(),
+            setup: served.or(on_disk)?,
+            status: Some(status),
+        })
     }
 
     /// Runs a check that needs the daemon.
-    pub(super) fn ask(&self, check: impl FnOnce() -> Result<Vec<Diagnosis>, Exit>) -> Vec<Diagnosis> {
+    pub(super) fn ask(
+        &self,
+        check: impl FnOnce() -> Result<Vec<Diagnosis>, Exit>,
+    ) -> Vec<Diagnosis> {
         if self.status.is_none() {
-            return vec![Diagnosis::unchecked("this check needs the daemon", "start the daemon")];
+            return vec![Diagnosis::unchecked(
+                "this check needs the daemon",
+                "start the daemon",
+            )];
         }
         check().unwrap_or_else(|exit| {
-            vec![Diagnosis::unchecked(exit.message(), "run `pointsman doctor` again, at the site")]
+            vec![Diagnosis::unchecked(
+                exit.message(),
+                "run `pointsman doctor` again, at the site",
+            )]
         })
     }
 }

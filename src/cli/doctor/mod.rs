@@ -9,7 +9,9 @@ mod show;
 mod survey;
 
 use pointsman_config::EtcdStore;
-use pointsman_doctor::{Area, Diagnosis, Examination, Urgency, clocks, daemon, dns, etcd, survival};
+use pointsman_doctor::{
+    Area, Diagnosis, Examination, Urgency, clocks, daemon, dns, etcd, survival,
+};
 use pointsman_io::Clock;
 use tokio::runtime::Runtime;
 
@@ -26,27 +28,33 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
     let installation = Installation::load(common, &mut report)?;
     if !common.remote.is_used() {
         let account = match &arguments.user {
-            Some(name) => Some(
-                Account::named(name)
-                    .ok_or_else(|| Exit::Missing(format!("--user: /etc/passwd has no user `{name}`")))?,
-            ),
+            Some(name) => Some(Account::named(name).ok_or_else(|| {
+                Exit::Missing(format!("--user: /etc/passwd has no user `{name}`"))
+            })?),
             None => runtime.block_on(Account::of_service(&client::socket(common)?)),
         };
         report.examine(Area::Files, || match &account {
             Some(account) => files::examine(&common.config, &installation.setup, account),
-            None => vec![Diagnosis::unchecked("the service's user is unknown", "name it with `--user`")],
+            None => vec![Diagnosis::unchecked(
+                "the service's user is unknown",
+                "name it with `--user`",
+            )],
         });
     }
     examine_dns(&installation, &runtime, &mut report);
     if !installation.setup.config.services.is_empty() {
-        report.examine(Area::Addresses, || runtime.block_on(addresses::examine(&installation.setup)));
+        report.examine(Area::Addresses, || {
+            runtime.block_on(addresses::examine(&installation.setup))
+        });
     }
     examine_sites(common, &installation, &runtime, &mut report);
     examine_failover(common, &installation, &mut report);
 
     let config = &installation.setup.config;
-    let common =
-        &Common { site: (config.sites.len() > 1).then(|| config.site.name.clone()), ..common.clone() };
+    let common = &Common {
+        site: (config.sites.len() > 1).then(|| config.site.name.clone()),
+        ..common.clone()
+    };
     match common.output {
         Output::Json => print_json(&show::json(common, &report)),
         Output::Text => print(&show::text(common, &report)),
@@ -54,7 +62,11 @@ pub(super) fn run(common: &Common, arguments: &DoctorArguments) -> Done {
     if report.count(Urgency::Error) > 0 || report.count(arguments.fail_on) > 0 {
         return Err(Exit::No(String::new()));
     }
-    if report.count(Urgency::Unchecked) > 0 { Err(Exit::Missing(String::new())) } else { Ok(()) }
+    if report.count(Urgency::Unchecked) > 0 {
+        Err(Exit::Missing(String::new()))
+    } else {
+        Ok(())
+    }
 }
 
 fn examine_dns(
@@ -71,7 +83,9 @@ fn examine_dns(
     ];
     let scope = survey::Scope {
         parent: report.wants(Area::Delegation) || report.wants(Area::Dnssec),
-        servers: [Area::Servers, Area::Consistency, Area::Dnssec].into_iter().any(|area| report.wants(area)),
+        servers: [Area::Servers, Area::Consistency, Area::Dnssec]
+            .into_iter()
+            .any(|area| report.wants(area)),
     };
     let mut zones = Vec::new();
     for file in &setup.config.zones {
@@ -82,16 +96,25 @@ fn examine_dns(
                     format!("the records of {} are not loaded", file.name),
                     "run `pointsman check` at the site",
                 );
-                RULES.iter().for_each(|(area, _)| report.examine(*area, || vec![finding.clone()]));
+                RULES
+                    .iter()
+                    .for_each(|(area, _)| report.examine(*area, || vec![finding.clone()]));
             }
         }
     }
     for survey in runtime.block_on(survey::all(&setup.config, zones, scope)) {
-        RULES.iter().for_each(|(area, rule)| report.examine(*area, || rule(&survey)));
+        RULES
+            .iter()
+            .for_each(|(area, rule)| report.examine(*area, || rule(&survey)));
     }
 }
 
-fn examine_sites(common: &Common, installation: &Installation, runtime: &Runtime, report: &mut Examination) {
+fn examine_sites(
+    common: &Common,
+    installation: &Installation,
+    runtime: &Runtime,
+    report: &mut Examination,
+) {
     let config = &installation.setup.config;
     // The status is fetched again each time, because the queries may have taken long.
     let status = || client::get(common, "/v1/status", &[]);
@@ -100,7 +123,12 @@ fn examine_sites(common: &Common, installation: &Installation, runtime: &Runtime
             installation.ask(|| {
                 let executions: Vec<_> = client::get(common, "/v1/executions", &[])?;
                 let obligations: Vec<_> = client::get(common, "/v1/obligations", &[])?;
-                Ok(daemon::problems(config, &status()?, &executions, &obligations))
+                Ok(daemon::problems(
+                    config,
+                    &status()?,
+                    &executions,
+                    &obligations,
+                ))
             })
         });
     }
@@ -117,20 +145,38 @@ fn examine_sites(common: &Common, installation: &Installation, runtime: &Runtime
             })
         })
     });
-    let Some(store) = &config.store.etcd else { return };
+    let Some(store) = &config.store.etcd else {
+        return;
+    };
     report.examine(Area::Etcd, || Vec::from_iter(etcd::too_few_members(store)));
     report.examine(Area::Etcd, || runtime.block_on(failed_members(store)));
-    report.examine(Area::Etcd, || installation.ask(|| Ok(etcd::compaction(store, &status()?))));
+    report.examine(Area::Etcd, || {
+        installation.ask(|| Ok(etcd::compaction(store, &status()?)))
+    });
 }
 
 async fn failed_members(store: &EtcdStore) -> Vec<Diagnosis> {
-    let password = store.user.as_ref().and_then(|user| pointsman_io::read_secret_now(&user.password).err());
-    let mut files = store.access.ca.iter().chain(store.access.identity.iter().map(|(_, key)| key));
-    let file = files
-        .find_map(|path| std::fs::File::open(path).err().map(|why| format!("{}: {why}", path.display())));
+    let password = store
+        .user
+        .as_ref()
+        .and_then(|user| pointsman_io::read_secret_now(&user.password).err());
+    let mut files = store
+        .access
+        .ca
+        .iter()
+        .chain(store.access.identity.iter().map(|(_, key)| key));
+    let file = files.find_map(|path| {
+        std::fs::File::open(path)
+            .err()
+            .map(|why| format!("{}: {why}", path.display()))
+    });
     if let Some(why) = password.map(|it| it.description).or(file) {
-        let fix = "run `pointsman doctor` at a site, as root and with the service's environment variables";
-        return vec![Diagnosis::unchecked(format!("the members of etcd cannot be asked: {why}"), fix)];
+        let fix = "run `pointsman doctor` at a site, as root and with the service's environment \
+                   variables";
+        return vec![Diagnosis::unchecked(
+            format!("the members of etcd cannot be asked: {why}"),
+            fix,
+        )];
     }
     pointsman_io::etcd::Client::failed_members(store)
         .await
@@ -140,7 +186,11 @@ async fn failed_members(store: &EtcdStore) -> Vec<Diagnosis> {
 }
 
 fn examine_failover(common: &Common, installation: &Installation, report: &mut Examination) {
-    let Installation { setup, status, is_served } = installation;
+    let Installation {
+        setup,
+        status,
+        is_served,
+    } = installation;
     // A witness runs no workflow, and the simulation would give its mode to all sites.
     if setup.config.observers.contains(&setup.config.site.name) {
         return;
@@ -170,7 +220,11 @@ fn examine_failover(common: &Common, installation: &Installation, report: &mut E
                 installation.ask(|| {
                     let state = client::get(common, "/v1/present", &[])?;
                     let status = client::get(common, "/v1/status", &[])?;
-                    Ok(survival::of_each_outage(setup, Some((&state, &status)), Clock.now().wall))
+                    Ok(survival::of_each_outage(
+                        setup,
+                        Some((&state, &status)),
+                        Clock.now().wall,
+                    ))
                 })
             } else {
                 survival::of_each_outage(setup, None, Clock.now().wall)

@@ -18,8 +18,19 @@ pub(super) async fn over_udp(server: SocketAddr, name: &Name, rtype: RecordType)
 }
 
 async fn query(server: SocketAddr, name: &Name, rtype: RecordType, recursion: bool) -> Reply {
-    let server = HostPort { host: server.ip().to_string(), port: server.port() };
-    match dns::query(&mut Contact::new(WAIT), &Net::new(), &server, (name, rtype), recursion).await {
+    let server = HostPort {
+        host: server.ip().to_string(),
+        port: server.port(),
+    };
+    match dns::query(
+        &mut Contact::new(WAIT),
+        &Net::new(),
+        &server,
+        (name, rtype),
+        recursion,
+    )
+    .await
+    {
         Ok(answered) => Ok(answered.message.into()),
         Err(failure) if failure.class == FailureClass::Unmeasured => {
             Err(NoReply::NotSent(failure.description))
@@ -30,8 +41,11 @@ async fn query(server: SocketAddr, name: &Name, rtype: RecordType, recursion: bo
 
 pub(super) async fn over_tcp(server: SocketAddr, name: &Name, rtype: RecordType) -> Reply {
     let sent = dns::send_message(server, &ask(1, name, rtype, None), Clock.deadline(WAIT)).await;
-    let octets = sent.map_err(|(SendError::Before(why) | SendError::After(why))| NoReply::Failed(why))?;
-    Message::read(&octets).map(Into::into).map_err(NoReply::Failed)
+    let octets =
+        sent.map_err(|(SendError::Before(why) | SendError::After(why))| NoReply::Failed(why))?;
+    Message::read(&octets)
+        .map(Into::into)
+        .map_err(NoReply::Failed)
 }
 
 /// The resolvers that the daemon uses.
@@ -39,7 +53,11 @@ pub(super) struct Resolvers(Vec<SocketAddr>);
 
 impl Resolvers {
     pub(super) fn of(config: &Config) -> Self {
-        Self(if config.resolvers.is_empty() { dns::system_resolvers() } else { config.resolvers.clone() })
+        Self(if config.resolvers.is_empty() {
+            dns::system_resolvers()
+        } else {
+            config.resolvers.clone()
+        })
     }
 
     /// The first conclusive response.
@@ -48,9 +66,10 @@ impl Resolvers {
         for resolver in &self.0 {
             failure = match query(*resolver, name, rtype, true).await {
                 Ok(response) if response.is_conclusive() => return Ok(response),
-                Ok(response) => {
-                    NoReply::Failed(format!("{resolver} answers {} for {name}", response.rcode()))
-                }
+                Ok(response) => NoReply::Failed(format!(
+                    "{resolver} answers {} for {name}",
+                    response.rcode()
+                )),
                 Err(why) => why,
             };
         }
@@ -58,8 +77,15 @@ impl Resolvers {
     }
 
     pub(super) async fn addresses(&self, host: &Name) -> Result<BTreeSet<IpAddr>, String> {
-        let (v4, v6) = tokio::join!(self.ask(host, RecordType::A), self.ask(host, RecordType::AAAA));
-        let found: BTreeSet<_> = v4.iter().chain(&v6).flat_map(|it| it.addresses(host)).collect();
+        let (v4, v6) = tokio::join!(
+            self.ask(host, RecordType::A),
+            self.ask(host, RecordType::AAAA)
+        );
+        let found: BTreeSet<_> = v4
+            .iter()
+            .chain(&v6)
+            .flat_map(|it| it.addresses(host))
+            .collect();
         match v4.and(v6) {
             Err(why) if found.is_empty() => Err(why.to_string()),
             _ => Ok(found),

@@ -15,10 +15,13 @@ const INDENT: usize = 25;
 pub(super) fn json(common: &Common, report: &Examination) -> Value {
     let areas = Area::ALL.map(|area| {
         let findings = report.findings(area);
-        let result =
-            findings.map_or("skipped", |all| all.first().map_or("ok", |worst| worst.severity.as_str()));
-        let findings =
-            findings.into_iter().flatten().map(|it| Diagnosis { fix: pasted(common, &it.fix), ..it.clone() });
+        let result = findings.map_or("skipped", |all| {
+            all.first().map_or("ok", |worst| worst.severity.as_str())
+        });
+        let findings = findings.into_iter().flatten().map(|it| Diagnosis {
+            fix: pasted(common, &it.fix),
+            ..it.clone()
+        });
         json!({"area": area.as_str(), "result": result, "findings": Vec::from_iter(findings)})
     });
     json!({
@@ -41,22 +44,38 @@ pub(super) fn text(common: &Common, report: &Examination) -> String {
             None => row(
                 "skipped",
                 Paint::Dim,
-                if report.wants(area) { "does not apply here" } else { "by --skip" },
+                if report.wants(area) {
+                    "does not apply here"
+                } else {
+                    "by --skip"
+                },
             ),
             Some([]) => row("ok", Paint::Good, area.passed()),
             Some(findings) => {
-                for Diagnosis { severity, message, fix, .. } in findings.iter().take(FINDINGS_MAX) {
+                for Diagnosis {
+                    severity,
+                    message,
+                    fix,
+                    ..
+                } in findings.iter().take(FINDINGS_MAX)
+                {
                     row(
                         severity.as_str(),
                         tone(*severity),
-                        &format!("{message}\nfix: {}", pasted(common, fix).replace('\n', "\n     ")),
+                        &format!(
+                            "{message}\nfix: {}",
+                            pasted(common, fix).replace('\n', "\n     ")
+                        ),
                     );
                 }
                 if findings.len() > FINDINGS_MAX {
                     row(
                         "",
                         Paint::Plain,
-                        &format!("and {} more; -o json lists all", findings.len() - FINDINGS_MAX),
+                        &format!(
+                            "and {} more; -o json lists all",
+                            findings.len() - FINDINGS_MAX
+                        ),
                     );
                 }
             }
@@ -64,17 +83,30 @@ pub(super) fn text(common: &Common, report: &Examination) -> String {
     }
     let [errors, warnings, unchecked] =
         [Urgency::Error, Urgency::Warning, Urgency::Unchecked].map(|it| report.count(it));
-    out + &format!("\n{}, {}, {unchecked} unchecked\n", count(errors, "error"), count(warnings, "warning"))
+    out + &format!(
+        "\n{}, {}, {unchecked} unchecked\n",
+        count(errors, "error"),
+        count(warnings, "warning")
+    )
 }
 
-/// Completes the commands in a fix. Unlike the daemon's messages, fixes also name commands that read the files.
+/// Completes the commands in a fix. Unlike the daemon's messages, fixes also name commands that
+/// read the files.
 fn pasted(common: &Common, fix: &str) -> String {
     let options = paste::options(common);
-    let with_site = common.site.iter().fold(options.clone(), |all, site| format!("{all}--site {site} "));
+    let with_site = common
+        .site
+        .iter()
+        .fold(options.clone(), |all, site| format!("{all}--site {site} "));
     let verbs = ["check", "diff", "reload", "status", "what-if"].map(|verb| (verb, &options));
-    let verbs = verbs.into_iter().chain(["keys", "probe"].map(|verb| (verb, &with_site)));
+    let verbs = verbs
+        .into_iter()
+        .chain(["keys", "probe"].map(|verb| (verb, &with_site)));
     verbs.fold(paste::pasted(common, fix), |fix, (verb, options)| {
-        fix.replace(&format!("pointsman {verb}"), &format!("pointsman {options}{verb}"))
+        fix.replace(
+            &format!("pointsman {verb}"),
+            &format!("pointsman {options}{verb}"),
+        )
     })
 }
 

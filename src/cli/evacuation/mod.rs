@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use pointsman_admin::OrderAnswer;
 use pointsman_base::Timestamp;
-use pointsman_decide::{EvacuationState, EvacuationVerb, EvacuationView, Goal, OrderKind, StepState};
+use pointsman_decide::{
+    EvacuationState, EvacuationVerb, EvacuationView, Goal, OrderKind, StepState,
+};
 use pointsman_io::Clock;
 use serde_json::{Value, json};
 
@@ -37,7 +39,9 @@ pub(super) fn run(common: &Common, command: EvacuationCommand) -> Done {
 /// Whether the daemon and the other sites can run an evacuation now.
 pub(super) fn is_supported(common: &Common) -> bool {
     let answer: Value = client::get(common, "/v1/orders/features", &[]).unwrap_or_default();
-    answer["features"].as_array().is_some_and(|all| all.contains(&json!("evacuation")))
+    answer["features"]
+        .as_array()
+        .is_some_and(|all| all.contains(&json!("evacuation")))
 }
 
 /// `region release --move` and `database move`.
@@ -54,13 +58,30 @@ pub(super) fn give(
         return order::give_or_preview(common, why, dry_run, what);
     }
     let (answer, view) = carry_out(common, region, why, what)?;
-    order::print_answer(common, &OrderAnswer { message: view.progress, ..answer }, json!({}));
+    order::print_answer(
+        common,
+        &OrderAnswer {
+            message: view.progress,
+            ..answer
+        },
+        json!({}),
+    );
     Ok(())
 }
 
 /// `region drain --move`. Standard output gets the reply to the drain.
-pub(super) fn drain(common: &Common, target: RegionOverride, what: OrderKind, wait: DrainWait) -> Done {
-    let RegionOverride { region, why, dry_run, .. } = target;
+pub(super) fn drain(
+    common: &Common,
+    target: RegionOverride,
+    what: OrderKind,
+    wait: DrainWait,
+) -> Done {
+    let RegionOverride {
+        region,
+        why,
+        dry_run,
+        ..
+    } = target;
     if dry_run.dry_run {
         return order::give_or_preview(common, why, dry_run, what);
     }
@@ -82,7 +103,9 @@ fn carry_out(
     what: OrderKind,
 ) -> Result<(OrderAnswer, EvacuationView), Exit> {
     // This site may show the previous one for a moment after the leader's reply.
-    let previous = newest(common, Some(region))?.filter(|it| it.ended.is_some()).map(|it| it.started);
+    let previous = newest(common, Some(region))?
+        .filter(|it| it.ended.is_some())
+        .map(|it| it.started);
     let answer = order::send(common, why, what)?;
     complain(&answer.message);
     let view = follow(common, region, previous)?;
@@ -91,21 +114,32 @@ fn carry_out(
         EvacuationState::Waiting => Err(Exit::No(order::paste(
             common,
             &format!(
-                "{}\nThe daemon continues afterwards; `pointsman evacuation show` shows how far it is.",
+                "{}\nThe daemon continues afterwards; `pointsman evacuation show` shows how far it \
+                 is.",
                 describe(&view, false)
             ),
         ))),
-        _ => Err(Exit::No(order::paste(common, describe(&view, false).trim_end()))),
+        _ => Err(Exit::No(order::paste(
+            common,
+            describe(&view, false).trim_end(),
+        ))),
     }
 }
 
 /// Reports the progress on standard error, until the evacuation is over or needs an operator.
-fn follow(common: &Common, region: &str, previous: Option<Timestamp>) -> Result<EvacuationView, Exit> {
+fn follow(
+    common: &Common,
+    region: &str,
+    previous: Option<Timestamp>,
+) -> Result<EvacuationView, Exit> {
     let mut heard = Clock.mono();
     let mut shown = (Clock.mono(), String::new());
     loop {
         std::thread::sleep(POLL_EVERY);
-        let view = newest(common, Some(region)).ok().flatten().filter(|it| Some(it.started) != previous);
+        let view = newest(common, Some(region))
+            .ok()
+            .flatten()
+            .filter(|it| Some(it.started) != previous);
         let now = Clock.mono();
         match view {
             Some(view) if view.state != EvacuationState::Running => return Ok(view),
@@ -118,8 +152,8 @@ fn follow(common: &Common, region: &str, previous: Option<Timestamp>) -> Result<
             None if now.since(heard) < SILENCE_MAX => {}
             None => {
                 return Err(Exit::Missing(
-                    "this site does not report on the evacuation, which continues at the leader site: \
-                     run `pointsman evacuation show` there"
+                    "this site does not report on the evacuation, which continues at the leader \
+                     site: run `pointsman evacuation show` there"
                         .to_owned(),
                 ));
             }
@@ -129,7 +163,9 @@ fn follow(common: &Common, region: &str, previous: Option<Timestamp>) -> Result<
 
 fn newest(common: &Common, region: Option<&str>) -> Result<Option<EvacuationView>, Exit> {
     let all: Vec<EvacuationView> = client::get(common, "/v1/evacuations", &[])?;
-    Ok(all.into_iter().rfind(|it| region.is_none_or(|region| it.region == region)))
+    Ok(all
+        .into_iter()
+        .rfind(|it| region.is_none_or(|region| it.region == region)))
 }
 
 fn show(common: &Common, region: Option<&str>, all: bool) -> Done {
@@ -148,24 +184,47 @@ fn show(common: &Common, region: Option<&str>, all: bool) -> Done {
 }
 
 fn describe(view: &EvacuationView, all: bool) -> String {
-    let mut out =
-        format!("{}\nordered by {} at {:.0}: {}\n", view.progress, view.owner, view.started, view.reason);
+    let mut out = format!(
+        "{}\nordered by {} at {:.0}: {}\n",
+        view.progress, view.owner, view.started, view.reason
+    );
     if !view.why.is_empty() {
         out += &format!("{}\n", view.why);
     }
     let mut steps = Vec::from_iter(
-        view.steps.iter().filter(|it| all || !matches!(it.state, StepState::Pending | StepState::Moved)),
+        view.steps
+            .iter()
+            .filter(|it| all || !matches!(it.state, StepState::Pending | StepState::Moved)),
     );
     steps.sort_by_key(|it| {
-        !matches!(it.state, StepState::Failed(_) | StepState::Waiting(_) | StepState::Refused(_))
+        !matches!(
+            it.state,
+            StepState::Failed(_) | StepState::Waiting(_) | StepState::Refused(_)
+        )
     });
-    let more = steps.split_off(if all { steps.len() } else { steps.len().min(ROWS_MAX) }).len();
+    let more = steps
+        .split_off(if all {
+            steps.len()
+        } else {
+            steps.len().min(ROWS_MAX)
+        })
+        .len();
     let rows = steps.iter().map(|it| {
         let why = it.state.trouble().unwrap_or_default();
-        [&it.name, &it.to, it.state.as_str(), why.lines().next().unwrap_or_default()].map(Into::into).into()
+        [
+            &it.name,
+            &it.to,
+            it.state.as_str(),
+            why.lines().next().unwrap_or_default(),
+        ]
+        .map(Into::into)
+        .into()
     });
     if !steps.is_empty() {
-        out += &format!("\n{}", table(&["STEP", "TO", "STATE", "WHY"], &Vec::from_iter(rows)));
+        out += &format!(
+            "\n{}",
+            table(&["STEP", "TO", "STATE", "WHY"], &Vec::from_iter(rows))
+        );
     }
     if more > 0 {
         out += &format!("… and {more} more; `pointsman evacuation show --all` lists them\n");

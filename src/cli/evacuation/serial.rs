@@ -1,4 +1,5 @@
-//! `region drain --move` as single orders, for sites that cannot run an evacuation: one is older, or has no store.
+//! `region drain --move` as single orders, for sites that cannot run an evacuation: one is older,
+//! or has no store.
 
 use std::collections::BTreeSet;
 
@@ -15,18 +16,26 @@ use crate::cli::{client, order};
 pub fn move_out(common: &Common, region: &str, why: &Why) -> Done {
     let ways: Vec<WayOut> = client::get(common, &format!("/v1/leave/{region}"), &[])?;
     complain(
-        "the sites cannot run an evacuation now, so this command makes the moves one by one: keep it running",
+        "the sites cannot run an evacuation now, so this command makes the moves one by one: keep \
+         it running",
     );
     if let Some(stuck) = ways.iter().find(|way| way.order.is_none()) {
         let what = stuck.what.join(" and ");
-        return Err(Exit::No(format!("{region} is not drained: {what} cannot be moved: {}", stuck.why)));
+        return Err(Exit::No(format!(
+            "{region} is not drained: {what} cannot be moved: {}",
+            stuck.why
+        )));
     }
     for WayOut { what, order, .. } in ways {
         let Some(order) = order else { continue };
         complain(&format!("moving {} out of {region}", what.join(" and ")));
         let runs = matches!(order, OrderKind::Run { .. });
         let message = order::ask(common, why.clone(), order)?;
-        if runs { follow(common, region, &message)? } else { complain(&message) }
+        if runs {
+            follow(common, region, &message)?
+        } else {
+            complain(&message)
+        }
     }
     Ok(())
 }

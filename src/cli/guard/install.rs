@@ -11,7 +11,9 @@ use pointsman_io::Clock;
 
 use super::units::{GuardUnit, STOP_TIMEOUT};
 use crate::cli::args::Common;
-use crate::cli::systemd::{DIRECTORY, is_main_process, is_plain, property, systemctl, unit_of, write_public};
+use crate::cli::systemd::{
+    DIRECTORY, is_main_process, is_plain, property, systemctl, unit_of, write_public,
+};
 use crate::cli::text::complain;
 
 /// How long a guard may take to vouch for its server, in addition to the sites' lease.
@@ -39,13 +41,20 @@ pub(super) async fn install(
     let own = GuardUnit::new(&guard.cluster, &guard.name);
     let (server, user) = find_server(&guard.server, server)?;
     check(guard, &own, &server).await?;
-    let command = command(common, guard, &server).map_err(|why| format!("cannot find a path: {why}"))?;
+    let command =
+        command(common, guard, &server).map_err(|why| format!("cannot find a path: {why}"))?;
     let files = [
         (own.path(), own.service(&server, &user, &command)),
-        (Path::new(DIRECTORY).join(format!("{server}.d")).join(own.drop_in_name()), own.drop_in()),
+        (
+            Path::new(DIRECTORY)
+                .join(format!("{server}.d"))
+                .join(own.drop_in_name()),
+            own.drop_in(),
+        ),
     ];
-    let earlier: Vec<_> =
-        installed_files(&own).filter_map(|it| Some((it.clone(), fs::read_to_string(it).ok()?))).collect();
+    let earlier: Vec<_> = installed_files(&own)
+        .filter_map(|it| Some((it.clone(), fs::read_to_string(it).ok()?)))
+        .collect();
     complain(&format!("starting {} beside {server}\n", own.name()));
     if let Err(why) = async {
         start(&own, &files)?;
@@ -58,8 +67,10 @@ pub(super) async fn install(
         } else {
             start(&own, &earlier)
         };
-        let undone =
-            undone.map_or_else(|why| format!("could not be undone: {why}"), |()| "was undone".to_owned());
+        let undone = undone.map_or_else(
+            |why| format!("could not be undone: {why}"),
+            |()| "was undone".to_owned(),
+        );
         return Err(format!("{why}\nThe installation {undone}."));
     }
     if guard.sites.is_empty() {
@@ -76,12 +87,15 @@ pub(super) fn uninstall(cluster: &str, region: &str, name: &str) -> Result<Strin
             own.name()
         ));
     }
-    complain(&format!("stopping {}, which waits until etcd has deleted its record\n", own.name()));
+    complain(&format!(
+        "stopping {}, which waits until etcd has deleted its record\n",
+        own.name()
+    ));
     remove(&own)?;
     match fs::remove_file(own.marker()) {
         Err(_) => Err(format!(
-            "{} is removed, but promotions may still rely on it: turn automation off until you have run \
-             `pointsman guard {cluster} {region} --forget`",
+            "{} is removed, but promotions may still rely on it: turn automation off until you \
+             have run `pointsman guard {cluster} {region} --forget`",
             own.name()
         )),
         Ok(()) => Ok(format!(
@@ -100,7 +114,9 @@ fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String,
         GuardedServer::Mysql(..) => ServerProgram::Mysql.servers().collect(),
     };
     if running.is_empty() {
-        return Err("the server is not running on this host: start it with `systemctl start`".to_owned());
+        return Err(
+            "the server is not running on this host: start it with `systemctl start`".to_owned(),
+        );
     }
     // A server that was started by hand may be in the unit of a login or of cron.
     running.retain(|process| match unit_of(process) {
@@ -109,9 +125,12 @@ fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String,
     });
     let found = only(running.iter()).and_then(|process| unit_of(process).zip(process.user()));
     found.ok_or_else(|| match named {
-        Some(unit) => format!("the server does not run in {unit}: stop it, and run `systemctl start {unit}`"),
+        Some(unit) => {
+            format!("the server does not run in {unit}: stop it, and run `systemctl start {unit}`")
+        }
         None => {
-            "cannot tell which unit runs the server: start the server with `systemctl start`, or add `--unit`"
+            "cannot tell which unit runs the server: start the server with `systemctl start`, or \
+             add `--unit`"
                 .to_owned()
         }
     })
@@ -120,41 +139,60 @@ fn find_server(server: &GuardedServer, named: Option<String>) -> Result<(String,
 /// Finds errors that would otherwise show only in an outage.
 async fn check(guard: &GuardSettings, own: &GuardUnit, server: &str) -> Result<(), String> {
     if !server.chars().all(|c| is_plain(c) || "@:".contains(c)) {
-        return Err(format!("the name {server} has special characters: rename the unit"));
+        return Err(format!(
+            "the name {server} has special characters: rename the unit"
+        ));
     }
     if guard.stops_within < STOP_TIMEOUT * 2 {
-        return Err(format!("systemd needs a `--stops-within` of {} at least", show_span(STOP_TIMEOUT * 2)));
+        return Err(format!(
+            "systemd needs a `--stops-within` of {} at least",
+            show_span(STOP_TIMEOUT * 2)
+        ));
     }
     for unit in property(server, "BindsTo")?.split_whitespace() {
         if property(unit, "ExecStart")?.contains(" guard ") {
             return Err(format!(
-                "{server} is bound to the guard {unit}. Remove that guard first, which does not stop the server:\n  \
-                 1. At a site, run `pointsman automation off --expires 1h --reason 'new guards'`.\n  \
-                 2. Delete `BindsTo`, `After`, `KillSignal` and `TimeoutStopSec` from the drop-in that `systemctl cat {server}` shows.\n  \
-                 3. Run `systemctl daemon-reload && systemctl disable --now {unit}`, and repeat this command.\n  \
+                "{server} is bound to the guard {unit}. Remove that guard first, which does not \
+                 stop the server:\n  \
+                 1. At a site, run `pointsman automation off --expires 1h --reason 'new \
+                 guards'`.\n  \
+                 2. Delete `BindsTo`, `After`, `KillSignal` and `TimeoutStopSec` from the drop-in \
+                 that `systemctl cat {server}` shows.\n  \
+                 3. Run `systemctl daemon-reload && systemctl disable --now {unit}`, and repeat \
+                 this command.\n  \
                  4. Turn automation on again."
             ));
         }
     }
-    let registration = guard.registration().await.map_err(|why| format!("cannot reach etcd: {why}"))?;
+    let registration = guard
+        .registration()
+        .await
+        .map_err(|why| format!("cannot reach etcd: {why}"))?;
     if registration == Registration::Vouches && !own.path().exists() {
         return Err(format!(
-            "{} already has a guard named `{}`. Check the region, and give each of its servers a `--name`. If that guard \
-             is gone, run this command with `--forget` instead of `--install` first",
+            "{} already has a guard named `{}`. Check the region, and give each of its servers a \
+             `--name`. If that guard is gone, run this command with `--forget` instead of \
+             `--install` first",
             guard.region, guard.name
         ));
     }
-    match guard.sites_are_alone().await.into_iter().find_map(Result::err) {
-        Some(why) => {
-            Err(format!("`--ask` {why}; this host must reach the site's `listen.http` or `listen.api`"))
-        }
+    match guard
+        .sites_are_alone()
+        .await
+        .into_iter()
+        .find_map(Result::err)
+    {
+        Some(why) => Err(format!(
+            "`--ask` {why}; this host must reach the site's `listen.http` or `listen.api`"
+        )),
         None => Ok(()),
     }
 }
 
 fn command(common: &Common, guard: &GuardSettings, server: &str) -> io::Result<Vec<String>> {
-    let path =
-        |option: &str, path: &Path| absolute(path).map(|path| format!("--{option}={}", path.display()));
+    let path = |option: &str, path: &Path| {
+        absolute(path).map(|path| format!("--{option}={}", path.display()))
+    };
     let mut words = vec![
         env::current_exe()?.display().to_string(),
         "guard".to_owned(),
@@ -171,7 +209,13 @@ fn command(common: &Common, guard: &GuardSettings, server: &str) -> io::Result<V
     }
     words.extend(common.site.iter().map(|site| format!("--site={site}")));
     words.extend(guard.sites.iter().map(|site| format!("--ask={site}")));
-    words.extend(guard.sites_ca.as_deref().map(|ca| path("ask-ca", ca)).transpose()?);
+    words.extend(
+        guard
+            .sites_ca
+            .as_deref()
+            .map(|ca| path("ask-ca", ca))
+            .transpose()?,
+    );
     Ok(words)
 }
 
@@ -192,8 +236,8 @@ async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), St
     while until.sleep(POLL_EVERY).await.is_ok() {
         if property(&unit, "NRestarts")? != "0" {
             return Err(format!(
-                "the guard has failed, and `journalctl -u {unit}` says why. The server's user must be able to read the \
-                 configuration and its credentials."
+                "the guard has failed, and `journalctl -u {unit}` says why. The server's user must \
+                 be able to read the configuration and its credentials."
             ));
         }
         let is_active = property(&unit, "ActiveState")? == "active";
@@ -207,7 +251,10 @@ async fn until_vouching(guard: &GuardSettings, own: &GuardUnit) -> Result<(), St
     Err(match doubt {
         Some(why) => format!("the server is not guarded: {why}"),
         None => {
-            format!("the guard has not registered in time, and shows: {}", property(&unit, "StatusText")?)
+            format!(
+                "the guard has not registered in time, and shows: {}",
+                property(&unit, "StatusText")?
+            )
         }
     })
 }
@@ -237,11 +284,18 @@ fn remove(own: &GuardUnit) -> Result<(), String> {
     for path in &files {
         fs::remove_file(path).map_err(|why| format!("cannot remove {}: {why}", path.display()))?;
     }
-    if files.is_empty() { Ok(()) } else { systemctl(&["daemon-reload"]).map(drop) }
+    if files.is_empty() {
+        Ok(())
+    } else {
+        systemctl(&["daemon-reload"]).map(drop)
+    }
 }
 
 /// The server's drop-in, and then the guard's unit.
 fn installed_files(own: &GuardUnit) -> impl Iterator<Item = PathBuf> {
     let directories = fs::read_dir(DIRECTORY).into_iter().flatten().flatten();
-    directories.map(|it| it.path().join(own.drop_in_name())).chain([own.path()]).filter(|it| it.exists())
+    directories
+        .map(|it| it.path().join(own.drop_in_name()))
+        .chain([own.path()])
+        .filter(|it| it.exists())
 }

@@ -1,4 +1,5 @@
-//! `guard`: renews a database server's lease, and exits when the lease is lost, so that systemd stops the server.
+//! `guard`: renews a database server's lease, and exits when the lease is lost, so that systemd
+//! stops the server.
 
 mod install;
 mod service;
@@ -23,29 +24,53 @@ use super::text::print_message;
 
 pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     if arguments.uninstall {
-        let done =
-            install::uninstall(&arguments.cluster, &arguments.region, &arguments.name).map_err(Exit::No)?;
+        let done = install::uninstall(&arguments.cluster, &arguments.region, &arguments.name)
+            .map_err(Exit::No)?;
         print_message(common.output, &done);
         return Ok(());
     }
     let (config, _) = sys::load_config(&common.config)?;
     let GuardArguments {
-        cluster, region, mut data, unit, name, lease, stops_within, sites, ask_ca, log, ..
+        cluster,
+        region,
+        mut data,
+        unit,
+        name,
+        lease,
+        stops_within,
+        sites,
+        ask_ca,
+        log,
+        ..
     } = arguments;
     let no = |why: String| Exit::No(why);
-    let unknown = |kind: &str, name: &str| no(format!("{} has no {kind} `{name}`", common.config.display()));
-    let cluster_id = config.clusters.id(&cluster).ok_or_else(|| unknown("cluster", &cluster))?;
-    let region_id = config.regions.id(&region).ok_or_else(|| unknown("region", &region))?;
+    let unknown = |kind: &str, name: &str| {
+        no(format!(
+            "{} has no {kind} `{name}`",
+            common.config.display()
+        ))
+    };
+    let cluster_id = config
+        .clusters
+        .id(&cluster)
+        .ok_or_else(|| unknown("cluster", &cluster))?;
+    let region_id = config
+        .regions
+        .id(&region)
+        .ok_or_else(|| unknown("region", &region))?;
     let Some(store) = config.store.etcd.clone() else {
         return Err(no(
-            "a guard keeps its lease in the shared store, but the configuration has no `store: {etcd: …}`"
+            "a guard keeps its lease in the shared store, but the configuration has no `store: \
+             {etcd: …}`"
                 .to_owned(),
         ));
     };
     let runtime = tokio::runtime::Runtime::new()
         .map_err(|why| Exit::Missing(format!("cannot start the async runtime: {why}")))?;
     if arguments.forget {
-        let done = runtime.block_on(forget(&store, &cluster, &region)).map_err(Exit::Missing)?;
+        let done = runtime
+            .block_on(forget(&store, &cluster, &region))
+            .map_err(Exit::Missing)?;
         print_message(common.output, &done);
         return Ok(());
     }
@@ -70,12 +95,23 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
         let trust = runtime.block_on(async { net.trust(&files, Clock.deadline(lease)).await });
         trust.map_err(|why| Exit::Missing(format!("`--ask-ca`: {why}")))?;
     }
-    let mut guard =
-        GuardSettings { store, cluster, region, name, server, lease, stops_within, sites, sites_ca: ask_ca };
+    let mut guard = GuardSettings {
+        store,
+        cluster,
+        region,
+        name,
+        server,
+        lease,
+        stops_within,
+        sites,
+        sites_ca: ask_ca,
+    };
     if arguments.install {
         super::systemd::ensure_no_second_site(common, &config).map_err(no)?;
         with_watchdog(&guard, units::WATCHDOG).map_err(no)?;
-        let done = runtime.block_on(install::install(common, &guard, unit)).map_err(no)?;
+        let done = runtime
+            .block_on(install::install(common, &guard, unit))
+            .map_err(no)?;
         print_message(common.output, &done);
         return Ok(());
     }
@@ -91,12 +127,14 @@ pub(super) fn run(common: &Common, arguments: GuardArguments) -> Done {
     })
 }
 
-/// How long the server may run after the guard hangs. systemd needs the watchdog's time to notice that.
+/// How long the server may run after the guard hangs. systemd needs the watchdog's time to notice
+/// that.
 fn with_watchdog(guard: &GuardSettings, watchdog: Duration) -> Result<Duration, String> {
     let stops_within = guard.stops_within + watchdog;
     if stops_within * 2 > guard.lease {
         return Err(format!(
-            "the server may take {} to stop, with the watchdog's time: that needs a lease of {} at least",
+            "the server may take {} to stop, with the watchdog's time: that needs a lease of {} at \
+             least",
             show_span(stops_within),
             show_span(stops_within * 2)
         ));
@@ -115,17 +153,20 @@ fn server(
     let cluster = &config.clusters[id];
     let called = config.clusters.name(id);
     match (&cluster.kind, data) {
-        (kind, _) if kind.failover().is_none() || kind.is_spanning_patroni() => {
-            Err(format!("`{called}` chooses its writer itself, so that no promotion would wait for a guard"))
-        }
-        (ClusterKind::Redis(_), _) => {
-            Err(format!("`{called}` is Redis: guards run only with PostgreSQL, MySQL and MariaDB"))
-        }
+        (kind, _) if kind.failover().is_none() || kind.is_spanning_patroni() => Err(format!(
+            "`{called}` chooses its writer itself, so that no promotion would wait for a guard"
+        )),
+        (ClusterKind::Redis(_), _) => Err(format!(
+            "`{called}` is Redis: guards run only with PostgreSQL, MySQL and MariaDB"
+        )),
         (ClusterKind::Mysql(_), Some(_)) => {
             Err("MySQL and MariaDB are asked for their role: leave out `--data`".to_owned())
         }
         (ClusterKind::Mysql(own), None) => {
-            let members = cluster.groups.iter().flat_map(|group| &config.groups[*group].members);
+            let members = cluster
+                .groups
+                .iter()
+                .flat_map(|group| &config.groups[*group].members);
             let servers = members.filter_map(|member| match &member.endpoint {
                 Endpoint::Port(address) if member.region == region => Some(address),
                 _ => None,
@@ -133,7 +174,10 @@ fn server(
             let servers: Vec<&HostPort> = servers.collect();
             let names: Vec<String> = servers.iter().map(ToString::to_string).collect();
             let region = config.regions.name(region);
-            match names.iter().position(|known| known == name || names.len() == 1) {
+            match names
+                .iter()
+                .position(|known| known == name || names.len() == 1)
+            {
                 Some(at) => Ok(GuardedServer::Mysql(servers[at].clone(), own.login.clone())),
                 None if names.is_empty() => Err(format!("`{called}` has no server in {region}")),
                 None => Err(format!(
@@ -143,7 +187,10 @@ fn server(
             }
         }
         (_, Some(data)) if data.join("PG_VERSION").exists() => Ok(GuardedServer::Postgres(data)),
-        (_, Some(data)) => Err(format!("{} is not a PostgreSQL data directory", data.display())),
+        (_, Some(data)) => Err(format!(
+            "{} is not a PostgreSQL data directory",
+            data.display()
+        )),
         (_, None) => Err("add `--data` with the data directory of PostgreSQL".to_owned()),
     }
 }

@@ -29,21 +29,31 @@ struct Installed {
 }
 
 impl Service {
-    /// Makes sure that systemd stops the server when this process ends or hangs. `server`: the value of `--unit`.
+    /// Makes sure that systemd stops the server when this process ends or hangs. `server`: the
+    /// value of `--unit`.
     pub(super) fn find(server: Option<String>) -> Result<Self, String> {
         let systemd = Systemd::new();
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        let own =
-            groups.lines().filter_map(|line| line.rsplit('/').next()).find(|unit| unit.ends_with(".service"));
+        let own = groups
+            .lines()
+            .filter_map(|line| line.rsplit('/').next())
+            .find(|unit| unit.ends_with(".service"));
         let (Some(own), Some(half)) = (own, systemd.watchdog()) else {
-            return Err("a guard has to be a systemd service with `Type=notify` and `WatchdogSec=3s`, or nothing would stop the server if it died or hung: add `--install`".to_owned());
+            return Err(
+                "a guard has to be a systemd service with `Type=notify` and `WatchdogSec=3s`, or \
+                 nothing would stop the server if it died or hung: add `--install`"
+                    .to_owned(),
+            );
         };
         let installed = match (server, env::var_os("RUNTIME_DIRECTORY")) {
             (None, _) => None,
-            (Some(_), None) => return Err("`--unit` needs the service that `--install` writes".to_owned()),
-            (Some(server), Some(directory)) => {
-                Some(Installed { server, marker: PathBuf::from(directory).join(MARKER) })
+            (Some(_), None) => {
+                return Err("`--unit` needs the service that `--install` writes".to_owned());
             }
+            (Some(server), Some(directory)) => Some(Installed {
+                server,
+                marker: PathBuf::from(directory).join(MARKER),
+            }),
         };
         let service = Self {
             systemd,
@@ -70,17 +80,28 @@ impl Service {
             Some(Installed { server, .. }) => {
                 let is_linked = property(own, "ExecStopPost")?.contains(server)
                     && property(server, "ExecStartPre")?.contains(own);
-                if is_linked { server.clone() } else { String::new() }
+                if is_linked {
+                    server.clone()
+                } else {
+                    String::new()
+                }
             }
         };
         if names.is_empty() {
             return Ok(Reach::Nothing(format!(
-                "no service is bound to {own}, so that nothing would stop the server: run the guard's command with `--install`"
+                "no service is bound to {own}, so that nothing would stop the server: run the \
+                 guard's command with `--install`"
             )));
         }
-        let groups: Result<Vec<_>, _> =
-            names.split_whitespace().map(|unit| property(unit, "ControlGroup")).collect();
-        let groups = groups?.into_iter().filter(|group| !group.is_empty()).map(PathBuf::from).collect();
+        let groups: Result<Vec<_>, _> = names
+            .split_whitespace()
+            .map(|unit| property(unit, "ControlGroup"))
+            .collect();
+        let groups = groups?
+            .into_iter()
+            .filter(|group| !group.is_empty())
+            .map(PathBuf::from)
+            .collect();
         Ok(Reach::Units { names, groups })
     }
 }
@@ -88,7 +109,10 @@ impl Service {
 impl Supervisor for Service {
     fn report(&self, runs: bool, status: &str) {
         self.systemd.alive();
-        let mut last = self.last_report.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self
+            .last_report
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if (last.0, last.1.as_str()) != (runs, status) {
             info!(target: "pointsman::cli::guard", event = "guard.state", runs, "{status}");
             self.systemd.status(status);

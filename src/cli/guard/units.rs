@@ -8,8 +8,8 @@ use crate::cli::systemd::{DIRECTORY, is_plain, quoted};
 pub(super) const WATCHDOG: Duration = Duration::from_secs(3);
 /// Takes the place of the watchdog while the guard stops.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// A file in the guard's runtime directory. It exists only while etcd is known to have no record of the guard, so a
-/// reboot errs on the safe side.
+/// A file in the guard's runtime directory. It exists only while etcd is known to have no record of
+/// the guard, so a reboot errs on the safe side.
 pub(super) const MARKER: &str = "withdrawn";
 
 /// The name of a guard's service, without the suffix.
@@ -17,7 +17,11 @@ pub(super) struct GuardUnit(String);
 
 impl GuardUnit {
     pub(super) fn new(cluster: &str, name: &str) -> Self {
-        let suffix = if name == "server" { String::new() } else { format!("-{name}") };
+        let suffix = if name == "server" {
+            String::new()
+        } else {
+            format!("-{name}")
+        };
         Self(format!("pointsman-guard-{cluster}{suffix}").replace(|c| !is_plain(c), "_"))
     }
 
@@ -42,7 +46,11 @@ impl GuardUnit {
             include_str!("guard.service"),
             server = server,
             user = user,
-            command = command.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" "),
+            command = command
+                .iter()
+                .map(|word| quoted(word))
+                .collect::<Vec<_>>()
+                .join(" "),
             directory = self.0,
             marker = self.marker().display(),
             watchdog = WATCHDOG.as_secs(),
@@ -63,7 +71,14 @@ mod tests {
     fn names_and_paths_stay_text() {
         let unit = GuardUnit::new("shop-db", "db1:3306");
         assert_eq!(unit.name(), "pointsman-guard-shop-db-db1_3306.service");
-        let text = unit.service("db.service", "5", &["guard".to_owned(), "--data=/a \"b\"\n%n$c".to_owned()]);
-        assert!(text.contains(r#"ExecStart=guard "--data=/a \"b\"\n%%n$$c""#), "{text}");
+        let text = unit.service(
+            "db.service",
+            "5",
+            &["guard".to_owned(), "--data=/a \"b\"\n%n$c".to_owned()],
+        );
+        assert!(
+            text.contains(r#"ExecStart=guard "--data=/a \"b\"\n%%n$$c""#),
+            "{text}"
+        );
     }
 }

@@ -7,7 +7,9 @@ use pointsman_base::SecretRef;
 use pointsman_check::Finding;
 use pointsman_config::{Config, HostPort, PostgresTls};
 use pointsman_io::redis::Reply;
-use pointsman_io::{Close, Contact, Failure, FailureClass, Net, TrustFiles, mysql, postgres, redis};
+use pointsman_io::{
+    Close, Contact, Failure, FailureClass, Net, TrustFiles, mysql, postgres, redis,
+};
 use pointsman_scaffold::{DatabaseServer, Detected, Manager, System};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -28,29 +30,49 @@ pub(super) async fn servers(
         net: Net::new(),
         user: given.login.as_deref(),
         password: given.password_file.clone().map(SecretRef::File),
-        tls: given.database_ca.as_deref().map(|ca| TrustFiles::ca(Some(ca))),
+        tls: given
+            .database_ca
+            .as_deref()
+            .map(|ca| TrustFiles::ca(Some(ca))),
     };
     let each = servers.iter().map(async |server| {
         let found = detector.inspect(server.address(), given.system).await;
-        found.map(|found| (server.clone(), found)).map_err(|failure| {
-            if given.databases.iter().all(|it| it.address() != server.address()) {
-return Exit::Missing(format!("Patroni's member {}: {failure}\nStart it, or let this machine log in there. Nothing was written.", server.address()));
-}
-let fix = match failure.class {
-                FailureClass::Denied => "Name an existing user with --login and --password-file",
-                _ => "Correct the option or start the server",
-            };
-            Exit::Missing(format!(
-                "--database {}: {failure}\n{fix}, or use --offline with --system. Nothing was written.",
-                server.address()
-            ))
-        })
+        found
+            .map(|found| (server.clone(), found))
+            .map_err(|failure| {
+                if given
+                    .databases
+                    .iter()
+                    .all(|it| it.address() != server.address())
+                {
+                    return Exit::Missing(format!(
+                        "Patroni's member {}: {failure}\n\
+                         Start it, or let this machine log in there. Nothing was written.",
+                        server.address()
+                    ));
+                }
+                let fix = match failure.class {
+                    FailureClass::Denied => {
+                        "Name an existing user with --login and --password-file"
+                    }
+                    _ => "Correct the option or start the server",
+                };
+                Exit::Missing(format!(
+                    "--database {}: {failure}\n\
+                     {fix}, or use --offline with --system. Nothing was written.",
+                    server.address()
+                ))
+            })
     });
     join_all(each).await.into_iter().collect()
 }
 
-/// What manages the servers. The options settle it, because Patroni shows only while it has a session.
-pub(super) fn manager(given: &InitArguments, found: &[(DatabaseServer, Detected)]) -> Option<Manager> {
+/// What manages the servers. The options settle it, because Patroni shows only while it has a
+/// session.
+pub(super) fn manager(
+    given: &InitArguments,
+    found: &[(DatabaseServer, Detected)],
+) -> Option<Manager> {
     let named = given.names_patroni().then_some(Manager::Patroni);
     let named = named.or((!given.sentinels.is_empty()).then_some(Manager::Sentinel));
     named.or_else(|| found.iter().find_map(|(_, it)| it.manager))
@@ -60,7 +82,10 @@ pub(super) fn manager(given: &InitArguments, found: &[(DatabaseServer, Detected)
 pub(super) async fn failing_checks(config: &Config) -> Vec<String> {
     let net = Net::new();
     let each = config.checks.iter().map(async |(id, check)| {
-        match pointsman_probe::check(&net, id, &check.kind, WAIT).await?.finding {
+        match pointsman_probe::check(&net, id, &check.kind, WAIT)
+            .await?
+            .finding
+        {
             Finding::Pass(_) => None,
             other => Some(format!("{}: {}", config.checks.name(id), other.describe())),
         }
@@ -76,7 +101,11 @@ struct Detector<'a> {
 }
 
 impl Detector<'_> {
-    async fn inspect(&self, address: &HostPort, system: Option<System>) -> Result<Detected, Failure> {
+    async fn inspect(
+        &self,
+        address: &HostPort,
+        system: Option<System>,
+    ) -> Result<Detected, Failure> {
         let system = match system {
             Some(system) => system,
             None => self.protocol(address).await?,
@@ -91,27 +120,43 @@ impl Detector<'_> {
     /// Finds the protocol without a login, so that no password goes to a server of another kind.
     async fn protocol(&self, address: &HostPort) -> Result<System, Failure> {
         // MySQL greets first, Redis replies, and PostgreSQL closes the connection.
-        match self.first_bytes(address, b"*1\r\n$4\r\nPING\r\n", 5).await?[..] {
+        match self
+            .first_bytes(address, b"*1\r\n$4\r\nPING\r\n", 5)
+            .await?[..]
+        {
             [_, _, 0, 0, 10 | 255] => Ok(System::Mysql),
             [b'+' | b'-', ..] => Ok(System::Redis),
             [] | [b'E', ..]
-                if matches!(self.first_bytes(address, &SSL_REQUEST, 1).await?[..], [b'S' | b'N']) =>
+                if matches!(
+                    self.first_bytes(address, &SSL_REQUEST, 1).await?[..],
+                    [b'S' | b'N']
+                ) =>
             {
                 Ok(System::Postgres)
             }
             _ => Err(Failure::rubbish(
-                "it is not PostgreSQL, MySQL, MariaDB or Redis; Redis over TLS needs --system and --database-ca",
+                "it is not PostgreSQL, MySQL, MariaDB or Redis; Redis over TLS needs --system and \
+                 --database-ca",
             )),
         }
     }
 
-    async fn first_bytes(&self, address: &HostPort, request: &[u8], count: u64) -> Result<Vec<u8>, Failure> {
+    async fn first_bytes(
+        &self,
+        address: &HostPort,
+        request: &[u8],
+        count: u64,
+    ) -> Result<Vec<u8>, Failure> {
         let mut contact = Contact::new(WAIT);
-        let mut stream = contact.connect(&self.net, address, Close::Gracefully).await?;
+        let mut stream = contact
+            .connect(&self.net, address, Close::Gracefully)
+            .await?;
         let mut reply = Vec::new();
         // A reset connection is a reply too.
         let _ = contact.bound(stream.write_all(request)).await?;
-        let _ = contact.bound(stream.take(count).read_to_end(&mut reply)).await?;
+        let _ = contact
+            .bound(stream.take(count).read_to_end(&mut reply))
+            .await?;
         Ok(reply)
     }
 
@@ -126,7 +171,11 @@ impl Detector<'_> {
             pinned: None,
             user: self.user.unwrap_or("postgres"),
             database: "postgres",
-            tls: if self.tls.is_some() { PostgresTls::VerifyFull } else { PostgresTls::Prefer },
+            tls: if self.tls.is_some() {
+                PostgresTls::VerifyFull
+            } else {
+                PostgresTls::Prefer
+            },
             ca: self.tls.as_ref().and_then(|tls| tls.ca.as_deref()),
             identity: None,
             password: self.password.as_ref(),
@@ -143,12 +192,15 @@ impl Detector<'_> {
             lineage: text(1).map(str::to_owned),
             run_id: None,
             has_tls: is(2),
-            manager: is(3).then_some(Manager::Patroni).or(is(4).then_some(Manager::CloudNativePg)),
+            manager: is(3)
+                .then_some(Manager::Patroni)
+                .or(is(4).then_some(Manager::CloudNativePg)),
         })
     }
 
     async fn mysql(&self, address: &HostPort) -> Result<Detected, mysql::MysqlFailure> {
-        const MANAGERS: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', 'group_replication_group_name') AND Value NOT IN ('', 'OFF')";
+        const MANAGERS: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('wsrep_on', \
+                                'group_replication_group_name') AND Value NOT IN ('', 'OFF')";
         let login = mysql::Login {
             address,
             user: self.user.unwrap_or("root"),
@@ -157,7 +209,13 @@ impl Detector<'_> {
         };
         let mut contact = Contact::new(WAIT);
         let mut session = mysql::Session::open(&mut contact, &self.net, &login).await?;
-        let variable = session.query(&contact, MANAGERS).await?.into_iter().flatten().flatten().next();
+        let variable = session
+            .query(&contact, MANAGERS)
+            .await?
+            .into_iter()
+            .flatten()
+            .flatten()
+            .next();
         let state = session.state(&contact).await?;
         Ok(Detected {
             system: match state.product {
@@ -168,8 +226,13 @@ impl Detector<'_> {
             lineage: None,
             run_id: None,
             has_tls: self.tls.is_some(),
-            manager: variable
-                .map(|name| if name == "wsrep_on" { Manager::Galera } else { Manager::GroupReplication }),
+            manager: variable.map(|name| {
+                if name == "wsrep_on" {
+                    Manager::Galera
+                } else {
+                    Manager::GroupReplication
+                }
+            }),
         })
     }
 
@@ -182,13 +245,18 @@ impl Detector<'_> {
         };
         let mut contact = Contact::new(WAIT);
         let mut session = redis::Session::open(&mut contact, &self.net, &login).await?;
-        let replies =
-            session.run(&contact, &[&["INFO"], &["PUBSUB", "NUMSUB", "__sentinel__:hello"]]).await?;
+        let replies = session
+            .run(
+                &contact,
+                &[&["INFO"], &["PUBSUB", "NUMSUB", "__sentinel__:hello"]],
+            )
+            .await?;
         let [Reply::Text(info), Reply::Array(subscribers)] = &replies[..] else {
             return Err(Failure::rubbish("it does not answer like Redis"));
         };
         let info = redis::Info::new(info);
-        let sentinel = matches!(subscribers[..], [_, Reply::Number(1..)]).then_some(Manager::Sentinel);
+        let sentinel =
+            matches!(subscribers[..], [_, Reply::Number(1..)]).then_some(Manager::Sentinel);
         Ok(Detected {
             system: System::Redis,
             is_writer: info.text("role") == Some("master"),

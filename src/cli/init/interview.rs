@@ -19,12 +19,24 @@ pub(super) fn missing(given: &InitArguments) -> Vec<&'static str> {
     let required = [
         (given.template.is_none(), "website, database or kubernetes"),
         (given.name.is_none(), "--name NAME"),
-        (given.regions.len() < 2, "--region NAME=ADDRESS, for each of two regions"),
+        (
+            given.regions.len() < 2,
+            "--region NAME=ADDRESS, for each of two regions",
+        ),
         (given.name_servers.is_empty(), "--name-server SITE=IP"),
-        (has_database && given.databases.is_empty(), "--database REGION=HOST:PORT, for each server"),
-        (has_database && given.offline && given.system.is_none(), "--system SYSTEM"),
+        (
+            has_database && given.databases.is_empty(),
+            "--database REGION=HOST:PORT, for each server",
+        ),
+        (
+            has_database && given.offline && given.system.is_none(),
+            "--system SYSTEM",
+        ),
     ];
-    required.into_iter().filter_map(|(is_missing, argument)| is_missing.then_some(argument)).collect()
+    required
+        .into_iter()
+        .filter_map(|(is_missing, argument)| is_missing.then_some(argument))
+        .collect()
 }
 
 pub(super) struct Interview<R, W> {
@@ -37,7 +49,12 @@ pub(super) struct Interview<R, W> {
 
 impl<R: BufRead, W: Write> Interview<R, W> {
     pub(super) fn new(input: R, output: W, given: InitArguments) -> Self {
-        Self { input, output, given, typed: Vec::new() }
+        Self {
+            input,
+            output,
+            given,
+            typed: Vec::new(),
+        }
     }
 
     /// The options and the answers.
@@ -53,16 +70,22 @@ impl<R: BufRead, W: Write> Interview<R, W> {
     pub(super) fn complete(&mut self) -> Done {
         validate(&self.given).map_err(Exit::No)?;
         if self.given.template.is_none() {
-            self.ask("What fails over (website, database or kubernetes)", |it, text| {
-                it.template =
-                    Some(ValueEnum::from_str(text, true).map_err(|_| "write one of the three words")?);
-                Ok(vec![text.to_lowercase()])
-            })?;
+            self.ask(
+                "What fails over (website, database or kubernetes)",
+                |it, text| {
+                    it.template = Some(
+                        ValueEnum::from_str(text, true)
+                            .map_err(|_| "write one of the three words")?,
+                    );
+                    Ok(vec![text.to_lowercase()])
+                },
+            )?;
         }
         if self.given.name.is_none() {
-            self.ask("DNS name that clients use (like shop.example.com)", |it, text| {
-                set(&mut it.name, "--name", text)
-            })?;
+            self.ask(
+                "DNS name that clients use (like shop.example.com)",
+                |it, text| set(&mut it.name, "--name", text),
+            )?;
         }
         let regions = [
             "Preferred region and its address (like eu-west=192.0.2.10)",
@@ -75,22 +98,29 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             })?;
         }
         if let (None, Some(name)) = (&self.given.check, &self.given.name) {
-            let question =
-                format!("Health check, with a name that the certificate has (Enter for https://{name}/)");
-            self.ask(&question, |it, text| set_unless_empty(&mut it.check, "--check", text))?;
+            let question = format!(
+                "Health check, with a name that the certificate has (Enter for https://{name}/)"
+            );
+            self.ask(&question, |it, text| {
+                set_unless_empty(&mut it.check, "--check", text)
+            })?;
         }
         self.sites()?;
         match self.given.template {
             Some(Template::Database) => self.database()?,
             Some(Template::Kubernetes) if self.given.namespace.is_none() => {
                 let question = "Namespace that may declare names (Enter for default)";
-                self.ask(question, |it, text| set_unless_empty(&mut it.namespace, "--namespace", text))?;
+                self.ask(question, |it, text| {
+                    set_unless_empty(&mut it.namespace, "--namespace", text)
+                })?;
             }
             _ => {}
         }
         if self.given.channel.is_none() {
             let question = "Webhook URL or PagerDuty key for notifications (Enter for none)";
-            self.ask(question, |it, text| set_unless_empty(&mut it.channel, "--channel", text))?;
+            self.ask(question, |it, text| {
+                set_unless_empty(&mut it.channel, "--channel", text)
+            })?;
         }
         Ok(())
     }
@@ -105,14 +135,20 @@ impl<R: BufRead, W: Write> Interview<R, W> {
                 })?;
                 if self.given.patroni_user.is_some() {
                     self.ask("File with that user's password", |it, text| {
-                        set(&mut it.patroni_password_file, "--patroni-password-file", &readable(text)?)
+                        set(
+                            &mut it.patroni_password_file,
+                            "--patroni-password-file",
+                            &readable(text)?,
+                        )
                     })?;
                 }
             }
             Some(Manager::Sentinel) if self.given.sentinels.is_empty() => {
-                let question =
-                    "Sentinels of both regions (like eu-west=10.1.0.1:26379 eu-west=10.1.0.2:26379)";
-                self.ask(question, |it, text| add(&mut it.sentinels, "--sentinel", "", text))?;
+                let question = "Sentinels of both regions (like eu-west=10.1.0.1:26379 \
+                                eu-west=10.1.0.2:26379)";
+                self.ask(question, |it, text| {
+                    add(&mut it.sentinels, "--sentinel", "", text)
+                })?;
             }
             _ => {}
         }
@@ -122,8 +158,9 @@ impl<R: BufRead, W: Write> Interview<R, W> {
 
     fn sites(&mut self) -> Done {
         if self.given.name_servers.is_empty() {
-            let question = "Sites that serve DNS: one (like lon1=203.0.113.53), or up to three with their regions\n\
-                (like fra1=192.0.2.53@eu-west nyc1=198.51.100.53@us-east)";
+            let question = "Sites that serve DNS: one (like lon1=203.0.113.53), or up to three \
+                            with their regions\n\
+                            (like fra1=192.0.2.53@eu-west nyc1=198.51.100.53@us-east)";
             self.ask(question, |it, text| {
                 let words = add(&mut it.name_servers, "--name-server", "", text)?;
                 match (it.template, it.name_servers.len()) {
@@ -135,9 +172,10 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             })?;
         }
         if self.given.name_servers.len() == 2 && self.given.witness.is_none() {
-            self.ask("Third site, which only votes (like lon1=203.0.113.53)", |it, text| {
-                set(&mut it.witness, "--witness", text)
-            })?;
+            self.ask(
+                "Third site, which only votes (like lon1=203.0.113.53)",
+                |it, text| set(&mut it.witness, "--witness", text),
+            )?;
         }
         if self.given.name_servers.len() > 1 && self.given.etcd.is_empty() {
             let question = "URLs of all etcd members (like https://etcd1.example.com:2379)";
@@ -148,7 +186,12 @@ impl<R: BufRead, W: Write> Interview<R, W> {
 
     fn database(&mut self) -> Done {
         for region in self.given.regions.clone().iter().map(RegionAnswer::name) {
-            if self.given.databases.iter().all(|server| server.region() != region) {
+            if self
+                .given
+                .databases
+                .iter()
+                .all(|server| server.region() != region)
+            {
                 let question = format!("Database servers in {region} (like db1.example.com:5432)");
                 self.ask(&question, |it, text| {
                     add(&mut it.databases, "--database", &format!("{region}="), text)
@@ -161,18 +204,27 @@ impl<R: BufRead, W: Write> Interview<R, W> {
             })?;
         }
         if !self.given.offline && self.given.login.is_none() && self.given.password_file.is_none() {
-            let question = "Existing database user, to find the writer (Enter for the administrator)";
-            self.ask(question, |it, text| set_unless_empty(&mut it.login, "--login", text))?;
-            self.ask("File with that user's password (Enter for none)", |it, text| {
-                if text.is_empty() {
-                    return Ok(Vec::new());
-                }
-                set(&mut it.password_file, "--password-file", &readable(text)?)
+            let question =
+                "Existing database user, to find the writer (Enter for the administrator)";
+            self.ask(question, |it, text| {
+                set_unless_empty(&mut it.login, "--login", text)
             })?;
+            self.ask(
+                "File with that user's password (Enter for none)",
+                |it, text| {
+                    if text.is_empty() {
+                        return Ok(Vec::new());
+                    }
+                    set(&mut it.password_file, "--password-file", &readable(text)?)
+                },
+            )?;
         }
         if self.given.failback.is_none() && !self.given.no_rejoin {
-            let question = "Time in UTC to move the writer back after a failover, or never (Enter for 03:00)";
-            self.ask(question, |it, text| set_unless_empty(&mut it.failback, "--failback", text))?;
+            let question =
+                "Time in UTC to move the writer back after a failover, or never (Enter for 03:00)";
+            self.ask(question, |it, text| {
+                set_unless_empty(&mut it.failback, "--failback", text)
+            })?;
         }
         Ok(())
     }
@@ -182,11 +234,18 @@ impl<R: BufRead, W: Write> Interview<R, W> {
         loop {
             let _ = write!(self.output, "{question}: ").and_then(|()| self.output.flush());
             let mut line = String::new();
-            if !self.input.read_line(&mut line).is_ok_and(|length| length > 0) {
-                return Err(Exit::No("the input has ended, so nothing was written".to_owned()));
+            if !self
+                .input
+                .read_line(&mut line)
+                .is_ok_and(|length| length > 0)
+            {
+                return Err(Exit::No(
+                    "the input has ended, so nothing was written".to_owned(),
+                ));
             }
             let mut given = self.given.clone();
-            match apply(&mut given, line.trim()).and_then(|words| validate(&given).map(|()| words)) {
+            match apply(&mut given, line.trim()).and_then(|words| validate(&given).map(|()| words))
+            {
                 Ok(words) => {
                     self.given = given;
                     self.typed.extend(words);
@@ -203,12 +262,29 @@ type Applied = Result<Vec<String>, String>;
 
 fn validate(given: &InitArguments) -> Result<(), String> {
     let InitArguments {
-        name, zone, regions, name_servers, witness, etcd, databases: servers, sentinels, ..
+        name,
+        zone,
+        regions,
+        name_servers,
+        witness,
+        etcd,
+        databases: servers,
+        sentinels,
+        ..
     } = given;
     let name = name.as_ref();
     let zone = zone.as_ref();
     let witness = witness.as_ref();
-    let answers = PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers, sentinels };
+    let answers = PartialAnswers {
+        name,
+        zone,
+        regions,
+        name_servers,
+        witness,
+        etcd,
+        servers,
+        sentinels,
+    };
     answers.validate().map_err(|conflict| conflict.to_string())
 }
 
@@ -217,18 +293,38 @@ fn set<T: FromStr<Err: Display>>(field: &mut Option<T>, option: &str, text: &str
     Ok(vec![option.to_owned(), text.to_owned()])
 }
 
-fn set_unless_empty<T: FromStr<Err: Display>>(field: &mut Option<T>, option: &str, text: &str) -> Applied {
-    if text.is_empty() { Ok(Vec::new()) } else { set(field, option, text) }
+fn set_unless_empty<T: FromStr<Err: Display>>(
+    field: &mut Option<T>,
+    option: &str,
+    text: &str,
+) -> Applied {
+    if text.is_empty() {
+        Ok(Vec::new())
+    } else {
+        set(field, option, text)
+    }
 }
 
-fn add<T: FromStr<Err = String>>(list: &mut Vec<T>, option: &str, prefix: &str, text: &str) -> Applied {
+fn add<T: FromStr<Err = String>>(
+    list: &mut Vec<T>,
+    option: &str,
+    prefix: &str,
+    text: &str,
+) -> Applied {
     let mut words = Vec::new();
-    for value in text.split([' ', ',']).filter(|word| !word.is_empty()).map(|word| format!("{prefix}{word}"))
+    for value in text
+        .split([' ', ','])
+        .filter(|word| !word.is_empty())
+        .map(|word| format!("{prefix}{word}"))
     {
         list.push(value.parse()?);
         words.extend([option.to_owned(), value]);
     }
-    if words.is_empty() { Err("give at least one".to_owned()) } else { Ok(words) }
+    if words.is_empty() {
+        Err("give at least one".to_owned())
+    } else {
+        Ok(words)
+    }
 }
 
 /// The error does not repeat the answer, which may be a password instead of its file.
@@ -252,7 +348,10 @@ mod tests {
 
     #[test]
     fn an_answer_that_does_not_fit_is_asked_for_again_and_an_option_is_not() {
-        let given = InitArguments { name: "www.example.com".parse().ok(), ..Default::default() };
+        let given = InitArguments {
+            name: "www.example.com".parse().ok(),
+            ..Default::default()
+        };
         // In each group, only the last answer is valid.
         let typed = [
             "database",
@@ -277,15 +376,24 @@ mod tests {
         assert_eq!(
             interview.answers_as_options(),
             "database --region eu=192.0.2.1 --region us=192.0.2.2 --name-server a=192.0.2.3@eu \
-             --name-server b=192.0.2.4@us --witness c --etcd http://e:1 --database eu=x:1 --database eu=x:2 \
-             --database us=y:1 --login me --failback 4:30 --channel http://hook/ --sentinel eu=s:1"
+             --name-server b=192.0.2.4@us --witness c --etcd http://e:1 --database eu=x:1 \
+             --database eu=x:2 --database us=y:1 --login me --failback 4:30 --channel http://hook/ \
+             --sentinel eu=s:1"
         );
         let given = interview.arguments();
-        super::super::answers(given).unwrap().1.validate(&given.databases, &given.sentinels).unwrap();
+        super::super::answers(given)
+            .unwrap()
+            .1
+            .validate(&given.databases, &given.sentinels)
+            .unwrap();
     }
 
     #[test]
     fn the_end_of_the_input_ends_the_interview() {
-        assert!(Interview::new(&b"website\n"[..], Vec::new(), InitArguments::default()).complete().is_err());
+        assert!(
+            Interview::new(&b"website\n"[..], Vec::new(), InitArguments::default())
+                .complete()
+                .is_err()
+        );
     }
 }

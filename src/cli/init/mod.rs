@@ -13,8 +13,8 @@ use std::net::UdpSocket;
 use std::path::Path;
 
 use pointsman_scaffold::{
-    ApplicationKind, Blueprint, CONFIGURATION, DaemonRunner, DatabaseServers, DnsListen, Etcd, InitAnswers,
-    Manager,
+    ApplicationKind, Blueprint, CONFIGURATION, DaemonRunner, DatabaseServers, DnsListen, Etcd,
+    InitAnswers, Manager,
 };
 use pointsman_sys::ConfigFile;
 use pointsman_workflow::quoted;
@@ -39,9 +39,10 @@ pub(super) fn run(common: &Common, arguments: InitArguments) -> Done {
     });
     let answers = interview.answers_as_options();
     if result.is_err() && !answers.is_empty() {
-        let command =
-            Vec::from_iter(std::env::args_os().map(|it| quoted(&it.to_string_lossy()).into_owned()))
-                .join(" ");
+        let command = Vec::from_iter(
+            std::env::args_os().map(|it| quoted(&it.to_string_lossy()).into_owned()),
+        )
+        .join(" ");
         complain(&format!(
             "This command has your answers, so that you can correct one:\n  {command} {answers}"
         ));
@@ -53,35 +54,56 @@ fn manager(given: &InitArguments) -> Result<Option<Manager>, Exit> {
     if given.offline || given.template != Some(Template::Database) {
         return Ok(None);
     }
-    Ok(detect::manager(given, &runtime::new()?.block_on(detect::servers(given, &given.databases))?))
+    Ok(detect::manager(
+        given,
+        &runtime::new()?.block_on(detect::servers(given, &given.databases))?,
+    ))
 }
 
 fn write(common: &Common, arguments: InitArguments) -> Done {
     let (template, answers) = answers(&arguments)?;
-    answers.validate(&arguments.databases, &arguments.sentinels).map_err(refused)?;
+    answers
+        .validate(&arguments.databases, &arguments.sentinels)
+        .map_err(refused)?;
     let runtime = runtime::new()?;
     let application = match template {
         Template::Website => ApplicationKind::Website,
-        Template::Kubernetes => ApplicationKind::Kubernetes { namespace: arguments.namespace.clone() },
+        Template::Kubernetes => ApplicationKind::Kubernetes {
+            namespace: arguments.namespace.clone(),
+        },
         Template::Database => {
             ApplicationKind::Database(runtime.block_on(database(&arguments, &answers))?.into())
         }
     };
     let (database, patroni_members) = match &application {
-        ApplicationKind::Database(it) if !arguments.offline => {
-            (Some((it.system(), it.writer().clone())), it.patroni_members())
-        }
+        ApplicationKind::Database(it) if !arguments.offline => (
+            Some((it.system(), it.writer().clone())),
+            it.patroni_members(),
+        ),
         _ => (None, Vec::new()),
     };
     let has_address = !arguments.offline
-        && answers.name_servers.iter().any(|it| UdpSocket::bind((it.address(), 0)).is_ok());
-    let listen = if has_address { DnsListen::PublicAddress } else { DnsListen::AllAddresses };
+        && answers
+            .name_servers
+            .iter()
+            .any(|it| UdpSocket::bind((it.address(), 0)).is_ok());
+    let listen = if has_address {
+        DnsListen::PublicAddress
+    } else {
+        DnsListen::AllAddresses
+    };
     let directory = std::path::absolute(&arguments.to).unwrap_or_else(|_| arguments.to.clone());
     let is_of_unit = directory.join(CONFIGURATION) == Path::new(CONFIG);
-    let runner = if is_of_unit { DaemonRunner::Systemd } else { DaemonRunner::Shell };
+    let runner = if is_of_unit {
+        DaemonRunner::Systemd
+    } else {
+        DaemonRunner::Shell
+    };
     let blueprint = Blueprint::new(answers, application, listen, runner).map_err(refused)?;
 
-    let files = blueprint.files(&secrets::SystemSecrets).map_err(Exit::Missing)?;
+    let files = blueprint
+        .files(&secrets::SystemSecrets)
+        .map_err(Exit::Missing)?;
     let written = NewFiles::create(&arguments.to, &files)?;
     let config = ConfigFile::read(&arguments.to.join(CONFIGURATION))?;
     let (setups, warnings) = check_sites::load(&config, None).map_err(|errors| {
@@ -96,7 +118,14 @@ fn write(common: &Common, arguments: InitArguments) -> Done {
         runtime.block_on(detect::failing_checks(&setups[0].config))
     };
     let steps = blueprint.steps(&files);
-    let summary = Summary { directory, database, patroni_members, failing_checks, files, steps };
+    let summary = Summary {
+        directory,
+        database,
+        patroni_members,
+        failing_checks,
+        files,
+        steps,
+    };
     match common.output {
         Output::Json => print_json(&summary.json()),
         Output::Text => print(&summary.to_string()),
@@ -110,7 +139,8 @@ fn refused(why: impl ToString) -> Exit {
 
 fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
     let missing = interview::missing(given);
-    let (Some(template), Some(name), []) = (given.template, given.name.clone(), &missing[..]) else {
+    let (Some(template), Some(name), []) = (given.template, given.name.clone(), &missing[..])
+    else {
         return Err(refused(format!(
             "init asks questions only in a terminal. Add:\n  {}",
             missing.join("\n  ")
@@ -127,8 +157,9 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
         ("each --patroni option", given.names_patroni()),
         ("--sentinel", !given.sentinels.is_empty()),
     ];
-    if let Some((option, _)) =
-        of_database.iter().find(|(_, is_given)| *is_given && template != Template::Database)
+    if let Some((option, _)) = of_database
+        .iter()
+        .find(|(_, is_given)| *is_given && template != Template::Database)
     {
         return Err(refused(format!("{option} needs `pointsman init database`")));
     }
@@ -139,8 +170,9 @@ fn answers(given: &InitArguments) -> Result<(Template, InitAnswers), Exit> {
     let answers = InitAnswers {
         name,
         zone: given.zone.clone(),
-        regions: regions
-            .map_err(|_| refused("--region: give two regions, and add more to the files afterwards"))?,
+        regions: regions.map_err(|_| {
+            refused("--region: give two regions, and add more to the files afterwards")
+        })?,
         check: given.check.clone(),
         name_servers: given.name_servers.clone(),
         witness: given.witness.clone(),
@@ -163,15 +195,24 @@ async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<Databa
     if given.offline
         && let Some(system) = given.system
     {
-        return DatabaseServers::assumed(system, given.databases.clone(), answers.regions[0].name(), ca)
-            .map_err(refused);
+        return DatabaseServers::assumed(
+            system,
+            given.databases.clone(),
+            answers.regions[0].name(),
+            ca,
+        )
+        .map_err(refused);
     }
     let mut found = detect::servers(given, &given.databases).await?;
     let mut expected = None;
     let mut patroni = None;
     if detect::manager(given, &found) == Some(Manager::Patroni) {
         let firsts = answers.regions.each_ref().map(|region| {
-            given.databases.iter().find(|it| it.region() == region.name()).expect("the answers are validated")
+            given
+                .databases
+                .iter()
+                .find(|it| it.region() == region.name())
+                .expect("the answers are validated")
         });
         let (members, access) = patroni::survey(given, firsts).await?;
         found = detect::servers(given, &members).await?;
@@ -179,10 +220,18 @@ async fn database(given: &InitArguments, answers: &InitAnswers) -> Result<Databa
         patroni = Some(access);
     }
     if given.sentinels.is_empty() {
-        return Ok(DatabaseServers::detected(&found, expected, ca).map_err(refused)?.with_patroni(patroni));
+        return Ok(DatabaseServers::detected(&found, expected, ca)
+            .map_err(refused)?
+            .with_patroni(patroni));
     }
-    let run_id = found.iter().filter(|(_, it)| it.is_writer).find_map(|(_, it)| it.run_id.as_deref());
+    let run_id = found
+        .iter()
+        .filter(|(_, it)| it.is_writer)
+        .find_map(|(_, it)| it.run_id.as_deref());
     let run_id = run_id.ok_or_else(|| refused("--sentinel needs a Redis primary in --database"))?;
-    let database = DatabaseServers::detected(&found, Some(Manager::Sentinel), ca).map_err(refused)?;
-    database.with_sentinels(sentinel::survey(given, run_id).await?).map_err(refused)
+    let database =
+        DatabaseServers::detected(&found, Some(Manager::Sentinel), ca).map_err(refused)?;
+    database
+        .with_sentinels(sentinel::survey(given, run_id).await?)
+        .map_err(refused)
 }

@@ -39,7 +39,11 @@ impl NewFiles {
             return fs::write(path, &file.text);
         }
         let mode = if file.is_secret { 0o600 } else { 0o644 };
-        let mut opened = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+        let mut opened = OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(path)?;
         self.created.push(path.to_owned());
         // The service must be able to read the file under any umask.
         opened.set_permissions(Permissions::from_mode(mode))?;
@@ -65,7 +69,11 @@ impl Drop for NewFiles {
 
 /// Fails early, so that nobody answers the questions in vain.
 pub(super) fn ensure_absent(path: &Path) -> Done {
-    if path.symlink_metadata().is_ok() && !is_packaged(path) { Err(exists(path)) } else { Ok(()) }
+    if path.symlink_metadata().is_ok() && !is_packaged(path) {
+        Err(exists(path))
+    } else {
+        Ok(())
+    }
 }
 
 fn is_packaged(path: &Path) -> bool {
@@ -74,10 +82,13 @@ fn is_packaged(path: &Path) -> bool {
 }
 
 fn create_directory(directory: &Path) -> io::Result<()> {
-    let new: Vec<_> =
-        directory.ancestors().take_while(|it| it.file_name().is_some() && !it.exists()).collect();
+    let new: Vec<_> = directory
+        .ancestors()
+        .take_while(|it| it.file_name().is_some() && !it.exists())
+        .collect();
     fs::create_dir_all(directory)?;
-    new.iter().try_for_each(|it| fs::set_permissions(it, Permissions::from_mode(0o755)))
+    new.iter()
+        .try_for_each(|it| fs::set_permissions(it, Permissions::from_mode(0o755)))
 }
 
 fn exists(path: &Path) -> Exit {

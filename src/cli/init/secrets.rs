@@ -8,13 +8,18 @@ pub(super) struct SystemSecrets;
 impl SecretSource for SystemSecrets {
     fn random(&self) -> Result<[u8; 32], String> {
         let random = ring::rand::generate(&ring::rand::SystemRandom::new());
-        Ok(random.map_err(|_| "the system has no random numbers")?.expose())
+        Ok(random
+            .map_err(|_| "the system has no random numbers")?
+            .expose())
     }
 
-    /// The certificate is valid for centuries. Clients trust only this one file, and nothing would renew it.
+    /// The certificate is valid for centuries. Clients trust only this one file, and nothing would
+    /// renew it.
     fn certificate(&self, hosts: Vec<String>) -> Result<[String; 2], String> {
         let made = CertificateParams::new(hosts).and_then(|mut subject| {
-            subject.distinguished_name.push(DnType::CommonName, "Pointsman");
+            subject
+                .distinguished_name
+                .push(DnType::CommonName, "Pointsman");
             let key = KeyPair::generate()?;
             Ok([subject.self_signed(&key)?.pem(), key.serialize_pem()])
         });

@@ -17,27 +17,40 @@ pub(super) async fn survey(
     run_id: &str,
 ) -> Result<Vec<(DatabaseServer, Option<MonitorSettings>)>, Exit> {
     let each = given.sentinels.iter().map(async |sentinel| {
-        let masters = masters(given, sentinel.address()).await.map_err(|failure| {
-            let fix = match failure.class {
-                FailureClass::Denied => "Give its password with --sentinel-password-file",
-                _ => "Correct the option or start the Sentinel",
-            };
-            Exit::Missing(format!(
-                "--sentinel {}: {failure}\n{fix}. Nothing was written.",
-                sentinel.address()
-            ))
-        })?;
-        Ok((sentinel.clone(), masters.iter().find_map(|master| settings(master, run_id))))
+        let masters = masters(given, sentinel.address())
+            .await
+            .map_err(|failure| {
+                let fix = match failure.class {
+                    FailureClass::Denied => "Give its password with --sentinel-password-file",
+                    _ => "Correct the option or start the Sentinel",
+                };
+                Exit::Missing(format!(
+                    "--sentinel {}: {failure}\n{fix}. Nothing was written.",
+                    sentinel.address()
+                ))
+            })?;
+        Ok((
+            sentinel.clone(),
+            masters.iter().find_map(|master| settings(master, run_id)),
+        ))
     });
     join_all(each).await.into_iter().collect()
 }
 
 async fn masters(given: &InitArguments, address: &HostPort) -> Result<Vec<Reply>, Failure> {
     let net = Net::new();
-    let tls = given.database_ca.as_deref().map(|ca| TrustFiles::ca(Some(ca)));
+    let tls = given
+        .database_ca
+        .as_deref()
+        .map(|ca| TrustFiles::ca(Some(ca)));
     let ask = async |user: Option<&str>, file: Option<&std::path::PathBuf>| {
         let password = file.cloned().map(SecretRef::File);
-        let login = redis::Login { address, user, password: password.as_ref(), tls: tls.as_ref() };
+        let login = redis::Login {
+            address,
+            user,
+            password: password.as_ref(),
+            tls: tls.as_ref(),
+        };
         let mut contact = Contact::new(WAIT);
         let mut session = redis::Session::open(&mut contact, &net, &login).await?;
         session.run(&contact, &[&["SENTINEL", "MASTERS"]]).await
@@ -55,7 +68,9 @@ async fn masters(given: &InitArguments, address: &HostPort) -> Result<Vec<Reply>
 }
 
 fn settings(master: &Reply, run_id: &str) -> Option<MonitorSettings> {
-    let Reply::Array(fields) = master else { return None };
+    let Reply::Array(fields) = master else {
+        return None;
+    };
     let text = |name: &str| {
         fields.chunks(2).find_map(|pair| match pair {
             [Reply::Text(key), Reply::Text(value)] if key == name => Some(value),

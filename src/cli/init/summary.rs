@@ -35,37 +35,57 @@ impl fmt::Display for Summary {
         if let Some((system, writer)) = &self.database {
             writeln!(
                 f,
-                "Found {system}, with the writer at {writer}. Nothing was changed on the servers.\n"
+                "Found {system}, with the writer at {writer}. Nothing was changed on the \
+                 servers.\n"
             )?;
         }
         if !self.patroni_members.is_empty() {
             writeln!(
                 f,
-                "Patroni lists these members. It omits one that is down, so add any other to `across`:"
+                "Patroni lists these members. It omits one that is down, so add any other to \
+                 `across`:"
             )?;
             writeln!(f, "  {}\n", self.patroni_members.join("\n  "))?;
         }
         writeln!(f, "Wrote to {}:", self.directory.display())?;
-        let width = self.files.iter().map(|file| file.name.len()).max().unwrap_or(0);
-        self.files.iter().try_for_each(|file| writeln!(f, "  {:<width$}  {}", file.name, file.purpose))?;
+        let width = self
+            .files
+            .iter()
+            .map(|file| file.name.len())
+            .max()
+            .unwrap_or(0);
+        self.files
+            .iter()
+            .try_for_each(|file| writeln!(f, "  {:<width$}  {}", file.name, file.purpose))?;
         if !self.failing_checks.is_empty() {
             writeln!(
                 f,
-                "\nThese checks do not pass from here. Repair the server, or correct `url` in the configuration:"
+                "\nThese checks do not pass from here. Repair the server, or correct `url` in the \
+                 configuration:"
             )?;
-            self.failing_checks.iter().try_for_each(|check| writeln!(f, "  {check}"))?;
+            self.failing_checks
+                .iter()
+                .try_for_each(|check| writeln!(f, "  {check}"))?;
         }
         writeln!(f, "\nNext steps, in that directory:")?;
         for (number, step) in (1..).zip(&self.steps) {
             writeln!(f, "\n{number}. {}", step.text.replace(". ", ".\n   "))?;
-            step.command.iter().flat_map(|it| it.lines()).try_for_each(|line| writeln!(f, "     {line}"))?;
+            step.command
+                .iter()
+                .flat_map(|it| it.lines())
+                .try_for_each(|line| writeln!(f, "     {line}"))?;
             if step.command.is_some() && step.content.is_some() {
                 writeln!(f, "   That runs:")?;
             }
-            step.content.iter().flat_map(|it| it.lines()).try_for_each(|line| writeln!(f, "     {line}"))?;
+            step.content
+                .iter()
+                .flat_map(|it| it.lines())
+                .try_for_each(|line| writeln!(f, "     {line}"))?;
             if let Some(settings) = &step.settings {
                 writeln!(f, "   Settings:")?;
-                settings.lines().try_for_each(|line| writeln!(f, "     {line}"))?;
+                settings
+                    .lines()
+                    .try_for_each(|line| writeln!(f, "     {line}"))?;
             }
         }
         Ok(())

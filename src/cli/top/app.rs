@@ -30,7 +30,8 @@ pub(super) enum Item {
     More(usize, usize),
 }
 
-/// A row in full. It is a copy, so that a command does not change while an operator reads or copies it.
+/// A row in full. It is a copy, so that a command does not change while an operator reads or copies
+/// it.
 pub(super) struct Details {
     pub headings: &'static [&'static str],
     pub row: Row,
@@ -64,11 +65,17 @@ pub(super) struct App {
 
 impl App {
     pub(super) fn freshness(&self, now: Now) -> Freshness<'_> {
-        Freshness::of(self.listing.as_ref().map(|listing| listing.received), self.error.as_deref(), now)
+        Freshness::of(
+            self.listing.as_ref().map(|listing| listing.received),
+            self.error.as_deref(),
+            now,
+        )
     }
 
     pub(super) fn sections(&self) -> &[Section] {
-        self.listing.as_ref().map_or(&[], |listing| &listing.sections)
+        self.listing
+            .as_ref()
+            .map_or(&[], |listing| &listing.sections)
     }
 
     /// Takes the result of a request. After an error the previous data stays.
@@ -81,17 +88,28 @@ impl App {
             }
         };
         let title = self.view.map(|view| self.sections()[view].title);
-        // The selection follows its row, except on the first row: new problems appear there, and must be seen.
-        let followed = if self.selected > 0 { self.row_at(self.selected) } else { None };
+        // The selection follows its row, except on the first row: new problems appear there, and
+        // must be seen.
+        let followed = if self.selected > 0 {
+            self.row_at(self.selected)
+        } else {
+            None
+        };
         let followed = followed.map(|(section, row)| (section.title, row.name().to_owned()));
-        self.view = listing.sections.iter().position(|section| Some(section.title) == title);
+        self.view = listing
+            .sections
+            .iter()
+            .position(|section| Some(section.title) == title);
         self.listing = Some(listing);
         self.error = None;
         self.list();
         if let Some((title, name)) = followed {
-            let is_it = |(section, row): (&Section, &Row)| section.title == title && row.name() == name;
+            let is_it =
+                |(section, row): (&Section, &Row)| section.title == title && row.name() == name;
             let found = (0..self.selectable.len()).filter(|at| self.row_at(*at).is_some_and(is_it));
-            self.selected = found.min_by_key(|at| at.abs_diff(self.selected)).unwrap_or(self.selected);
+            self.selected = found
+                .min_by_key(|at| at.abs_diff(self.selected))
+                .unwrap_or(self.selected);
         }
     }
 
@@ -144,7 +162,9 @@ impl App {
             KeyCode::Tab | KeyCode::Right => {
                 self.open(Some(self.view.map_or(0, |view| view + 1)).filter(|next| *next < count));
             }
-            KeyCode::BackTab | KeyCode::Left => self.open(self.view.unwrap_or(count).checked_sub(1)),
+            KeyCode::BackTab | KeyCode::Left => {
+                self.open(self.view.unwrap_or(count).checked_sub(1))
+            }
             KeyCode::Char('p') if count > 0 => self.open(Some(PROBLEMS)),
             KeyCode::Char('/') => {
                 self.is_typing = true;
@@ -193,7 +213,9 @@ impl App {
     }
 
     fn row_at(&self, selected: usize) -> Option<(&Section, &Row)> {
-        let Item::Row(section, row) = self.item_at(selected)? else { return None };
+        let Item::Row(section, row) = self.item_at(selected)? else {
+            return None;
+        };
         let section = &self.sections()[section];
         Some((section, &section.rows[row]))
     }
@@ -201,35 +223,56 @@ impl App {
     /// Lists the rows of the view that contain every word of the filter.
     fn list(&mut self) {
         let filter = self.filter.to_lowercase();
-        let is_match = |row: &Row| filter.split_whitespace().all(|word| row.searched.contains(word));
+        let is_match = |row: &Row| {
+            filter
+                .split_whitespace()
+                .all(|word| row.searched.contains(word))
+        };
         let mut items = Vec::new();
         let mut matches = Vec::new();
         for (at, section) in self.sections().iter().enumerate() {
-            let rows: Vec<_> = (0..section.rows.len()).filter(|row| is_match(&section.rows[*row])).collect();
+            let rows: Vec<_> = (0..section.rows.len())
+                .filter(|row| is_match(&section.rows[*row]))
+                .collect();
             matches.push(rows.len());
             if self.view == Some(at) {
                 items.extend(rows.iter().map(|row| Item::Row(at, *row)));
             } else if self.view.is_none() && at != PROBLEMS && !rows.is_empty() {
                 items.extend((!items.is_empty()).then_some(Item::Blank));
                 items.push(Item::Headings(at));
-                items.extend(rows.iter().take(OVERVIEW_ROWS).map(|row| Item::Row(at, *row)));
+                items.extend(
+                    rows.iter()
+                        .take(OVERVIEW_ROWS)
+                        .map(|row| Item::Row(at, *row)),
+                );
                 let more = rows.len().saturating_sub(OVERVIEW_ROWS);
                 items.extend((more > 0).then_some(Item::More(at, more)));
             }
         }
-        self.selectable =
-            (0..items.len()).filter(|at| matches!(items[*at], Item::Row(..) | Item::More(..))).collect();
+        self.selectable = (0..items.len())
+            .filter(|at| matches!(items[*at], Item::Row(..) | Item::More(..)))
+            .collect();
         self.selected = self.selected.min(self.selectable.len().saturating_sub(1));
         self.items = items;
         self.matches = matches;
     }
 
-    /// Scrolls as little as possible to show the selection in `height` lines. Returns the first visible item.
+    /// Scrolls as little as possible to show the selection in `height` lines. Returns the first
+    /// visible item.
     pub(super) fn scroll(&mut self, height: usize) -> usize {
-        let at = self.selectable.get(self.selected).copied().unwrap_or_default();
+        let at = self
+            .selectable
+            .get(self.selected)
+            .copied()
+            .unwrap_or_default();
         // The line above the selection may hold its headings.
-        let latest = at.saturating_sub(1).min(self.items.len().saturating_sub(height));
-        self.offset = self.offset.min(latest).max((at + 1).saturating_sub(height.max(1)));
+        let latest = at
+            .saturating_sub(1)
+            .min(self.items.len().saturating_sub(height));
+        self.offset = self
+            .offset
+            .min(latest)
+            .max((at + 1).saturating_sub(height.max(1)));
         self.page = height;
         self.offset
     }

@@ -26,7 +26,12 @@ pub(super) fn style(paint: Paint) -> Style {
     }
 }
 
-pub(super) fn line(sections: &[Section], item: Item, room: usize, is_selected: bool) -> Line<'static> {
+pub(super) fn line(
+    sections: &[Section],
+    item: Item,
+    room: usize,
+    is_selected: bool,
+) -> Line<'static> {
     // The mark shows the selection on terminals without reverse video.
     let mut spans = vec![Span::raw(if is_selected { ">" } else { " " })];
     let room = room.saturating_sub(1);
@@ -34,19 +39,39 @@ pub(super) fn line(sections: &[Section], item: Item, room: usize, is_selected: b
         Item::Blank => {}
         Item::Headings(section) => {
             let section = &sections[section];
-            spans.extend(cells(section, section.headings.iter().map(|it| (*it, Style::new().bold())), room));
+            spans.extend(cells(
+                section,
+                section.headings.iter().map(|it| (*it, Style::new().bold())),
+                room,
+            ));
         }
-        Item::Row(section, row) => match (&sections[section], &sections[section].rows[row].cells[..]) {
-            (_, [note]) => spans.push(Span::raw(pad(&note.text, room))),
-            (section, row) => {
-                spans.extend(cells(section, row.iter().map(|it| (it.text.as_str(), style(it.paint))), room));
+        Item::Row(section, row) => {
+            match (&sections[section], &sections[section].rows[row].cells[..]) {
+                (_, [note]) => spans.push(Span::raw(pad(&note.text, room))),
+                (section, row) => {
+                    spans.extend(cells(
+                        section,
+                        row.iter().map(|it| (it.text.as_str(), style(it.paint))),
+                        room,
+                    ));
+                }
             }
-        },
+        }
         Item::More(section, count) => {
-            spans.push(pad(&format!("… {count} more in {}", sections[section].title), room).dim());
+            spans.push(
+                pad(
+                    &format!("… {count} more in {}", sections[section].title),
+                    room,
+                )
+                .dim(),
+            );
         }
     }
-    Line::from(spans).style(if is_selected { Style::new().reversed() } else { Style::new() })
+    Line::from(spans).style(if is_selected {
+        Style::new().reversed()
+    } else {
+        Style::new()
+    })
 }
 
 fn cells<'a>(
@@ -60,7 +85,10 @@ fn cells<'a>(
     for (column, (text, style)) in cells.enumerate() {
         let width = widths.get(column).map_or(left, |width| left.min(*width));
         let gap = GAP.min(left - width);
-        spans.extend([Span::styled(pad(text, width), style), Span::raw(" ".repeat(gap))]);
+        spans.extend([
+            Span::styled(pad(text, width), style),
+            Span::raw(" ".repeat(gap)),
+        ]);
         left -= width + gap;
     }
     spans
@@ -68,27 +96,63 @@ fn cells<'a>(
 
 /// The widths of all columns but the last. The widest columns are narrowed first.
 fn widths(section: &Section, room: usize) -> Vec<usize> {
-    let Some((last, others)) = section.widths.split_last() else { return Vec::new() };
-    let total = |cap: usize| others.iter().map(|width| cap.min(*width) + GAP).sum::<usize>();
-    let cap = (NARROWEST..=room).rev().find(|cap| total(*cap) + LAST_MIN.min(*last) <= room);
-    others.iter().map(|width| cap.unwrap_or(NARROWEST).min(*width)).collect()
+    let Some((last, others)) = section.widths.split_last() else {
+        return Vec::new();
+    };
+    let total = |cap: usize| {
+        others
+            .iter()
+            .map(|width| cap.min(*width) + GAP)
+            .sum::<usize>()
+    };
+    let cap = (NARROWEST..=room)
+        .rev()
+        .find(|cap| total(*cap) + LAST_MIN.min(*last) <= room);
+    others
+        .iter()
+        .map(|width| cap.unwrap_or(NARROWEST).min(*width))
+        .collect()
 }
 
 /// One field below the other, then the commands.
 pub(super) fn details(Details { headings, row, .. }: &Details, room: usize) -> Vec<Line<'static>> {
-    let headings: &[&str] = if row.cells.len() == 1 { &["NOTE"] } else { headings };
-    let indent = (headings.iter().map(|heading| heading.len()).max().unwrap_or_default() + 3).min(room / 2);
+    let headings: &[&str] = if row.cells.len() == 1 {
+        &["NOTE"]
+    } else {
+        headings
+    };
+    let indent = (headings
+        .iter()
+        .map(|heading| heading.len())
+        .max()
+        .unwrap_or_default()
+        + 3)
+    .min(room / 2);
     let mut lines = Vec::new();
     for (heading, cell) in headings.iter().zip(&row.cells) {
-        for (index, text) in wrap(cell.text.trim_start(), room - indent).into_iter().enumerate() {
-            let label = if index == 0 { cut(heading, indent.saturating_sub(2)) } else { String::new() };
+        for (index, text) in wrap(cell.text.trim_start(), room - indent)
+            .into_iter()
+            .enumerate()
+        {
+            let label = if index == 0 {
+                cut(heading, indent.saturating_sub(2))
+            } else {
+                String::new()
+            };
             let text = Span::styled(text.to_owned(), style(cell.paint));
-            lines.push(Line::from(vec![pad(&format!(" {label}"), indent).bold(), text]));
+            lines.push(Line::from(vec![
+                pad(&format!(" {label}"), indent).bold(),
+                text,
+            ]));
         }
     }
     for command in &row.commands {
         lines.push(Line::default());
-        lines.extend(wrap_command(command, room).into_iter().map(|line| Line::from(line.cyan())));
+        lines.extend(
+            wrap_command(command, room)
+                .into_iter()
+                .map(|line| Line::from(line.cyan())),
+        );
     }
     lines
 }

@@ -1,4 +1,5 @@
-//! Fits text into terminal columns. A character takes up to two columns, and can consist of several code points.
+//! Fits text into terminal columns. A character takes up to two columns, and can consist of several
+//! code points.
 
 use ratatui::buffer::CellWidth as _;
 use ratatui::style::Style;
@@ -17,7 +18,10 @@ pub(super) fn width(text: &str) -> usize {
     if text.is_ascii() {
         text.len()
     } else {
-        Span::raw(text).styled_graphemes(Style::new()).map(|it| columns(it.symbol)).sum()
+        Span::raw(text)
+            .styled_graphemes(Style::new())
+            .map(|it| columns(it.symbol))
+            .sum()
     }
 }
 
@@ -35,7 +39,8 @@ fn fitting(text: &str, mut room: usize) -> usize {
     lengths.sum()
 }
 
-/// The text, with `…` in place of an end that does not fit. Like [`wrap`], it takes the result of [`one_line`].
+/// The text, with `…` in place of an end that does not fit. Like [`wrap`], it takes the result of
+/// [`one_line`].
 pub(super) fn cut(text: &str, room: usize) -> String {
     match room {
         0 => String::new(),
@@ -56,7 +61,11 @@ pub(super) fn wrap(mut text: &str, room: usize) -> Vec<&str> {
     let mut lines = Vec::new();
     while let Some(first) = text.chars().next() {
         let fits = fitting(text, room).max(first.len_utf8());
-        let space = if fits < text.len() { text[..fits].rfind(' ') } else { None };
+        let space = if fits < text.len() {
+            text[..fits].rfind(' ')
+        } else {
+            None
+        };
         let (line, rest) = text.split_at(space.map_or(fits, |space| space + 1));
         lines.push(line);
         text = rest;
@@ -68,5 +77,9 @@ pub(super) fn wrap(mut text: &str, room: usize) -> Vec<&str> {
 pub(super) fn wrap_command(command: &str, room: usize) -> Vec<String> {
     let lines = wrap(command, room.saturating_sub(1));
     let end = |index: usize| if index + 1 < lines.len() { "\\" } else { "" };
-    lines.iter().enumerate().map(|(index, line)| format!("{line}{}", end(index))).collect()
+    lines
+        .iter()
+        .enumerate()
+        .map(|(index, line)| format!("{line}{}", end(index)))
+        .collect()
 }

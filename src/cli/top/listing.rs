@@ -82,7 +82,11 @@ pub(super) struct Row {
 }
 
 impl Listing {
-    pub(super) fn new(status: &Status, (problems, tally): (Vec<Problem>, Tally), received: Now) -> Self {
+    pub(super) fn new(
+        status: &Status,
+        (problems, tally): (Vec<Problem>, Tally),
+        received: Now,
+    ) -> Self {
         let mut tables = titled(status, true);
         // Where clients are sent matters more than the evidence for it.
         tables.sort_by_key(|(title, _)| !matches!(*title, "Regions" | "Services"));
@@ -92,7 +96,9 @@ impl Listing {
             let table = copies.unwrap_or_else(|| Table::new(&["SHARED STORE"], Vec::new()));
             tables.push(("Store", table.with_notes(usage)));
         }
-        let tables = tables.into_iter().map(|(title, table)| Section::new(title, table));
+        let tables = tables
+            .into_iter()
+            .map(|(title, table)| Section::new(title, table));
         Self {
             site: one_line(&status.site),
             mode: format!("{:?}", status.mode).to_lowercase(),
@@ -101,14 +107,23 @@ impl Listing {
             at: status.at,
             tally,
             received,
-            sections: std::iter::once(Section::of_problems(&problems)).chain(tables).collect(),
+            sections: std::iter::once(Section::of_problems(&problems))
+                .chain(tables)
+                .collect(),
             problems,
         }
     }
 }
 
 impl Section {
-    fn new(title: &'static str, Table { headings, rows, notes }: Table) -> Self {
+    fn new(
+        title: &'static str,
+        Table {
+            headings,
+            rows,
+            notes,
+        }: Table,
+    ) -> Self {
         let mut widths: Vec<_> = headings.iter().map(|heading| heading.len()).collect();
         let mut rows: Vec<_> = rows.into_iter().map(Row::new).collect();
         let mut owner = String::new();
@@ -116,18 +131,29 @@ impl Section {
             for (widest, cell) in widths.iter_mut().zip(&row.cells) {
                 *widest = width(&cell.text).max(*widest);
             }
-            // Indented rows, such as a cluster's voters, are also found by the name of the row that they belong to.
+            // Indented rows, such as a cluster's voters, are also found by the name of the row that
+            // they belong to.
             match row.name().chars().next() {
                 None | Some(' ') => row.searched.push_str(&owner),
                 Some(_) => owner = row.name().to_lowercase(),
             }
         }
         rows.extend(notes.lines().map(|note| Row::new(vec![note.into()])));
-        Self { title, headings, widths, rows }
+        Self {
+            title,
+            headings,
+            widths,
+            rows,
+        }
     }
 
     fn of_problems(problems: &[Problem]) -> Self {
-        let cells = |it: &Problem| vec![painted(it.level.label(), it.level.paint()), it.text.as_str().into()];
+        let cells = |it: &Problem| {
+            vec![
+                painted(it.level.label(), it.level.paint()),
+                it.text.as_str().into(),
+            ]
+        };
         let table = Table::new(&["LEVEL", "PROBLEM"], problems.iter().map(cells).collect());
         let mut section = Self::new("Problems", table);
         for (row, problem) in section.rows.iter_mut().zip(problems) {
@@ -145,7 +171,11 @@ impl Row {
             searched.push_str(&cell.text.to_lowercase());
             searched.push('\n');
         }
-        Self { cells, commands: Vec::new(), searched }
+        Self {
+            cells,
+            commands: Vec::new(),
+            searched,
+        }
     }
 
     pub(super) fn name(&self) -> &str {

@@ -1,16 +1,16 @@
 //! `top`: the status as a full-screen terminal application.
 //!
-//! Requests, keys and signals each have a thread, so that a slow daemon never delays a key. Only this file and
-//! `terminal` have effects.
+//! Requests, keys and signals each have a thread, so that a slow daemon never delays a key. Only
+//! this file and `terminal` have effects.
 
 mod app;
 mod columns;
 mod fit;
 mod freshness;
+mod listing;
 mod pane;
 mod problems;
 mod screen;
-mod listing;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -47,10 +47,15 @@ enum Event {
 
 pub(super) fn run(common: &Common) -> Done {
     if !io::stdout().is_terminal() {
-        return Err(Exit::No("`top` needs a terminal; `status` prints the same once".to_owned()));
+        return Err(Exit::No(
+            "`top` needs a terminal; `status` prints the same once".to_owned(),
+        ));
     }
-    show(common.clone())
-        .map_err(|why| Exit::Missing(format!("`top` has failed: {why}; `status` prints the same once")))
+    show(common.clone()).map_err(|why| {
+        Exit::Missing(format!(
+            "`top` has failed: {why}; `status` prints the same once"
+        ))
+    })
 }
 
 fn show(common: Common) -> io::Result<()> {
@@ -76,7 +81,11 @@ fn event_loop(terminal: &mut FullScreen, events: &Receiver<Event>) -> io::Result
     loop {
         terminal.draw(|frame| screen::draw(frame, &mut app, Clock.now(), colour))?;
         // Keys that arrive faster than frames are drawn share one frame.
-        for event in events.recv_timeout(REDRAW_EVERY).into_iter().chain(events.try_iter()) {
+        for event in events
+            .recv_timeout(REDRAW_EVERY)
+            .into_iter()
+            .chain(events.try_iter())
+        {
             match event {
                 Event::Fetched(fetched) => app.update(fetched),
                 Event::Key(key) => match app.press(key) {
@@ -93,10 +102,14 @@ fn event_loop(terminal: &mut FullScreen, events: &Receiver<Event>) -> io::Result
 }
 
 fn fetch(common: &Common) -> Result<Listing, String> {
-    let status = client::get(common, "/v1/status", &[]).map_err(|exit| exit.message().to_owned())?;
+    let status =
+        client::get(common, "/v1/status", &[]).map_err(|exit| exit.message().to_owned())?;
     let received = Clock.now();
     let work = client::get(common, "/v1/executions", &[]).and_then(|executions| {
-        Ok(Work { executions, obligations: client::get(common, "/v1/obligations", &[])? })
+        Ok(Work {
+            executions,
+            obligations: client::get(common, "/v1/obligations", &[])?,
+        })
     });
     let problems = problems::list(common, &status, work.as_ref().map_err(Exit::message));
     Ok(Listing::new(&status, problems, received))
@@ -116,8 +129,15 @@ fn read_keys(sender: &Sender<Event>) -> io::Result<()> {
 }
 
 fn watch_signals(sender: &Sender<Event>) -> io::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    for kind in [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup(), SignalKind::quit()] {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .build()?;
+    for kind in [
+        SignalKind::terminate(),
+        SignalKind::interrupt(),
+        SignalKind::hangup(),
+        SignalKind::quit(),
+    ] {
         let _context = runtime.enter();
         let mut signal = signal(kind)?;
         let sender = sender.clone();
@@ -126,20 +146,28 @@ fn watch_signals(sender: &Sender<Event>) -> io::Result<()> {
             let _ = sender.send(Event::End(Ok(())));
         });
     }
-    spawn("signals", sender, move |_| runtime.block_on(std::future::pending()))
+    spawn("signals", sender, move |_| {
+        runtime.block_on(std::future::pending())
+    })
 }
 
-/// Starts a thread whose end or panic ends `top`. It is never joined, because it may wait for the daemon or a key.
+/// Starts a thread whose end or panic ends `top`. It is never joined, because it may wait for the
+/// daemon or a key.
 fn spawn(
     name: &'static str,
     sender: &Sender<Event>,
     work: impl FnOnce(&Sender<Event>) -> io::Result<()> + Send + 'static,
 ) -> io::Result<()> {
     let sender = sender.clone();
-    let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-        let result = catch_unwind(AssertUnwindSafe(|| work(&sender)))
-            .unwrap_or_else(|_| Err(io::Error::other(format!("the thread for {name} has panicked"))));
-        let _ = sender.send(Event::End(result));
-    });
+    let thread = std::thread::Builder::new()
+        .name(name.to_owned())
+        .spawn(move || {
+            let result = catch_unwind(AssertUnwindSafe(|| work(&sender))).unwrap_or_else(|_| {
+                Err(io::Error::other(format!(
+                    "the thread for {name} has panicked"
+                )))
+            });
+            let _ = sender.send(Event::End(result));
+        });
     thread.map(drop)
 }

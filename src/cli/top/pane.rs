@@ -13,16 +13,24 @@ const INDENT: usize = 12;
 
 /// How many problems there are.
 pub(super) fn counts(tally: Tally, is_current: bool) -> Line<'static> {
-    let level = if tally.critical + tally.needs_operator > 0 { Level::Critical } else { Level::Warning };
+    let level = if tally.critical + tally.needs_operator > 0 {
+        Level::Critical
+    } else {
+        Level::Warning
+    };
     let counts = if tally == Tally::default() {
         "No problems".green().bold()
     } else {
         Span::styled(tally.to_string(), style(level.paint()).bold())
     };
-    Line::from(vec![Span::raw(if is_current { " " } else { " Last known: " }), counts])
+    Line::from(vec![
+        Span::raw(if is_current { " " } else { " Last known: " }),
+        counts,
+    ])
 }
 
-/// At most `height` lines. Each problem gets one line; the most urgent ones get the lines that remain.
+/// At most `height` lines. Each problem gets one line; the most urgent ones get the lines that
+/// remain.
 pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Line<'static>> {
     let has_hint = problems.len() > height && height > Level::ALL.len();
     let shown = choose(problems, height - usize::from(has_hint));
@@ -41,25 +49,43 @@ pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Lin
     for (problem, (text, has_next_step)) in shown.iter().zip(descriptions) {
         let is_complete = text.concat() == problem.text;
         for (index, text) in text.into_iter().enumerate() {
-            let label = if index == 0 { problem.level.label() } else { "" };
-            let label = Span::styled(pad(&format!(" {label}"), INDENT), style(problem.level.paint()));
+            let label = if index == 0 {
+                problem.level.label()
+            } else {
+                ""
+            };
+            let label = Span::styled(
+                pad(&format!(" {label}"), INDENT),
+                style(problem.level.paint()),
+            );
             lines.push(Line::from(vec![label, Span::raw(text)]));
         }
         if !has_next_step {
             continue;
         }
         // Nobody should run half a command, or approve half a question.
-        let fits = problem.commands.len() <= 1 + spare && problem.commands.iter().all(|it| width(it) <= room);
+        let fits = problem.commands.len() <= 1 + spare
+            && problem.commands.iter().all(|it| width(it) <= room);
         let commands = if fits && is_complete {
             problem.commands.clone()
         } else {
-            vec![cut("For the commands, press p, select this problem, and press Enter.", room)]
+            vec![cut(
+                "For the commands, press p, select this problem, and press Enter.",
+                room,
+            )]
         };
         spare -= commands.len() - 1;
-        lines.extend(commands.into_iter().map(|it| Line::from(vec![pad("", INDENT).into(), it.cyan()])));
+        lines.extend(
+            commands
+                .into_iter()
+                .map(|it| Line::from(vec![pad("", INDENT).into(), it.cyan()])),
+        );
     }
     if has_hint {
-        lines.push(Line::from(format!(" … {} more; p lists all problems", problems.len() - shown.len())));
+        lines.push(Line::from(format!(
+            " … {} more; p lists all problems",
+            problems.len() - shown.len()
+        )));
     }
     lines
 }
@@ -67,14 +93,17 @@ pub(super) fn lines(problems: &[Problem], room: usize, height: usize) -> Vec<Lin
 /// The levels take turns, so that a thousand questions do not hide a failed region.
 fn choose(problems: &[Problem], number: usize) -> Vec<&Problem> {
     let levels = problems.chunk_by(|one, other| one.level == other.level);
-    let mut chosen: Vec<_> = levels.flat_map(|of_level| of_level.iter().take(number).enumerate()).collect();
+    let mut chosen: Vec<_> = levels
+        .flat_map(|of_level| of_level.iter().take(number).enumerate())
+        .collect();
     chosen.sort_by_key(|(turn, _)| *turn);
     chosen.truncate(number);
     chosen.sort_by_key(|(_, problem)| problem.level);
     chosen.into_iter().map(|(_, problem)| problem).collect()
 }
 
-/// The description in at least one line and at most `height` lines. A long one leaves lines for other problems.
+/// The description in at least one line and at most `height` lines. A long one leaves lines for
+/// other problems.
 fn text(problem: &Problem, room: usize, height: usize) -> Vec<String> {
     let mut rest = problem.text.as_str();
     let mut lines = Vec::new();

@@ -16,7 +16,11 @@ pub(super) struct Work {
 }
 
 /// All problems, the most urgent first, and how many `status` counts.
-pub(super) fn list(common: &Common, status: &Status, work: Result<&Work, &str>) -> (Vec<Problem>, Tally) {
+pub(super) fn list(
+    common: &Common,
+    status: &Status,
+    work: Result<&Work, &str>,
+) -> (Vec<Problem>, Tally) {
     let (mut problems, mut tally) = match work {
         Ok(work) => of_status(status, &work.executions, &work.obligations),
         Err(_) => of_status(status, &[], &[]),
@@ -24,7 +28,10 @@ pub(super) fn list(common: &Common, status: &Status, work: Result<&Work, &str>) 
     tally.critical += usize::from(work.is_err());
     match work {
         Ok(work) => problems.extend(work.executions.iter().filter_map(of_execution)),
-        Err(why) => problems.push(problem(Level::Critical, format!("pending approvals are unknown: {why}"))),
+        Err(why) => problems.push(problem(
+            Level::Critical,
+            format!("pending approvals are unknown: {why}"),
+        )),
     }
     for problem in &mut problems {
         for text in std::iter::once(&mut problem.text).chain(&mut problem.commands) {
@@ -36,7 +43,11 @@ pub(super) fn list(common: &Common, status: &Status, work: Result<&Work, &str>) 
 }
 
 fn problem(level: Level, text: String) -> Problem {
-    Problem { level, text, commands: Vec::new() }
+    Problem {
+        level,
+        text,
+        commands: Vec::new(),
+    }
 }
 
 /// The problems that `status` prints.
@@ -46,7 +57,11 @@ fn of_status(
     obligations: &[ObligationView],
 ) -> (Vec<Problem>, Tally) {
     let regions = Regions::new(&status.regions);
-    let services: Vec<_> = status.services.iter().map(|service| Routing::of(service, &regions)).collect();
+    let services: Vec<_> = status
+        .services
+        .iter()
+        .map(|service| Routing::of(service, &regions))
+        .collect();
     let found = merged(problems(status, &services, executions, obligations));
     let tally = Tally::of(&found);
     let found = found.into_iter().map(|found| {
@@ -56,7 +71,11 @@ fn of_status(
             Severity::Warning => Level::Warning,
             Severity::Notice => Level::Notice,
         };
-        Problem { level, text: found.to_string(), commands: found.commands }
+        Problem {
+            level,
+            text: found.to_string(),
+            commands: found.commands,
+        }
     });
     (found.collect(), tally)
 }

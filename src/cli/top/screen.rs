@@ -64,7 +64,11 @@ fn clock(time: Timestamp) -> String {
 
 /// The site, below a banner if the data is not current.
 fn heading(app: &App, now: Now, room: usize, height: usize) -> Vec<Line<'static>> {
-    let at = app.listing.as_ref().map(|listing| clock(listing.at)).unwrap_or_default();
+    let at = app
+        .listing
+        .as_ref()
+        .map(|listing| clock(listing.at))
+        .unwrap_or_default();
     let (title, why) = match app.freshness(now) {
         Freshness::Current => return app.listing.iter().map(|it| site(it, true, room)).collect(),
         Freshness::NoData { why } => ("NO DATA".to_owned(), why),
@@ -73,9 +77,17 @@ fn heading(app: &App, now: Now, room: usize, height: usize) -> Vec<Line<'static>
             (format!("STALE since {at} ({age} ago)"), why)
         }
     };
-    let mut lines = vec![Line::from(pad(&format!(" {title}"), room).red().bold().reversed())];
-    let why_height = if app.listing.is_some() { height / 8 } else { height };
-    let why = wrap(why, room.saturating_sub(1)).into_iter().take(why_height);
+    let mut lines = vec![Line::from(
+        pad(&format!(" {title}"), room).red().bold().reversed(),
+    )];
+    let why_height = if app.listing.is_some() {
+        height / 8
+    } else {
+        height
+    };
+    let why = wrap(why, room.saturating_sub(1))
+        .into_iter()
+        .take(why_height);
     lines.extend(why.map(|why| Line::from(format!(" {why}").red())));
     lines.extend(app.listing.iter().map(|it| site(it, false, room)));
     lines
@@ -112,14 +124,29 @@ fn with_right(mut spans: Vec<Span<'static>>, right: &str, room: usize) -> Line<'
 
 /// A rule with the names of the views. It scrolls to the current view.
 fn views(app: &App, room: usize) -> Line<'static> {
-    let titles = app.sections().iter().zip(&app.matches).map(|(section, matches)| {
-        if app.filter.is_empty() { section.title.to_owned() } else { format!("{} {matches}", section.title) }
-    });
-    let titles: Vec<_> = std::iter::once("Overview".to_owned()).chain(titles).collect();
+    let titles = app
+        .sections()
+        .iter()
+        .zip(&app.matches)
+        .map(|(section, matches)| {
+            if app.filter.is_empty() {
+                section.title.to_owned()
+            } else {
+                format!("{} {matches}", section.title)
+            }
+        });
+    let titles: Vec<_> = std::iter::once("Overview".to_owned())
+        .chain(titles)
+        .collect();
     let current = app.view.map_or(0, |view| view + 1);
-    let fits = |titles: &[String]| titles.iter().map(|title| title.len() + 2).sum::<usize>() + 2 <= room;
-    let first = (0..current).find(|first| fits(&titles[*first..=current])).unwrap_or(current);
-    let last = (current..titles.len()).rfind(|last| fits(&titles[first..=*last])).unwrap_or(current);
+    let fits =
+        |titles: &[String]| titles.iter().map(|title| title.len() + 2).sum::<usize>() + 2 <= room;
+    let first = (0..current)
+        .find(|first| fits(&titles[*first..=current]))
+        .unwrap_or(current);
+    let last = (current..titles.len())
+        .rfind(|last| fits(&titles[first..=*last]))
+        .unwrap_or(current);
     let mut spans = vec![if first > 0 { "<".cyan() } else { "─".cyan() }];
     spans.extend((first..=last).map(|at| {
         if at == current {
@@ -145,18 +172,31 @@ fn list(app: &mut App, room: usize, height: usize) -> Vec<Line<'static>> {
         return lines;
     }
     if app.items.is_empty() {
-        let text = if app.filter.is_empty() { " Nothing to list." } else { " Nothing matches the filter." };
+        let text = if app.filter.is_empty() {
+            " Nothing to list."
+        } else {
+            " Nothing matches the filter."
+        };
         return vec![Line::from(text)];
     }
     // The headings of a single table do not scroll.
-    let headings = if height > 1 { app.view.map(Item::Headings) } else { None };
+    let headings = if height > 1 {
+        app.view.map(Item::Headings)
+    } else {
+        None
+    };
     let height = height - usize::from(headings.is_some());
     let offset = app.scroll(height);
     let selected = app.selectable.get(app.selected).copied();
     let items = app.items.iter().enumerate().skip(offset).take(height);
     let items = items.map(|(at, item)| (*item, Some(at) == selected));
-    let items = headings.map(|headings| (headings, false)).into_iter().chain(items);
-    items.map(|(item, is_selected)| columns::line(app.sections(), item, room, is_selected)).collect()
+    let items = headings
+        .map(|headings| (headings, false))
+        .into_iter()
+        .chain(items);
+    items
+        .map(|(item, is_selected)| columns::line(app.sections(), item, room, is_selected))
+        .collect()
 }
 
 /// The last line: the filter, the keys that work now, and the position.
@@ -165,9 +205,12 @@ fn keys(app: &App, room: usize) -> Line<'static> {
         (true, _) => &[("Enter", "keep"), ("Esc", "clear")],
         _ if app.listing.is_none() => &[("q", "quit")],
         (_, Some(_)) => &[("q", "quit"), ("Esc", "back"), ("↑↓", "scroll")],
-        _ if !app.filter.is_empty() => {
-            &[("q", "quit"), ("Esc", "clear"), ("Tab", "view"), ("Enter", "details")]
-        }
+        _ if !app.filter.is_empty() => &[
+            ("q", "quit"),
+            ("Esc", "clear"),
+            ("Tab", "view"),
+            ("Enter", "details"),
+        ],
         _ => &[
             ("q", "quit"),
             ("/", "filter"),
@@ -181,13 +224,19 @@ fn keys(app: &App, room: usize) -> Line<'static> {
     if app.is_typing || !app.filter.is_empty() {
         let filter = cut(&one_line(&app.filter), room / 2);
         let cursor = if app.is_typing { "_" } else { "" };
-        spans.push(Span::styled(format!(" Filter: {filter}{cursor} "), Style::new().yellow().bold()));
+        spans.push(Span::styled(
+            format!(" Filter: {filter}{cursor} "),
+            Style::new().yellow().bold(),
+        ));
     }
     let mut used = spans.iter().map(|span| width(&span.content)).sum::<usize>();
     for (key, action) in keys {
         used += width(key) + action.len() + 3;
         if used <= room + 1 {
-            spans.extend([format!(" {key}").cyan().bold(), format!(" {action} ").into()]);
+            spans.extend([
+                format!(" {key}").cyan().bold(),
+                format!(" {action} ").into(),
+            ]);
         }
     }
     let position = match (&app.details, app.selectable.len()) {

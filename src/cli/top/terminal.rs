@@ -35,11 +35,21 @@ impl FullScreen {
         }));
         let area = window();
         let backend = CrosstermBackend::new(BufWriter::new(stdout()));
-        let terminal = Terminal::with_options(backend, TerminalOptions { viewport: Viewport::Fixed(area) })?;
-        // The kernel stops a background process that uses the keyboard, such as `timeout 1m pointsman top` in a script.
+        let terminal = Terminal::with_options(
+            backend,
+            TerminalOptions {
+                viewport: Viewport::Fixed(area),
+            },
+        )?;
+        // The kernel stops a background process that uses the keyboard, such as
+        // `timeout 1m pointsman top` in a script.
         let is_background = tcgetpgrp(stdout()).is_ok_and(|foreground| foreground != getpgrp());
         let has_keyboard = !is_background && enable_raw_mode().is_ok();
-        let mut screen = Self { terminal: ManuallyDrop::new(terminal), area, has_keyboard };
+        let mut screen = Self {
+            terminal: ManuallyDrop::new(terminal),
+            area,
+            has_keyboard,
+        };
         screen.switch()?;
         Ok(screen)
     }
@@ -51,7 +61,8 @@ impl FullScreen {
 
     fn switch(&mut self) -> io::Result<()> {
         IS_FULL_SCREEN.store(true, Ordering::SeqCst);
-        // Terminals disagree about the width of some characters. A line that is too long must not shift the others.
+        // Terminals disagree about the width of some characters. A line that is too long must not
+        // shift the others.
         execute!(stdout(), EnterAlternateScreen, DisableLineWrap)?;
         self.repaint()
     }

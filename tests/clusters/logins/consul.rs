@@ -29,18 +29,39 @@ async fn consul_by_token_over_tls() {
         data = house.path("data"),
     );
     let mut command = Command::new(consul);
-    command.arg("agent").arg("-config-file").arg(house.write("consul.json", &text));
+    command
+        .arg("agent")
+        .arg("-config-file")
+        .arg(house.write("consul.json", &text));
     let _program = Program::start(&mut command, "consul", &house.path("consul.log"));
     let at = format!("https://127.0.0.1:{https}");
     let tell = |path: &str, body: &str| {
         let mut command = Command::new(&curl);
-        command.args(["-s", "-m", "5", "-X", "PUT", "-H", &format!("x-consul-token: {MASTER}"), "-d", body]);
-        command.arg("--cacert").arg(&house.made.ca).arg("--cert").arg(&house.made.client.0);
-        command.arg("--key").arg(&house.made.client.1).arg(format!("{at}/v1/{path}"));
+        command.args([
+            "-s",
+            "-m",
+            "5",
+            "-X",
+            "PUT",
+            "-H",
+            &format!("x-consul-token: {MASTER}"),
+            "-d",
+            body,
+        ]);
+        command
+            .arg("--cacert")
+            .arg(&house.made.ca)
+            .arg("--cert")
+            .arg(&house.made.client.0);
+        command
+            .arg("--key")
+            .arg(&house.made.client.1)
+            .arg(format!("{at}/v1/{path}"));
         let answer = command.output().unwrap().stdout;
         serde_json::from_slice::<serde_json::Value>(&answer).unwrap_or_default()
     };
-    // Tokens with the permissions that docs/reference/systems.md lists, and with one permission missing.
+    // Tokens with the permissions that docs/reference/systems.md lists, and with one permission
+    // missing.
     let token = |name: &str, rules: &str| {
         let mut secret = String::new();
         until("Consul to make a token", START, || {
@@ -48,13 +69,19 @@ async fn consul_by_token_over_tls() {
             let policy = serde_json::json!({"Name": name, "Rules": rules}).to_string();
             tell("acl/policy", &policy);
             let token = serde_json::json!({"Policies": [{"Name": name}]}).to_string();
-            secret = tell("acl/token", &token)["SecretID"].as_str().unwrap_or_default().to_owned();
+            secret = tell("acl/token", &token)["SecretID"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned();
             !secret.is_empty()
         });
         secret
     };
     let agent = r#"agent_prefix "" { policy = "read" }"#;
-    let right = token("right", &format!(r#"{agent} key "pointsman" {{ policy = "read" }}"#));
+    let right = token(
+        "right",
+        &format!(r#"{agent} key "pointsman" {{ policy = "read" }}"#),
+    );
     let half = token("half", agent);
     house.write("token", &right);
     let members = [at.clone()];
@@ -63,8 +90,8 @@ async fn consul_by_token_over_tls() {
     with.until_well().await;
     let keeps = |text: &str| assert!(!text.contains(&right) && !text.contains(&half), "{text}");
 
-    // A deleted token: the leader address, which needs no token, is trusted after a while. Then a token without
-    // permission for the key.
+    // A deleted token: the leader address, which needs no token, is trusted after a while. Then a
+    // token without permission for the key.
     house.write("token", WRONG);
     let asked = with.ask().await;
     let words = format!("{asked:?}");
@@ -81,12 +108,22 @@ async fn consul_by_token_over_tls() {
 
     let asked = door("token: {file: SECRETS/token}\ntls: {CA}").ask().await;
     asked.is_unknown("does not accept our certificate");
-    let asked = door("token: {file: SECRETS/token}\ntls: {STRANGE, IDENTITY}").ask().await;
+    let asked = door("token: {file: SECRETS/token}\ntls: {STRANGE, IDENTITY}")
+        .ask()
+        .await;
     asked.is_unknown("a CA that is not trusted here");
     let elsewhere = [at.replace("127.0.0.1", "127.0.0.2")];
-    let asked =
-        house.door("consul", &elsewhere, "token: {file: SECRETS/token}\ntls: {CA, IDENTITY}").ask().await;
+    let asked = house
+        .door(
+            "consul",
+            &elsewhere,
+            "token: {file: SECRETS/token}\ntls: {CA, IDENTITY}",
+        )
+        .ask()
+        .await;
     asked.is_unknown("not valid for name \"127.0.0.2\"");
-    let asked = door("token: {file: SECRETS/nowhere}\ntls: {CA, IDENTITY}").ask().await;
+    let asked = door("token: {file: SECRETS/nowhere}\ntls: {CA, IDENTITY}")
+        .ask()
+        .await;
     asked.is_unknown("cannot read the secret in");
 }

@@ -5,8 +5,8 @@ use std::process::Command;
 use crate::common::{Program, find, kafka, newest, ports, until};
 use crate::logins::{House, RIGHT, START, WRONG};
 
-/// A broker that is its own controller. `inside` is a listener without a login for the test's own commands;
-/// all other listeners use TLS.
+/// A broker that is its own controller. `inside` is a listener without a login for the test's own
+/// commands; all other listeners use TLS.
 struct Broker {
     program: Program,
     sasl: u16,
@@ -51,24 +51,52 @@ auto.create.topics.enable=false
     let file = house.write("server.properties", &text);
     let tool = |class: &str, arguments: &[&str]| {
         let mut command = Command::new(&java);
-        command.args(["-Xmx128m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &jars, class]);
+        command.args([
+            "-Xmx128m",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-cp",
+            &jars,
+            class,
+        ]);
         let output = command.args(arguments).output().unwrap();
         (
             output.status.success(),
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned(),
         )
     };
-    let mut format = vec!["format".to_owned(), "-t".to_owned(), "cG9pbnRzbWFudGVzdHMwMA".to_owned()];
+    let mut format = vec![
+        "format".to_owned(),
+        "-t".to_owned(),
+        "cG9pbnRzbWFudGVzdHMwMA".to_owned(),
+    ];
     format.extend(["-c".to_owned(), file.display().to_string()]);
-    for (user, hash) in [("pointsman", 256), ("pointsman", 512), ("newcomer", 512), ("half", 512)] {
-        format.extend(["-S".to_owned(), format!("SCRAM-SHA-{hash}=[name={user},password={RIGHT}]")]);
+    for (user, hash) in [
+        ("pointsman", 256),
+        ("pointsman", 512),
+        ("newcomer", 512),
+        ("half", 512),
+    ] {
+        format.extend([
+            "-S".to_owned(),
+            format!("SCRAM-SHA-{hash}=[name={user},password={RIGHT}]"),
+        ]);
     }
     let format: Vec<&str> = format.iter().map(String::as_str).collect();
     let (formatted, printed) = tool("kafka.tools.StorageTool", &format);
     assert!(formatted, "{printed}");
     let mut command = Command::new(&java);
-    command.args(["-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", &jars]);
-    command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn").arg("kafka.Kafka").arg(&file);
+    command.args([
+        "-Xmx384m",
+        "-XX:TieredStopAtLevel=1",
+        "-XX:+UseSerialGC",
+        "-cp",
+        &jars,
+    ]);
+    command
+        .arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
+        .arg("kafka.Kafka")
+        .arg(&file);
     let program = Program::start(&mut command, "kafka", &house.path("kafka.log"));
     let at = format!("127.0.0.1:{inside}");
     let until_done = |class: &str, arguments: &[&str]| {
@@ -76,18 +104,46 @@ auto.create.topics.enable=false
             tool(class, &[&["--bootstrap-server", &at], arguments].concat()).0
         });
     };
-    let topic = ["--create", "--if-not-exists", "--topic", "orders", "--partitions", "2"];
+    let topic = [
+        "--create",
+        "--if-not-exists",
+        "--topic",
+        "orders",
+        "--partitions",
+        "2",
+    ];
     until_done("org.apache.kafka.tools.TopicCommand", &topic);
-    let acls = newest::choose("kafka.admin.AclCommand", "org.apache.kafka.tools.AclCommand");
+    let acls = newest::choose(
+        "kafka.admin.AclCommand",
+        "org.apache.kafka.tools.AclCommand",
+    );
     // Exactly the permissions that docs/reference/systems.md lists.
     let mut rights = vec!["--add", "--force", "--allow-principal", "User:pointsman"];
-    rights.extend(["--allow-principal", "User:CN=client", "--operation", "Describe"]);
+    rights.extend([
+        "--allow-principal",
+        "User:CN=client",
+        "--operation",
+        "Describe",
+    ]);
     until_done(acls, &[&rights[..], &["--cluster"]].concat());
     rights.extend(["--operation", "DescribeConfigs", "--topic", "*"]);
     until_done(acls, &rights);
-    let half = ["--add", "--force", "--allow-principal", "User:half", "--operation", "Describe", "--cluster"];
+    let half = [
+        "--add",
+        "--force",
+        "--allow-principal",
+        "User:half",
+        "--operation",
+        "Describe",
+        "--cluster",
+    ];
     until_done(acls, &half);
-    Broker { program, sasl, mutual, scram_only }
+    Broker {
+        program,
+        sasl,
+        mutual,
+        scram_only,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -96,10 +152,12 @@ async fn kafka_with_every_login_method() {
     let house = House::new("kafka-logins");
     let broker = start(&house);
     assert!(broker.program.pid() > 0);
-    let at = |port: u16, options: &str| house.door("kafka", &[format!("127.0.0.1:{port}")], options);
+    let at =
+        |port: u16, options: &str| house.door("kafka", &[format!("127.0.0.1:{port}")], options);
     let login = |user: &str, mechanism: &str| {
         format!(
-            "user: {user}\npassword: {{file: SECRETS/password}}\nmechanism: {mechanism}\ntls: {{CA}}\ntopics: [\"orders*\"]"
+            "user: {user}\npassword: {{file: SECRETS/password}}\nmechanism: {mechanism}\n\
+             tls: {{CA}}\ntopics: [\"orders*\"]"
         )
     };
     for mechanism in ["scram_sha_512", "scram_sha_256", "plain"] {
@@ -115,23 +173,46 @@ async fn kafka_with_every_login_method() {
     }
     let door = at(broker.sasl, &login("pointsman", "scram_sha_512"));
     let parts = door.ask().await.judgement.evidence;
-    assert_eq!((parts.parts_total, parts.parts_lost), (Some(3), Some(0)), "{parts:?}");
+    assert_eq!(
+        (parts.parts_total, parts.parts_lost),
+        (Some(3), Some(0)),
+        "{parts:?}"
+    );
     assert!(door.shown().contains("quorum") || door.shown().contains("degraded"));
 
     // Login by certificate, without a user name.
     let door = at(broker.mutual, "tls: {CA, IDENTITY}\ntopics: [orders]");
     door.well(&door.ask().await);
-    at(broker.mutual, "tls: {CA}").ask().await.java_requires_a_certificate();
-    let door = at(broker.mutual, &login("pointsman", "plain").replace("{CA}", "{CA, IDENTITY}"));
-    door.ask().await.is_unknown("does not support SASL on this port");
+    at(broker.mutual, "tls: {CA}")
+        .ask()
+        .await
+        .java_requires_a_certificate();
+    let door = at(
+        broker.mutual,
+        &login("pointsman", "plain").replace("{CA}", "{CA, IDENTITY}"),
+    );
+    door.ask()
+        .await
+        .is_unknown("does not support SASL on this port");
     // No user name where one is required, and a mechanism that the broker does not offer.
-    at(broker.sasl, "tls: {CA}").ask().await.is_unknown("set `user` and `password`");
+    at(broker.sasl, "tls: {CA}")
+        .ask()
+        .await
+        .is_unknown("set `user` and `password`");
     let door = at(broker.scram_only, &login("pointsman", "plain"));
-    door.ask().await.is_unknown("does not offer PLAIN, but SCRAM-SHA-256");
-    at(broker.scram_only, &login("pointsman", "scram_sha_256")).until_well().await;
+    door.ask()
+        .await
+        .is_unknown("does not offer PLAIN, but SCRAM-SHA-256");
+    at(broker.scram_only, &login("pointsman", "scram_sha_256"))
+        .until_well()
+        .await;
 
-    // A user without any permissions, and one without permissions on the topics, which are then not shown.
-    at(broker.sasl, &login("newcomer", "scram_sha_512")).ask().await.is_unknown("denies us DescribeQuorum");
+    // A user without any permissions, and one without permissions on the topics, which are then not
+    // shown.
+    at(broker.sasl, &login("newcomer", "scram_sha_512"))
+        .ask()
+        .await
+        .is_unknown("denies us DescribeQuorum");
     at(broker.sasl, &login("half", "scram_sha_512"))
         .ask()
         .await
@@ -143,13 +224,24 @@ async fn kafka_with_every_login_method() {
 
     // An untrusted server gets no password.
     let strange = login("pointsman", "plain").replace("{CA}", "{STRANGE}");
-    at(broker.sasl, &strange).ask().await.is_unknown("a CA that is not trusted here");
+    at(broker.sasl, &strange)
+        .ask()
+        .await
+        .is_unknown("a CA that is not trusted here");
     let elsewhere = [format!("127.0.0.2:{}", broker.sasl)];
     let door = house.door("kafka", &elsewhere, &login("pointsman", "plain"));
-    door.ask().await.is_unknown("not valid for name \"127.0.0.2\"");
-    let door = at(broker.sasl, &login("pointsman", "plain").replace("password}", "nowhere}"));
+    door.ask()
+        .await
+        .is_unknown("not valid for name \"127.0.0.2\"");
+    let door = at(
+        broker.sasl,
+        &login("pointsman", "plain").replace("password}", "nowhere}"),
+    );
     door.ask().await.is_unknown("cannot read the secret in");
     // Clear text to a TLS port.
     let clear = login("pointsman", "plain").replace("tls: {CA}\n", "");
-    at(broker.sasl, &clear).ask().await.is_unknown("speaks TLS: add `tls`");
+    at(broker.sasl, &clear)
+        .ask()
+        .await
+        .is_unknown("speaks TLS: add `tls`");
 }

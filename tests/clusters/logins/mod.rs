@@ -1,10 +1,15 @@
 //! Every clustered system against real servers that require TLS and a login.
 //!
-//! With the right credentials every member is seen and the quorum is proved. With a wrong password, a missing
-//! permission, an untrusted CA or a name that is not in the certificate, the state is unknown, and the message says
-//! what to do: a denied request says nothing about the system's health. Secrets are read from their files for every
-//! request, and appear in no output.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+//! With the right credentials every member is seen and the quorum is proved. With a wrong password,
+//! a missing permission, an untrusted CA or a name that is not in the certificate, the state is
+//! unknown, and the message says what to do: a denied request says nothing about the system's
+//! health. Secrets are read from their files for every request, and appear in no output.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 mod cassandra;
 mod consul;
@@ -58,7 +63,11 @@ impl House {
         let elsewhere = scratch.path().join("strange");
         std::fs::create_dir_all(&elsewhere).unwrap();
         let strange = certificates_by(&elsewhere, (2045, 1, 1), "the CA of strangers");
-        let house = Self { scratch, made, strange };
+        let house = Self {
+            scratch,
+            made,
+            strange,
+        };
         house.write("password", RIGHT);
         house
     }
@@ -74,12 +83,13 @@ impl House {
 
     /// A certificate and its key in one file, as Java reads them.
     fn pem(&self, (certificate, key): &(PathBuf, PathBuf), name: &str) -> String {
-        let text = std::fs::read_to_string(key).unwrap() + &std::fs::read_to_string(certificate).unwrap();
+        let text =
+            std::fs::read_to_string(key).unwrap() + &std::fs::read_to_string(certificate).unwrap();
         self.write(name, &text).display().to_string()
     }
 
-    /// Configures a cluster with these members and options (one per line). `CA`, `STRANGE`, `IDENTITY` and
-    /// `SECRETS` in the options stand for files of this directory.
+    /// Configures a cluster with these members and options (one per line). `CA`, `STRANGE`,
+    /// `IDENTITY` and `SECRETS` in the options stand for files of this directory.
     fn door(&self, kind: &str, members: &[String], options: &str) -> Door<'static> {
         let (certificate, key) = &self.made.client;
         let identity = format!("cert: {}, key: {}", certificate.display(), key.display());
@@ -91,14 +101,25 @@ impl House {
             .lines()
             .map(|line| format!("      {line}\n"))
             .collect();
-        let members: Vec<String> = members.iter().map(|member| format!("\"{member}\"")).collect();
+        let members: Vec<String> = members
+            .iter()
+            .map(|member| format!("\"{member}\""))
+            .collect();
         let text = format!(
-            "version: 1\nmode: observe\nsite: {{name: a}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\nclusters:\n  \
-             watched:\n    {kind}:\n      inside: {{r: [{}]}}\n      interval: 10s\n      timeout: 6s\n{options}\
+            "version: 1\nmode: observe\nsite: {{name: a}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\n\
+             clusters:\n  \
+             watched:\n    {kind}:\n      inside: {{r: [{}]}}\n      interval: 10s\n      \
+             timeout: 6s\n{options}\
              regions: {{r: {{layers: {{quorum: [watched]}}}}}}\n",
             members.join(", ")
         );
-        Door { config: config(&text), file: self.path("pointsman.yaml"), text, net: Net::new(), from: None }
+        Door {
+            config: config(&text),
+            file: self.path("pointsman.yaml"),
+            text,
+            net: Net::new(),
+            from: None,
+        }
     }
 }
 
@@ -116,7 +137,10 @@ struct Door<'a> {
 impl<'a> Door<'a> {
     /// The same cluster, probed from a host of a network.
     fn from(self, net: &'a common::net::Net, host: usize) -> Self {
-        Self { from: Some((net, host)), ..self }
+        Self {
+            from: Some((net, host)),
+            ..self
+        }
     }
 
     /// Probes every member, and runs the quorum probe if the system has one.
@@ -164,7 +188,9 @@ impl<'a> Door<'a> {
                 None => daemon::binary(),
                 Some((net, host)) => net.on(host, daemon::BINARY),
             };
-            command.args(["probe", "watched", "--output", output, "--config"]).arg(&self.file);
+            command
+                .args(["probe", "watched", "--output", output, "--config"])
+                .arg(&self.file);
             let printed = command.output().unwrap();
             all += &String::from_utf8_lossy(&[printed.stdout, printed.stderr].concat());
         }
@@ -176,7 +202,10 @@ impl<'a> Door<'a> {
     #[track_caller]
     fn shows_passed_quorum_probe(&self) {
         let shown = self.shown();
-        assert!(shown.contains("a request that needs a quorum passes"), "{shown}");
+        assert!(
+            shown.contains("a request that needs a quorum passes"),
+            "{shown}"
+        );
     }
 }
 
@@ -188,15 +217,29 @@ async fn asked(config: Arc<Config>, net: Net) -> Asked {
     if cluster::linearizable_budget(&cluster.kind).is_some() {
         proof = Some(cluster::linearizable(&net, &cluster.kind, &group.members[0]).await);
     }
-    let linearizable = proof.clone().map(|result| Linearizable { at: Clock.mono(), member: 0, result });
-    let round = Round { linearizable, ..Round::of(id, views) };
+    let linearizable = proof.clone().map(|result| Linearizable {
+        at: Clock.mono(),
+        member: 0,
+        result,
+    });
+    let round = Round {
+        linearizable,
+        ..Round::of(id, views)
+    };
     let judgement = judge(cluster, group, &round, &mut Memory::default(), Clock.mono());
-    Asked { views: round.views, proof, judgement }
+    Asked {
+        views: round.views,
+        proof,
+        judgement,
+    }
 }
 
 #[track_caller]
 fn keeps_secrets(text: &str) {
-    assert!(!text.contains(SECRET) && !text.contains(SECRET_IN_BASE64), "a secret is told: {text}");
+    assert!(
+        !text.contains(SECRET) && !text.contains(SECRET_IN_BASE64),
+        "a secret is told: {text}"
+    );
 }
 
 /// Answers of the members, and the judgement.
@@ -210,9 +253,17 @@ struct Asked {
 impl Asked {
     /// Whether every member answered, there is a quorum, and the quorum probe passed.
     fn is_well(&self) -> bool {
-        self.views.iter().all(|view| matches!(view, NodeView::Answered(_)))
-            && matches!(self.judgement.verdict, Standing::Quorum | Standing::Degraded)
-            && self.proof.as_ref().is_none_or(|proof| *proof == LinearizableResult::Passed)
+        self.views
+            .iter()
+            .all(|view| matches!(view, NodeView::Answered(_)))
+            && matches!(
+                self.judgement.verdict,
+                Standing::Quorum | Standing::Degraded
+            )
+            && self
+                .proof
+                .as_ref()
+                .is_none_or(|proof| *proof == LinearizableResult::Passed)
     }
 
     /// Nothing could be measured, and every member's message says why.
@@ -229,22 +280,32 @@ impl Asked {
             assert!(told.contains(why), "not `{why}`: {self:#?}");
         }
         if let Some(proof) = &self.proof {
-            assert!(matches!(proof, LinearizableResult::Unmeasured(_)), "{self:#?}");
+            assert!(
+                matches!(proof, LinearizableResult::Unmeasured(_)),
+                "{self:#?}"
+            );
         }
-        assert!(self.judgement.reason.contains(why), "the verdict does not say `{why}`: {self:#?}");
+        assert!(
+            self.judgement.reason.contains(why),
+            "the verdict does not say `{why}`: {self:#?}"
+        );
     }
 
-    /// A Java server requires a client certificate. With TLS 1.2, newer updates of Java 17 report a missing one only as a
-    /// failed handshake.
+    /// A Java server requires a client certificate. With TLS 1.2, newer updates of Java 17 report a
+    /// missing one only as a failed handshake.
     #[track_caller]
     fn java_requires_a_certificate(&self) {
         const VAGUE: &str = "or requires a client certificate";
         let is_vague = self.judgement.reason.contains(VAGUE);
-        self.is_unknown(if is_vague { VAGUE } else { "does not accept our certificate" });
+        self.is_unknown(if is_vague {
+            VAGUE
+        } else {
+            "does not accept our certificate"
+        });
     }
 
-    /// The members report a quorum. The quorum probe was denied: its message says why, and it does not
-    /// change the verdict.
+    /// The members report a quorum. The quorum probe was denied: its message says why, and it does
+    /// not change the verdict.
     #[track_caller]
     fn is_unproven(&self, why: &str) {
         self.is_unproven_and(&[Standing::Quorum, Standing::Degraded], why);

@@ -22,6 +22,12 @@ async fn patroni_over_tls() {
     let right = door("tls: {CA, IDENTITY}");
     right.until_well().await;
     right.shown();
-    door("tls: {CA}").ask().await.is_unknown("does not accept our certificate");
-    door("tls: {STRANGE, IDENTITY}").ask().await.is_unknown("a CA that is not trusted here");
+    door("tls: {CA}")
+        .ask()
+        .await
+        .is_unknown("does not accept our certificate");
+    door("tls: {STRANGE, IDENTITY}")
+        .ask()
+        .await
+        .is_unknown("a CA that is not trusted here");
 }

@@ -1,4 +1,5 @@
-//! RabbitMQ: the management API and AMQP over TLS with client certificates, users with tags and permissions.
+//! RabbitMQ: the management API and AMQP over TLS with client certificates, users with tags and
+//! permissions.
 
 use std::path::Path;
 use std::process::Command;
@@ -37,7 +38,8 @@ fn start(house: &House, api: u16, amqp: u16) -> Server {
     std::fs::write(n.join("plugins"), "[rabbitmq_management].\n").unwrap();
     let files = |key: &str| {
         format!(
-            "{key}.cacertfile = {}\n{key}.certfile = {}\n{key}.keyfile = {}\n{key}.verify = verify_peer\n\
+            "{key}.cacertfile = {}\n{key}.certfile = {}\n{key}.keyfile = {}\n\
+             {key}.verify = verify_peer\n\
              {key}.fail_if_no_peer_cert = true\n",
             house.made.ca.display(),
             house.made.server.0.display(),
@@ -54,7 +56,9 @@ fn start(house: &House, api: u16, amqp: u16) -> Server {
     std::fs::write(n.join("rabbitmq.conf"), text).unwrap();
     let [names_port, distribution] = [(); 2].map(|()| ports::free().to_string());
     let mut names = Command::new(epmd);
-    names.args(["-port", &names_port]).env("ERL_EPMD_ADDRESS", "127.0.0.1");
+    names
+        .args(["-port", &names_port])
+        .env("ERL_EPMD_ADDRESS", "127.0.0.1");
     let names = Program::start(&mut names, "epmd", &house.path("epmd.log"));
     let mut command = Command::new(rabbitmq::server());
     command
@@ -72,18 +76,48 @@ fn start(house: &House, api: u16, amqp: u16) -> Server {
         .env("ERL_EPMD_PORT", names_port)
         .env("ERL_EPMD_ADDRESS", "127.0.0.1")
         .env("LANG", "C.UTF-8")
-        .env("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "+S 1:1 -kernel inet_dist_use_interface {127,0,0,1}");
+        .env(
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
+            "+S 1:1 -kernel inet_dist_use_interface {127,0,0,1}",
+        );
     let program = Program::start(&mut command, "rabbitmq-server", &house.path("rabbitmq.log"));
-    Server { program, _names: names }
+    Server {
+        program,
+        _names: names,
+    }
 }
 
-/// Sends a request to the management API as the default user of a new node. Returns whether it worked.
+/// Sends a request to the management API as the default user of a new node. Returns whether it
+/// worked.
 fn tell(house: &House, curl: &Path, api: u16, path: &str, body: &str) -> bool {
     let mut command = Command::new(curl);
-    command.args(["-s", "-f", "-m", "5", "-u", "guest:guest", "-X", "PUT", "-d", body]);
-    command.args(["-H", "content-type: application/json"]).arg("--cacert").arg(&house.made.ca);
-    command.arg("--cert").arg(&house.made.client.0).arg("--key").arg(&house.made.client.1);
-    command.arg(format!("https://127.0.0.1:{api}/api/{path}")).output().unwrap().status.success()
+    command.args([
+        "-s",
+        "-f",
+        "-m",
+        "5",
+        "-u",
+        "guest:guest",
+        "-X",
+        "PUT",
+        "-d",
+        body,
+    ]);
+    command
+        .args(["-H", "content-type: application/json"])
+        .arg("--cacert")
+        .arg(&house.made.ca);
+    command
+        .arg("--cert")
+        .arg(&house.made.client.0)
+        .arg("--key")
+        .arg(&house.made.client.1);
+    command
+        .arg(format!("https://127.0.0.1:{api}/api/{path}"))
+        .output()
+        .unwrap()
+        .status
+        .success()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,8 +132,8 @@ async fn rabbitmq_users_over_tls() {
         std::thread::sleep(Duration::from_millis(300));
         tell(&house, &curl, api, "queues/%2F/pointsman", queue)
     });
-    // Users with the permissions that docs/reference/systems.md lists, without write permission, without the virtual
-    // host, and without the tag.
+    // Users with the permissions that docs/reference/systems.md lists, without write permission,
+    // without the virtual host, and without the tag.
     for (user, tag, write) in [
         ("pointsman", "monitoring", Some("^amq\\\\.default$")),
         ("mute", "monitoring", Some("^$")),
@@ -110,7 +144,13 @@ async fn rabbitmq_users_over_tls() {
         assert!(tell(&house, &curl, api, &format!("users/{user}"), &made));
         if let Some(write) = write {
             let rights = format!(r#"{{"configure":"^$","write":"{write}","read":"^$"}}"#);
-            assert!(tell(&house, &curl, api, &format!("permissions/%2F/{user}"), &rights));
+            assert!(tell(
+                &house,
+                &curl,
+                api,
+                &format!("permissions/%2F/{user}"),
+                &rights
+            ));
         }
     }
     let members = [format!("https://127.0.0.1:{api}")];
@@ -124,7 +164,11 @@ async fn rabbitmq_users_over_tls() {
     let right = door(&login("pointsman"));
     right.until_well().await;
     let parts = right.ask().await.judgement.evidence;
-    assert_eq!((parts.parts_total, parts.parts_lost), (Some(1), Some(0)), "{parts:?}");
+    assert_eq!(
+        (parts.parts_total, parts.parts_lost),
+        (Some(1), Some(0)),
+        "{parts:?}"
+    );
     house.write("password", WRONG);
     right.ask().await.is_unknown("answers 401");
     right.shown();
@@ -132,11 +176,20 @@ async fn rabbitmq_users_over_tls() {
     right.well(&right.ask().await);
     right.shows_passed_quorum_probe();
 
-    door(&login("mute")).ask().await.is_unproven("to exchange 'amq.default' in vhost '/' refused");
-    door(&login("outside")).ask().await.is_unproven("access to vhost '/' refused");
+    door(&login("mute"))
+        .ask()
+        .await
+        .is_unproven("to exchange 'amq.default' in vhost '/' refused");
+    door(&login("outside"))
+        .ask()
+        .await
+        .is_unproven("access to vhost '/' refused");
     // Without the tag the API denies access, but a confirmed message still proves the quorum.
     let asked = door(&login("plain")).ask().await;
-    assert!(matches!(&asked.views[0], NodeView::Denied(why) if why.contains("401")), "{asked:#?}");
+    assert!(
+        matches!(&asked.views[0], NodeView::Denied(why) if why.contains("401")),
+        "{asked:#?}"
+    );
     assert_eq!(asked.judgement.verdict, Standing::Degraded, "{asked:#?}");
 
     door(&login("pointsman").replace(", IDENTITY", ""))
@@ -144,11 +197,20 @@ async fn rabbitmq_users_over_tls() {
         .await
         .is_unknown("does not accept our certificate");
     let strange = login("pointsman").replace("{CA", "{STRANGE");
-    door(&strange).ask().await.is_unknown("a CA that is not trusted here");
+    door(&strange)
+        .ask()
+        .await
+        .is_unknown("a CA that is not trusted here");
     let elsewhere = [members[0].replace("127.0.0.1", "127.0.0.2")];
-    let asked = house.door("rabbitmq", &elsewhere, &login("pointsman")).ask().await;
+    let asked = house
+        .door("rabbitmq", &elsewhere, &login("pointsman"))
+        .ask()
+        .await;
     asked.is_unknown("not valid for name \"127.0.0.2\"");
     // Clear text AMQP to a TLS port.
     let clear = login("pointsman").replace("tls: true", "tls: false");
-    door(&clear).ask().await.is_unproven("speaks TLS: add `tls: true`");
+    door(&clear)
+        .ask()
+        .await
+        .is_unproven("speaks TLS: add `tls: true`");
 }

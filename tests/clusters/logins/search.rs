@@ -1,5 +1,6 @@
-//! OpenSearch with its security plugin: TLS with client certificates, and users with permissions. API keys are
-//! tested against a small fake server, because not all libraries of Elasticsearch's security are on Maven Central.
+//! OpenSearch with its security plugin: TLS with client certificates, and users with permissions.
+//! API keys are tested against a small fake server, because not all libraries of Elasticsearch's
+//! security are on Maven Central.
 
 use std::path::Path;
 use std::process::Command;
@@ -19,25 +20,34 @@ use crate::logins::{House, RIGHT, START, WRONG};
 /// Bcrypt hash of the right password.
 const HASH: &str = "$2b$04$abcdefghijklmnopqrstuuJ4f4yAH0PU6.D.swlkD7SSizesz.VFW";
 
-/// Users with the permissions that docs/reference/systems.md lists, and with fewer; all have the same password.
+/// Users with the permissions that docs/reference/systems.md lists, and with fewer; all have the
+/// same password.
 fn rights(house: &House) {
     let user = |name: &str| format!("{name}: {{hash: \"{HASH}\"}}\n");
-    let users: String = ["admin", "pointsman", "halfway", "newcomer"].map(user).concat();
+    let users: String = ["admin", "pointsman", "halfway", "newcomer"]
+        .map(user)
+        .concat();
     let head = |kind: &str| format!("_meta: {{type: {kind}, config_version: 2}}\n");
     let write = |name: &str, kind: &str, text: &str| {
-        house.write(&format!("opensearch-security/{name}.yml"), &(head(kind) + text));
+        house.write(
+            &format!("opensearch-security/{name}.yml"),
+            &(head(kind) + text),
+        );
     };
     write("internal_users", "internalusers", &users);
     write(
         "roles",
         "roles",
-        "watcher:\n  cluster_permissions: [cluster_monitor]\n  index_permissions:\n    - index_patterns: [pointsman]\n      \
-         allowed_actions: [\"indices:admin/mapping/put\"]\nonlooker:\n  cluster_permissions: [cluster_monitor]\n",
+        "watcher:\n  cluster_permissions: [cluster_monitor]\n  index_permissions:\n    \
+         - index_patterns: [pointsman]\n      \
+         allowed_actions: [\"indices:admin/mapping/put\"]\nonlooker:\n  \
+         cluster_permissions: [cluster_monitor]\n",
     );
     write(
         "roles_mapping",
         "rolesmapping",
-        "all_access: {users: [admin]}\nwatcher: {users: [pointsman]}\nonlooker: {users: [halfway]}\n",
+        "all_access: {users: [admin]}\nwatcher: {users: [pointsman]}\n\
+         onlooker: {users: [halfway]}\n",
     );
 }
 
@@ -64,10 +74,13 @@ fn start(house: &House, port: u16) -> Program {
         )
     };
     let text = format!(
-        "cluster.name: logins\nnode.name: m0\npath.data: {data}\npath.logs: {data}\nhttp.host: 0.0.0.0\n\
-         http.port: {port}\ntransport.host: 127.0.0.1\ntransport.port: {transport}\ndiscovery.type: single-node\n\
+        "cluster.name: logins\nnode.name: m0\npath.data: {data}\npath.logs: {data}\n\
+         http.host: 0.0.0.0\n\
+         http.port: {port}\ntransport.host: 127.0.0.1\ntransport.port: {transport}\n\
+         discovery.type: single-node\n\
          node.store.allow_mmap: false\nplugins.security.ssl.http.enabled: true\n\
-         plugins.security.ssl.http.clientauth_mode: REQUIRE\nplugins.security.nodes_dn: [\"CN=server\"]\n\
+         plugins.security.ssl.http.clientauth_mode: REQUIRE\n\
+         plugins.security.nodes_dn: [\"CN=server\"]\n\
          plugins.security.ssl.transport.enforce_hostname_verification: false\n\
          plugins.security.allow_default_init_securityindex: true\n{}{}",
         files("http"),
@@ -76,15 +89,28 @@ fn start(house: &House, port: u16) -> Program {
         transport = ports::free(),
     );
     house.write("opensearch.yml", &text);
-    let log = "appender.out.type = Console\nappender.out.name = out\nappender.out.layout.type = PatternLayout\n\
+    let log = "appender.out.type = Console\nappender.out.name = out\n\
+               appender.out.layout.type = PatternLayout\n\
                appender.out.layout.pattern = %d %p %c{1.} %m%n\nrootLogger.level = info\n\
                rootLogger.appenderRef.out.ref = out\n";
     let log = house.write("log4j2.properties", log);
     let mut command = Command::new(java);
-    command.args(["-Xms384m", "-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-    command.arg(format!("-Djava.io.tmpdir={}", house.scratch.path().display()));
+    command.args([
+        "-Xms384m",
+        "-Xmx384m",
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+    ]);
+    command.arg(format!(
+        "-Djava.io.tmpdir={}",
+        house.scratch.path().display()
+    ));
     command.arg(format!("-Dlog4j.configurationFile={}", log.display()));
-    command.args(["-cp", &format!("{0}/start:{0}/lib/*", home.display()), "Launcher"]);
+    command.args([
+        "-cp",
+        &format!("{0}/start:{0}/lib/*", home.display()),
+        "Launcher",
+    ]);
     command.arg(&home).arg(house.scratch.path());
     Program::start(&mut command, "opensearch", &house.path("opensearch.log"))
 }
@@ -100,11 +126,32 @@ async fn opensearch_users_over_tls() {
     until("OpenSearch to make an index", START, || {
         std::thread::sleep(Duration::from_millis(500));
         let mut command = Command::new(&curl);
-        command.args(["-s", "-f", "-m", "9", "-X", "PUT", "-u", &format!("admin:{RIGHT}")]);
-        command.args(["-H", "content-type: application/json"]).arg("--cacert").arg(&house.made.ca);
-        command.arg("--cert").arg(&house.made.client.0).arg("--key").arg(&house.made.client.1);
+        command.args([
+            "-s",
+            "-f",
+            "-m",
+            "9",
+            "-X",
+            "PUT",
+            "-u",
+            &format!("admin:{RIGHT}"),
+        ]);
+        command
+            .args(["-H", "content-type: application/json"])
+            .arg("--cacert")
+            .arg(&house.made.ca);
+        command
+            .arg("--cert")
+            .arg(&house.made.client.0)
+            .arg("--key")
+            .arg(&house.made.client.1);
         let settings = r#"{"settings": {"number_of_shards": 1, "number_of_replicas": 0}}"#;
-        command.args(["-d", settings, &format!("{at}/pointsman")]).output().unwrap().status.success()
+        command
+            .args(["-d", settings, &format!("{at}/pointsman")])
+            .output()
+            .unwrap()
+            .status
+            .success()
     });
     let members = [at.clone()];
     let login = |user: &str| {
@@ -117,7 +164,11 @@ async fn opensearch_users_over_tls() {
     let right = door(&login("pointsman"));
     right.until_well().await;
     let parts = right.ask().await.judgement.evidence;
-    assert_eq!((parts.parts_total, parts.parts_lost), (Some(1), Some(0)), "{parts:?}");
+    assert_eq!(
+        (parts.parts_total, parts.parts_lost),
+        (Some(1), Some(0)),
+        "{parts:?}"
+    );
     house.write("password", WRONG);
     right.ask().await.is_unknown("answers 401: Unauthorized");
     right.shown();
@@ -125,14 +176,32 @@ async fn opensearch_users_over_tls() {
     right.well(&right.ask().await);
     right.shows_passed_quorum_probe();
 
-    door(&login("halfway")).ask().await.is_unproven("no permissions for [indices:admin/mapping/put]");
-    door(&login("newcomer")).ask().await.is_unknown("no permissions for [cluster:monitor/");
-    door("tls: {CA, IDENTITY}").ask().await.is_unknown("answers 401");
-    door(&login("pointsman").replace(", IDENTITY", "")).ask().await.java_requires_a_certificate();
+    door(&login("halfway"))
+        .ask()
+        .await
+        .is_unproven("no permissions for [indices:admin/mapping/put]");
+    door(&login("newcomer"))
+        .ask()
+        .await
+        .is_unknown("no permissions for [cluster:monitor/");
+    door("tls: {CA, IDENTITY}")
+        .ask()
+        .await
+        .is_unknown("answers 401");
+    door(&login("pointsman").replace(", IDENTITY", ""))
+        .ask()
+        .await
+        .java_requires_a_certificate();
     let strange = login("pointsman").replace("{CA", "{STRANGE");
-    door(&strange).ask().await.is_unknown("a CA that is not trusted here");
+    door(&strange)
+        .ask()
+        .await
+        .is_unknown("a CA that is not trusted here");
     let elsewhere = [at.replace("127.0.0.1", "127.0.0.2")];
-    let asked = house.door("opensearch", &elsewhere, &login("pointsman")).ask().await;
+    let asked = house
+        .door("opensearch", &elsewhere, &login("pointsman"))
+        .ask()
+        .await;
     asked.is_unknown("not valid for name \"127.0.0.2\"");
 }
 
@@ -156,15 +225,24 @@ plugins.security.allow_default_init_securityindex: true
         let command = plain(net, n, size, directory);
         copy_directory(&files, directory);
         let settings = directory.join("opensearch.yml");
-        std::fs::write(&settings, std::fs::read_to_string(&settings).unwrap() + SECURITY).unwrap();
+        std::fs::write(
+            &settings,
+            std::fs::read_to_string(&settings).unwrap() + SECURITY,
+        )
+        .unwrap();
         command
     });
     let fleet = Fleet::start("opensearch", 3, launch);
-    let members: Vec<String> =
-        (0..3).map(|n| format!("http://{}:{}", fleet.address(n), search::PORT)).collect();
+    let members: Vec<String> = (0..3)
+        .map(|n| format!("http://{}:{}", fleet.address(n), search::PORT))
+        .collect();
     let login = "user: pointsman\npassword: {file: SECRETS/password}\ntime_to_truth: 20s";
     let text = house.door("opensearch", &members, login).text;
-    let config = config(&text.replace("interval: 10s", "interval: 3s").replace("timeout: 6s", "timeout: 3s"));
+    let config = config(
+        &text
+            .replace("interval: 10s", "interval: 3s")
+            .replace("timeout: 6s", "timeout: 3s"),
+    );
     let mut watch = Watch::start(&fleet.net, fleet.checker(), &config);
     watch.until(Standing::Quorum, &[Standing::SplitBrain], START);
 
@@ -177,9 +255,17 @@ plugins.security.allow_default_init_securityindex: true
     watch.until(Standing::Quorum, &[Standing::SplitBrain], START);
 }
 
-/// Answers like a single Elasticsearch 7.17 node that is its own leader, if the request has the right API key.
-async fn node_behind_a_key(method: Method, uri: Uri, headers: HeaderMap) -> (StatusCode, &'static str) {
-    let shown = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
+/// Answers like a single Elasticsearch 7.17 node that is its own leader, if the request has the
+/// right API key.
+async fn node_behind_a_key(
+    method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+) -> (StatusCode, &'static str) {
+    let shown = headers
+        .get(header::AUTHORIZATION)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default();
     if shown.strip_prefix("ApiKey ") != Some(RIGHT) {
         let denied = r#"{"error":{"root_cause":[{"type":"security_exception","reason":"unable to authenticate with provided credentials"}],"type":"security_exception","reason":"unable to authenticate with provided credentials"},"status":401}"#;
         return (StatusCode::UNAUTHORIZED, denied);
@@ -204,13 +290,20 @@ async fn elasticsearch_by_api_key() {
     let house = House::new("elasticsearch-key");
     let server = Server::http(Router::new().fallback(node_behind_a_key)).await;
     let members = [server.url("")];
-    let door =
-        house.door("elasticsearch", &members, "api_key: {file: SECRETS/password}\nproof_index: pointsman");
+    let door = house.door(
+        "elasticsearch",
+        &members,
+        "api_key: {file: SECRETS/password}\nproof_index: pointsman",
+    );
     door.well(&door.ask().await);
     house.write("password", WRONG);
     door.ask().await.is_unknown("answers 401");
     door.shown();
     house.write("password", RIGHT);
     door.well(&door.ask().await);
-    house.door("elasticsearch", &members, "proof_index: pointsman").ask().await.is_unknown("answers 401");
+    house
+        .door("elasticsearch", &members, "proof_index: pointsman")
+        .ask()
+        .await
+        .is_unknown("answers 401");
 }

@@ -20,8 +20,16 @@ async fn zookeeper_over_tls() {
         ca = house.made.ca.display(),
     );
     let mut command = Command::new(java);
-    command.args(["-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]);
-    command.arg(format!("-Dzookeeper.log.dir={}", house.path("log").display()));
+    command.args([
+        "-Xmx128m",
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+        "-Xshare:auto",
+    ]);
+    command.arg(format!(
+        "-Dzookeeper.log.dir={}",
+        house.path("log").display()
+    ));
     let netty = [
         "netty-buffer",
         "netty-codec",
@@ -45,8 +53,14 @@ async fn zookeeper_over_tls() {
     right.until_well().await;
     right.shown();
     door("tls: {CA}").ask().await.java_requires_a_certificate();
-    door("tls: {STRANGE, IDENTITY}").ask().await.is_unknown("a CA that is not trusted here");
+    door("tls: {STRANGE, IDENTITY}")
+        .ask()
+        .await
+        .is_unknown("a CA that is not trusted here");
     let elsewhere = [format!("127.0.0.2:{port}")];
-    let asked = house.door("zookeeper", &elsewhere, "tls: {CA, IDENTITY}").ask().await;
+    let asked = house
+        .door("zookeeper", &elsewhere, "tls: {CA, IDENTITY}")
+        .ask()
+        .await;
     asked.is_unknown("not valid for name \"127.0.0.2\"");
 }

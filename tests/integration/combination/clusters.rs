@@ -23,7 +23,9 @@ impl Clusters {
         match api {
             Api::Silent => self.watched.remove(&region.to_string()),
             Api::Rebuilt => self.watched.insert(region.to_string(), Arc::default()),
-            _ => self.watched.insert(region.to_string(), running(app, region, api == Api::Ready)),
+            _ => self
+                .watched
+                .insert(region.to_string(), running(app, region, api == Api::Ready)),
         };
         let inputs = Inputs {
             config: setup.file_config(),
@@ -46,15 +48,26 @@ fn running(app: &Keys, region: Region, is_ready: bool) -> Arc<ClusterObjects> {
     if let Failback::Auto { after, .. } = app.failback {
         spec["failbackAfter"] = format!("{after}s").into();
     }
-    let metadata =
-        json!({"namespace": "shop", "name": "app", "labels": {"kubernetes.io/service-name": "app"}});
+    let metadata = json!({"namespace": "shop", "name": "app", "labels": {"kubernetes.io/service-name": "app"}});
     let mut cluster = ClusterObjects::default();
     for (kind, key, value) in [
         (ObjectKind::GlobalService, "spec", spec),
-        (ObjectKind::Service, "status", json!({"loadBalancer": {"ingress": [{"ip": address(region)}]}})),
-        (ObjectKind::EndpointSlice, "endpoints", json!([{"conditions": {"ready": is_ready}}])),
+        (
+            ObjectKind::Service,
+            "status",
+            json!({"loadBalancer": {"ingress": [{"ip": address(region)}]}}),
+        ),
+        (
+            ObjectKind::EndpointSlice,
+            "endpoints",
+            json!([{"conditions": {"ready": is_ready}}]),
+        ),
     ] {
-        cluster.apply(kind, &json!({"metadata": metadata, key: value}).to_string(), false);
+        cluster.apply(
+            kind,
+            &json!({"metadata": metadata, key: value}).to_string(),
+            false,
+        );
     }
     Arc::new(cluster)
 }

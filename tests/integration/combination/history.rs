@@ -1,5 +1,6 @@
-//! What the manual says about a region, given what has happened to it. Where the manual leaves room, as for the length
-//! of a growing wait, this keeps both bounds. It uses none of the daemon's code.
+//! What the manual says about a region, given what has happened to it. Where the manual leaves
+//! room, as for the length of a growing wait, this keeps both bounds. It uses none of the daemon's
+//! code.
 
 use std::collections::BTreeSet;
 
@@ -175,7 +176,8 @@ impl History {
         self.failed_at = 0;
     }
 
-    /// Follows a change of `facts`, or of the time. `may_skip_wait`: the floor or another region may end its wait.
+    /// Follows a change of `facts`, or of the time. `may_skip_wait`: the floor or another region
+    /// may end its wait.
     pub fn update(&mut self, failback: Failback, had_clients: bool, may_skip_wait: bool, now: u64) {
         let was_back = self.is_back;
         if !self.facts.is_fit() {
@@ -199,7 +201,11 @@ impl History {
             self.forgiven_until[1] = 0;
         }
         if self.is_back > Known::No && failback.forgives() && !is_drained {
-            for (until, last) in self.forgiven_until.iter_mut().zip([self.failed_at, self.away_at]) {
+            for (until, last) in self
+                .forgiven_until
+                .iter_mut()
+                .zip([self.failed_at, self.away_at])
+            {
                 if now - last >= REPEATED_WITHIN {
                     *until = now + FORGIVE;
                 }
@@ -220,13 +226,27 @@ impl History {
         let facts = self.facts;
         let is_healthy = facts.state == State::Healthy && facts.is_measured;
         let [earliest, latest] = self.waits_since;
-        let latest = if is_healthy { latest.or(Some(now)) } else { None };
+        let latest = if is_healthy {
+            latest.or(Some(now))
+        } else {
+            None
+        };
         self.waits_since = [earliest.or(Some(now)), latest];
-        let has_waited =
-            |bound: usize| self.waits_since[bound].is_some_and(|at| now - at >= failback.waits()[bound]);
-        let waited = [Known::No, Known::Perhaps, Known::Yes][(0..2).filter(|it| has_waited(*it)).count()];
-        let regular = if facts.is_confirmed { waited.max(self.is_released) } else { Known::No };
-        let early = self.is_forgiven(now).max(if may_skip_wait { Known::Perhaps } else { Known::No });
+        let has_waited = |bound: usize| {
+            self.waits_since[bound].is_some_and(|at| now - at >= failback.waits()[bound])
+        };
+        let waited =
+            [Known::No, Known::Perhaps, Known::Yes][(0..2).filter(|it| has_waited(*it)).count()];
+        let regular = if facts.is_confirmed {
+            waited.max(self.is_released)
+        } else {
+            Known::No
+        };
+        let early = self.is_forgiven(now).max(if may_skip_wait {
+            Known::Perhaps
+        } else {
+            Known::No
+        });
         let returns = match facts.order {
             Some(OverrideKind::Force) => Known::Yes,
             Some(OverrideKind::Hold) => Known::No,
@@ -239,7 +259,11 @@ impl History {
         self.is_back = self.is_back.max(returns);
         if returns == Known::Yes {
             self.is_released = Known::No;
-            self.whole_at = if early == Known::Yes { self.whole_at } else { now + failback.ramp() };
+            self.whole_at = if early == Known::Yes {
+                self.whole_at
+            } else {
+                now + failback.ramp()
+            };
         }
     }
 }

@@ -46,7 +46,12 @@ pub const CLIENTS: [Clients; 2] = [Clients::Near, Clients::Other];
 pub enum Failback {
     Unset,
     Manual,
-    Auto { after: u64, grows: bool, over: u64, forgives: bool },
+    Auto {
+        after: u64,
+        grows: bool,
+        over: u64,
+        forgives: bool,
+    },
 }
 
 impl Failback {
@@ -60,7 +65,11 @@ impl Failback {
     }
 
     pub fn ramp(self) -> u64 {
-        if let Self::Auto { over, .. } = self { over } else { 0 }
+        if let Self::Auto { over, .. } = self {
+            over
+        } else {
+            0
+        }
     }
 
     pub fn forgives(self) -> bool {
@@ -87,19 +96,38 @@ impl Keys {
         let policy = Policy::random(&regions, rng);
         // A restart tells clients apart only by their first region.
         regions.reverse();
-        let near = rng.bool().then(|| Policy::random(&regions[..rng.usize(1..=regions.len())], rng));
-        Self { policy, near, failback: Failback::Unset, floor: None, spill: false, all_down: "serve_all" }
+        let near = rng
+            .bool()
+            .then(|| Policy::random(&regions[..rng.usize(1..=regions.len())], rng));
+        Self {
+            policy,
+            near,
+            failback: Failback::Unset,
+            floor: None,
+            spill: false,
+            all_down: "serve_all",
+        }
     }
 
     fn random(regions: &[Region], rng: &mut Rng) -> Self {
         let after = [0, 20, 60][rng.usize(..3)];
         let over = [0, 100, 400][rng.usize(..3)];
-        let auto = Failback::Auto { after, grows: after > 0 && rng.bool(), over, forgives: rng.bool() };
-        let failback = [Failback::Manual, Failback::Unset, Failback::Unset, auto][rng.usize(..8).min(3)];
+        let auto = Failback::Auto {
+            after,
+            grows: after > 0 && rng.bool(),
+            over,
+            forgives: rng.bool(),
+        };
+        let failback =
+            [Failback::Manual, Failback::Unset, Failback::Unset, auto][rng.usize(..8).min(3)];
         let floor = rng.choice([34, 50, 100]);
         Self {
             failback,
-            floor: if failback != Failback::Manual && rng.bool() { floor } else { None },
+            floor: if failback != Failback::Manual && rng.bool() {
+                floor
+            } else {
+                None
+            },
             spill: rng.u8(..3) == 0,
             all_down: ["serve_all", "serve_first", "nodata", "servfail"][rng.usize(..4)],
             ..Self::plain(regions, rng)
@@ -108,37 +136,86 @@ impl Keys {
 
     fn simpler(&self) -> [Self; 5] {
         [
-            Self { near: None, ..self.clone() },
-            Self { floor: None, ..self.clone() },
-            Self { spill: false, ..self.clone() },
-            Self { failback: Failback::Unset, ..self.clone() },
-            Self { all_down: "serve_all", ..self.clone() },
+            Self {
+                near: None,
+                ..self.clone()
+            },
+            Self {
+                floor: None,
+                ..self.clone()
+            },
+            Self {
+                spill: false,
+                ..self.clone()
+            },
+            Self {
+                failback: Failback::Unset,
+                ..self.clone()
+            },
+            Self {
+                all_down: "serve_all",
+                ..self.clone()
+            },
         ]
     }
 
     pub fn policy_of(&self, clients: Clients) -> Policy {
-        let near = if clients == Clients::Near { self.near.as_ref() } else { None };
+        let near = if clients == Clients::Near {
+            self.near.as_ref()
+        } else {
+            None
+        };
         Policy::Failover(near.into_iter().chain([&self.policy]).cloned().collect())
     }
 
     pub fn policy_text(&self) -> String {
-        let Self { policy, near: Some(near), .. } = self else { return self.policy.to_string() };
-        format!(r#"{{"geo": {{"rules": [{{"networks": ["near"], "to": {near}}}], "default": {policy}}}}}"#)
+        let Self {
+            policy,
+            near: Some(near),
+            ..
+        } = self
+        else {
+            return self.policy.to_string();
+        };
+        format!(
+            r#"{{"geo": {{"rules": [{{"networks": ["near"], "to": {near}}}], "default": {policy}}}}}"#
+        )
     }
 
     pub fn text(&self) -> String {
         let failback = match self.failback {
             Failback::Unset => String::new(),
             Failback::Manual => ", failback: manual".to_owned(),
-            Failback::Auto { after, grows, over, forgives } => {
-                let most = if grows { format!(", after_max: {}s", 4 * after) } else { String::new() };
-                let forgive = if forgives { format!(", forgive: {FORGIVE}s") } else { String::new() };
+            Failback::Auto {
+                after,
+                grows,
+                over,
+                forgives,
+            } => {
+                let most = if grows {
+                    format!(", after_max: {}s", 4 * after)
+                } else {
+                    String::new()
+                };
+                let forgive = if forgives {
+                    format!(", forgive: {FORGIVE}s")
+                } else {
+                    String::new()
+                };
                 format!(", failback: {{auto: {{after: {after}s, over: {over}s{most}{forgive}}}}}")
             }
         };
-        let floor = self.floor.map(|floor| format!(", serve_at_least: {floor}%")).unwrap_or_default();
-        let Self { spill, all_down, .. } = self;
-        format!("policy: {}, spill: {spill}, all_down: {all_down}{failback}{floor}", self.policy_text())
+        let floor = self
+            .floor
+            .map(|floor| format!(", serve_at_least: {floor}%"))
+            .unwrap_or_default();
+        let Self {
+            spill, all_down, ..
+        } = self;
+        format!(
+            "policy: {}, spill: {spill}, all_down: {all_down}{failback}{floor}",
+            self.policy_text()
+        )
     }
 }
 
@@ -166,11 +243,22 @@ pub struct Layout {
 impl Layout {
     pub fn random(rng: &mut Rng) -> Self {
         let regions: Vec<_> = ('a'..).take(rng.usize(2..=4)).collect();
-        let set = Failback::Auto { after: 20, grows: false, over: 0, forgives: false };
-        let app =
-            Keys { failback: if rng.bool() { set } else { Failback::Unset }, ..Keys::plain(&regions, rng) };
+        let set = Failback::Auto {
+            after: 20,
+            grows: false,
+            over: 0,
+            forgives: false,
+        };
+        let app = Keys {
+            failback: if rng.bool() { set } else { Failback::Unset },
+            ..Keys::plain(&regions, rng)
+        };
         let web = [(); 2].map(|()| Keys::random(&regions, rng));
-        let combines = |keys: &Keys| ["all", "several"].iter().any(|it| keys.policy_text().contains(it));
+        let combines = |keys: &Keys| {
+            ["all", "several"]
+                .iter()
+                .any(|it| keys.policy_text().contains(it))
+        };
         Self {
             sites: [1, 1, 1, 2, 3][rng.usize(..5)],
             app: rng.bool().then_some(app),
@@ -188,17 +276,48 @@ impl Layout {
     pub fn simpler(&self) -> Vec<Self> {
         let [first, second] = &self.web;
         let mut all = vec![
-            Self { sites: (self.sites - 1).max(1), ..self.clone() },
-            Self { app: None, ..self.clone() },
-            Self { own_checks: false, ..self.clone() },
-            Self { pools: false, ..self.clone() },
-            Self { signed: false, ..self.clone() },
-            Self { databases: false, ..self.clone() },
-            Self { cnames: false, view: false, ..self.clone() },
+            Self {
+                sites: (self.sites - 1).max(1),
+                ..self.clone()
+            },
+            Self {
+                app: None,
+                ..self.clone()
+            },
+            Self {
+                own_checks: false,
+                ..self.clone()
+            },
+            Self {
+                pools: false,
+                ..self.clone()
+            },
+            Self {
+                signed: false,
+                ..self.clone()
+            },
+            Self {
+                databases: false,
+                ..self.clone()
+            },
+            Self {
+                cnames: false,
+                view: false,
+                ..self.clone()
+            },
         ];
-        all.extend(first.simpler().map(|it| Self { web: [it, second.clone()], ..self.clone() }));
-        all.extend(second.simpler().map(|it| Self { web: [first.clone(), it], ..self.clone() }));
-        all.extend(self.app.iter().flat_map(Keys::simpler).map(|it| Self { app: Some(it), ..self.clone() }));
+        all.extend(first.simpler().map(|it| Self {
+            web: [it, second.clone()],
+            ..self.clone()
+        }));
+        all.extend(second.simpler().map(|it| Self {
+            web: [first.clone(), it],
+            ..self.clone()
+        }));
+        all.extend(self.app.iter().flat_map(Keys::simpler).map(|it| Self {
+            app: Some(it),
+            ..self.clone()
+        }));
         all.retain(|layout| layout != self);
         all
     }
@@ -214,9 +333,19 @@ impl Layout {
 
     fn services(&self, version: usize) -> String {
         let each = |value: &dyn Fn(Region) -> String| {
-            self.regions.iter().map(|it| format!("{it}: {}", value(*it))).collect::<Vec<_>>().join(", ")
+            self.regions
+                .iter()
+                .map(|it| format!("{it}: {}", value(*it)))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
-        let addresses = each(&|it| if self.has_pools() { format!("{{pool: {it}}}") } else { address(it) });
+        let addresses = each(&|it| {
+            if self.has_pools() {
+                format!("{{pool: {it}}}")
+            } else {
+                address(it)
+            }
+        });
         let pools = each(&|it| {
             let addresses = Vec::from_iter((0..=IPV6).map(|nth| member(it, nth).to_string()));
             let check = "{http: {url: 'http://${address}/own', connect: '127.0.0.1:9'}}";
@@ -225,28 +354,48 @@ impl Layout {
                 1 + version * 2
             )
         });
-        let answers =
-            if self.cnames { each(&|it| format!("{{cname: {it}.cdn.test.}}")) } else { addresses.clone() };
-        let own = each(&|it| format!("{{service: [{{http: 'http://127.0.0.{}:9/own'}}]}}", it as u8));
-        let layers =
-            if self.own_checks && !self.has_pools() { format!("layers: {{{own}}}, ") } else { String::new() };
+        let answers = if self.cnames {
+            each(&|it| format!("{{cname: {it}.cdn.test.}}"))
+        } else {
+            addresses.clone()
+        };
+        let own = each(&|it| {
+            format!(
+                "{{service: [{{http: 'http://127.0.0.{}:9/own'}}]}}",
+                it as u8
+            )
+        });
+        let layers = if self.own_checks && !self.has_pools() {
+            format!("layers: {{{own}}}, ")
+        } else {
+            String::new()
+        };
         format!(
-            "pools: {{{pools}}}\nservices:\n  web: {{names: [web.x.test], publish: both, answers: {{{answers}}}, {layers}{}}}\n  \
-             db: {{names: [db.x.test], publish: both, answers: {{{addresses}}}, policy: {{failover: {:?}}}, switched_by: workflow}}\n",
+            "pools: {{{pools}}}\nservices:\n  \
+             web: {{names: [web.x.test], publish: both, answers: {{{answers}}}, {layers}{}}}\n  \
+             db: {{names: [db.x.test], publish: both, answers: {{{addresses}}}, policy: \
+             {{failover: {:?}}}, switched_by: workflow}}\n",
             self.web[version].text(),
             self.db_order(version),
         )
     }
 
-    /// The setup of the first site. `version`: of `web`; `None` for a configuration without services.
+    /// The setup of the first site. `version`: of `web`; `None` for a configuration without
+    /// services.
     pub fn load(&self, version: Option<usize>) -> Arc<Setup> {
         let mut text = format!(
-            "version: 1\nmode: answer\nsite: {{name: x}}\nsites: {:?}\nlisten: {{dns: ['127.0.0.1:0']}}\n\
+            "version: 1\nmode: answer\nsite: {{name: x}}\nsites: {:?}\n\
+             listen: {{dns: ['127.0.0.1:0']}}\n\
              zones: [{{name: x.test, file: x.zone{}}}]\ngeo: {{networks: [networks.txt]}}\n\
              defaults: {{check: {{interval: 5s, fall: 2, rise: 3, retry_interval: 300ms}}}}\n\
-             global_services: {{claims: [{{namespaces: [shop], names: ['*.k.x.test']}}]}}\nregions:\n",
+             global_services: {{claims: [{{namespaces: [shop], names: ['*.k.x.test']}}]}}\n\
+             regions:\n",
             &SITES[..self.sites],
-            if self.view { ", views: {office: office.zone}" } else { "" },
+            if self.view {
+                ", views: {office: office.zone}"
+            } else {
+                ""
+            },
         );
         // It gives the other regions new numbers.
         if version == Some(1) {
@@ -254,18 +403,29 @@ impl Layout {
         }
         for &region in &self.regions {
             let at = format!("127.0.0.{}:9", region as u8);
-            let quorum = if self.databases { "pg".to_owned() } else { format!("{{tcp: '{at}'}}") };
+            let quorum = if self.databases {
+                "pg".to_owned()
+            } else {
+                format!("{{tcp: '{at}'}}")
+            };
             text += &format!(
-                "  {region}: {{capacity: 100, load: {{push: {{token: {{file: token}}}}}}, kubernetes: {{context: {region}}}, \
-                 layers: {{service: [{{http: 'http://{at}/'}}], quorum: [{quorum}], replication: [{{tcp: '{at}'}}]}}}}\n"
+                "  {region}: {{capacity: 100, load: {{push: {{token: {{file: token}}}}}}, \
+                 kubernetes: {{context: {region}}}, layers: {{service: [{{http: 'http://{at}/'}}], \
+                 quorum: [{quorum}], replication: [{{tcp: '{at}'}}]}}}}\n"
             );
         }
         if self.databases {
-            let servers =
-                |it: &Region| [1, 2].map(|port| format!("host=127.0.0.{} port={port} user=u", *it as u8));
-            let inside: Vec<_> = self.regions.iter().map(|it| format!("{it}: {:?}", servers(it))).collect();
+            let servers = |it: &Region| {
+                [1, 2].map(|port| format!("host=127.0.0.{} port={port} user=u", *it as u8))
+            };
+            let inside: Vec<_> = self
+                .regions
+                .iter()
+                .map(|it| format!("{it}: {:?}", servers(it)))
+                .collect();
             text += &format!(
-                "clusters: {{pg: {{postgres: {{inside: {{{}}}, time_to_truth: 0s, silent_means: no_quorum}}}}}}\n",
+                "clusters: {{pg: {{postgres: {{inside: {{{}}}, time_to_truth: 0s, silent_means: \
+                 no_quorum}}}}}}\n",
                 inside.join(", ")
             );
         }
@@ -275,17 +435,28 @@ impl Layout {
         }
         let files = [
             ("p.yaml", text.as_str()),
-            ("x.zone", "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n"),
+            (
+                "x.zone",
+                "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n",
+            ),
             ("office.zone", &format!("$TTL 60\nweb A {VIEW_ADDRESS}\n")),
             ("networks.txt", "10.0.0.0/8 office\n11.0.0.0/8 near\n"),
         ];
-        let name = format!("pointsman-combination-{}-{:?}", std::process::id(), std::thread::current().id());
+        let name = format!(
+            "pointsman-combination-{}-{:?}",
+            std::process::id(),
+            std::thread::current().id()
+        );
         let directory = std::env::temp_dir().join(name);
         std::fs::create_dir_all(&directory).unwrap();
-        files.iter().for_each(|(file, text)| std::fs::write(directory.join(file), text).unwrap());
+        files
+            .iter()
+            .for_each(|(file, text)| std::fs::write(directory.join(file), text).unwrap());
         let loaded = pointsman_sys::load_for_analysis(&directory.join("p.yaml"));
         std::fs::remove_dir_all(directory).unwrap();
-        loaded.unwrap_or_else(|errors| panic!("{}", errors.render(false))).0
+        loaded
+            .unwrap_or_else(|errors| panic!("{}", errors.render(false)))
+            .0
     }
 }
 

@@ -1,5 +1,6 @@
-//! All features that change answers, together: random configurations and events, played through the daemon's own
-//! decisions. A feature that changes answers must join this test; docs/development/testing.md says how.
+//! All features that change answers, together: random configurations and events, played through the
+//! daemon's own decisions. A feature that changes answers must join this test;
+//! docs/development/testing.md says how.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod agreement;
@@ -28,7 +29,9 @@ use self::sites::Sites;
 fn shrink(mut scenario: Scenario, mut breach: Breach) -> (Scenario, Breach) {
     loop {
         let same = |simpler: Scenario| {
-            let again = play(&simpler).err().filter(|again| again.rule == breach.rule)?;
+            let again = play(&simpler)
+                .err()
+                .filter(|again| again.rule == breach.rule)?;
             Some((simpler, again))
         };
         match scenario.simpler().into_iter().find_map(same) {
@@ -49,17 +52,27 @@ fn clients_get_the_best_region_whatever_is_combined() {
         let scenario = Scenario::of(seed);
         let breach = play(&scenario).err()?;
         let (scenario, Breach { rule, what }) = shrink(scenario, breach);
-        Some(format!("seed {seed} breaks {rule:?}: {what}\n{scenario}\n\n"))
+        Some(format!(
+            "seed {seed} breaks {rule:?}: {what}\n{scenario}\n\n"
+        ))
     });
     let failures: String = failures.take(FAILURES_MAX).collect();
-    assert!(failures.is_empty(), "{failures}Repeat one with `make combinations SEED=N SEEDS=1`.");
+    assert!(
+        failures.is_empty(),
+        "{failures}Repeat one with `make combinations SEED=N SEEDS=1`."
+    );
 }
 
 #[test]
 fn the_scenarios_reach_every_rule() {
     let mut missing = BTreeSet::from(Rule::ALL);
-    let spilling = (1..).map(Scenario::of).filter(|it| it.layout.web[0].spill && it.layout.regions.len() > 2);
-    for mut scenario in spilling.filter(|it| it.layout.web[0].failback.forgives()).take(60) {
+    let spilling = (1..)
+        .map(Scenario::of)
+        .filter(|it| it.layout.web[0].spill && it.layout.regions.len() > 2);
+    for mut scenario in spilling
+        .filter(|it| it.layout.web[0].failback.forgives())
+        .take(60)
+    {
         // Few outages find everything else calm, as the rule `SpillReturns` requires.
         scenario.events.insert(0, Event::Blip('a', 3));
         missing = &missing - &play(&scenario).unwrap();
@@ -71,9 +84,13 @@ fn the_scenarios_reach_every_rule() {
 }
 
 fn spilling_sites() -> Sites {
-    let is_suitable =
-        |it: &Layout| it.sites == 3 && it.web[0].spill && matches!(it.web[0].policy, Policy::Sticky(_));
-    let layout = (0..).map(|seed| Scenario::of(seed).layout).find(is_suitable).unwrap();
+    let is_suitable = |it: &Layout| {
+        it.sites == 3 && it.web[0].spill && matches!(it.web[0].policy, Policy::Sticky(_))
+    };
+    let layout = (0..)
+        .map(|seed| Scenario::of(seed).layout)
+        .find(is_suitable)
+        .unwrap();
     Sites::start(&layout, &layout.load(Some(0)), 10.0)
 }
 
@@ -81,7 +98,10 @@ fn spilling_sites() -> Sites {
 fn a_restored_store_does_not_bring_old_keeps_back() {
     let mut sites = spilling_sites();
     let backup = sites.reports();
-    sites.all.iter_mut().for_each(|site| site.loads.extend([('a', Some(200.0))]));
+    sites
+        .all
+        .iter_mut()
+        .for_each(|site| site.loads.extend([('a', Some(200.0))]));
     sites.now = sites.now.after(SPILL_ROUND);
     sites.probe(1);
     let keeps = sites.all[0].keeps();

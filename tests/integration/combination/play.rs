@@ -1,4 +1,5 @@
-//! Plays a scenario: each event goes to the daemons and to the oracles, and then the rules are checked.
+//! Plays a scenario: each event goes to the daemons and to the oracles, and then the rules are
+//! checked.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +31,10 @@ pub fn play(scenario: &Scenario) -> Result<BTreeSet<Rule>, Breach> {
         run.apply(event);
         run.check_agreement(nth % scenario.layout.sites);
         if let Some(breach) = run.verdict.breach {
-            return Err(Breach { what: format!("at {event:?}, {}", breach.what), ..breach });
+            return Err(Breach {
+                what: format!("at {event:?}, {}", breach.what),
+                ..breach
+            });
         }
     }
     run.finish();
@@ -55,7 +59,8 @@ struct Run<'a> {
     drained_addresses: BTreeSet<Region>,
     drained_for_web: BTreeSet<Region>,
     dials: BTreeMap<Service, Vec<(Region, u32)>>,
-    /// Where `db` is without a dial; `None` once the sites may have judged a change of its policy differently.
+    /// Where `db` is without a dial; `None` once the sites may have judged a change of its policy
+    /// differently.
     db_home: Option<Region>,
     verdict: Verdict,
 }
@@ -111,21 +116,32 @@ impl<'a> Run<'a> {
 
     fn db_shares(&self) -> Option<Shares> {
         let dial = self.dials.get(&Service::Db).filter(|dial| !dial.is_empty());
-        dial.map(|dial| dialled(dial, &self.layout.regions)).or(self.db_home.map(|home| [(home, 1.0)].into()))
+        dial.map(|dial| dialled(dial, &self.layout.regions))
+            .or(self.db_home.map(|home| [(home, 1.0)].into()))
     }
 
     /// A new first choice moves `db` only if a dial could.
     fn reorder_db(&mut self, first: Region) {
         let state = self.sites.all[0].states[&first];
-        let agree = self.sites.all.iter().all(|site| site.is_connected && site.states[&first] == state);
+        let agree = self
+            .sites
+            .all
+            .iter()
+            .all(|site| site.is_connected && site.states[&first] == state);
         let is_fit = match self.overrides.get(&first) {
             Some(kind) => *kind == OverrideKind::Force,
             None => matches!(state, State::Healthy | State::Degraded | State::WebDead),
         };
         let is_drained = |nth: u8| nth == DRAINED && self.drained_addresses.contains(&first);
-        let usable = MEMBERS.into_iter().filter(|nth| !is_drained(*nth) && !state.fails(*nth));
+        let usable = MEMBERS
+            .into_iter()
+            .filter(|nth| !is_drained(*nth) && !state.fails(*nth));
         let has_addresses = !self.layout.has_pools() || (usable.count() >= 2 && !state.fails(IPV6));
-        let home = if agree && state != State::Unknown { self.db_home } else { None };
+        let home = if agree && state != State::Unknown {
+            self.db_home
+        } else {
+            None
+        };
         self.db_home = home.map(|home| if is_fit && has_addresses { first } else { home });
     }
 
@@ -134,10 +150,13 @@ impl<'a> Run<'a> {
     }
 
     /// The histories of a region, each with its site and service.
-    fn histories(&mut self, region: Region) -> impl Iterator<Item = (usize, Service, &mut History)> {
-        self.oracles
-            .iter_mut()
-            .map(move |(&(site, service), it)| (site, service, it.regions.get_mut(&region).unwrap()))
+    fn histories(
+        &mut self,
+        region: Region,
+    ) -> impl Iterator<Item = (usize, Service, &mut History)> {
+        self.oracles.iter_mut().map(move |(&(site, service), it)| {
+            (site, service, it.regions.get_mut(&region).unwrap())
+        })
     }
 
     fn apply(&mut self, event: &Event) {
@@ -199,7 +218,9 @@ impl<'a> Run<'a> {
             facts.has_pool = has_pools;
             facts.state = match state {
                 State::Unknown => facts.state,
-                State::WebDead | State::NoIpv6 if service != Service::Web || !own_checks => State::Healthy,
+                State::WebDead | State::NoIpv6 if service != Service::Web || !own_checks => {
+                    State::Healthy
+                }
                 state => state,
             };
         }
@@ -222,28 +243,48 @@ impl<'a> Run<'a> {
         let keeps = |run: &Self| run.sites.all.iter().map(Site::keeps).collect::<Vec<_>>();
         let before = keeps(self);
         let is_calm = (0..self.layout.sites).all(|site| self.is_calm(site))
-            && self.oracles.iter().all(|(key, oracle)| key.1 != Service::Web || oracle.has_clients(region));
+            && self
+                .oracles
+                .iter()
+                .all(|(key, oracle)| key.1 != Service::Web || oracle.has_clients(region));
         self.turn(None, region, State::Dead);
         self.wait(seconds);
         let now = self.sites.seconds();
-        let is_forgiven =
-            self.histories(region).all(|it| it.1 != Service::Web || it.2.is_forgiven(now) == Known::Yes);
-        let has_shed = keeps(self) != before && !self.oracles.values().any(|it| it.has_clients(region));
+        let is_forgiven = self
+            .histories(region)
+            .all(|it| it.1 != Service::Web || it.2.is_forgiven(now) == Known::Yes);
+        let has_shed =
+            keeps(self) != before && !self.oracles.values().any(|it| it.has_clients(region));
         self.turn(None, region, State::Healthy);
         if is_calm && is_forgiven && has_shed {
             let after = keeps(self);
-            self.verdict
-                .check(Rule::SpillReturns, before == after, || format!("{before:?} became {after:?}"));
+            self.verdict.check(Rule::SpillReturns, before == after, || {
+                format!("{before:?} became {after:?}")
+            });
         }
     }
 
     fn report(&mut self, region: Region, api: Api) {
         let Some(app) = &self.layout.app else { return };
-        self.clusters.set(self.sites.all[0].daemon.setup(), app, region, api, self.sites.now.wall);
-        self.sites.all.iter_mut().for_each(|site| site.daemon.set_ledger(Arc::clone(&self.clusters.ledger)));
-        for (.., History { facts, .. }) in self.histories(region).filter(|it| it.1 == Service::App) {
+        self.clusters.set(
+            self.sites.all[0].daemon.setup(),
+            app,
+            region,
+            api,
+            self.sites.now.wall,
+        );
+        self.sites
+            .all
+            .iter_mut()
+            .for_each(|site| site.daemon.set_ledger(Arc::clone(&self.clusters.ledger)));
+        for (.., History { facts, .. }) in self.histories(region).filter(|it| it.1 == Service::App)
+        {
             facts.is_confirmed = matches!(api, Api::Ready | Api::Unready);
-            facts.is_ready = if facts.is_confirmed { api == Api::Ready } else { facts.is_ready };
+            facts.is_ready = if facts.is_confirmed {
+                api == Api::Ready
+            } else {
+                facts.is_ready
+            };
         }
         self.sites.settle();
         self.check();
@@ -251,17 +292,26 @@ impl<'a> Run<'a> {
 
     /// Orders are given while all sites are connected; `simulate` tests the other cases.
     fn order(&mut self, order: &Order) {
-        let Some(request) = self.sites.request(order) else { return };
+        let Some(request) = self.sites.request(order) else {
+            return;
+        };
         self.reconnect();
         // Other sites tell two releases apart by their times.
         self.wait(1);
         let leader = self.sites.leader.unwrap();
         let listing = self.listing(leader);
-        let preview =
-            Preview::from(self.sites.all[leader].daemon.forecast_order(&request, self.sites.now).unwrap());
+        let preview = Preview::from(
+            self.sites.all[leader]
+                .daemon
+                .forecast_order(&request, self.sites.now)
+                .unwrap(),
+        );
         let is_accepted = self.sites.order(request);
-        self.verdict
-            .check(Rule::Preview, is_accepted == preview.refusal.is_none(), || format!("{preview:?}"));
+        self.verdict.check(
+            Rule::Preview,
+            is_accepted == preview.refusal.is_none(),
+            || format!("{preview:?}"),
+        );
         if is_accepted {
             self.note(order);
         }
@@ -294,7 +344,9 @@ impl<'a> Run<'a> {
             Order::Place(region, false) => {
                 self.drained_for_web.remove(&region);
                 self.note_overrides(region);
-                self.histories(region).filter(|it| it.1 == Service::Web).for_each(|it| it.2.released());
+                self.histories(region)
+                    .filter(|it| it.1 == Service::Web)
+                    .for_each(|it| it.2.released());
             }
             Order::Dial(service, ref shares) => {
                 self.dials.insert(service, shares.clone());
@@ -303,7 +355,9 @@ impl<'a> Run<'a> {
                     .filter(|(key, _)| key.1 == service)
                     .for_each(|it| it.1.dial.clone_from(shares));
                 for (region, _) in shares.iter().filter(|(_, share)| *share > 0) {
-                    self.histories(*region).filter(|it| it.1 == service).for_each(|it| it.2.released());
+                    self.histories(*region)
+                        .filter(|it| it.1 == service)
+                        .for_each(|it| it.2.released());
                 }
             }
         }
@@ -311,25 +365,48 @@ impl<'a> Run<'a> {
 
     fn note_overrides(&mut self, region: Region) {
         let general = self.overrides.get(&region).copied();
-        let own = self.drained_for_web.contains(&region).then_some(OverrideKind::Drain);
+        let own = self
+            .drained_for_web
+            .contains(&region)
+            .then_some(OverrideKind::Drain);
         for (_, service, history) in self.histories(region) {
-            history.facts.order = if service == Service::Web { own.or(general) } else { general };
+            history.facts.order = if service == Service::Web {
+                own.or(general)
+            } else {
+                general
+            };
         }
     }
 
     /// Compares the addresses in a site's table with those that its pools should give.
     fn check_pools(&mut self, at: usize, service: Service) {
         let site = &self.sites.all[at];
-        let regions = CLIENTS.into_iter().flat_map(|clients| site.shares(service, clients).into_keys());
+        let regions = CLIENTS
+            .into_iter()
+            .flat_map(|clients| site.shares(service, clients).into_keys());
         let expected = regions.flat_map(|region| {
             let facts = self.oracles[&(at, Service::Web)].regions[&region].facts;
             let undrained = MEMBERS
                 .into_iter()
                 .filter(|nth| *nth != DRAINED || !self.drained_addresses.contains(&region));
-            let healthy: Vec<_> = undrained.clone().filter(|nth| !facts.state.fails(*nth)).collect();
-            let needed = if service == Service::Db || facts.is(OverrideKind::Force) { 1 } else { 2 };
-            let members = if healthy.len() >= needed { healthy } else { undrained.collect() };
-            members.into_iter().chain([IPV6]).map(move |nth| member(region, nth))
+            let healthy: Vec<_> = undrained
+                .clone()
+                .filter(|nth| !facts.state.fails(*nth))
+                .collect();
+            let needed = if service == Service::Db || facts.is(OverrideKind::Force) {
+                1
+            } else {
+                2
+            };
+            let members = if healthy.len() >= needed {
+                healthy
+            } else {
+                undrained.collect()
+            };
+            members
+                .into_iter()
+                .chain([IPV6])
+                .map(move |nth| member(region, nth))
         });
         let expected: BTreeSet<_> = expected.collect();
         let got = crate::pools::answered(&site.daemon, site.id(service).unwrap());
@@ -338,10 +415,13 @@ impl<'a> Run<'a> {
         });
     }
 
-    /// While signatures are made, clients of a working region get no dead address that they have neither had nor will get.
+    /// While signatures are made, clients of a working region get no dead address that they have
+    /// neither had nor will get.
     fn check_signing(&mut self, at: usize) {
         let tables = std::mem::take(&mut self.sites.all[at].tables);
-        let (Some(first), Some(last)) = (tables.first(), tables.last()) else { return };
+        let (Some(first), Some(last)) = (tables.first(), tables.last()) else {
+            return;
+        };
         let regions = &self.oracles[&(at, Service::Web)].regions;
         let had_working = !first.is_empty()
             && regions.iter().all(|(region, it)| {
@@ -349,14 +429,20 @@ impl<'a> Run<'a> {
             });
         let is_dead = |address: &&IpAddr| {
             regions.iter().any(|(region, it)| {
-                MEMBERS.iter().any(|nth| member(*region, *nth) == **address && it.facts.state.fails(*nth))
+                MEMBERS
+                    .iter()
+                    .any(|nth| member(*region, *nth) == **address && it.facts.state.fails(*nth))
             })
         };
-        let transient =
-            tables.iter().flatten().filter(is_dead).find(|it| !first.contains(it) && !last.contains(it));
-        self.verdict.check(Rule::Pool, !had_working || transient.is_none(), || {
-            format!("{transient:?} is among {tables:?}")
-        });
+        let transient = tables
+            .iter()
+            .flatten()
+            .filter(is_dead)
+            .find(|it| !first.contains(it) && !last.contains(it));
+        self.verdict
+            .check(Rule::Pool, !had_working || transient.is_none(), || {
+                format!("{transient:?} is among {tables:?}")
+            });
         self.sites.all[at].tables.push(last.clone());
     }
 
@@ -368,13 +454,19 @@ impl<'a> Run<'a> {
         let first = if self.spills() { self.layout.sites } else { 1 };
         self.sites.reload(&setup, 0..first);
         if self.layout.sites == 1 || !self.spills() {
-            self.check_forecast(Rule::Diff, 0, |service, clients| listing.variants(service, clients, None));
+            self.check_forecast(Rule::Diff, 0, |service, clients| {
+                listing.variants(service, clients, None)
+            });
         }
         self.sites.reload(&setup, first..self.layout.sites);
         if is_new {
             self.reorder_db(self.layout.db_order(version)[0]);
         }
-        for (_, oracle) in self.oracles.iter_mut().filter(|(key, _)| key.1 == Service::Web && is_new) {
+        for (_, oracle) in self
+            .oracles
+            .iter_mut()
+            .filter(|(key, _)| key.1 == Service::Web && is_new)
+        {
             oracle.keys = self.layout.web[version].clone();
             oracle
                 .regions
@@ -399,42 +491,62 @@ impl<'a> Run<'a> {
     }
 
     fn what_if(&mut self, lost: Region) {
-        // A prediction starts from the newest loads, and a real loss from the highest of the last minute.
+        // A prediction starts from the newest loads, and a real loss from the highest of the last
+        // minute.
         self.sites.probe(1);
         self.wait(if self.spills() { 60 } else { 0 });
         let site = &self.sites.all[0];
         let what_if = WhatIf::of(site, lost, self.sites.now);
-        self.services()
-            .for_each(|it| what_if.check(|it| &it.before, site, it, self.sites.now, &mut self.verdict));
+        self.services().for_each(|it| {
+            what_if.check(|it| &it.before, site, it, self.sites.now, &mut self.verdict)
+        });
         // Otherwise the end depends on when the loss is detected.
         let is_steady = self.oracles.values().all(Oracle::is_steady)
             && site.states.values().all(|state| *state != State::Unknown)
-            && (!self.spills() || (self.layout.sites == 1 && site.loads.values().all(Option::is_some)));
+            && (!self.spills()
+                || (self.layout.sites == 1 && site.loads.values().all(Option::is_some)));
         self.turn(None, lost, State::Dead);
         if is_steady {
             for service in self.services() {
-                what_if.check(|it| &it.after, &self.sites.all[0], service, self.sites.now, &mut self.verdict);
+                what_if.check(
+                    |it| &it.after,
+                    &self.sites.all[0],
+                    service,
+                    self.sites.now,
+                    &mut self.verdict,
+                );
             }
         }
     }
 
     /// Repairs everything, and compares the answers with those of a fresh start.
     fn finish(&mut self) {
-        self.services()
-            .for_each(|it| self.resolver.check_recording(&self.sites.all[0], it, &mut self.verdict));
+        self.services().for_each(|it| {
+            self.resolver
+                .check_recording(&self.sites.all[0], it, &mut self.verdict)
+        });
         self.reconnect();
         for &region in &self.layout.regions {
             self.apply(&Event::Load(region, Some(LOW_LOAD)));
             if self.drained_for_web.contains(&region) {
                 self.order(&Order::Place(region, false));
             }
-            if self.sites.all.iter().any(|site| site.states[&region] != State::Healthy) {
+            if self
+                .sites
+                .all
+                .iter()
+                .any(|site| site.states[&region] != State::Healthy)
+            {
                 self.turn(None, region, State::Healthy);
             }
             self.report(region, Api::Ready);
             // These wait for an operator, however long the region is healthy.
             let is_manual = self.layout.web[self.version].failback == Failback::Manual;
-            if self.overrides.get(&region).map_or(is_manual, |kind| *kind == OverrideKind::Hold) {
+            if self
+                .overrides
+                .get(&region)
+                .map_or(is_manual, |kind| *kind == OverrideKind::Hold)
+            {
                 self.order(&Order::Override(region, OverrideKind::Hold));
                 self.order(&Order::Release(region));
             }
@@ -450,25 +562,39 @@ impl<'a> Run<'a> {
         if let Some(home) = self.db_home
             && !self.dials.contains_key(&Service::Db)
         {
-            fresh.order(fresh.request(&Order::Dial(Service::Db, vec![(home, 100)])).unwrap());
+            fresh.order(
+                fresh
+                    .request(&Order::Dial(Service::Db, vec![(home, 100)]))
+                    .unwrap(),
+            );
         }
-        let dials = self.dials.iter().map(|(service, shares)| Order::Dial(*service, shares.clone()));
-        for order in dials.chain(self.overrides.iter().map(|(region, kind)| Order::Override(*region, *kind)))
-        {
+        let dials = self
+            .dials
+            .iter()
+            .map(|(service, shares)| Order::Dial(*service, shares.clone()));
+        for order in dials.chain(
+            self.overrides
+                .iter()
+                .map(|(region, kind)| Order::Override(*region, *kind)),
+        ) {
             fresh.order(fresh.request(&order).unwrap());
         }
         self.check_answers(Rule::FreshStart, &self.answers(&fresh));
     }
 
     fn answers(&self, sites: &Sites) -> Vec<Shares> {
-        let of_site =
-            |site| self.services().flat_map(move |it| CLIENTS.map(|clients| Site::shares(site, it, clients)));
+        let of_site = |site| {
+            self.services()
+                .flat_map(move |it| CLIENTS.map(|clients| Site::shares(site, it, clients)))
+        };
         sites.all.iter().flat_map(of_site).collect()
     }
 
     fn check_answers(&mut self, rule: Rule, expected: &[Shares]) {
         for (got, expected) in self.answers(&self.sites).iter().zip(expected) {
-            self.verdict.check(rule, are_equal(got, expected), || format!("{got:?} instead of {expected:?}"));
+            self.verdict.check(rule, are_equal(got, expected), || {
+                format!("{got:?} instead of {expected:?}")
+            });
         }
     }
 
@@ -480,11 +606,15 @@ impl<'a> Run<'a> {
 
     /// Whether a site is connected, and has all regions of `web` in service without an override.
     fn is_calm(&self, site: usize) -> bool {
-        let is_calm = |it: &History| it.is_whole(self.sites.seconds()) && it.facts.state == State::Healthy;
+        let is_calm =
+            |it: &History| it.is_whole(self.sites.seconds()) && it.facts.state == State::Healthy;
         self.sites.all[site].is_connected
             && self.overrides.is_empty()
             && self.drained_for_web.is_empty()
-            && self.oracles[&(site, Service::Web)].regions.values().all(is_calm)
+            && self.oracles[&(site, Service::Web)]
+                .regions
+                .values()
+                .all(is_calm)
     }
 
     fn check(&mut self) {
@@ -497,35 +627,69 @@ impl<'a> Run<'a> {
         }
         for (&(site, service), oracle) in &mut self.oracles {
             let site = &self.sites.all[site];
-            let answers = CLIENTS.map(|clients| (clients, site.shares(service, clients))).into();
-            oracle.check(answers, &site.keeps(), self.sites.seconds(), &mut self.verdict);
+            let answers = CLIENTS
+                .map(|clients| (clients, site.shares(service, clients)))
+                .into();
+            oracle.check(
+                answers,
+                &site.keeps(),
+                self.sites.seconds(),
+                &mut self.verdict,
+            );
         }
-        for got in self.sites.all.iter().map(|site| site.shares(Service::Db, Clients::Other)) {
-            let is_right = self.db_shares().is_none_or(|expected| are_equal(&got, &expected));
-            self.verdict.check(Rule::Switched, is_right, || format!("db answers {got:?}"));
+        for got in self
+            .sites
+            .all
+            .iter()
+            .map(|site| site.shares(Service::Db, Clients::Other))
+        {
+            let is_right = self
+                .db_shares()
+                .is_none_or(|expected| are_equal(&got, &expected));
+            self.verdict
+                .check(Rule::Switched, is_right, || format!("db answers {got:?}"));
         }
         let calm = (0..self.layout.sites).filter(|site| self.spills() && self.is_calm(*site));
-        let calm: Vec<_> =
-            calm.map(|site| CLIENTS.map(|it| self.sites.all[site].shares(Service::Web, it))).collect();
+        let calm: Vec<_> = calm
+            .map(|site| CLIENTS.map(|it| self.sites.all[site].shares(Service::Web, it)))
+            .collect();
         for pair in calm.windows(2) {
-            let agree = pair[0].iter().zip(&pair[1]).all(|(one, other)| are_equal(one, other));
-            self.verdict.check(Rule::SitesAgree, agree, || format!("{pair:?}"));
+            let agree = pair[0]
+                .iter()
+                .zip(&pair[1])
+                .all(|(one, other)| are_equal(one, other));
+            self.verdict
+                .check(Rule::SitesAgree, agree, || format!("{pair:?}"));
         }
     }
 
     fn listing(&self, site: usize) -> Listing {
-        Listing::of(self.sites.all[site].daemon.setup(), &self.without_services, &self.sites.all[site])
+        Listing::of(
+            self.sites.all[site].daemon.setup(),
+            &self.without_services,
+            &self.sites.all[site],
+        )
     }
 
     /// Compares the answers of a site with what was said about them beforehand.
-    fn check_forecast(&mut self, rule: Rule, site: usize, forecast: impl Fn(Service, Clients) -> Variants) {
+    fn check_forecast(
+        &mut self,
+        rule: Rule,
+        site: usize,
+        forecast: impl Fn(Service, Clients) -> Variants,
+    ) {
         let listing = self.listing(site);
-        for (service, clients) in
-            self.services().flat_map(|service| CLIENTS.map(|clients| (service, clients)))
+        for (service, clients) in self
+            .services()
+            .flat_map(|service| CLIENTS.map(|clients| (service, clients)))
         {
-            let [output, got] = [forecast(service, clients), listing.variants(service, clients, None)];
-            self.verdict
-                .check(rule, output == got, || format!("{service:?} answers {got:?} instead of {output:?}"));
+            let [output, got] = [
+                forecast(service, clients),
+                listing.variants(service, clients, None),
+            ];
+            self.verdict.check(rule, output == got, || {
+                format!("{service:?} answers {got:?} instead of {output:?}")
+            });
         }
     }
 
@@ -533,25 +697,31 @@ impl<'a> Run<'a> {
         self.oracles.clear();
         self.sites.empty(0);
         self.check_agreement(0);
-        let [web, db] = [Service::Web, Service::Db].map(|it| self.sites.all[0].shares(it, Clients::Near));
+        let [web, db] =
+            [Service::Web, Service::Db].map(|it| self.sites.all[0].shares(it, Clients::Near));
         self.sites.connect(0);
         let after = self.sites.all[0].shares(Service::Db, Clients::Near);
-        let holds =
-            !web.is_empty() && db.is_empty() && self.db_shares().is_none_or(|it| are_equal(&it, &after));
-        self.verdict.check(Rule::Emptied, holds, || format!("{web:?} and {db:?}, then {after:?}"));
+        let holds = !web.is_empty()
+            && db.is_empty()
+            && self.db_shares().is_none_or(|it| are_equal(&it, &after));
+        self.verdict.check(Rule::Emptied, holds, || {
+            format!("{web:?} and {db:?}, then {after:?}")
+        });
     }
 
     fn check_agreement(&mut self, at: usize) {
         let listing = self.listing(at);
         let site = &self.sites.all[at];
         for service in self.services() {
-            self.resolver.check_dns(site, service, &listing, &mut self.verdict);
+            self.resolver
+                .check_dns(site, service, &listing, &mut self.verdict);
             if let Some(oracle) = self.oracles.get(&(at, service)) {
                 check_explain(site, service, oracle, self.sites.now, &mut self.verdict);
             }
         }
         if self.layout.view {
-            self.resolver.check_view(site, self.sites.now, &mut self.verdict);
+            self.resolver
+                .check_view(site, self.sites.now, &mut self.verdict);
         }
     }
 }

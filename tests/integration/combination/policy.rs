@@ -11,7 +11,10 @@ pub type Region = char;
 pub type Shares = BTreeMap<Region, f64>;
 
 pub fn are_equal(one: &Shares, other: &Shares) -> bool {
-    one.keys().eq(other.keys()) && one.iter().all(|(region, share)| (share - other[region]).abs() < 1e-6)
+    one.keys().eq(other.keys())
+        && one
+            .iter()
+            .all(|(region, share)| (share - other[region]).abs() < 1e-6)
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -35,7 +38,10 @@ impl Policy {
             0..4 => Self::Failover(vec![Self::random(head, rng), Self::random(tail, rng)]),
             4..7 => {
                 let weight = rng.u32(u32::from(tail.len() > 1)..4);
-                Self::Weighted(vec![(2, Self::random(head, rng)), (weight, Self::random(tail, rng))])
+                Self::Weighted(vec![
+                    (2, Self::random(head, rng)),
+                    (weight, Self::random(tail, rng)),
+                ])
             }
             7 => Self::All(regions.to_vec()),
             8 if regions.len() > 2 => Self::FirstTwo(regions.to_vec()),
@@ -45,7 +51,9 @@ impl Policy {
 
     /// The shares if only these regions can be used.
     pub fn shares(&self, usable: &[Region]) -> Shares {
-        Some(self.split(usable, 0)).filter(|it| !it.is_empty()).unwrap_or_else(|| self.split(usable, 1))
+        Some(self.split(usable, 0))
+            .filter(|it| !it.is_empty())
+            .unwrap_or_else(|| self.split(usable, 1))
     }
 
     /// Whether it names a region with a weight above 0.
@@ -56,7 +64,12 @@ impl Policy {
     /// `least`: what a weight of 0 counts as.
     fn split(&self, usable: &[Region], least: u32) -> Shares {
         let first = |regions: &[Region], count| -> Shares {
-            regions.iter().filter(|it| usable.contains(it)).take(count).map(|it| (*it, 1.0)).collect()
+            regions
+                .iter()
+                .filter(|it| usable.contains(it))
+                .take(count)
+                .map(|it| (*it, 1.0))
+                .collect()
         };
         match self {
             Self::Region(region) => first(&[*region], 1),
@@ -69,7 +82,11 @@ impl Policy {
                 .unwrap_or_default(),
             Self::Sticky(regions) => mix(regions.iter().map(|region| (1, first(&[*region], 1)))),
             Self::Weighted(parts) => {
-                let each = || parts.iter().map(|(weight, part)| (*weight, part.split(usable, least)));
+                let each = || {
+                    parts
+                        .iter()
+                        .map(|(weight, part)| (*weight, part.split(usable, least)))
+                };
                 Some(mix(each()))
                     .filter(|it| !it.is_empty())
                     .unwrap_or_else(|| mix(each().map(|it| (least, it.1))))
@@ -79,10 +96,14 @@ impl Policy {
 }
 
 pub fn mix(parts: impl Iterator<Item = (u32, Shares)>) -> Shares {
-    let parts: Vec<_> = parts.filter(|(weight, shares)| *weight > 0 && !shares.is_empty()).collect();
+    let parts: Vec<_> = parts
+        .filter(|(weight, shares)| *weight > 0 && !shares.is_empty())
+        .collect();
     let total: u32 = parts.iter().map(|(weight, _)| weight).sum();
     let scaled = parts.into_iter().flat_map(|(weight, shares)| {
-        shares.into_iter().map(move |(region, share)| (region, share * f64::from(weight) / f64::from(total)))
+        shares
+            .into_iter()
+            .map(move |(region, share)| (region, share * f64::from(weight) / f64::from(total)))
     });
     scaled.collect()
 }
@@ -96,15 +117,25 @@ impl fmt::Display for Policy {
             Self::All(regions) => write!(f, r#"{{"all": {}}}"#, names(regions)),
             Self::Sticky(regions) => write!(f, r#"{{"sticky": {{"among": {}}}}}"#, names(regions)),
             Self::FirstTwo(regions) => {
-                write!(f, r#"{{"several": {{"count": 2, "of": {{"failover": {}}}}}}}"#, names(regions))
+                write!(
+                    f,
+                    r#"{{"several": {{"count": 2, "of": {{"failover": {}}}}}}}"#,
+                    names(regions)
+                )
             }
             Self::Failover(parts) => {
                 let parts: Vec<_> = parts.iter().map(ToString::to_string).collect();
                 write!(f, r#"{{"failover": [{}]}}"#, parts.join(", "))
             }
             Self::Weighted(parts) => {
-                let parts = parts.iter().map(|(weight, to)| format!(r#"{{"weight": {weight}, "to": {to}}}"#));
-                write!(f, r#"{{"weighted": [{}]}}"#, parts.collect::<Vec<_>>().join(", "))
+                let parts = parts
+                    .iter()
+                    .map(|(weight, to)| format!(r#"{{"weight": {weight}, "to": {to}}}"#));
+                write!(
+                    f,
+                    r#"{{"weighted": [{}]}}"#,
+                    parts.collect::<Vec<_>>().join(", ")
+                )
             }
         }
     }

@@ -1,4 +1,5 @@
-//! The oracle: what clients may get from one service at one site. It uses none of the daemon's code.
+//! The oracle: what clients may get from one service at one site. It uses none of the daemon's
+//! code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +34,8 @@ pub enum Rule {
     Switched,
     /// In the end, the answers are those of a fresh start.
     FreshStart,
-    /// An emptied site answers what follows health, and a switched service only once it has the shared state.
+    /// An emptied site answers what follows health, and a switched service only once it has the
+    /// shared state.
     Emptied,
     /// A pool gives its healthy addresses; below its minimum, those that are not drained.
     Pool,
@@ -91,7 +93,8 @@ impl Verdict {
     pub fn check(&mut self, rule: Rule, holds: bool, what: impl FnOnce() -> String) {
         self.applied.insert(rule);
         if !holds {
-            self.breach.get_or_insert_with(|| Breach { rule, what: what() });
+            self.breach
+                .get_or_insert_with(|| Breach { rule, what: what() });
         }
     }
 }
@@ -107,29 +110,50 @@ pub struct Oracle {
 
 /// The shares of a dial among some regions.
 pub fn dialled(dial: &[(Region, u32)], usable: &[Region]) -> Shares {
-    mix(dial.iter().filter(|(it, _)| usable.contains(it)).map(|(it, share)| (*share, [(*it, 1.0)].into())))
+    mix(dial
+        .iter()
+        .filter(|(it, _)| usable.contains(it))
+        .map(|(it, share)| (*share, [(*it, 1.0)].into())))
 }
 
 impl Oracle {
     pub fn new(keys: &Keys, regions: &[Region]) -> Self {
-        let regions = regions.iter().map(|region| (*region, History::healthy())).collect();
-        Self { keys: keys.clone(), regions, dial: Vec::new(), answers: BTreeMap::new(), now: 0 }
+        let regions = regions
+            .iter()
+            .map(|region| (*region, History::healthy()))
+            .collect();
+        Self {
+            keys: keys.clone(),
+            regions,
+            dial: Vec::new(),
+            answers: BTreeMap::new(),
+            now: 0,
+        }
     }
 
     fn having(&self, is: impl Fn(Region, &History) -> bool) -> Vec<Region> {
-        self.regions.iter().filter(|(region, it)| is(**region, it)).map(|(region, _)| *region).collect()
+        self.regions
+            .iter()
+            .filter(|(region, it)| is(**region, it))
+            .map(|(region, _)| *region)
+            .collect()
     }
 
     pub fn has_clients(&self, region: Region) -> bool {
-        self.answers.values().any(|shares| shares.contains_key(&region))
+        self.answers
+            .values()
+            .any(|shares| shares.contains_key(&region))
     }
 
     /// Whether time alone can change nothing but spill.
     pub fn is_steady(&self) -> bool {
-        self.regions.values().all(|it| it.is_whole(self.now) || !it.facts.is_fit())
+        self.regions
+            .values()
+            .all(|it| it.is_whole(self.now) || !it.facts.is_fit())
     }
 
-    /// Checks the answers after a change of the facts or of the time. `keeps`: of the regions that spill.
+    /// Checks the answers after a change of the facts or of the time. `keeps`: of the regions that
+    /// spill.
     pub fn check(
         &mut self,
         answers: BTreeMap<Clients, Shares>,
@@ -143,7 +167,10 @@ impl Oracle {
             let answer = &self.answers[&clients];
             let mut check = |rule, holds| {
                 verdict.check(rule, holds, || {
-                    let grades = self.regions.iter().map(|(region, it)| (region, it.best()..=it.worst()));
+                    let grades = self
+                        .regions
+                        .iter()
+                        .map(|(region, it)| (region, it.best()..=it.worst()));
                     format!(
                         "{clients:?} clients get {answer:?} from {:?}",
                         grades.collect::<BTreeMap<_, _>>()
@@ -155,7 +182,12 @@ impl Oracle {
                 continue;
             }
             check(Rule::AllDown, !answer.is_empty());
-            check(Rule::BestGrade, answer.keys().all(|region| self.is_good_enough(*region, clients)));
+            check(
+                Rule::BestGrade,
+                answer
+                    .keys()
+                    .all(|region| self.is_good_enough(*region, clients)),
+            );
             if answer.keys().any(|region| self.may_readmit(*region)) {
                 check(Rule::Floor, self.needs_floor());
             }
@@ -169,23 +201,31 @@ impl Oracle {
                     );
                 }
             }
-            let Some(usable) = self.usable(answer) else { continue };
+            let Some(usable) = self.usable(answer) else {
+                continue;
+            };
             let by_dial = Some(dialled(&self.dial, &usable)).filter(|shares| !shares.is_empty());
             let spills = self.keys.spill && !keeps.is_empty() && by_dial.is_none();
             let expected = by_dial.unwrap_or_else(|| self.keys.policy_of(clients).shares(&usable));
             if spills {
-                check(Rule::Spill, self.spills_within_bounds(clients, &expected, keeps));
+                check(
+                    Rule::Spill,
+                    self.spills_within_bounds(clients, &expected, keeps),
+                );
             } else {
                 check(Rule::Shares, are_equal(answer, &expected));
             }
         }
         for (region, history) in &mut self.regions {
-            history.keeps.retain(|clients| self.answers[clients].contains_key(region));
+            history
+                .keeps
+                .retain(|clients| self.answers[clients].contains_key(region));
         }
     }
 
     fn update(&mut self, now: u64) {
-        let errs = |it: &History| it.facts.state == State::Errors || it.before.state == State::Errors;
+        let errs =
+            |it: &History| it.facts.state == State::Errors || it.before.state == State::Errors;
         let floor_may_act = self.keys.floor.is_some() && self.regions.values().any(errs);
         let is_leaving = |it: &History| {
             (it.before.is_fit() && !it.facts.is_fit())
@@ -193,7 +233,8 @@ impl Oracle {
         };
         let ramps_may_end = floor_may_act || self.regions.values().any(is_leaving);
         let answered = self.having(|region, _| self.has_clients(region));
-        let together = self.having(|region, it| it.is_back < Known::Yes && answered.contains(&region));
+        let together =
+            self.having(|region, it| it.is_back < Known::Yes && answered.contains(&region));
         for (region, history) in &mut self.regions {
             let is_forgiven = history.is_back < Known::Yes && history.is_forgiven(now) > Known::No;
             let may_join_others = together.len() > 1
@@ -202,7 +243,8 @@ impl Oracle {
                 && self.keys.failback != Failback::Manual;
             let may_be_readmitted =
                 self.keys.floor.is_some() && (history.is_back == Known::Perhaps || errs(history));
-            let is_stopping = history.before.state != history.facts.state && !history.facts.is_fit();
+            let is_stopping =
+                history.before.state != history.facts.state && !history.facts.is_fit();
             history.update(
                 self.keys.failback,
                 answered.contains(region),
@@ -234,20 +276,31 @@ impl Oracle {
 
     fn follows_all_down(&self, answer: &Shares) -> bool {
         let undrained = self.having(|_, it| it.best() < Grade::Excluded);
-        let offered = if undrained.is_empty() { self.having(|_, _| true) } else { undrained };
+        let offered = if undrained.is_empty() {
+            self.having(|_, _| true)
+        } else {
+            undrained
+        };
         let has_working_address = self.regions.values().any(|it| it.best() == Grade::Short);
         let is_offered = |region: &Region| {
-            offered.contains(region) && !(has_working_address && self.regions[region].best() == Grade::Dead)
+            offered.contains(region)
+                && !(has_working_address && self.regions[region].best() == Grade::Dead)
         };
-        let is_owed = |region: &&Region| !has_working_address || self.regions[*region].worst() < Grade::Dead;
-        let is_by_floor = !answer.is_empty() && answer.keys().all(|region| self.may_readmit(*region));
-        let needs_floor =
-            !self.having(|region, it| self.may_readmit(region) && it.facts.is_measured).is_empty();
+        let is_owed =
+            |region: &&Region| !has_working_address || self.regions[*region].worst() < Grade::Dead;
+        let is_by_floor =
+            !answer.is_empty() && answer.keys().all(|region| self.may_readmit(*region));
+        let needs_floor = !self
+            .having(|region, it| self.may_readmit(region) && it.facts.is_measured)
+            .is_empty();
         match self.keys.all_down {
             _ if needs_floor || is_by_floor => is_by_floor,
             "serve_all" => {
                 answer.keys().all(is_offered)
-                    && offered.iter().filter(is_owed).all(|it| answer.contains_key(it))
+                    && offered
+                        .iter()
+                        .filter(is_owed)
+                        .all(|it| answer.contains_key(it))
             }
             "serve_first" => answer.len() == 1 && answer.keys().all(is_offered),
             _ => answer.is_empty(),
@@ -258,7 +311,10 @@ impl Oracle {
         let own = &self.regions[&region];
         (own.best() == Grade::Remembered && own.keeps.contains(&clients))
             || self.may_readmit(region)
-            || self.regions.values().all(|other| own.best() <= other.worst())
+            || self
+                .regions
+                .values()
+                .all(|other| own.best() <= other.worst())
     }
 
     fn counts_for_floor(&self, region: Region) -> bool {
@@ -267,7 +323,9 @@ impl Oracle {
 
     fn may_readmit(&self, region: Region) -> bool {
         let own = &self.regions[&region];
-        own.best() == Grade::Erroring && !own.facts.is(OverrideKind::Hold) && self.counts_for_floor(region)
+        own.best() == Grade::Erroring
+            && !own.facts.is(OverrideKind::Hold)
+            && self.counts_for_floor(region)
     }
 
     /// The working regions that the floor must use before a failing one.
@@ -283,20 +341,30 @@ impl Oracle {
         (self.reserves().len() + failing.len() - 1) * 100 < all.len() * self.keys.floor.unwrap()
     }
 
-    /// The regions that the policy must choose from; `None` if that depends on more than this oracle knows.
+    /// The regions that the policy must choose from; `None` if that depends on more than this
+    /// oracle knows.
     fn usable(&self, answer: &Shares) -> Option<Vec<Region>> {
-        let failing = self.having(|region, _| answer.contains_key(&region) && self.may_readmit(region));
-        let early = if failing.is_empty() { Vec::new() } else { self.reserves() };
+        let failing =
+            self.having(|region, _| answer.contains_key(&region) && self.may_readmit(region));
+        let early = if failing.is_empty() {
+            Vec::new()
+        } else {
+            self.reserves()
+        };
         let best = self.regions.values().map(History::best).min()?;
         let mut usable = failing;
-        for (&region, it) in
-            self.regions.iter().filter(|(region, it)| it.best() == best || early.contains(region))
+        for (&region, it) in self
+            .regions
+            .iter()
+            .filter(|(region, it)| it.best() == best || early.contains(region))
         {
-            let is_sure = it.is_whole(self.now) || early.contains(&region) || best == Grade::Unready;
+            let is_sure =
+                it.is_whole(self.now) || early.contains(&region) || best == Grade::Unready;
             (is_sure && it.facts.state != State::Degraded).then(|| usable.push(region))?;
         }
         let keeps_by_memory = |it: &History| it.best() == Grade::Remembered && !it.keeps.is_empty();
-        let has_member = best == Grade::Unready || self.regions.values().any(|it| it.is_back == Known::Yes);
+        let has_member =
+            best == Grade::Unready || self.regions.values().any(|it| it.is_back == Known::Yes);
         (has_member && !self.regions.values().any(keeps_by_memory)).then_some(usable)
     }
 
@@ -305,7 +373,11 @@ impl Oracle {
         let has_keep = |(region, share): (&Region, &f64)| {
             answer.get(region).unwrap_or(&0.0) + 1e-6 >= share * keeps.get(region).unwrap_or(&1.0)
         };
-        let rule = if clients == Clients::Near { self.keys.near.as_ref() } else { None };
+        let rule = if clients == Clients::Near {
+            self.keys.near.as_ref()
+        } else {
+            None
+        };
         let is_in_rule =
             |shares: &Shares| rule.is_some_and(|rule| shares.keys().all(|it| rule.is_regular(*it)));
         expected.iter().all(has_keep) && (!is_in_rule(expected) || is_in_rule(answer))

@@ -24,8 +24,10 @@ use super::scenario::{Order, State};
 
 /// This many results change any verdict.
 pub const PROBES: usize = 3;
-pub const START: Now =
-    Now { mono: Mono(Duration::from_secs(1000)), wall: Timestamp::constant(1_800_000_000, 0) };
+pub const START: Now = Now {
+    mono: Mono(Duration::from_secs(1000)),
+    wall: Timestamp::constant(1_800_000_000, 0),
+};
 
 pub struct Site {
     pub daemon: Daemon,
@@ -60,38 +62,61 @@ pub fn region(name: &str) -> Region {
 
 impl Site {
     pub fn id(&self, service: Service) -> Option<ServiceId> {
-        self.daemon.setup().service_of(&Name::parse(service.host()).unwrap())
+        self.daemon
+            .setup()
+            .service_of(&Name::parse(service.host()).unwrap())
     }
 
     /// `agreement` checks that DNS answers accordingly.
     pub fn shares(&self, service: Service, clients: Clients) -> Shares {
         let setup = self.daemon.setup();
         let id = self.id(service).unwrap();
-        let class = setup.audiences[id.position()].class_of(&network(clients)).number;
-        let shares = self.daemon.traffic().choice(id).unwrap().outcome(class).unwrap().pick.shares();
-        shares.into_iter().map(|(id, share)| (region(setup.config.regions.name(id)), share)).collect()
+        let class = setup.audiences[id.position()]
+            .class_of(&network(clients))
+            .number;
+        let shares = self
+            .daemon
+            .traffic()
+            .choice(id)
+            .unwrap()
+            .outcome(class)
+            .unwrap()
+            .pick
+            .shares();
+        shares
+            .into_iter()
+            .map(|(id, share)| (region(setup.config.regions.name(id)), share))
+            .collect()
     }
 
     /// The keeps of the regions that spill.
     pub fn keeps(&self) -> Shares {
-        let views = self
-            .daemon
-            .setup()
-            .config
-            .regions
-            .names()
-            .zip(self.daemon.balancer().steering_views(self.daemon.setup(), self.daemon.traffic()));
-        views.filter(|(_, view)| view.keep < 1.0).map(|(name, view)| (region(name), view.keep)).collect()
+        let views = self.daemon.setup().config.regions.names().zip(
+            self.daemon
+                .balancer()
+                .steering_views(self.daemon.setup(), self.daemon.traffic()),
+        );
+        views
+            .filter(|(_, view)| view.keep < 1.0)
+            .map(|(name, view)| (region(name), view.keep))
+            .collect()
     }
 
     fn probe(&mut self, now: Now) {
         let config = Arc::clone(&self.daemon.setup().config);
-        for (check, about) in config.checks.iter().filter(|(_, it)| !matches!(it.kind, CheckKind::Cluster(_)))
+        for (check, about) in config
+            .checks
+            .iter()
+            .filter(|(_, it)| !matches!(it.kind, CheckKind::Cluster(_)))
         {
             let state = self.states[&region(config.regions.name(about.region.unwrap()))];
             let is_own = matches!(&about.kind, CheckKind::Http(http) if http.url.path() == "/own");
-            let member =
-                about.pool.and_then(|id| config.pools[id].members.iter().position(|it| it.check == check));
+            let member = about.pool.and_then(|id| {
+                config.pools[id]
+                    .members
+                    .iter()
+                    .position(|it| it.check == check)
+            });
             let finding = match (state, about.layer) {
                 (State::Unknown, _) => Finding::Unknown,
                 _ if member.is_some_and(|nth| state.fails(nth as u8)) => Finding::Fail,
@@ -103,7 +128,14 @@ impl Site {
                 _ => Finding::Pass,
             }(String::new());
             let replied = state == State::Errors || matches!(finding, Finding::Pass(_));
-            let sample = Sample { check, finding, heard: true, dated: false, replied, took: Duration::ZERO };
+            let sample = Sample {
+                check,
+                finding,
+                heard: true,
+                dated: false,
+                replied,
+                took: Duration::ZERO,
+            };
             self.daemon.sample(&sample, now);
         }
         for (id, group) in config.groups.iter() {
@@ -118,13 +150,32 @@ impl Site {
             // Events take no time here, but silence must last.
             let last = self.daemon.senses().groups[id].round.as_ref();
             if last.is_none_or(|last| last.views != round.views) {
-                self.daemon.round(Round { waited: Duration::from_millis(1), ..round.clone() }, now);
+                self.daemon.round(
+                    Round {
+                        waited: Duration::from_millis(1),
+                        ..round.clone()
+                    },
+                    now,
+                );
             }
             self.daemon.round(round, now);
         }
-        for (name, value) in self.loads.iter().filter_map(|(name, load)| Some((name, (*load)?))) {
+        for (name, value) in self
+            .loads
+            .iter()
+            .filter_map(|(name, load)| Some((name, (*load)?)))
+        {
             let region = config.regions.id(&name.to_string()).unwrap();
-            self.daemon.load(LoadSample { region, result: Ok(Reading { value, age: Duration::ZERO }) }, now);
+            self.daemon.load(
+                LoadSample {
+                    region,
+                    result: Ok(Reading {
+                        value,
+                        age: Duration::ZERO,
+                    }),
+                },
+                now,
+            );
         }
     }
 }
@@ -135,7 +186,11 @@ impl Sites {
             let mut store = SimulatedStore::default();
             Site {
                 daemon: store.begin(&setup.named(name), 1, START),
-                states: layout.regions.iter().map(|it| (*it, State::Healthy)).collect(),
+                states: layout
+                    .regions
+                    .iter()
+                    .map(|it| (*it, State::Healthy))
+                    .collect(),
                 loads: layout.regions.iter().map(|it| (*it, Some(load))).collect(),
                 is_connected: layout.sites == 1,
                 frames: Vec::new(),
@@ -147,7 +202,13 @@ impl Sites {
         };
         let all = SITES[..layout.sites].iter().map(start).collect();
         let leader = (layout.sites == 1).then_some(0);
-        let mut sites = Self { all, now: START, leader, epoch: 100, etcd: BTreeMap::new() };
+        let mut sites = Self {
+            all,
+            now: START,
+            leader,
+            epoch: 100,
+            etcd: BTreeMap::new(),
+        };
         sites.probe(1);
         (0..layout.sites).for_each(|site| sites.connect(site));
         sites
@@ -166,7 +227,12 @@ impl Sites {
 
     /// Lets the sites decide until none has anything to write.
     pub fn settle(&mut self) {
-        let is_busy = |_| (0..self.all.len()).filter(|site| self.conclude(*site)).count() > 0;
+        let is_busy = |_| {
+            (0..self.all.len())
+                .filter(|site| self.conclude(*site))
+                .count()
+                > 0
+        };
         assert!(!(0..30).all(is_busy), "the sites keep writing");
     }
 
@@ -177,10 +243,14 @@ impl Sites {
         }
         site.daemon.conclude(self.now);
         if site.is_signed {
-            site.tables.push(crate::pools::answered(&site.daemon, site.id(Service::Web).unwrap()));
+            site.tables.push(crate::pools::answered(
+                &site.daemon,
+                site.id(Service::Web).unwrap(),
+            ));
         }
         site.serving.take_if(|last| !last.is_current(&site.daemon));
-        site.serving.get_or_insert_with(|| ServingState::of(&site.daemon));
+        site.serving
+            .get_or_insert_with(|| ServingState::of(&site.daemon));
         site.daemon.record_answers(self.now);
         let aftermath = site.daemon.aftermath(self.now);
         let mut has_written = aftermath.write.is_some() || site.daemon.publisher().is_signing();
@@ -191,7 +261,9 @@ impl Sites {
         if site.is_connected
             && let Some(work) = aftermath.shared
         {
-            let writes = [work.own].into_iter().chain(work.write.map(|write| write.changes));
+            let writes = [work.own]
+                .into_iter()
+                .chain(work.write.map(|write| write.changes));
             for changes in writes.filter(|changes| !changes.is_empty()) {
                 self.change(&changes);
                 has_written = true;
@@ -204,53 +276,82 @@ impl Sites {
         for (key, text) in changes {
             match text {
                 Some(text) => drop(self.etcd.insert(key.clone(), text.clone())),
-                None => self.etcd.retain(|it, _| it != key && !(key.ends_with('/') && it.starts_with(key))),
+                None => self
+                    .etcd
+                    .retain(|it, _| it != key && !(key.ends_with('/') && it.starts_with(key))),
             }
         }
         for site in self.all.iter_mut().filter(|site| site.is_connected) {
-            site.daemon.shared(SharedEvent::Changed(changes.clone()), self.now);
+            site.daemon
+                .shared(SharedEvent::Changed(changes.clone()), self.now);
         }
     }
 
     pub fn cut_off(&mut self, site: usize) {
         if self.all.len() > 1 && std::mem::take(&mut self.all[site].is_connected) {
-            self.all[site].daemon.shared(SharedEvent::Away("no route".to_owned()), self.now);
-            let leased =
-                ["sites", "applied", "clocks", "offers"].map(|kind| format!("{kind}/{}", SITES[site]));
-            let led = self.leader.take_if(|leader| *leader == site).map(|_| "leader".to_owned());
-            self.change(&leased.into_iter().chain(led).map(|key| (key, None)).collect());
+            self.all[site]
+                .daemon
+                .shared(SharedEvent::Away("no route".to_owned()), self.now);
+            let leased = ["sites", "applied", "clocks", "offers"]
+                .map(|kind| format!("{kind}/{}", SITES[site]));
+            let led = self
+                .leader
+                .take_if(|leader| *leader == site)
+                .map(|_| "leader".to_owned());
+            self.change(
+                &leased
+                    .into_iter()
+                    .chain(led)
+                    .map(|key| (key, None))
+                    .collect(),
+            );
             self.elect();
         }
     }
 
     pub fn connect(&mut self, site: usize) {
         if !std::mem::replace(&mut self.all[site].is_connected, true) {
-            self.all[site].daemon.shared(SharedEvent::Joined(self.etcd.clone()), self.now);
+            self.all[site]
+                .daemon
+                .shared(SharedEvent::Joined(self.etcd.clone()), self.now);
             self.elect();
         }
     }
 
     /// The reports that etcd has.
     pub fn reports(&self) -> BTreeMap<String, String> {
-        self.etcd.clone().into_iter().filter(|(key, _)| key.starts_with("sites/")).collect()
+        self.etcd
+            .clone()
+            .into_iter()
+            .filter(|(key, _)| key.starts_with("sites/"))
+            .collect()
     }
 
     /// Restores etcd from a backup that differs only in the reports.
     pub fn restore(&mut self, reports: BTreeMap<String, String>) {
         (0..self.all.len()).for_each(|site| self.cut_off(site));
         self.etcd.extend(reports);
-        (0..self.all.len()).rev().for_each(|site| self.connect(site));
+        (0..self.all.len())
+            .rev()
+            .for_each(|site| self.connect(site));
     }
 
     fn elect(&mut self) {
-        if let (None, Some(site)) = (self.leader, self.all.iter().position(|site| site.is_connected)) {
+        if let (None, Some(site)) = (
+            self.leader,
+            self.all.iter().position(|site| site.is_connected),
+        ) {
             self.leader = Some(site);
             self.epoch += 1;
             let value = json!({"site": SITES[site], "instance": "1"}).to_string();
             self.change(&vec![("leader".to_owned(), Some(value))]);
-            self.all[site]
-                .daemon
-                .shared(SharedEvent::Elected { epoch: self.epoch, resumed: false }, self.now);
+            self.all[site].daemon.shared(
+                SharedEvent::Elected {
+                    epoch: self.epoch,
+                    resumed: false,
+                },
+                self.now,
+            );
         }
         self.settle();
     }
@@ -260,7 +361,9 @@ impl Sites {
         let was_connected = self.all[at].is_connected;
         self.cut_off(at);
         let site = &mut self.all[at];
-        site.daemon = site.store.begin(&site.daemon.setup_to_resume(), 1, self.now);
+        site.daemon = site
+            .store
+            .begin(&site.daemon.setup_to_resume(), 1, self.now);
         self.settle();
         if was_connected {
             self.connect(at);
@@ -272,19 +375,24 @@ impl Sites {
         self.cut_off(at);
         let site = &mut self.all[at];
         site.store = SimulatedStore::default();
-        site.daemon = site.store.begin(&site.daemon.setup_to_resume(), 2, self.now);
+        site.daemon = site
+            .store
+            .begin(&site.daemon.setup_to_resume(), 2, self.now);
         site.daemon.starts_without_state();
         self.probe(PROBES);
     }
 
     pub fn reload(&mut self, setup: &Arc<Setup>, sites: std::ops::Range<usize>) {
         for site in sites {
-            self.all[site].daemon.reconfigure(setup.named(SITES[site]), String::new());
+            self.all[site]
+                .daemon
+                .reconfigure(setup.named(SITES[site]), String::new());
         }
         self.settle();
     }
 
-    /// The request for an order, with the flags of all guards; `None` if its service does not exist.
+    /// The request for an order, with the flags of all guards; `None` if its service does not
+    /// exist.
     pub fn request(&self, order: &Order) -> Option<OrderRequest> {
         let part = |target, is_drained: &bool| {
             if *is_drained {
@@ -298,7 +406,9 @@ impl Sites {
             }
         };
         let what = match order {
-            Order::Address(region, on) => part(DrainTarget::of_address(member(*region, DRAINED)), on),
+            Order::Address(region, on) => {
+                part(DrainTarget::of_address(member(*region, DRAINED)), on)
+            }
             Order::Place(region, on) => part(DrainTarget::of_place("web", &region.to_string()), on),
             Order::Override(region, kind) => OrderKind::Override {
                 region: region.to_string(),
@@ -307,28 +417,54 @@ impl Sites {
                 even_if_empty: true,
                 even_if_overloaded: true,
             },
-            Order::Release(region) => OrderKind::Release { region: region.to_string() },
+            Order::Release(region) => OrderKind::Release {
+                region: region.to_string(),
+            },
             Order::Dial(service, shares) => {
                 let site = &self.all[0];
-                let service = site.daemon.setup().config.services.name(site.id(*service)?).to_string();
-                let shares: BTreeMap<_, _> =
-                    shares.iter().map(|(it, share)| (it.to_string(), *share)).collect();
+                let service = site
+                    .daemon
+                    .setup()
+                    .config
+                    .services
+                    .name(site.id(*service)?)
+                    .to_string();
+                let shares: BTreeMap<_, _> = shares
+                    .iter()
+                    .map(|(it, share)| (it.to_string(), *share))
+                    .collect();
                 if shares.is_empty() {
                     OrderKind::ReleaseDial { service }
                 } else {
-                    OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() }
+                    OrderKind::Dial {
+                        service,
+                        shares,
+                        expires: None,
+                        even_if: EvenIf::default(),
+                    }
                 }
             }
         };
-        let what = OrderGuard::ALL.into_iter().fold(what, OrderKind::overriding);
+        let what = OrderGuard::ALL
+            .into_iter()
+            .fold(what, OrderKind::overriding);
         // Other sites do not notice a dial that equals the last one in everything.
         let reason = format!("test {}", self.seconds());
-        Some(pointsman_decide::Order { owner: "ada".into(), reason, what }.into())
+        Some(
+            pointsman_decide::Order {
+                owner: "ada".into(),
+                reason,
+                what,
+            }
+            .into(),
+        )
     }
 
     /// Returns whether the leader has accepted the order.
     pub fn order(&mut self, request: OrderRequest) -> bool {
-        let result = self.all[self.leader.unwrap()].daemon.order(request, self.now);
+        let result = self.all[self.leader.unwrap()]
+            .daemon
+            .order(request, self.now);
         self.settle();
         result.is_ok()
     }

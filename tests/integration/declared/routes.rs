@@ -24,8 +24,7 @@ fn gateway(name: &str, address: &str) -> Value {
 
 /// The parent `set` is a `ListenerSet`.
 fn route(parents: &[&str], entries: &[(&str, &str, i64)]) -> Value {
-    let reference =
-        |name: &&str| json!({"kind": if *name == "set" { "ListenerSet" } else { "Gateway" }, "name": name});
+    let reference = |name: &&str| json!({"kind": if *name == "set" { "ListenerSet" } else { "Gateway" }, "name": name});
     let entries = entries.iter().map(|(name, status, generation)| {
         json!({"parentRef": reference(name), "conditions": verdict(status, *generation)["conditions"]})
     });
@@ -41,22 +40,46 @@ fn attached(kind: ObjectKind) -> Site {
     site.put("eu", ObjectKind::Gateway, &gateway("b", B));
     site.put("eu", kind, &route(&["a"], &[("a", "True", NOW)]));
     let target = json!({"kind": kind.as_str(), "name": "web"});
-    site.apply("eu", &with(object("shop", "web", "web.apps"), "targetRef", target));
+    site.apply(
+        "eu",
+        &with(object("shop", "web", "web.apps"), "targetRef", target),
+    );
     site.expect(A, "Ready");
     site
 }
 
 #[test]
 fn only_a_current_status_of_a_named_parent_withdraws_it() {
-    for kind in [ObjectKind::HttpRoute, ObjectKind::GrpcRoute, ObjectKind::TcpRoute, ObjectKind::TlsRoute] {
+    for kind in [
+        ObjectKind::HttpRoute,
+        ObjectKind::GrpcRoute,
+        ObjectKind::TcpRoute,
+        ObjectKind::TlsRoute,
+    ] {
         for (route, addresses, reason) in [
-            (route(&["b"], &[("a", "True", NOW), ("b", "True", NOW)]), B, "Ready"),
+            (
+                route(&["b"], &[("a", "True", NOW), ("b", "True", NOW)]),
+                B,
+                "Ready",
+            ),
             (route(&["a"], &[]), A, "Ready"),
             (route(&["a"], &[("a", "False", NOW - 1)]), A, "Ready"),
             (route(&["a", "b"], &[("a", "True", NOW - 1)]), A, "Ready"),
-            (route(&["a", "a"], &[("a", "False", NOW), ("a", "True", NOW)]), A, "Ready"),
-            (route(&["a", "b"], &[("a", "False", NOW), ("b", "True", NOW)]), B, "Ready"),
-            (route(&["a"], &[("a", "True", NOW - 1), ("a", "False", NOW)]), A, "NoGateway"),
+            (
+                route(&["a", "a"], &[("a", "False", NOW), ("a", "True", NOW)]),
+                A,
+                "Ready",
+            ),
+            (
+                route(&["a", "b"], &[("a", "False", NOW), ("b", "True", NOW)]),
+                B,
+                "Ready",
+            ),
+            (
+                route(&["a"], &[("a", "True", NOW - 1), ("a", "False", NOW)]),
+                A,
+                "NoGateway",
+            ),
             (route(&["typo"], &[("a", "True", NOW - 1)]), A, "NoGateway"),
         ] {
             let mut site = attached(kind);
@@ -69,14 +92,26 @@ fn only_a_current_status_of_a_named_parent_withdraws_it() {
 #[test]
 fn a_cleared_status_changes_nothing_but_a_deleted_gateway_does() {
     let mut site = attached(ObjectKind::HttpRoute);
-    site.put("eu", ObjectKind::HttpRoute, &route(&["a", "b"], &[("b", "True", NOW)]));
+    site.put(
+        "eu",
+        ObjectKind::HttpRoute,
+        &route(&["a", "b"], &[("b", "True", NOW)]),
+    );
     let unprogrammed = json!({"conditions": [{"type": "Programmed", "status": "False"}]});
-    site.put("eu", ObjectKind::Gateway, &resource("b", json!({}), unprogrammed));
+    site.put(
+        "eu",
+        ObjectKind::Gateway,
+        &resource("b", json!({}), unprogrammed),
+    );
     site.put("eu", ObjectKind::HttpRoute, &route(&["a", "b"], &[]));
     site.expect(&format!("{A},{B}"), "Ready");
     site.event("eu", ObjectKind::Gateway, &gateway("a", A), true);
     site.expect(B, "Ready");
-    site.put("eu", ObjectKind::Gateway, &resource("b", json!({}), verdict("False", NOW)));
+    site.put(
+        "eu",
+        ObjectKind::Gateway,
+        &resource("b", json!({}), verdict("False", NOW)),
+    );
     site.expect(B, "NoGateway");
     site.put("eu", ObjectKind::Gateway, &gateway("b", B));
     site.expect(B, "NoGateway");
@@ -94,7 +129,11 @@ fn a_route_whose_backends_have_no_weight_is_unready() {
 #[test]
 fn a_listener_set_leads_to_the_gateway_that_has_accepted_it() {
     let mut site = attached(ObjectKind::HttpRoute);
-    site.put("eu", ObjectKind::HttpRoute, &route(&["set"], &[("set", "True", NOW)]));
+    site.put(
+        "eu",
+        ObjectKind::HttpRoute,
+        &route(&["set"], &[("set", "True", NOW)]),
+    );
     for (gateway, status, addresses, reason) in [
         ("b", verdict("Unknown", 0), A, "NoGateway"),
         ("b", verdict("True", NOW), B, "Ready"),
@@ -135,12 +174,23 @@ fn an_unreadable_kind_affects_only_what_depends_on_it() {
 #[test]
 fn the_saved_objects_suit_the_earlier_release() {
     let copy = "/entries/web.shop/copies/eu";
-    assert!(json!(attached(ObjectKind::TcpRoute).outcome.ledger).pointer(copy).unwrap()["target"].is_null());
+    assert!(
+        json!(attached(ObjectKind::TcpRoute).outcome.ledger)
+            .pointer(copy)
+            .unwrap()["target"]
+            .is_null()
+    );
 
     let mut site = attached(ObjectKind::HttpRoute);
     site.put("eu", ObjectKind::HttpRoute, &route(&["a"], &[]));
     let mut saved = json!(site.outcome.ledger);
-    saved.pointer_mut(copy).unwrap().as_object_mut().unwrap().remove("attachments").unwrap();
+    saved
+        .pointer_mut(copy)
+        .unwrap()
+        .as_object_mut()
+        .unwrap()
+        .remove("attachments")
+        .unwrap();
     site.outcome.ledger = serde_json::from_str(&saved.to_string()).unwrap();
     site.after(0, &[]);
     site.expect(A, "Ready");

@@ -18,20 +18,35 @@ fn a_backend_without_endpoints_leaves_the_decision_to_the_checks() {
     site.endpoints("eu", "shop", &Value::Null);
     site.apply(
         "eu",
-        &with(object("shop", "web", "web.apps"), "targetRef", json!({"kind": "Ingress", "name": "web"})),
+        &with(
+            object("shop", "web", "web.apps"),
+            "targetRef",
+            json!({"kind": "Ingress", "name": "web"}),
+        ),
     );
     let service = |name: &str| json!({"backend": {"service": {"name": name}}});
-    let action = json!({"backend": {"service": {"name": "redirect", "port": {"name": "use-annotation"}}}});
+    let action =
+        json!({"backend": {"service": {"name": "redirect", "port": {"name": "use-annotation"}}}});
     for (paths, reason) in [
         (json!([service("proxy")]), "NoOwnEndpoints"),
         (json!([service("typo")]), "NoReadyEndpoints"),
         (json!([action]), "NoOwnEndpoints"),
-        (json!([action, service("proxy"), service("web")]), "NoReadyEndpoints"),
-        (json!([{"backend": {"resource": {"kind": "Bucket", "name": "web"}}}]), "NoOwnEndpoints"),
+        (
+            json!([action, service("proxy"), service("web")]),
+            "NoReadyEndpoints",
+        ),
+        (
+            json!([{"backend": {"resource": {"kind": "Bucket", "name": "web"}}}]),
+            "NoOwnEndpoints",
+        ),
     ] {
         let other = json!({"host": "other.test", "http": {"paths": [service("web")]}});
         let rules = json!([{"host": "web.apps.x.test", "http": {"paths": paths}}, other]);
-        site.put("eu", ObjectKind::Ingress, &with(balanced("shop", &["192.0.2.7"]), "rules", rules));
+        site.put(
+            "eu",
+            ObjectKind::Ingress,
+            &with(balanced("shop", &["192.0.2.7"]), "rules", rules),
+        );
         site.expect("192.0.2.7", reason);
     }
 }
@@ -40,12 +55,21 @@ fn a_backend_without_endpoints_leaves_the_decision_to_the_checks() {
 fn the_most_precise_host_of_an_ingress_decides() {
     let mut site = Site::new();
     let target = json!({"kind": "Ingress", "name": "web"});
-    site.apply("eu", &with(object("shop", "web", "web.apps"), "targetRef", target));
-    let rule =
-        |host, name| json!({"host": host, "http": {"paths": [{"backend": {"service": {"name": name}}}]}});
-    for (other, reason) in [("other.test", "NoReadyEndpoints"), ("web.apps.x.test", "Ready")] {
+    site.apply(
+        "eu",
+        &with(object("shop", "web", "web.apps"), "targetRef", target),
+    );
+    let rule = |host, name| json!({"host": host, "http": {"paths": [{"backend": {"service": {"name": name}}}]}});
+    for (other, reason) in [
+        ("other.test", "NoReadyEndpoints"),
+        ("web.apps.x.test", "Ready"),
+    ] {
         let rules = json!([rule("*.apps.x.test", "dead"), rule(other, "web")]);
-        site.put("eu", ObjectKind::Ingress, &with(balanced("shop", &["192.0.2.7"]), "rules", rules));
+        site.put(
+            "eu",
+            ObjectKind::Ingress,
+            &with(balanced("shop", &["192.0.2.7"]), "rules", rules),
+        );
         site.expect("192.0.2.7", reason);
     }
 }
@@ -54,7 +78,11 @@ fn the_most_precise_host_of_an_ingress_decides() {
 fn a_shared_gateway_serves_only_the_namespaces_that_may_use_it() {
     let mut site = Site::new();
     let through = |namespace: &str, gateway: &str| {
-        with(object(namespace, "web", &format!("{namespace}.apps")), "gateway", json!(gateway))
+        with(
+            object(namespace, "web", &format!("{namespace}.apps")),
+            "gateway",
+            json!(gateway),
+        )
     };
     site.put("eu", ObjectKind::Service, &balanced("blog", &["192.0.2.7"]));
     site.apply("eu", &through("blog", "mesh"));
@@ -118,10 +146,14 @@ fn a_new_target_gets_no_clients_at_the_address_of_the_old_one() {
     recreated.event("eu", ObjectKind::Service, &pending, true);
     recreated.put("eu", ObjectKind::Service, &pending);
     replaced.put("eu", ObjectKind::Ingress, &pending);
-    replaced.apply("eu", &with(web, "targetRef", json!({"kind": "Ingress", "name": "web"})));
-    for (mut site, kind, reason) in
-        [(recreated, ObjectKind::Service, "Ready"), (replaced, ObjectKind::Ingress, "NoOwnEndpoints")]
-    {
+    replaced.apply(
+        "eu",
+        &with(web, "targetRef", json!({"kind": "Ingress", "name": "web"})),
+    );
+    for (mut site, kind, reason) in [
+        (recreated, ObjectKind::Service, "Ready"),
+        (replaced, ObjectKind::Ingress, "NoOwnEndpoints"),
+    ] {
         assert_eq!(site.unready(), ["eu"]);
         site.put("eu", kind, &balanced("shop", &["192.0.2.7"]));
         site.expect("192.0.2.7", reason);

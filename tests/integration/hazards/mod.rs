@@ -53,17 +53,21 @@ workflows:
   - {file: flow.yaml, when: {region: us, turns: [unreachable], for: 10s}}
 reload_guard: {enforce: true, strict: true}
 ";
-const APEX: &str = "$TTL 60\n@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1.dns.test.\n@ NS ns2.dns.test.\n";
+const APEX: &str =
+    "$TTL 60\n@ SOA ns1 h 1 3600 600 86400 60\n@ NS ns1.dns.test.\n@ NS ns2.dns.test.\n";
 
 fn service(name: &str) -> String {
     format!(
-        "  {name}: {{names: [{name}.x.test], policy: eu, answers: {{eu: [192.0.2.200, '2001:db8::1']}}}}\n"
+        "  {name}: {{names: [{name}.x.test], policy: eu, answers: {{eu: [192.0.2.200, \
+         '2001:db8::1']}}}}\n"
     )
 }
 
 /// A line for each number, with `#` replaced by it.
 fn numbered(count: usize, line: &str) -> String {
-    (0..count).map(|nth| line.replace('#', &nth.to_string())).collect()
+    (0..count)
+        .map(|nth| line.replace('#', &nth.to_string()))
+        .collect()
 }
 
 /// A directory of files, and the setup that they had before they were edited.
@@ -75,8 +79,16 @@ struct Checkout {
 
 impl Checkout {
     fn empty(main: &'static str) -> Self {
-        let name = format!("pointsman-hazards-{}-{:?}", std::process::id(), std::thread::current().id());
-        Self { directory: std::env::temp_dir().join(name), main, old: None }
+        let name = format!(
+            "pointsman-hazards-{}-{:?}",
+            std::process::id(),
+            std::thread::current().id()
+        );
+        Self {
+            directory: std::env::temp_dir().join(name),
+            main,
+            old: None,
+        }
     }
 
     /// Two zones, a view, and 26 services in four files.
@@ -87,19 +99,35 @@ impl Checkout {
             .write(MAIN, CONFIG)
             .write(
                 ZONE,
-                &format!("{APEX}@ MX 10 mail.test.\n*.apps A 192.0.2.7\n{hosts}{links}$INCLUDE part.zone\n"),
+                &format!(
+                    "{APEX}@ MX 10 mail.test.\n*.apps A 192.0.2.7\n\
+                     {hosts}{links}$INCLUDE part.zone\n"
+                ),
             )
             .write("part.zone", "part A 192.0.2.8\n")
-            .write("office.zone", "$TTL 60\nwiki A 10.1.0.1\nprinter A 10.1.0.2\n")
+            .write(
+                "office.zone",
+                "$TTL 60\nwiki A 10.1.0.1\nprinter A 10.1.0.2\n",
+            )
             .write("y.zone", &format!("{APEX}* A 192.0.2.9\n"))
             .write("networks.txt", "10.0.0.0/8 office\n172.16.0.0/12 office\n")
             .write(
                 "flow.yaml",
-                "version: 1\nname: flow\nstages:\n  dial:\n    agent: dial\n    timeout: 17s\n    spec: {service: cart}\n",
+                "version: 1\nname: flow\nstages:\n  dial:\n    agent: dial\n    timeout: 17s\n    \
+                 spec: {service: cart}\n",
             )
-            .write(TEAM, &format!("services:\n{}", numbered(3, &service("team#"))))
-            .write(MANY, &format!("services:\n{}", numbered(20, &service("s#"))))
-            .write("conf.d/solo.yaml", &format!("services:\n{}", service("solo")))
+            .write(
+                TEAM,
+                &format!("services:\n{}", numbered(3, &service("team#"))),
+            )
+            .write(
+                MANY,
+                &format!("services:\n{}", numbered(20, &service("s#"))),
+            )
+            .write(
+                "conf.d/solo.yaml",
+                &format!("services:\n{}", service("solo")),
+            )
             .served()
     }
 
@@ -110,14 +138,20 @@ impl Checkout {
             .args([&repository().join("config"), &checkout.directory])
             .status();
         assert!(copy.unwrap().success());
-        let text = checkout.read(main).replace("../tests/", &format!("{}/tests/", repository().display()));
+        let text = checkout
+            .read(main)
+            .replace("../tests/", &format!("{}/tests/", repository().display()));
         checkout.write(main, &text).served()
     }
 
     /// Makes the present files the old version.
     #[track_caller]
     fn served(mut self) -> Self {
-        self.old = Some(self.file().analyse(None).unwrap_or_else(|errors| panic!("{errors}")));
+        self.old = Some(
+            self.file()
+                .analyse(None)
+                .unwrap_or_else(|errors| panic!("{errors}")),
+        );
         self
     }
 
@@ -141,7 +175,14 @@ impl Checkout {
     fn edit(self, file: &str, old: &str, new: &str) -> Self {
         let text = self.read(file);
         assert!(text.contains(old), "{file} lacks {old}");
-        self.write(file, &if old.is_empty() { text + new } else { text.replace(old, new) })
+        self.write(
+            file,
+            &if old.is_empty() {
+                text + new
+            } else {
+                text.replace(old, new)
+            },
+        )
     }
 
     fn delete(self, file: &str) -> Self {
@@ -150,14 +191,25 @@ impl Checkout {
     }
 
     fn compare(&self) -> Result<Comparison, Diagnostics> {
-        self.file().compare(None, self.old.as_ref().unwrap(), &TrafficConditions::default())
+        self.file().compare(
+            None,
+            self.old.as_ref().unwrap(),
+            &TrafficConditions::default(),
+        )
     }
 
     /// The hazards that would refuse a reload.
     #[track_caller]
     fn hazards(self) -> Vec<HazardKind> {
-        let hazards = self.compare().unwrap_or_else(|errors| panic!("{errors}")).hazards;
-        hazards.iter().filter(|hazard| !hazard.is_advisory).map(|hazard| hazard.kind).collect()
+        let hazards = self
+            .compare()
+            .unwrap_or_else(|errors| panic!("{errors}"))
+            .hazards;
+        hazards
+            .iter()
+            .filter(|hazard| !hazard.is_advisory)
+            .map(|hazard| hazard.kind)
+            .collect()
     }
 }
 

@@ -9,7 +9,11 @@ fn fifty_ordinary_edits_raise_no_hazard() {
         (ZONE, "", &numbered(500, "new# A 192.0.2.1\n")),
         (ZONE, "", &numbered(40, "host# AAAA 2001:db8::#\n")),
         (ZONE, "", &numbered(40, "host# A 10.5.0.#\n")),
-        (ZONE, "", &numbered(20, "_acme-challenge.s# CNAME s#.acme.test.\n")),
+        (
+            ZONE,
+            "",
+            &numbered(20, "_acme-challenge.s# CNAME s#.acme.test.\n"),
+        ),
         (ZONE, "", "*.new A 192.0.2.1\n"),
         (ZONE, "", "child NS ns.child.test.\n"),
         (ZONE, "", "@ NS ns3.dns.test.\n"),
@@ -36,7 +40,11 @@ fn fifty_ordinary_edits_raise_no_hazard() {
         (TEAM, "  team", "  renamed"),
         (TEAM, "team1.x.test", "other.x.test"),
         (MANY, &service("s7"), ""),
-        (MANY, "192.0.2.200, '2001:db8::1'", "192.0.2.201, '2001:db8::2'"),
+        (
+            MANY,
+            "192.0.2.200, '2001:db8::1'",
+            "192.0.2.201, '2001:db8::2'",
+        ),
         (MANY, "eu, answers: {eu", "us, answers: {us"),
         ("conf.d/solo.yaml", "solo", "single"),
         (MAIN, "192.0.2.101", "192.0.2.111"),
@@ -48,19 +56,37 @@ fn fifty_ordinary_edits_raise_no_hazard() {
         (MAIN, "ttl: 30s", "switched_by: workflow"),
         (MAIN, "capacity: 100", "capacity: 50"),
         (MAIN, ", {tcp: '127.0.0.1:2'}", ""),
-        (MAIN, "{tcp: '127.0.0.1:3'}", "{http: 'http://127.0.0.1:3/'}"),
+        (
+            MAIN,
+            "{tcp: '127.0.0.1:3'}",
+            "{http: 'http://127.0.0.1:3/'}",
+        ),
         (MAIN, "  spare:", "#"),
         (MAIN, "interval: 5s", "interval: 10s"),
         (MAIN, "for: 10s", "for: 1m"),
-        (MAIN, "zones:\n", "zones:\n  - {name: z.test, file: y.zone}\n"),
-        (MAIN, "strict: true", "strict: true, max_removed_percent: 10"),
+        (
+            MAIN,
+            "zones:\n",
+            "zones:\n  - {name: z.test, file: y.zone}\n",
+        ),
+        (
+            MAIN,
+            "strict: true",
+            "strict: true, max_removed_percent: 10",
+        ),
         (MAIN, "", "sites:\n  a:\n  b:\n"),
     ];
     for (file, old, new) in edits {
-        let result =
-            Checkout::company().edit(file, old, new).compare().unwrap_or_else(|it| panic!("{new}: {it}"));
+        let result = Checkout::company()
+            .edit(file, old, new)
+            .compare()
+            .unwrap_or_else(|it| panic!("{new}: {it}"));
         assert!(!result.changes.is_empty(), "{old} → {new} has no effect");
-        assert_eq!((result.hazards, result.refusal), (Vec::new(), None), "{old} → {new}");
+        assert_eq!(
+            (result.hazards, result.refusal),
+            (Vec::new(), None),
+            "{old} → {new}"
+        );
     }
 }
 
@@ -68,11 +94,17 @@ fn fifty_ordinary_edits_raise_no_hazard() {
 fn names_may_move_between_files() {
     assert_eq!(Checkout::company().delete("conf.d/solo.yaml").hazards(), []);
     assert_eq!(
-        Checkout::company().write(TEAM, "").edit(MANY, "", &numbered(3, &service("team#"))).hazards(),
+        Checkout::company()
+            .write(TEAM, "")
+            .edit(MANY, "", &numbered(3, &service("team#")))
+            .hazards(),
         []
     );
     assert_eq!(
-        Checkout::company().delete(MANY).edit(ZONE, "", &numbered(20, "s# CNAME www\n")).hazards(),
+        Checkout::company()
+            .delete(MANY)
+            .edit(ZONE, "", &numbered(20, "s# CNAME www\n"))
+            .hazards(),
         []
     );
     let to_services = Checkout::company().edit(ZONE, " A 10.0.0.", " TXT ").edit(
@@ -85,7 +117,16 @@ fn names_may_move_between_files() {
 
 #[test]
 fn old_warnings_and_blank_keys_do_not_block_later_changes() {
-    let dangling = Checkout::company().write(ZONE, &(APEX.to_owned() + &numbered(20, "old# CNAME gone#\n")));
+    let dangling = Checkout::company().write(
+        ZONE,
+        &(APEX.to_owned() + &numbered(20, "old# CNAME gone#\n")),
+    );
     let served = dangling.edit(MAIN, "ttl: 30s", "ttl:").served();
-    assert_eq!(served.edit(ZONE, "", "new A 192.0.2.1\n").edit(MAIN, "for: 10s", "for: 1m").hazards(), []);
+    assert_eq!(
+        served
+            .edit(ZONE, "", "new A 192.0.2.1\n")
+            .edit(MAIN, "for: 10s", "for: 1m")
+            .hazards(),
+        []
+    );
 }

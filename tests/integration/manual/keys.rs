@@ -7,7 +7,8 @@ use super::generated::{assert_current, table};
 /// A nested key with more keys below it gets a section of its own.
 const INLINE_KEYS_MAX: usize = 10;
 
-/// The values whose kinds share keys, and those keys. They are listed once, with the descriptions of the first kind.
+/// The values whose kinds share keys, and those keys. They are listed once, with the descriptions
+/// of the first kind.
 const SHARED_KEYS: [(&str, &str); 2] = [
     (
         "clusters",
@@ -16,7 +17,8 @@ const SHARED_KEYS: [(&str, &str); 2] = [
     ),
     (
         "check",
-        "interval timeout rise fall retry_interval hold_connection jitter source weight monitoring_only",
+        "interval timeout rise fall retry_interval hold_connection jitter source weight \
+         monitoring_only",
     ),
 ];
 
@@ -26,11 +28,17 @@ const HEADER: [&str; 3] = ["Key", "Type", "Description"];
 
 /// A schema, and all alternatives and conditions that apply to the same value.
 fn forms(schema: &Value) -> Vec<&Value> {
-    let listed = ["anyOf", "allOf"].into_iter().filter_map(|keyword| schema[keyword].as_array()).flatten();
-    std::iter::once(schema).chain(listed.chain(schema.get("then")).flat_map(forms)).collect()
+    let listed = ["anyOf", "allOf"]
+        .into_iter()
+        .filter_map(|keyword| schema[keyword].as_array())
+        .flatten();
+    std::iter::once(schema)
+        .chain(listed.chain(schema.get("then")).flat_map(forms))
+        .collect()
 }
 
-/// The keys directly below a value, each with its path from there, such as `.ttl`, `[].file` or `.NAME.url`.
+/// The keys directly below a value, each with its path from there, such as `.ttl`, `[].file` or
+/// `.NAME.url`.
 fn children(schema: &Value) -> Vec<(String, &Value)> {
     let mut keys: Vec<(String, &Value)> = Vec::new();
     for form in forms(schema) {
@@ -42,7 +50,10 @@ fn children(schema: &Value) -> Vec<(String, &Value)> {
         }
         for (path, value) in found {
             // A value that may be one item or a list has the same keys twice.
-            if keys.iter().all(|(known, _)| known.trim_start_matches("[]") != path.trim_start_matches("[]")) {
+            if keys
+                .iter()
+                .all(|(known, _)| known.trim_start_matches("[]") != path.trim_start_matches("[]"))
+            {
                 keys.push((path, value));
             }
         }
@@ -51,7 +62,10 @@ fn children(schema: &Value) -> Vec<(String, &Value)> {
 }
 
 fn count_keys(schema: &Value) -> usize {
-    children(schema).iter().map(|(_, child)| 1 + count_keys(child)).sum()
+    children(schema)
+        .iter()
+        .map(|(_, child)| 1 + count_keys(child))
+        .sum()
 }
 
 /// The type of one of the [`forms`] of a value.
@@ -69,7 +83,9 @@ fn type_of(form: &Value) -> Option<String> {
         });
     }
     if let Some(values) = form["enum"].as_array() {
-        return Some(Vec::from_iter(values.iter().map(|it| it.to_string().replace('"', "`"))).join(", "));
+        return Some(
+            Vec::from_iter(values.iter().map(|it| it.to_string().replace('"', "`"))).join(", "),
+        );
     }
     let collection = |name: &str, item: &Value| match types(item).as_str() {
         item if item.is_empty() || item.starts_with("mapping") => name.to_owned(),
@@ -106,7 +122,9 @@ fn inherited(description: &str) -> Option<&str> {
 /// The schema of a key such as `lag.max`.
 fn descendant<'a>(schema: &'a Value, key: &str) -> Option<&'a Value> {
     key.split('.').try_fold(schema, |parent, step| {
-        let child = children(parent).into_iter().find(|(path, _)| path.strip_prefix('.') == Some(step));
+        let child = children(parent)
+            .into_iter()
+            .find(|(path, _)| path.strip_prefix('.') == Some(step));
         child.map(|(_, value)| value)
     })
 }
@@ -118,52 +136,85 @@ fn shared_rows(path: &str, schema: &Value) -> Vec<Row> {
     };
     let first_kind = children(schema)[0].1;
     let row = |key: &str| {
-        let value = descendant(first_kind, key).unwrap_or_else(|| panic!("`{path}` has no key `{key}`"));
+        let value =
+            descendant(first_kind, key).unwrap_or_else(|| panic!("`{path}` has no key `{key}`"));
         let text = description(value);
-        assert!(!text.is_empty(), "`{key}` of `{path}` has no description: is the reference file valid?");
-        [format!("`{key}`"), types(value), inherited(text).unwrap_or(text).to_owned()]
+        assert!(
+            !text.is_empty(),
+            "`{key}` of `{path}` has no description: is the reference file valid?"
+        );
+        [
+            format!("`{key}`"),
+            types(value),
+            inherited(text).unwrap_or(text).to_owned(),
+        ]
     };
     keys.split(' ').map(row).collect()
 }
 
-/// The table of the keys below `path`, followed by the sections of those keys that have their own. A key in
-/// `listed_above` gets a row only if it has a description of its own.
+/// The table of the keys below `path`, followed by the sections of those keys that have their own.
+/// A key in `listed_above` gets a row only if it has a description of its own.
 fn section(path: &str, schema: &Value, listed_above: &[Row]) -> String {
     let shared = shared_rows(path, schema);
-    let (heading, inline_max) = if path.is_empty() { ("##", 0) } else { ("###", INLINE_KEYS_MAX) };
+    let (heading, inline_max) = if path.is_empty() {
+        ("##", 0)
+    } else {
+        ("###", INLINE_KEYS_MAX)
+    };
     let mut rows = Vec::new();
     let mut sections = Vec::new();
     let mut pending = Vec::from_iter(children(schema).into_iter().rev());
     while let Some((key, value)) = pending.pop() {
         // The schema has these keys, but they are valid only in a single check.
-        if path == "defaults" && matches!(key.as_str(), ".check.weight" | ".check.monitoring_only") {
+        if path == "defaults" && matches!(key.as_str(), ".check.weight" | ".check.monitoring_only")
+        {
             continue;
         }
         let mut name = format!("`{}`", key.trim_start_matches('.'));
         if count_keys(value) > inline_max {
             let path = format!("{path}{key}").trim_start_matches('.').to_owned();
-            name = format!("[{name}](#{})", path.to_lowercase().replace(['.', '[', ']'], ""));
-            sections.push(format!("\n{heading} `{path}`\n\n{}", section(&path, value, &shared)));
+            name = format!(
+                "[{name}](#{})",
+                path.to_lowercase().replace(['.', '[', ']'], "")
+            );
+            sections.push(format!(
+                "\n{heading} `{path}`\n\n{}",
+                section(&path, value, &shared)
+            ));
         } else {
-            pending
-                .extend(children(value).into_iter().rev().map(|(below, it)| (format!("{key}{below}"), it)));
+            pending.extend(
+                children(value)
+                    .into_iter()
+                    .rev()
+                    .map(|(below, it)| (format!("{key}{below}"), it)),
+            );
         }
         let text = description(value);
-        if !listed_above.iter().any(|row| row[0] == name && (row[2] == text || inherited(text).is_some())) {
-            rows.push([name, types(value), inherited(text).unwrap_or(text).to_owned()]);
+        if !listed_above
+            .iter()
+            .any(|row| row[0] == name && (row[2] == text || inherited(text).is_some()))
+        {
+            rows.push([
+                name,
+                types(value),
+                inherited(text).unwrap_or(text).to_owned(),
+            ]);
         }
     }
     let mut parts = vec![table(HEADER, rows)];
     if !shared.is_empty() {
         parts.push(format!(
-            "\n### Shared keys of `{path}`\n\nThe kinds below list one of these keys again only to add to its \
-             description. A key below another key\napplies to the kinds that have the outer key.\n\n{}",
+            "\n### Shared keys of `{path}`\n\n\
+             The kinds below list one of these keys again only to add to its description. A key \
+             below another key\napplies to the kinds that have the outer key.\n\n{}",
             table(HEADER, shared)
         ));
     }
     if !listed_above.is_empty() {
         let parent = path.split('.').next().unwrap();
-        parts.push(format!("\nSee also the [shared keys](#shared-keys-of-{parent}).\n"));
+        parts.push(format!(
+            "\nSee also the [shared keys](#shared-keys-of-{parent}).\n"
+        ));
     }
     parts.extend(sections);
     parts.concat()
@@ -181,7 +232,10 @@ fn page(kind: &str, reference: &str) -> String {
         if matches!(name.as_str(), "duration" | "parameter" | "secret") {
             continue;
         }
-        parts.push(format!("## Type `{name}`\n\nWritten as: {}.\n", types(definition)));
+        parts.push(format!(
+            "## Type `{name}`\n\nWritten as: {}.\n",
+            types(definition)
+        ));
         if count_keys(definition) > 0 {
             parts.push(section(name, definition, &[]));
         }
@@ -191,7 +245,11 @@ fn page(kind: &str, reference: &str) -> String {
 
 #[test]
 fn the_lists_of_keys_are_current() {
-    assert_current("keys.md", "Configuration keys", &page("config", "config/reference.yaml"));
+    assert_current(
+        "keys.md",
+        "Configuration keys",
+        &page("config", "config/reference.yaml"),
+    );
     assert_current(
         "workflow-keys.md",
         "Keys of workflow files",

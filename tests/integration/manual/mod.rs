@@ -1,5 +1,6 @@
-//! Every command and configuration that the manual shows is accepted by the program. The submodules generate the
-//! reference pages that come from the code, and check the rules of docs/development/manual.md.
+//! Every command and configuration that the manual shows is accepted by the program. The submodules
+//! generate the reference pages that come from the code, and check the rules of
+//! docs/development/manual.md.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod generated;
@@ -45,14 +46,21 @@ pub(crate) fn pages() -> BTreeMap<String, String> {
     let mut files = files_below(&root().join("docs"), "md");
     files.push(root().join("README.md"));
     let name = |file: &Path| file.strip_prefix(root()).unwrap().display().to_string();
-    files.iter().map(|file| (name(file), std::fs::read_to_string(file).unwrap())).collect()
+    files
+        .iter()
+        .map(|file| (name(file), std::fs::read_to_string(file).unwrap()))
+        .collect()
 }
 
 /// The commands of a page: inline code, and lines of code blocks.
 fn commands(page: &str) -> BTreeSet<String> {
     let within = page.split('`').filter(|part| !part.contains('\n'));
-    let own = page.lines().map(|line| line.trim_start().trim_start_matches("$ "));
-    let all = within.chain(own).filter(|text| text.starts_with("pointsman ") && !text.ends_with(':'));
+    let own = page
+        .lines()
+        .map(|line| line.trim_start().trim_start_matches("$ "));
+    let all = within
+        .chain(own)
+        .filter(|text| text.starts_with("pointsman ") && !text.ends_with(':'));
     // Drop trailing comments, and commands that continue on the next line.
     let bare = all.map(|text| text.split(" #").next().unwrap().trim().to_owned());
     bare.filter(|text| !text.ends_with('\\')).collect()
@@ -74,7 +82,13 @@ fn words(command: &str) -> Vec<String> {
     }
     words.push(word);
     // The placeholder `ADDRESS` must parse as an address.
-    let filled = words.into_iter().map(|word| if word == "ADDRESS" { "192.0.2.7".to_owned() } else { word });
+    let filled = words.into_iter().map(|word| {
+        if word == "ADDRESS" {
+            "192.0.2.7".to_owned()
+        } else {
+            word
+        }
+    });
     filled.filter(|word| !word.is_empty()).collect()
 }
 
@@ -84,7 +98,11 @@ fn run(arguments: &[String]) -> Output {
     command
         .env("POINTSMAN_CONFIG", "/nowhere/pointsman.yaml")
         .env("POINTSMAN_CONTROL", "/nowhere/control.sock");
-    command.args(arguments).current_dir(std::env::temp_dir()).output().unwrap()
+    command
+        .args(arguments)
+        .current_dir(std::env::temp_dir())
+        .output()
+        .unwrap()
 }
 
 #[test]
@@ -106,24 +124,34 @@ fn commands_are_accepted() {
             let output = run(&words[1..]);
             let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
             // A command may be mentioned without its required arguments.
-            let mentioned = ["required arguments were not provided", "a value is required", "Usage: "]
-                .into_iter()
-                .any(|phrase| stderr.contains(phrase));
-            let unknown =
-                stderr.contains("unexpected argument") || stderr.contains("unrecognized subcommand");
+            let mentioned = [
+                "required arguments were not provided",
+                "a value is required",
+                "Usage: ",
+            ]
+            .into_iter()
+            .any(|phrase| stderr.contains(phrase));
+            let unknown = stderr.contains("unexpected argument")
+                || stderr.contains("unrecognized subcommand");
             if output.status.code() == Some(2) && (unknown || !mentioned) {
                 writeln!(wrong, "{page}: {command}\n{stderr}").unwrap();
             }
         }
     }
-    assert!(tried > 40, "only {tried} commands found: does this test still read the manual?");
+    assert!(
+        tried > 40,
+        "only {tried} commands found: does this test still read the manual?"
+    );
     assert!(wrong.is_empty(), "{wrong}");
 }
 
 /// The blocks of a page in this language.
 fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
     let begin = format!("```{language}\n");
-    page.split(begin.as_str()).skip(1).map(|rest| rest.split("```").next().unwrap()).collect()
+    page.split(begin.as_str())
+        .skip(1)
+        .map(|rest| rest.split("```").next().unwrap())
+        .collect()
 }
 
 /// The top-level keys that complete a partial example.
@@ -141,18 +169,35 @@ zones:
 
 /// The regions that an example names.
 fn regions(example: &str) -> Vec<&'static str> {
-    const KNOWN: [&str; 8] = ["eu-west", "eu-north", "us-east", "us-west", "eu", "us", "fra", "ams"];
-    let words: BTreeSet<&str> = example.split(|c: char| !c.is_ascii_alphanumeric() && c != '-').collect();
-    let named: Vec<_> = KNOWN.into_iter().filter(|region| words.contains(region)).collect();
-    if named.len() > 1 { named } else { vec!["eu-west", "us-east"] }
+    const KNOWN: [&str; 8] = [
+        "eu-west", "eu-north", "us-east", "us-west", "eu", "us", "fra", "ams",
+    ];
+    let words: BTreeSet<&str> = example
+        .split(|c: char| !c.is_ascii_alphanumeric() && c != '-')
+        .collect();
+    let named: Vec<_> = KNOWN
+        .into_iter()
+        .filter(|region| words.contains(region))
+        .collect();
+    if named.len() > 1 {
+        named
+    } else {
+        vec!["eu-west", "us-east"]
+    }
 }
 
 /// The top-level parts of a YAML file, by their keys.
 fn parts(yaml: &str) -> Vec<(String, String)> {
     let mut parts: Vec<(String, String)> = Vec::new();
     for line in yaml.lines() {
-        match (line.starts_with([' ', '#', '-']) || line.is_empty(), parts.last_mut()) {
-            (false, _) => parts.push((line.split(':').next().unwrap().to_owned(), format!("{line}\n"))),
+        match (
+            line.starts_with([' ', '#', '-']) || line.is_empty(),
+            parts.last_mut(),
+        ) {
+            (false, _) => parts.push((
+                line.split(':').next().unwrap().to_owned(),
+                format!("{line}\n"),
+            )),
             (true, Some((_, text))) => text.extend([line, "\n"]),
             (true, None) => {}
         }
@@ -163,26 +208,37 @@ fn parts(yaml: &str) -> Vec<(String, String)> {
 /// A whole configuration with this example in it.
 fn completed(example: &str) -> String {
     let indent = |spaces: usize, text: &str| {
-        text.lines().fold(String::new(), |all, line| all + &" ".repeat(spaces) + line + "\n")
+        text.lines().fold(String::new(), |all, line| {
+            all + &" ".repeat(spaces) + line + "\n"
+        })
     };
     let example = match parts(example)[0].0.as_str() {
         "policy" => {
-            let answers = regions(example).into_iter().map(|region| format!("{region}: {{a: [192.0.2.1]}}"));
+            let answers = regions(example)
+                .into_iter()
+                .map(|region| format!("{region}: {{a: [192.0.2.1]}}"));
             let answers = answers.collect::<Vec<_>>().join(", ");
             format!(
-                "services:\n  shop:\n    names: [storefront.gtm.example.com]\n    answers: {{{answers}}}\n{}",
+                "services:\n  shop:\n    names: [storefront.gtm.example.com]\n    \
+                 answers: {{{answers}}}\n{}",
                 indent(4, example)
             )
         }
         // A kind of cluster, without its members.
         "raft_http" => {
             let members = "  inside: {eu-west: [\"https://one.example.com:2379\"]}\n";
-            format!("clusters:\n  store:\n{}{}", indent(4, example), indent(4, members))
+            format!(
+                "clusters:\n  store:\n{}{}",
+                indent(4, example),
+                indent(4, members)
+            )
         }
         _ => example.to_owned(),
     };
     let given = parts(&example);
-    let rest = parts(REST).into_iter().filter(|(key, _)| given.iter().all(|(other, _)| other != key));
+    let rest = parts(REST)
+        .into_iter()
+        .filter(|(key, _)| given.iter().all(|(other, _)| other != key));
     let mut whole: String = rest.map(|(_, text)| text).collect();
     if example.starts_with("regions:") {
         return whole + &example;
@@ -203,7 +259,11 @@ fn completed(example: &str) -> String {
 fn configurations_load() {
     let directory = std::env::temp_dir().join(format!("pointsman-manual-{}", std::process::id()));
     std::fs::create_dir_all(&directory).unwrap();
-    std::fs::copy(root().join("tests/geoip/GeoLite2-City-Test.mmdb"), directory.join("city.mmdb")).unwrap();
+    std::fs::copy(
+        root().join("tests/geoip/GeoLite2-City-Test.mmdb"),
+        directory.join("city.mmdb"),
+    )
+    .unwrap();
     let zone = "@ 60 SOA ns1 host 1 60 60 60 60\n@ 60 NS ns1\nns1 60 A 192.0.2.53\n";
     let view = "intranet 60 A 10.0.0.1\n";
     let workflow = "version: 1\nstages: {settle: {agent: wait, spec: {for: 5s}}}\n";
@@ -222,10 +282,14 @@ fn configurations_load() {
     let mut wrong = String::new();
     for (page, text) in pages() {
         std::fs::write(directory.join("failover.yaml"), workflow).unwrap();
-        // A page can give the workflow files of its configurations, each with its name in the first line.
+        // A page can give the workflow files of its configurations, each with its name in the first
+        // line.
         for name in ["failover.yaml", "rejoin.yaml"] {
             let first_line = format!("# {name}\n");
-            if let Some(own) = blocks(&text, "yaml").into_iter().find(|it| it.starts_with(&first_line)) {
+            if let Some(own) = blocks(&text, "yaml")
+                .into_iter()
+                .find(|it| it.starts_with(&first_line))
+            {
                 std::fs::write(directory.join(name), own).unwrap();
             }
         }
@@ -236,7 +300,10 @@ fn configurations_load() {
             }
             // `the_example_for_teams_loads` loads the whole file.
             if let Some(part) = example.strip_prefix("# conf.d/payments.yaml\n") {
-                assert!(include_str!("../../../config/teams/conf.d/payments.yaml").contains(part), "{page}");
+                assert!(
+                    include_str!("../../../config/teams/conf.d/payments.yaml").contains(part),
+                    "{page}"
+                );
                 continue;
             }
             // A Kubernetes object.
@@ -252,13 +319,19 @@ fn configurations_load() {
                 continue;
             }
             tried += 1;
-            let whole = if example.contains("version: 1") { example.to_owned() } else { completed(example) };
+            let whole = if example.contains("version: 1") {
+                example.to_owned()
+            } else {
+                completed(example)
+            };
             let file = directory.join("pointsman.yaml");
             std::fs::write(&file, whole).unwrap();
             // Readers copy complete configurations, so these must have no warnings.
             let copied = example.contains("version: 1");
             match sys::load(&file) {
-                Err(diagnostics) => writeln!(wrong, "{page}:\n{}", diagnostics.render(false)).unwrap(),
+                Err(diagnostics) => {
+                    writeln!(wrong, "{page}:\n{}", diagnostics.render(false)).unwrap()
+                }
                 Ok((_, warnings)) if copied && !warnings.is_empty() => {
                     writeln!(wrong, "{page}:\n{}", warnings.render(false)).unwrap();
                 }
@@ -267,6 +340,9 @@ fn configurations_load() {
         }
     }
     std::fs::remove_dir_all(&directory).unwrap();
-    assert!(tried >= 8, "only {tried} examples found: does this test still read the manual?");
+    assert!(
+        tried >= 8,
+        "only {tried} examples found: does this test still read the manual?"
+    );
     assert!(wrong.is_empty(), "{wrong}");
 }

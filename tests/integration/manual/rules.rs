@@ -16,10 +16,20 @@ fn user_pages() -> BTreeMap<String, String> {
 fn mentions(pattern: &str) -> Vec<(String, String)> {
     let pattern = Regex::new(pattern).unwrap();
     let mut found = Vec::new();
-    for (name, text) in user_pages().into_iter().chain([("CHANGELOG.md".to_owned(), read("CHANGELOG.md"))]) {
+    for (name, text) in user_pages()
+        .into_iter()
+        .chain([("CHANGELOG.md".to_owned(), read("CHANGELOG.md"))])
+    {
         // The comment of a generated page tells developers how to regenerate it.
-        let shown = String::from_iter(text.split_inclusive('\n').filter(|line| !line.starts_with("<!--")));
-        found.extend(pattern.find_iter(&shown).map(|it| (name.clone(), it.as_str().to_owned())));
+        let shown = String::from_iter(
+            text.split_inclusive('\n')
+                .filter(|line| !line.starts_with("<!--")),
+        );
+        found.extend(
+            pattern
+                .find_iter(&shown)
+                .map(|it| (name.clone(), it.as_str().to_owned())),
+        );
     }
     found
 }
@@ -31,15 +41,23 @@ fn no_page_names_a_commit_a_seed_or_a_test() {
     found.retain(|(_, hash)| hash != "ed25519");
     // The changelog names each release as `--version` does.
     found.retain(|(page, _)| page != "CHANGELOG.md");
-    found.extend(mentions(r"(?i)\bseeds?\b|\btests/|\w\.rs\b|POINTSMAN_TEST|(make|cargo) test"));
-    assert!(found.is_empty(), "move these to docs/development: {found:#?}");
+    found.extend(mentions(
+        r"(?i)\bseeds?\b|\btests/|\w\.rs\b|POINTSMAN_TEST|(make|cargo) test",
+    ));
+    assert!(
+        found.is_empty(),
+        "move these to docs/development: {found:#?}"
+    );
 }
 
 #[test]
 fn only_the_upgrade_page_and_the_changelog_mention_earlier_releases() {
     let mut found = mentions(r"(?i)\b(earlier|older|previous)\s+releases?\b|\brelease\s+0\.\d");
     found.retain(|(page, _)| !matches!(page.as_str(), "docs/how-to/upgrade.md" | "CHANGELOG.md"));
-    assert!(found.is_empty(), "move these to docs/how-to/upgrade.md: {found:#?}");
+    assert!(
+        found.is_empty(),
+        "move these to docs/how-to/upgrade.md: {found:#?}"
+    );
 }
 
 #[test]
@@ -57,20 +75,35 @@ fn the_table_of_contents_lists_every_page() {
     let pages = pages();
     let names = pages.keys().filter_map(|name| name.strip_prefix("docs/"));
     let missing = Vec::from_iter(names.filter(|name| !contents.contains(&format!("]({name})"))));
-    assert_eq!(missing, ["SUMMARY.md"], "docs/SUMMARY.md must list all other pages");
+    assert_eq!(
+        missing,
+        ["SUMMARY.md"],
+        "docs/SUMMARY.md must list all other pages"
+    );
 }
 
 #[test]
 fn the_pages_that_messages_and_examples_name_exist() {
     let page = Regex::new(r"\bdocs/[a-z/-]+\.md").unwrap();
-    for (directory, extension) in
-        [("src", "rs"), ("crates", "rs"), ("config", "yaml"), ("deploy", "yaml"), ("systemd", "service")]
-    {
+    for (directory, extension) in [
+        ("src", "rs"),
+        ("crates", "rs"),
+        ("config", "yaml"),
+        ("deploy", "yaml"),
+        ("systemd", "service"),
+    ] {
         for file in files_below(&root().join(directory), extension) {
             let text = read(&file);
             let lines = text.lines().filter(|line| line.contains("docs/"));
-            for name in lines.flat_map(|line| page.find_iter(line)).map(|it| it.as_str()) {
-                assert!(root().join(name).exists(), "{} names {name}, which does not exist", file.display());
+            for name in lines
+                .flat_map(|line| page.find_iter(line))
+                .map(|it| it.as_str())
+            {
+                assert!(
+                    root().join(name).exists(),
+                    "{} names {name}, which does not exist",
+                    file.display()
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Generates the lists of metrics and log events from the source, and the list of alerts from their rules.
+//! Generates the lists of metrics and log events from the source, and the list of alerts from their
+//! rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,15 +13,20 @@ use super::{files_below, read, root};
 ///
 /// Unoptimised regular expressions take seconds for each pass over all files.
 fn source_with(text: &str) -> String {
-    let files =
-        ["src", "crates"].into_iter().flat_map(|directory| files_below(&root().join(directory), "rs"));
+    let files = ["src", "crates"]
+        .into_iter()
+        .flat_map(|directory| files_below(&root().join(directory), "rs"));
     let source = String::from_iter(files.map(read).filter(|file| file.contains(text)));
     source.split("\\\n").map(str::trim_start).collect()
 }
 
 /// The `N` groups of each match of a pattern.
 fn find_all<'a, const N: usize>(pattern: &str, text: &'a str) -> Vec<[&'a str; N]> {
-    Regex::new(pattern).unwrap().captures_iter(text).map(|found| found.extract().1).collect()
+    Regex::new(pattern)
+        .unwrap()
+        .captures_iter(text)
+        .map(|found| found.extract().1)
+        .collect()
 }
 
 /// The remaining arguments of a call: the text up to the first parenthesis that it has not opened.
@@ -33,14 +39,19 @@ fn rest_of_call(text: &str) -> &str {
     &text[..end.unwrap_or(0)]
 }
 
-/// The labels in all calls that set a metric. They are written in the call, or in a variable before it.
+/// The labels in all calls that set a metric. They are written in the call, or in a variable before
+/// it.
 fn labels<'a>(metric: &str, source: &'a str) -> BTreeSet<&'a str> {
     let mut labels = BTreeSet::new();
     let mut names_all_labels = Vec::new();
     for (start, name) in source.match_indices(&format!("\"{metric}\",")) {
         let before = &source[..start];
         if !before.trim_end().ends_with('(')
-            || before.split_whitespace().next_back().unwrap().contains("describe_")
+            || before
+                .split_whitespace()
+                .next_back()
+                .unwrap()
+                .contains("describe_")
         {
             continue;
         }
@@ -53,7 +64,10 @@ fn labels<'a>(metric: &str, source: &'a str) -> BTreeSet<&'a str> {
         labels.extend(find_all::<1>(r#""([a-z_]+)" =>|\("([a-z_]+)","#, arguments).concat());
     }
     let is_complete = names_all_labels.is_empty() || names_all_labels.contains(&true);
-    assert!(is_complete, "spell out the labels of {metric} in at least one call");
+    assert!(
+        is_complete,
+        "spell out the labels of {metric} in at least one call"
+    );
     labels
 }
 
@@ -63,11 +77,16 @@ fn answer_metrics() -> Vec<[String; 4]> {
     let constants = find_all(r#"const (\w+): &str = "(.*)";"#, &source);
     let text = constants
         .iter()
-        .fold(source.clone(), |text, [name, value]| text.replace(&format!("{{{name}}}"), value));
+        .fold(source.clone(), |text, [name, value]| {
+            text.replace(&format!("{{{name}}}"), value)
+        });
     let metrics = find_all(r"# HELP (\w+) (.*)\\n\\\s*# TYPE \w+ (\w+)", &text);
     assert!(!metrics.is_empty(), "the metrics of answers were not found");
     Vec::from_iter(metrics.into_iter().map(|[name, help, kind]| {
-        let series = text.lines().find(|line| line.contains(&format!("{name}{{"))).unwrap_or_default();
+        let series = text
+            .lines()
+            .find(|line| line.contains(&format!("{name}{{")))
+            .unwrap_or_default();
         [
             format!("`{name}`"),
             kind.to_owned(),
@@ -83,60 +102,109 @@ fn the_list_of_metrics_is_current() {
     let call = r#"describe_(gauge|counter|histogram)!\(\s*"(pointsman_\w+)""#;
     let metrics = find_all(&format!(r#"{call},[^";]*"((?:[^"\\]|\\.)*)""#), &source);
     assert!(metrics.len() > 60, "only {} metrics found", metrics.len());
-    assert_eq!(metrics.len(), find_all::<2>(call, &source).len(), "a help text is not a string literal");
+    assert_eq!(
+        metrics.len(),
+        find_all::<2>(call, &source).len(),
+        "a help text is not a string literal"
+    );
     let rows = metrics.into_iter().map(|[kind, name, help]| {
-        [format!("`{name}`"), kind.to_owned(), code_list(labels(name, &source)), help.replace("\\\"", "\"")]
+        [
+            format!("`{name}`"),
+            kind.to_owned(),
+            code_list(labels(name, &source)),
+            help.replace("\\\"", "\""),
+        ]
     });
-    let introduction =
-        "`GET /metrics` serves these metrics. See [Monitoring](../operations/monitoring.md) for the setup.";
-    let table =
-        table(["Name", "Type", "Labels", "Description"], BTreeSet::from_iter(rows.chain(answer_metrics())));
-    assert_current("metrics.md", "Metrics", &format!("{introduction}\n\n{table}"));
+    let introduction = "`GET /metrics` serves these metrics. See \
+                        [Monitoring](../operations/monitoring.md) for the setup.";
+    let table = table(
+        ["Name", "Type", "Labels", "Description"],
+        BTreeSet::from_iter(rows.chain(answer_metrics())),
+    );
+    assert_current(
+        "metrics.md",
+        "Metrics",
+        &format!("{introduction}\n\n{table}"),
+    );
 }
 
-/// The code has no description of an event, so each row keeps the meaning that is written on the page.
+/// The code has no description of an event, so each row keeps the meaning that is written on the
+/// page.
 #[test]
 fn the_list_of_log_events_is_current() {
     let source = source_with("event = ");
-    let literals = source.split("event = \"").skip(1).filter_map(|rest| rest.split('"').next());
+    let literals = source
+        .split("event = \"")
+        .skip(1)
+        .filter_map(|rest| rest.split('"').next());
     let mut events = BTreeSet::from_iter(literals);
-    let enums =
-        ["crates/daemon/decide/src/events.rs", "crates/daemon/decide/src/events/database.rs"].map(read);
+    let enums = [
+        "crates/daemon/decide/src/events.rs",
+        "crates/daemon/decide/src/events/database.rs",
+    ]
+    .map(read);
     for file in &enums {
-        let names = file.split("fn kind").nth(1).unwrap().split("\n    }\n").next().unwrap();
+        let names = file
+            .split("fn kind")
+            .nth(1)
+            .unwrap()
+            .split("\n    }\n")
+            .next()
+            .unwrap();
         events.extend(names.split('"').skip(1).step_by(2));
     }
     assert!(events.len() > 50, "only {} events found", events.len());
 
     let page = read("docs/reference/log-events.md");
     let written = find_all(r"(?m)^\| `([a-z._]+)` \| (.+) \|$", &page);
-    let meanings = BTreeMap::from_iter(written.into_iter().map(|[event, meaning]| (event, meaning)));
+    let meanings =
+        BTreeMap::from_iter(written.into_iter().map(|[event, meaning]| (event, meaning)));
     let missing = Vec::from_iter(events.iter().filter(|event| !meanings.contains_key(*event)));
-    assert!(missing.is_empty(), "add a row to docs/reference/log-events.md for {missing:?}");
+    assert!(
+        missing.is_empty(),
+        "add a row to docs/reference/log-events.md for {missing:?}"
+    );
 
-    let introduction =
-        "Most [log lines](../operations/monitoring.md#logs) have one of these names in the field `event`.";
-    let table =
-        table(["Event", "Meaning"], events.iter().map(|it| [format!("`{it}`"), meanings[it].to_owned()]));
-    assert_current("log-events.md", "Log events", &format!("{introduction}\n\n{table}"));
+    let introduction = "Most [log lines](../operations/monitoring.md#logs) have one of these names \
+         in the field `event`.";
+    let table = table(
+        ["Event", "Meaning"],
+        events
+            .iter()
+            .map(|it| [format!("`{it}`"), meanings[it].to_owned()]),
+    );
+    assert_current(
+        "log-events.md",
+        "Log events",
+        &format!("{introduction}\n\n{table}"),
+    );
 }
 
 #[test]
 fn the_list_of_alerts_is_current() {
     let file: Value = serde_yaml::from_str(&read("config/prometheus/alerts.yml")).unwrap();
-    let rules =
-        file["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap());
+    let rules = file["groups"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .flat_map(|group| group["rules"].as_array().unwrap());
     let placeholder = Regex::new(r"\{\{ *\$(?:labels\.)?(\w+)[^}]*\}\}").unwrap();
     let rows = BTreeSet::from_iter(rules.map(|rule| {
         let name = rule["alert"].as_str().unwrap();
         [
-            format!("[{name}](../operations/runbooks.md#{})", name.to_lowercase()),
+            format!(
+                "[{name}](../operations/runbooks.md#{})",
+                name.to_lowercase()
+            ),
             rule["labels"]["severity"].as_str().unwrap().to_owned(),
             rule["for"].as_str().unwrap_or_default().to_owned(),
-            placeholder.replace_all(rule["annotations"]["summary"].as_str().unwrap(), "*${1}*").into_owned(),
+            placeholder
+                .replace_all(rule["annotations"]["summary"].as_str().unwrap(), "*${1}*")
+                .into_owned(),
         ]
     }));
-    let introduction = "These are the rules in [alerts.yml](../../config/prometheus/alerts.yml). Each name links to its runbook.";
+    let introduction = "These are the rules in [alerts.yml](../../config/prometheus/alerts.yml). \
+                        Each name links to its runbook.";
     let table = table(["Alert", "Severity", "For", "Summary"], rows);
     assert_current("alerts.md", "Alerts", &format!("{introduction}\n\n{table}"));
 }

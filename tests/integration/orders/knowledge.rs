@@ -1,4 +1,5 @@
-//! What sites conclude from an empty store, which sites a rollover waits for, and what becomes of late outcomes.
+//! What sites conclude from an empty store, which sites a rollover waits for, and what becomes of
+//! late outcomes.
 
 use pointsman_base::Timestamp;
 use pointsman_decide::{Gap, Knowledge};
@@ -8,33 +9,60 @@ use serde_json::json;
 
 use super::sites::{ALICE, Sites, dial, request, run};
 
-const CLUSTER: &str = "clusters: {db: {postgres: {across: {eu: [\"host=192.0.2.1 user=p\"], us: [\"host=192.0.2.2 user=p\"]}}}}\n";
-const PROMOTION: &str = "stages:\n  promote: {agent: database, spec: {cluster: db, role: writer}}\n";
-const HOOK: &str = "version: 1\nname: move\nstages:\n  hook: {agent: http, timeout: 1h, attempt_timeout: 20s, spec: {url: \"http://192.0.2.9/\"}}\n";
+const CLUSTER: &str = "clusters: {db: {postgres: {across: {eu: [\"host=192.0.2.1 user=p\"], us: \
+                       [\"host=192.0.2.2 user=p\"]}}}}\n";
+const PROMOTION: &str =
+    "stages:\n  promote: {agent: database, spec: {cluster: db, role: writer}}\n";
+const HOOK: &str = "version: 1\nname: move\nstages:\n  \
+     hook: {agent: http, timeout: 1h, attempt_timeout: 20s, spec: {url: \"http://192.0.2.9/\"}}\n";
 
 #[test]
 fn an_empty_store_is_a_first_installation_unless_a_database_records_a_promotion() {
     let token = Token { epoch: 1, index: 1 };
-    let promotion =
-        Fence { token, by: "move".to_owned(), writer: Some("us".to_owned()), since: Timestamp::UNIX_EPOCH };
-    for (record, expected, shop) in
-        [(None, Knowledge::Current, "eu"), (Some(promotion), Knowledge::None(Gap::Promoted), "")]
-    {
+    let promotion = Fence {
+        token,
+        by: "move".to_owned(),
+        writer: Some("us".to_owned()),
+        since: Timestamp::UNIX_EPOCH,
+    };
+    for (record, expected, shop) in [
+        (None, Knowledge::Current, "eu"),
+        (Some(promotion), Knowledge::None(Gap::Promoted), ""),
+    ] {
         let mut sites = Sites::installed(CLUSTER, 0, PROMOTION);
         sites.elect(0, 1);
-        assert_eq!(sites.daemons[1].storage().knowledge(), Some(&Knowledge::None(Gap::Unverified)));
-        let found = [NodeMemory { cluster: "db".to_owned(), region: "us".to_owned(), says: Ok(record) }];
+        assert_eq!(
+            sites.daemons[1].storage().knowledge(),
+            Some(&Knowledge::None(Gap::Unverified))
+        );
+        let found = [NodeMemory {
+            cluster: "db".to_owned(),
+            region: "us".to_owned(),
+            says: Ok(record),
+        }];
         sites.daemons[0].fences_read(&found, sites.now);
         sites.pass(3);
         for site in [0, 1] {
             assert_eq!(sites.daemons[site].storage().knowledge(), Some(&expected));
-            assert_eq!([&sites.regions(site)["shop"], &sites.regions(site)["www"]], [shop, "eu"]);
+            assert_eq!(
+                [&sites.regions(site)["shop"], &sites.regions(site)["www"]],
+                [shop, "eu"]
+            );
         }
-        sites.give(1, ALICE, None, &json!("start_empty")).unwrap_err();
-        let adopted = sites.daemons[0].adopt(&found, &request(ALICE, None, &json!("adopt")).order, sites.now);
+        sites
+            .give(1, ALICE, None, &json!("start_empty"))
+            .unwrap_err();
+        let adopted = sites.daemons[0].adopt(
+            &found,
+            &request(ALICE, None, &json!("adopt")).order,
+            sites.now,
+        );
         assert_eq!(adopted.is_ok(), shop.is_empty());
         sites.pass(1);
-        assert_eq!(sites.daemons[1].storage().knowledge(), Some(&Knowledge::Current));
+        assert_eq!(
+            sites.daemons[1].storage().knowledge(),
+            Some(&Knowledge::Current)
+        );
     }
 }
 
@@ -45,19 +73,30 @@ fn a_site_that_has_seeded_an_empty_store_stops_answering_when_a_copy_appears() {
     sites.cut_off(1);
     sites.lose_store_and_disk(0);
     sites.lead(0, 1);
-    assert_eq!(sites.daemons[0].storage().knowledge(), Some(&Knowledge::Current));
+    assert_eq!(
+        sites.daemons[0].storage().knowledge(),
+        Some(&Knowledge::Current)
+    );
     sites.reconnect();
-    assert_eq!([&sites.regions(0)["shop"], &sites.regions(1)["shop"]], ["", "us"]);
+    assert_eq!(
+        [&sites.regions(0)["shop"], &sites.regions(1)["shop"]],
+        ["", "us"]
+    );
     sites.cut_off(1);
     sites.pass(1);
-    assert_eq!(sites.daemons[0].storage().knowledge(), Some(&Knowledge::None(Gap::CopyElsewhere)));
+    assert_eq!(
+        sites.daemons[0].storage().knowledge(),
+        Some(&Knowledge::None(Gap::CopyElsewhere))
+    );
 }
 
 #[test]
 fn a_rollover_waits_for_an_earlier_release_only_while_it_is_disconnected() {
     let mut sites = Sites::pair(0);
     let lagging = |sites: &Sites| {
-        sites.daemons[0].storage().sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7)
+        sites.daemons[0]
+            .storage()
+            .sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7)
     };
     assert_eq!(lagging(&sites), ["b"]);
     sites.age_reports();
@@ -70,7 +109,10 @@ fn a_rollover_waits_for_an_earlier_release_only_while_it_is_disconnected() {
 fn a_rollover_never_waits_for_an_observer() {
     let mut sites = Sites::pair(0);
     let lagging = |sites: &Sites| {
-        sites.daemons[0].storage().sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7).len()
+        sites.daemons[0]
+            .storage()
+            .sites_without_keys(sites.daemons[0].setup(), &Name::root(), 7)
+            .len()
     };
     sites.daemons[0].serves_keys([(Name::root(), 7)].into());
     // The first site learns the mode from a report, and remembers it.
@@ -106,11 +148,22 @@ fn a_late_outcome_counts_only_while_its_attempt_is_open() {
         sites.pass(seconds_away);
         if let Some(word) = decision {
             let stage = json!({"stage": {"execution": execution, "stage": "hook"}});
-            sites.give(1, ALICE, None, &json!({"steer": {"of": stage, "word": word}})).unwrap();
+            sites
+                .give(
+                    1,
+                    ALICE,
+                    None,
+                    &json!({"steer": {"of": stage, "word": word}}),
+                )
+                .unwrap();
             sites.pass(5);
         }
         sites.reconnect();
-        let state = sites.daemons[1].execution("move", sites.now).unwrap().stages[0].state;
+        let state = sites.daemons[1]
+            .execution("move", sites.now)
+            .unwrap()
+            .stages[0]
+            .state;
         assert_eq!(state, expected, "after {seconds_away} s and {decision:?}");
         assert!(!sites.store.keys().any(|key| key.starts_with("outcomes/")));
     }

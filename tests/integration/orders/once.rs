@@ -26,7 +26,11 @@ fn an_unanswered_order_never_replaces_a_later_one() {
             let replies = sites.replies();
             let case = format!("{turns} turns, site {lost} lost: {replies:?}");
             assert!(replies.iter().all(Result::is_ok), "{case}");
-            assert_eq!([&sites.regions(0)["www"], &sites.regions(1)["www"]], ["eu", "eu"], "{case}");
+            assert_eq!(
+                [&sites.regions(0)["www"], &sites.regions(1)["www"]],
+                ["eu", "eu"],
+                "{case}"
+            );
         }
     }
 }
@@ -38,8 +42,11 @@ fn the_start_of_a_workflow_is_reported_although_its_leader_has_not_answered() {
     sites.take_turns(3);
     sites.cut_off(0);
     sites.lead(1, 2);
-    let started =
-        sites.daemons[1].executions(sites.now, 10).into_iter().map(|it| Ok(it.id.0)).collect::<Vec<_>>();
+    let started = sites.daemons[1]
+        .executions(sites.now, 10)
+        .into_iter()
+        .map(|it| Ok(it.id.0))
+        .collect::<Vec<_>>();
     assert_eq!(sites.answers(), started);
 }
 
@@ -49,7 +56,10 @@ fn an_order_that_is_overtaken_on_its_way_is_refused() {
     sites.submit(1, request(ALICE, None, &dial("www", "us")));
     sites.skip(3);
     sites.submit(0, request(BOB, None, &dial("www", "eu")));
-    assert_eq!(sites.replies().remove(0).unwrap_err().kind, RefusedKind::Superseded);
+    assert_eq!(
+        sites.replies().remove(0).unwrap_err().kind,
+        RefusedKind::Superseded
+    );
     assert_eq!(sites.regions(1)["www"], "eu");
 }
 
@@ -61,7 +71,11 @@ fn replies_have_the_same_kinds_at_every_site() {
         let too_long = sites.overriding("hold", "eu", 100);
         let kind = |sites: &mut Sites, key, what| {
             sites.submit(site, request(ALICE, key, &what));
-            sites.replies().remove(0).map(|accepted| accepted.kind).map_err(|refused| refused.kind)
+            sites
+                .replies()
+                .remove(0)
+                .map(|accepted| accepted.kind)
+                .map_err(|refused| refused.kind)
         };
         for (key, what, expected) in [
             (Some("k"), dial("www", "eu"), Ok(AcceptedKind::Stored)),
@@ -75,7 +89,10 @@ fn replies_have_the_same_kinds_at_every_site() {
             assert_eq!(kind(&mut sites, key, what), expected, "site {site}");
         }
         sites.cut_off(site);
-        assert_eq!(kind(&mut sites, None, dial("www", "eu")), Ok(AcceptedKind::Local));
+        assert_eq!(
+            kind(&mut sites, None, dial("www", "eu")),
+            Ok(AcceptedKind::Local)
+        );
         assert_eq!(kind(&mut sites, None, run()), Err(RefusedKind::Unavailable));
     }
 }
@@ -86,6 +103,13 @@ fn a_site_of_an_earlier_release_gets_its_answer_as_text() {
     let handed = json!({"order": request(ALICE, None, &dial("www", "us"))});
     sites.change(&vec![("orders/b/1-1".to_owned(), Some(handed.to_string()))]);
     sites.pass(1);
-    let (_, answer) = sites.shared_writes.iter().flatten().find(|(key, _)| key == "answers/b/1-1").unwrap();
-    serde_json::from_str::<Result<String, String>>(answer.as_ref().unwrap()).unwrap().unwrap();
+    let (_, answer) = sites
+        .shared_writes
+        .iter()
+        .flatten()
+        .find(|(key, _)| key == "answers/b/1-1")
+        .unwrap();
+    serde_json::from_str::<Result<String, String>>(answer.as_ref().unwrap())
+        .unwrap()
+        .unwrap();
 }

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
-use pointsman_decide::{Daemon, OrderId, OrderRequest, Refused, RefusedKind, Reply, Restored, Setup, Write};
+use pointsman_decide::{
+    Daemon, OrderId, OrderRequest, Refused, RefusedKind, Reply, Restored, Setup, Write,
+};
 use pointsman_sim::World;
 use pointsman_store_protocol::{Changes, SharedEvent};
 use pointsman_workflow::{Call, Decision, Engine, Op, Record, Replayed, Stamp, Token};
@@ -61,11 +63,14 @@ fn setup(site: &str, top: &str, more_services: usize, workflow: &str) -> Arc<Set
 fn setup_with(site: &str, top: &str, numbers: Vec<usize>, workflow: &str) -> Arc<Setup> {
     let service = |name: &str, options: &str| {
         format!(
-            "  {name}: {{names: [{name}.gtm.example.com], policy: {{failover: [eu, us]}}, {options}, \
-             answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}}}\n"
+            "  {name}: {{names: [{name}.gtm.example.com], policy: {{failover: [eu, us]}}, \
+             {options}, answers: {{eu: {{a: [192.0.2.1]}}, us: {{a: [192.0.2.2]}}}}}}\n"
         )
     };
-    let more: String = numbers.iter().map(|nth| service(&format!("s{nth}"), "failback: manual")).collect();
+    let more: String = numbers
+        .iter()
+        .map(|nth| service(&format!("s{nth}"), "failback: manual"))
+        .collect();
     let text = format!(
         "version: 1\nmode: act\nsite: {{name: {site}}}\nlisten: {{dns: [\"127.0.0.1:0\"]}}\n{top}\
          console_url: https://gtm.example.net/console\n\
@@ -79,7 +84,11 @@ fn setup_with(site: &str, top: &str, numbers: Vec<usize>, workflow: &str) -> Arc
         service("www", "failback: manual"),
         service("shop", "switched_by: workflow"),
     );
-    let name = format!("pointsman-orders-{}-{:?}", std::process::id(), std::thread::current().id());
+    let name = format!(
+        "pointsman-orders-{}-{:?}",
+        std::process::id(),
+        std::thread::current().id()
+    );
     let directory = std::env::temp_dir().join(name);
     std::fs::create_dir_all(&directory).unwrap();
     std::fs::write(directory.join("pointsman.yaml"), text).unwrap();
@@ -87,12 +96,23 @@ fn setup_with(site: &str, top: &str, numbers: Vec<usize>, workflow: &str) -> Arc
     std::fs::write(directory.join("gtm.zone"), ZONE).unwrap();
     let loaded = pointsman_sys::load(&directory.join("pointsman.yaml"));
     std::fs::remove_dir_all(&directory).unwrap();
-    loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false))).0
+    loaded
+        .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)))
+        .0
 }
 
 fn start_empty(setup: &Arc<Setup>, seed: u64) -> Daemon {
-    let restored = Restored { epoch: 1, engine: Engine::new(1), ..Restored::nothing() };
-    let mut daemon = Daemon::new(Arc::clone(setup), restored, None, fastrand::Rng::with_seed(seed));
+    let restored = Restored {
+        epoch: 1,
+        engine: Engine::new(1),
+        ..Restored::nothing()
+    };
+    let mut daemon = Daemon::new(
+        Arc::clone(setup),
+        restored,
+        None,
+        fastrand::Rng::with_seed(seed),
+    );
     daemon.starts_without_state();
     daemon
 }
@@ -105,14 +125,21 @@ fn aged(report: &str) -> String {
 }
 
 pub fn request(owner: &str, key: Option<&str>, what: &Value) -> OrderRequest {
-    serde_json::from_value(json!({"owner": owner, "reason": "test", "idempotency_key": key, "what": what}))
-        .unwrap()
+    serde_json::from_value(
+        json!({"owner": owner, "reason": "test", "idempotency_key": key, "what": what}),
+    )
+    .unwrap()
 }
 
 /// The order must be refused with this kind, and the message must contain `name`.
 #[track_caller]
 pub fn assert_refused(reply: &Reply, kind: RefusedKind, name: &str) {
-    assert!(reply.as_ref().is_err_and(|why| why.kind == kind && why.message.contains(name)), "{reply:?}");
+    assert!(
+        reply
+            .as_ref()
+            .is_err_and(|why| why.kind == kind && why.message.contains(name)),
+        "{reply:?}"
+    );
 }
 
 pub fn run() -> Value {
@@ -143,7 +170,8 @@ impl Sites {
         sites
     }
 
-    /// Edits the journal of a single site, as if another release had written it, and restarts the site.
+    /// Edits the journal of a single site, as if another release had written it, and restarts the
+    /// site.
     pub fn rewrite_journal(&mut self, from: &str, to: &str) {
         let entries = self.writes.iter_mut().flat_map(|write| &mut write.entries);
         entries.for_each(|entry| entry.body = entry.body.replace(from, to));
@@ -161,8 +189,15 @@ impl Sites {
     /// Two new sites with an empty store, and without a leader.
     pub fn installed(top: &str, more_services: usize, workflow: &str) -> Self {
         let top = format!("sites: [a, b]\n{STORE}{top}");
-        let mut sites = Self::of(NAMES.map(|name| setup(name, &top, more_services, workflow)).into());
-        sites.daemons.iter_mut().for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
+        let mut sites = Self::of(
+            NAMES
+                .map(|name| setup(name, &top, more_services, workflow))
+                .into(),
+        );
+        sites
+            .daemons
+            .iter_mut()
+            .for_each(|it| it.shared(SharedEvent::Joined(BTreeMap::new()), sites.now));
         sites
     }
 
@@ -181,8 +216,12 @@ impl Sites {
 
     /// Reloads a site of a pair with other numbered services.
     pub fn replace_services(&mut self, site: usize, numbers: &[usize]) {
-        self.setups[site] =
-            setup_with(NAMES[site], &format!("sites: [a, b]\n{STORE}"), numbers.into(), WORKFLOW);
+        self.setups[site] = setup_with(
+            NAMES[site],
+            &format!("sites: [a, b]\n{STORE}"),
+            numbers.into(),
+            WORKFLOW,
+        );
         self.daemons[site].reconfigure(Arc::clone(&self.setups[site]), String::new());
         self.take_turns(4);
     }
@@ -192,7 +231,10 @@ impl Sites {
             daemons: setups.iter().map(|setup| start_empty(setup, 1)).collect(),
             setups,
             world: World::default(),
-            now: Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH },
+            now: Now {
+                mono: Mono::default(),
+                wall: Timestamp::UNIX_EPOCH,
+            },
             writes: Vec::new(),
             shared_writes: Vec::new(),
             messages: Vec::new(),
@@ -222,15 +264,28 @@ impl Sites {
             "leader".to_owned(),
             Some(json!({"site": NAMES[site], "instance": "1"}).to_string()),
         )]);
-        self.daemons[site].shared(SharedEvent::Elected { epoch, resumed: false }, now);
+        self.daemons[site].shared(
+            SharedEvent::Elected {
+                epoch,
+                resumed: false,
+            },
+            now,
+        );
         self.settle();
     }
 
     /// Makes the sites believe that the others run an earlier release.
     pub fn age_reports(&mut self) {
         self.reports_are_old = true;
-        let reports = self.store.iter().filter(|(key, _)| key.starts_with("sites/"));
-        self.change(&reports.map(|(key, text)| (key.clone(), Some(aged(text)))).collect());
+        let reports = self
+            .store
+            .iter()
+            .filter(|(key, _)| key.starts_with("sites/"));
+        self.change(
+            &reports
+                .map(|(key, text)| (key.clone(), Some(aged(text))))
+                .collect(),
+        );
     }
 
     pub fn cut_off(&mut self, site: usize) {
@@ -257,19 +312,39 @@ impl Sites {
         }
         let entries = self.writes.iter().flat_map(|write| &write.entries);
         let records = (1..).zip(entries.clone()).filter_map(|(index, entry)| {
-            let stamp = Stamp { token: Token { epoch: 1, index }, at: entry.at };
-            Some(Replayed { stamp, record: Record::read(entry.kind, &entry.body)?.unwrap(), open: true })
+            let stamp = Stamp {
+                token: Token { epoch: 1, index },
+                at: entry.at,
+            };
+            Some(Replayed {
+                stamp,
+                record: Record::read(entry.kind, &entry.body)?.unwrap(),
+                open: true,
+            })
         });
         let engine = Engine::restore(2, [], records, self.now.mono).unwrap();
-        let restored =
-            Restored { epoch: 2, head: entries.count() as u64, state, engine, replayed: Vec::new() };
-        self.daemons[0] =
-            Daemon::new(Arc::clone(&self.setups[0]), restored, None, fastrand::Rng::with_seed(2));
+        let restored = Restored {
+            epoch: 2,
+            head: entries.count() as u64,
+            state,
+            engine,
+            replayed: Vec::new(),
+        };
+        self.daemons[0] = Daemon::new(
+            Arc::clone(&self.setups[0]),
+            restored,
+            None,
+            fastrand::Rng::with_seed(2),
+        );
         self.pass(3);
     }
 
     pub fn set_health(&mut self, region: &str, finds: &str) {
-        let checks = self.setups[0].config.checks.names().filter(|name| name.starts_with(region));
+        let checks = self.setups[0]
+            .config
+            .checks
+            .names()
+            .filter(|name| name.starts_with(region));
         checks.for_each(|name| self.world.check(name, finds));
         self.pass(5);
     }
@@ -277,8 +352,10 @@ impl Sites {
     pub fn pass(&mut self, seconds: u32) {
         for _ in 0..seconds {
             self.now = self.now.after(Duration::from_secs(1));
-            for (daemon, Setup { config, .. }) in
-                self.daemons.iter_mut().zip(self.setups.iter().map(|it| &**it))
+            for (daemon, Setup { config, .. }) in self
+                .daemons
+                .iter_mut()
+                .zip(self.setups.iter().map(|it| &**it))
             {
                 config
                     .checks
@@ -290,7 +367,8 @@ impl Sites {
     }
 
     fn settle(&mut self) {
-        // Turns cost most of these tests' time, so they end with a round in which no site does anything.
+        // Turns cost most of these tests' time, so they end with a round in which no site does
+        // anything.
         for _ in 0..20 / self.daemons.len() {
             let before = self.activity;
             self.take_turns(self.daemons.len());
@@ -321,25 +399,43 @@ impl Sites {
             self.activity += 1;
         }
         let aftermath = daemon.aftermath(now);
-        self.activity +=
-            aftermath.notices.len() + aftermath.events.len() + usize::from(aftermath.write.is_some());
+        self.activity += aftermath.notices.len()
+            + aftermath.events.len()
+            + usize::from(aftermath.write.is_some());
         for notice in aftermath.notices {
             let Op::Notify(op) = &notice.op else { continue };
             self.messages.push(op.message.clone());
             daemon.notice_ended(&notice, &self.world.channel(&op.channel).unwrap().1, now);
         }
-        self.replies.extend(aftermath.replies.into_iter().map(|(order, reply)| ((site, order), reply)));
+        self.replies.extend(
+            aftermath
+                .replies
+                .into_iter()
+                .map(|(order, reply)| ((site, order), reply)),
+        );
         if let Some(write) = aftermath.write {
-            if write.entries.iter().any(|it| it.kind.starts_with("workflow."))
+            if write
+                .entries
+                .iter()
+                .any(|it| it.kind.starts_with("workflow."))
                 && std::mem::take(&mut self.fails_once)
             {
                 daemon.store_failed("disk full", now);
             } else {
-                daemon.stored(1 + self.writes.iter().map(|it| it.entries.len() as u64).sum::<u64>(), now);
+                daemon.stored(
+                    1 + self
+                        .writes
+                        .iter()
+                        .map(|it| it.entries.len() as u64)
+                        .sum::<u64>(),
+                    now,
+                );
                 self.writes.extend((site == 0).then_some(write));
             }
         }
-        let Some(mut work) = aftermath.shared else { return };
+        let Some(mut work) = aftermath.shared else {
+            return;
+        };
         if self.away == Some(site) {
             return;
         }
@@ -365,29 +461,42 @@ impl Sites {
         for (key, text) in changes {
             match text {
                 Some(text) => drop(self.store.insert(key.clone(), text.clone())),
-                None => self.store.retain(|it, _| it != key && !(key.ends_with('/') && it.starts_with(key))),
+                None => self
+                    .store
+                    .retain(|it, _| it != key && !(key.ends_with('/') && it.starts_with(key))),
             }
         }
-        for (_, daemon) in self.daemons.iter_mut().enumerate().filter(|(site, _)| self.away != Some(*site)) {
+        for (_, daemon) in self
+            .daemons
+            .iter_mut()
+            .enumerate()
+            .filter(|(site, _)| self.away != Some(*site))
+        {
             daemon.shared(SharedEvent::Changed(changes.clone()), self.now);
         }
     }
 
     /// Gives an order, and does not let the daemon conclude.
     pub fn submit(&mut self, site: usize, request: OrderRequest) {
-        self.given.push((site, self.daemons[site].order(request, self.now)));
+        self.given
+            .push((site, self.daemons[site].order(request, self.now)));
     }
 
     /// The replies to the orders that were submitted.
     pub fn replies(&mut self) -> Vec<Reply> {
         self.settle();
         let given = std::mem::take(&mut self.given).into_iter();
-        given.map(|(site, order)| self.replies.remove(&(site, order?)).unwrap()).collect()
+        given
+            .map(|(site, order)| self.replies.remove(&(site, order?)).unwrap())
+            .collect()
     }
 
     /// The same as text.
     pub fn answers(&mut self) -> Vec<CommandOutput> {
-        self.replies().into_iter().map(|reply| Ok(reply?.message)).collect()
+        self.replies()
+            .into_iter()
+            .map(|reply| Ok(reply?.message))
+            .collect()
     }
 
     /// Gives an order, and lets the daemons conclude.
@@ -397,7 +506,13 @@ impl Sites {
     }
 
     /// Like [`Self::reply`], but returns only the message.
-    pub fn give(&mut self, site: usize, owner: &str, key: Option<&str>, what: &Value) -> CommandOutput {
+    pub fn give(
+        &mut self,
+        site: usize,
+        owner: &str,
+        key: Option<&str>,
+        what: &Value,
+    ) -> CommandOutput {
         Ok(self.reply(site, owner, key, what)?.message)
     }
 
@@ -414,7 +529,11 @@ impl Sites {
     }
 
     pub fn decision(&self, site: usize) -> Decision {
-        self.daemons[site].execution("move", self.now).unwrap().decisions.remove(0)
+        self.daemons[site]
+            .execution("move", self.now)
+            .unwrap()
+            .decisions
+            .remove(0)
     }
 
     pub fn question(&self, site: usize) -> String {
@@ -423,9 +542,18 @@ impl Sites {
 
     /// The regions that a site answers for each service.
     pub fn regions(&self, site: usize) -> BTreeMap<String, String> {
-        let services = pointsman_report::status(&self.daemons[site], true, self.now).services.into_iter();
-        let regions =
-            |answers: Vec<(String, _)>| answers.into_iter().map(|it| it.0).collect::<Vec<_>>().join("+");
-        services.map(|service| (service.name, regions(service.answers))).collect()
+        let services = pointsman_report::status(&self.daemons[site], true, self.now)
+            .services
+            .into_iter();
+        let regions = |answers: Vec<(String, _)>| {
+            answers
+                .into_iter()
+                .map(|it| it.0)
+                .collect::<Vec<_>>()
+                .join("+")
+        };
+        services
+            .map(|service| (service.name, regions(service.answers)))
+            .collect()
     }
 }

@@ -21,7 +21,9 @@ fn use_a_service(sites: &mut Sites, round: usize) {
         json!({"release_dial": {"service": service}}),
     ];
     for (nth, order) in orders.iter().take(3 + round % 2).enumerate() {
-        sites.give(round % 2, ALICE, Some(&format!("{round}-{nth}")), order).unwrap();
+        sites
+            .give(round % 2, ALICE, Some(&format!("{round}-{nth}")), order)
+            .unwrap();
     }
     if round.is_multiple_of(6) {
         sites.set_health("eu", "fail");
@@ -34,13 +36,22 @@ fn use_a_service(sites: &mut Sites, round: usize) {
 
 /// The number of stored keys of each kind, and the size of each daemon's state in memory.
 fn sizes(sites: &Sites) -> BTreeMap<String, usize> {
-    let local: BTreeMap<_, _> =
-        sites.writes.iter().flat_map(|write| &write.state).map(|(key, value)| (key, value)).collect();
+    let local: BTreeMap<_, _> = sites
+        .writes
+        .iter()
+        .flat_map(|write| &write.state)
+        .map(|(key, value)| (key, value))
+        .collect();
     let mut sizes = BTreeMap::new();
-    for key in
-        local.into_iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key).chain(sites.store.keys())
+    for key in local
+        .into_iter()
+        .filter(|(_, value)| value.is_some())
+        .map(|(key, _)| key)
+        .chain(sites.store.keys())
     {
-        let kind = key.split('/').take_while(|part| !part.contains(|char: char| char.is_ascii_digit()));
+        let kind = key
+            .split('/')
+            .take_while(|part| !part.contains(|char: char| char.is_ascii_digit()));
         *sizes.entry(Vec::from_iter(kind).join("/")).or_default() += 1;
     }
     sizes.extend(
@@ -61,17 +72,24 @@ fn nothing_only_grows_and_a_dial_in_force_is_never_forgotten() {
         rounds.for_each(|round| use_a_service(&mut sites, round));
         sizes(&sites)
     });
-    let grown = whole.iter().filter(|(kind, size)| **size > half.get(*kind).unwrap_or(&0) * 103 / 100 + 1);
+    let grown = whole
+        .iter()
+        .filter(|(kind, size)| **size > half.get(*kind).unwrap_or(&0) * 103 / 100 + 1);
     assert_eq!(Vec::from_iter(grown), [], "{half:#?}");
     (0..2).for_each(|site| sites.replace_services(site, &[0]));
-    assert_eq!([0, 1].map(|site| sites.regions(site)["s0"].clone()), ["us", "us"]);
+    assert_eq!(
+        [0, 1].map(|site| sites.regions(site)["s0"].clone()),
+        ["us", "us"]
+    );
 }
 
 #[test]
 fn an_ended_dial_is_kept_while_a_site_is_away() {
     let mut sites = Sites::pair(1);
     sites.give(0, ALICE, None, &dial("s0", "us")).unwrap();
-    sites.give(0, ALICE, None, &json!({"release_dial": {"service": "s0"}})).unwrap();
+    sites
+        .give(0, ALICE, None, &json!({"release_dial": {"service": "s0"}}))
+        .unwrap();
     (0..2).for_each(|site| sites.replace_services(site, &[]));
     for is_away in [true, false] {
         if is_away {

@@ -1,11 +1,14 @@
-//! A site's DNSSEC keys, maintained as `control/keys.rs` does it, but without files and cryptography.
+//! A site's DNSSEC keys, maintained as `control/keys.rs` does it, but without files and
+//! cryptography.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pointsman_base::{Timestamp, stable_hash};
 use pointsman_decide::{Daemon, OrderKind};
-use pointsman_sign::{KeyMark, KeyPolicy, KeyRecord, KeyRing, KeySync, Layout, Role, SharedKeys, Timing};
+use pointsman_sign::{
+    KeyMark, KeyPolicy, KeyRecord, KeyRing, KeySync, Layout, Role, SharedKeys, Timing,
+};
 use pointsman_wire::Name;
 use serde_json::json;
 
@@ -25,7 +28,11 @@ fn policy() -> KeyPolicy {
         safety: second,
         ..Timing::default()
     };
-    KeyPolicy { layout: Layout::KskZsk, timing, ..KeyPolicy::default() }
+    KeyPolicy {
+        layout: Layout::KskZsk,
+        timing,
+        ..KeyPolicy::default()
+    }
 }
 
 impl Keys {
@@ -37,21 +44,37 @@ impl Keys {
             key
         };
         let keys = vec![active(1, Role::Ksk), active(2, Role::Zsk)];
-        Self { ring: Some(KeyRing { keys, timing: Some(policy().timing), ..KeyRing::new() }), mark: None }
+        Self {
+            ring: Some(KeyRing {
+                keys,
+                timing: Some(policy().timing),
+                ..KeyRing::new()
+            }),
+            mark: None,
+        }
     }
 
     /// The key that signs answers, and the DNSKEY set; `None` if the site answers SERVFAIL.
     pub fn served(&self) -> Option<(u16, BTreeSet<u16>)> {
         let ring = self.ring.as_ref()?;
-        let mut tags = ring.keys.iter().filter(|key| key.state().0.is_published()).map(|key| key.tag);
+        let mut tags = ring
+            .keys
+            .iter()
+            .filter(|key| key.state().0.is_published())
+            .map(|key| key.tag);
         let published = tags.clone().collect();
         Some((tags.find(|tag| ring.signs_zone(*tag))?, published))
     }
 
     /// `pointsman keys roll`.
     pub fn roll(&mut self, tag: u16, now: Timestamp) {
-        if let Some(ring) = self.ring.as_mut().filter(|ring| ring.can_roll(Role::Zsk).is_ok()) {
-            ring.keys.push(KeyRecord::new(tag, policy().algorithm, Role::Zsk, now));
+        if let Some(ring) = self
+            .ring
+            .as_mut()
+            .filter(|ring| ring.can_roll(Role::Zsk).is_ok())
+        {
+            ring.keys
+                .push(KeyRecord::new(tag, policy().algorithm, Role::Zsk, now));
             ring.step(&policy(), now);
         }
     }
@@ -74,7 +97,10 @@ impl Keys {
         {
             if !ring.in_force
                 && offer.is_none()
-                && daemon.storage().sites_without_keys(daemon.setup(), &zone, digest).is_empty()
+                && daemon
+                    .storage()
+                    .sites_without_keys(daemon.setup(), &zone, digest)
+                    .is_empty()
             {
                 ring.put_in_force(now);
             }
@@ -85,12 +111,22 @@ impl Keys {
 
     fn sync(&mut self, zone: &Name, shared: Option<SharedKeys>) -> Option<OrderKind> {
         let text = self.ring.as_ref().map(|ring| json!(ring).to_string());
-        let digest = text.as_ref().map(|text| stable_hash(text.as_bytes()).to_string());
+        let digest = text
+            .as_ref()
+            .map(|text| stable_hash(text.as_bytes()).to_string());
         let mark = shared.as_ref().map(|shared| shared.mark.clone());
         if KeySync::of(mark.as_ref(), digest.as_deref(), self.mark.as_ref()) == KeySync::Offer {
-            let version = mark.iter().chain(&self.mark).map(|mark| mark.version).max().unwrap_or(0) + 1;
-            let keys = serde_json::from_value(json!({"version": version, "digest": digest, "sealed": text}))
-                .unwrap();
+            let version = mark
+                .iter()
+                .chain(&self.mark)
+                .map(|mark| mark.version)
+                .max()
+                .unwrap_or(0)
+                + 1;
+            let keys = serde_json::from_value(
+                json!({"version": version, "digest": digest, "sealed": text}),
+            )
+            .unwrap();
             return Some(OrderKind::ShareKeys {
                 zone: zone.to_string(),
                 before: mark.map(|mark| mark.digest),

@@ -17,7 +17,8 @@ const REGIONS: [&str; 3] = ["fra", "ams", "nyc"];
 /// Services that a dial may name: those of every variant of the configuration.
 pub const SERVICES: [&str; 3] = ["shop", "ledger", "wallet"];
 pub const WORKFLOWS: [&str; 2] = ["move", "shift"];
-/// Number of configurations that a reload can switch to. The first one is used at the start and at the end.
+/// Number of configurations that a reload can switch to. The first one is used at the start and at
+/// the end.
 pub const VARIANTS: u8 = 6;
 
 /// The configuration that all sites share: regions, a cluster, services and workflows.
@@ -67,14 +68,22 @@ impl Layout {
     fn write(&self, rng: &mut Rng) -> String {
         let all = self.regions.join(", ");
         let each = |show: &dyn Fn(usize, &str) -> String| -> String {
-            self.regions.iter().enumerate().map(|(n, region)| show(n + 1, region)).collect()
+            self.regions
+                .iter()
+                .enumerate()
+                .map(|(n, region)| show(n + 1, region))
+                .collect()
         };
-        let answers = |net: u8| each(&|n, region| format!("      {region}: {{a: [198.51.{net}.{n}]}}\n"));
+        let answers =
+            |net: u8| each(&|n, region| format!("      {region}: {{a: [198.51.{net}.{n}]}}\n"));
         let sites: String = self
             .sites
             .iter()
             .map(|site| match rng.u8(0..4) {
-                0 => format!("  {site}: {{region: {}}}\n", self.regions[rng.usize(..self.regions.len())]),
+                0 => format!(
+                    "  {site}: {{region: {}}}\n",
+                    self.regions[rng.usize(..self.regions.len())]
+                ),
                 _ => format!("  {site}:\n"),
             })
             .collect();
@@ -86,14 +95,22 @@ impl Layout {
         let kind = if self.postgres { "postgres" } else { "etcd" };
         let regions = each(&|n, region| {
             format!(
-                "  {region}: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.{n}:80\"}}}}], service: [{{tcp: {{address: \"192.0.2.{n}:81\"}}}}], quorum: [base]}}}}\n"
+                "  {region}: {{layers: {{reach: [{{tcp: {{address: \"192.0.2.{n}:80\"}}}}], \
+                 service: [{{tcp: {{address: \"192.0.2.{n}:81\"}}}}], quorum: [base]}}}}\n"
             )
         });
         let all_down = ["serve_all", "serve_first", "nodata", "servfail"][rng.usize(..4)];
         let failback = ["manual", "{auto: {after: 10s}}"][rng.usize(..2)];
-        let policy = [format!("{{failover: [{all}]}}"), format!("{{all: [{all}]}}")][rng.usize(..2)].clone();
+        let policy = [
+            format!("{{failover: [{all}]}}"),
+            format!("{{all: [{all}]}}"),
+        ][rng.usize(..2)]
+        .clone();
         let triggers = each(&|_, region| {
-            format!("      - {{region: {region}, turns: [no_quorum, unreachable], for: 5s, cooldown: 20s}}\n")
+            format!(
+                "      - {{region: {region}, turns: [no_quorum, unreachable], for: 5s, cooldown: \
+                 20s}}\n"
+            )
         });
         let store = if self.shares {
             "{etcd: {endpoints: [\"http://127.0.0.1:2379\"], lease: 5s}}"
@@ -101,15 +118,20 @@ impl Layout {
             "{embedded: {path: state}}"
         };
         format!(
-            "version: 1\nmode: act\nsites:\n{sites}listen: {{dns: [\"127.0.0.1:0\"], control: control.sock}}\n\
-             zones: [{{name: example.com, file: zone, serial: increment, transfer: {{allow: [{{prefix: 127.0.0.0/8}}], dynamic_names: current_answer}}}}]\n\
+            "version: 1\nmode: act\nsites:\n\
+             {sites}listen: {{dns: [\"127.0.0.1:0\"], control: control.sock}}\n\
+             zones: [{{name: example.com, file: zone, serial: increment, transfer: {{allow: \
+             [{{prefix: 127.0.0.0/8}}], dynamic_names: current_answer}}}}]\n\
              defaults: {{check: {{interval: 4s, timeout: 1s, fall: 2, rise: 2}}}}\n\
              clusters:\n  base:\n    {kind}:\n      across:\n{members}\
              regions:\n{regions}\
              services:\n\
-             \x20 shop:\n    names: [shop.example.com]\n    policy: {policy}\n    all_down: {all_down}\n    failback: {failback}\n    answers:\n{}\
-             \x20 ledger:\n    names: [ledger.example.com]\n    policy: {{failover: [{all}]}}\n    switched_by: workflow\n    answers:\n{}\
-             \x20 wallet:\n    names: [wallet.example.com]\n    policy: {{failover: [{all}]}}\n    answers:\n{}\
+             \x20 shop:\n    names: [shop.example.com]\n    policy: {policy}\n    \
+             all_down: {all_down}\n    failback: {failback}\n    answers:\n{}\
+             \x20 ledger:\n    names: [ledger.example.com]\n    policy: {{failover: [{all}]}}\n    \
+             switched_by: workflow\n    answers:\n{}\
+             \x20 wallet:\n    names: [wallet.example.com]\n    policy: {{failover: [{all}]}}\n    \
+             answers:\n{}\
              workflows:\n  - file: move.yaml\n    when:\n{triggers}  - file: shift.yaml\n\
              channels: {{on-call: {{webhook: {{url: \"http://192.0.2.9/\"}}}}}}\n\
              store: {store}\n",
@@ -122,7 +144,8 @@ impl Layout {
     /// The files of the workflows, in the order of [`WORKFLOWS`].
     fn workflows(&self) -> [String; 2] {
         // Only the journal prevents this request from being sent twice.
-        let once = "{agent: http, needs: [], timeout: 20s, spec: {url: \"http://192.0.2.9/once\", observe: {url: \"http://192.0.2.9/was-it\"}}}";
+        let once = "{agent: http, needs: [], timeout: 20s, spec: {url: \"http://192.0.2.9/once\", \
+                    observe: {url: \"http://192.0.2.9/was-it\"}}}";
         let first = if self.postgres {
             "{agent: database, needs: [], timeout: 20s, spec: {cluster: base, role: writer}}"
         } else {
@@ -130,14 +153,16 @@ impl Layout {
         };
         let file = |name: &str, first: &str, service: &str| {
             format!(
-                "version: 1\nname: {name}\nstages:\n  first: {first}\n  dial: {{agent: dial, needs: [first], spec: {{service: {service}}}}}\n"
+                "version: 1\nname: {name}\nstages:\n  first: {first}\n  \
+                 dial: {{agent: dial, needs: [first], spec: {{service: {service}}}}}\n"
             )
         };
         [file("move", first, "ledger"), file("shift", once, "wallet")]
     }
 
-    /// Reads the configuration of a site. Variant 1 lacks the service `shop`, 2 waits longer before a workflow starts,
-    /// 3 lacks the first region's trigger, 4 runs no workflows, and 5 has another name for `shop`.
+    /// Reads the configuration of a site. Variant 1 lacks the service `shop`, 2 waits longer before
+    /// a workflow starts, 3 lacks the first region's trigger, 4 runs no workflows, and 5 has
+    /// another name for `shop`.
     fn read(&self, site: usize, variant: u8) -> Arc<Setup> {
         let text = match variant {
             1 => {
@@ -155,7 +180,8 @@ impl Layout {
     }
 }
 
-/// Reads a configuration with its workflow files and one zone. The file `2.yaml` is `files[2]`; others go by position.
+/// Reads a configuration with its workflow files and one zone. The file `2.yaml` is `files[2]`;
+/// others go by position.
 pub fn load(site: &str, text: &str, files: &[String], apex: &str) -> Arc<Setup> {
     let around = Environment {
         directory: PathBuf::from("/etc/pointsman"),
@@ -170,15 +196,32 @@ pub fn load(site: &str, text: &str, files: &[String], apex: &str) -> Arc<Setup> 
     };
 
     let workflows = config.workflows.iter().enumerate().map(|(position, use_)| {
-        let text = &files[use_.file.file_stem().and_then(|it| it.to_str()?.parse().ok()).unwrap_or(position)];
-        match parse(&SourceText::new("workflow.yaml", text.as_str()), use_, &config) {
+        let text = &files[use_
+            .file
+            .file_stem()
+            .and_then(|it| it.to_str()?.parse().ok())
+            .unwrap_or(position)];
+        match parse(
+            &SourceText::new("workflow.yaml", text.as_str()),
+            use_,
+            &config,
+        ) {
             Ok((workflow, _)) => workflow,
             Err(diagnostics) => panic!("{}\n{text}", diagnostics.render(false)),
         }
     });
     let workflows = workflows.collect();
-    let zone = zoo::zone(apex, "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n");
+    let zone = zoo::zone(
+        apex,
+        "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n",
+    );
     let (image, _) = Image::build(&[zone], &config).unwrap_or_else(|wrong| panic!("{wrong}"));
-    Setup::new(config, image, workflows, Vec::new(), pointsman_update_eval::evaluate)
-        .armed(Arc::default(), None)
+    Setup::new(
+        config,
+        image,
+        workflows,
+        Vec::new(),
+        pointsman_update_eval::evaluate,
+    )
+    .armed(Arc::default(), None)
 }

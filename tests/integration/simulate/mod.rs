@@ -1,4 +1,5 @@
-//! The whole daemon in simulation: several sites, their shared store, and random faults, all generated from one seed.
+//! The whole daemon in simulation: several sites, their shared store, and random faults, all
+//! generated from one seed.
 //!
 //! ```text
 //!   seed ─► layout ──────────────┐            ┌─► rules: must hold at each moment
@@ -7,9 +8,10 @@
 //!                       ├─► targets, operator └─► end: must hold when all is quiet again
 //!                       └─► orders
 //! ```
-//! `make simulate SEEDS=100000` tries many seeds. If one breaks a rule, it is printed with the fewest faults that
-//! break the rule, and with their trace. `make simulate SEED=17 SEEDS=1` runs one. `TRACES=DIRECTORY` writes the trace of
-//! each seed there, so that a refactoring can be compared with its parent commit.
+//! `make simulate SEEDS=100000` tries many seeds. If one breaks a rule, it is printed with the
+//! fewest faults that break the rule, and with their trace. `make simulate SEED=17 SEEDS=1` runs
+//! one. `TRACES=DIRECTORY` writes the trace of each seed there, so that a refactoring can be
+//! compared with its parent commit.
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "a test may")]
 
@@ -60,7 +62,11 @@ impl Case {
             troubles.extend(trouble::coincidences(&mut rng, &layout));
             troubles.sort_by_key(|timed| timed.at);
         }
-        Self { seed, layout, troubles }
+        Self {
+            seed,
+            layout,
+            troubles,
+        }
     }
 
     /// Runs the case with some of its faults. A panic of the daemon counts as a rule violation.
@@ -68,10 +74,16 @@ impl Case {
         let run = || run::run(self.seed, &self.layout, troubles, traces);
         catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|why| {
             let description = why.downcast_ref::<String>().cloned();
-            let description = description.or_else(|| why.downcast_ref::<&str>().map(|why| (*why).to_owned()));
-            let broken =
-                rules::Broken { rule: "it does not panic", description: description.unwrap_or_default() };
-            Report { broken: Some(broken), ..Report::default() }
+            let description =
+                description.or_else(|| why.downcast_ref::<&str>().map(|why| (*why).to_owned()));
+            let broken = rules::Broken {
+                rule: "it does not panic",
+                description: description.unwrap_or_default(),
+            };
+            Report {
+                broken: Some(broken),
+                ..Report::default()
+            }
         })
     }
 }
@@ -83,7 +95,11 @@ fn fails(seed: u64) -> Result<Report, String> {
     let report = case.run(&case.troubles, traces.is_some());
     if let Some(directory) = traces {
         std::fs::create_dir_all(&directory).unwrap();
-        std::fs::write(directory.join(seed.to_string()), format!("{:#?}", report.trace)).unwrap();
+        std::fs::write(
+            directory.join(seed.to_string()),
+            format!("{:#?}", report.trace),
+        )
+        .unwrap();
     }
     match &report.broken {
         None => Ok(report),
@@ -99,7 +115,12 @@ fn whatever_happens_the_rules_hold() {
     let mut restored = 0;
     let mut stalled = 0;
     let mut failed = Vec::new();
-    for seed in FOUND.iter().chain(FOUND_BY_COINCIDENCE).copied().chain(seeds(SEEDS)) {
+    for seed in FOUND
+        .iter()
+        .chain(FOUND_BY_COINCIDENCE)
+        .copied()
+        .chain(seeds(SEEDS))
+    {
         match fails(seed) {
             Ok(report) => {
                 started += report.started;
@@ -114,10 +135,16 @@ fn whatever_happens_the_rules_hold() {
         }
     }
     eprintln!(
-        "{count} seeds: {started} workflows were started, {confirmed} orders confirmed, {restored} copies written back without loss, and {stalled} stalls shown"
+        "{count} seeds: {started} workflows were started, {confirmed} orders confirmed, {restored} \
+         copies written back without loss, and {stalled} stalls shown"
     );
-    assert!(failed.is_empty(), "{} of {count} seeds break a rule: {failed:?}", failed.len());
-    // A simulation in which nothing happens would satisfy every rule. The seeds of `FOUND` alone reach all of these.
+    assert!(
+        failed.is_empty(),
+        "{} of {count} seeds break a rule: {failed:?}",
+        failed.len()
+    );
+    // A simulation in which nothing happens would satisfy every rule. The seeds of `FOUND` alone
+    // reach all of these.
     assert!(started > 0 && confirmed > 0 && restored > 0 && stalled > 0);
 }
 

@@ -6,8 +6,8 @@ use pointsman_workflow::{OrderVerb, Subject};
 
 use super::targets::Targets;
 
-/// The next helpful order; `None` if nothing waits for an operator. `may_land`: whether a call with this idempotency key
-/// may still reach its target.
+/// The next helpful order; `None` if nothing waits for an operator. `may_land`: whether a call with
+/// this idempotency key may still reach its target.
 pub fn wise_order(
     daemon: &Daemon,
     targets: &Targets,
@@ -22,7 +22,12 @@ pub fn wise_order(
             of,
             verb,
             question: None,
-            even_if: EvenIf { unfit: true, standby: true, contradictory: true, unapproved: false },
+            even_if: EvenIf {
+                unfit: true,
+                standby: true,
+                contradictory: true,
+                unapproved: false,
+            },
         })
     };
     for execution in daemon.executions(now, 0) {
@@ -38,16 +43,28 @@ pub fn wise_order(
             let key = format!("{id}/{stage}");
             let verb = match () {
                 () if has(OrderVerb::Applied) && may_land(&key) => continue,
-                () if has(OrderVerb::Applied) && targets.world.has_applied(&key) => OrderVerb::Applied,
+                () if has(OrderVerb::Applied) && targets.world.has_applied(&key) => {
+                    OrderVerb::Applied
+                }
                 () if has(OrderVerb::NotApplied) => OrderVerb::NotApplied,
                 () if has(OrderVerb::Approve) && targets.writer_is_dead() => OrderVerb::Approve,
                 () => *[OrderVerb::Retry, OrderVerb::Approve, OrderVerb::Skip]
                     .iter()
                     .find(|verb| has(**verb))?,
             };
-            return steer(Subject::Stage { execution: id, stage }, verb);
+            return steer(
+                Subject::Stage {
+                    execution: id,
+                    stage,
+                },
+                verb,
+            );
         }
     }
-    let stuck = daemon.situation().obligations(now).into_iter().find(|open| open.waits_for_operator)?;
+    let stuck = daemon
+        .situation()
+        .obligations(now)
+        .into_iter()
+        .find(|open| open.waits_for_operator)?;
     steer(Subject::Obligation(stuck.id), OrderVerb::Retry)
 }

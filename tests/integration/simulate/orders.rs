@@ -1,4 +1,5 @@
-//! The operators: their orders, the replies that they got, and the orders that must be in effect at the end.
+//! The operators: their orders, the replies that they got, and the orders that must be in effect at
+//! the end.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +7,9 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use pointsman_base::{Mono, Timestamp};
-use pointsman_decide::{AcceptedKind, EvenIf, Order, OrderGuard, OrderKind, Refused, RefusedKind, Reply};
+use pointsman_decide::{
+    AcceptedKind, EvenIf, Order, OrderGuard, OrderKind, Refused, RefusedKind, Reply,
+};
 use pointsman_policy::OverrideKind;
 
 use super::layout::{Layout, SERVICES, WORKFLOWS};
@@ -26,9 +29,13 @@ pub enum Say {
 impl fmt::Display for Say {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Override(kind, region, span) => write!(f, "{} {region} for {span:?}", kind.as_str()),
+            Self::Override(kind, region, span) => {
+                write!(f, "{} {region} for {span:?}", kind.as_str())
+            }
             Self::Release(region) => write!(f, "release {region}"),
-            Self::Dial(service, region, span) => write!(f, "dial {service} to {region} for {span:?}"),
+            Self::Dial(service, region, span) => {
+                write!(f, "dial {service} to {region} for {span:?}")
+            }
             Self::Undial(service) => write!(f, "undial {service}"),
             Self::Off(span) => write!(f, "automation off for {span:?}"),
             Self::On => write!(f, "automation on"),
@@ -44,7 +51,8 @@ impl Say {
         let span = Duration::from_secs([20, 60, 3600, 36_000][rng.usize(..4)]);
         match rng.u8(0..12) {
             0..4 => {
-                let kind = [OverrideKind::Drain, OverrideKind::Force, OverrideKind::Hold][rng.usize(..3)];
+                let kind =
+                    [OverrideKind::Drain, OverrideKind::Force, OverrideKind::Hold][rng.usize(..3)];
                 Self::Override(kind, region, span)
             }
             4 | 5 => Self::Release(region),
@@ -56,7 +64,11 @@ impl Say {
             9 => Self::Off(span.min(Duration::from_secs(60))),
             10 => Self::On,
             _ => {
-                let to = layout.regions.iter().find(|other| **other != region).expect("there are two");
+                let to = layout
+                    .regions
+                    .iter()
+                    .find(|other| **other != region)
+                    .expect("there are two");
                 Self::Run(WORKFLOWS[rng.usize(..2)].to_owned(), region, to.clone())
             }
         }
@@ -74,11 +86,16 @@ impl Say {
                 even_if_overloaded: false,
             },
             Self::Release(region) => OrderKind::Release { region },
-            Self::Dial(service, region, span) => {
-                OrderKind::Dial { service, shares: [(region, 100)].into(), expires: span.map(ends), even_if }
-            }
+            Self::Dial(service, region, span) => OrderKind::Dial {
+                service,
+                shares: [(region, 100)].into(),
+                expires: span.map(ends),
+                even_if,
+            },
             Self::Undial(service) => OrderKind::ReleaseDial { service },
-            Self::Off(span) => OrderKind::AutomationOff { expires: ends(span) },
+            Self::Off(span) => OrderKind::AutomationOff {
+                expires: ends(span),
+            },
             Self::On => OrderKind::AutomationOn,
             Self::Run(workflow, from, to) => OrderKind::Run {
                 workflow,
@@ -93,7 +110,9 @@ impl Say {
     /// The subject that the order sets or ends; `None` if the order changes no lasting state.
     fn subject(&self) -> Option<String> {
         match self {
-            Self::Override(_, region, _) | Self::Release(region) => Some(format!("override of {region}")),
+            Self::Override(_, region, _) | Self::Release(region) => {
+                Some(format!("override of {region}"))
+            }
             Self::Dial(service, ..) | Self::Undial(service) => Some(format!("dial of {service}")),
             Self::Off(_) | Self::On => Some("automation".to_owned()),
             Self::Run(..) => None,
@@ -103,7 +122,9 @@ impl Say {
     /// The time until the order expires; `None` if it ends another order.
     fn lasts(&self) -> Option<Duration> {
         match self {
-            Self::Override(_, _, span) | Self::Off(span) | Self::Dial(_, _, Some(span)) => Some(*span),
+            Self::Override(_, _, span) | Self::Off(span) | Self::Dial(_, _, Some(span)) => {
+                Some(*span)
+            }
             Self::Dial(_, _, None) => Some(Duration::MAX),
             Self::Release(_) | Self::Undial(_) | Self::On | Self::Run(..) => None,
         }
@@ -125,18 +146,26 @@ struct Given {
 impl Given {
     /// Whether this order certainly came before the other one.
     fn precedes(&self, other: &Given) -> bool {
-        self.is_confirmed() && !other.excused && self.answered.as_ref().is_some_and(|(at, _)| *at < other.at)
+        self.is_confirmed()
+            && !other.excused
+            && self.answered.as_ref().is_some_and(|(at, _)| *at < other.at)
     }
 
     /// Whether the order is in effect at all sites, and stored.
     fn is_confirmed(&self) -> bool {
-        let output = self.answered.as_ref().and_then(|(_, output)| output.as_ref().ok());
+        let output = self
+            .answered
+            .as_ref()
+            .and_then(|(_, output)| output.as_ref().ok());
         output.is_some_and(|output| output.kind == AcceptedKind::Stored)
     }
 
     /// Whether the reply promised to keep the order, though perhaps at one site only.
     fn is_promised(&self) -> bool {
-        let output = self.answered.as_ref().and_then(|(_, output)| output.as_ref().ok());
+        let output = self
+            .answered
+            .as_ref()
+            .and_then(|(_, output)| output.as_ref().ok());
         output.is_some_and(|output| output.kind != AcceptedKind::NotStored)
     }
 
@@ -156,12 +185,30 @@ impl Orders {
     pub fn give(&mut self, say: &Say, even_if: bool, at: Mono, wall: Timestamp) -> (usize, Order) {
         let number = self.given.len();
         let until = say.lasts().map(|span| at + span);
-        self.given.insert(number, Given { say: say.clone(), at, until, answered: None, excused: false });
+        self.given.insert(
+            number,
+            Given {
+                say: say.clone(),
+                at,
+                until,
+                answered: None,
+                excused: false,
+            },
+        );
         let mut what = say.what(wall);
         if even_if {
-            what = OrderGuard::ALL.into_iter().fold(what, OrderKind::overriding);
+            what = OrderGuard::ALL
+                .into_iter()
+                .fold(what, OrderKind::overriding);
         }
-        (number, Order { owner: format!("op{number}"), reason: "as the seed wants".to_owned(), what })
+        (
+            number,
+            Order {
+                owner: format!("op{number}"),
+                reason: "as the seed wants".to_owned(),
+                what,
+            },
+        )
     }
 
     pub fn answered(&mut self, number: usize, output: Reply, at: Mono) {
@@ -172,7 +219,9 @@ impl Orders {
 
     /// The channel was notified that an order lost a conflict. The notice names that order first.
     pub fn was_dropped(&mut self, notice: &str) {
-        let loser = notice.split(' ').find_map(|word| word.strip_prefix("op")?.parse().ok());
+        let loser = notice
+            .split(' ')
+            .find_map(|word| word.strip_prefix("op")?.parse().ok());
         loser
             .and_then(|number| self.given.get_mut(&number))
             .into_iter()
@@ -181,7 +230,9 @@ impl Orders {
 
     /// The orders so far may be lost with the history that they belong to.
     pub fn excuse_all(&mut self) {
-        self.given.values_mut().for_each(|given| given.excused = true);
+        self.given
+            .values_mut()
+            .for_each(|given| given.excused = true);
     }
 
     /// An order that only one site has is lost with that site's disk.
@@ -202,11 +253,15 @@ impl Orders {
 
     /// How many orders were confirmed.
     pub fn confirmed(&self) -> usize {
-        self.given.values().filter(|given| given.is_confirmed()).count()
+        self.given
+            .values()
+            .filter(|given| given.is_confirmed())
+            .count()
     }
 
-    /// Compares the orders in effect, by subject and owner, with the orders that were given. Returns the differences
-    /// that cannot be explained. `clocks_lied`: clocks were wrong, so expiry times are unknown.
+    /// Compares the orders in effect, by subject and owner, with the orders that were given.
+    /// Returns the differences that cannot be explained. `clocks_lied`: clocks were wrong, so
+    /// expiry times are unknown.
     pub fn unexplained(
         &self,
         in_force: &BTreeMap<String, String>,
@@ -215,24 +270,39 @@ impl Orders {
     ) -> Option<String> {
         // Sites learn of the end of an order with a short delay.
         let is_over = |given: &Given| {
-            given.until.is_some_and(|until| until <= now || (clocks_lied && until < Mono(Duration::MAX)))
+            given
+                .until
+                .is_some_and(|until| until <= now || (clocks_lied && until < Mono(Duration::MAX)))
         };
-        let lately =
-            |given: &Given| given.until.is_some_and(|until| now.since(until) < Duration::from_secs(5));
+        let lately = |given: &Given| {
+            given
+                .until
+                .is_some_and(|until| now.since(until) < Duration::from_secs(5))
+        };
         for (subject, owner) in in_force {
             // A workflow's dial names the execution.
-            let Some(number) = owner.strip_prefix("op").and_then(|number| number.parse::<usize>().ok())
+            let Some(number) = owner
+                .strip_prefix("op")
+                .and_then(|number| number.parse::<usize>().ok())
             else {
                 continue;
             };
             let given = &self.given[&number];
             if is_over(given) && !lately(given) && !clocks_lied {
-                return Some(format!("{subject}: op{number} ({}) is in force after its end", given.say));
+                return Some(format!(
+                    "{subject}: op{number} ({}) is in force after its end",
+                    given.say
+                ));
             }
             if given.is_refused() {
-                return Some(format!("{subject}: op{number} ({}) was refused, and is in force", given.say));
+                return Some(format!(
+                    "{subject}: op{number} ({}) was refused, and is in force",
+                    given.say
+                ));
             }
-            let later = self.about(subject).find(|(_, other)| other.is_confirmed() && given.precedes(other));
+            let later = self
+                .about(subject)
+                .find(|(_, other)| other.is_confirmed() && given.precedes(other));
             if let Some((later, other)) = later {
                 return Some(format!(
                     "{subject}: op{number} ({}) is in force, though op{later} ({}) came after it",
@@ -241,7 +311,11 @@ impl Orders {
             }
         }
         for (number, given) in &self.given {
-            let Some(subject) = given.say.subject().filter(|subject| !in_force.contains_key(subject)) else {
+            let Some(subject) = given
+                .say
+                .subject()
+                .filter(|subject| !in_force.contains_key(subject))
+            else {
                 continue;
             };
             if given.until.is_none() || is_over(given) || !given.is_promised() || given.excused {
@@ -263,8 +337,10 @@ impl Orders {
     }
 
     fn about<'a>(&'a self, subject: &'a str) -> impl Iterator<Item = (usize, &'a Given)> {
-        let about =
-            self.given.iter().filter(move |(_, given)| given.say.subject().as_deref() == Some(subject));
+        let about = self
+            .given
+            .iter()
+            .filter(move |(_, given)| given.say.subject().as_deref() == Some(subject));
         about.map(|(number, given)| (*number, given))
     }
 }

@@ -1,7 +1,8 @@
 //! The rule that acknowledged state is never lost when the store goes backwards.
 //!
-//! Writes may be lost in three cases only: no site has them any more, an operator has chosen a copy without them, or
-//! a site that could not know of them has continued from the store. In the last case an operator must be asked later.
+//! Writes may be lost in three cases only: no site has them any more, an operator has chosen a copy
+//! without them, or a site that could not know of them has continued from the store. In the last
+//! case an operator must be asked later.
 
 use std::collections::BTreeMap;
 
@@ -64,13 +65,20 @@ impl Rollback {
 
     /// A site's copy never goes backwards, unless an operator has chosen another one.
     pub fn look(&mut self, nth: usize, site: &Site) -> Result<(), Broken> {
-        let Some(daemon) = &site.daemon else { return Ok(()) };
+        let Some(daemon) = &site.daemon else {
+            return Ok(());
+        };
         let head = daemon.storage().shared_head();
         match self.copies.insert(nth, (site.life, head)) {
-            Some((life, before)) if life == site.life && head < before && !self.is_chosen => Err(Broken {
-                rule: RULE,
-                description: format!("the copy of {} goes from {before:?} to {head:?}", site.name),
-            }),
+            Some((life, before)) if life == site.life && head < before && !self.is_chosen => {
+                Err(Broken {
+                    rule: RULE,
+                    description: format!(
+                        "the copy of {} goes from {before:?} to {head:?}",
+                        site.name
+                    ),
+                })
+            }
             _ => Ok(()),
         }
     }
@@ -83,7 +91,10 @@ impl Rollback {
         store: &Store,
         changes: &Changes,
     ) -> Result<Outcome, Broken> {
-        let marker = changes.iter().find(|(key, _)| key == FILLING).map(|(_, text)| text.is_some());
+        let marker = changes
+            .iter()
+            .find(|(key, _)| key == FILLING)
+            .map(|(_, text)| text.is_some());
         let own = self.copies.get(&nth).and_then(|(_, head)| *head);
         if marker == Some(true) {
             self.source = own;
@@ -97,7 +108,11 @@ impl Rollback {
         if marker.is_none() {
             let is_lossy = was_behind && own != newest;
             self.is_forked |= is_lossy && has_newer(own).is_some();
-            return Ok(if is_lossy { Outcome::Lossy } else { Outcome::Ordinary });
+            return Ok(if is_lossy {
+                Outcome::Lossy
+            } else {
+                Outcome::Ordinary
+            });
         }
         // A site that has never shared a store seeds an empty one.
         let is_seed = self.source.is_none();
@@ -105,14 +120,26 @@ impl Rollback {
             && !self.is_chosen
             && !is_seed
         {
-            let description =
-                format!("{:?} is written back, although {} has {:?}", self.source, site.name, on_disk(site));
-            return Err(Broken { rule: RULE, description });
+            let description = format!(
+                "{:?} is written back, although {} has {:?}",
+                self.source,
+                site.name,
+                on_disk(site)
+            );
+            return Err(Broken {
+                rule: RULE,
+                description,
+            });
         }
         let is_whole = self.source == newest && !self.is_forked;
         self.restored += usize::from(is_whole && !is_seed);
-        self.is_forked = (self.is_forked && !self.is_chosen) || (is_seed && has_newer(None).is_some());
-        Ok(if is_whole { Outcome::Fill } else { Outcome::LossyFill })
+        self.is_forked =
+            (self.is_forked && !self.is_chosen) || (is_seed && has_newer(None).is_some());
+        Ok(if is_whole {
+            Outcome::Fill
+        } else {
+            Outcome::LossyFill
+        })
     }
 
     /// Final check: a history that was abandoned without asking an operator.

@@ -19,29 +19,40 @@ pub struct Broken {
     pub description: String,
 }
 
-/// Maximum age of a site's observation of a region when a workflow starts because of it: a report is valid for as long
-/// as its site's lease.
+/// Maximum age of a site's observation of a region when a workflow starts because of it: a report
+/// is valid for as long as its site's lease.
 pub const SIGHT_LASTS: Duration = Duration::from_secs(12);
 
-/// Whether a site that runs in a region finds every member outside it silent, and no writer inside it.
+/// Whether a site that runs in a region finds every member outside it silent, and no writer inside
+/// it.
 pub fn shows_isolation(config: &Config, group: &Group, round: &Round) -> bool {
-    let Some(home) = config.site_regions.get(&config.site.name) else { return false };
-    group.members.iter().zip(&round.views).all(|(member, view)| match view {
-        _ if member.region != *home => matches!(view, NodeView::Silent(_)),
-        NodeView::Answered(Facts::Database(server)) => server.standby || server.fenced,
-        _ => true,
-    })
+    let Some(home) = config.site_regions.get(&config.site.name) else {
+        return false;
+    };
+    group
+        .members
+        .iter()
+        .zip(&round.views)
+        .all(|(member, view)| match view {
+            _ if member.region != *home => matches!(view, NodeView::Silent(_)),
+            NodeView::Answered(Facts::Database(server)) => server.standby || server.fenced,
+            _ => true,
+        })
 }
 
-/// Finds a service that has no answer although its policy requires one, or an answer that the site cannot know.
+/// Finds a service that has no answer although its policy requires one, or an answer that the site
+/// cannot know.
 pub fn answers(daemon: &Daemon, may_doubt_dials: bool) -> Option<String> {
     let config = &daemon.setup().config;
     let traffic = daemon.traffic();
     config.services.iter().find_map(|(id, service)| {
         let choice = traffic.choice(id)?;
-        let is_undialled = service.switched_by == SwitchedBy::Workflow && traffic.dial(id).is_none();
+        let is_undialled =
+            service.switched_by == SwitchedBy::Workflow && traffic.dial(id).is_none();
         let has_no_copy = config.store.etcd.is_some() && daemon.storage().shared_head().is_none();
-        if is_undialled && (has_no_copy || matches!(daemon.storage().knowledge(), Some(Knowledge::None(_)))) {
+        if is_undialled
+            && (has_no_copy || matches!(daemon.storage().knowledge(), Some(Knowledge::None(_))))
+        {
             return (!choice.regions().is_empty())
                 .then(|| format!("the dial of {} is guessed", config.services.name(id)));
         }
@@ -86,11 +97,23 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// The sites continue from an older state, because no site had the newest or an operator chose so.
+    /// The sites continue from an older state, because no site had the newest or an operator chose
+    /// so.
     pub fn lose_everything(&mut self) {
         // A call whose intent was durable may still be sent a moment later.
-        let Self { lost, started, intents, .. } = std::mem::take(self);
-        *self = Self { lost, started, intents, lost_everything: true, ..Self::default() };
+        let Self {
+            lost,
+            started,
+            intents,
+            ..
+        } = std::mem::take(self);
+        *self = Self {
+            lost,
+            started,
+            intents,
+            lost_everything: true,
+            ..Self::default()
+        };
     }
 
     /// Records a site's observations.
@@ -98,7 +121,8 @@ impl Rules {
         let regions = &daemon.setup().config.regions;
         for region in regions.ids() {
             if daemon.senses().regions[region].health().is_bad() {
-                self.lost.insert((site.to_owned(), regions.name(region).to_string()), now);
+                self.lost
+                    .insert((site.to_owned(), regions.name(region).to_string()), now);
             }
         }
     }
@@ -108,7 +132,10 @@ impl Rules {
         match self.leaders.insert(epoch, site.to_owned()) {
             Some(other) => {
                 let description = format!("{other} and {site} lead in epoch {epoch}");
-                Err(Broken { rule: "one leader in each epoch", description })
+                Err(Broken {
+                    rule: "one leader in each epoch",
+                    description,
+                })
             }
             None => Ok(()),
         }
@@ -117,13 +144,20 @@ impl Rules {
     /// Secondary servers can fetch the zone at a site.
     pub fn zone(&mut self, site: &str, zone: &ZoneState) -> Result<(), Broken> {
         let version = (zone.soa.clone(), (*zone.dynamic).clone());
-        let known = self.versions.entry(zone.serial.0).or_insert_with(|| version.clone());
-        // Sites that were disconnected when the store lost its content do not know which serials the others used.
+        let known = self
+            .versions
+            .entry(zone.serial.0)
+            .or_insert_with(|| version.clone());
+        // Sites that were disconnected when the store lost its content do not know which serials
+        // the others used.
         if *known == version || self.lost_everything {
             return Ok(());
         }
         let description = format!("{site} hands out another zone under serial {}", zone.serial);
-        Err(Broken { rule: "a serial has one content", description })
+        Err(Broken {
+            rule: "a serial has one content",
+            description,
+        })
     }
 
     /// A site sends a call. The call's intent must be durable.
@@ -132,9 +166,14 @@ impl Rules {
         if announced.is_some_and(|epoch| epoch.is_none_or(|epoch| epoch == call.token.epoch)) {
             Ok(())
         } else {
-            let description =
-                format!("{site} calls {}/{} with token {}", call.execution, call.stage, call.token);
-            Err(Broken { rule: "no call without its record", description })
+            let description = format!(
+                "{site} calls {}/{} with token {}",
+                call.execution, call.stage, call.token
+            );
+            Err(Broken {
+                rule: "no call without its record",
+                description,
+            })
         }
     }
 
@@ -149,12 +188,25 @@ impl Rules {
     }
 
     /// The shared store has accepted a write, which the leader decided on at the given time.
-    pub fn shared(&mut self, changes: &Changes, config: &Config, decided: Mono) -> Result<(), Broken> {
-        let head = changes.iter().find(|(key, _)| key == "head").and_then(|(_, text)| text.as_deref());
-        let head: Head = head.and_then(|head| serde_json::from_str(head).ok()).unwrap_or_default();
+    pub fn shared(
+        &mut self,
+        changes: &Changes,
+        config: &Config,
+        decided: Mono,
+    ) -> Result<(), Broken> {
+        let head = changes
+            .iter()
+            .find(|(key, _)| key == "head")
+            .and_then(|(_, text)| text.as_deref());
+        let head: Head = head
+            .and_then(|head| serde_json::from_str(head).ok())
+            .unwrap_or_default();
         if head <= self.head {
             let description = format!("{head:?} is written after {:?}", self.head);
-            return Err(Broken { rule: "only the newest leader writes", description });
+            return Err(Broken {
+                rule: "only the newest leader writes",
+                description,
+            });
         }
         self.head = head;
         let mut records = BTreeMap::new();
@@ -166,7 +218,10 @@ impl Rules {
                 self.takes_effect(stamp["owner"].as_str().unwrap())?;
             }
             let is_record = key.starts_with("journal/") || key.starts_with("ended/");
-            let index = key.rsplit('/').next().and_then(|index| index.parse::<u64>().ok());
+            let index = key
+                .rsplit('/')
+                .next()
+                .and_then(|index| index.parse::<u64>().ok());
             if let (true, Some(index), Some(text)) = (is_record, index, text) {
                 records.insert(index, text);
             }
@@ -175,7 +230,12 @@ impl Rules {
             let row: serde_json::Value = serde_json::from_str(text).unwrap_or_default();
             let part = |name: &str| row[name].as_str().unwrap_or_default();
             if let Some(Ok(record)) = Record::read(part("kind"), part("body")) {
-                self.record(index, row["epoch"].as_u64(), &record, Some((config, decided)))?;
+                self.record(
+                    index,
+                    row["epoch"].as_u64(),
+                    &record,
+                    Some((config, decided)),
+                )?;
             }
         }
         Ok(())
@@ -206,21 +266,38 @@ impl Rules {
                 self.started += 1;
                 let workflow = started.plan.workflow.clone();
                 if self.open.values().any(|open| *open == workflow) {
-                    let description =
-                        format!("{workflow} starts as number {index} while it runs: {:?}", self.open);
-                    return Err(Broken { rule: "a workflow runs once at a time", description });
+                    let description = format!(
+                        "{workflow} starts as number {index} while it runs: {:?}",
+                        self.open
+                    );
+                    return Err(Broken {
+                        rule: "a workflow runs once at a time",
+                        description,
+                    });
                 }
                 self.open.insert(index, workflow.clone());
                 let (region, generation, health) = match &started.cause {
-                    Cause::Flip { region, generation, health, .. } => (region, generation, health),
+                    Cause::Flip {
+                        region,
+                        generation,
+                        health,
+                        ..
+                    } => (region, generation, health),
                     Cause::Person(by) => {
                         self.by = Some(by.who.clone());
                         return self.takes_effect(&by.who);
                     }
                 };
-                if !self.flips.insert((workflow.clone(), region.clone(), *generation)) {
-                    let description = format!("{workflow} starts again for turn {generation} of {region}");
-                    return Err(Broken { rule: "a workflow runs once for each turn", description });
+                if !self
+                    .flips
+                    .insert((workflow.clone(), region.clone(), *generation))
+                {
+                    let description =
+                        format!("{workflow} starts again for turn {generation} of {region}");
+                    return Err(Broken {
+                        rule: "a workflow runs once for each turn",
+                        description,
+                    });
                 }
                 if let Some((config, decided)) = shared
                     && health.is_bad()
@@ -233,10 +310,20 @@ impl Rules {
         Ok(())
     }
 
-    /// A workflow starts automatically only if enough sites outside the region have recently seen the region lost.
-    fn is_evident(&self, config: &Config, workflow: &str, region: &str, at: Mono) -> Result<(), Broken> {
+    /// A workflow starts automatically only if enough sites outside the region have recently seen
+    /// the region lost.
+    fn is_evident(
+        &self,
+        config: &Config,
+        workflow: &str,
+        region: &str,
+        at: Mono,
+    ) -> Result<(), Broken> {
         let id = config.regions.id(region);
-        let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != id.as_ref());
+        let outside = config
+            .sites
+            .iter()
+            .filter(|site| config.site_regions.get(*site) != id.as_ref());
         let saw = outside.filter(|site| {
             let seen = self.lost.get(&((*site).clone(), region.to_owned()));
             seen.is_some_and(|seen| at.since(*seen) <= SIGHT_LASTS)
@@ -246,10 +333,14 @@ impl Rules {
             Ok(())
         } else {
             let description = format!(
-                "{workflow} starts for the loss of {region}, which {saw:?} have seen; {} are needed",
+                "{workflow} starts for the loss of {region}, which {saw:?} have seen; {} are \
+                 needed",
                 config.evidence
             );
-            Err(Broken { rule: "what is unknown changes nothing", description })
+            Err(Broken {
+                rule: "what is unknown changes nothing",
+                description,
+            })
         }
     }
 }

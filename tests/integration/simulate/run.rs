@@ -1,5 +1,5 @@
-//! Advances the clock from event to event, and passes messages between the sites, the store, the targets and the
-//! operators.
+//! Advances the clock from event to event, and passes messages between the sites, the store, the
+//! targets and the operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,8 @@ use super::trouble::{TROUBLED, Timed, Trouble};
 
 /// After this time without faults, all sites may be compared.
 const QUIET: Duration = Duration::from_secs(12);
-/// After this time the sites must agree, and after the next constant's time every workflow must have ended.
+/// After this time the sites must agree, and after the next constant's time every workflow must
+/// have ended.
 const AGREED: Duration = Duration::from_secs(40);
 const ENDED: Duration = Duration::from_secs(300);
 /// Maximum number of events in one run; more count as an endless loop.
@@ -77,8 +78,8 @@ pub struct Run<'a> {
     rollback: Rollback,
     stalls: Stalls,
     refuses: bool,
-    /// What was last sent to each site: over which connection of which process, up to which revision, and when it
-    /// arrives.
+    /// What was last sent to each site: over which connection of which process, up to which
+    /// revision, and when it arrives.
     sent: Vec<((u32, u64), u64, Mono)>,
     sites: Vec<Site>,
     targets: Targets,
@@ -97,7 +98,9 @@ pub struct Run<'a> {
 pub fn run(seed: u64, layout: &Layout, troubles: &[Timed], traces: bool) -> Report {
     let mut rng = Rng::with_seed(seed);
     let sites = layout.sites.iter().enumerate();
-    let sites = sites.map(|(nth, name)| Site::new(name, layout.setup(nth, 0), rng.u64(..))).collect();
+    let sites = sites
+        .map(|(nth, name)| Site::new(name, layout.setup(nth, 0), rng.u64(..)))
+        .collect();
     let mut run = Run {
         layout,
         troubles,
@@ -145,7 +148,9 @@ impl Run<'_> {
             self.collect(site);
         }
         for _ in 0..EVENTS_MAX {
-            let Some(((at, _), due)) = self.queue.pop_first() else { break };
+            let Some(((at, _), due)) = self.queue.pop_first() else {
+                break;
+            };
             self.now = at;
             self.take(due);
             if let Some(why) = self.store.wrong.take() {
@@ -164,7 +169,10 @@ impl Run<'_> {
                 return;
             }
         }
-        self.breaks("it ends", format!("{EVENTS_MAX} events, or none are left at {:?}", self.now));
+        self.breaks(
+            "it ends",
+            format!("{EVENTS_MAX} events, or none are left at {:?}", self.now),
+        );
     }
 
     fn plan(&mut self, at: Mono, due: Due) {
@@ -185,7 +193,11 @@ impl Run<'_> {
 
     fn line(&mut self, description: impl FnOnce() -> String) {
         if self.traces {
-            self.report.trace.push(format!("{:>9.3} {}", self.now.0.as_secs_f64(), description()));
+            self.report.trace.push(format!(
+                "{:>9.3} {}",
+                self.now.0.as_secs_f64(),
+                description()
+            ));
         }
     }
 
@@ -198,7 +210,9 @@ impl Run<'_> {
                 self.show();
                 match self.troubles[nth].trouble {
                     Trouble::Killed(site) => self.start(site),
-                    Trouble::LeaderKilled => (0..self.sites.len()).for_each(|site| self.start(site)),
+                    Trouble::LeaderKilled => {
+                        (0..self.sites.len()).for_each(|site| self.start(site))
+                    }
                     _ => {}
                 }
                 if let Some(snapshot) = self.snapshots.remove(&nth) {
@@ -236,8 +250,10 @@ impl Run<'_> {
         match trouble.clone() {
             Trouble::Killed(site) => self.kill(site),
             Trouble::LeaderKilled => {
-                let leader =
-                    self.sites.iter().position(|site| site.daemon.as_ref().is_some_and(|it| it.decides()));
+                let leader = self
+                    .sites
+                    .iter()
+                    .position(|site| site.daemon.as_ref().is_some_and(|it| it.decides()));
                 leader.into_iter().for_each(|site| self.kill(site));
             }
             Trouble::Emptied(site) => {
@@ -275,7 +291,10 @@ impl Run<'_> {
                 let (number, order) = self.orders.give(&say, even_if, self.now, wall);
                 self.line(|| format!("op{number} at s{}: {say}", site + 1));
                 let life = self.sites[site].life;
-                self.plan(self.now, Due::Site(site, life, News::Order(Some(number), Box::new(order))));
+                self.plan(
+                    self.now,
+                    Due::Site(site, life, News::Order(Some(number), Box::new(order))),
+                );
             }
             _ => {}
         }
@@ -289,18 +308,38 @@ impl Run<'_> {
         self.queue.retain(|_, due| !matches!(due, Due::Store(..)));
         self.plan(self.now + LEASE, Due::Lease);
         for site in 0..self.sites.len() {
-            self.plan(self.now, Due::Site(site, self.sites[site].life, News::Disconnected));
+            self.plan(
+                self.now,
+                Due::Site(site, self.sites[site].life, News::Disconnected),
+            );
         }
     }
 
     /// An operator at a site chooses the copy of a site.
     fn choose(&mut self, site: usize, from: usize) {
-        if self.sites[site].daemon.as_ref().is_some_and(|daemon| daemon.storage().is_recovering()) {
+        if self.sites[site]
+            .daemon
+            .as_ref()
+            .is_some_and(|daemon| daemon.storage().is_recovering())
+        {
             self.rollback.is_chosen = true;
-            let what = OrderKind::AdoptCopy { site: self.sites[from].name.clone() };
+            let what = OrderKind::AdoptCopy {
+                site: self.sites[from].name.clone(),
+            };
             self.line(|| format!("an operator at s{}: {what:?}", site + 1));
-            let order = Order { owner: "wise".to_owned(), reason: "it is so".to_owned(), what };
-            self.plan(self.now, Due::Site(site, self.sites[site].life, News::Order(None, Box::new(order))));
+            let order = Order {
+                owner: "wise".to_owned(),
+                reason: "it is so".to_owned(),
+                what,
+            };
+            self.plan(
+                self.now,
+                Due::Site(
+                    site,
+                    self.sites[site].life,
+                    News::Order(None, Box::new(order)),
+                ),
+            );
         }
     }
 
@@ -323,9 +362,15 @@ impl Run<'_> {
             match self.troubles[*nth].trouble.clone() {
                 Trouble::Region(region) => drop(self.targets.dead.insert(region)),
                 Trouble::Check(check, finds) => drop(self.targets.checks.insert(check, finds)),
-                Trouble::Member(region, letter) => drop(self.targets.members.insert(region, letter)),
+                Trouble::Member(region, letter) => {
+                    drop(self.targets.members.insert(region, letter))
+                }
                 Trouble::Cut(site, region) => drop(self.sites[site].cut.insert(region)),
-                Trouble::Store { site, requests, answers } => {
+                Trouble::Store {
+                    site,
+                    requests,
+                    answers,
+                } => {
                     let links = &mut self.sites[site].links;
                     *links = (links.0 && !requests, links.1 && !answers);
                 }
@@ -339,7 +384,8 @@ impl Run<'_> {
             }
         }
         for (nth, site) in self.sites.iter_mut().enumerate() {
-            self.targets.show(&site.setup.config, &site.cut, &mut site.eyes);
+            self.targets
+                .show(&site.setup.config, &site.cut, &mut site.eyes);
             let waiting = match (paused.contains(&nth), &mut site.paused) {
                 (true, none @ None) => {
                     self.stalls.forget(nth);
@@ -351,7 +397,8 @@ impl Run<'_> {
             };
             for news in waiting {
                 self.planned += 1;
-                self.queue.insert((self.now, self.planned), Due::Site(nth, site.life, news));
+                self.queue
+                    .insert((self.now, self.planned), Due::Site(nth, site.life, news));
             }
         }
     }
@@ -383,8 +430,7 @@ impl Run<'_> {
     }
 
     fn start(&mut self, site: usize) {
-        let dies =
-            |nth: &usize| matches!(self.troubles[*nth].trouble, Trouble::Killed(other) if other == site);
+        let dies = |nth: &usize| matches!(self.troubles[*nth].trouble, Trouble::Killed(other) if other == site);
         if self.sites[site].daemon.is_some() || self.active.iter().any(dies) {
             return;
         }
@@ -422,10 +468,16 @@ impl Run<'_> {
     fn attend(&mut self) {
         self.targets.rebuild();
         self.show();
-        self.plan(self.now + Duration::from_secs(if self.healed { 3 } else { 10 }), Due::Attends);
-        let there: Vec<usize> =
-            (0..self.sites.len()).filter(|site| self.sites[*site].daemon.is_some()).collect();
-        let Some(site) = self.rng.choice(&there).copied() else { return };
+        self.plan(
+            self.now + Duration::from_secs(if self.healed { 3 } else { 10 }),
+            Due::Attends,
+        );
+        let there: Vec<usize> = (0..self.sites.len())
+            .filter(|site| self.sites[*site].daemon.is_some())
+            .collect();
+        let Some(site) = self.rng.choice(&there).copied() else {
+            return;
+        };
         if !self.attends {
             return;
         }
@@ -436,16 +488,34 @@ impl Run<'_> {
             });
             calls.any(|call| call.idempotency_key() == key)
         };
-        let Some(daemon) = &self.sites[site].daemon else { return };
-        if daemon.storage().store_trouble().is_some_and(|why| why.contains("diverged")) {
+        let Some(daemon) = &self.sites[site].daemon else {
+            return;
+        };
+        if daemon
+            .storage()
+            .store_trouble()
+            .is_some_and(|why| why.contains("diverged"))
+        {
             return self.choose(site, site);
         }
-        let order = wise_order(daemon, &self.targets, self.sites[site].now(self.now), &may_land);
+        let order = wise_order(
+            daemon,
+            &self.targets,
+            self.sites[site].now(self.now),
+            &may_land,
+        );
         if let Some(what) = order {
             self.line(|| format!("an operator at s{}: {what:?}", site + 1));
-            let order = Order { owner: "wise".to_owned(), reason: "it is so".to_owned(), what };
+            let order = Order {
+                owner: "wise".to_owned(),
+                reason: "it is so".to_owned(),
+                what,
+            };
             let life = self.sites[site].life;
-            self.plan(self.now, Due::Site(site, life, News::Order(None, Box::new(order))));
+            self.plan(
+                self.now,
+                Due::Site(site, life, News::Order(None, Box::new(order))),
+            );
         }
     }
 
@@ -456,15 +526,22 @@ impl Run<'_> {
         let differ = sites.iter().position(|other| *other != sites[0]);
         let decide = |site: &&Site| site.daemon.as_ref().is_some_and(|daemon| daemon.decides());
         let leading = self.sites.iter().filter(decide).count();
-        let runs = sites[0].iter().find(|(key, state)| key.starts_with("execution") && *state == "open");
-        let explained = self.orders.unexplained(&in_force(&self.sites[0]), self.now, self.clocks_lied());
+        let runs = sites[0]
+            .iter()
+            .find(|(key, state)| key.starts_with("execution") && *state == "open");
+        let explained =
+            self.orders
+                .unexplained(&in_force(&self.sites[0]), self.now, self.clocks_lied());
         let left = self.store.orders();
         // A recent change may not have reached the other sites yet.
         let unlike = differ.is_some() || explained.is_some() || leading != 1 || !left.is_empty();
         let lasts = std::mem::replace(&mut self.unlike, unlike) || !unlike;
         if quiet >= AGREED && lasts {
             if !left.is_empty() {
-                return self.breaks("an order is taken out of the store", format!("{left:?} are left"));
+                return self.breaks(
+                    "an order is taken out of the store",
+                    format!("{left:?} are left"),
+                );
             }
             if leading != 1 {
                 return self.breaks("one site leads in the end", format!("{leading} do"));
@@ -472,12 +549,20 @@ impl Run<'_> {
             if let Some(other) = differ {
                 let one = &sites[0];
                 let two = &sites[other];
-                let only = |one: &BTreeMap<String, String>, two: &BTreeMap<String, String>| -> Vec<String> {
-                    let only = one.iter().filter(|(key, state)| two.get(*key) != Some(state));
+                let only = |one: &BTreeMap<String, String>,
+                            two: &BTreeMap<String, String>|
+                 -> Vec<String> {
+                    let only = one
+                        .iter()
+                        .filter(|(key, state)| two.get(*key) != Some(state));
                     only.map(|(key, state)| format!("{key}: {state}")).collect()
                 };
-                let description =
-                    format!("s1 has {:?}, and s{} {:?}", only(one, two), other + 1, only(two, one));
+                let description = format!(
+                    "s1 has {:?}, and s{} {:?}",
+                    only(one, two),
+                    other + 1,
+                    only(two, one)
+                );
                 return self.breaks("all sites agree in the end", description);
             }
             if let Some(why) = self.rollback.unasked() {
@@ -513,7 +598,9 @@ impl Run<'_> {
     }
 
     fn clocks_lied(&self) -> bool {
-        self.troubles.iter().any(|timed| matches!(timed.trouble, Trouble::Clock(..)))
+        self.troubles
+            .iter()
+            .any(|timed| matches!(timed.trouble, Trouble::Clock(..)))
     }
 
     // ── between the sites and everything else ──
@@ -527,11 +614,23 @@ impl Run<'_> {
         }
     }
 
-    /// A resolver can get an answer from one site and the keys from any other, also from one that is about to start.
+    /// A resolver can get an answer from one site and the keys from any other, also from one that
+    /// is about to start.
     fn validate(&mut self) {
-        let served: Vec<_> = self.sites.iter().filter_map(|site| site.keys.served()).collect();
-        if served.iter().any(|(signer, _)| served.iter().any(|(_, published)| !published.contains(signer))) {
-            self.breaks("answers validate with the keys of every site", format!("{served:?}"));
+        let served: Vec<_> = self
+            .sites
+            .iter()
+            .filter_map(|site| site.keys.served())
+            .collect();
+        if served.iter().any(|(signer, _)| {
+            served
+                .iter()
+                .any(|(_, published)| !published.contains(signer))
+        }) {
+            self.breaks(
+                "answers validate with the keys of every site",
+                format!("{served:?}"),
+            );
         }
     }
 
@@ -576,8 +675,8 @@ impl Run<'_> {
             let at = self.now
                 + match (there.links.0, self.rng.bool()) {
                     (true, _) => there.delay,
-                    // The call is retransmitted until it arrives, although its sender has stopped waiting for the
-                    // answer.
+                    // The call is retransmitted until it arrives, although its sender has stopped
+                    // waiting for the answer.
                     (false, true) => Duration::from_millis(self.rng.u64(500..15_000)),
                     (false, false) => continue,
                 };
@@ -589,7 +688,10 @@ impl Run<'_> {
         }
         for call in out.calls {
             self.line(|| {
-                format!("{name} calls {}/{} {:?} {}", call.execution, call.stage, call.act, call.token)
+                format!(
+                    "{name} calls {}/{} {:?} {}",
+                    call.execution, call.stage, call.act, call.token
+                )
             });
             let kept = self.rules.call(&name, &call);
             self.check(kept);
@@ -602,31 +704,47 @@ impl Run<'_> {
         }
         if out.wants_memories {
             let found = self.targets.memories(&self.sites[site].cut);
-            self.plan(self.now + Duration::from_millis(100), Due::Site(site, life, News::Memories(found)));
+            self.plan(
+                self.now + Duration::from_millis(100),
+                Due::Site(site, life, News::Memories(found)),
+            );
         }
     }
 
     fn event(&mut self, site: &str, event: Event) {
         // A restored store can issue an epoch again, to a site that cannot know of the lost term.
-        if let Event::Leader { leads: true, epoch, .. } = event
+        if let Event::Leader {
+            leads: true, epoch, ..
+        } = event
             && !self.rollback.is_behind
         {
             let kept = self.rules.leads(site, epoch);
             self.check(kept);
         }
-        if let Event::Store { healthy: false, reason } = &event
+        if let Event::Store {
+            healthy: false,
+            reason,
+        } = &event
             && (reason.contains("does not follow from") || reason.contains("cannot be read"))
         {
             self.breaks("the journal makes sense", format!("{site}: {reason}"));
         }
-        if !matches!(event, Event::Verdict { .. } | Event::Standing { .. } | Event::Zone { .. }) {
+        if !matches!(
+            event,
+            Event::Verdict { .. } | Event::Standing { .. } | Event::Zone { .. }
+        ) {
             self.line(|| format!("{site}: {event:?}").chars().take(300).collect());
         }
     }
 
     fn at_store(&mut self, site: usize, life: u32, id: u64, ask: Ask) {
         if self.traces && !matches!(ask, Ask::Keep { .. }) {
-            self.line(|| format!("store hears s{}: {ask:?}", site + 1).chars().take(400).collect());
+            self.line(|| {
+                format!("store hears s{}: {ask:?}", site + 1)
+                    .chars()
+                    .take(400)
+                    .collect()
+            });
         }
         let answer = if self.refuses {
             Err("etcdserver: no leader".to_owned())
@@ -634,14 +752,18 @@ impl Run<'_> {
             self.store.take(ask, self.now)
         };
         if let Some((changes, decided)) = self.store.taken.take() {
-            let write = self.rollback.written(site, &self.sites, &self.store, &changes);
+            let write = self
+                .rollback
+                .written(site, &self.sites, &self.store, &changes);
             self.check(write.clone().map(drop));
             if let Ok(Write::Lossy | Write::LossyFill) = write {
                 self.rules.lose_everything();
                 self.orders.excuse_all();
             }
             if let Ok(Write::Ordinary | Write::Lossy) = write {
-                let kept = self.rules.shared(&changes, &self.sites[site].setup.config, decided);
+                let kept = self
+                    .rules
+                    .shared(&changes, &self.sites[site].setup.config, decided);
                 self.check(kept);
             }
         }
@@ -659,7 +781,10 @@ impl Run<'_> {
     fn spread(&mut self) {
         for site in 0..self.sites.len() {
             let there = &self.sites[site];
-            let watches = there.session.as_ref().and_then(|session| session.watches_from());
+            let watches = there
+                .session
+                .as_ref()
+                .and_then(|session| session.watches_from());
             let Some((connection, seen)) = watches else {
                 continue;
             };
@@ -668,15 +793,25 @@ impl Run<'_> {
             }
             let life = there.life;
             let (over, sent, arrives) = self.sent[site];
-            let from = if over == (life, connection) { seen.max(sent) } else { seen };
+            let from = if over == (life, connection) {
+                seen.max(sent)
+            } else {
+                seen
+            };
             if from >= self.store.revision {
                 continue;
             }
-            let begin = self.store.log.partition_point(|change| change.revision <= from);
+            let begin = self
+                .store
+                .log
+                .partition_point(|change| change.revision <= from);
             let changes: Vec<KeyChange> = self.store.log[begin..].to_vec();
             let at = (self.now + there.delay).max(arrives);
             self.sent[site] = ((life, connection), self.store.revision, at);
-            self.plan(at, Due::Site(site, life, News::Changed(connection, changes)));
+            self.plan(
+                at,
+                Due::Site(site, life, News::Changed(connection, changes)),
+            );
         }
     }
 
@@ -684,25 +819,51 @@ impl Run<'_> {
         let there = &self.sites[site];
         let wall = there.now(self.now).wall;
         let outcome = self.targets.call(call, &there.cut, wall);
-        self.line(|| format!("{}/{} {:?} ends: {outcome:?}", call.execution, call.stage, call.act));
-        let twice: Vec<String> = self.targets.world.applied_twice().map(str::to_owned).collect();
+        self.line(|| {
+            format!(
+                "{}/{} {:?} ends: {outcome:?}",
+                call.execution, call.stage, call.act
+            )
+        });
+        let twice: Vec<String> = self
+            .targets
+            .world
+            .applied_twice()
+            .map(str::to_owned)
+            .collect();
         if !twice.is_empty() {
             self.breaks("everything is done once", format!("{twice:?}"));
         }
-        let leader = self.store.text("leader").and_then(|text| serde_json::from_str::<Leader>(text).ok());
+        let leader = self
+            .store
+            .text("leader")
+            .and_then(|text| serde_json::from_str::<Leader>(text).ok());
         if matches!(outcome, Some(Outcome::Stale { .. }))
             && leader.is_some_and(|leader| leader.site == self.sites[site].name)
             && !self.rules.lost_everything
             && self.targets.newest_epoch() > call.token.epoch
-            && self.sites[site].daemon.as_ref().is_some_and(|daemon| daemon.decides())
+            && self.sites[site]
+                .daemon
+                .as_ref()
+                .is_some_and(|daemon| daemon.decides())
             && self.sites[site].life == life
         {
-            self.breaks("a leader's tokens are the newest", format!("{outcome:?} for {}", call.token));
+            self.breaks(
+                "a leader's tokens are the newest",
+                format!("{outcome:?} for {}", call.token),
+            );
         }
         self.show();
         if let Some(outcome) = outcome {
             let at = self.now + Duration::from_millis(self.rng.u64(1..200));
-            self.plan(at, Due::Site(site, life, News::Ended(Box::new(call.clone()), Box::new(outcome))));
+            self.plan(
+                at,
+                Due::Site(
+                    site,
+                    life,
+                    News::Ended(Box::new(call.clone()), Box::new(outcome)),
+                ),
+            );
         }
     }
 }

@@ -9,8 +9,11 @@ const LINES_MAX: usize = 400;
 
 /// Removes one fault after another for as long as the same rule is violated.
 fn shrink(case: &Case, rule: &str) -> Vec<Timed> {
-    let breaks =
-        |troubles: &[Timed]| case.run(troubles, false).broken.is_some_and(|broken| broken.rule == rule);
+    let breaks = |troubles: &[Timed]| {
+        case.run(troubles, false)
+            .broken
+            .is_some_and(|broken| broken.rule == rule)
+    };
     let mut left = case.troubles.clone();
     loop {
         let before = left.len();
@@ -38,11 +41,15 @@ pub fn explain(case: &Case, broken: &Broken) -> String {
     let broken = report.broken.as_ref().unwrap_or(broken);
     let troubles: String = left.iter().map(|timed| format!("  {timed}\n")).collect();
     let skipped = report.trace.len().saturating_sub(LINES_MAX);
-    let trace: String = report.trace[skipped..].iter().map(|line| format!("{line}\n")).collect();
+    let trace: String = report.trace[skipped..]
+        .iter()
+        .map(|line| format!("{line}\n"))
+        .collect();
     let sites = case.layout.sites.len();
     let regions = case.layout.regions.join(", ");
     format!(
-        "── seed {}: {}: {}\n{sites} sites, regions {regions}; these troubles are enough:\n{troubles}{skipped} lines before\n{trace}",
+        "── seed {}: {}: {}\n{sites} sites, regions {regions}; these troubles are enough:\n\
+         {troubles}{skipped} lines before\n{trace}",
         case.seed, broken.rule, broken.description
     )
 }

@@ -1,5 +1,5 @@
-//! One site: its daemon, driven as `control/run.rs` drives it, with its embedded store and its connection to the shared
-//! store.
+//! One site: its daemon, driven as `control/run.rs` drives it, with its embedded store and its
+//! connection to the shared store.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -74,7 +74,8 @@ pub struct Site {
     pub kept: SimulatedStore,
     /// A database has shown it the record of a promotion while it had no store.
     pub has_read_promotion: bool,
-    /// Since it last had the store, its probes have found no writer in its own region and no member outside it.
+    /// Since it last had the store, its probes have found no writer in its own region and no member
+    /// outside it.
     was_isolated: bool,
     pub setup: Arc<Setup>,
     /// The world as the site's probes see it.
@@ -145,7 +146,10 @@ impl Site {
     pub fn now(&self, mono: Mono) -> Now {
         let seconds = BEGIN + self.clock;
         let begin = Timestamp::from_second(seconds).expect("it is a time in this century");
-        Now { mono, wall: begin.saturating_add(mono.0).expect("it is near") }
+        Now {
+            mono,
+            wall: begin.saturating_add(mono.0).expect("it is near"),
+        }
     }
 
     /// Whether it has a reason to doubt its copy of a dial while it lacks the store.
@@ -164,7 +168,13 @@ impl Site {
         daemon.begin_reading_fences(new, now);
         daemon.serves(true);
         self.daemon = Some(daemon);
-        self.session = self.setup.config.store.etcd.is_some().then(|| Session::new(&self.name, LEASE, mono));
+        self.session = self
+            .setup
+            .config
+            .store
+            .etcd
+            .is_some()
+            .then(|| Session::new(&self.name, LEASE, mono));
         self.probe_everything(mono);
         self.out.plans.push((mono + TICK, News::Tick));
         self.settle(mono, true);
@@ -203,9 +213,13 @@ impl Site {
     fn probe_everything(&mut self, mono: Mono) {
         self.turns.clear();
         let config = Arc::clone(&self.setup.config);
-        let probed =
-            config.checks.ids().filter(|id| !matches!(config.checks[*id].kind, CheckKind::Cluster(_)));
-        let targets = probed.map(Target::Check).chain(config.groups.ids().map(Target::Group));
+        let probed = config
+            .checks
+            .ids()
+            .filter(|id| !matches!(config.checks[*id].kind, CheckKind::Cluster(_)));
+        let targets = probed
+            .map(Target::Check)
+            .chain(config.groups.ids().map(Target::Group));
         // Stagger the probes, as the daemon does.
         for (nth, target) in (0..).zip(targets) {
             self.probe(target, mono + Duration::from_millis(10 * nth));
@@ -238,11 +252,15 @@ impl Site {
     /// Handles an input, and runs the daemon's decisions.
     pub fn hear(&mut self, news: News, mono: Mono) {
         let now = self.now(mono);
-        let (Some(daemon), session) = (&mut self.daemon, &mut self.session) else { return };
+        let (Some(daemon), session) = (&mut self.daemon, &mut self.session) else {
+            return;
+        };
         let mut decides = true;
         match news {
             // The target was already probed ahead of schedule.
-            News::Probe(target) if self.turns.get(&target).is_none_or(|turn| *turn > mono) => return,
+            News::Probe(target) if self.turns.get(&target).is_none_or(|turn| *turn > mono) => {
+                return;
+            }
             News::Probe(target) => {
                 let config = Arc::clone(&self.setup.config);
                 let schedule = match target {
@@ -253,8 +271,10 @@ impl Site {
                     Target::Group(group) => {
                         let round = self.round.clone();
                         let round = round.unwrap_or_else(|| self.eyes.round(&config, group, mono));
-                        self.was_isolated &= daemon.storage().knowledge() != Some(&Knowledge::Current);
-                        self.was_isolated |= shows_isolation(&config, &config.groups[group], &round);
+                        self.was_isolated &=
+                            daemon.storage().knowledge() != Some(&Knowledge::Current);
+                        self.was_isolated |=
+                            shows_isolation(&config, &config.groups[group], &round);
                         daemon.round(round, now);
                         config.clusters[config.groups[group].cluster].schedule
                     }
@@ -268,8 +288,14 @@ impl Site {
                     && let Some(what) = self.keys.maintain(daemon, now.wall)
                 {
                     // The next round offers the keys again.
-                    let _ = daemon
-                        .order(Order { owner: self.name.clone(), reason: "keys".to_owned(), what }, now);
+                    let _ = daemon.order(
+                        Order {
+                            owner: self.name.clone(),
+                            reason: "keys".to_owned(),
+                            what,
+                        },
+                        now,
+                    );
                 }
                 self.out.wants_memories |= daemon.wants_fences();
                 self.out.plans.push((mono + TICK, News::Tick));
@@ -277,9 +303,13 @@ impl Site {
             // The timer was set to another time since.
             News::Wake if self.wake.is_none_or(|wake| wake > mono) => return,
             News::Wake => self.wake = None,
-            News::Stored if self.disk_hangs => return self.out.plans.push((mono + TICK, News::Stored)),
+            News::Stored if self.disk_hangs => {
+                return self.out.plans.push((mono + TICK, News::Stored));
+            }
             News::Stored => {
-                let Some(write) = self.writing.take() else { return };
+                let Some(write) = self.writing.take() else {
+                    return;
+                };
                 if self.disk_full {
                     daemon.store_failed("no space left on device", now);
                     return self.settle(mono, true);
@@ -295,14 +325,20 @@ impl Site {
                 decides = false;
                 session.iter_mut().for_each(|session| session.poll(mono));
             }
-            News::Disconnected => session.iter_mut().for_each(|session| session.disconnect(mono)),
+            News::Disconnected => session
+                .iter_mut()
+                .for_each(|session| session.disconnect(mono)),
             News::Answer(id, answer) => {
                 decides = false;
-                session.iter_mut().for_each(|session| session.answer(id, answer.clone(), mono));
+                session
+                    .iter_mut()
+                    .for_each(|session| session.answer(id, answer.clone(), mono));
             }
             News::Changed(connection, changes) => {
                 decides = false;
-                session.iter_mut().for_each(|session| session.changed(connection, &changes, mono));
+                session
+                    .iter_mut()
+                    .for_each(|session| session.changed(connection, &changes, mono));
             }
             News::Order(number, order) => self.order(number, &order, now),
         }
@@ -310,7 +346,9 @@ impl Site {
     }
 
     fn order(&mut self, number: Option<usize>, order: &Order, now: Now) {
-        let Some(daemon) = &mut self.daemon else { return };
+        let Some(daemon) = &mut self.daemon else {
+            return;
+        };
         let output = match order.what {
             // The control loop asks the databases first.
             OrderKind::Adopt if daemon.decides() => return self.out.wants_memories = true,
@@ -330,7 +368,9 @@ impl Site {
                 self.heard.extend(session.out.events.drain(..));
                 self.out.asks.append(&mut session.out.asks);
                 let polls = std::mem::take(&mut session.out.polls);
-                self.out.plans.extend(polls.into_iter().map(|at| (at.max(mono), News::Poll)));
+                self.out
+                    .plans
+                    .extend(polls.into_iter().map(|at| (at.max(mono), News::Poll)));
             }
             let now = self.now(mono);
             if let Some((event, daemon)) = self.heard.pop_front().zip(self.daemon.as_mut()) {
@@ -346,24 +386,42 @@ impl Site {
 
     fn decide(&mut self, now: Now) {
         let may_doubt_dials = self.may_doubt_dials();
-        let Some(daemon) = &mut self.daemon else { return };
+        let Some(daemon) = &mut self.daemon else {
+            return;
+        };
         let effects = daemon.conclude(now);
         if let Some(table) = effects.publish {
             let generation = table.generation().0;
             if generation <= self.served {
-                let description = format!("{} publishes table {generation} after {}", self.name, self.served);
-                self.out.broken = Some(Broken { rule: "generations grow", description });
+                let description = format!(
+                    "{} publishes table {generation} after {}",
+                    self.name, self.served
+                );
+                self.out.broken = Some(Broken {
+                    rule: "generations grow",
+                    description,
+                });
             }
             self.served = generation;
-            self.out.zone =
-                table.zones().get(0).filter(|zone| zone.withheld.is_none()).map(|zone| (**zone).clone());
+            self.out.zone = table
+                .zones()
+                .get(0)
+                .filter(|zone| zone.withheld.is_none())
+                .map(|zone| (**zone).clone());
         }
         if let Some(description) = answers(daemon, may_doubt_dials) {
             let description = format!("{}: {description}", self.name);
-            self.out.broken = Some(Broken { rule: "every service has an answer", description });
+            self.out.broken = Some(Broken {
+                rule: "every service has an answer",
+                description,
+            });
         }
         self.out.calls.extend(effects.calls);
-        self.out.heartbeat = effects.heartbeats.first().map(|(_, server)| *server).or(self.out.heartbeat);
+        self.out.heartbeat = effects
+            .heartbeats
+            .first()
+            .map(|(_, server)| *server)
+            .or(self.out.heartbeat);
         let aftermath = daemon.aftermath(now);
         self.out.events.extend(aftermath.events);
         if let Some(write) = aftermath.write {
@@ -373,7 +431,11 @@ impl Site {
         for notice in aftermath.notices {
             if let Op::Notify(op) = &notice.op {
                 self.out.notices.push(op.message.clone());
-                let accepted = self.eyes.channel(&op.channel).expect("the channel accepts everything").1;
+                let accepted = self
+                    .eyes
+                    .channel(&op.channel)
+                    .expect("the channel accepts everything")
+                    .1;
                 daemon.notice_ended(&notice, &accepted, now);
             }
         }
@@ -381,9 +443,13 @@ impl Site {
             session.work(work, now.mono);
         }
         for (order, reply) in aftermath.replies {
-            self.out.replies.extend(self.replies.remove(&order).map(|number| (number, reply)));
+            self.out
+                .replies
+                .extend(self.replies.remove(&order).map(|number| (number, reply)));
         }
-        let wake = aftermath.wake.map(|wake| wake.max(now.mono + Duration::from_millis(1)));
+        let wake = aftermath
+            .wake
+            .map(|wake| wake.max(now.mono + Duration::from_millis(1)));
         if wake != self.wake {
             self.wake = wake;
             self.out.plans.extend(wake.map(|wake| (wake, News::Wake)));

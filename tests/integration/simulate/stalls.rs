@@ -1,6 +1,7 @@
-//! The rule that nothing stalls silently: if a site sees a trigger's region lost and no execution runs 10 s after the
-//! hold-down, its status gives the reason and a command, and the channel is notified within a minute. A site may keep
-//! quiet while it hears from another one that the region serves.
+//! The rule that nothing stalls silently: if a site sees a trigger's region lost and no execution
+//! runs 10 s after the hold-down, its status gives the reason and a command, and the channel is
+//! notified within a minute. A site may keep quiet while it hears from another one that the region
+//! serves.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,8 +18,8 @@ const NOTIFIED_WITHIN: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub struct Stalls {
-    /// Since when a site has seen clients of `ledger` in a lost region with no execution running, by site and region,
-    /// and whether its status has shown that.
+    /// Since when a site has seen clients of `ledger` in a lost region with no execution running,
+    /// by site and region, and whether its status has shown that.
     since: BTreeMap<(usize, String), (Mono, bool)>,
     /// When some site first saw a region lost.
     lost: BTreeMap<String, Mono>,
@@ -44,7 +45,9 @@ impl Stalls {
     }
 
     pub fn look(&mut self, nth: usize, site: &Site, mono: Mono) -> Result<(), Broken> {
-        let Some(daemon) = site.daemon.as_ref() else { return Ok(()) };
+        let Some(daemon) = site.daemon.as_ref() else {
+            return Ok(());
+        };
         if site.paused.is_some() {
             return Ok(());
         }
@@ -54,20 +57,31 @@ impl Stalls {
         for (region, _) in config.regions.iter() {
             let name = &**config.regions.name(region);
             let key = (nth, config.regions.name(region).to_string());
-            let trigger = config.workflows[0].when.iter().find(|trigger| trigger.region == region);
-            let is_lost =
-                daemon.senses().regions[region].known_health().is_some_and(|health| health.is_bad());
+            let trigger = config.workflows[0]
+                .when
+                .iter()
+                .find(|trigger| trigger.region == region);
+            let is_lost = daemon.senses().regions[region]
+                .known_health()
+                .is_some_and(|health| health.is_bad());
             if daemon.senses().regions[region].health().serves() {
                 self.serving.insert(key.clone(), mono);
             }
-            let is_used = daemon.traffic().choice(ledger).is_some_and(|choice| choice.has(region));
+            let is_used = daemon
+                .traffic()
+                .choice(ledger)
+                .is_some_and(|choice| choice.has(region));
             // An operator may send clients back after a failover.
             let is_handled = || {
-                let newest =
-                    daemon.executions(now, usize::MAX).into_iter().rfind(|view| view.workflow == "move");
+                let newest = daemon
+                    .executions(now, usize::MAX)
+                    .into_iter()
+                    .rfind(|view| view.workflow == "move");
                 newest.is_some_and(|view| {
-                    let has_succeeded =
-                        matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
+                    let has_succeeded = matches!(
+                        view.state,
+                        State::Succeeded | State::SucceededWithExceptions
+                    );
                     !view.state.is_over() || (has_succeeded && view.deactivate == name)
                 })
             };
@@ -81,27 +95,40 @@ impl Stalls {
             }
             let (since, was_shown) = self.since.entry(key).or_insert((mono, false));
             let first = *self.lost.entry(name.to_owned()).or_insert(mono);
-            let Some(late) = mono.since(*since).checked_sub(trigger.hold + SHOWN_WITHIN) else { continue };
+            let Some(late) = mono.since(*since).checked_sub(trigger.hold + SHOWN_WITHIN) else {
+                continue;
+            };
             let stall = daemon
                 .triggers()
                 .stalls(daemon.situation(), now)
                 .into_iter()
                 .find(|stall| stall.region == name);
-            let mut others = self.serving.iter().filter(|((site, of), _)| *site != nth && of == name);
+            let mut others = self
+                .serving
+                .iter()
+                .filter(|((site, of), _)| *site != nth && of == name);
             if stall.is_none()
                 && daemon.storage().is_connected()
                 && others.any(|(_, at)| mono.since(*at) <= SIGHT_LASTS)
             {
                 self.contradicted.insert(name.to_owned(), mono);
             }
-            let late = self.contradicted.get(name).map_or(late, |at| late.min(mono.since(*at)));
+            let late = self
+                .contradicted
+                .get(name)
+                .map_or(late, |at| late.min(mono.since(*at)));
             // A site looks for stalls once a second.
             if stall.is_none()
-                && self.contradicted.get(name).is_some_and(|at| mono.since(*at) <= Duration::from_secs(2))
+                && self
+                    .contradicted
+                    .get(name)
+                    .is_some_and(|at| mono.since(*at) <= Duration::from_secs(2))
             {
                 continue;
             }
-            if !stall.is_some_and(|stall| !stall.why.is_empty() && stall.command.starts_with("pointsman ")) {
+            if !stall.is_some_and(|stall| {
+                !stall.why.is_empty() && stall.command.starts_with("pointsman ")
+            }) {
                 return Err(Broken {
                     rule: RULE,
                     description: format!("{} does not show that {name} is not left", site.name),

@@ -1,5 +1,5 @@
-//! The true state: which regions are up, which members of the cluster answer, where its writer is, and the effects of
-//! calls. Each site sees this state through its own network.
+//! The true state: which regions are up, which members of the cluster answer, where its writer is,
+//! and the effects of calls. Each site sees this state through its own network.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +16,8 @@ enum Role {
     Writer,
     Standby,
     Fenced,
-    /// The server was the writer when its region was lost, and an operator has approved the promotion of another
-    /// server.
+    /// The server was the writer when its region was lost, and an operator has approved the
+    /// promotion of another server.
     Forsaken,
 }
 
@@ -46,9 +46,22 @@ pub struct Targets {
 
 impl Targets {
     pub fn new(regions: &[String], postgres: bool) -> Self {
-        let role = |nth: usize| if nth == 0 { Role::Writer } else { Role::Standby };
-        let server =
-            |(nth, region): (usize, &String)| (region.clone(), Server { role: role(nth), memory: None });
+        let role = |nth: usize| {
+            if nth == 0 {
+                Role::Writer
+            } else {
+                Role::Standby
+            }
+        };
+        let server = |(nth, region): (usize, &String)| {
+            (
+                region.clone(),
+                Server {
+                    role: role(nth),
+                    memory: None,
+                },
+            )
+        };
         Self {
             dead: BTreeSet::new(),
             checks: BTreeMap::new(),
@@ -75,7 +88,13 @@ impl Targets {
         let letters: String = self
             .regions
             .iter()
-            .map(|region| if cut.contains(region) { '-' } else { self.letter(region) })
+            .map(|region| {
+                if cut.contains(region) {
+                    '-'
+                } else {
+                    self.letter(region)
+                }
+            })
             .collect();
         eyes.group("base", &letters);
     }
@@ -99,7 +118,10 @@ impl Targets {
             .regions
             .iter()
             .filter(|region| !self.dead.contains(*region) && !self.members.contains_key(*region));
-        match (alive.clone().count() * 2 > self.regions.len(), alive.next() == Some(region)) {
+        match (
+            alive.clone().count() * 2 > self.regions.len(),
+            alive.next() == Some(region),
+        ) {
             (true, true) => 'L',
             (true, false) => 'f',
             (false, _) => 'n',
@@ -108,21 +130,34 @@ impl Targets {
 
     /// An operator rebuilds fenced servers as standbys.
     pub fn rebuild(&mut self) {
-        for server in self.servers.values_mut().filter(|server| server.role == Role::Fenced) {
+        for server in self
+            .servers
+            .values_mut()
+            .filter(|server| server.role == Role::Fenced)
+        {
             server.role = Role::Standby;
         }
     }
 
     /// Whether the old writer of a cluster is certainly gone, so that a promotion may be approved.
     pub fn writer_is_dead(&self) -> bool {
-        let mut writers = self.servers.iter().filter(|(_, server)| server.role == Role::Writer);
+        let mut writers = self
+            .servers
+            .iter()
+            .filter(|(_, server)| server.role == Role::Writer);
         writers.all(|(region, _)| self.dead.contains(region))
     }
 
     /// The newest epoch of which a server remembers a token.
     pub fn newest_epoch(&self) -> u64 {
-        let tokens = self.servers.values().filter_map(|server| server.memory.as_ref());
-        tokens.map(|fence| fence.token.epoch).max().unwrap_or_default()
+        let tokens = self
+            .servers
+            .values()
+            .filter_map(|server| server.memory.as_ref());
+        tokens
+            .map(|fence| fence.token.epoch)
+            .max()
+            .unwrap_or_default()
     }
 
     fn reaches(&self, region: &str, cut: &BTreeSet<String>) -> bool {
@@ -140,7 +175,11 @@ impl Targets {
                 Err("no answer".to_owned())
             },
         };
-        if self.postgres { self.regions.iter().map(memory).collect() } else { Default::default() }
+        if self.postgres {
+            self.regions.iter().map(memory).collect()
+        } else {
+            Default::default()
+        }
     }
 
     /// A call reaches its target. Returns how it ends; `None` if it never does.
@@ -161,12 +200,16 @@ impl Targets {
         let key = call.idempotency_key();
         let here = op.region.as_str();
         if !self.reaches(here, cut) {
-            return Some(Outcome::Unreachable { reason: format!("{here}: no answer"), shut: None });
+            return Some(Outcome::Unreachable {
+                reason: format!("{here}: no answer"),
+                shut: None,
+            });
         }
         let server = &self.servers[here];
         let is_done = match op.role {
             DatabaseRole::Writer => {
-                server.role == Role::Writer && server.memory.as_ref().is_some_and(|fence| fence.by == key)
+                server.role == Role::Writer
+                    && server.memory.as_ref().is_some_and(|fence| fence.by == key)
             }
             DatabaseRole::Reader | DatabaseRole::Bootstrap => {
                 matches!(server.role, Role::Fenced | Role::Standby)
@@ -184,10 +227,16 @@ impl Targets {
             (false, Act::Observe) => return Some(not_applied("it was not done")),
             (false, Act::Apply) => {}
         }
-        let reached: Vec<String> =
-            self.regions.iter().filter(|region| self.reaches(region, cut)).cloned().collect();
-        let newest =
-            reached.iter().filter_map(|region| self.servers[region].memory.as_ref()).max_by_key(|f| f.token);
+        let reached: Vec<String> = self
+            .regions
+            .iter()
+            .filter(|region| self.reaches(region, cut))
+            .cloned()
+            .collect();
+        let newest = reached
+            .iter()
+            .filter_map(|region| self.servers[region].memory.as_ref())
+            .max_by_key(|f| f.token);
         if let Some(newer) = newest.filter(|fence| fence.token > call.token) {
             return Some(Outcome::Stale {
                 reason: format!("{} was here with token {}", newer.by, newer.token),
@@ -195,17 +244,33 @@ impl Targets {
         }
         let fence = |writer: Option<&str>| {
             let writer = writer.map(str::to_owned);
-            Some(Fence { token: call.token, by: key.clone(), writer, since: now })
+            Some(Fence {
+                token: call.token,
+                by: key.clone(),
+                writer,
+                since: now,
+            })
         };
         if op.role == DatabaseRole::Reader {
             let outcome = self.world.call(call).map(|(_, outcome)| outcome)?;
             if let Outcome::Applied { .. } | Outcome::Unknown { .. } = outcome {
-                self.servers.insert(here.to_owned(), Server { role: Role::Fenced, memory: fence(None) });
+                self.servers.insert(
+                    here.to_owned(),
+                    Server {
+                        role: Role::Fenced,
+                        memory: fence(None),
+                    },
+                );
             }
             return Some(outcome);
         }
-        let old = self.servers.iter().find(|(region, server)| server.role == Role::Writer && *region != here);
-        let lost = old.map(|(region, _)| region.clone()).filter(|region| !reached.contains(region));
+        let old = self
+            .servers
+            .iter()
+            .find(|(region, server)| server.role == Role::Writer && *region != here);
+        let lost = old
+            .map(|(region, _)| region.clone())
+            .filter(|region| !reached.contains(region));
         if lost.is_some() && !call.approved {
             return Some(Outcome::Ask {
                 question: "the writer does not answer: promote all the same?".to_owned(),
@@ -214,24 +279,56 @@ impl Targets {
             });
         }
         let outcome = self.world.call(call).map(|(_, outcome)| outcome)?;
-        let (Outcome::Applied { .. } | Outcome::Unknown { .. }) = outcome else { return Some(outcome) };
+        let (Outcome::Applied { .. } | Outcome::Unknown { .. }) = outcome else {
+            return Some(outcome);
+        };
         for region in &reached {
             let server = self.servers.get_mut(region).expect("every region has one");
             if server.role == Role::Writer || server.role == Role::Forsaken {
-                *server = Server { role: Role::Fenced, memory: fence(None) };
+                *server = Server {
+                    role: Role::Fenced,
+                    memory: fence(None),
+                };
             }
         }
-        if let Some(server) = lost.as_ref().and_then(|region| self.servers.get_mut(region)) {
+        if let Some(server) = lost
+            .as_ref()
+            .and_then(|region| self.servers.get_mut(region))
+        {
             server.role = Role::Forsaken;
         }
-        self.servers.insert(here.to_owned(), Server { role: Role::Writer, memory: fence(Some(here)) });
-        if self.servers.values().filter(|server| server.role == Role::Writer).count() > 1 {
+        self.servers.insert(
+            here.to_owned(),
+            Server {
+                role: Role::Writer,
+                memory: fence(Some(here)),
+            },
+        );
+        if self
+            .servers
+            .values()
+            .filter(|server| server.role == Role::Writer)
+            .count()
+            > 1
+        {
             self.wrong = Some(format!("two writers after {key}: {:?}", self.servers));
         }
-        let lost = if matches!(outcome, Outcome::Applied { .. }) { lost } else { None };
+        let lost = if matches!(outcome, Outcome::Applied { .. }) {
+            lost
+        } else {
+            None
+        };
         let owed = lost.map(|region| {
-            let op = DatabaseOp { role: DatabaseRole::Reader, region: region.clone(), ..op.clone() };
-            Box::new(Owed { what: format!("fence the writer in {region}"), region, op: Op::Database(op) })
+            let op = DatabaseOp {
+                role: DatabaseRole::Reader,
+                region: region.clone(),
+                ..op.clone()
+            };
+            Box::new(Owed {
+                what: format!("fence the writer in {region}"),
+                region,
+                op: Op::Database(op),
+            })
         });
         Some(match outcome {
             Outcome::Applied { .. } => applied(owed),

@@ -10,9 +10,11 @@ use super::orders::Say;
 
 /// The period in which faults begin.
 pub const TROUBLED: Duration = Duration::from_secs(150);
-/// The time before the first fault, in which every region is measured and a site becomes the leader.
+/// The time before the first fault, in which every region is measured and a site becomes the
+/// leader.
 const CALM: Duration = Duration::from_secs(15);
-/// The variants of the configuration that [`one`] chooses from. Seeds that have found defects depend on the number.
+/// The variants of the configuration that [`one`] chooses from. Seeds that have found defects
+/// depend on the number.
 const FIRST_VARIANTS: u8 = 3;
 
 #[derive(Clone, PartialEq, Debug)]
@@ -26,7 +28,11 @@ pub enum Trouble {
     /// A site cannot reach a region.
     Cut(usize, String),
     /// A site's requests to the store get lost, or its answers, or both.
-    Store { site: usize, requests: bool, answers: bool },
+    Store {
+        site: usize,
+        requests: bool,
+        answers: bool,
+    },
     /// The store refuses everything.
     Refuses,
     /// Messages between a site and the store are delayed.
@@ -63,7 +69,8 @@ pub enum Trouble {
     Reload(usize, u8),
     /// Calls of a stage end with these outcomes.
     Agents(String, Vec<String>),
-    /// An operator gives an order at a site. The flag says whether the order overrides all safety checks.
+    /// An operator gives an order at a site. The flag says whether the order overrides all safety
+    /// checks.
     Order(usize, Say, bool),
 }
 
@@ -77,14 +84,23 @@ pub struct Timed {
 
 impl fmt::Display for Timed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>8.3}s for {:>7.3}s  ", self.at.as_secs_f64(), self.lasts.as_secs_f64())?;
+        write!(
+            f,
+            "{:>8.3}s for {:>7.3}s  ",
+            self.at.as_secs_f64(),
+            self.lasts.as_secs_f64()
+        )?;
         match &self.trouble {
             Trouble::Order(site, say, even_if) => {
                 write!(
                     f,
                     "s{}: {say}{}",
                     site + 1,
-                    if *even_if { ", whatever stands against it" } else { "" }
+                    if *even_if {
+                        ", whatever stands against it"
+                    } else {
+                        ""
+                    }
                 )
             }
             other => write!(f, "{other:?}"),
@@ -106,7 +122,11 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
             let trouble = one(rng, layout);
             // A shorter loss of a region starts no workflow.
             let long = matches!(trouble, Trouble::Region(_)) && rng.u8(0..4) > 0;
-            let lasts = if long { lasts.max(Duration::from_secs(25)) } else { lasts };
+            let lasts = if long {
+                lasts.max(Duration::from_secs(25))
+            } else {
+                lasts
+            };
             Timed { at, lasts, trouble }
         })
         .collect();
@@ -120,8 +140,8 @@ pub fn troubles(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
     all
 }
 
-/// Faults that matter only if they meet: an emptied site and its link, a rollover and a link, or two operators and a
-/// leader that ends.
+/// Faults that matter only if they meet: an emptied site and its link, a rollover and a link, or
+/// two operators and a leader that ends.
 pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
     let mut all = Vec::new();
     let rounds = rng.usize(1..5);
@@ -129,7 +149,11 @@ pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
     for _ in 0..rounds {
         let begins = CALM + (TROUBLED - CALM * 3).mul_f64(rng.f64());
         let [site, other] = [(); 2].map(|()| rng.usize(..layout.sites.len()));
-        let cut = Trouble::Store { site, requests: rng.bool(), answers: true };
+        let cut = Trouble::Store {
+            site,
+            requests: rng.bool(),
+            answers: true,
+        };
         let faults = match rng.u8(0..4) {
             0 => vec![(0, cut), (rng.u64(..8000), Trouble::Emptied(site))],
             1 => vec![(0, Trouble::Rolls(other)), (rng.u64(..8000), cut)],
@@ -142,13 +166,28 @@ pub fn coincidences(rng: &mut Rng, layout: &Layout) -> Vec<Timed> {
                     )
                 };
                 // An order is answered within 200 ms.
-                let interruption = (rng.u64(..200), if rng.bool() { Trouble::LeaderKilled } else { cut });
-                vec![(0, dial(site, 0)), interruption, (rng.u64(..120).pow(2), dial(other, 1))]
+                let interruption = (
+                    rng.u64(..200),
+                    if rng.bool() {
+                        Trouble::LeaderKilled
+                    } else {
+                        cut
+                    },
+                );
+                vec![
+                    (0, dial(site, 0)),
+                    interruption,
+                    (rng.u64(..120).pow(2), dial(other, 1)),
+                ]
             }
         };
         for (after, trouble) in faults {
             let lasts = Duration::from_millis(rng.u64(50..40_000));
-            all.push(Timed { at: begins + Duration::from_millis(after), lasts, trouble });
+            all.push(Timed {
+                at: begins + Duration::from_millis(after),
+                lasts,
+                trouble,
+            });
         }
     }
     all
@@ -176,14 +215,22 @@ fn one(rng: &mut Rng, layout: &Layout) -> Trouble {
         0..5 => Trouble::Region(region),
         5 => {
             let check = ["reach", "service"][rng.usize(..2)];
-            let finds = ["fail: refused", "unknown: nobody knows", "silent: no answer"][rng.usize(..3)];
+            let finds = [
+                "fail: refused",
+                "unknown: nobody knows",
+                "silent: no answer",
+            ][rng.usize(..3)];
             Trouble::Check(format!("{region}/{check}/tcp"), finds.to_owned())
         }
         6 | 7 => Trouble::Member(region, ['-', 'x', '?'][rng.usize(..3)]),
         8 | 9 => Trouble::Cut(site, region),
         10..14 => {
             let (requests, answers) = [(true, true), (true, false), (false, true)][rng.usize(..3)];
-            Trouble::Store { site, requests, answers }
+            Trouble::Store {
+                site,
+                requests,
+                answers,
+            }
         }
         14 => Trouble::Refuses,
         15 => Trouble::Slow(site, Duration::from_millis(rng.u64(100..1500))),
@@ -195,7 +242,10 @@ fn one(rng: &mut Rng, layout: &Layout) -> Trouble {
         24 => {
             let ends = ["unknown", "retry", "never", "unreachable", "ask", "hangs"][rng.usize(..6)];
             let stage = ["first", "dial"][rng.usize(..2)];
-            Trouble::Agents(stage.to_owned(), vec![ends.to_owned(), "applied".to_owned()])
+            Trouble::Agents(
+                stage.to_owned(),
+                vec![ends.to_owned(), "applied".to_owned()],
+            )
         }
         _ => Trouble::Order(site, Say::random(rng, layout), rng.u8(0..4) == 0),
     }

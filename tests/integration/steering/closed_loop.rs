@@ -1,8 +1,10 @@
-//! A model of caches and clients, in a closed loop with the daemon's controller and its compiled table.
+//! A model of caches and clients, in a closed loop with the daemon's controller and its compiled
+//! table.
 //!
-//! Three regions of capacity 100 have a target of 80. There are 2000 caches whose sizes follow Zipf's law, and which
-//! ask every 10 s. Of their clients, 70 % follow a new answer with a time constant of 30 s, 20 % with 400 s and 10 %
-//! with 5000 s; those of a dead region follow at once. Load is a mean over 30 s that is 30 s old, with 2 % noise.
+//! Three regions of capacity 100 have a target of 80. There are 2000 caches whose sizes follow
+//! Zipf's law, and which ask every 10 s. Of their clients, 70 % follow a new answer with a time
+//! constant of 30 s, 20 % with 400 s and 10 % with 5000 s; those of a dead region follow at once.
+//! Load is a mean over 30 s that is 30 s old, with 2 % noise.
 //!
 //! `--nocapture` prints the figures that docs/development/performance.md quotes.
 #![allow(clippy::print_stdout, reason = "the manual quotes these figures")]
@@ -32,7 +34,8 @@ struct Scenario {
     /// The demand of each region's own clients, before and after.
     demand: [[f64; 3]; 2],
     loses_a: bool,
-    /// The exponent of the caches' sizes. The largest has about 15 % of a region's clients with 0.8, and 50 % with 1.2.
+    /// The exponent of the caches' sizes. The largest has about 15 % of a region's clients with
+    /// 0.8, and 50 % with 1.2.
     skew: f64,
     sites: usize,
     /// The age of the load in ticks.
@@ -49,7 +52,11 @@ const SURGE: Scenario = Scenario {
     lag: 6,
     gap: (0, 0),
 };
-const LOSS: Scenario = Scenario { demand: [[55.0, 50.0, 45.0]; 2], loses_a: true, ..SURGE };
+const LOSS: Scenario = Scenario {
+    demand: [[55.0, 50.0, 45.0]; 2],
+    loses_a: true,
+    ..SURGE
+};
 
 #[derive(Clone, Copy, Debug)]
 struct Figures {
@@ -79,8 +86,15 @@ struct Asked {
 impl Asked {
     fn refresh(&mut self, caches: &[Cache]) {
         if self.answers.0 != self.site.daemon.generation() {
-            let ask = |cache: &Cache| self.site.answer(network(10 + cache.home as u8, cache.number)).0;
-            let answers = caches.iter().map(|cache| usize::from(ask(cache).as_bytes()[0] - b'a')).collect();
+            let ask = |cache: &Cache| {
+                self.site
+                    .answer(network(10 + cache.home as u8, cache.number))
+                    .0
+            };
+            let answers = caches
+                .iter()
+                .map(|cache| usize::from(ask(cache).as_bytes()[0] - b'a'))
+                .collect();
             self.answers = (self.site.daemon.generation(), answers);
         }
     }
@@ -89,12 +103,21 @@ impl Asked {
 fn caches(skew: f64, rng: &mut Rng) -> Vec<Cache> {
     let cache = |nth: u16| {
         let home = if nth == 0 { 0 } else { rng.usize(..3) };
-        Cache { home, size: f64::from(nth + 1).powf(-skew), number: rng.u16(..), answer: home }
+        Cache {
+            home,
+            size: f64::from(nth + 1).powf(-skew),
+            number: rng.u16(..),
+            answer: home,
+        }
     };
     let mut caches: Vec<Cache> = (0..CACHES).map(cache).collect();
     let mut totals = [0.0; 3];
-    caches.iter().for_each(|cache| totals[cache.home] += cache.size);
-    caches.iter_mut().for_each(|cache| cache.size /= totals[cache.home]);
+    caches
+        .iter()
+        .for_each(|cache| totals[cache.home] += cache.size);
+    caches
+        .iter_mut()
+        .for_each(|cache| cache.size /= totals[cache.home]);
     caches
 }
 
@@ -111,14 +134,20 @@ impl Clients {
     fn follow(&mut self, caches: &[Cache], demand: [f64; 3], is_a_dead: bool) -> [f64; 3] {
         let mut wanted = [[0.0; 3]; 3];
         let mut loads = [0.0; 3];
-        caches.iter().for_each(|cache| wanted[cache.home][cache.answer] += cache.size);
+        caches
+            .iter()
+            .for_each(|cache| wanted[cache.home][cache.answer] += cache.size);
         for (homes, (fraction, time)) in self.0.iter_mut().zip(SPEEDS) {
             for (home, there) in homes.iter_mut().enumerate() {
-                let broken = if is_a_dead { std::mem::take(&mut there[0]) } else { 0.0 };
+                let broken = if is_a_dead {
+                    std::mem::take(&mut there[0])
+                } else {
+                    0.0
+                };
                 for region in 0..3 {
                     there[region] += broken * wanted[home][region];
-                    there[region] +=
-                        (wanted[home][region] - there[region]) * (1.0 - (-TICK.as_secs_f64() / time).exp());
+                    there[region] += (wanted[home][region] - there[region])
+                        * (1.0 - (-TICK.as_secs_f64() / time).exp());
                     loads[region] += fraction * there[region] * demand[home];
                 }
             }
@@ -136,7 +165,10 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
         // The rounds of the sites are not in step.
         site.run(5 * nth as u64);
         site.load_age = Duration::from_secs(5 * scenario.lag as u64);
-        Asked { site, answers: (Generation(0), Vec::new()) }
+        Asked {
+            site,
+            answers: (Generation(0), Vec::new()),
+        }
     };
     let mut sites: Vec<Asked> = (0..scenario.sites).map(asked).collect();
     let mut clients = Clients([[[1.0, 0.0, 0.0], [0.0, 1.0, 0.0], [0.0, 0.0, 1.0]]; 3]);
@@ -147,9 +179,11 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
         let is_a_dead = scenario.loses_a && tick >= START;
         let measured = &history[history.len() - scenario.lag - 6..][..6];
         for Asked { site, .. } in &mut sites {
-            let mean = |region: usize| measured.iter().map(|loads| loads[region]).sum::<f64>() / 6.0;
-            site.loads =
-                ('a'..).zip((0..3).map(|region| mean(region) * (1.0 + 0.02 * normal(&mut rng)))).collect();
+            let mean =
+                |region: usize| measured.iter().map(|loads| loads[region]).sum::<f64>() / 6.0;
+            site.loads = ('a'..)
+                .zip((0..3).map(|region| mean(region) * (1.0 + 0.02 * normal(&mut rng))))
+                .collect();
             if is_a_dead || (scenario.gap.0..scenario.gap.1).contains(&tick) {
                 site.loads.remove(&'a');
             }
@@ -157,7 +191,10 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
             site.tick();
             site.events.clear();
             if tick == START - 1 {
-                forecast = site.daemon.balancer().loss_forecasts(site.daemon.situation(), site.now.mono)[0]
+                forecast = site
+                    .daemon
+                    .balancer()
+                    .loss_forecasts(site.daemon.situation(), site.now.mono)[0]
                     .destinations[0]
                     .load
                     .unwrap()
@@ -173,11 +210,21 @@ fn run(setup: &Arc<Setup>, scenario: Scenario, seed: u64) -> Figures {
         let demand = [0, 1, 2].map(|home| before[home] + grown * (after[home] - before[home]));
         history.push(clients.follow(&caches, demand, is_a_dead));
     }
-    let tails =
-        [0, 1, 2].map(|region| sorted(history[history.len() - TAIL..].iter().map(|loads| loads[region])));
-    let largest = |of: &dyn Fn(&[f64]) -> f64| tails.iter().map(|tail| of(tail)).fold(0.0, f64::max);
+    let tails = [0, 1, 2].map(|region| {
+        sorted(
+            history[history.len() - TAIL..]
+                .iter()
+                .map(|loads| loads[region]),
+        )
+    });
+    let largest =
+        |of: &dyn Fn(&[f64]) -> f64| tails.iter().map(|tail| of(tail)).fold(0.0, f64::max);
     Figures {
-        peak: history[skipped..].iter().flatten().copied().fold(0.0, f64::max),
+        peak: history[skipped..]
+            .iter()
+            .flatten()
+            .copied()
+            .fold(0.0, f64::max),
         swing: largest(&|tail| tail[TAIL * 95 / 100] - tail[TAIL * 5 / 100]),
         level: largest(&|tail| tail.iter().sum::<f64>() / TAIL as f64),
         forecast,
@@ -193,7 +240,9 @@ fn sorted(numbers: impl Iterator<Item = f64>) -> Vec<f64> {
 /// The medians, the 80th percentiles and the largest figures of several seeds.
 fn runs(name: &str, keys: &str, scenario: Scenario, seeds: u32) -> [Figures; 3] {
     let setup = setup("abc", IN_A_ROW, keys);
-    let all: Vec<Figures> = (0..times(seeds)).map(|seed| run(&setup, scenario, seed.into())).collect();
+    let all: Vec<Figures> = (0..times(seeds))
+        .map(|seed| run(&setup, scenario, seed.into()))
+        .collect();
     let figures = [all.len() / 2, (all.len() - 1) * 8 / 10, all.len() - 1].map(|nth| {
         let of = |figure: fn(&Figures) -> f64| sorted(all.iter().map(figure))[nth];
         Figures {
@@ -204,16 +253,26 @@ fn runs(name: &str, keys: &str, scenario: Scenario, seeds: u32) -> [Figures; 3] 
         }
     });
     let swinging = all.iter().filter(|it| it.swing > 8.0).count();
-    println!("{name}: {figures:.1?}; {swinging} of {} swing by more than 8", all.len());
+    println!(
+        "{name}: {figures:.1?}; {swinging} of {} swing by more than 8",
+        all.len()
+    );
     figures
 }
 
-/// If the limit between two regions is at the largest cache, that cache moves back and forth, so a few seeds swing.
+/// If the limit between two regions is at the largest cache, that cache moves back and forth, so a
+/// few seeds swing.
 #[test]
 fn a_surge_settles_below_the_target() {
     let [median, most, worst] = runs("surge", "spill: true", SURGE, 10);
-    assert!(worst.peak < 115.0 && most.swing <= 8.0 && worst.level < 83.0, "{most:?} {worst:?}");
-    assert!(median.level > 70.0, "too many clients are moved: {median:?}");
+    assert!(
+        worst.peak < 115.0 && most.swing <= 8.0 && worst.level < 83.0,
+        "{most:?} {worst:?}"
+    );
+    assert!(
+        median.level > 70.0,
+        "too many clients are moved: {median:?}"
+    );
     let [unsteered, ..] = runs("surge without spill", "", SURGE, 1);
     assert!(unsteered.level > 119.0, "{unsteered:?}");
 }
@@ -221,7 +280,10 @@ fn a_surge_settles_below_the_target() {
 #[test]
 fn the_forecast_lowers_the_peak_after_a_loss() {
     let [median, _, worst] = runs("loss", "spill: true", LOSS, 5);
-    assert!(median.peak <= 95.0 && worst.peak < 105.0 && worst.level < 83.0, "{median:?} {worst:?}");
+    assert!(
+        median.peak <= 95.0 && worst.peak < 105.0 && worst.level < 83.0,
+        "{median:?} {worst:?}"
+    );
     let [unsteered, ..] = runs("loss without spill", "", LOSS, 1);
     assert!(
         (unsteered.level - 105.0).abs() < 1.0 && (unsteered.forecast - 105.0).abs() < 5.0,
@@ -231,30 +293,70 @@ fn the_forecast_lowers_the_peak_after_a_loss() {
 
 #[test]
 fn regions_that_are_all_above_their_targets_share_the_load() {
-    let crowded = Scenario { demand: [[60.0, 50.0, 50.0], [115.0, 85.0, 80.0]], ..SURGE };
+    let crowded = Scenario {
+        demand: [[60.0, 50.0, 50.0], [115.0, 85.0, 80.0]],
+        ..SURGE
+    };
     let [median, _, worst] = runs("all above their targets", "spill: true", crowded, 3);
-    assert!(median.peak < 115.0 && worst.level < 99.0, "{median:?} {worst:?}");
+    assert!(
+        median.peak < 115.0 && worst.level < 99.0,
+        "{median:?} {worst:?}"
+    );
 }
 
 #[test]
 fn five_sites_that_steer_alone_settle_too() {
-    let [median, _, worst] = runs("five sites", "spill: true", Scenario { sites: 5, ..SURGE }, 1);
-    assert!(worst.peak < 115.0 && median.swing <= 8.0 && worst.level < 83.0, "{median:?} {worst:?}");
+    let [median, _, worst] = runs(
+        "five sites",
+        "spill: true",
+        Scenario { sites: 5, ..SURGE },
+        1,
+    );
+    assert!(
+        worst.peak < 115.0 && median.swing <= 8.0 && worst.level < 83.0,
+        "{median:?} {worst:?}"
+    );
 }
 
 #[test]
 fn old_or_missing_load_causes_no_oscillation() {
-    let [median, _, old] = runs("load that is 100 s old", "spill: true", Scenario { lag: 20, ..SURGE }, 3);
-    assert!(old.peak < 120.1 && median.swing <= 8.0 && old.level < 83.0, "{median:?} {old:?}");
-    let [median, _, gap] =
-        runs("no load for 10 min", "spill: true", Scenario { gap: (400, 520), ..SURGE }, 3);
-    assert!(gap.peak < 115.0 && median.swing <= 8.0 && gap.level < 83.0, "{median:?} {gap:?}");
+    let [median, _, old] = runs(
+        "load that is 100 s old",
+        "spill: true",
+        Scenario { lag: 20, ..SURGE },
+        3,
+    );
+    assert!(
+        old.peak < 120.1 && median.swing <= 8.0 && old.level < 83.0,
+        "{median:?} {old:?}"
+    );
+    let [median, _, gap] = runs(
+        "no load for 10 min",
+        "spill: true",
+        Scenario {
+            gap: (400, 520),
+            ..SURGE
+        },
+        3,
+    );
+    assert!(
+        gap.peak < 115.0 && median.swing <= 8.0 && gap.level < 83.0,
+        "{median:?} {gap:?}"
+    );
 }
 
-/// Such a cache fits nowhere and cannot be divided, so the load swings. On average it must still meet the target.
+/// Such a cache fits nowhere and cannot be divided, so the load swings. On average it must still
+/// meet the target.
 #[test]
 fn one_very_large_resolver_is_no_worse_than_the_surge() {
-    let [median, _, worst] =
-        runs("one very large resolver", "spill: true", Scenario { skew: 1.2, ..SURGE }, 3);
-    assert!(median.peak < 120.0 && worst.level < 90.0, "{median:?} {worst:?}");
+    let [median, _, worst] = runs(
+        "one very large resolver",
+        "spill: true",
+        Scenario { skew: 1.2, ..SURGE },
+        3,
+    );
+    assert!(
+        median.peak < 120.0 && worst.level < 90.0,
+        "{median:?} {worst:?}"
+    );
 }

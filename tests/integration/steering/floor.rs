@@ -17,13 +17,19 @@ fn a_broken_health_endpoint_does_not_send_the_world_to_one_region() {
     site.turn("abc", State::Errors);
     assert_eq!(site.answered(), "def");
     site.turn("de", State::Errors);
-    assert_eq!(site.answered(), "def", "the regions that have the clients keep them");
+    assert_eq!(
+        site.answered(),
+        "def",
+        "the regions that have the clients keep them"
+    );
     assert_has(
         &site.explained(10),
         "re-admitted: only 16 % of the service is in healthy regions, and serve_at_least is 50 %",
     );
     assert_eq!(
-        pointsman_report::status(&site.daemon, true, site.now).regions[3].health.as_str(),
+        pointsman_report::status(&site.daemon, true, site.now).regions[3]
+            .health
+            .as_str(),
         "unreachable"
     );
     site.restart();
@@ -52,12 +58,21 @@ fn a_readmitted_region_keeps_its_clients_over_the_restart_that_fixes_it() {
 
 #[test]
 fn a_last_resort_does_not_count_and_a_dial_keeps_the_floor() {
-    let mut site = Site::new(&setup("ABC", "{weighted: {a: 1, b: 1, c: 0}}", "serve_at_least: 60%"));
+    let mut site = Site::new(&setup(
+        "ABC",
+        "{weighted: {a: 1, b: 1, c: 0}}",
+        "serve_at_least: 60%",
+    ));
     site.turn("a", State::Errors);
     assert_eq!(site.answered(), "ab");
     let shares = [("a".to_owned(), 10), ("b".to_owned(), 90)].into();
-    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() })
-        .unwrap();
+    site.order(OrderKind::Dial {
+        service: "s".into(),
+        shares,
+        expires: None,
+        even_if: EvenIf::default(),
+    })
+    .unwrap();
     assert_eq!(site.answered(), "ab");
 }
 
@@ -72,8 +87,11 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
         State::ErrorsWithoutQuorum,
         State::Dead,
     ];
-    let setup =
-        setup("ABCDEF", ALL, &format!("{FLOOR}, all_down: nodata, failback: {{auto: {{after: 20s}}}}"));
+    let setup = setup(
+        "ABCDEF",
+        ALL,
+        &format!("{FLOOR}, all_down: nodata, failback: {{auto: {{after: 20s}}}}"),
+    );
     for seed in 0..times(100) {
         let mut rng = fastrand::Rng::with_seed(seed.into());
         let mut site = Site::new(&setup);
@@ -82,27 +100,46 @@ fn the_floor_holds_whenever_it_can_and_admits_no_excluded_region() {
             let region = rng.char('a'..='f');
             match rng.u8(..10) {
                 0 if orders.remove(&region).is_some() => {
-                    site.order(OrderKind::Release { region: region.to_string() }).unwrap();
+                    site.order(OrderKind::Release {
+                        region: region.to_string(),
+                    })
+                    .unwrap();
                 }
                 0 => {
-                    let kind = if rng.bool() { OverrideKind::Drain } else { OverrideKind::Hold };
+                    let kind = if rng.bool() {
+                        OverrideKind::Drain
+                    } else {
+                        OverrideKind::Hold
+                    };
                     site.order(site.overriding(region, kind)).unwrap();
                     orders.insert(region, kind);
                 }
                 1 => site.restart(),
-                _ => drop(site.states.insert(region, STATES[rng.usize(..STATES.len())])),
+                _ => drop(
+                    site.states
+                        .insert(region, STATES[rng.usize(..STATES.len())]),
+                ),
             }
             site.run(10);
             let answered = site.answered();
             let state = |region: &char| *site.states.get(region).unwrap_or(&State::Healthy);
             let context = format!("seed {seed}: {answered} of {:?}, {orders:?}", site.states);
-            let is_eligible = |region: &char| state(region) == State::Errors && !orders.contains_key(region);
+            let is_eligible =
+                |region: &char| state(region) == State::Errors && !orders.contains_key(region);
             let may_serve = |region: &char| {
                 state(region) == State::Healthy && orders.get(region) != Some(&OverrideKind::Drain)
             };
-            assert!(answered.chars().all(|region| is_eligible(&region) || may_serve(&region)), "{context}");
             assert!(
-                answered.len() >= 3 || ('a'..='f').filter(is_eligible).all(|it| answered.contains(it)),
+                answered
+                    .chars()
+                    .all(|region| is_eligible(&region) || may_serve(&region)),
+                "{context}"
+            );
+            assert!(
+                answered.len() >= 3
+                    || ('a'..='f')
+                        .filter(is_eligible)
+                        .all(|it| answered.contains(it)),
                 "{context}"
             );
             let serving = site

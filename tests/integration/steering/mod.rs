@@ -1,4 +1,5 @@
-//! Ramp, floor, spill and the forecast, through the daemon's own decisions and its compiled table, on virtual time.
+//! Ramp, floor, spill and the forecast, through the daemon's own decisions and its compiled table,
+//! on virtual time.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod closed_loop;

@@ -65,10 +65,17 @@ fn steps_are_explained_and_not_journaled() {
     let mut site = returning(LIST);
     site.events.clear();
     site.run(300);
-    assert!(site.events.iter().flat_map(Event::records).next().is_none(), "{:?}", site.events);
+    assert!(
+        site.events.iter().flat_map(Event::records).next().is_none(),
+        "{:?}",
+        site.events
+    );
     let explained = site.explained(10);
     assert_has(&explained, "clients return gradually to a");
-    assert_has(&explained, "it has 50 % of its clients back, and gets all of them in 5 min");
+    assert_has(
+        &explained,
+        "it has 50 % of its clients back, and gets all of them in 5 min",
+    );
     assert_has(&explained, "its network has rank");
     // A clock that is set back moves no client.
     let answers = site.answers(10);
@@ -99,18 +106,29 @@ fn the_only_fit_region_and_operators_skip_the_ramp() {
     site.run(70);
     assert_eq!(site.answered(), "a", "it has all clients already");
 
-    let mut site = returning("{geo: {rules: [{networks: [at-a], to: {failover: [a, b]}}], default: c}}");
+    let mut site =
+        returning("{geo: {rules: [{networks: [at-a], to: {failover: [a, b]}}], default: c}}");
     site.turn("b", State::Dead);
-    assert_eq!(site.percent(10, 'a'), 100.0, "no client leaves its rule because of a ramp");
+    assert_eq!(
+        site.percent(10, 'a'),
+        100.0,
+        "no client leaves its rule because of a ramp"
+    );
 
     let mut site = returning(LIST);
-    site.order(site.overriding('a', OverrideKind::Force)).unwrap();
+    site.order(site.overriding('a', OverrideKind::Force))
+        .unwrap();
     assert_eq!(site.answered(), "a");
 
     let mut site = returning(LIST);
     let shares = [("a".to_owned(), 100)].into();
-    site.order(OrderKind::Dial { service: "s".into(), shares, expires: None, even_if: EvenIf::default() })
-        .unwrap();
+    site.order(OrderKind::Dial {
+        service: "s".into(),
+        shares,
+        expires: None,
+        even_if: EvenIf::default(),
+    })
+    .unwrap();
     assert_eq!(site.answered(), "a");
 }
 
@@ -132,14 +150,25 @@ fn regions_that_share_the_clients_while_they_wait_return_together() {
 fn the_forecast_knows_that_a_loss_ends_a_ramp() {
     let mut site = returning("{sticky: {among: [a, b, c]}}");
     site.report(&[2.0, 69.0, 69.0]);
-    let forecast = site.daemon.balancer().loss_forecasts(site.daemon.situation(), site.now.mono).remove(1);
-    assert_eq!((&*forecast.lost[0], &*forecast.destinations[0].region), ("b", "a"));
+    let forecast = site
+        .daemon
+        .balancer()
+        .loss_forecasts(site.daemon.situation(), site.now.mono)
+        .remove(1);
+    assert_eq!(
+        (&*forecast.lost[0], &*forecast.destinations[0].region),
+        ("b", "a")
+    );
     assert_near(forecast.destinations[0].load.unwrap().high, 70.0);
 }
 
 #[test]
 fn the_wait_doubles_while_a_region_keeps_failing() {
-    let mut site = Site::new(&setup("abc", LIST, "failback: {auto: {after: 1m, after_max: 5m}}"));
+    let mut site = Site::new(&setup(
+        "abc",
+        LIST,
+        "failback: {auto: {after: 1m, after_max: 5m}}",
+    ));
     let wait = |site: &mut Site| {
         site.turn("a", State::Dead);
         site.restart();
@@ -154,20 +183,51 @@ fn the_wait_doubles_while_a_region_keeps_failing() {
     assert_eq!(wait(&mut site), 60, "it has been stable");
     site.turn("a", State::Dead);
     site.turn("a", State::Healthy);
-    assert_has(&site.explained(10), "returns after 2m; it has failed soon after its last return");
+    assert_has(
+        &site.explained(10),
+        "returns after 2m; it has failed soon after its last return",
+    );
 }
 
 #[test]
 fn contradictory_keys_are_refused() {
     for (regions, keys, message) in [
-        ("abc", "failback: {auto: {over: 48h}}", "`over` can be at most"),
-        ("abc", "failback: {auto: {after: 5m, after_max: 1m}}", "the wait cannot grow from 5m to 1m"),
-        ("abc", "failback: {auto: {forgive: 1h}}", "`forgive` can be at most 5m"),
-        ("abc", "serve_at_least: 0%", "a whole percentage from 1% to 100%"),
+        (
+            "abc",
+            "failback: {auto: {over: 48h}}",
+            "`over` can be at most",
+        ),
+        (
+            "abc",
+            "failback: {auto: {after: 5m, after_max: 1m}}",
+            "the wait cannot grow from 5m to 1m",
+        ),
+        (
+            "abc",
+            "failback: {auto: {forgive: 1h}}",
+            "`forgive` can be at most 5m",
+        ),
+        (
+            "abc",
+            "serve_at_least: 0%",
+            "a whole percentage from 1% to 100%",
+        ),
         ("abc", "serve_at_least: 50", "with the percent sign"),
-        ("abc", "serve_at_least: 50%, failback: manual", "which `failback: manual` forbids"),
-        ("abc", "serve_at_least: 50%, switched_by: workflow", "cannot have `serve_at_least`"),
-        ("abc", "spill: true, switched_by: workflow", "cannot have `spill`"),
+        (
+            "abc",
+            "serve_at_least: 50%, failback: manual",
+            "which `failback: manual` forbids",
+        ),
+        (
+            "abc",
+            "serve_at_least: 50%, switched_by: workflow",
+            "cannot have `serve_at_least`",
+        ),
+        (
+            "abc",
+            "spill: true, switched_by: workflow",
+            "cannot have `spill`",
+        ),
         ("abC", "spill: true", "there is none for c"),
     ] {
         let errors = try_setup(regions, LIST, keys).err().unwrap();

@@ -19,36 +19,57 @@ use pointsman_workflow::Op;
 pub const TICK: Duration = Duration::from_secs(5);
 /// Rules by which the clients of 10/8, 11/8 and 12/8 prefer a, b and c, as `nearest` would.
 pub const IN_A_ROW: &str = "{geo: {rules: [{networks: [at-a], to: {failover: [a, b, c]}}, \
-    {networks: [at-b], to: {failover: [b, a, c]}}, {networks: [at-c], to: {failover: [c, b, a]}}], \
-    default: {failover: [b, a, c]}}}";
+     {networks: [at-b], to: {failover: [b, a, c]}}, {networks: [at-c], to: {failover: [c, b, \
+     a]}}], default: {failover: [b, a, c]}}}";
 const ZONE: &str = "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n";
 const WORKFLOW: &str = "version: 1\nname: move\nstages:\n  \
-    grow: {agent: capacity, spec: {percent: forecast, hook: {url: 'http://127.0.0.1:9/'}}}\n  \
-    dial: {agent: dial, needs: [grow], spec: {service: s}}\n";
+     grow: {agent: capacity, spec: {percent: forecast, hook: {url: 'http://127.0.0.1:9/'}}}\n  \
+     dial: {agent: dial, needs: [grow], spec: {service: s}}\n";
 
-/// A configuration with one region for each letter, each of capacity 100, and the service `s`, which has these keys.
+/// A configuration with one region for each letter, each of capacity 100, and the service `s`,
+/// which has these keys.
 pub fn try_setup(regions: &str, policy: &str, keys: &str) -> Result<Arc<Setup>, String> {
     static COUNT: AtomicUsize = AtomicUsize::new(0);
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
-    let directory = std::env::temp_dir().join(format!("pointsman-steering-{}-{number}", std::process::id()));
+    let directory = std::env::temp_dir().join(format!(
+        "pointsman-steering-{}-{number}",
+        std::process::id()
+    ));
     let mut specs = String::new();
     let mut answers = Vec::new();
-    let words: Vec<&str> = policy.split(|it: char| !it.is_alphanumeric() && it != '-').collect();
+    let words: Vec<&str> = policy
+        .split(|it: char| !it.is_alphanumeric() && it != '-')
+        .collect();
     for (host, name) in (1..).zip(regions.chars()) {
         let at = format!("127.0.0.{host}:9");
-        let load = if name.is_lowercase() { "load: {push: {token: {file: token}}}, " } else { "" };
+        let load = if name.is_lowercase() {
+            "load: {push: {token: {file: token}}}, "
+        } else {
+            ""
+        };
         let name = name.to_lowercase().to_string();
         specs += &format!(
             "  {name}: {{capacity: 100, {load}layers: {{reach: [{{tcp: '{at}'}}], \
              service: [{{http: 'http://{at}/'}}], quorum: [{{http: 'http://{at}/quorum'}}]}}}}\n"
         );
-        answers.extend(words.contains(&&*name).then(|| format!("{name}: 192.0.2.{host}")));
+        answers.extend(
+            words
+                .contains(&&*name)
+                .then(|| format!("{name}: 192.0.2.{host}")),
+        );
     }
-    let workflows = if keys.contains("manual") { "workflows: [{file: move.yaml}]\n" } else { "" };
+    let workflows = if keys.contains("manual") {
+        "workflows: [{file: move.yaml}]\n"
+    } else {
+        ""
+    };
     let text = format!(
-        "version: 1\nmode: act\nlisten: {{dns: ['127.0.0.1:0']}}\nzones: [{{name: x.test, file: x.zone}}]\n\
-         geo: {{networks: [networks.txt]}}\ndefaults: {{check: {{interval: 5s, fall: 2, rise: 1}}}}\n{workflows}\
-         regions:\n{specs}services:\n  s: {{names: [s.x.test], policy: {policy}, answers: {{{}}}, {keys}}}\n",
+        "version: 1\nmode: act\nlisten: {{dns: ['127.0.0.1:0']}}\n\
+         zones: [{{name: x.test, file: x.zone}}]\n\
+         geo: {{networks: [networks.txt]}}\n\
+         defaults: {{check: {{interval: 5s, fall: 2, rise: 1}}}}\n{workflows}\
+         regions:\n{specs}services:\n  \
+         s: {{names: [s.x.test], policy: {policy}, answers: {{{}}}, {keys}}}\n",
         answers.join(", ")
     );
     let networks = "10.0.0.0/8 at-a\n11.0.0.0/8 at-b\n12.0.0.0/8 at-c\n";
@@ -60,10 +81,14 @@ pub fn try_setup(regions: &str, policy: &str, keys: &str) -> Result<Arc<Setup>, 
         ("move.yaml", WORKFLOW),
         ("token", "t"),
     ];
-    files.iter().for_each(|(file, text)| std::fs::write(directory.join(file), text).unwrap());
+    files
+        .iter()
+        .for_each(|(file, text)| std::fs::write(directory.join(file), text).unwrap());
     let loaded = pointsman_sys::load_for_analysis(&directory.join("p.yaml"));
     std::fs::remove_dir_all(directory).unwrap();
-    loaded.map(|(setup, _)| setup).map_err(|errors| errors.render(false))
+    loaded
+        .map(|(setup, _)| setup)
+        .map_err(|errors| errors.render(false))
 }
 
 /// Like [`try_setup`]. A capital letter is a region without `load`.
@@ -125,7 +150,9 @@ impl Site {
 
     /// Starts a new process, which answers before it has probed anything.
     pub fn restart(&mut self) {
-        self.daemon = self.store.begin(&Arc::clone(self.daemon.setup()), 1, self.now);
+        self.daemon = self
+            .store
+            .begin(&Arc::clone(self.daemon.setup()), 1, self.now);
         self.decide();
     }
 
@@ -138,21 +165,48 @@ impl Site {
         self.now = self.now.after(TICK);
         let config = Arc::clone(&self.daemon.setup().config);
         for (check, about) in config.checks.iter() {
-            let letter = config.regions.name(about.region.unwrap()).chars().next().unwrap();
-            let (fails, replied) = match (self.states.get(&letter).unwrap_or(&State::Healthy), about.layer) {
+            let letter = config
+                .regions
+                .name(about.region.unwrap())
+                .chars()
+                .next()
+                .unwrap();
+            let (fails, replied) = match (
+                self.states.get(&letter).unwrap_or(&State::Healthy),
+                about.layer,
+            ) {
                 (State::Dead, _) | (State::Refuses, Layer::Service) => (true, false),
                 (State::Errors, Layer::Service)
                 | (State::ErrorsWithoutQuorum, Layer::Service | Layer::Quorum) => (true, true),
                 _ => (false, true),
             };
-            let finding = if fails { Finding::Fail(String::new()) } else { Finding::Pass(String::new()) };
-            let sample = Sample { check, finding, heard: true, dated: false, replied, took: Duration::ZERO };
+            let finding = if fails {
+                Finding::Fail(String::new())
+            } else {
+                Finding::Pass(String::new())
+            };
+            let sample = Sample {
+                check,
+                finding,
+                heard: true,
+                dated: false,
+                replied,
+                took: Duration::ZERO,
+            };
             self.daemon.sample(&sample, self.now);
         }
         for (letter, &value) in &self.loads {
             let region = config.regions.id(&letter.to_string()).unwrap();
-            self.daemon
-                .load(LoadSample { region, result: Ok(Reading { value, age: self.load_age }) }, self.now);
+            self.daemon.load(
+                LoadSample {
+                    region,
+                    result: Ok(Reading {
+                        value,
+                        age: self.load_age,
+                    }),
+                },
+                self.now,
+            );
         }
         self.decide();
     }
@@ -163,7 +217,8 @@ impl Site {
 
     /// Changes the states of regions, and runs until the checks have noticed.
     pub fn turn(&mut self, regions: &str, state: State) {
-        self.states.extend(regions.chars().map(|letter| (letter, state)));
+        self.states
+            .extend(regions.chars().map(|letter| (letter, state)));
         self.run(10);
     }
 
@@ -175,7 +230,13 @@ impl Site {
 
     fn decide(&mut self) {
         loop {
-            self.calls.extend(self.daemon.conclude(self.now).calls.into_iter().map(|call| call.op));
+            self.calls.extend(
+                self.daemon
+                    .conclude(self.now)
+                    .calls
+                    .into_iter()
+                    .map(|call| call.op),
+            );
             let aftermath = self.daemon.aftermath(self.now);
             self.events.extend(aftermath.events);
             let Some(write) = aftermath.write else { break };
@@ -185,7 +246,14 @@ impl Site {
     }
 
     pub fn order(&mut self, what: OrderKind) -> Result<(), String> {
-        let result = self.daemon.order(Order { owner: "ada".into(), reason: "test".into(), what }, self.now);
+        let result = self.daemon.order(
+            Order {
+                owner: "ada".into(),
+                reason: "test".into(),
+                what,
+            },
+            self.now,
+        );
         self.decide();
         result.map(drop).map_err(String::from)
     }
@@ -193,7 +261,13 @@ impl Site {
     pub fn overriding(&self, region: char, kind: OverrideKind) -> OrderKind {
         let region = region.to_string();
         let expires = self.now.after(Duration::from_secs(3 * 3600)).wall;
-        OrderKind::Override { region, kind, expires, even_if_empty: true, even_if_overloaded: false }
+        OrderKind::Override {
+            region,
+            kind,
+            expires,
+            even_if_empty: true,
+            even_if_overloaded: false,
+        }
     }
 
     /// The regions that the table gives a client network, as letters, and the scope of the answer.
@@ -203,28 +277,47 @@ impl Site {
             address: Ipv4Addr::LOCALHOST.into(),
             subnet: Some(Prefix::host(client.into()).shortened(24)),
         };
-        let (Drawn::Sets(variant), scope) = answers.draw(&client, &mut fastrand::Rng::with_seed(1)) else {
+        let (Drawn::Sets(variant), scope) = answers.draw(&client, &mut fastrand::Rng::with_seed(1))
+        else {
             return (String::new(), 0);
         };
         let (_, set) = variant.set(RecordType::A).unwrap();
-        (set.data_spans().map(|(at, _)| char::from(b'a' + set.records[at + 3] - 1)).collect(), scope)
+        (
+            set.data_spans()
+                .map(|(at, _)| char::from(b'a' + set.records[at + 3] - 1))
+                .collect(),
+            scope,
+        )
     }
 
     /// The answers for 2000 networks of `first`/8.
     pub fn answers(&self, first: u8) -> Vec<String> {
-        (0..2000).map(|nth| self.answer(network(first, nth)).0).collect()
+        (0..2000)
+            .map(|nth| self.answer(network(first, nth)).0)
+            .collect()
     }
 
     /// The percentage of the networks of `first`/8 that get a region.
     pub fn percent(&self, first: u8, region: char) -> f64 {
-        self.answers(first).iter().filter(|answer| answer.contains(region)).count() as f64 / 20.0
+        self.answers(first)
+            .iter()
+            .filter(|answer| answer.contains(region))
+            .count() as f64
+            / 20.0
     }
 
     /// The regions that any client may get, as letters.
     pub fn answered(&self) -> String {
-        let regions = self.daemon.traffic().choice(ServiceId(0)).unwrap().regions();
-        let mut names: Vec<&str> =
-            regions.iter().map(|id| &**self.daemon.setup().config.regions.name(*id)).collect();
+        let regions = self
+            .daemon
+            .traffic()
+            .choice(ServiceId(0))
+            .unwrap()
+            .regions();
+        let mut names: Vec<&str> = regions
+            .iter()
+            .map(|id| &**self.daemon.setup().config.regions.name(*id))
+            .collect();
         names.sort_unstable();
         names.concat()
     }
@@ -232,8 +325,10 @@ impl Site {
     /// All that `explain` says to a client of `first`/8.
     pub fn explained(&self, first: u8) -> String {
         let client = Prefix::host(network(first, 0).into());
-        serde_json::to_string(&pointsman_report::explain(&self.daemon, "s", Some(&client), self.now).unwrap())
-            .unwrap()
+        serde_json::to_string(
+            &pointsman_report::explain(&self.daemon, "s", Some(&client), self.now).unwrap(),
+        )
+        .unwrap()
     }
 }
 

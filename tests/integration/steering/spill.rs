@@ -1,4 +1,5 @@
-//! Spill moves clients away from a region that is above its target, within the limits of the policy.
+//! Spill moves clients away from a region that is above its target, within the limits of the
+//! policy.
 
 use std::sync::Arc;
 
@@ -21,7 +22,10 @@ fn loaded(policy: &str, loads: &[f64]) -> Site {
 #[test]
 fn just_enough_clients_move_and_the_same_ones_stay_moved() {
     let mut site = loaded(LIST, &[79.0, 0.0, 0.0]);
-    assert_eq!((site.answered().as_str(), site.answer(network(10, 0)).1), ("a", 0));
+    assert_eq!(
+        (site.answered().as_str(), site.answer(network(10, 0)).1),
+        ("a", 0)
+    );
     site.events.clear();
     site.report(&[200.0, 0.0, 0.0]);
     let mut before = site.answers(10);
@@ -29,7 +33,12 @@ fn just_enough_clients_move_and_the_same_ones_stay_moved() {
         site.run(30);
         let after = site.answers(10);
         assert_near(site.percent(10, 'a'), keep);
-        assert!(before.iter().zip(&after).all(|(old, new)| old == new || (old == "a" && new == "b")));
+        assert!(
+            before
+                .iter()
+                .zip(&after)
+                .all(|(old, new)| old == new || (old == "a" && new == "b"))
+        );
         before = after;
     }
     assert_eq!(site.answer(network(10, 0)).1, 24);
@@ -40,7 +49,12 @@ fn just_enough_clients_move_and_the_same_ones_stay_moved() {
     let kinds: Vec<_> = site.events.iter().map(Event::kind).collect();
     assert_eq!(
         kinds,
-        ["region.spill", "service.answers", "region.spill", "region.spill"],
+        [
+            "region.spill",
+            "service.answers",
+            "region.spill",
+            "region.spill"
+        ],
         "health does not change"
     );
 
@@ -49,7 +63,10 @@ fn just_enough_clients_move_and_the_same_ones_stay_moved() {
     assert!(site.answers(10) == before, "after a restart");
     site.reload(setup("abcd", LIST, SPILL));
     site.run(120);
-    assert!(site.answers(10) == before, "after a reload, and at the target");
+    assert!(
+        site.answers(10) == before,
+        "after a reload, and at the target"
+    );
     site.report(&[65.0, 50.0, 0.0]);
     site.run(3600);
     assert!(site.answers(10) == before, "a little below the target");
@@ -74,31 +91,51 @@ fn no_client_stays_spilled_for_ever_while_there_is_room() {
 
 #[test]
 fn clients_stay_in_their_geo_rule_and_away_from_weight_0() {
-    let by_law = "{geo: {rules: [{networks: [at-a], to: a}, {networks: [at-b], to: {failover: [a, b]}}], \
-                  default: {failover: [a, c, b]}}}";
+    let by_law = "{geo: {rules: [{networks: [at-a], to: a}, {networks: [at-b], to: {failover: [a, \
+                  b]}}], default: {failover: [a, c, b]}}}";
     let mut site = loaded(by_law, &[200.0, 10.0, 0.0]);
-    let percents =
-        |site: &Site| [10, 11, 12].map(|first| ['a', 'b', 'c'].map(|to| site.percent(first, to) > 0.0));
-    assert_eq!(percents(&site), [[true, false, false], [true, true, false], [true, false, true]]);
+    let percents = |site: &Site| {
+        [10, 11, 12].map(|first| ['a', 'b', 'c'].map(|to| site.percent(first, to) > 0.0))
+    };
+    assert_eq!(
+        percents(&site),
+        [
+            [true, false, false],
+            [true, true, false],
+            [true, false, true]
+        ]
+    );
     site.report(&[200.0, 300.0, 0.0]);
     site.run(600);
     assert_eq!((site.percent(10, 'a'), site.percent(11, 'c')), (100.0, 0.0));
     site.turn("ab", State::Dead);
     assert_eq!(site.answered(), "c", "health does leave the rule");
 
-    assert_eq!(loaded("{weighted: {a: 1, b: 0}}", &[200.0, 0.0, 0.0]).answered(), "a");
+    assert_eq!(
+        loaded("{weighted: {a: 1, b: 0}}", &[200.0, 0.0, 0.0]).answered(),
+        "a"
+    );
 }
 
 #[test]
 fn every_policy_spills_only_to_its_own_fit_regions() {
-    for policy in
-        ["{weighted: {a: 9, b: 1}}", "{sticky: {among: [a, b]}}", "{all: [a, b]}", "{failover: [a, b]}"]
-    {
+    for policy in [
+        "{weighted: {a: 9, b: 1}}",
+        "{sticky: {among: [a, b]}}",
+        "{all: [a, b]}",
+        "{failover: [a, b]}",
+    ] {
         let mut site = loaded(policy, &[200.0, 0.0, 0.0]);
         let refused = (0..2000).filter(|nth| {
-            pointsman_table::rank_of(&pointsman_base::Prefix::host(network(10, *nth).into())) >= 2900
+            pointsman_table::rank_of(&pointsman_base::Prefix::host(network(10, *nth).into()))
+                >= 2900
         });
-        assert!(refused.into_iter().all(|nth| site.answer(network(10, nth)).0 == "b"), "{policy}");
+        assert!(
+            refused
+                .into_iter()
+                .all(|nth| site.answer(network(10, nth)).0 == "b"),
+            "{policy}"
+        );
         site.turn("b", State::Dead);
         assert_eq!(site.answered(), "a", "{policy}");
     }
@@ -107,17 +144,27 @@ fn every_policy_spills_only_to_its_own_fit_regions() {
 #[test]
 fn dials_and_forced_regions_take_precedence() {
     let mut site = loaded(LIST, &[200.0, 0.0, 0.0]);
-    site.order(site.overriding('a', OverrideKind::Force)).unwrap();
+    site.order(site.overriding('a', OverrideKind::Force))
+        .unwrap();
     assert_eq!(site.answered(), "a");
 
     let mut site = loaded(LIST, &[200.0, 0.0, 0.0]);
     let mut dial_for = |seconds| {
         let service = "s".to_owned();
         let shares = [("a".to_owned(), 100)].into();
-        site.order(OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() }).unwrap();
+        site.order(OrderKind::Dial {
+            service,
+            shares,
+            expires: None,
+            even_if: EvenIf::default(),
+        })
+        .unwrap();
         assert_eq!(site.answered(), "a");
         site.run(seconds);
-        site.order(OrderKind::ReleaseDial { service: "s".into() }).unwrap();
+        site.order(OrderKind::ReleaseDial {
+            service: "s".into(),
+        })
+        .unwrap();
         site.percent(10, 'a')
     };
     // The keep stays as it is during a short dial, and is forgotten during a long one.
@@ -138,7 +185,12 @@ fn stale_load_freezes_a_region_and_keeps_further_spill_from_it() {
     site.run(60);
     assert_eq!(site.percent(10, 'b'), at_b);
     assert_near(site.percent(10, 'c'), 20.0);
-    assert!(frozen.iter().zip(site.answers(10)).all(|(old, new)| (old == "b") == (new == "b")));
+    assert!(
+        frozen
+            .iter()
+            .zip(site.answers(10))
+            .all(|(old, new)| (old == "b") == (new == "b"))
+    );
 
     site.loads.insert('a', 80.0);
     site.tick();
@@ -146,7 +198,12 @@ fn stale_load_freezes_a_region_and_keeps_further_spill_from_it() {
     let frozen = site.answers(10);
     site.run(900);
     assert!(site.answers(10) == frozen);
-    assert!(site.daemon.balancer().steering_views(site.daemon.setup(), site.daemon.traffic(),)[0].frozen);
+    assert!(
+        site.daemon
+            .balancer()
+            .steering_views(site.daemon.setup(), site.daemon.traffic(),)[0]
+            .frozen
+    );
     site.run(1000);
     assert_eq!(site.answered(), "a", "the clients have returned slowly");
 }
@@ -160,7 +217,12 @@ fn a_stale_region_takes_no_spill_from_a_policy_that_shares_clients() {
     site.loads.insert('a', 200.0);
     site.run(150);
     assert!(site.percent(10, 'a') < 22.0);
-    assert!(before.iter().zip(site.answers(10)).all(|(old, new)| *old == new || (old == "a" && new == "c")));
+    assert!(
+        before
+            .iter()
+            .zip(site.answers(10))
+            .all(|(old, new)| *old == new || (old == "a" && new == "c"))
+    );
 }
 
 #[test]
@@ -190,14 +252,15 @@ fn keeps_return_after_a_brief_outage_but_not_after_a_repeated_one() {
 
 #[test]
 fn losses_are_anticipated_while_kubernetes_objects_change() {
-    let policy =
-        "{geo: {rules: [{networks: [at-a], to: {failover: [a, c, d]}}], default: {failover: [b, c, d]}}}";
+    let policy = "{geo: {rules: [{networks: [at-a], to: {failover: [a, c, d]}}], default: \
+                  {failover: [b, c, d]}}}";
     let setup = setup("abcd", policy, SPILL);
     let mut site = Site::new(&setup);
     site.report(&[30.0, 30.0, 40.0, 0.0]);
     for region in ['a', 'a', 'b', 'b'] {
         site.states.insert(region, State::Dead);
-        site.daemon.redeclare(setup.redeclared(Arc::default()), &setup.image);
+        site.daemon
+            .redeclare(setup.redeclared(Arc::default()), &setup.image);
         site.tick();
     }
     assert_near(site.percent(10, 'c'), 80.0);
@@ -205,8 +268,8 @@ fn losses_are_anticipated_while_kubernetes_objects_change() {
 
 #[test]
 fn each_loss_is_anticipated_once_and_losses_add_up() {
-    let policy =
-        "{geo: {rules: [{networks: [at-a], to: {failover: [a, c, d]}}], default: {failover: [b, c, d]}}}";
+    let policy = "{geo: {rules: [{networks: [at-a], to: {failover: [a, c, d]}}], default: \
+                  {failover: [b, c, d]}}}";
     let mut site = Site::new(&setup("abcd", policy, SPILL));
     site.report(&[30.0, 30.0, 40.0, 0.0]);
     site.turn("a", State::Dead);

@@ -1,4 +1,5 @@
-//! A table that was changed update by update answers like one that is built from a file with the same records.
+//! A table that was changed update by update answers like one that is built from a file with the
+//! same records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,8 +25,9 @@ regions: {eu: {}}
 services: {s: {names: [s.c.x.test], policy: eu, answers: {eu: {a: [192.0.2.200]}}}}
 ";
 const HEAD: &str = "$TTL 60\n@ SOA ns h 1 2 3 4 60\n@ NS a.x.test.\n";
-const FILE: &str =
-    "a A 192.0.2.1\na.b MX 1 a\nb.b NS a.b.b\na.b.b A 192.0.2.2\n*.c TXT w\nlow NS a\nb.a.a CNAME a\n";
+const FILE: &str = "a A 192.0.2.1\na.b MX 1 a\nb.b NS a.b.b\na.b.b A 192.0.2.2\n*.c TXT w\n\
+                    low NS a\n\
+                    b.a.a CNAME a\n";
 const VIEW: &str = "$TTL 60\na TXT view\nc.a.b A 10.0.0.1\n";
 const LABELS: [&str; 5] = ["a", "b", "c", "*", "s"];
 const TYPES: [RecordType; 8] = [
@@ -40,9 +42,14 @@ const TYPES: [RecordType; 8] = [
 ];
 
 fn name(rng: &mut fastrand::Rng) -> Name {
-    let labels: String =
-        (0..rng.usize(..4)).map(|_| format!("{}.", LABELS[rng.usize(..LABELS.len())])).collect();
-    Name::parse(&format!("{labels}{}x.test", if rng.u8(..20) == 0 { "low." } else { "" })).unwrap()
+    let labels: String = (0..rng.usize(..4))
+        .map(|_| format!("{}.", LABELS[rng.usize(..LABELS.len())]))
+        .collect();
+    Name::parse(&format!(
+        "{labels}{}x.test",
+        if rng.u8(..20) == 0 { "low." } else { "" }
+    ))
+    .unwrap()
 }
 
 fn set(rng: &mut fastrand::Rng, rtype: RecordType) -> Rrset {
@@ -54,14 +61,26 @@ fn set(rng: &mut fastrand::Rng, rtype: RecordType) -> Rrset {
         _ => name(rng).to_string(),
     };
     let records = (rng.u8(..3) > 0).then(|| parse_rdata(rtype, &text, &[0]).unwrap());
-    Rrset { rtype, ttl: 60, records: records.into_iter().collect() }
+    Rrset {
+        rtype,
+        ttl: 60,
+        records: records.into_iter().collect(),
+    }
 }
 
 fn files(apex: &Name) -> [Zone; 2] {
-    let (view, _) =
-        zone::parse_view(&SourceText::new("view", VIEW), apex, &mut |_| Err(String::new())).unwrap();
-    let views = vec![ZoneView { label: "office".into(), records: Arc::new(view) }];
-    [zoo::zone("x.test", &format!("{HEAD}{FILE}")).with_views(views), zoo::zone("low.x.test", HEAD)]
+    let (view, _) = zone::parse_view(&SourceText::new("view", VIEW), apex, &mut |_| {
+        Err(String::new())
+    })
+    .unwrap();
+    let views = vec![ZoneView {
+        label: "office".into(),
+        records: Arc::new(view),
+    }];
+    [
+        zoo::zone("x.test", &format!("{HEAD}{FILE}")).with_views(views),
+        zoo::zone("low.x.test", HEAD),
+    ]
 }
 
 /// Ed25519 signatures depend only on what is signed, so those of two tables can be compared.
@@ -71,12 +90,22 @@ fn keys(apex: &Name) -> Arc<ZoneKeys> {
         Flags::SecureEntryPoint,
         Pkcs8::ed25519(&[7; 32]).reveal(),
     );
-    Arc::new(ZoneKeys::one(apex.clone(), Arc::new(key.unwrap()), 300, SignatureTimes::default()))
+    Arc::new(ZoneKeys::one(
+        apex.clone(),
+        Arc::new(key.unwrap()),
+        300,
+        SignatureTimes::default(),
+    ))
 }
 
 fn sign(image: &Image, config: &Config, keys: &Arc<ZoneKeys>) -> Signed {
-    let signing =
-        Signing::new(image, &config.services, std::slice::from_ref(keys), Timestamp::UNIX_EPOCH).unwrap();
+    let signing = Signing::new(
+        image,
+        &config.services,
+        std::slice::from_ref(keys),
+        Timestamp::UNIX_EPOCH,
+    )
+    .unwrap();
     let shares = vec![signing.part(0, 2), signing.part(1, 2)];
     signing.finish(shares)
 }
@@ -84,14 +113,30 @@ fn sign(image: &Image, config: &Config, keys: &Arc<ZoneKeys>) -> Signed {
 fn table(image: &Arc<Image>, signed: Signed, config: &Config) -> Table {
     let service = config.services.values().next().unwrap();
     let choice = Choice::of(Pick::certain(service.regions[0]), 5);
-    let answers = vec![Answers::compile(service, &Audience::unlocated(service), &choice)];
-    Table::new(Generation(1), Arc::clone(image), answers).with_signatures(Arc::new(signed), Vec::new())
+    let answers = vec![Answers::compile(
+        service,
+        &Audience::unlocated(service),
+        &choice,
+    )];
+    Table::new(Generation(1), Arc::clone(image), answers)
+        .with_signatures(Arc::new(signed), Vec::new())
 }
 
 fn reply(table: &Table, name: &Name, rtype: RecordType) -> String {
-    let query =
-        ask_by_edns(1, name, rtype, Some(&AskEdns { payload: 1232, dnssec_ok: true, options: Vec::new() }));
-    let asker = Asker { client: [192, 0, 2, 1].into(), transport: Transport::Tcp };
+    let query = ask_by_edns(
+        1,
+        name,
+        rtype,
+        Some(&AskEdns {
+            payload: 1232,
+            dnssec_ok: true,
+            options: Vec::new(),
+        }),
+    );
+    let asker = Asker {
+        client: [192, 0, 2, 1].into(),
+        transport: Transport::Tcp,
+    };
     let mut out = vec![0; 8000];
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 1);
     let len = answer(&query, &mut out, table, &asker, &mut worker).unwrap();
@@ -102,7 +147,11 @@ fn reply(table: &Table, name: &Name, rtype: RecordType) -> String {
 fn in_view(image: &Image, name: &Name) -> String {
     match image.locate_for(&["office".into()], name.as_wire(), false) {
         Found::Node(node) => {
-            format!("{node:?} {:?} {:?}", Vec::from_iter(node.sets()), image.service_at(&node))
+            format!(
+                "{node:?} {:?} {:?}",
+                Vec::from_iter(node.sets()),
+                image.service_at(&node)
+            )
         }
         Found::Missing(_) => "missing".to_owned(),
         other => format!("{other:?}"),
@@ -115,7 +164,9 @@ fn records(image: &Image) -> BTreeSet<Vec<u8>> {
     while let Some(node) = walk.next(image) {
         node.push_records(&mut records);
     }
-    TransferRecords(&records).map(|record| record.octets.to_vec()).collect()
+    TransferRecords(&records)
+        .map(|record| record.octets.to_vec())
+        .collect()
 }
 
 #[test]
@@ -132,8 +183,9 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
         for step in 0..25 {
             let mut zone = updates.get(apex.as_wire()).cloned().unwrap_or_default();
             for _ in 0..rng.usize(1..6) {
-                let stored =
-                    rng.choice(Vec::from_iter(zone.iter().map(|(name, it)| (name.to_vec(), it.set.rtype))));
+                let stored = rng.choice(Vec::from_iter(
+                    zone.iter().map(|(name, it)| (name.to_vec(), it.set.rtype)),
+                ));
                 match stored {
                     Some((name, rtype)) if rng.u8(..3) == 0 => zone.set(&name, rtype, None),
                     _ => {
@@ -158,9 +210,12 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
             // Whatever is served must also be valid as a file.
             let text: String = image.texts(0).collect();
             let [old, low] = files(&apex);
-            let zones = [zoo::zone("x.test", &text).with_views(old.views().to_vec()), low];
-            let (fresh, _) =
-                Image::build(&zones, &config).unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}\n{text}"));
+            let zones = [
+                zoo::zone("x.test", &text).with_views(old.views().to_vec()),
+                low,
+            ];
+            let (fresh, _) = Image::build(&zones, &config)
+                .unwrap_or_else(|wrong| panic!("seed {seed}: {wrong}\n{text}"));
             let tables = [
                 table(&image, signed.clone(), &config),
                 table(&fresh, sign(&fresh, &config, &keys), &config),
@@ -179,7 +234,11 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
 
             let old = records(&before);
             let new = records(&image);
-            assert_eq!(new, records(&file.with_updates(&updates)), "seed {seed}: the way there matters");
+            assert_eq!(
+                new,
+                records(&file.with_updates(&updates)),
+                "seed {seed}: the way there matters"
+            );
             let (deleted, added) = match image.changed_since(0, &before, 0) {
                 ZoneDifference::Records { deleted, added } => (deleted, added),
                 _ => Default::default(),
@@ -187,10 +246,19 @@ fn an_incrementally_updated_table_answers_like_a_fresh_one() {
             let listed = |records: &[u8]| {
                 BTreeSet::from_iter(TransferRecords(records).map(|record| record.octets.to_vec()))
             };
-            assert_eq!((listed(&deleted), listed(&added)), (&old - &new, &new - &old), "seed {seed}");
-            let sum =
-                |records: &BTreeSet<Vec<u8>>| digest(&Vec::from_iter(records.iter().flatten().copied()));
-            assert_eq!(sum(&records(&file)).wrapping_add(image.digest_offset(0)), sum(&new), "seed {seed}");
+            assert_eq!(
+                (listed(&deleted), listed(&added)),
+                (&old - &new, &new - &old),
+                "seed {seed}"
+            );
+            let sum = |records: &BTreeSet<Vec<u8>>| {
+                digest(&Vec::from_iter(records.iter().flatten().copied()))
+            };
+            assert_eq!(
+                sum(&records(&file)).wrapping_add(image.digest_offset(0)),
+                sum(&new),
+                "seed {seed}"
+            );
             assert_eq!(image.records(0), fresh.records(0), "seed {seed}");
         }
     }

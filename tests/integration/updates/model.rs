@@ -1,5 +1,5 @@
-//! Updates, edits of the file, changes of the configuration, crashes and upgrades in any order. After each step the
-//! served zone and its serial are compared with a model.
+//! Updates, edits of the file, changes of the configuration, crashes and upgrades in any order.
+//! After each step the served zone and its serial are compared with a model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,10 +45,17 @@ impl Model {
 
     /// The updated sets that are served: all but as few as possible.
     fn served(&self, name: &'static str) -> Vec<BTreeSet<String>> {
-        let updated: Vec<_> = self.updated.iter().filter(|((owner, _), _)| *owner == name).collect();
+        let updated: Vec<_> = self
+            .updated
+            .iter()
+            .filter(|((owner, _), _)| *owner == name)
+            .collect();
         let choices = (0..1u32 << updated.len()).filter_map(|dropped| {
             let mut sets = self.file.clone();
-            let applied = updated.iter().enumerate().filter(|(nth, _)| dropped >> nth & 1 == 0);
+            let applied = updated
+                .iter()
+                .enumerate()
+                .filter(|(nth, _)| dropped >> nth & 1 == 0);
             sets.extend(applied.map(|(_, (key, data))| (**key, (*data).clone())));
             let sets = sets.iter().filter_map(|((owner, rtype), data)| {
                 if *owner != name {
@@ -57,45 +64,67 @@ impl Model {
                 Some((*rtype, data.as_ref()?))
             });
             let sets: Vec<_> = sets.collect();
-            let lines =
-                sets.iter().map(|(rtype, data)| format!("{name}.x.test. 60 {rtype} {data}")).collect();
+            let lines = sets
+                .iter()
+                .map(|(rtype, data)| format!("{name}.x.test. 60 {rtype} {data}"))
+                .collect();
             self.allows(name, &Vec::from_iter(sets.iter().map(|(rtype, _)| *rtype)))
                 .then_some((dropped, lines))
         });
         let choices: Vec<(u32, BTreeSet<String>)> = choices.collect();
         // Which of two conflicting updated sets is dropped is unspecified.
-        let is_minimal =
-            |dropped: u32| choices.iter().all(|(other, _)| *other == dropped || other & dropped != *other);
-        choices.iter().filter(|(dropped, _)| is_minimal(*dropped)).map(|(_, lines)| lines.clone()).collect()
+        let is_minimal = |dropped: u32| {
+            choices
+                .iter()
+                .all(|(other, _)| *other == dropped || other & dropped != *other)
+        };
+        choices
+            .iter()
+            .filter(|(dropped, _)| is_minimal(*dropped))
+            .map(|(_, lines)| lines.clone())
+            .collect()
     }
 
     fn is_valid_file(&self) -> bool {
         let types = |name| {
-            Vec::from_iter(self.file.keys().filter(|(owner, _)| *owner == name).map(|(_, rtype)| *rtype))
+            Vec::from_iter(
+                self.file
+                    .keys()
+                    .filter(|(owner, _)| *owner == name)
+                    .map(|(_, rtype)| *rtype),
+            )
         };
         NAMES.iter().all(|name| self.allows(name, &types(*name)))
     }
 
     fn setup(&self, before: Option<&Setup>) -> Arc<Setup> {
-        let service = "services: {s: {names: [svc.x.test], policy: eu, answers: {eu: {a: [192.0.2.200]}}}}";
+        let service =
+            "services: {s: {names: [svc.x.test], policy: eu, answers: {eu: {a: [192.0.2.200]}}}}";
         let config = config(&format!(
-            "keys: {{k: {{algorithm: hmac-sha256, secret: {{file: k}}}}}}\nregions: {{eu: {{}}}}\n{}\n\
-             zones: [{{name: x.test, file: x, serial: {}, transfer: {{allow: [{{key: k}}], dynamic_names: leave_out}}, updates: {{allow: [{{key: k}}]}}}}]",
+            "keys: {{k: {{algorithm: hmac-sha256, secret: {{file: k}}}}}}\nregions: {{eu: {{}}}}\n\
+             {}\n\
+             zones: [{{name: x.test, file: x, serial: {}, transfer: {{allow: [{{key: k}}], \
+             dynamic_names: leave_out}}, updates: {{allow: [{{key: k}}]}}}}]",
             if self.has_service { service } else { "" },
             if self.counts { "increment" } else { "keep" },
         ));
-        let sets = self
-            .file
-            .iter()
-            .filter_map(|((name, rtype), data)| Some(format!("{name} {rtype} {}\n", data.as_ref()?)));
+        let sets = self.file.iter().filter_map(|((name, rtype), data)| {
+            Some(format!("{name} {rtype} {}\n", data.as_ref()?))
+        });
         let text = format!(
             "$TTL 60\n@ SOA ns h {} 2 3 4 60\n@ NS ns.other.\n{}",
             self.file_serial,
             String::from_iter(sets)
         );
         let (image, _) = Image::build(&[zoo::zone("x.test", &text)], &config).unwrap();
-        Setup::new(Arc::new(config), image, Vec::new(), Vec::new(), pointsman_update_eval::evaluate)
-            .armed(Arc::default(), before)
+        Setup::new(
+            Arc::new(config),
+            image,
+            Vec::new(),
+            Vec::new(),
+            pointsman_update_eval::evaluate,
+        )
+        .armed(Arc::default(), before)
     }
 }
 
@@ -109,16 +138,31 @@ struct Site {
 
 impl Site {
     fn start(model: &Model, store: BTreeMap<String, Value>, epoch: u64, now: Now) -> Self {
-        let restored =
-            Restored { epoch, state: store.clone(), engine: Engine::new(epoch), ..Restored::nothing() };
-        let daemon = Daemon::new(model.setup(None), restored, None, fastrand::Rng::with_seed(1));
-        let mut site = Self { daemon, table: None, store, epoch, now };
+        let restored = Restored {
+            epoch,
+            state: store.clone(),
+            engine: Engine::new(epoch),
+            ..Restored::nothing()
+        };
+        let daemon = Daemon::new(
+            model.setup(None),
+            restored,
+            None,
+            fastrand::Rng::with_seed(1),
+        );
+        let mut site = Self {
+            daemon,
+            table: None,
+            store,
+            epoch,
+            now,
+        };
         site.settle(true);
         site
     }
 
-    /// Runs the daemon until nothing is left to write. `stores`: whether writes reach the disk. Returns the reply to an
-    /// order.
+    /// Runs the daemon until nothing is left to write. `stores`: whether writes reach the disk.
+    /// Returns the reply to an order.
     fn settle(&mut self, stores: bool) -> Option<Reply> {
         let mut replied = None;
         loop {
@@ -126,7 +170,9 @@ impl Site {
             self.table = self.daemon.conclude(self.now).publish.or(self.table.take());
             let mut aftermath = self.daemon.aftermath(self.now);
             replied = aftermath.replies.pop().map(|(_, reply)| reply).or(replied);
-            let Some(write) = aftermath.write else { return replied };
+            let Some(write) = aftermath.write else {
+                return replied;
+            };
             if !stores {
                 return replied;
             }
@@ -140,7 +186,11 @@ impl Site {
 
     /// Gives an order. Returns its answer; `None` if there is none yet.
     fn order(&mut self, what: OrderKind, stores: bool) -> Option<Result<String, String>> {
-        let order = Order { owner: "k.".to_owned(), reason: "a test".to_owned(), what };
+        let order = Order {
+            owner: "k.".to_owned(),
+            reason: "a test".to_owned(),
+            what,
+        };
         let reply = match self.daemon.order(order, self.now) {
             Ok(_) => self.settle(stores)?,
             Err(refused) => Err(refused),
@@ -148,17 +198,44 @@ impl Site {
         Some(reply.map(|accepted| accepted.message).map_err(String::from))
     }
 
-    /// The serial and the records, after checking that answers, transfers and exports agree on the serial.
+    /// The serial and the records, after checking that answers, transfers and exports agree on the
+    /// serial.
     fn version(&self) -> (Serial, BTreeSet<String>) {
         let table = self.table.as_ref().unwrap();
         let state = table.zones().get(0).unwrap();
         let text = zone_text(table, "x.test").unwrap();
         let mut lines = text.lines().filter(|line| !line.starts_with(';'));
-        let exported = Serial(lines.next().unwrap().split(' ').nth(5).unwrap().parse().unwrap());
-        let answered =
-            table.zones().moved_serial(0).or(TransferRecords(&table.image().soa(0)).next().unwrap().serial());
-        assert_eq!([answered, TransferRecords(&state.soa).next().unwrap().serial()], [Some(exported); 2]);
-        (exported, lines.filter(|line| !line.contains(" NS ")).map(str::to_owned).collect())
+        let exported = Serial(
+            lines
+                .next()
+                .unwrap()
+                .split(' ')
+                .nth(5)
+                .unwrap()
+                .parse()
+                .unwrap(),
+        );
+        let answered = table
+            .zones()
+            .moved_serial(0)
+            .or(TransferRecords(&table.image().soa(0))
+                .next()
+                .unwrap()
+                .serial());
+        assert_eq!(
+            [
+                answered,
+                TransferRecords(&state.soa).next().unwrap().serial()
+            ],
+            [Some(exported); 2]
+        );
+        (
+            exported,
+            lines
+                .filter(|line| !line.contains(" NS "))
+                .map(str::to_owned)
+                .collect(),
+        )
     }
 }
 
@@ -185,11 +262,15 @@ fn update(site: &mut Site, model: &mut Model, rng: &mut fastrand::Rng, stores: b
         let prefix = format!("{name}.x.test. 60 {other} ");
         let now = served.iter().find_map(|line| line.strip_prefix(&prefix));
         let wanted = if other == rtype { data.clone() } else { None };
-        let is_withheld =
-            model.updated.get(&key).is_some_and(|stored| stored.is_some() && stored.as_deref() != now);
+        let is_withheld = model
+            .updated
+            .get(&key)
+            .is_some_and(|stored| stored.is_some() && stored.as_deref() != now);
         if wanted.as_deref() != now || is_withheld {
             next.updated.remove(&key);
-            next.updated.extend((wanted != model.file.get(&key).cloned().flatten()).then_some((key, wanted)));
+            next.updated.extend(
+                (wanted != model.file.get(&key).cloned().flatten()).then_some((key, wanted)),
+            );
         }
     }
     if let Some(data) = &data {
@@ -197,37 +278,70 @@ fn update(site: &mut Site, model: &mut Model, rng: &mut fastrand::Rng, stores: b
     }
     let message = base64(update.octets());
     let answer = site.order(
-        OrderKind::Update { zone: "x.test".to_owned(), message, client: None, unsigned: false },
+        OrderKind::Update {
+            zone: "x.test".to_owned(),
+            message,
+            client: None,
+            unsigned: false,
+        },
         stores,
     );
     if data.is_some() && !model.allows(name, &[rtype]) {
-        assert!(answer.is_none_or(|answer| answer.unwrap().starts_with("REFUSED")), "{name} {rtype}");
+        assert!(
+            answer.is_none_or(|answer| answer.unwrap().starts_with("REFUSED")),
+            "{name} {rtype}"
+        );
     } else if stores {
-        assert_eq!(answer, Some(Ok("NOERROR".to_owned())), "{name} {rtype} {model:?}");
-        *model = Model { has_accepted: model.has_accepted || next.updated != before, ..next };
+        assert_eq!(
+            answer,
+            Some(Ok("NOERROR".to_owned())),
+            "{name} {rtype} {model:?}"
+        );
+        *model = Model {
+            has_accepted: model.has_accepted || next.updated != before,
+            ..next
+        };
     } else {
-        assert!(answer.is_none() || next.updated == before, "acknowledged before it was stored");
+        assert!(
+            answer.is_none() || next.updated == before,
+            "acknowledged before it was stored"
+        );
     }
 }
 
 /// The store as fe94a44 would have left it.
 fn downgrade(store: &mut BTreeMap<String, Value>, model: &Model) {
-    let Some(serial) = store.get("update/x.test.").map(|head| head["serial"].clone()) else { return };
+    let Some(serial) = store
+        .get("update/x.test.")
+        .map(|head| head["serial"].clone())
+    else {
+        return;
+    };
     store.retain(|key, _| !key.starts_with("records/"));
     let sets = model.updated.iter().map(|((name, rtype), data)| {
         let name = format!("{name}.x.test.");
         let records = Vec::from_iter(data);
         json!({"name": name, "type": rtype, "ttl": 60, "records": records, "by": "k.", "at": "1970-01-01T00:00:00Z"})
     });
-    store.insert("update/x.test.".to_owned(), json!({"serial": serial, "sets": Vec::from_iter(sets)}));
+    store.insert(
+        "update/x.test.".to_owned(),
+        json!({"serial": serial, "sets": Vec::from_iter(sets)}),
+    );
 }
 
 #[test]
 fn the_served_zone_and_its_serial_follow_the_model() {
     for seed in seeds(40) {
         let mut rng = fastrand::Rng::with_seed(seed);
-        let mut model = Model { file_serial: 10, counts: seed % 3 == 0, ..Model::default() };
-        let now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };
+        let mut model = Model {
+            file_serial: 10,
+            counts: seed % 3 == 0,
+            ..Model::default()
+        };
+        let now = Now {
+            mono: Mono(Duration::from_secs(100)),
+            wall: Timestamp::UNIX_EPOCH,
+        };
         let mut site = Site::start(&model, BTreeMap::new(), 1, now);
         for step in 0..60 {
             let (old_serial, old_records) = site.version();
@@ -237,15 +351,19 @@ fn the_served_zone_and_its_serial_follow_the_model() {
             let name = NAMES[rng.usize(..4)];
             let rtype = TYPES[rng.usize(..3)];
             edited.file.remove(&(name, rtype));
-            edited.file.extend(data(&mut rng, rtype).map(|data| ((name, rtype), Some(data))));
-            edited.file_serial = [model.file_serial, model.file_serial + 1, rng.u32(..300)][rng.usize(..3)];
+            edited
+                .file
+                .extend(data(&mut rng, rtype).map(|data| ((name, rtype), Some(data))));
+            edited.file_serial =
+                [model.file_serial, model.file_serial + 1, rng.u32(..300)][rng.usize(..3)];
             edited.has_service ^= rng.u8(..3) == 0;
             let edited = Some(edited).filter(Model::is_valid_file);
             match kind {
                 0..=5 => update(&mut site, &mut model, &mut rng, true),
                 6 | 7 => {
                     model = edited.unwrap_or(model);
-                    site.daemon.reconfigure(model.setup(Some(site.daemon.setup())), String::new());
+                    site.daemon
+                        .reconfigure(model.setup(Some(site.daemon.setup())), String::new());
                     site.settle(true);
                 }
                 8 => {
@@ -275,7 +393,10 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                     if let Some(edited) = edited
                         && rng.bool()
                     {
-                        model = Model { updated: model.updated, ..edited };
+                        model = Model {
+                            updated: model.updated,
+                            ..edited
+                        };
                     }
                     site = Site::start(&model, site.store, site.epoch + 1, site.now);
                 }
@@ -288,15 +409,25 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                     .filter(|line| line.starts_with(&format!("{name}.x.test. ")))
                     .cloned()
                     .collect();
-                assert!(model.served(name).contains(&here), "{at}: {name} has {here:?}\n{model:#?}");
+                assert!(
+                    model.served(name).contains(&here),
+                    "{at}: {name} has {here:?}\n{model:#?}"
+                );
             }
-            let stored =
-                site.daemon.stored_updates().get(b"\x01x\x04test\0").map_or(0, |zone| zone.size().sets);
+            let stored = site
+                .daemon
+                .stored_updates()
+                .get(b"\x01x\x04test\0")
+                .map_or(0, |zone| zone.size().sets);
             // The first update after an upgrade also drops deletions that have become needless.
             let needless =
                 |(key, data): (_, &Option<String>)| data.is_none() && !model.file.contains_key(key);
-            let needless: Vec<_> =
-                model.updated.iter().filter(|it| needless(*it)).map(|(key, _)| *key).collect();
+            let needless: Vec<_> = model
+                .updated
+                .iter()
+                .filter(|it| needless(*it))
+                .map(|(key, _)| *key)
+                .collect();
             if stored != model.updated.len() {
                 model.updated.retain(|key, _| !needless.contains(key));
             }
@@ -305,7 +436,10 @@ fn the_served_zone_and_its_serial_follow_the_model() {
                 if records != old_records {
                     assert!(serial.is_newer_than(old_serial), "{at}: {serial}");
                 } else {
-                    assert!(!old_serial.is_newer_than(serial), "{at}: {serial} after {old_serial}");
+                    assert!(
+                        !old_serial.is_newer_than(serial),
+                        "{at}: {serial} after {old_serial}"
+                    );
                 }
             } else {
                 assert_eq!(serial.0, model.file_serial, "{at}");
@@ -314,8 +448,8 @@ fn the_served_zone_and_its_serial_follow_the_model() {
             if let Some(difference) = history.since(old_serial)
                 && serial != old_serial
             {
-                let [deleted, added] =
-                    [difference.deleted, difference.added].map(|it| BTreeSet::from_iter(lines(&it)));
+                let [deleted, added] = [difference.deleted, difference.added]
+                    .map(|it| BTreeSet::from_iter(lines(&it)));
                 assert_eq!(
                     &(&old_records - &deleted) | &added,
                     records,

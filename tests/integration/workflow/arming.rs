@@ -1,5 +1,5 @@
-//! A state directory that is older than the databases' fences, on virtual time: role changes stay disarmed until an
-//! operator adopts the newer state.
+//! A state directory that is older than the databases' fences, on virtual time: role changes stay
+//! disarmed until an operator adopts the newer state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,20 +31,38 @@ struct Site {
 fn daemon(state: &BTreeMap<String, serde_json::Value>, epoch: u64, head: u64) -> Daemon {
     let config = Arc::new(config());
     let flow = RIVAL.replace("name: rival", "name: flow");
-    let Ok((workflow, _)) = parse(&SourceText::new("flow.yaml", flow), &config.workflows[0], &config) else {
+    let Ok((workflow, _)) = parse(
+        &SourceText::new("flow.yaml", flow),
+        &config.workflows[0],
+        &config,
+    ) else {
         panic!()
     };
     let (image, _) = Image::build(&[zoo::zone("example.com", zoo::ZONE)], &config).unwrap();
-    let setup = Setup::new(config, image, vec![workflow], Vec::new(), pointsman_update_eval::evaluate);
+    let setup = Setup::new(
+        config,
+        image,
+        vec![workflow],
+        Vec::new(),
+        pointsman_update_eval::evaluate,
+    );
     let epoch = epoch + Ahead::read(state).by;
-    let restored =
-        Restored { epoch, head, state: state.clone(), engine: Engine::new(epoch), replayed: Vec::new() };
+    let restored = Restored {
+        epoch,
+        head,
+        state: state.clone(),
+        engine: Engine::new(epoch),
+        replayed: Vec::new(),
+    };
     Daemon::new(setup, restored, None, fastrand::Rng::with_seed(1))
 }
 
 impl Site {
     fn new() -> Self {
-        let now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };
+        let now = Now {
+            mono: Mono(Duration::from_secs(100)),
+            wall: Timestamp::UNIX_EPOCH,
+        };
         let mut site = Self {
             daemon: daemon(&BTreeMap::new(), 1, 0),
             state: BTreeMap::new(),
@@ -85,14 +103,19 @@ impl Site {
         replies
     }
 
-    /// Runs a minute of probes: region-a passes, region-b passes if `well`. Returns the stages that have begun.
+    /// Runs a minute of probes: region-a passes, region-b passes if `well`. Returns the stages that
+    /// have begun.
     fn minute(&mut self, well: bool) -> Vec<String> {
         for _ in 0..12 {
             self.now = self.now.after(Duration::from_secs(5));
             let config = Arc::clone(&self.daemon.setup().config);
             for check in config.checks.ids() {
                 let lost = !well && config.checks.name(check).starts_with("region-b");
-                let finding = if lost { Finding::Fail("refused".into()) } else { Finding::Pass("ok".into()) };
+                let finding = if lost {
+                    Finding::Fail("refused".into())
+                } else {
+                    Finding::Pass("ok".into())
+                };
                 let sample = Sample {
                     check,
                     finding,
@@ -114,7 +137,11 @@ impl Site {
             region: region.into(),
             says: says.clone(),
         };
-        ["region-a", "region-b"].into_iter().zip(says).map(memory).collect()
+        ["region-a", "region-b"]
+            .into_iter()
+            .zip(says)
+            .map(memory)
+            .collect()
     }
 
     fn remembered(&mut self, says: &[Result<Option<Fence>, String>]) -> bool {
@@ -126,7 +153,11 @@ impl Site {
 
     fn adopt(&mut self, says: &[Result<Option<Fence>, String>]) -> Result<String, String> {
         let found = self.found(says);
-        let order = Order { owner: "ada".into(), reason: "restored".into(), what: OrderKind::Adopt };
+        let order = Order {
+            owner: "ada".into(),
+            reason: "restored".into(),
+            what: OrderKind::Adopt,
+        };
         self.daemon.adopt(&found, &order, self.now)?;
         Ok(self.turn().remove(0)?.message)
     }
@@ -140,22 +171,39 @@ fn silent() -> Result<Option<Fence>, String> {
 fn fence(epoch: u64, index: u64) -> Result<Option<Fence>, String> {
     let by = "flow-7-k3fq/promote".into();
     let since = Timestamp::UNIX_EPOCH;
-    Ok(Some(Fence { token: Token { epoch, index }, by, writer: Some("region-a".into()), since }))
+    Ok(Some(Fence {
+        token: Token { epoch, index },
+        by,
+        writer: Some("region-a".into()),
+        since,
+    }))
 }
 
 #[test]
 fn a_new_state_arms_automatically_once_every_node_reports_no_fence() {
     let mut site = Site::new();
-    assert!(site.daemon.arming().disarmed().is_none(), "what is known in a moment is not worth a word");
+    assert!(
+        site.daemon.arming().disarmed().is_none(),
+        "what is known in a moment is not worth a word"
+    );
     assert!(!site.remembered(&[Ok(None), silent()]) && site.daemon.wants_fences());
     let why = site.daemon.arming().disarmed().unwrap();
-    assert!(["petstore", "region-b", "no answer"].iter().all(|name| why.contains(name)), "{why}");
-    assert!(why.ends_with("pointsman store adopt --reason \"…\""), "{why}");
+    assert!(
+        ["petstore", "region-b", "no answer"]
+            .iter()
+            .all(|name| why.contains(name)),
+        "{why}"
+    );
+    assert!(
+        why.ends_with("pointsman store adopt --reason \"…\""),
+        "{why}"
+    );
     // The daemon stays disarmed over restarts, until every node has answered.
     site.restart();
     assert!(!site.remembered(&[Ok(None), silent()]));
     assert!(site.remembered(&[Ok(None), Ok(None)]) && !site.daemon.wants_fences());
-    // Once armed, the daemon stays armed when nodes do not respond, because that is when workflows are needed.
+    // Once armed, the daemon stays armed when nodes do not respond, because that is when workflows
+    // are needed.
     site.restart();
     assert!(site.remembered(&[silent(), silent()]));
 }
@@ -175,8 +223,12 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
     let head = site.head;
     assert!(site.remembered(&[fence(epoch, head), silent()]));
     assert!(site.adopt(&[fence(epoch, head), silent()]).is_err());
-    assert!(!site.remembered(&[fence(epoch, head + 1), silent()]), "it has not written that");
-    // A restored old copy: restarts have brought the epoch up to that of the fence, but the journal is too short.
+    assert!(
+        !site.remembered(&[fence(epoch, head + 1), silent()]),
+        "it has not written that"
+    );
+    // A restored old copy: restarts have brought the epoch up to that of the fence, but the journal
+    // is too short.
     let mut site = Site::new();
     assert!(site.remembered(&[Ok(None), Ok(None)]));
     site.restart();
@@ -188,8 +240,13 @@ fn a_state_older_than_a_database_stays_disarmed_until_it_is_adopted() {
     }
     site.adopt(&[fence(9, 900), silent()]).unwrap();
     assert!(site.daemon.arming().disarmed().is_none());
-    assert_eq!(site.epoch + Ahead::read(&site.state).by, 10, "tokens continue above the fence's epoch");
-    // The adopted token is known from now on, after a restart too, although its index is beyond the journal's.
+    assert_eq!(
+        site.epoch + Ahead::read(&site.state).by,
+        10,
+        "tokens continue above the fence's epoch"
+    );
+    // The adopted token is known from now on, after a restart too, although its index is beyond the
+    // journal's.
     site.restart();
     assert!(site.remembered(&[fence(9, 900), silent()]));
     assert!(site.adopt(&[fence(9, 900), silent()]).is_err());
@@ -211,7 +268,11 @@ fn after_state_loss_only_a_new_flip_starts_the_workflow() {
         }
         assert_eq!(site.minute(false), [""; 0], "no role is changed");
         let words = site.adopt(&[fence(7, 900), Ok(None)]).unwrap();
-        assert_eq!(words.contains("pointsman workflow run"), !served_since, "{words}");
+        assert_eq!(
+            words.contains("pointsman workflow run"),
+            !served_since,
+            "{words}"
+        );
         let expected: &[&str] = if served_since { &["promote"] } else { &[] };
         assert_eq!(site.minute(false), expected, "{words}");
     }
@@ -234,11 +295,28 @@ fn disarmed_after(written: usize) {
     }
     run.engine.disarm(Some("the state is behind".into()));
     settle(&mut run);
-    let intents = run.journal.records.iter().filter(|(_, record, _)| matches!(record, Record::Intent(_)));
-    assert_eq!(intents.count(), if written == 1 { 1 } else { 3 }, "what may not be done is not begun");
-    assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["prescale"]);
+    let intents = run
+        .journal
+        .records
+        .iter()
+        .filter(|(_, record, _)| matches!(record, Record::Intent(_)));
+    assert_eq!(
+        intents.count(),
+        if written == 1 { 1 } else { 3 },
+        "what may not be done is not begun"
+    );
+    assert_eq!(
+        run.calls
+            .iter()
+            .map(|call| call.stage.as_str())
+            .collect::<Vec<_>>(),
+        ["prescale"]
+    );
     let shown = view(&run);
-    assert_eq!((shown.state, shown.why.as_deref()), (State::Paused, Some("the state is behind")));
+    assert_eq!(
+        (shown.state, shown.why.as_deref()),
+        (State::Paused, Some("the state is behind"))
+    );
     // The execution's timeout does not run while it is disarmed.
     run.sleep(Duration::from_secs(3 * 3600));
     perform(&mut run, "prescale", Fate::Honest);
@@ -246,7 +324,13 @@ fn disarmed_after(written: usize) {
     assert_eq!(refused.to_string(), "the state is behind");
     run.engine.disarm(None);
     settle(&mut run);
-    assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["demote", "promote"]);
+    assert_eq!(
+        run.calls
+            .iter()
+            .map(|call| call.stage.as_str())
+            .collect::<Vec<_>>(),
+        ["demote", "promote"]
+    );
     run.calm();
     run.check_ends();
 }

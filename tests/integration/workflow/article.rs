@@ -1,4 +1,5 @@
-//! The workflow file from the article runs unchanged and in its order, even if the process is killed at any point.
+//! The workflow file from the article runs unchanged and in its order, even if the process is
+//! killed at any point.
 
 use pointsman_workflow::State;
 
@@ -14,7 +15,10 @@ fn runs_in_the_order_of_the_file() {
     let mut run = Run::new(1);
     run.start(&plan, flip(1)).unwrap();
     run.calm();
-    assert_eq!(run.world.order, ["prescale", "promote-database", "demote-database", "dial"]);
+    assert_eq!(
+        run.world.order,
+        ["prescale", "promote-database", "demote-database", "dial"]
+    );
     assert_eq!(run.engine.settled().next().unwrap().state, State::Succeeded);
 }
 
@@ -29,7 +33,11 @@ fn a_dead_region_delays_the_run_by_ten_seconds_and_leaves_an_obligation() {
         if run.batch.is_some() {
             run.stored();
         } else if let Some(call) = run.calls.first() {
-            let fate = if call.stage.starts_with("demote") { Fate::Unreachable } else { Fate::Honest };
+            let fate = if call.stage.starts_with("demote") {
+                Fate::Unreachable
+            } else {
+                Fate::Honest
+            };
             run.perform(0, fate);
         } else if run.engine.is_empty() {
             break;
@@ -47,7 +55,12 @@ fn a_dead_region_delays_the_run_by_ten_seconds_and_leaves_an_obligation() {
     run.start(&plan, flip(2)).unwrap(); // region-b is lost again: traffic moves away from it
     run.calm();
     assert!(!run.engine.owes("region-b"));
-    assert!(run.world.order.iter().any(|stage| stage.starts_with("demote-database/owed-")));
+    assert!(
+        run.world
+            .order
+            .iter()
+            .any(|stage| stage.starts_with("demote-database/owed-"))
+    );
 }
 
 #[test]
@@ -61,7 +74,11 @@ fn a_failed_stage_stops_the_run() {
             run.stored();
         } else if let Some(call) = run.calls.first() {
             let never = pointsman_workflow::RetryAdvice::Never;
-            let fate = if call.stage.starts_with("promote") { Fate::Refused(never) } else { Fate::Honest };
+            let fate = if call.stage.starts_with("promote") {
+                Fate::Refused(never)
+            } else {
+                Fate::Honest
+            };
             run.perform(0, fate);
         } else if run.engine.is_empty() {
             break;
@@ -72,7 +89,10 @@ fn a_failed_stage_stops_the_run() {
     let view = run.engine.settled().next().unwrap();
     assert_eq!(
         (view.state, view.why.as_deref()),
-        (State::Failed, Some("stage `promote-database` failed: not now"))
+        (
+            State::Failed,
+            Some("stage `promote-database` failed: not now")
+        )
     );
     assert_eq!(run.world.order, ["prescale"], "the dial was not reached");
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_workflow::{
-    Act, Call, Cause, ExecutionId, OnFailure, Op, OrderVerb, Outcome, Plan, PlannedStage, Record, Recovery,
-    Stamp, Subject, Then, recovery,
+    Act, Call, Cause, ExecutionId, OnFailure, Op, OrderVerb, Outcome, Plan, PlannedStage, Record,
+    Recovery, Stamp, Subject, Then, recovery,
 };
 
 #[derive(Default)]
@@ -35,10 +35,17 @@ impl ExecutionFacts {
         for last in &mut planned[ahead..] {
             last.needs.iter_mut().for_each(|need| *need += ahead);
         }
-        let stages = planned
-            .iter()
-            .map(|stage| StageFacts { settled: stage.left_out.is_some(), ..StageFacts::default() });
-        Self { plan: plan.clone(), stages: stages.collect(), planned, ending: false, undone: None }
+        let stages = planned.iter().map(|stage| StageFacts {
+            settled: stage.left_out.is_some(),
+            ..StageFacts::default()
+        });
+        Self {
+            plan: plan.clone(),
+            stages: stages.collect(),
+            planned,
+            ending: false,
+            undone: None,
+        }
     }
 
     fn is_main(&self, at: usize) -> bool {
@@ -78,9 +85,15 @@ impl Auditor {
         self.epoch = stamp.token.epoch;
         match record {
             Record::Started(started) => {
-                if let Cause::Flip { region, generation, .. } = &started.cause {
+                if let Cause::Flip {
+                    region, generation, ..
+                } = &started.cause
+                {
                     let flip = (started.plan.workflow.clone(), region.clone(), *generation);
-                    assert!(self.flips.insert(flip.clone()), "S2: a second execution for {flip:?}");
+                    assert!(
+                        self.flips.insert(flip.clone()),
+                        "S2: a second execution for {flip:?}"
+                    );
                 }
                 let clusters: BTreeSet<&str> = started.plan.clusters().collect();
                 for other in self.live.values() {
@@ -88,16 +101,29 @@ impl Auditor {
                         other.plan.workflow, started.plan.workflow,
                         "S3: two executions of one workflow"
                     );
-                    let shared = other.plan.clusters().any(|cluster| clusters.contains(cluster));
+                    let shared = other
+                        .plan
+                        .clusters()
+                        .any(|cluster| clusters.contains(cluster));
                     assert!(!shared, "S3: two executions on one cluster");
                 }
                 self.live.insert(index, ExecutionFacts::new(&started.plan));
             }
             Record::Intent(intent) => {
-                self.intents
-                    .insert(index, (stamp.token.epoch, intent.of.clone(), intent.act, intent.attempt));
+                self.intents.insert(
+                    index,
+                    (
+                        stamp.token.epoch,
+                        intent.of.clone(),
+                        intent.act,
+                        intent.attempt,
+                    ),
+                );
                 if let Subject::Obligation(id) = &intent.of {
-                    assert!(self.obligations.contains(&id.0), "an obligation that is not open is tried");
+                    assert!(
+                        self.obligations.contains(&id.0),
+                        "an obligation that is not open is tried"
+                    );
                     return;
                 }
                 let (execution, at) = self.stage(&intent.of);
@@ -113,8 +139,14 @@ impl Auditor {
                         assert!(!ending, "a new attempt while the execution is ending");
                     } else {
                         let main = &execution.stages[..execution.plan.stages.len()];
-                        assert!(main.iter().all(|stage| stage.open.is_none()), "{intent:?} too early");
-                        assert!(ending || main.iter().all(|stage| stage.settled), "{intent:?} too early");
+                        assert!(
+                            main.iter().all(|stage| stage.open.is_none()),
+                            "{intent:?} too early"
+                        );
+                        assert!(
+                            ending || main.iter().all(|stage| stage.settled),
+                            "{intent:?} too early"
+                        );
                     }
                 }
                 let stage = &mut execution.stages[at];
@@ -125,9 +157,14 @@ impl Auditor {
                         let harmless = stage.unknown.is_none() || may_redo(&op);
                         assert!(harmless, "S12: {intent:?} guesses what is unknown");
                         stage.attempts += 1;
-                        assert_eq!(intent.attempt, stage.attempts, "attempts count from 1 without gaps");
+                        assert_eq!(
+                            intent.attempt, stage.attempts,
+                            "attempts count from 1 without gaps"
+                        );
                     }
-                    Act::Observe => assert!(stage.unknown.is_some(), "{intent:?}: nothing is unknown"),
+                    Act::Observe => {
+                        assert!(stage.unknown.is_some(), "{intent:?}: nothing is unknown")
+                    }
                 }
                 stage.open = Some(index);
             }
@@ -138,7 +175,10 @@ impl Auditor {
                 }
                 if let Subject::Obligation(id) = &answer.of {
                     if answer.then == Then::Done {
-                        assert!(self.obligations.remove(&id.0), "an obligation is paid twice");
+                        assert!(
+                            self.obligations.remove(&id.0),
+                            "an obligation is paid twice"
+                        );
                     }
                     return;
                 }
@@ -147,19 +187,26 @@ impl Auditor {
                 let on_failure = execution.planned[at].policy.on_failure;
                 let redo = may_redo(&execution.planned[at].op);
                 let stage = &mut execution.stages[at];
-                let known = stage.open == Some(answer.intent) || stage.unknown == Some(answer.intent);
-                assert!(known, "an answer to {}, which nobody waits for", answer.intent);
+                let known =
+                    stage.open == Some(answer.intent) || stage.unknown == Some(answer.intent);
+                assert!(
+                    known,
+                    "an answer to {}, which nobody waits for",
+                    answer.intent
+                );
                 stage.open = None;
                 match (&answer.outcome, act) {
-                    (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) => stage.unknown = None,
+                    (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) => {
+                        stage.unknown = None
+                    }
                     (Outcome::Unknown { .. }, Act::Apply) => stage.unknown = Some(answer.intent),
                     (_, Act::Apply) => stage.unknown = None,
                     (_, Act::Observe) => {}
                 }
                 match &answer.then {
                     Then::Done | Then::Defer(_) => stage.settled = true,
-                    // A stage with an unknown outcome may fail without an operator's answer only if it is
-                    // safe to repeat, or if `on_failure` is `continue`.
+                    // A stage with an unknown outcome may fail without an operator's answer only if
+                    // it is safe to repeat, or if `on_failure` is `continue`.
                     Then::Fail { .. } => {
                         let harmless = redo || on_failure == OnFailure::Continue;
                         assert!(
@@ -174,7 +221,10 @@ impl Auditor {
             }
             Record::Order(order) => match (&order.of, order.what) {
                 (Subject::Obligation(id), OrderVerb::Applied) => {
-                    assert!(self.obligations.remove(&id.0), "an obligation is paid twice");
+                    assert!(
+                        self.obligations.remove(&id.0),
+                        "an obligation is paid twice"
+                    );
                 }
                 (Subject::Obligation(_), _) => {}
                 (Subject::Execution(id), word) => {
@@ -192,7 +242,10 @@ impl Auditor {
                     match word {
                         OrderVerb::Skip => {
                             assert!(stage.open.is_none(), "skipped while it is under way");
-                            assert!(stage.unknown.is_none() || redo, "skipped while it may happen");
+                            assert!(
+                                stage.unknown.is_none() || redo,
+                                "skipped while it may happen"
+                            );
                             stage.settled = true;
                         }
                         OrderVerb::Applied => {
@@ -219,13 +272,22 @@ impl Auditor {
             Record::Owes(_) => drop(self.obligations.insert(index)),
             Record::Settled(view) => {
                 let number = view.id.number().unwrap();
-                let facts = self.live.remove(&number).expect("what is not live cannot end");
+                let facts = self
+                    .live
+                    .remove(&number)
+                    .expect("what is not live cannot end");
                 let ending = facts.ending || facts.undone.is_some();
                 let last = facts.planned.len() - facts.plan.finally.len();
-                assert!(facts.stages[last..].iter().all(|stage| stage.settled), "ended before `finally`");
+                assert!(
+                    facts.stages[last..].iter().all(|stage| stage.settled),
+                    "ended before `finally`"
+                );
                 for (stage, planned) in facts.stages.iter().zip(&facts.plan.stages) {
                     let name = &planned.name;
-                    assert!(stage.open.is_none(), "S26: ended while `{name}` is under way");
+                    assert!(
+                        stage.open.is_none(),
+                        "S26: ended while `{name}` is under way"
+                    );
                     let harmless = stage.unknown.is_none() || may_redo(&planned.op);
                     assert!(harmless, "S26: ended while `{name}` may happen");
                     assert!(stage.settled || ending, "ended before `{name}` was settled");
@@ -242,15 +304,29 @@ impl Auditor {
             panic!("S4: {call:?} has no durable intent");
         };
         assert_eq!(call.token.epoch, of_epoch, "S4: the token is the intent's");
-        assert_eq!(of_epoch, epoch, "S6: a call for the intent of an earlier process");
+        assert_eq!(
+            of_epoch, epoch,
+            "S6: a call for the intent of an earlier process"
+        );
         assert!(self.called.insert(index), "S4: one intent, two calls");
-        assert_eq!((call.act, call.attempt), (act, attempt), "S4: the call is the intent's");
+        assert_eq!(
+            (call.act, call.attempt),
+            (act, attempt),
+            "S4: the call is the intent's"
+        );
         if let Subject::Stage { execution, stage } = &of {
-            assert_eq!((&call.execution, &call.stage), (execution, stage), "S4: the call is the intent's");
+            assert_eq!(
+                (&call.execution, &call.stage),
+                (execution, stage),
+                "S4: the call is the intent's"
+            );
             let (facts, at) = self.stage(&of);
             let mut frozen = facts.planned[at].op.clone();
             named(&mut frozen, execution);
-            assert_eq!(call.op, frozen, "S9: the target is the one of the admission");
+            assert_eq!(
+                call.op, frozen,
+                "S9: the target is the one of the admission"
+            );
             assert_eq!(
                 call.approved, facts.stages[at].approved,
                 "S20: approved by an operator, or not at all"
@@ -259,13 +335,21 @@ impl Auditor {
     }
 
     fn execution(&mut self, id: &ExecutionId) -> &mut ExecutionFacts {
-        self.live.get_mut(&id.number().unwrap()).unwrap_or_else(|| panic!("{id} is not live"))
+        self.live
+            .get_mut(&id.number().unwrap())
+            .unwrap_or_else(|| panic!("{id} is not live"))
     }
 
     fn stage(&mut self, of: &Subject) -> (&mut ExecutionFacts, usize) {
-        let Subject::Stage { execution, stage } = of else { panic!("{of} is no stage") };
+        let Subject::Stage { execution, stage } = of else {
+            panic!("{of} is no stage")
+        };
         let facts = self.execution(execution);
-        let at = facts.planned.iter().position(|planned| planned.name == *stage).unwrap();
+        let at = facts
+            .planned
+            .iter()
+            .position(|planned| planned.name == *stage)
+            .unwrap();
         (facts, at)
     }
 }

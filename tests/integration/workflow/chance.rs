@@ -1,12 +1,13 @@
-//! Random interleavings: outcomes of every kind, repeated and late answers, operators' orders, kills, store
-//! failures, closed gates, rival workflows. At the end everything works again, and every execution must end.
+//! Random interleavings: outcomes of every kind, repeated and late answers, operators' orders,
+//! kills, store failures, closed gates, rival workflows. At the end everything works again, and
+//! every execution must end.
 
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono};
 use pointsman_workflow::{
-    Gate, NodeRole, ObligationId, OrderVerb, Plan, RetryAdvice, Seen, SeenDatabase, SeenNode, SeenRegion,
-    Subject,
+    Gate, NodeRole, ObligationId, OrderVerb, Plan, RetryAdvice, Seen, SeenDatabase, SeenNode,
+    SeenRegion, Subject,
 };
 use proptest::prelude::*;
 
@@ -89,17 +90,38 @@ fn fate(byte: u8) -> Fate {
 }
 
 fn see(run: &mut Run, health: u8, nodes: u8) {
-    let healths = [Health::Healthy, Health::Degraded, Health::NoQuorum, Health::Unreachable];
+    let healths = [
+        Health::Healthy,
+        Health::Degraded,
+        Health::NoQuorum,
+        Health::Unreachable,
+    ];
     let health = healths[usize::from(health) % healths.len()];
-    let roles = [NodeRole::Writer, NodeRole::Standby, NodeRole::Fenced, NodeRole::Silent];
+    let roles = [
+        NodeRole::Writer,
+        NodeRole::Standby,
+        NodeRole::Fenced,
+        NodeRole::Silent,
+    ];
     let node = |role: u8| SeenNode {
         role: roles[usize::from(role) % roles.len()],
         since: run.now.wall,
         // The time is often far enough in the past for the observation to count.
-        seen: Mono(run.now.mono.0.saturating_sub(Duration::from_secs(u64::from(nodes)))),
+        seen: Mono(
+            run.now
+                .mono
+                .0
+                .saturating_sub(Duration::from_secs(u64::from(nodes))),
+        ),
     };
-    let nodes = [("region-a".to_owned(), node(nodes / 4)), ("region-b".to_owned(), node(nodes))];
-    let database = SeenDatabase { nodes: nodes.into(), ..SeenDatabase::default() };
+    let nodes = [
+        ("region-a".to_owned(), node(nodes / 4)),
+        ("region-b".to_owned(), node(nodes)),
+    ];
+    let database = SeenDatabase {
+        nodes: nodes.into(),
+        ..SeenDatabase::default()
+    };
     let episode = health.is_bad().then_some(1);
     let region = SeenRegion {
         health,
@@ -111,7 +133,11 @@ fn see(run: &mut Run, health: u8, nodes: u8) {
     };
     let seen = Seen {
         regions: [("region-b".to_owned(), region)].into(),
-        databases: [("petstore".to_owned(), database.clone()), ("orders".to_owned(), database)].into(),
+        databases: [
+            ("petstore".to_owned(), database.clone()),
+            ("orders".to_owned(), database),
+        ]
+        .into(),
         ..Seen::default()
     };
     run.look(seen);
@@ -141,7 +167,11 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
         Move::Forget(which, done) => {
             if !run.calls.is_empty() {
                 let call = run.calls.remove(usize::from(which) % run.calls.len());
-                let fate = if done { Fate::Honest } else { Fate::Refused(RetryAdvice::Backoff) };
+                let fate = if done {
+                    Fate::Honest
+                } else {
+                    Fate::Refused(RetryAdvice::Backoff)
+                };
                 // The answer may still arrive later, after the engine has given the call up.
                 let outcome = run.world.take(&call, fate);
                 run.past.push((call, outcome));
@@ -153,8 +183,8 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
         Move::Order(which, stage, word) => {
             let word = WORDS[usize::from(word) % WORDS.len()];
             if let Some(of) = anyone(run, which, stage) {
-                // If the operator says that a stage took effect, or did not, that must be true; any other
-                // order may make no sense.
+                // If the operator says that a stage took effect, or did not, that must be true; any
+                // other order may make no sense.
                 if matches!(word, OrderVerb::Applied | OrderVerb::NotApplied)
                     && let Subject::Stage { execution, stage } = &of
                     && (run.world.has(&execution.0, stage) != (word == OrderVerb::Applied)
@@ -172,7 +202,8 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
         Move::Wise => {
             if let Some((of, decision)) = run.decisions().into_iter().next() {
                 let word = run.wise_word(&of, &decision);
-                // An operator who says that a stage did not take effect has made sure that it no longer can.
+                // An operator who says that a stage did not take effect has made sure that it no
+                // longer can.
                 if word != OrderVerb::NotApplied || !run.may_still_happen(&of) {
                     let _ = run.order(of, word);
                 }
@@ -194,7 +225,9 @@ fn play(run: &mut Run, plans: &[Plan], step: Move) {
             }
         }
         Move::Kill(landing) => {
-            run.crash(usize::from(landing % 4), |call| fate(call.token.index as u8 ^ landing));
+            run.crash(usize::from(landing % 4), |call| {
+                fate(call.token.index as u8 ^ landing)
+            });
         }
     }
 }
@@ -206,20 +239,29 @@ fn pass(run: &mut Run, span: Duration) {
 
 /// Picks an execution, a stage of one, or an obligation.
 fn anyone(run: &Run, which: u8, stage: u8) -> Option<Subject> {
-    let obligations: Vec<_> = run.engine.obligations(run.now).map(|o| Subject::Obligation(o.id)).collect();
+    let obligations: Vec<_> = run
+        .engine
+        .obligations(run.now)
+        .map(|o| Subject::Obligation(o.id))
+        .collect();
     let executions: Vec<_> = run.engine.executions(run.now).collect();
     let all = executions.len() + obligations.len();
     if all == 0 {
         return Some(Subject::Obligation(ObligationId(9999)));
     }
     let Some(execution) = executions.get(usize::from(which) % all) else {
-        return obligations.get(usize::from(which) % all - executions.len()).cloned();
+        return obligations
+            .get(usize::from(which) % all - executions.len())
+            .cloned();
     };
     if stage.is_multiple_of(4) {
         return Some(Subject::Execution(execution.id.clone()));
     }
     let stage = &execution.stages[usize::from(stage / 4) % execution.stages.len()];
-    Some(Subject::Stage { execution: execution.id.clone(), stage: stage.name.clone() })
+    Some(Subject::Stage {
+        execution: execution.id.clone(),
+        stage: stage.name.clone(),
+    })
 }
 
 proptest! {
@@ -231,7 +273,12 @@ proptest! {
 
     #[test]
     fn random_interleavings_break_no_rule_and_terminate(seed in any::<u64>(), moves in moves()) {
-        let plans = [plan(EVENTFUL), plan(RIVAL), plan(APART), plan(THERE_AND_BACK)];
+        let plans = [
+            plan(EVENTFUL),
+            plan(RIVAL),
+            plan(APART),
+            plan(THERE_AND_BACK),
+        ];
         let mut run = Run::new(seed);
         let _ = run.start(&plans[0], flip(1));
         for step in moves {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use pointsman_workflow::{
-    Cause, Engine, OrderVerb, Outcome, OwedFence, PROMOTION, Promoted, Record, RetryAdvice, Shut, Token,
+    Cause, Engine, OrderVerb, Outcome, OwedFence, PROMOTION, Promoted, Record, RetryAdvice, Shut,
+    Token,
 };
 
 use crate::workflow::flows::{RIVAL, by, plan};
@@ -13,21 +14,36 @@ use crate::workflow::world::Fate;
 
 const TOKEN: Token = Token { epoch: 1, index: 1 };
 
-/// Answers the promotion with three fence obligations: the first in the new writer's region, two in the source region.
+/// Answers the promotion with three fence obligations: the first in the new writer's region, two in
+/// the source region.
 fn promote_past_three_servers(run: &mut Run) {
     let call = run.calls.remove(0);
     run.world.take(&call, Fate::Honest);
     let mut op = call.op.database().unwrap().clone();
-    let old = op.nodes.iter().find(|node| node.region != op.region).unwrap().clone();
+    let old = op
+        .nodes
+        .iter()
+        .find(|node| node.region != op.region)
+        .unwrap()
+        .clone();
     let mut unreachable = [op.candidate().unwrap().clone(), old.clone(), old];
     unreachable[0].target.address.port += 100;
     unreachable[2].target.address.port += 100;
-    op.nodes.extend([unreachable[0].clone(), unreachable[2].clone()]);
+    op.nodes
+        .extend([unreachable[0].clone(), unreachable[2].clone()]);
     let [first, rest @ ..] = unreachable.map(|node| op.fence_of(&node, OwedFence::default()));
     let outputs = BTreeMap::from([(PROMOTION.to_owned(), TOKEN.to_string())]);
     let owed = Some(Box::new(first));
     let also_owed = rest.into();
-    run.answer(call, Outcome::Applied { detail: "promoted".to_owned(), outputs, owed, also_owed });
+    run.answer(
+        call,
+        Outcome::Applied {
+            detail: "promoted".to_owned(),
+            outputs,
+            owed,
+            also_owed,
+        },
+    );
 }
 
 #[test]
@@ -42,7 +58,11 @@ fn each_server_gets_one_obligation_wherever_the_daemon_crashes() {
         }
         run.crash(0, |_| Fate::Honest);
         settle(&mut run);
-        let mut owed: Vec<_> = run.engine.obligations(run.now).map(|owed| owed.what).collect();
+        let mut owed: Vec<_> = run
+            .engine
+            .obligations(run.now)
+            .map(|owed| owed.what)
+            .collect();
         assert_eq!(owed.len(), 3, "after {written} records: {owed:#?}");
         owed.dedup();
         assert_eq!(owed.len(), 3, "after {written} records: {owed:#?}");
@@ -56,9 +76,16 @@ fn a_pending_fence_in_the_new_writers_region_does_not_quarantine_it() {
     settle(&mut run);
     let shown = view(&run);
     let owed = run.engine.obligations(run.now).next().unwrap();
-    assert_eq!((owed.place(), shown.moves[0].unfenced.as_ref()), (&*shown.activate, Some(&shown.deactivate)));
+    assert_eq!(
+        (owed.place(), shown.moves[0].unfenced.as_ref()),
+        (&*shown.activate, Some(&shown.deactivate))
+    );
     assert!(run.engine.owes(&shown.deactivate) && !run.engine.owes(&shown.activate));
-    assert_eq!(run.engine.owed_fences().len(), 2, "`store adopt` must not drop the third");
+    assert_eq!(
+        run.engine.owed_fences().len(),
+        2,
+        "`store adopt` must not drop the third"
+    );
     perform(&mut run, "dial", Fate::Honest);
     run.start(&plan(RIVAL), Cause::Person(by("again"))).unwrap();
 }
@@ -71,10 +98,15 @@ fn the_last_promotion_is_read_back_also_from_a_journal_of_the_first_release() {
     perform(&mut run, "dial", Fate::Honest);
     let last = |records| {
         let engine = Engine::restore(9, [], records, run.now.mono).unwrap();
-        engine.last_promotion("petstore").map(|last| (last.region.clone(), last.token))
+        engine
+            .last_promotion("petstore")
+            .map(|last| (last.region.clone(), last.token))
     };
     let mut records = run.journal.replay();
-    assert_eq!(last(records.clone()), Some(("region-a".to_owned(), Some(TOKEN))));
+    assert_eq!(
+        last(records.clone()),
+        Some(("region-a".to_owned(), Some(TOKEN)))
+    );
     for replayed in &mut records {
         if let Record::Settled(view) = &mut replayed.record {
             view.moves[0].promotion = None;
@@ -115,9 +147,15 @@ fn a_fence_lifted_by_a_later_attempt_is_dropped_from_the_headline() {
         effect: Default::default(),
     };
     assert!(answer(failed(Some(Box::new(shut.clone())))));
-    assert!(answer(Outcome::Unreachable { reason: "no answer".to_owned(), shut: None }));
+    assert!(answer(Outcome::Unreachable {
+        reason: "no answer".to_owned(),
+        shut: None
+    }));
     assert!(answer(failed(None)));
-    assert!(!answer(failed(Some(Box::new(Shut { lifted: true, ..shut })))));
+    assert!(!answer(failed(Some(Box::new(Shut {
+        lifted: true,
+        ..shut
+    })))));
 }
 
 #[test]
@@ -126,7 +164,11 @@ fn a_promotion_that_is_not_verified_opens_its_obligation_once() {
         let mut run = begun(RIVAL);
         let call = run.calls.remove(0);
         let op = call.op.database().unwrap().clone();
-        let old = op.nodes.iter().find(|node| node.region != op.region).unwrap();
+        let old = op
+            .nodes
+            .iter()
+            .find(|node| node.region != op.region)
+            .unwrap();
         let promoted = Promoted {
             token: Some(TOKEN),
             unfenced: vec![old.target.address.clone()],
@@ -156,13 +198,26 @@ fn a_promotion_that_is_not_verified_opens_its_obligation_once() {
         }
         settle(&mut run);
         assert!(run.engine.owes(&old.region));
-        assert_eq!(run.engine.last_promotion("petstore").and_then(|last| last.token), Some(TOKEN));
+        assert_eq!(
+            run.engine
+                .last_promotion("petstore")
+                .and_then(|last| last.token),
+            Some(TOKEN)
+        );
 
         let stage = of(&run, "promote");
         say(&mut run, stage, OrderVerb::Retry);
         settle(&mut run);
-        let call = run.calls.remove(run.calls.iter().position(|call| call.stage == "promote").unwrap());
-        run.answer(call, Outcome::applied_owing(String::new(), BTreeMap::new(), op.obligations(&promoted)));
+        let call = run.calls.remove(
+            run.calls
+                .iter()
+                .position(|call| call.stage == "promote")
+                .unwrap(),
+        );
+        run.answer(
+            call,
+            Outcome::applied_owing(String::new(), BTreeMap::new(), op.obligations(&promoted)),
+        );
         settle(&mut run);
         assert_eq!(run.engine.obligations(run.now).count(), 1);
     }

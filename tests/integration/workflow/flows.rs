@@ -41,7 +41,8 @@ channels:
   on-call: {webhook: {url: {env: HOOK}}}
 "#;
 
-/// Parallel stages, retries, an approval, an obligation, and one operation for each kind of recovery.
+/// Parallel stages, retries, an approval, an obligation, and one operation for each kind of
+/// recovery.
 pub const EVENTFUL: &str = r#"
 version: 1
 name: eventful
@@ -122,10 +123,17 @@ pub fn plan(text: &str) -> Plan {
 
 pub fn plan_to(text: &str, activate: &str) -> Plan {
     let config = config();
-    match parse(&SourceText::new("flow.yaml", text), &config.workflows[0], &config) {
+    match parse(
+        &SourceText::new("flow.yaml", text),
+        &config.workflows[0],
+        &config,
+    ) {
         Ok((workflow, _)) => {
             let ends = {
-                let wish = Wish { activate: config.regions.id(activate), deactivate: None };
+                let wish = Wish {
+                    activate: config.regions.id(activate),
+                    deactivate: None,
+                };
                 workflow.ends(&config, wish, &|_| true).unwrap()
             };
             workflow.plan(&config, ends).unwrap()
@@ -144,5 +152,8 @@ pub fn flip(generation: u64) -> Cause {
 }
 
 pub fn by(why: &str) -> By {
-    By { who: "ada".into(), why: why.into() }
+    By {
+        who: "ada".into(),
+        why: why.into(),
+    }
 }

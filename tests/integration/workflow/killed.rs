@@ -1,7 +1,10 @@
-//! Engine and store together in a process that is killed (`kill -9`) again and again. The targets are files,
-//! so that they keep a record of what was really done.
+//! Engine and store together in a process that is killed (`kill -9`) again and again. The targets
+//! are files, so that they keep a record of what was really done.
 
-#![allow(clippy::disallowed_methods, reason = "processes are killed on real time")]
+#![allow(
+    clippy::disallowed_methods,
+    reason = "processes are killed on real time"
+)]
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -14,8 +17,8 @@ use std::time::{Duration, SystemTime};
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_store::{Batch, EmbeddedStore, Opened, Reader, WriterEvent, marks, workflow_records};
 use pointsman_workflow::{
-    Act, Call, Engine, EngineAction, ExecutionView, Gate, OrderVerb, Outcome, Record, Recovery, RetryAdvice,
-    State, Subject, recovery,
+    Act, Call, Engine, EngineAction, ExecutionView, Gate, OrderVerb, Outcome, Record, Recovery,
+    RetryAdvice, State, Subject, recovery,
 };
 
 use crate::workflow::auditor::Auditor;
@@ -50,7 +53,11 @@ impl Log {
     }
 
     fn add(&self, line: &str) {
-        let mut file = OpenOptions::new().append(true).create(true).open(&self.0).unwrap();
+        let mut file = OpenOptions::new()
+            .append(true)
+            .create(true)
+            .open(&self.0)
+            .unwrap();
         // A single write, so that a kill leaves the whole line or nothing.
         file.write_all(format!("{line}\n").as_bytes()).unwrap();
     }
@@ -59,7 +66,9 @@ impl Log {
 /// Not a test of its own: the child process, which runs until its execution is over.
 #[test]
 fn runs_until_it_is_killed() {
-    let Ok(directory) = std::env::var(DIRECTORY) else { return };
+    let Ok(directory) = std::env::var(DIRECTORY) else {
+        return;
+    };
     let directory = PathBuf::from(directory);
     let log = Log(directory.join("targets"));
     let mut rng = fastrand::Rng::new();
@@ -69,9 +78,14 @@ fn runs_until_it_is_killed() {
         wall: Timestamp::try_from(SystemTime::now()).unwrap(),
     };
     let (sender, events) = channel();
-    let Opened { mut store, replay, state } =
-        EmbeddedStore::open(&directory, move |event| drop(sender.send(event))).unwrap();
-    let state = state.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    let Opened {
+        mut store,
+        replay,
+        state,
+    } = EmbeddedStore::open(&directory, move |event| drop(sender.send(event))).unwrap();
+    let state = state
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.as_str()));
     let records = workflow_records(&replay).unwrap();
     let mut engine = Engine::restore(store.epoch(), marks(state), records, now().mono).unwrap();
     let plan = plan(FLOW);
@@ -84,12 +98,22 @@ fn runs_until_it_is_killed() {
             if views.is_empty() {
                 return;
             }
-            match views.iter().find_map(|view| Some((view, view.decisions.first()?))) {
+            match views
+                .iter()
+                .find_map(|view| Some((view, view.decisions.first()?)))
+            {
                 Some((view, decision)) => {
                     let stage = decision.stage.clone().unwrap();
                     let done = log.lines().contains(&format!("{}/{stage}", view.id));
-                    let word = if done { OrderVerb::Applied } else { OrderVerb::NotApplied };
-                    let of = Subject::Stage { execution: view.id.clone(), stage };
+                    let word = if done {
+                        OrderVerb::Applied
+                    } else {
+                        OrderVerb::NotApplied
+                    };
+                    let of = Subject::Stage {
+                        execution: view.id.clone(),
+                        stage,
+                    };
                     engine.order(of, word, by("I looked")).unwrap();
                 }
                 None => std::thread::sleep(Duration::from_millis(3)),
@@ -103,7 +127,9 @@ fn runs_until_it_is_killed() {
                     batch.workflow(entries);
                     store.append(batch).unwrap();
                     match events.recv().unwrap() {
-                        WriterEvent::Stored { first, .. } => drop(engine.stored(first, now().mono).unwrap()),
+                        WriterEvent::Stored { first, .. } => {
+                            drop(engine.stored(first, now().mono).unwrap())
+                        }
                         other => panic!("{other:?}"),
                     }
                 }
@@ -120,7 +146,8 @@ fn runs_until_it_is_killed() {
 
 fn perform(log: &Log, call: &Call, rng: &mut fastrand::Rng) -> Outcome {
     let key = call.idempotency_key();
-    let pause = |rng: &mut fastrand::Rng| std::thread::sleep(Duration::from_micros(rng.u64(..1500)));
+    let pause =
+        |rng: &mut fastrand::Rng| std::thread::sleep(Duration::from_micros(rng.u64(..1500)));
     let applied = || Outcome::Applied {
         detail: call.token.to_string(),
         outputs: BTreeMap::new(),
@@ -130,7 +157,11 @@ fn perform(log: &Log, call: &Call, rng: &mut fastrand::Rng) -> Outcome {
     pause(rng);
     if call.act == Act::Observe {
         let done = log.lines().contains(&key);
-        return if done { applied() } else { Outcome::not_applied("not there", RetryAdvice::Backoff) };
+        return if done {
+            applied()
+        } else {
+            Outcome::not_applied("not there", RetryAdvice::Backoff)
+        };
     }
     if rng.u8(..6) == 0 {
         return Outcome::not_applied("not now", RetryAdvice::Backoff);
@@ -138,7 +169,10 @@ fn perform(log: &Log, call: &Call, rng: &mut fastrand::Rng) -> Outcome {
     log.add(&key);
     pause(rng);
     if rng.u8(..6) == 0 {
-        return Outcome::Unknown { reason: "no answer in time".into(), shut: None };
+        return Outcome::Unknown {
+            reason: "no answer in time".into(),
+            shut: None,
+        };
     }
     applied()
 }
@@ -163,7 +197,8 @@ impl Drop for Scratch {
 #[test]
 fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
     let mut rng = fastrand::Rng::with_seed(3);
-    // `haste` grows while executions end before their first kill, which happens on a fast and idle machine.
+    // `haste` grows while executions end before their first kill, which happens on a fast and idle
+    // machine.
     let mut kills = 0;
     let mut haste = 1;
     for round in 0..10 * times(EXECUTIONS) {
@@ -188,9 +223,10 @@ fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
                 .spawn()
                 .unwrap();
             let mut child = Child(child);
-            // Long enough to make progress, but too short to finish; it grows, so that the process finishes
-            // in the end.
-            let patience = Duration::from_micros(rng.u64(20_000..160_000)) * (1 + kills / 40) / haste;
+            // Long enough to make progress, but too short to finish; it grows, so that the process
+            // finishes in the end.
+            let patience =
+                Duration::from_micros(rng.u64(20_000..160_000)) * (1 + kills / 40) / haste;
             let since = SystemTime::now();
             while since.elapsed().unwrap() < patience && !over {
                 if let Some(status) = child.0.try_wait().unwrap() {
@@ -223,7 +259,10 @@ fn killed_at_any_instant_the_execution_finishes_and_nothing_is_done_twice() {
         check(&scratch.0, round);
         haste += u32::from(kills == kills_before);
     }
-    assert!(kills >= EXECUTIONS, "{kills} kills: too few to mean anything");
+    assert!(
+        kills >= EXECUTIONS,
+        "{kills} kills: too few to mean anything"
+    );
 }
 
 fn check(directory: &Path, round: u32) {
@@ -233,7 +272,10 @@ fn check(directory: &Path, round: u32) {
     let mut last: Option<ExecutionView> = None;
     for record in reader.records(0, usize::MAX).unwrap() {
         let stamp = pointsman_workflow::Stamp {
-            token: pointsman_workflow::Token { epoch: record.epoch, index: record.index },
+            token: pointsman_workflow::Token {
+                epoch: record.epoch,
+                index: record.index,
+            },
             at: record.at,
         };
         let record = Record::read(&record.kind, &record.body).unwrap().unwrap();
@@ -248,15 +290,29 @@ fn check(directory: &Path, round: u32) {
     let done = Log(directory.join("targets")).lines();
     let key = |stage: &str| format!("{}/{stage}", view.id);
     for stage in plan(FLOW).stages {
-        let times = done.iter().filter(|line| **line == key(&stage.name)).count();
+        let times = done
+            .iter()
+            .filter(|line| **line == key(&stage.name))
+            .count();
         let redo = matches!(recovery(&stage.op), Recovery::Redo | Recovery::LookThenRedo);
-        assert!(times == 1 || (times > 1 && redo), "round {round}: `{}` was done {times} times", stage.name);
+        assert!(
+            times == 1 || (times > 1 && redo),
+            "round {round}: `{}` was done {times} times",
+            stage.name
+        );
     }
     let first = |stage: &str| done.iter().position(|line| *line == key(stage)).unwrap();
     let last = |stage: &str| done.iter().rposition(|line| *line == key(stage)).unwrap();
-    for (before, after) in
-        [("promote", "flush"), ("warm", "dial"), ("prescale", "dial"), ("dial", "demote"), ("demote", "tell")]
-    {
-        assert!(last(before) < first(after), "round {round}: {before} before {after}: {done:?}");
+    for (before, after) in [
+        ("promote", "flush"),
+        ("warm", "dial"),
+        ("prescale", "dial"),
+        ("dial", "demote"),
+        ("demote", "tell"),
+    ] {
+        assert!(
+            last(before) < first(after),
+            "round {round}: {before} before {after}: {done:?}"
+        );
     }
 }

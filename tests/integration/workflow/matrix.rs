@@ -64,7 +64,10 @@ fn run(kills: &[Kill]) -> (Run, usize) {
         [kill] => kill.landing == 1 && every(3, "thorough")(kill.after),
         _ => false,
     };
-    let mut fuse = Fuse { kills: kills.to_vec(), passed: 0 };
+    let mut fuse = Fuse {
+        kills: kills.to_vec(),
+        passed: 0,
+    };
     static PLAN: LazyLock<Plan> = LazyLock::new(|| plan(EVENTFUL));
     let mut idle = 0;
     for _ in 0..4000 {
@@ -87,7 +90,10 @@ fn turn(run: &mut Run, fuse: &mut Fuse, plan: &Plan, idle: &mut u32) -> Result<b
     fuse.point()?;
     // The control loop offers a flip for as long as it lasts.
     let begun = run.engine.ran(&plan.workflow, "region-b").is_some();
-    assert!(run.start(plan, flip(4)).is_err() || !begun, "S2: once for each flip");
+    assert!(
+        run.start(plan, flip(4)).is_err() || !begun,
+        "S2: once for each flip"
+    );
     run.advance();
     if run.batch.is_some() {
         fuse.point()?;
@@ -115,24 +121,64 @@ fn turn(run: &mut Run, fuse: &mut Fuse, plan: &Plan, idle: &mut u32) -> Result<b
 }
 
 fn check(run: &Run, kills: &[Kill]) {
-    assert_eq!(run.auditor.settled, 1, "S2, S3: one execution, whatever happens: {kills:?}");
+    assert_eq!(
+        run.auditor.settled, 1,
+        "S2, S3: one execution, whatever happens: {kills:?}"
+    );
     run.check_ends();
     let view = run.engine.settled().next().unwrap();
-    assert_eq!(view.state, State::SucceededWithExceptions, "{kills:?} {view:#?}");
+    assert_eq!(
+        view.state,
+        State::SucceededWithExceptions,
+        "{kills:?} {view:#?}"
+    );
     assert_eq!(view.why.as_deref(), Some("`demote` deferred"), "{kills:?}");
     for stage in ["prescale", "promote", "warm", "flush", "dial", "tell"] {
-        assert!(run.world.has(&view.id.0, stage), "{stage} was never done: {kills:?}");
+        assert!(
+            run.world.has(&view.id.0, stage),
+            "{stage} was never done: {kills:?}"
+        );
     }
     for once in ["promote", "warm", "flush", "dial"] {
-        assert_eq!(run.world.done[&format!("{}/{once}", view.id)], 1, "{once}: {kills:?}");
+        assert_eq!(
+            run.world.done[&format!("{}/{once}", view.id)],
+            1,
+            "{once}: {kills:?}"
+        );
     }
-    let position = |stage: &str| run.world.order.iter().position(|done| done == stage).unwrap();
-    for (before, after) in [("promote", "warm"), ("warm", "dial"), ("prescale", "dial"), ("dial", "tell")] {
-        assert!(position(before) < position(after), "{before} before {after}: {kills:?}");
+    let position = |stage: &str| {
+        run.world
+            .order
+            .iter()
+            .position(|done| done == stage)
+            .unwrap()
+    };
+    for (before, after) in [
+        ("promote", "warm"),
+        ("warm", "dial"),
+        ("prescale", "dial"),
+        ("dial", "tell"),
+    ] {
+        assert!(
+            position(before) < position(after),
+            "{before} before {after}: {kills:?}"
+        );
     }
     // The obligations of the dead region were met when it came back.
-    assert!(run.world.order.iter().any(|stage| stage.starts_with("demote/owed-")), "{kills:?}");
-    assert!(run.world.order.iter().any(|stage| stage.starts_with("promote/owed-")), "{kills:?}");
+    assert!(
+        run.world
+            .order
+            .iter()
+            .any(|stage| stage.starts_with("demote/owed-")),
+        "{kills:?}"
+    );
+    assert!(
+        run.world
+            .order
+            .iter()
+            .any(|stage| stage.starts_with("promote/owed-")),
+        "{kills:?}"
+    );
 }
 
 #[test]
@@ -141,7 +187,12 @@ fn without_kills_the_execution_ends_with_one_exception() {
     check(&run, &[]);
     assert!(points > 100, "{points}: eventful enough");
     // Without a kill, only the stage whose outcome was reported as unknown is done twice.
-    let twice: Vec<_> = run.world.done.iter().filter(|(_, times)| **times > 1).collect();
+    let twice: Vec<_> = run
+        .world
+        .done
+        .iter()
+        .filter(|(_, times)| **times > 1)
+        .collect();
     assert_eq!(twice.len(), 1, "{twice:?}");
     assert!(twice[0].0.ends_with("/tell"));
 }
@@ -176,7 +227,13 @@ fn a_second_kill_during_recovery_gives_the_same_result() {
                 if !wanted(pairs) {
                     continue;
                 }
-                let kills = [Kill { after, landing }, Kill { after: again, landing }];
+                let kills = [
+                    Kill { after, landing },
+                    Kill {
+                        after: again,
+                        landing,
+                    },
+                ];
                 let (run, _) = run(&kills);
                 check(&run, &kills);
             }
@@ -189,7 +246,13 @@ fn without_an_operator_a_killed_execution_waits_with_a_reason() {
     let (_, points) = run(&[]);
     for after in (0..points).filter(|after| every(3, "nobody")(*after)) {
         let mut run = Run::new(7);
-        let mut fuse = Fuse { kills: vec![Kill { after, landing: usize::MAX }], passed: 0 };
+        let mut fuse = Fuse {
+            kills: vec![Kill {
+                after,
+                landing: usize::MAX,
+            }],
+            passed: 0,
+        };
         let plan = plan(EVENTFUL);
         let _ = run.start(&plan, flip(4));
         let mut idle = 0;
@@ -257,12 +320,22 @@ fn a_backoff_is_waited_in_full_after_a_restart_and_never_cut_short() {
     let plan = plan(EVENTFUL);
     run.start(&plan, flip(4)).unwrap();
     let prescales = |record: &Record| matches!(record, Record::Intent(Intent { of: Subject::Stage { stage, .. }, .. }) if stage == "prescale");
-    let asked = |run: &Run| run.journal.records.iter().filter(|(_, record, _)| prescales(record)).count();
+    let asked = |run: &Run| {
+        run.journal
+            .records
+            .iter()
+            .filter(|(_, record, _)| prescales(record))
+            .count()
+    };
     while asked(&run) < 1 || !run.calls.iter().any(|call| call.stage == "prescale") {
         run.advance();
         run.stored();
     }
-    let at = run.calls.iter().position(|call| call.stage == "prescale").unwrap();
+    let at = run
+        .calls
+        .iter()
+        .position(|call| call.stage == "prescale")
+        .unwrap();
     run.perform(at, Fate::Refused(AFTER));
     run.advance();
     run.stored();

@@ -3,10 +3,10 @@
 //! - `run` drives an engine through crashes, lost answers, store failures and operators' orders.
 //! - `world` models the targets.
 //! - `auditor` reads the journal independently of the engine, and checks the rules.
-//! - `matrix` kills an execution at every point, `chance` tries random interleavings, and `killed` kills a
-//!   real process with engine and store.
-//! - `parts` tests what comes after the stages, `questions` executions that wait for an operator, `rules` one
-//!   rule at a time, and `article` the workflow file from the article.
+//! - `matrix` kills an execution at every point, `chance` tries random interleavings, and `killed`
+//!   kills a real process with engine and store.
+//! - `parts` tests what comes after the stages, `questions` executions that wait for an operator,
+//!   `rules` one rule at a time, and `article` the workflow file from the article.
 
 #![allow(clippy::unwrap_used)] // tests
 

@@ -1,11 +1,14 @@
-//! Undo stages and `finally`, which run after the regular stages or after a failure; and stages that are not needed.
+//! Undo stages and `finally`, which run after the regular stages or after a failure; and stages
+//! that are not needed.
 
 use std::time::Duration;
 
 use pointsman_workflow::{Act, Call, OrderVerb, Outcome, RetryAdvice, State, Subject};
 
 use crate::workflow::flows::{by, flip, plan, plan_to};
-use crate::workflow::rules::{assert_names, begun, perform, refused, say, settle, state, view, whole};
+use crate::workflow::rules::{
+    assert_names, begun, perform, refused, say, settle, state, view, whole,
+};
 use crate::workflow::run::Run;
 use crate::workflow::world::Fate;
 
@@ -40,7 +43,12 @@ finally:
 /// Performs each called stage successfully, until `stage` is called.
 fn until(run: &mut Run, stage: &str) {
     while !run.calls.iter().any(|call| call.stage == stage) {
-        let next = run.calls.first().expect("something is called").stage.clone();
+        let next = run
+            .calls
+            .first()
+            .expect("something is called")
+            .stage
+            .clone();
         perform(run, &next, Fate::Honest);
     }
 }
@@ -54,10 +62,19 @@ fn over(run: &Run) -> (State, String) {
 fn a_failure_undoes_completed_stages_in_reverse_order() {
     let mut run = begun(THERE_AND_BACK);
     until(&mut run, "dial.verify");
-    assert!(run.calls.iter().all(|call| call.stage != "announce"), "not before the dial is verified");
+    assert!(
+        run.calls.iter().all(|call| call.stage != "announce"),
+        "not before the dial is verified"
+    );
     perform(&mut run, "dial.verify", Fate::Refused(RetryAdvice::Never));
     assert_eq!(view(&run).state, State::Failing);
-    for stage in ["dial.rollback", "queue.rollback", "freeze.rollback", "tidy", "page"] {
+    for stage in [
+        "dial.rollback",
+        "queue.rollback",
+        "freeze.rollback",
+        "tidy",
+        "page",
+    ] {
         let called: Vec<_> = run.calls.iter().map(|call| call.stage.as_str()).collect();
         assert_eq!(called, [stage], "one after the other");
         perform(&mut run, stage, Fate::Honest);
@@ -65,8 +82,15 @@ fn a_failure_undoes_completed_stages_in_reverse_order() {
     let why = "stage `dial.verify` failed: not now; undone: `freeze`, `queue`, `dial`";
     assert_eq!(over(&run), (State::Failed, why.to_owned()));
     let over = run.engine.settled().next().unwrap();
-    assert!(over.moves.iter().all(|moved| moved.done.is_none()), "the clients were not moved: {over:?}");
-    let announce = over.stages.iter().find(|stage| stage.name == "announce").unwrap();
+    assert!(
+        over.moves.iter().all(|moved| moved.done.is_none()),
+        "the clients were not moved: {over:?}"
+    );
+    let announce = over
+        .stages
+        .iter()
+        .find(|stage| stage.name == "announce")
+        .unwrap();
     assert_eq!(announce.state.as_str(), "waiting");
 }
 
@@ -76,10 +100,26 @@ fn stages_that_never_ran_are_not_undone() {
     until(&mut run, "queue");
     perform(&mut run, "queue", Fate::Refused(RetryAdvice::Never));
     // A call in flight ends first.
-    assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["warm"]);
+    assert_eq!(
+        run.calls
+            .iter()
+            .map(|call| call.stage.as_str())
+            .collect::<Vec<_>>(),
+        ["warm"]
+    );
     perform(&mut run, "warm", Fate::Honest);
-    assert_eq!(run.calls.iter().map(|call| call.stage.as_str()).collect::<Vec<_>>(), ["freeze.rollback"]);
-    let shown: Vec<_> = view(&run).stages.into_iter().map(|stage| stage.name).collect();
+    assert_eq!(
+        run.calls
+            .iter()
+            .map(|call| call.stage.as_str())
+            .collect::<Vec<_>>(),
+        ["freeze.rollback"]
+    );
+    let shown: Vec<_> = view(&run)
+        .stages
+        .into_iter()
+        .map(|stage| stage.name)
+        .collect();
     assert!(
         shown.contains(&"freeze.rollback".into()) && !shown.contains(&"dial.rollback".into()),
         "{shown:?}"
@@ -92,7 +132,10 @@ fn a_change_that_cannot_be_undone_waits_for_an_operator() {
     until(&mut run, "dial.verify");
     perform(&mut run, "dial.verify", Fate::Refused(RetryAdvice::Never));
     perform(&mut run, "dial.rollback", Fate::Refused(RetryAdvice::Never));
-    assert_eq!((state(&run, "dial.rollback").as_str(), run.calls.len()), ("failed", 0));
+    assert_eq!(
+        (state(&run, "dial.rollback").as_str(), run.calls.len()),
+        ("failed", 0)
+    );
     let decisions = run.decisions();
     assert_eq!(decisions.len(), 1);
     assert_eq!(decisions[0].1.choices, [OrderVerb::Retry, OrderVerb::Skip]);
@@ -124,9 +167,15 @@ stages:
     perform(&mut run, "dial", Fate::Refused(RetryAdvice::Never));
     assert_eq!((view(&run).state, run.calls.len()), (State::Paused, 0));
     let why = view(&run).stages[2].why.clone();
-    assert_eq!(why, "not now; nothing is undone, because `promote` may have moved a writer");
+    assert_eq!(
+        why,
+        "not now; nothing is undone, because `promote` may have moved a writer"
+    );
     let (of, decision) = run.decisions().remove(0);
-    assert_eq!(decision.choices, [OrderVerb::Retry, OrderVerb::Skip, OrderVerb::Cancel]);
+    assert_eq!(
+        decision.choices,
+        [OrderVerb::Retry, OrderVerb::Skip, OrderVerb::Cancel]
+    );
     say(&mut run, of, OrderVerb::Retry);
     perform(&mut run, "dial", Fate::Honest);
     assert_eq!(over(&run).0, State::Succeeded);
@@ -156,7 +205,12 @@ stages:
         let outputs = [(position.to_owned(), "1".to_owned())].into();
         run.answer(
             call,
-            Outcome::Applied { detail: "fenced".into(), outputs, owed: None, also_owed: Vec::new() },
+            Outcome::Applied {
+                detail: "fenced".into(),
+                outputs,
+                owed: None,
+                also_owed: Vec::new(),
+            },
         );
         settle(&mut run);
         perform(&mut run, "after", Fate::Refused(RetryAdvice::Never));
@@ -173,8 +227,19 @@ fn finally_stages_run_whatever_the_outcome() {
     refused(&mut run, of, OrderVerb::Cancel);
     perform(&mut run, "tidy", Fate::Honest);
     assert_eq!(over(&run), (State::Succeeded, String::new()));
-    let last = run.engine.settled().next().unwrap().stages.last().unwrap().clone();
-    assert_eq!((last.state.as_str(), last.why.as_str()), ("skipped", "only if the execution has failed"));
+    let last = run
+        .engine
+        .settled()
+        .next()
+        .unwrap()
+        .stages
+        .last()
+        .unwrap()
+        .clone();
+    assert_eq!(
+        (last.state.as_str(), last.why.as_str()),
+        ("skipped", "only if the execution has failed")
+    );
 
     // Cancelled: nothing is undone, because an operator has not asked for it.
     let mut run = begun(THERE_AND_BACK);
@@ -182,7 +247,14 @@ fn finally_stages_run_whatever_the_outcome() {
     let of = whole(&run);
     say(&mut run, of, OrderVerb::Cancel);
     until(&mut run, "tidy");
-    assert!(run.world.order.iter().all(|stage| !stage.ends_with(".rollback")), "{:?}", run.world.order);
+    assert!(
+        run.world
+            .order
+            .iter()
+            .all(|stage| !stage.ends_with(".rollback")),
+        "{:?}",
+        run.world.order
+    );
     // A failure here is recorded as an exception, and stops nothing.
     perform(&mut run, "tidy", Fate::Refused(RetryAdvice::Never));
     assert_eq!(over(&run).0, State::Cancelled);
@@ -202,18 +274,32 @@ stages:
 "#;
     let mut run = begun(flow);
     let why = view(&run).stages[0].why.clone();
-    assert_eq!((state(&run, "there").as_str(), why.as_str()), ("skipped", "only for a move to region-b"));
+    assert_eq!(
+        (state(&run, "there").as_str(), why.as_str()),
+        ("skipped", "only for a move to region-b")
+    );
     perform(&mut run, "here", Fate::Honest);
-    assert_eq!(over(&run), (State::Succeeded, String::new()), "what is not needed is no exception");
+    assert_eq!(
+        over(&run),
+        (State::Succeeded, String::new()),
+        "what is not needed is no exception"
+    );
     assert_eq!(run.world.order, ["here"]);
 
     let mut run = begun(flow);
     perform(&mut run, "here", Fate::Refused(RetryAdvice::Never));
     perform(&mut run, "mend", Fate::Honest);
-    assert_eq!(over(&run), (State::SucceededWithExceptions, "`here` failed".to_owned()));
+    assert_eq!(
+        over(&run),
+        (State::SucceededWithExceptions, "`here` failed".to_owned())
+    );
 
     let mut run = Run::new(5);
-    run.start(&plan_to(flow, "region-b"), pointsman_workflow::Cause::Person(by("back"))).unwrap();
+    run.start(
+        &plan_to(flow, "region-b"),
+        pointsman_workflow::Cause::Person(by("back")),
+    )
+    .unwrap();
     settle(&mut run);
     perform(&mut run, "there", Fate::Honest);
     assert_eq!(run.world.order, ["there"]);
@@ -245,7 +331,11 @@ fn killed_at_every_point_everything_is_undone() {
                 run.crash(after % 2, fate);
             }
             steps += 1;
-            assert!(steps < 500, "it never ends: {:#?}", run.engine.executions(run.now).collect::<Vec<_>>());
+            assert!(
+                steps < 500,
+                "it never ends: {:#?}",
+                run.engine.executions(run.now).collect::<Vec<_>>()
+            );
             run.advance();
             if run.batch.is_some() {
                 run.stored();
@@ -260,13 +350,22 @@ fn killed_at_every_point_everything_is_undone() {
         }
         let id = run.engine.settled().next().unwrap().id.0.clone();
         for stage in ["freeze", "queue", "dial"] {
-            assert!(run.world.has(&id, &format!("{stage}.rollback")), "{stage} stays, killed after {after}");
+            assert!(
+                run.world.has(&id, &format!("{stage}.rollback")),
+                "{stage} stays, killed after {after}"
+            );
         }
-        assert!(run.world.has(&id, "tidy") && run.world.has(&id, "page"), "killed after {after}");
+        assert!(
+            run.world.has(&id, "tidy") && run.world.has(&id, "page"),
+            "killed after {after}"
+        );
         assert!(!run.world.has(&id, "announce"), "killed after {after}");
         let (state, why) = over(&run);
         assert_eq!(state, State::Failed, "{why}");
-        assert!(why.contains("undone: `freeze`, `queue`, `dial`") && !why.contains("not undone"), "{why}");
+        assert!(
+            why.contains("undone: `freeze`, `queue`, `dial`") && !why.contains("not undone"),
+            "{why}"
+        );
         run.sleep(Duration::from_secs(1));
         if !killed {
             assert!(after > 30, "{after} points are too few");
@@ -278,8 +377,15 @@ fn killed_at_every_point_everything_is_undone() {
 #[test]
 fn orders_name_only_stages_that_matter() {
     let mut run = begun(THERE_AND_BACK);
-    let of = Subject::Stage { execution: view(&run).id, stage: "freeze.rollback".into() };
+    let of = Subject::Stage {
+        execution: view(&run).id,
+        stage: "freeze.rollback".into(),
+    };
     let why = refused(&mut run, of, OrderVerb::Skip);
     assert_names(&why, &["freeze.rollback", "warm"]);
-    assert_eq!(why.matches(".rollback").count(), 1, "no undo stage is offered: {why}");
+    assert_eq!(
+        why.matches(".rollback").count(),
+        1,
+        "no undo stage is offered: {why}"
+    );
 }

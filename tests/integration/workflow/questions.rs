@@ -1,28 +1,37 @@
-//! An execution that waits for an operator keeps watching the relevant state: it ends automatically, yields to another
-//! execution, or asks again, and changes nothing meanwhile.
+//! An execution that waits for an operator keeps watching the relevant state: it ends
+//! automatically, yields to another execution, or asks again, and changes nothing meanwhile.
 
 use std::time::Duration;
 
 use pointsman_base::{Health, Mono};
 use pointsman_workflow::{
-    Cause, NodeRole, OrderVerb, Refusal, RetryAdvice, Seen, SeenDatabase, SeenNode, SeenRegion, SeenService,
-    State,
+    Cause, NodeRole, OrderVerb, Refusal, RetryAdvice, Seen, SeenDatabase, SeenNode, SeenRegion,
+    SeenService, State,
 };
 
 use crate::workflow::flows::{APART, EVENTFUL, RIVAL, by, flip, plan};
-use crate::workflow::rules::{assert_names, begun, of, perform, refused, say, settle, state, view, whole};
+use crate::workflow::rules::{
+    assert_names, begun, of, perform, refused, say, settle, state, view, whole,
+};
 use crate::workflow::run::Run;
 use crate::workflow::world::Fate;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What the engine observes from now on: region-b's health, and the roles of the database nodes in region-a
-/// and region-b.
+/// What the engine observes from now on: region-b's health, and the roles of the database nodes in
+/// region-a and region-b.
 fn sight(run: &Run, health: Health, nodes: [NodeRole; 2]) -> Seen {
-    let node = |role| SeenNode { role, since: run.now.wall, seen: run.now.mono };
+    let node = |role| SeenNode {
+        role,
+        since: run.now.wall,
+        seen: run.now.mono,
+    };
     let regions = ["region-a", "region-b"].map(str::to_owned);
     let nodes: Vec<_> = regions.clone().into_iter().zip(nodes.map(node)).collect();
-    let database = SeenDatabase { nodes: nodes.into_iter().collect(), ..SeenDatabase::default() };
+    let database = SeenDatabase {
+        nodes: nodes.into_iter().collect(),
+        ..SeenDatabase::default()
+    };
     let episode = (!health.serves()).then_some(1);
     let region = SeenRegion {
         health,
@@ -47,8 +56,8 @@ fn look(run: &mut Run, seen: &Seen) {
 /// The roles before the outage: region-a has the standby, region-b the writer.
 const AS_BEFORE: [NodeRole; 2] = [NodeRole::Standby, NodeRole::Writer];
 
-/// An execution that asks whether to promote region-a although the old writer does not answer. Capacity was
-/// added, and the old writer's demotion is deferred.
+/// An execution that asks whether to promote region-a although the old writer does not answer.
+/// Capacity was added, and the old writer's demotion is deferred.
 fn asking() -> Run {
     let mut run = begun(EVENTFUL);
     perform(&mut run, "prescale", Fate::Honest);
@@ -67,8 +76,16 @@ fn asking() -> Run {
 fn ended(run: &Run, description: &str) {
     let over = run.engine.settled().next_back().expect("it is over");
     assert_eq!(over.state, State::Cancelled);
-    assert!(over.why.as_ref().unwrap().contains(description), "{:?}", over.why);
-    assert_eq!((run.engine.len(), run.engine.obligations(run.now).count()), (0, 0), "it blocks nobody");
+    assert!(
+        over.why.as_ref().unwrap().contains(description),
+        "{:?}",
+        over.why
+    );
+    assert_eq!(
+        (run.engine.len(), run.engine.obligations(run.now).count()),
+        (0, 0),
+        "it blocks nobody"
+    );
 }
 
 /// One execution in each state that waits for an operator; none has changed a database.
@@ -83,7 +100,11 @@ fn each_wait() -> Vec<(&'static str, Run)> {
     let mut unresolved = begun(EVENTFUL);
     perform(&mut unresolved, "promote", Fate::IdleUnknown);
     while state(&unresolved, "promote") != "unresolved" {
-        match unresolved.calls.iter().position(|call| call.stage == "promote") {
+        match unresolved
+            .calls
+            .iter()
+            .position(|call| call.stage == "promote")
+        {
             Some(at) => drop(unresolved.perform(at, Fate::IdleUnknown)),
             None => unresolved.sleep_till_woken(),
         }
@@ -133,13 +154,18 @@ stages:
 fn a_waiting_execution_ends_with_the_outage_that_started_it() {
     for (waits, mut run) in each_wait() {
         let id = view(&run).id;
-        let lost = sight(&run, Health::NoQuorum, [NodeRole::Standby, NodeRole::Silent]);
+        let lost = sight(
+            &run,
+            Health::NoQuorum,
+            [NodeRole::Standby, NodeRole::Silent],
+        );
         run.sleep(60 * SECOND);
         look(&mut run, &lost);
         assert_eq!(run.engine.len(), 1, "{waits}: the region is lost as before");
         let well = sight(&run, Health::Healthy, AS_BEFORE);
         look(&mut run, &well);
-        // A stage may have touched the database, so the old writer must be seen writing for a while.
+        // A stage may have touched the database, so the old writer must be seen writing for a
+        // while.
         run.sleep(10 * SECOND);
         look(&mut run, &well);
         for _ in 0..100 {
@@ -153,10 +179,27 @@ fn a_waiting_execution_ends_with_the_outage_that_started_it() {
             settle(&mut run);
         }
         ended(&run, "region-b has been serving again since");
-        let why = run.engine.settled().next_back().unwrap().why.clone().unwrap();
-        let late = run.order(pointsman_workflow::Subject::Execution(id), OrderVerb::Approve);
-        assert!(matches!(&late, Err(Refusal::Over(end)) if end.contains(&why)), "{waits}: {late:?}");
-        assert!(run.world.done.keys().all(|key| key.ends_with("/prescale")), "{waits}: {:?}", run.world.done);
+        let why = run
+            .engine
+            .settled()
+            .next_back()
+            .unwrap()
+            .why
+            .clone()
+            .unwrap();
+        let late = run.order(
+            pointsman_workflow::Subject::Execution(id),
+            OrderVerb::Approve,
+        );
+        assert!(
+            matches!(&late, Err(Refusal::Over(end)) if end.contains(&why)),
+            "{waits}: {late:?}"
+        );
+        assert!(
+            run.world.done.keys().all(|key| key.ends_with("/prescale")),
+            "{waits}: {:?}",
+            run.world.done
+        );
         // The next outage can be handled, on the same database too.
         run.start(&plan(RIVAL), flip(3)).unwrap();
     }
@@ -167,8 +210,14 @@ fn every_kind_of_wait_ends_with_the_outage() {
     let mut run = asking();
     run.start(&plan(APART), flip(1)).unwrap();
     settle(&mut run);
-    let of = run.engine.executions(run.now).map(|view| view.id).find(|id| id.0.starts_with("apart")).unwrap();
-    run.order(pointsman_workflow::Subject::Execution(of), OrderVerb::Pause).unwrap();
+    let of = run
+        .engine
+        .executions(run.now)
+        .map(|view| view.id)
+        .find(|id| id.0.starts_with("apart"))
+        .unwrap();
+    run.order(pointsman_workflow::Subject::Execution(of), OrderVerb::Pause)
+        .unwrap();
     settle(&mut run);
     for stage in ["one", "two"] {
         perform(&mut run, stage, Fate::Refused(RetryAdvice::Backoff));
@@ -211,10 +260,16 @@ fn an_execution_stays_open_until_its_changes_are_undone() {
     let mut fenced = sight(&run, Health::Healthy, [NodeRole::Standby, NodeRole::Fenced]);
     run.sleep(60 * SECOND);
     look(&mut run, &fenced);
-    assert_eq!((run.engine.len(), state(&run, "promote").as_str()), (1, "failed"));
+    assert_eq!(
+        (run.engine.len(), state(&run, "promote").as_str()),
+        (1, "failed")
+    );
     let stays = view(&run).stays_because.unwrap();
     assert_names(&stays, &["region-b", "demote", "promote"]);
-    assert!(!stays.contains("prescale"), "added capacity is harmless: {stays}");
+    assert!(
+        !stays.contains("prescale"),
+        "added capacity is harmless: {stays}"
+    );
     // The application roles can log in again: the old writer must take writes for a while.
     fenced.databases = sight(&run, Health::Healthy, AS_BEFORE).databases;
     look(&mut run, &fenced);
@@ -230,7 +285,10 @@ fn an_execution_stays_open_until_its_changes_are_undone() {
     let well = sight(&run, Health::Healthy, AS_BEFORE);
     run.sleep(60 * SECOND);
     look(&mut run, &well);
-    assert_eq!((run.engine.len(), state(&run, "two").as_str()), (1, "unresolved"));
+    assert_eq!(
+        (run.engine.len(), state(&run, "two").as_str()),
+        (1, "unresolved")
+    );
 }
 
 #[test]
@@ -246,9 +304,15 @@ stages:
     perform(&mut run, "dial", Fate::Honest);
     perform(&mut run, "then", Fate::Refused(RetryAdvice::Never));
     let dialled = |run: &Run, by: &str| {
-        let service = SeenService { regions: vec!["region-a".into()], dialled_by: Some(by.to_owned()) };
+        let service = SeenService {
+            regions: vec!["region-a".into()],
+            dialled_by: Some(by.to_owned()),
+        };
         let seen = sight(run, Health::Healthy, AS_BEFORE);
-        Seen { services: [("petstore".to_owned(), service)].into(), ..seen }
+        Seen {
+            services: [("petstore".to_owned(), service)].into(),
+            ..seen
+        }
     };
     let own = format!("{}/dial", view(&run).id);
     let seen = dialled(&run, &own);
@@ -267,7 +331,8 @@ fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
     let before = sight(&run, Health::Healthy, AS_BEFORE);
     run.sleep(SECOND);
     perform(&mut run, "promote", Fate::Asks);
-    // The old writer has answered all along, so a missing response cannot be the reason for the question.
+    // The old writer has answered all along, so a missing response cannot be the reason for the
+    // question.
     run.sleep(60 * SECOND);
     look(&mut run, &before);
     assert_eq!(run.engine.len(), 1);
@@ -279,7 +344,14 @@ fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
     // While the execution waits to end, the promotion can no longer be approved.
     let of_promote = of(&run, "promote");
     let refusal = refused(&mut run, of_promote, OrderVerb::Approve);
-    assert_names(&refusal, &["region-b", "2026-11-21T", "pointsman workflow retry rival-0-"]);
+    assert_names(
+        &refusal,
+        &[
+            "region-b",
+            "2026-11-21T",
+            "pointsman workflow retry rival-0-",
+        ],
+    );
     run.sleep(9 * SECOND);
     look(&mut run, &back);
     assert_eq!(run.engine.len(), 1, "it may be gone again in a moment");
@@ -292,7 +364,11 @@ fn the_question_of_a_manual_run_ends_when_the_old_writer_answers() {
 fn an_abandoned_manual_run_yields_to_a_later_outage() {
     let left = |started_after: bool| {
         let mut run = Run::new(5);
-        let lost = sight(&run, Health::NoQuorum, [NodeRole::Standby, NodeRole::Silent]);
+        let lost = sight(
+            &run,
+            Health::NoQuorum,
+            [NodeRole::Standby, NodeRole::Silent],
+        );
         run.sleep(SECOND);
         run.start(&plan(RIVAL), Cause::Person(by("drill"))).unwrap();
         settle(&mut run);
@@ -301,7 +377,11 @@ fn an_abandoned_manual_run_yields_to_a_later_outage() {
         let lost = if started_after {
             lost
         } else {
-            sight(&run, Health::NoQuorum, [NodeRole::Standby, NodeRole::Silent])
+            sight(
+                &run,
+                Health::NoQuorum,
+                [NodeRole::Standby, NodeRole::Silent],
+            )
         };
         let refusal = run.start(&plan(EVENTFUL), flip(1)).unwrap_err();
         assert!(matches!(refusal, Refusal::Busy { .. }));
@@ -309,9 +389,13 @@ fn an_abandoned_manual_run_yields_to_a_later_outage() {
         run
     };
     let mut run = left(false);
-    ended(&run, "it gives way to `eventful`: region-b has been no_quorum since");
+    ended(
+        &run,
+        "it gives way to `eventful`: region-b has been no_quorum since",
+    );
     run.start(&plan(EVENTFUL), flip(1)).unwrap();
-    // An operator who started the workflow during this outage is working on it: the execution does not yield.
+    // An operator who started the workflow during this outage is working on it: the execution does
+    // not yield.
     assert_eq!(left(true).engine.len(), 1);
 }
 
@@ -327,10 +411,18 @@ fn no_approval_is_needed_once_the_old_writer_of_a_lost_region_answers() {
     run.sleep(SECOND);
     back.regions.get_mut("region-b").unwrap().wavers = true;
     look(&mut run, &back);
-    assert_eq!(state(&run, "promote"), "asking", "the region may be back in a moment");
+    assert_eq!(
+        state(&run, "promote"),
+        "asking",
+        "the region may be back in a moment"
+    );
     back.regions.get_mut("region-b").unwrap().wavers = false;
     look(&mut run, &back);
-    let call = run.calls.iter().find(|call| call.stage == "promote").expect("it is tried anew");
+    let call = run
+        .calls
+        .iter()
+        .find(|call| call.stage == "promote")
+        .expect("it is tried anew");
     assert!(!call.approved, "nobody has approved anything");
     // A declined promotion is not retried automatically.
     let mut run = asking();
@@ -356,12 +448,17 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     let of_whole = whole(&run);
     say(&mut run, of_whole, OrderVerb::Cancel);
     ended(&run, "ada: because");
-    // Nor if an attempt may have got further: the databases must first show which node is the writer.
+    // Nor if an attempt may have got further: the databases must first show which node is the
+    // writer.
     let mut run = asking();
     let of_promote = of(&run, "promote");
     say(&mut run, of_promote, OrderVerb::Approve);
     perform(&mut run, "promote", Fate::Refused(RetryAdvice::Never));
-    let silent = sight(&run, Health::Unreachable, [NodeRole::Standby, NodeRole::Silent]);
+    let silent = sight(
+        &run,
+        Health::Unreachable,
+        [NodeRole::Standby, NodeRole::Silent],
+    );
     look(&mut run, &silent);
     let of_whole = whole(&run);
     say(&mut run, of_whole, OrderVerb::Cancel);
@@ -376,7 +473,10 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     }
     let mut by_hand = sight(&run, Health::Healthy, [NodeRole::Writer, NodeRole::Writer]);
     look(&mut run, &by_hand);
-    assert!(run.calls.remove(0).stage.starts_with("demote/owed-"), "somebody has promoted the other one");
+    assert!(
+        run.calls.remove(0).stage.starts_with("demote/owed-"),
+        "somebody has promoted the other one"
+    );
     by_hand.databases = sight(&run, Health::Healthy, AS_BEFORE).databases;
     run.sleep(70 * SECOND);
     look(&mut run, &by_hand);
@@ -386,7 +486,13 @@ fn the_only_writer_is_not_fenced_before_another_is_promoted() {
     let of_promote = of(&run, "promote");
     say(&mut run, of_promote, OrderVerb::Approve);
     perform(&mut run, "promote", Fate::Honest);
-    assert!(run.calls.iter().any(|call| call.stage.starts_with("demote/owed-")), "{:?}", run.calls);
+    assert!(
+        run.calls
+            .iter()
+            .any(|call| call.stage.starts_with("demote/owed-")),
+        "{:?}",
+        run.calls
+    );
 }
 
 #[test]
@@ -395,6 +501,10 @@ fn missing_observations_end_no_execution() {
         run.sleep(3600 * SECOND);
         look(&mut run, &Seen::default());
         assert_eq!(run.engine.len(), 1, "{waits}");
-        assert_eq!(run.engine.wake().filter(|wake| *wake <= run.now.mono), None::<Mono>, "{waits}");
+        assert_eq!(
+            run.engine.wake().filter(|wake| *wake <= run.now.mono),
+            None::<Mono>,
+            "{waits}"
+        );
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use pointsman_workflow::{
-    Cause, Claimed, Engine, EngineAction, ExecutionView, Gate, ObligationId, Op, OrderVerb, Outcome,
-    OutcomeReceipt, Plan, Refusal, RetryAdvice, State, Subject,
+    Cause, Claimed, Engine, EngineAction, ExecutionView, Gate, ObligationId, Op, OrderVerb,
+    Outcome, OutcomeReceipt, Plan, Refusal, RetryAdvice, State, Subject,
 };
 
 use crate::workflow::flows::{APART, EVENTFUL, RIVAL, by, flip, plan, plan_to};
@@ -47,16 +47,27 @@ pub fn perform(run: &mut Run, stage: &str, fate: Fate) {
 }
 
 pub fn view(run: &Run) -> ExecutionView {
-    run.engine.executions(run.now).next().expect("one is under way")
+    run.engine
+        .executions(run.now)
+        .next()
+        .expect("one is under way")
 }
 
 pub fn state(run: &Run, stage: &str) -> String {
     let view = view(run);
-    view.stages.into_iter().find(|view| view.name == stage).unwrap().state.to_string()
+    view.stages
+        .into_iter()
+        .find(|view| view.name == stage)
+        .unwrap()
+        .state
+        .to_string()
 }
 
 pub fn of(run: &Run, stage: &str) -> Subject {
-    Subject::Stage { execution: view(run).id, stage: stage.into() }
+    Subject::Stage {
+        execution: view(run).id,
+        stage: stage.into(),
+    }
 }
 
 pub fn whole(run: &Run) -> Subject {
@@ -79,21 +90,39 @@ pub fn refused(run: &mut Run, of: Subject, word: OrderVerb) -> String {
 
 #[track_caller]
 pub fn assert_names(message: &str, names: &[&str]) {
-    assert!(names.iter().all(|name| message.contains(name)), "{names:?} are not all in: {message}");
+    assert!(
+        names.iter().all(|name| message.contains(name)),
+        "{names:?} are not all in: {message}"
+    );
 }
 
 /// The refusal of a start while the running execution holds `what`.
 fn busy(run: &Run, what: Claimed) -> Refusal {
-    Refusal::Busy { what, execution: view(run).id.to_string(), waits: false }
+    Refusal::Busy {
+        what,
+        execution: view(run).id.to_string(),
+        waits: false,
+    }
 }
 
 #[test]
 fn stages_without_needs_run_in_parallel() {
     let run = begun(EVENTFUL);
     assert_eq!(stages(&run), ["prescale", "demote", "promote"]);
-    assert!(run.calls.iter().all(|call| call.attempt == 1 && !call.approved));
-    let keys: Vec<_> = run.calls.iter().map(|call| call.idempotency_key()).collect();
-    assert!(keys[0].starts_with("eventful-0-") && keys[0].ends_with("/prescale"), "{keys:?}");
+    assert!(
+        run.calls
+            .iter()
+            .all(|call| call.attempt == 1 && !call.approved)
+    );
+    let keys: Vec<_> = run
+        .calls
+        .iter()
+        .map(|call| call.idempotency_key())
+        .collect();
+    assert!(
+        keys[0].starts_with("eventful-0-") && keys[0].ends_with("/prescale"),
+        "{keys:?}"
+    );
     // The token consists of the epoch and the index of the intent.
     assert_eq!((run.calls[0].token.epoch, run.calls[0].token.index), (1, 1));
 }
@@ -104,19 +133,32 @@ fn a_flip_starts_one_execution_even_after_a_restart_or_much_later() {
     let plan = plan(EVENTFUL);
     run.start(&plan, flip(4)).unwrap();
     // The same flip is offered again before the first start is stored.
-    assert!(matches!(run.start(&plan, flip(4)), Err(Refusal::Busy { .. })));
+    assert!(matches!(
+        run.start(&plan, flip(4)),
+        Err(Refusal::Busy { .. })
+    ));
     settle(&mut run);
     for generation in [4, 3] {
         let refusal = run.start(&plan, flip(generation)).unwrap_err();
         let workflow = "eventful".to_owned();
         let region = "region-b".to_owned();
-        assert_eq!(refusal, Refusal::AlreadyRan { workflow, region, generation: 4 });
+        assert_eq!(
+            refusal,
+            Refusal::AlreadyRan {
+                workflow,
+                region,
+                generation: 4
+            }
+        );
     }
     let refusal = run.start(&plan, flip(5)).unwrap_err();
     assert_eq!(refusal, busy(&run, Claimed::Workflow("eventful".into())));
     run.calm();
     run.crash(0, |_| Fate::Honest);
-    assert!(matches!(run.start(&plan, flip(4)), Err(Refusal::AlreadyRan { generation: 4, .. })));
+    assert!(matches!(
+        run.start(&plan, flip(4)),
+        Err(Refusal::AlreadyRan { generation: 4, .. })
+    ));
     // The journal keeps only the mark that the workflow ran for this flip.
     let marks = run.journal.marks();
     let mut engine = Engine::restore(9, marks, [], run.now.mono).unwrap();
@@ -147,9 +189,16 @@ fn a_request_that_cannot_be_stored_is_dropped_and_may_be_repeated() {
     let receipt = run.start(&plan, flip(1)).unwrap();
     run.advance();
     run.batch = None;
-    assert_eq!(run.engine.store_failed("no space left", run.now.mono, &mut run.rng), [receipt]);
+    assert_eq!(
+        run.engine
+            .store_failed("no space left", run.now.mono, &mut run.rng),
+        [receipt]
+    );
     let refusal = run.start(&plan, flip(1)).unwrap_err();
-    assert_eq!(refusal, Refusal::Closed("the store is failing: no space left".into()));
+    assert_eq!(
+        refusal,
+        Refusal::Closed("the store is failing: no space left".into())
+    );
     // The engine retries the store automatically, at growing intervals.
     let wake = run.engine.wake().unwrap();
     assert_eq!(wake.since(run.now.mono), Duration::from_millis(100));
@@ -157,9 +206,16 @@ fn a_request_that_cannot_be_stored_is_dropped_and_may_be_repeated() {
     assert!(run.batch.is_none(), "not before");
     run.sleep_till_woken();
     run.advance();
-    assert_eq!(run.batch.as_ref().map(Vec::len), Some(0), "with nothing to write, an empty batch");
+    assert_eq!(
+        run.batch.as_ref().map(Vec::len),
+        Some(0),
+        "with nothing to write, an empty batch"
+    );
     run.store_failed();
-    assert_eq!(run.engine.wake().unwrap().since(run.now.mono), Duration::from_millis(200));
+    assert_eq!(
+        run.engine.wake().unwrap().since(run.now.mono),
+        Duration::from_millis(200)
+    );
     run.sleep_till_woken();
     run.advance();
     run.stored();
@@ -171,14 +227,25 @@ fn a_request_that_cannot_be_stored_is_dropped_and_may_be_repeated() {
 #[test]
 fn an_outcome_that_cannot_be_stored_is_not_lost() {
     let mut run = begun(EVENTFUL);
-    let at = run.calls.iter().position(|call| call.stage == "prescale").unwrap();
+    let at = run
+        .calls
+        .iter()
+        .position(|call| call.stage == "prescale")
+        .unwrap();
     run.perform(at, Fate::Honest);
     run.advance();
     run.store_failed();
     run.advance();
-    assert_eq!(state(&run, "prescale"), "running", "not believed before it is durable");
+    assert_eq!(
+        state(&run, "prescale"),
+        "running",
+        "not believed before it is durable"
+    );
     assert_eq!(view(&run).state, State::Paused);
-    assert_eq!(view(&run).why.as_deref(), Some("the store is failing: no space left on device"));
+    assert_eq!(
+        view(&run).why.as_deref(),
+        Some("the store is failing: no space left on device")
+    );
     run.sleep_till_woken();
     settle(&mut run);
     assert_eq!(state(&run, "prescale"), "applied");
@@ -191,13 +258,22 @@ fn a_closed_gate_starts_no_stage_and_suspends_timeouts() {
     run.gate = automation_off();
     settle(&mut run);
     assert_eq!(view(&run).state, State::Paused);
-    assert_eq!(view(&run).why.as_deref(), Some("automation is off (ada: maintenance)"));
+    assert_eq!(
+        view(&run).why.as_deref(),
+        Some("automation is off (ada: maintenance)")
+    );
     let refusal = run.start(&plan(APART), flip(1)).unwrap_err();
     assert_eq!(refusal.to_string(), "automation is off (ada: maintenance)");
     // Calls in flight end and are recorded, but nothing follows from them.
     perform(&mut run, "promote", Fate::Honest);
     perform(&mut run, "prescale", Fate::Refused(RetryAdvice::Backoff));
-    assert_eq!((state(&run, "promote").as_str(), state(&run, "warm").as_str()), ("applied", "waiting"));
+    assert_eq!(
+        (
+            state(&run, "promote").as_str(),
+            state(&run, "warm").as_str()
+        ),
+        ("applied", "waiting")
+    );
     assert_eq!(stages(&run), ["demote"]);
     run.sleep(5 * 3600 * SECOND);
     perform(&mut run, "demote", Fate::Honest);
@@ -227,7 +303,10 @@ stages:
     let why = view(&run).why.unwrap();
     assert_eq!(why, "timed out after 1m");
     let decision = view(&run).decisions.remove(0);
-    assert_eq!((decision.stage, decision.choices), (None, vec![OrderVerb::Resume, OrderVerb::Cancel]));
+    assert_eq!(
+        (decision.stage, decision.choices),
+        (None, vec![OrderVerb::Resume, OrderVerb::Cancel])
+    );
     let of = whole(&run);
     say(&mut run, of, OrderVerb::Resume);
     assert_eq!(view(&run).state, State::Running);
@@ -242,7 +321,10 @@ fn pause_lets_running_calls_finish_and_starts_no_new_ones() {
     say(&mut run, of.clone(), OrderVerb::Pause);
     perform(&mut run, "promote", Fate::Honest);
     assert!(!stages(&run).contains(&"warm"));
-    assert_names(&refused(&mut run, of.clone(), OrderVerb::Pause), &["ada", "because"]);
+    assert_names(
+        &refused(&mut run, of.clone(), OrderVerb::Pause),
+        &["ada", "because"],
+    );
     say(&mut run, of.clone(), OrderVerb::Resume);
     assert!(stages(&run).contains(&"warm"));
     refused(&mut run, of, OrderVerb::Resume);
@@ -288,15 +370,31 @@ fn cancel_waits_for_running_calls_and_unknown_outcomes() {
     assert_eq!(view(&run).state, State::Cancelling);
     perform(&mut run, "prescale", Fate::Refused(RetryAdvice::Backoff));
     perform(&mut run, "demote", Fate::Honest);
-    assert_names(&refused(&mut run, of, OrderVerb::Cancel), &["ada", "because"]);
+    assert_names(
+        &refused(&mut run, of, OrderVerb::Cancel),
+        &["ada", "because"],
+    );
     // The stage may have taken effect, which must be found out before the cancellation ends.
     perform(&mut run, "promote", Fate::DoneUnknown);
-    assert_eq!((view(&run).state, stages(&run)), (State::Cancelling, vec!["promote"]));
+    assert_eq!(
+        (view(&run).state, stages(&run)),
+        (State::Cancelling, vec!["promote"])
+    );
     perform(&mut run, "promote", Fate::Honest);
     let over = run.engine.settled().next().unwrap();
-    assert_eq!((over.state, over.why.as_deref()), (State::Cancelled, Some("ada: because")));
-    let states: Vec<_> = over.stages.iter().map(|stage| stage.state.as_str()).collect();
-    assert_eq!(states[..4], ["backing_off", "applied", "applied", "waiting"]);
+    assert_eq!(
+        (over.state, over.why.as_deref()),
+        (State::Cancelled, Some("ada: because"))
+    );
+    let states: Vec<_> = over
+        .stages
+        .iter()
+        .map(|stage| stage.state.as_str())
+        .collect();
+    assert_eq!(
+        states[..4],
+        ["backing_off", "applied", "applied", "waiting"]
+    );
 }
 
 #[test]
@@ -321,17 +419,35 @@ fn on_failure_pauses_aborts_or_continues() {
     // on_failure: pause
     let mut run = begun(EVENTFUL);
     perform(&mut run, "promote", Fate::Refused(RetryAdvice::Never));
-    assert_eq!((view(&run).state, state(&run, "promote").as_str()), (State::Paused, "failed"));
-    assert_eq!(view(&run).why.as_deref(), Some("stage `promote` is failed: not now"));
-    assert_eq!(view(&run).decisions[0].choices, [OrderVerb::Retry, OrderVerb::Skip, OrderVerb::Cancel]);
+    assert_eq!(
+        (view(&run).state, state(&run, "promote").as_str()),
+        (State::Paused, "failed")
+    );
+    assert_eq!(
+        view(&run).why.as_deref(),
+        Some("stage `promote` is failed: not now")
+    );
+    assert_eq!(
+        view(&run).decisions[0].choices,
+        [OrderVerb::Retry, OrderVerb::Skip, OrderVerb::Cancel]
+    );
     let of_whole = whole(&run);
     let refusal = refused(&mut run, of_whole, OrderVerb::Resume);
     let id = view(&run).id;
-    let commands = ["retry", "skip"].map(|word| format!("\n  pointsman workflow {word} {id} --reason \"…\""));
-    assert!(refusal.contains("`promote`") && refusal.ends_with(&commands.concat()), "{refusal}");
+    let commands =
+        ["retry", "skip"].map(|word| format!("\n  pointsman workflow {word} {id} --reason \"…\""));
+    assert!(
+        refusal.contains("`promote`") && refusal.ends_with(&commands.concat()),
+        "{refusal}"
+    );
     let of_promote = of(&run, "promote");
     say(&mut run, of_promote, OrderVerb::Retry);
-    assert_eq!(run.calls.last().map(|call| (call.stage.as_str(), call.attempt)), Some(("promote", 2)));
+    assert_eq!(
+        run.calls
+            .last()
+            .map(|call| (call.stage.as_str(), call.attempt)),
+        Some(("promote", 2))
+    );
     // on_failure: continue
     for _ in 0..4 {
         perform(&mut run, "prescale", Fate::Refused(RetryAdvice::Backoff));
@@ -354,7 +470,10 @@ fn on_failure_pauses_aborts_or_continues() {
     assert_eq!(stages(&run), ["two"], "what is under way ends first");
     perform(&mut run, "two", Fate::Honest);
     let over = run.engine.settled().next().unwrap();
-    assert_eq!((over.state, over.why.as_deref()), (State::Failed, Some("stage `one` failed: not now")));
+    assert_eq!(
+        (over.state, over.why.as_deref()),
+        (State::Failed, Some("stage `one` failed: not now"))
+    );
     assert_eq!(over.stages[2].state.as_str(), "waiting");
 }
 
@@ -372,11 +491,18 @@ stages:
     perform(&mut run, "it", Fate::Refused(RetryAdvice::Backoff));
     run.sleep(3 * SECOND);
     settle(&mut run);
-    assert_eq!(run.calls[0].timeout, 3 * SECOND, "no longer than the stage has got");
+    assert_eq!(
+        run.calls[0].timeout,
+        3 * SECOND,
+        "no longer than the stage has got"
+    );
     run.sleep(2 * SECOND);
     perform(&mut run, "it", Fate::Refused(RetryAdvice::Backoff));
     assert_eq!(state(&run, "it"), "failed");
-    assert_eq!(view(&run).stages[0].why, "no time left for another attempt: not now");
+    assert_eq!(
+        view(&run).stages[0].why,
+        "no time left for another attempt: not now"
+    );
     // A wait that the target asks for counts too.
     let mut run = begun(text);
     perform(&mut run, "it", Fate::Refused(AFTER));
@@ -403,29 +529,60 @@ fn an_approval_is_for_the_stage_that_asked() {
     let mut run = begun(EVENTFUL);
     perform(&mut run, "promote", Fate::Asks);
     assert_eq!(state(&run, "promote"), "asking");
-    assert_eq!(view(&run).why.as_deref(), Some("stage `promote` is asking: may I?"));
+    assert_eq!(
+        view(&run).why.as_deref(),
+        Some("stage `promote` is asking: may I?")
+    );
     assert_eq!(
         view(&run).decisions[0].choices,
-        [OrderVerb::Approve, OrderVerb::Decline, OrderVerb::Skip, OrderVerb::Cancel]
+        [
+            OrderVerb::Approve,
+            OrderVerb::Decline,
+            OrderVerb::Skip,
+            OrderVerb::Cancel
+        ]
     );
     // Other stages continue meanwhile, except those that need this stage.
     perform(&mut run, "prescale", Fate::Honest);
     assert_eq!(stages(&run), ["demote"]);
     let asking = of(&run, "promote");
-    assert_names(&refused(&mut run, asking.clone(), OrderVerb::Applied), &["approve", "decline", "skip"]);
+    assert_names(
+        &refused(&mut run, asking.clone(), OrderVerb::Applied),
+        &["approve", "decline", "skip"],
+    );
     say(&mut run, asking.clone(), OrderVerb::Decline);
-    assert_eq!((state(&run, "promote").as_str(), view(&run).state), ("declined", State::Paused));
-    assert_eq!(view(&run).decisions[0].choices, [OrderVerb::Approve, OrderVerb::Skip, OrderVerb::Cancel]);
+    assert_eq!(
+        (state(&run, "promote").as_str(), view(&run).state),
+        ("declined", State::Paused)
+    );
+    assert_eq!(
+        view(&run).decisions[0].choices,
+        [OrderVerb::Approve, OrderVerb::Skip, OrderVerb::Cancel]
+    );
     say(&mut run, asking, OrderVerb::Approve);
-    let call = run.calls.iter().find(|call| call.stage == "promote").unwrap();
+    let call = run
+        .calls
+        .iter()
+        .find(|call| call.stage == "promote")
+        .unwrap();
     assert!(call.approved && call.attempt == 2);
-    assert!(!run.calls.iter().any(|call| call.stage != "promote" && call.approved));
+    assert!(
+        !run.calls
+            .iter()
+            .any(|call| call.stage != "promote" && call.approved)
+    );
     // After a restart and in later attempts too.
     perform(&mut run, "promote", Fate::Refused(RetryAdvice::Backoff));
     run.crash(0, |_| Fate::Honest);
     run.sleep(10 * SECOND);
     settle(&mut run);
-    assert!(run.calls.iter().find(|call| call.stage == "promote").unwrap().approved);
+    assert!(
+        run.calls
+            .iter()
+            .find(|call| call.stage == "promote")
+            .unwrap()
+            .approved
+    );
 }
 
 #[test]
@@ -446,15 +603,30 @@ fn an_unknown_outcome_is_inspected_before_an_operator_is_asked() {
             settle(&mut run);
         }
     }
-    assert_eq!(state(&run, "promote"), "unresolved", "when its time is up, an operator is asked");
-    assert!(view(&run).decisions.iter().any(|decision| decision.stage.as_deref() == Some("promote")));
+    assert_eq!(
+        state(&run, "promote"),
+        "unresolved",
+        "when its time is up, an operator is asked"
+    );
+    assert!(
+        view(&run)
+            .decisions
+            .iter()
+            .any(|decision| decision.stage.as_deref() == Some("promote"))
+    );
     assert!(!run.engine.owes("region-b"));
     say(&mut run, looking, OrderVerb::Applied);
     assert_eq!(state(&run, "promote"), "vouched");
     // Nothing shows that the old writer was fenced, so its demotion remains an obligation.
     assert!(run.engine.owes("region-b"));
-    let owed = run.calls.iter().find(|call| call.stage.starts_with("promote/owed-")).unwrap();
-    let Op::Database(fence) = &owed.op else { panic!() };
+    let owed = run
+        .calls
+        .iter()
+        .find(|call| call.stage.starts_with("promote/owed-"))
+        .unwrap();
+    let Op::Database(fence) = &owed.op else {
+        panic!()
+    };
     assert_eq!(fence.region, "region-b");
 }
 
@@ -466,14 +638,23 @@ fn an_unknown_outcome_that_cannot_be_inspected_goes_to_an_operator_at_once() {
     assert_eq!(state(&run, "flush"), "unresolved");
     let of_flush = of(&run, "flush");
     say(&mut run, of_flush, OrderVerb::NotApplied);
-    assert_eq!(run.calls.iter().find(|call| call.stage == "flush").map(|call| call.attempt), Some(2));
+    assert_eq!(
+        run.calls
+            .iter()
+            .find(|call| call.stage == "flush")
+            .map(|call| call.attempt),
+        Some(2)
+    );
 }
 
 #[test]
 fn a_stale_fencing_token_pauses_the_execution() {
     let mut run = begun(EVENTFUL);
     perform(&mut run, "promote", Fate::Stale);
-    assert_eq!((state(&run, "promote").as_str(), view(&run).state), ("fenced", State::Paused));
+    assert_eq!(
+        (state(&run, "promote").as_str(), view(&run).state),
+        ("fenced", State::Paused)
+    );
     perform(&mut run, "prescale", Fate::Refused(RetryAdvice::Backoff));
     run.sleep(60 * SECOND);
     settle(&mut run);
@@ -483,20 +664,38 @@ fn a_stale_fencing_token_pauses_the_execution() {
 #[test]
 fn an_unresponsive_agent_is_given_up_but_its_late_answer_counts() {
     let mut run = begun(EVENTFUL);
-    let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();
+    let at = run
+        .calls
+        .iter()
+        .position(|call| call.stage == "promote")
+        .unwrap();
     let call = run.calls.remove(at);
     run.sleep(call.aborted_after() + SECOND);
     settle(&mut run);
     assert_eq!(state(&run, "promote"), "running");
     run.sleep(2 * SECOND);
     settle(&mut run);
-    assert_eq!(state(&run, "promote"), "looking", "given up, and looked after");
+    assert_eq!(
+        state(&run, "promote"),
+        "looking",
+        "given up, and looked after"
+    );
     let outcome = run.world.take(&call, Fate::Owes);
     // For a call that was given up, only an answer with a definite outcome is still of use.
-    let unknown = Outcome::Unknown { reason: "?".into(), shut: None };
+    let unknown = Outcome::Unknown {
+        reason: "?".into(),
+        shut: None,
+    };
     assert_eq!(run.engine.outcome(&call, unknown), OutcomeReceipt::Late);
-    assert_eq!(run.engine.outcome(&call, outcome.clone()), OutcomeReceipt::Taken);
-    assert_eq!(run.engine.outcome(&call, outcome.clone()), OutcomeReceipt::Late, "once");
+    assert_eq!(
+        run.engine.outcome(&call, outcome.clone()),
+        OutcomeReceipt::Taken
+    );
+    assert_eq!(
+        run.engine.outcome(&call, outcome.clone()),
+        OutcomeReceipt::Late,
+        "once"
+    );
     settle(&mut run);
     assert_eq!(state(&run, "promote"), "applied");
     assert!(run.engine.owes("region-b"));
@@ -510,19 +709,33 @@ fn an_unresponsive_agent_is_given_up_but_its_late_answer_counts() {
 #[test]
 fn a_late_answer_adds_its_obligation_although_the_stage_is_settled() {
     let mut run = begun(EVENTFUL);
-    let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();
+    let at = run
+        .calls
+        .iter()
+        .position(|call| call.stage == "promote")
+        .unwrap();
     let call = run.calls.remove(at);
     run.sleep(call.aborted_after() + 3 * SECOND);
     settle(&mut run);
     // The observation finds the stage done, but cannot know what it left undone.
-    let at = run.calls.iter().position(|call| call.stage == "promote").unwrap();
+    let at = run
+        .calls
+        .iter()
+        .position(|call| call.stage == "promote")
+        .unwrap();
     run.world.apply(&call);
     run.perform(at, Fate::Honest);
     settle(&mut run);
-    assert_eq!((state(&run, "promote").as_str(), run.engine.owes("region-b")), ("applied", false));
+    assert_eq!(
+        (state(&run, "promote").as_str(), run.engine.owes("region-b")),
+        ("applied", false)
+    );
     let mut world = crate::workflow::world::World::default();
     let outcome = world.take(&call, Fate::Owes);
-    assert_eq!(run.engine.outcome(&call, outcome.clone()), OutcomeReceipt::Late);
+    assert_eq!(
+        run.engine.outcome(&call, outcome.clone()),
+        OutcomeReceipt::Late
+    );
     assert_eq!(run.engine.outcome(&call, outcome), OutcomeReceipt::Late);
     settle(&mut run);
     assert_eq!(run.engine.obligations(run.now).count(), 1);
@@ -534,8 +747,13 @@ fn a_demotion_of_an_unreachable_target_is_deferred_after_ten_seconds() {
     let began = run.now.mono;
     while state(&run, "demote") != "deferred" {
         if let Some(call) = run.calls.iter().find(|call| call.stage == "demote") {
-            let left = Duration::from_secs(10).saturating_sub(run.now.mono.since(began)).max(SECOND);
-            assert!(call.timeout <= left, "a dead address does not use up more than its share");
+            let left = Duration::from_secs(10)
+                .saturating_sub(run.now.mono.since(began))
+                .max(SECOND);
+            assert!(
+                call.timeout <= left,
+                "a dead address does not use up more than its share"
+            );
             perform(&mut run, "demote", Fate::Unreachable);
         } else {
             run.sleep_till_woken();
@@ -545,14 +763,21 @@ fn a_demotion_of_an_unreachable_target_is_deferred_after_ten_seconds() {
     }
     assert!(run.now.mono.since(began) >= 10 * SECOND);
     let owed: Vec<_> = run.engine.obligations(run.now).collect();
-    assert_eq!((owed.len(), owed[0].region.as_str(), owed[0].stage.as_str()), (1, "region-b", "demote"));
+    assert_eq!(
+        (owed.len(), owed[0].region.as_str(), owed[0].stage.as_str()),
+        (1, "region-b", "demote")
+    );
     // Once the target is reached, the stage gets its whole timeout.
     let mut run = begun(EVENTFUL);
     perform(&mut run, "demote", Fate::IdleUnknown);
     perform(&mut run, "demote", Fate::Honest);
     run.sleep(5 * SECOND);
     settle(&mut run);
-    let call = run.calls.iter().find(|call| call.stage == "demote").unwrap();
+    let call = run
+        .calls
+        .iter()
+        .find(|call| call.stage == "demote")
+        .unwrap();
     assert_eq!(call.timeout, 120 * SECOND);
 }
 
@@ -572,7 +797,10 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
     }
     for _ in 0..400 {
         settle(&mut run);
-        let next = run.calls.iter().position(|call| !call.stage.contains("owed"));
+        let next = run
+            .calls
+            .iter()
+            .position(|call| !call.stage.contains("owed"));
         match next {
             Some(at) => drop(run.perform(at, Fate::Honest)),
             None if run.engine.is_empty() => break,
@@ -580,15 +808,23 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
         }
     }
     let refusal = run.start(&forth, flip(2)).unwrap_err();
-    assert!(matches!(&refusal, Refusal::Owes { region, .. } if region == "region-a"), "{refusal}");
-    // The region is down for an hour, restarts included: the intervals between attempts grow up to a minute.
+    assert!(
+        matches!(&refusal, Refusal::Owes { region, .. } if region == "region-a"),
+        "{refusal}"
+    );
+    // The region is down for an hour, restarts included: the intervals between attempts grow up to
+    // a minute.
     let mut tries = 0;
     let began = run.now.wall;
     let mut longest = Duration::ZERO;
     let mut last = run.now.mono;
     while run.now.wall.duration_since(began).as_secs() < 3600 {
         settle(&mut run);
-        match run.calls.iter().position(|call| call.stage.contains("owed")) {
+        match run
+            .calls
+            .iter()
+            .position(|call| call.stage.contains("owed"))
+        {
             Some(at) => {
                 tries += 1;
                 longest = longest.max(run.now.mono.since(last));
@@ -606,16 +842,32 @@ fn an_obligation_is_retried_until_met_and_quarantines_its_region() {
     assert!((60..400).contains(&tries), "{tries}");
     assert!(longest <= 60 * SECOND, "{longest:?}");
     let owed = run.engine.obligations(run.now).next().unwrap();
-    assert_eq!((owed.attempts, owed.why.as_str()), (tries, "connection refused"));
+    assert_eq!(
+        (owed.attempts, owed.why.as_str()),
+        (tries, "connection refused")
+    );
     // The number of records that a restart replays does not grow with the number of attempts.
-    let open = run.journal.replay().iter().filter(|replayed| replayed.open).count();
+    let open = run
+        .journal
+        .replay()
+        .iter()
+        .filter(|replayed| replayed.open)
+        .count();
     assert_eq!(open, 1);
-    assert!(run.journal.replay().len() <= 8, "{}", run.journal.replay().len());
+    assert!(
+        run.journal.replay().len() <= 8,
+        "{}",
+        run.journal.replay().len()
+    );
     // The region is back.
     settle(&mut run);
     run.engine.nudge("region-a");
     settle(&mut run);
-    let at = run.calls.iter().position(|call| call.stage.contains("owed")).expect("tried at once");
+    let at = run
+        .calls
+        .iter()
+        .position(|call| call.stage.contains("owed"))
+        .expect("tried at once");
     run.perform(at, Fate::Honest);
     settle(&mut run);
     assert!(!run.engine.owes("region-a"));
@@ -632,11 +884,16 @@ fn an_operator_may_write_an_obligation_off() {
     refused(&mut run, of.clone(), OrderVerb::Applied);
     let stage = format!("promote/owed-{id}");
     perform(&mut run, &stage, Fate::Unreachable);
-    assert_names(&refused(&mut run, of.clone(), OrderVerb::Skip), &["retry", "resolve applied"]);
+    assert_names(
+        &refused(&mut run, of.clone(), OrderVerb::Skip),
+        &["retry", "resolve applied"],
+    );
     say(&mut run, of, OrderVerb::Applied);
     assert!(!run.engine.owes("region-b"));
     for id in [id, ObligationId(77)] {
-        let refusal = run.order(Subject::Obligation(id), OrderVerb::Retry).unwrap_err();
+        let refusal = run
+            .order(Subject::Obligation(id), OrderVerb::Retry)
+            .unwrap_err();
         assert_eq!(refusal, Refusal::NoSuchObligation(id));
     }
 }
@@ -648,10 +905,19 @@ fn an_invalid_decision_is_refused_with_the_valid_ones() {
     let unknown = Subject::Execution(pointsman_workflow::ExecutionId("eventful-7-xxxx".into()));
     let refusal = run.order(unknown, OrderVerb::Pause).unwrap_err();
     assert_eq!(refusal, Refusal::NoSuchExecution("eventful-7-xxxx".into()));
-    let nowhere = Subject::Stage { execution: id.clone(), stage: "promot".into() };
-    assert_names(&refused(&mut run, nowhere, OrderVerb::Skip), &["`promot`", "prescale", "demote"]);
+    let nowhere = Subject::Stage {
+        execution: id.clone(),
+        stage: "promot".into(),
+    };
+    assert_names(
+        &refused(&mut run, nowhere, OrderVerb::Skip),
+        &["`promot`", "prescale", "demote"],
+    );
     let running = of(&run, "promote");
-    assert_names(&refused(&mut run, running.clone(), OrderVerb::Retry), &["promote", "running"]);
+    assert_names(
+        &refused(&mut run, running.clone(), OrderVerb::Retry),
+        &["promote", "running"],
+    );
     // An order for an execution is given to a stage, and the reverse.
     refused(&mut run, running, OrderVerb::Pause);
     let of_whole = whole(&run);
@@ -671,11 +937,18 @@ fn executions_are_found_by_short_references() {
     let mut run = begun(EVENTFUL);
     let id = view(&run).id;
     for name in ["eventful", "eventful-0", id.0.as_str()] {
-        assert_eq!(run.engine.execution(name, run.now).map(|view| view.id), Some(id.clone()), "{name}");
+        assert_eq!(
+            run.engine.execution(name, run.now).map(|view| view.id),
+            Some(id.clone()),
+            "{name}"
+        );
     }
     assert!(run.engine.execution("event", run.now).is_none());
     run.calm();
-    assert_eq!(run.engine.execution("eventful-0", run.now).unwrap().state, State::Succeeded);
+    assert_eq!(
+        run.engine.execution("eventful-0", run.now).unwrap().state,
+        State::Succeeded
+    );
 }
 
 #[test]
@@ -683,7 +956,12 @@ fn an_inconsistent_journal_is_refused_with_its_index() {
     let mut run = begun(APART);
     run.calm();
     let replay = |skip: usize| -> Vec<_> {
-        let records = run.journal.records.iter().enumerate().filter(|(n, _)| *n != skip);
+        let records = run
+            .journal
+            .records
+            .iter()
+            .enumerate()
+            .filter(|(n, _)| *n != skip);
         records
             .map(|(_, (stamp, record, _))| pointsman_workflow::Replayed {
                 stamp: *stamp,
@@ -738,6 +1016,9 @@ fn thousands_of_executions_are_admitted_within_seconds() {
         }
     }
     let took = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap() - began;
-    assert!(took < Duration::from_secs(10), "{took:?} without optimisation");
+    assert!(
+        took < Duration::from_secs(10),
+        "{took:?} without optimisation"
+    );
     assert!(batches < 30, "{batches} syncs");
 }

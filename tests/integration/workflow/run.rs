@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, Now, Timestamp};
 use pointsman_workflow::{
-    Act, By, Call, Cause, Decision, Engine, EngineAction, Entry, Gate, Mark, ObligationId, OrderVerb,
-    Outcome, OutcomeReceipt, Plan, Receipt, Record, Refusal, Replayed, RetryAdvice, Seen, StageView, Stamp,
-    State, Subject, Thread, Token,
+    Act, By, Call, Cause, Decision, Engine, EngineAction, Entry, Gate, Mark, ObligationId,
+    OrderVerb, Outcome, OutcomeReceipt, Plan, Receipt, Record, Refusal, Replayed, RetryAdvice,
+    Seen, StageView, Stamp, State, Subject, Thread, Token,
 };
 
 use crate::workflow::auditor::Auditor;
@@ -23,9 +23,19 @@ pub struct Journal {
 
 impl Journal {
     fn append(&mut self, epoch: u64, entry: Entry) -> (Stamp, Record) {
-        let stamp = Stamp { token: Token { epoch, index: self.records.len() as u64 }, at: entry.at };
+        let stamp = Stamp {
+            token: Token {
+                epoch,
+                index: self.records.len() as u64,
+            },
+            at: entry.at,
+        };
         let record = Record::read(entry.kind, &entry.body).unwrap().unwrap();
-        assert_eq!(record.body(), entry.body, "a record comes back as it was written");
+        assert_eq!(
+            record.body(),
+            entry.body,
+            "a record comes back as it was written"
+        );
         if let Some(mark) = entry.mark {
             self.marks.insert(mark.key(), mark.generation);
         }
@@ -42,7 +52,9 @@ impl Journal {
                     Thread::Opens => drop(live.insert(index, vec![index])),
                     // A restart reads back only the last record of a finished thread.
                     Thread::Continues(of) => {
-                        live.get_mut(of).into_iter().for_each(|records| records.push(index));
+                        live.get_mut(of)
+                            .into_iter()
+                            .for_each(|records| records.push(index));
                     }
                     Thread::Replaces(of) => {
                         let records = live.get_mut(of).expect("the thread is open");
@@ -62,13 +74,20 @@ impl Journal {
         kept.into_iter()
             .map(|index| {
                 let (stamp, record, _) = self.records[index as usize].clone();
-                Replayed { stamp, record, open: open.contains(&index) }
+                Replayed {
+                    stamp,
+                    record,
+                    open: open.contains(&index),
+                }
             })
             .collect()
     }
 
     pub fn marks(&self) -> Vec<Mark> {
-        self.marks.iter().map(|(key, value)| Mark::read(key, *value).unwrap()).collect()
+        self.marks
+            .iter()
+            .map(|(key, value)| Mark::read(key, *value).unwrap())
+            .collect()
     }
 }
 
@@ -103,7 +122,10 @@ impl Run {
             journal: Journal::default(),
             auditor: Auditor::default(),
             world: World::default(),
-            now: Now { mono: Mono(Duration::from_secs(1)), wall },
+            now: Now {
+                mono: Mono(Duration::from_secs(1)),
+                wall,
+            },
             epoch: 1,
             gate: Gate::Open,
             batch: None,
@@ -118,7 +140,8 @@ impl Run {
     }
 
     pub fn start(&mut self, plan: &Plan, cause: Cause) -> Result<Receipt, Refusal> {
-        self.engine.start(plan.clone(), cause, &self.gate, &mut self.rng)
+        self.engine
+            .start(plan.clone(), cause, &self.gate, &mut self.rng)
     }
 
     pub fn order(&mut self, of: Subject, what: OrderVerb) -> Result<Receipt, Refusal> {
@@ -136,14 +159,25 @@ impl Run {
         for step in self.engine.advance(self.now, &self.gate, &mut self.rng) {
             match step {
                 EngineAction::Append(entries) => {
-                    assert!(!matches!(self.gate, Gate::StoreFailing(_)), "nothing can be recorded");
-                    assert!(self.batch.replace(entries).is_none(), "two batches with the store at once");
+                    assert!(
+                        !matches!(self.gate, Gate::StoreFailing(_)),
+                        "nothing can be recorded"
+                    );
+                    assert!(
+                        self.batch.replace(entries).is_none(),
+                        "two batches with the store at once"
+                    );
                 }
                 EngineAction::Perform(call) => {
-                    assert_eq!(self.gate, Gate::Open, "nothing new while the gate is closed");
+                    assert_eq!(
+                        self.gate,
+                        Gate::Open,
+                        "nothing new while the gate is closed"
+                    );
                     assert!(call.timeout > Duration::ZERO);
                     self.auditor.call(&call, self.epoch);
-                    self.until.insert(call.token.index, self.now.mono + call.aborted_after());
+                    self.until
+                        .insert(call.token.index, self.now.mono + call.aborted_after());
                     self.calls.push(*call);
                 }
                 EngineAction::Refuse(receipt, refusal) => self.refused.push((receipt, refusal)),
@@ -169,14 +203,17 @@ impl Run {
     }
 
     pub fn acknowledge(&mut self, first: u64) {
-        self.engine.stored(first, self.now.mono).unwrap_or_else(|fault| panic!("{fault}"));
+        self.engine
+            .stored(first, self.now.mono)
+            .unwrap_or_else(|fault| panic!("{fault}"));
         self.engine.observe(self.seen.clone(), self.now.mono);
         self.same_after_restart();
     }
 
     pub fn store_failed(&mut self) {
         if self.batch.take().is_some() {
-            self.engine.store_failed("no space left on device", self.now.mono, &mut self.rng);
+            self.engine
+                .store_failed("no space left on device", self.now.mono, &mut self.rng);
         }
     }
 
@@ -193,7 +230,8 @@ impl Run {
         heard
     }
 
-    /// The process is killed and another one takes over. The first `landing` calls in flight still reach their target.
+    /// The process is killed and another one takes over. The first `landing` calls in flight still
+    /// reach their target.
     pub fn crash(&mut self, landing: usize, fate: impl Fn(&Call) -> Fate) {
         for call in std::mem::take(&mut self.calls).into_iter().take(landing) {
             self.world.land(&call, fate(&call));
@@ -208,8 +246,13 @@ impl Run {
     }
 
     fn restored(&self, epoch: u64) -> Engine {
-        Engine::restore(epoch, self.journal.marks(), self.journal.replay(), self.now.mono)
-            .unwrap_or_else(|fault| panic!("{fault}"))
+        Engine::restore(
+            epoch,
+            self.journal.marks(),
+            self.journal.replay(),
+            self.now.mono,
+        )
+        .unwrap_or_else(|fault| panic!("{fault}"))
     }
 
     /// The engine restored from the journal must have the same state as the live one.
@@ -225,11 +268,20 @@ impl Run {
                 // The gate is not in the journal, and waits begin again after a restart.
                 execution.state = State::Running;
                 execution.why = None;
-                execution.stages.iter_mut().for_each(|stage| stage.next = None);
+                execution
+                    .stages
+                    .iter_mut()
+                    .for_each(|stage| stage.next = None);
             }
             let mut obligations: Vec<_> = engine.obligations(self.now).collect();
-            obligations.iter_mut().for_each(|obligation| obligation.next = None);
-            (executions, obligations, engine.settled().cloned().collect::<Vec<_>>())
+            obligations
+                .iter_mut()
+                .for_each(|obligation| obligation.next = None);
+            (
+                executions,
+                obligations,
+                engine.settled().cloned().collect::<Vec<_>>(),
+            )
         };
         let live = seen(&self.engine);
         let read_back = seen(&restored);
@@ -246,15 +298,19 @@ impl Run {
         self.now = self.now.after(span);
     }
 
-    /// Aborts agents that have timed out. The target has changed by then or never will; the answer may still
-    /// arrive late.
+    /// Aborts agents that have timed out. The target has changed by then or never will; the answer
+    /// may still arrive late.
     pub fn break_off(&mut self) {
         let over = |call: &Call| self.until[&call.token.index] <= self.now.mono;
         let (over, calls) = std::mem::take(&mut self.calls).into_iter().partition(over);
         self.calls = calls;
         let over: Vec<Call> = over;
         for call in over {
-            let fate = if self.rng.bool() { Fate::Honest } else { Fate::Refused(RetryAdvice::Backoff) };
+            let fate = if self.rng.bool() {
+                Fate::Honest
+            } else {
+                Fate::Refused(RetryAdvice::Backoff)
+            };
             let outcome = self.world.take(&call, fate);
             self.past.push((call, outcome));
         }
@@ -267,7 +323,10 @@ impl Run {
             for decision in execution.decisions {
                 let of = match &decision.stage {
                     None => Subject::Execution(execution.id.clone()),
-                    Some(stage) => Subject::Stage { execution: execution.id.clone(), stage: stage.clone() },
+                    Some(stage) => Subject::Stage {
+                        execution: execution.id.clone(),
+                        stage: stage.clone(),
+                    },
                 };
                 decisions.push((of, decision));
             }
@@ -282,7 +341,11 @@ impl Run {
             && has(OrderVerb::Applied)
         {
             let done = self.world.has(&execution.0, stage);
-            return if done { OrderVerb::Applied } else { OrderVerb::NotApplied };
+            return if done {
+                OrderVerb::Applied
+            } else {
+                OrderVerb::NotApplied
+            };
         }
         [OrderVerb::Approve, OrderVerb::Resume, OrderVerb::Retry]
             .into_iter()
@@ -308,7 +371,8 @@ impl Run {
                 let word = self.wise_word(&of, &decision);
                 self.order(of, word).unwrap();
             } else if let Some(stuck) = self.stuck_obligation() {
-                self.order(Subject::Obligation(stuck), OrderVerb::Retry).unwrap();
+                self.order(Subject::Obligation(stuck), OrderVerb::Retry)
+                    .unwrap();
             } else {
                 self.sleep_till_woken();
             }
@@ -317,24 +381,35 @@ impl Run {
         panic!("L4: it never ends: {views:#?}");
     }
 
-    /// Whether a call for this stage may still reach its target, even if the engine has given it up.
+    /// Whether a call for this stage may still reach its target, even if the engine has given it
+    /// up.
     pub fn may_still_happen(&self, of: &Subject) -> bool {
-        let Subject::Stage { execution, stage } = of else { return false };
-        self.calls
-            .iter()
-            .any(|call| call.act == Act::Apply && call.execution == *execution && call.stage == *stage)
+        let Subject::Stage { execution, stage } = of else {
+            return false;
+        };
+        self.calls.iter().any(|call| {
+            call.act == Act::Apply && call.execution == *execution && call.stage == *stage
+        })
     }
 
     pub fn stuck_obligation(&self) -> Option<ObligationId> {
-        self.engine.obligations(self.now).find(|o| o.waits_for_operator).map(|o| o.id)
+        self.engine
+            .obligations(self.now)
+            .find(|o| o.waits_for_operator)
+            .map(|o| o.id)
     }
 
     pub fn sleep_till_woken(&mut self) {
         let Some(wake) = self.engine.wake() else {
             let views: Vec<_> = self.engine.executions(self.now).collect();
-            panic!("L4: nothing is under way, nobody is asked, and nothing will happen: {views:#?}");
+            panic!(
+                "L4: nothing is under way, nobody is asked, and nothing will happen: {views:#?}"
+            );
         };
-        assert!(wake > self.now.mono, "it wants to be woken at once, and did nothing just now");
+        assert!(
+            wake > self.now.mono,
+            "it wants to be woken at once, and did nothing just now"
+        );
         self.sleep(wake.since(self.now.mono));
     }
 
@@ -342,8 +417,11 @@ impl Run {
     pub fn check_ends(&self) {
         for view in self.engine.settled() {
             let needed = |stage: &&StageView| !stage.why.starts_with("only if ");
-            let unmet =
-                view.stages.iter().filter(needed).find(|stage| !self.world.has(&view.id.0, &stage.name));
+            let unmet = view
+                .stages
+                .iter()
+                .filter(needed)
+                .find(|stage| !self.world.has(&view.id.0, &stage.name));
             match view.state {
                 State::Succeeded => {
                     assert!(unmet.is_none(), "S11: {unmet:?} was never done");
@@ -358,7 +436,10 @@ impl Run {
                         .iter()
                         .filter(|s| s.state.as_str() == "applied" || s.state.as_str() == "vouched")
                     {
-                        assert!(self.world.has(&view.id.0, &stage.name), "S11: {stage:?} was never done");
+                        assert!(
+                            self.world.has(&view.id.0, &stage.name),
+                            "S11: {stage:?} was never done"
+                        );
                     }
                     assert!(view.why.is_some());
                 }
@@ -371,5 +452,8 @@ impl Run {
 }
 
 pub fn automation_off() -> Gate {
-    Gate::AutomationOff(By { who: "ada".into(), why: "maintenance".into() })
+    Gate::AutomationOff(By {
+        who: "ada".into(),
+        why: "maintenance".into(),
+    })
 }

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_workflow::{Act, Call, DatabaseRole, Op, Outcome, Owed, Recovery, RetryAdvice, recovery};
+use pointsman_workflow::{
+    Act, Call, DatabaseRole, Op, Outcome, Owed, Recovery, RetryAdvice, recovery,
+};
 
 /// How a target responds to a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,29 +43,44 @@ impl World {
     pub fn take(&mut self, call: &Call, fate: Fate) -> Outcome {
         let detail = || format!("{} {}", call.stage, call.token);
         match (call.act, fate) {
-            (Act::Observe, Fate::IdleUnknown | Fate::DoneUnknown) => {
-                Outcome::Unknown { reason: "cannot be told from here".into(), shut: None }
-            }
-            (_, Fate::Unreachable) => {
-                Outcome::Unreachable { reason: "connection refused".into(), shut: None }
-            }
+            (Act::Observe, Fate::IdleUnknown | Fate::DoneUnknown) => Outcome::Unknown {
+                reason: "cannot be told from here".into(),
+                shut: None,
+            },
+            (_, Fate::Unreachable) => Outcome::Unreachable {
+                reason: "connection refused".into(),
+                shut: None,
+            },
             (Act::Observe, _) if self.was_done(call) => {
                 let owed = self.owed.get(&call.idempotency_key()).cloned().flatten();
-                Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed, also_owed: Vec::new() }
+                Outcome::Applied {
+                    detail: detail(),
+                    outputs: BTreeMap::new(),
+                    owed,
+                    also_owed: Vec::new(),
+                }
             }
             (Act::Observe, _) => Outcome::not_applied("not there", RetryAdvice::Backoff),
-            (Act::Apply, Fate::IdleUnknown) => {
-                Outcome::Unknown { reason: "no answer in time".into(), shut: None }
-            }
+            (Act::Apply, Fate::IdleUnknown) => Outcome::Unknown {
+                reason: "no answer in time".into(),
+                shut: None,
+            },
             (Act::Apply, Fate::DoneUnknown) => {
                 self.apply(call);
-                Outcome::Unknown { reason: "no answer in time".into(), shut: None }
+                Outcome::Unknown {
+                    reason: "no answer in time".into(),
+                    shut: None,
+                }
             }
             (Act::Apply, Fate::Refused(retry)) => Outcome::not_applied("not now", retry),
-            (Act::Apply, Fate::Stale) => Outcome::Stale { reason: "someone is ahead".into() },
-            (Act::Apply, Fate::Asks) if !call.approved => {
-                Outcome::Ask { question: "may I?".into(), hazards: Vec::new(), shut: None }
-            }
+            (Act::Apply, Fate::Stale) => Outcome::Stale {
+                reason: "someone is ahead".into(),
+            },
+            (Act::Apply, Fate::Asks) if !call.approved => Outcome::Ask {
+                question: "may I?".into(),
+                hazards: Vec::new(),
+                shut: None,
+            },
             (Act::Apply, Fate::Honest | Fate::Asks) => {
                 self.apply(call);
                 Outcome::Applied {
@@ -77,17 +94,30 @@ impl World {
                 self.apply(call);
                 let owed = match &call.op {
                     Op::Database(database) if database.role == DatabaseRole::Writer => {
-                        let region = if database.region == "region-a" { "region-b" } else { "region-a" };
+                        let region = if database.region == "region-a" {
+                            "region-b"
+                        } else {
+                            "region-a"
+                        };
                         let mut op = database.clone();
                         op.role = DatabaseRole::Reader;
                         op.region = region.to_owned();
                         let what = format!("fence {region}");
-                        Some(Box::new(Owed { region: region.into(), what, op: Op::Database(op) }))
+                        Some(Box::new(Owed {
+                            region: region.into(),
+                            what,
+                            op: Op::Database(op),
+                        }))
                     }
                     _ => None,
                 };
                 self.owed.insert(call.idempotency_key(), owed.clone());
-                Outcome::Applied { detail: detail(), outputs: BTreeMap::new(), owed, also_owed: Vec::new() }
+                Outcome::Applied {
+                    detail: detail(),
+                    outputs: BTreeMap::new(),
+                    owed,
+                    also_owed: Vec::new(),
+                }
             }
         }
     }
@@ -108,7 +138,11 @@ impl World {
             self.order.push(call.stage.clone());
         }
         let redo = matches!(recovery(&call.op), Recovery::Redo | Recovery::LookThenRedo);
-        assert!(*times == 1 || redo, "S7: {} was done {times} times", call.idempotency_key());
+        assert!(
+            *times == 1 || redo,
+            "S7: {} was done {times} times",
+            call.idempotency_key()
+        );
     }
 
     pub fn was_done(&self, call: &Call) -> bool {

@@ -1,4 +1,5 @@
-//! The shipped recipes with real BGP speakers: two sites, and a router on which a client queries the anycast address.
+//! The shipped recipes with real BGP speakers: two sites, and a router on which a client queries
+//! the anycast address.
 
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
@@ -44,7 +45,9 @@ fn recipes() -> PathBuf {
 fn bird(net: &Net, host: usize, directory: &Path, config: &str) -> Program {
     std::fs::write(directory.join("bird.conf"), config).unwrap();
     let mut command = net.on(host, "bird");
-    command.current_dir(directory).args(["-f", "-c", "bird.conf", "-s", "bird.ctl"]);
+    command
+        .current_dir(directory)
+        .args(["-f", "-c", "bird.conf", "-s", "bird.ctl"]);
     Program::start(&mut command, "bird", &directory.join("bird.log"))
 }
 
@@ -53,14 +56,22 @@ fn speak(speaker: Speaker, net: &Net, host: usize, site: &Daemon) -> Vec<Program
     let directory = site.directory();
     let recipe = |name: &str| {
         let text = std::fs::read_to_string(recipes().join(name)).unwrap();
-        let text =
-            text.replace("198.51.100.11", &net.address(host)).replace("198.51.100.1", &net.address(ROUTER));
+        let text = text
+            .replace("198.51.100.11", &net.address(host))
+            .replace("198.51.100.1", &net.address(ROUTER));
         text.replace("/usr/local/sbin", recipes().to_str().unwrap())
     };
     let start = |command: &mut Command| {
+        command.env(
+            "PATH",
+            format!(
+                "{}:/usr/sbin:/usr/bin:/sbin:/bin",
+                tested().parent().unwrap().display()
+            ),
+        );
         command
-            .env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", tested().parent().unwrap().display()));
-        command.env("POINTSMAN_CONTROL", site.control()).env("BIRD_SOCKET", directory.join("bird.ctl"));
+            .env("POINTSMAN_CONTROL", site.control())
+            .env("BIRD_SOCKET", directory.join("bird.ctl"));
         Program::start(command, "speaker", &directory.join("speaker.log"))
     };
     match speaker {
@@ -71,7 +82,9 @@ fn speak(speaker: Speaker, net: &Net, host: usize, site: &Daemon) -> Vec<Program
         Speaker::Exabgp => {
             site.write("exabgp.conf", &recipe("exabgp.conf"));
             let mut command = net.on(host, "exabgp");
-            command.env("exabgp_daemon_user", "root").env("exabgp_api_cli", "false");
+            command
+                .env("exabgp_daemon_user", "root")
+                .env("exabgp_api_cli", "false");
             vec![start(command.arg(directory.join("exabgp.conf")))]
         }
     }
@@ -88,22 +101,38 @@ struct Client {
 impl Client {
     fn start(host: &Host) -> Self {
         let socket = host.run(|| UdpSocket::bind("0.0.0.0:0").unwrap());
-        socket.set_read_timeout(Some(Duration::from_secs(3))).unwrap();
+        socket
+            .set_read_timeout(Some(Duration::from_secs(3)))
+            .unwrap();
         let answers = Arc::<Mutex<Vec<_>>>::default();
         let stop = Arc::<AtomicBool>::default();
         let noted = Arc::clone(&answers);
         let stopped = Arc::clone(&stop);
-        let query = ask(1, &Name::parse("site.gtm.example.com").unwrap(), RecordType::A, None);
+        let query = ask(
+            1,
+            &Name::parse("site.gtm.example.com").unwrap(),
+            RecordType::A,
+            None,
+        );
         let thread = std::thread::spawn(move || {
             let mut reply = [0; 512];
             while !stopped.load(Ordering::Relaxed) {
-                let length = socket.send_to(&query, (ANYCAST, 53)).and_then(|_| socket.recv(&mut reply));
+                let length = socket
+                    .send_to(&query, (ANYCAST, 53))
+                    .and_then(|_| socket.recv(&mut reply));
                 // The answer ends with the address, whose last octet is the number of the site.
-                noted.lock().unwrap().push(length.ok().map(|length| reply[length - 1]));
+                noted
+                    .lock()
+                    .unwrap()
+                    .push(length.ok().map(|length| reply[length - 1]));
                 std::thread::sleep(Duration::from_millis(5));
             }
         });
-        Self { answers, stop, thread: Some(thread) }
+        Self {
+            answers,
+            stop,
+            thread: Some(thread),
+        }
     }
 
     /// Waits for 20 further answers in a row from a site, and checks that no query was lost so far.
@@ -133,27 +162,48 @@ fn no_query_is_lost(speaker: Speaker) {
     let router = Scratch::new("router");
     let _router = bird(&net, ROUTER, router.path(), ROUTER_CONFIG);
     let config = format!(
-        "listen: {{dns: ['{ANYCAST}:53'], control: control.sock}}\ndns: {{announce_after: 2s, shutdown_delay: 4s}}\n{}",
+        "listen: {{dns: ['{ANYCAST}:53'], control: control.sock}}\n\
+         dns: {{announce_after: 2s, shutdown_delay: 4s}}\n{}",
         service(&shop)
     );
     let mut sites = [0, 1].map(|host| {
         let mut site = sharing("bgp", host, &etcd, &config);
-        site.write("gtm.example.com.zone", &format!("{ZONE}site IN A 203.0.113.{host}\n"));
+        site.write(
+            "gtm.example.com.zone",
+            &format!("{ZONE}site IN A 203.0.113.{host}\n"),
+        );
         assert!(
-            net.on(host, "ip").args(["address", "add", ANYCAST, "dev", "lo"]).status().unwrap().success()
+            net.on(host, "ip")
+                .args(["address", "add", ANYCAST, "dev", "lo"])
+                .status()
+                .unwrap()
+                .success()
         );
         net.host(host).run(|| site.start());
         site
     });
-    let _speakers = [speak(speaker, &net, 0, &sites[0]), speak(Speaker::Bird, &net, 1, &sites[1])];
+    let _speakers = [
+        speak(speaker, &net, 0, &sites[0]),
+        speak(Speaker::Bird, &net, 1, &sites[1]),
+    ];
     let until_paths = |expected: &[usize]| {
-        until(&format!("AS paths of the lengths {expected:?}"), PATIENCE, || {
-            let mut birdc = net.on(ROUTER, "birdc");
-            let routes = birdc.arg("-s").arg(router.path().join("bird.ctl")).arg("show route all").output();
-            let routes = String::from_utf8(routes.unwrap().stdout).unwrap();
-            let paths = routes.lines().filter(|line| line.contains("as_path"));
-            paths.map(|path| path.matches("65001").count()).eq(expected.iter().copied())
-        });
+        until(
+            &format!("AS paths of the lengths {expected:?}"),
+            PATIENCE,
+            || {
+                let mut birdc = net.on(ROUTER, "birdc");
+                let routes = birdc
+                    .arg("-s")
+                    .arg(router.path().join("bird.ctl"))
+                    .arg("show route all")
+                    .output();
+                let routes = String::from_utf8(routes.unwrap().stdout).unwrap();
+                let paths = routes.lines().filter(|line| line.contains("as_path"));
+                paths
+                    .map(|path| path.matches("65001").count())
+                    .eq(expected.iter().copied())
+            },
+        );
     };
     until_all_announce(&sites);
     until_paths(&[1, 1]);
@@ -167,7 +217,9 @@ fn no_query_is_lost(speaker: Speaker) {
     client.until_answered_by(0);
 
     shop.set_healthy(false);
-    until("all regions to be lost", PATIENCE, || sites.iter().all(|site| site.health("eu") != "healthy"));
+    until("all regions to be lost", PATIENCE, || {
+        sites.iter().all(|site| site.health("eu") != "healthy")
+    });
     assert_eq!(sites.each_ref().map(advice), ["announce serving"; 2]);
     until_paths(&[1, 1]);
 

@@ -1,5 +1,5 @@
-//! The route answers while the control loop is busy. The daemon runs in this process, so that the test can block its
-//! loop.
+//! The route answers while the control loop is busy. The daemon runs in this process, so that the
+//! test can block its loop.
 
 use std::sync::{Arc, mpsc};
 
@@ -27,13 +27,18 @@ async fn the_advice_does_not_wait_for_the_control_loop() {
     let (handle, daemon) = pointsman_control::start(options);
     let reloader = Arc::new(Reloader::new(site.config(), handle.clone()));
     let metrics = pointsman_admin::install_metrics().unwrap();
-    pointsman_admin::serve_control(&site.control(), false, handle.clone(), reloader, metrics).unwrap();
+    pointsman_admin::serve_control(&site.control(), false, handle.clone(), reloader, metrics)
+        .unwrap();
     until_advice(&site, "announce serving");
 
     let (blocks, is_blocked) = mpsc::channel();
     let (unblock, unblocked) = mpsc::channel::<()>();
     let querying = handle.clone();
-    tokio::spawn(async move { querying.query(move |_, _| (blocks.send(()), unblocked.recv())).await });
+    tokio::spawn(async move {
+        querying
+            .query(move |_, _| (blocks.send(()), unblocked.recv()))
+            .await
+    });
     is_blocked.recv_timeout(PATIENCE).unwrap();
     assert_eq!(advice(&site), "announce serving");
     handle.report_stopping();

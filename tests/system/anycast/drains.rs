@@ -38,16 +38,27 @@ fn of_two_drains_at_once_one_is_refused() {
         });
         let drained = usize::from(output[1].succeeded());
         assert_says(&output[drained], 0, "is drained until");
-        assert_says(&output[1 - drained], 1, &format!("{} is drained", SITES[drained]));
+        assert_says(
+            &output[1 - drained],
+            1,
+            &format!("{} is drained", SITES[drained]),
+        );
         until_advice(&sites[drained], "withdraw drained");
         assert_eq!(advice(&sites[1 - drained]), "announce serving");
-        assert_says(&release(&sites[round % 2], SITES[drained]), 0, "is released");
+        assert_says(
+            &release(&sites[round % 2], SITES[drained]),
+            0,
+            "is released",
+        );
         until_all_announce(&sites);
     }
     for site in &sites {
         until("every site to list the orders", PATIENCE, || {
             let history = site.cli(&["history"]).out;
-            (history.matches("ada").count(), history.matches("bob").count()) == (6, 6)
+            (
+                history.matches("ada").count(),
+                history.matches("bob").count(),
+            ) == (6, 6)
         });
     }
 }
@@ -63,14 +74,20 @@ fn a_drain_survives_restarts_and_yields_when_no_other_site_is_left() {
     let _successor = Successor::of(&fra);
     ams.kill();
     until_advice(&fra, "last_resort drain_suspended");
-    until("the remaining site to lead", PATIENCE, || leader(&fra) == Some(1));
+    until("the remaining site to lead", PATIENCE, || {
+        leader(&fra) == Some(1)
+    });
     assert_says(&drain(&fra, "fra1", &[]), 1, "ams1 is disconnected");
     ams.start();
     until_advice(&fra, "withdraw drained");
     etcd.kill(0);
     until_advice(&fra, "last_resort drain_suspended");
     until_advice(&ams, "last_resort alone");
-    assert_says(&drain(&ams, "ams1", &["--even-if-last"]), 1, "needs the shared store");
+    assert_says(
+        &drain(&ams, "ams1", &["--even-if-last"]),
+        1,
+        "needs the shared store",
+    );
 }
 
 #[test]
@@ -79,8 +96,14 @@ fn a_stopping_leader_hands_over_and_cannot_cover_a_drain() {
     let sites = pair("stop-leader", &etcd);
     let (old, new) = leader(&sites[0]).map(|old| (old, 1 - old)).unwrap();
     signal(sites[old].pid(), Signal::TERM);
-    until("the other site to lead", PATIENCE, || sites.iter().all(|site| leader(site) == Some(new)));
-    assert_says(&drain(&sites[old], SITES[new], &[]), 1, &format!("{} is stopping", SITES[old]));
+    until("the other site to lead", PATIENCE, || {
+        sites.iter().all(|site| leader(site) == Some(new))
+    });
+    assert_says(
+        &drain(&sites[old], SITES[new], &[]),
+        1,
+        &format!("{} is stopping", SITES[old]),
+    );
 }
 
 #[test]
@@ -110,10 +133,19 @@ fn sites_of_the_first_release_are_not_drained_or_relied_on() {
     until("the new site to lead", PATIENCE, || leader(&new) == Some(1));
     old.start_by(command_of(&first));
     until_leader(&new, 1);
-    assert_says(&drain(&new, "ams1", &["--even-if-last"]), 1, "ams1 runs a release that is too old");
-    assert_says(&drain(&new, "fra1", &[]), 1, "ams1 runs a release that does not report its state");
+    assert_says(
+        &drain(&new, "ams1", &["--even-if-last"]),
+        1,
+        "ams1 runs a release that is too old",
+    );
+    assert_says(
+        &drain(&new, "fra1", &[]),
+        1,
+        "ams1 runs a release that does not report its state",
+    );
     assert_says(&drain(&new, "fra1", &["--even-if-last"]), 0, "is drained");
-    // The first release leads with the drain in the store, and opens the state directory of the drained site.
+    // The first release leads with the drain in the store, and opens the state directory of the
+    // drained site.
     new.stop();
     new.start_by(command_of(&first));
     until_leader(&new, 0);

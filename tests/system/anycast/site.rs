@@ -30,46 +30,79 @@ pub fn sharing(name: &str, site: usize, etcd: &Etcd, more: &str) -> Daemon {
     )
 }
 
-/// The state and the cause, such as `withdraw drained`, as the command reports them. Checks its exit code.
+/// The state and the cause, such as `withdraw drained`, as the command reports them. Checks its
+/// exit code.
 #[track_caller]
 pub fn advice(site: &Daemon) -> String {
     let output = site.cli(&["site", "anycast", "-o", "json"]);
-    let answer: Value = serde_json::from_str(&output.out).unwrap_or_else(|why| panic!("{why}: {output}"));
-    let state = answer["state"].as_str().unwrap_or_else(|| panic!("{output}"));
-    let codes = [("announce", Some(0)), ("withdraw", Some(1)), ("last_resort", Some(5))];
-    assert!(codes.contains(&(state, output.code)), "{:?}: {output}", output.code);
+    let answer: Value =
+        serde_json::from_str(&output.out).unwrap_or_else(|why| panic!("{why}: {output}"));
+    let state = answer["state"]
+        .as_str()
+        .unwrap_or_else(|| panic!("{output}"));
+    let codes = [
+        ("announce", Some(0)),
+        ("withdraw", Some(1)),
+        ("last_resort", Some(5)),
+    ];
+    assert!(
+        codes.contains(&(state, output.code)),
+        "{:?}: {output}",
+        output.code
+    );
     format!("{state} {}", answer["cause"].as_str().unwrap())
 }
 
 #[track_caller]
 pub fn until_advice(site: &Daemon, expected: &str) {
-    until(&format!("the advice `{expected}`"), PATIENCE, || advice(site) == expected);
+    until(&format!("the advice `{expected}`"), PATIENCE, || {
+        advice(site) == expected
+    });
 }
 
 /// Waits until every site knows the leader, and that all sites are announced.
 #[track_caller]
 pub fn until_all_announce(sites: &[Daemon]) {
     until("all sites to be announced", PATIENCE, || {
-        sites.iter().map(|site| site.get("/v1/status")).all(|status| {
-            let views = status["sites"].as_array().unwrap();
-            views.iter().all(|view| view["anycast"] == "serving")
-                && views.iter().any(|view| view["leads"] == true)
-        })
+        sites
+            .iter()
+            .map(|site| site.get("/v1/status"))
+            .all(|status| {
+                let views = status["sites"].as_array().unwrap();
+                views.iter().all(|view| view["anycast"] == "serving")
+                    && views.iter().any(|view| view["leads"] == true)
+            })
     });
 }
 
 pub fn drain(at: &Daemon, site: &str, more: &[&str]) -> CommandOutput {
-    let order = ["site", "drain", site, "--expires", "1h", "--reason", "kernel", "--owner", "ada"];
+    let order = [
+        "site",
+        "drain",
+        site,
+        "--expires",
+        "1h",
+        "--reason",
+        "kernel",
+        "--owner",
+        "ada",
+    ];
     at.cli(&[&order, more].concat())
 }
 
 pub fn release(at: &Daemon, site: &str) -> CommandOutput {
-    at.cli(&["site", "release", site, "--reason", "done", "--owner", "bob"])
+    at.cli(&[
+        "site", "release", site, "--reason", "done", "--owner", "bob",
+    ])
 }
 
 #[track_caller]
 pub fn assert_says(output: &CommandOutput, code: i32, text: &str) {
-    assert!(output.code == Some(code) && output.to_string().contains(text), "{:?}: {output}", output.code);
+    assert!(
+        output.code == Some(code) && output.to_string().contains(text),
+        "{:?}: {output}",
+        output.code
+    );
 }
 
 pub fn signal(pid: u32, signal: Signal) {
@@ -93,9 +126,17 @@ impl Successor {
             (upgrade.join().unwrap(), seen)
         });
         assert!(output.succeeded(), "{output}");
-        let successor =
-            Self(site.event("daemon.succeeded")["successor"].as_u64().unwrap().try_into().unwrap());
-        assert!(seen.iter().chain([&advice(site)]).all(|it| *it == before), "{before}: {seen:?}");
+        let successor = Self(
+            site.event("daemon.succeeded")["successor"]
+                .as_u64()
+                .unwrap()
+                .try_into()
+                .unwrap(),
+        );
+        assert!(
+            seen.iter().chain([&advice(site)]).all(|it| *it == before),
+            "{before}: {seen:?}"
+        );
         successor
     }
 }

@@ -4,10 +4,10 @@
 mod audit;
 mod credentials;
 mod limits;
-mod remote;
-mod roles;
-mod revocation;
-mod sign_in;
-mod teams;
 pub mod provider;
+mod remote;
+mod revocation;
+mod roles;
+mod sign_in;
 pub mod site;
+mod teams;

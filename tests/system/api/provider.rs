@@ -1,4 +1,5 @@
-//! An OpenID Connect provider that issues whatever a test wants, also tokens that no real one would.
+//! An OpenID Connect provider that issues whatever a test wants, also tokens that no real one
+//! would.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -28,8 +29,8 @@ pub struct Provider {
 }
 
 pub struct State {
-    /// Claims of the next ID tokens, which replace the valid ones. With `forged`, the signature is wrong.
-    /// `userinfo` is the answer of that endpoint.
+    /// Claims of the next ID tokens, which replace the valid ones. With `forged`, the signature is
+    /// wrong. `userinfo` is the answer of that endpoint.
     pub claims: Value,
     pub hangs: bool,
     /// It takes the secret only in the form.
@@ -51,12 +52,17 @@ pub fn configure(site: &Site, issuer: &str, subject: &str) {
         "issuer": issuer, "client_id": "pointsman", "client_secret": {"file": "secret"}, "ca": "ca.pem",
         "groups": {"sre": ["alice"]}, "persons": {"alice": subject},
     });
-    site.daemon.edit("  roles:\n", &format!("  oidc: {oidc}\n  roles:\n"));
+    site.daemon
+        .edit("  roles:\n", &format!("  oidc: {oidc}\n  roles:\n"));
     site.daemon.run(&["reload"]);
 }
 
 fn query(url: &str) -> BTreeMap<String, String> {
-    Url::parse(url).unwrap().query_pairs().into_owned().collect()
+    Url::parse(url)
+        .unwrap()
+        .query_pairs()
+        .into_owned()
+        .collect()
 }
 
 impl Provider {
@@ -66,8 +72,12 @@ impl Provider {
             .output()
             .unwrap()
             .stdout;
-        let key = KeyPair::from_pkcs8(PrivatePkcs8KeyDer::from_pem_slice(&pem).unwrap().secret_pkcs8_der())
-            .unwrap();
+        let key = KeyPair::from_pkcs8(
+            PrivatePkcs8KeyDer::from_pem_slice(&pem)
+                .unwrap()
+                .secret_pkcs8_der(),
+        )
+        .unwrap();
         let state = Arc::new(Mutex::new(State {
             claims: json!({}),
             hangs: false,
@@ -84,7 +94,9 @@ impl Provider {
             let tls = tls.clone();
             let state = Arc::clone(&shared);
             async move {
-                let Ok(stream) = tls.accept(stream).await else { return };
+                let Ok(stream) = tls.accept(stream).await else {
+                    return;
+                };
                 let service = hyper::service::service_fn(|request: Request<_>| {
                     serve(Arc::clone(&state), request.map(Body::new))
                 });
@@ -105,23 +117,42 @@ impl Provider {
         self.server.connections()
     }
 
-    /// Signs in as the console does. A claim `state` also replaces the parameter with which the browser returns.
+    /// Signs in as the console does. A claim `state` also replaces the parameter with which the
+    /// browser returns.
     pub fn sign_in(&self, site: &Site, claims: Value) -> Answer {
         let page = format!("https://{}/", site.api);
-        let started =
-            site.connect().ask("POST /v1/sign-in/start", "", &json!({"page": page}).to_string()).json();
-        let asked = query(started["url"].as_str().unwrap_or_else(|| panic!("{started}")));
+        let started = site
+            .connect()
+            .ask(
+                "POST /v1/sign-in/start",
+                "",
+                &json!({"page": page}).to_string(),
+            )
+            .json();
+        let asked = query(
+            started["url"]
+                .as_str()
+                .unwrap_or_else(|| panic!("{started}")),
+        );
         let returned = claims["state"].as_str().unwrap_or(&asked["state"]);
-        let finish = json!({"page": page, "secret": started["secret"], "state": returned, "code": "code"});
+        let finish =
+            json!({"page": page, "secret": started["secret"], "state": returned, "code": "code"});
         self.state.lock().unwrap().asked = asked;
         self.state.lock().unwrap().claims = claims;
-        site.connect().ask("POST /v1/sign-in/finish", "", &finish.to_string())
+        site.connect()
+            .ask("POST /v1/sign-in/finish", "", &finish.to_string())
     }
 }
 
-async fn serve(state: Arc<Mutex<State>>, request: Request<Body>) -> Result<Response<String>, axum::Error> {
+async fn serve(
+    state: Arc<Mutex<State>>,
+    request: Request<Body>,
+) -> Result<Response<String>, axum::Error> {
     let (head, body) = request.into_parts();
-    let form = query(&format!("form:?{}", String::from_utf8_lossy(&to_bytes(body, 4096).await?)));
+    let form = query(&format!(
+        "form:?{}",
+        String::from_utf8_lossy(&to_bytes(body, 4096).await?)
+    ));
     if state.lock().unwrap().hangs {
         std::future::pending::<()>().await;
     }
@@ -129,7 +160,8 @@ async fn serve(state: Arc<Mutex<State>>, request: Request<Body>) -> Result<Respo
     let url = |path: &str| format!("{}{path}", state.issuer);
     let public = PublicKeyComponents::<Vec<u8>>::from(state.key.public());
     let is_verified = |verifier: &String| {
-        BASE64.encode(digest(&SHA256, verifier.as_bytes()).as_ref()) == state.asked["code_challenge"]
+        BASE64.encode(digest(&SHA256, verifier.as_bytes()).as_ref())
+            == state.asked["code_challenge"]
     };
     let answer = match head.uri.path() {
         "/staff/.well-known/openid-configuration" => json!({
@@ -141,12 +173,18 @@ async fn serve(state: Arc<Mutex<State>>, request: Request<Body>) -> Result<Respo
             {"kty": "future"},
             {"kty": "RSA", "n": BASE64.encode(&public.n), "e": BASE64.encode(&public.e)},
         ]}),
-        "/staff/user" => state.claims.get("userinfo").cloned().unwrap_or_else(|| json!({"sub": "1"})),
+        "/staff/user" => state
+            .claims
+            .get("userinfo")
+            .cloned()
+            .unwrap_or_else(|| json!({"sub": "1"})),
         _ if state.wants_post && form.get("client_secret").is_none_or(|it| it != SECRET) => {
             json!({"error": "invalid_client"})
         }
         _ if state.claims["error"].is_string() => state.claims.clone(),
-        _ if form.contains_key("refresh_token") || form.get("code_verifier").is_some_and(is_verified) => {
+        _ if form.contains_key("refresh_token")
+            || form.get("code_verifier").is_some_and(is_verified) =>
+        {
             let mut grant =
                 json!({"access_token": "a", "token_type": "Bearer", "id_token": state.id_token()});
             if state.issues_refresh_token() {
@@ -157,15 +195,24 @@ async fn serve(state: Arc<Mutex<State>>, request: Request<Body>) -> Result<Respo
         _ => json!({"error": "invalid_grant"}),
     };
     Ok(Response::builder()
-        .status(if answer["error"].is_string() { 400 } else { 200 })
+        .status(if answer["error"].is_string() {
+            400
+        } else {
+            200
+        })
         .body(answer.to_string())
         .unwrap())
 }
 
 impl State {
     fn issues_refresh_token(&self) -> bool {
-        let has_access_type = self.asked.get("access_type").is_some_and(|it| it == "offline");
-        let has_scope = self.asked["scope"].split(' ').any(|it| it == "offline_access");
+        let has_access_type = self
+            .asked
+            .get("access_type")
+            .is_some_and(|it| it == "offline");
+        let has_scope = self.asked["scope"]
+            .split(' ')
+            .any(|it| it == "offline_access");
         (has_access_type || !self.wants_access_type) && (has_scope || !self.wants_offline_scope)
     }
 
@@ -174,12 +221,24 @@ impl State {
             "iss": self.issuer, "sub": "1", "aud": "pointsman", "iat": 0, "exp": 4_000_000_000_u64,
             "nonce": self.asked["nonce"], "groups": ["sre"], "preferred_username": "alice", "picture": "",
         });
-        claims.as_object_mut().unwrap().extend(self.claims.as_object().unwrap().clone());
-        claims.as_object_mut().unwrap().retain(|_, value| !value.is_null());
+        claims
+            .as_object_mut()
+            .unwrap()
+            .extend(self.claims.as_object().unwrap().clone());
+        claims
+            .as_object_mut()
+            .unwrap()
+            .retain(|_, value| !value.is_null());
         let header = json!({"alg": claims["alg"].as_str().unwrap_or("RS256")});
-        let signed = [&header, &claims].map(|part| BASE64.encode(part.to_string().as_bytes())).join(".");
+        let signed = [&header, &claims]
+            .map(|part| BASE64.encode(part.to_string().as_bytes()))
+            .join(".");
         let mut signature = vec![0; self.key.public().modulus_len()];
-        let message = if claims["forged"] == true { "other" } else { &signed };
+        let message = if claims["forged"] == true {
+            "other"
+        } else {
+            &signed
+        };
         self.key
             .sign(
                 if header["alg"] == "PS256" {
@@ -194,7 +253,11 @@ impl State {
             .unwrap();
         format!(
             "{signed}.{}",
-            if header["alg"] == "none" { String::new() } else { BASE64.encode(&signature) }
+            if header["alg"] == "none" {
+                String::new()
+            } else {
+                BASE64.encode(&signature)
+            }
         )
     }
 }

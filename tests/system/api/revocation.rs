@@ -10,25 +10,41 @@ use crate::common::etcd::Etcd;
 use crate::common::until;
 use crate::sites::link::{Link, LinkState};
 
-const ROLES: [(&str, &str); 3] =
-    [("alice", "{allow: [read, approve]}"), ("bob", "{allow: [dial]}"), ("chief", "{allow: [read, revoke]}")];
+const ROLES: [(&str, &str); 3] = [
+    ("alice", "{allow: [read, approve]}"),
+    ("bob", "{allow: [dial]}"),
+    ("chief", "{allow: [read, revoke]}"),
+];
 
 #[test]
 fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
     let mut site = Site::start("revoke", &ROLES, "");
-    let [token, session, idle] = [site.bearer("alice"), site.session("alice"), site.session("alice")];
-    site.daemon.edit("    alice: {person: alice", "    renamed: {person: alicia");
+    let [token, session, idle] = [
+        site.bearer("alice"),
+        site.session("alice"),
+        site.session("alice"),
+    ];
+    site.daemon
+        .edit("    alice: {person: alice", "    renamed: {person: alicia");
     site.daemon.edit("move.yaml", "missing.yaml");
     let refused = site.daemon.cli(&["reload"]).to_string();
-    assert!(refused.contains("alice") && refused.contains("api revoke"), "{refused}");
+    assert!(
+        refused.contains("alice") && refused.contains("api revoke"),
+        "{refused}"
+    );
     let mut open = site.connect();
     assert_eq!(open.ask("GET /v1/status", &token, "").status, 200);
-    assert_eq!(site.order("chief", &json!({"revoke": {"credential": "alice"}})).status, 200);
+    assert_eq!(
+        site.order("chief", &json!({"revoke": {"credential": "alice"}}))
+            .status,
+        200
+    );
     assert_eq!(open.ask("GET /v1/status", &token, "").status, 401);
     assert_eq!(site.access(&session), 401);
     assert_eq!(site.daemon.event("api.denied")["person"], "alice");
 
-    site.daemon.order(&["api", "reinstate", "--credential", "alice"]);
+    site.daemon
+        .order(&["api", "reinstate", "--credential", "alice"]);
     assert_eq!([site.access(&token), site.access(&idle)], [200, 401]);
 
     let valid = site.config().replace("missing.yaml", "move.yaml");
@@ -40,25 +56,40 @@ fn a_revocation_needs_no_valid_files_and_survives_restarts_and_renaming() {
     site.daemon.start();
     let card = issue(&site.ca, &["alice.test"], 2090);
     for upgrades in [true, false] {
-        assert_eq!([site.access(&token), site.access(&site.bearer("chief"))], [401, 200]);
-        assert_eq!(site.connect_to(&site.api, Some(&card)).ask("GET /v1/status", "", "").status, 401);
+        assert_eq!(
+            [site.access(&token), site.access(&site.bearer("chief"))],
+            [401, 200]
+        );
+        assert_eq!(
+            site.connect_to(&site.api, Some(&card))
+                .ask("GET /v1/status", "", "")
+                .status,
+            401
+        );
         if upgrades {
             site.daemon.run(&["upgrade"]);
         }
     }
-    site.daemon.order(&["dial", "shop", "us=1", "--owner", "alice"]);
-    assert_eq!(site.daemon.cli_json::<Value>(&["api", "revoked"])[0]["target"], json!({"person": "Alice"}));
+    site.daemon
+        .order(&["dial", "shop", "us=1", "--owner", "alice"]);
+    assert_eq!(
+        site.daemon.cli_json::<Value>(&["api", "revoked"])[0]["target"],
+        json!({"person": "Alice"})
+    );
 
     // The upgraded daemon must end with the test.
     let address = site.api.clone();
     drop(site);
-    until("the API's port to close", PATIENCE, || TcpStream::connect(&address).is_err());
+    until("the API's port to close", PATIENCE, || {
+        TcpStream::connect(&address).is_err()
+    });
 }
 
 #[test]
 fn the_reply_names_an_open_approval_of_the_revoked_person() {
     let site = Site::start("revoke-approver", &ROLES, "");
-    site.daemon.order(&["workflow", "run", "move", "--from", "eu", "--to", "us"]);
+    site.daemon
+        .order(&["workflow", "run", "move", "--from", "eu", "--to", "us"]);
     let mut execution = site.daemon.until_execution(State::Paused);
     let id = execution.id.0;
     let question = execution.decisions.remove(0).question.unwrap().0;
@@ -66,12 +97,30 @@ fn the_reply_names_an_open_approval_of_the_revoked_person() {
         site.remote(
             &site.api,
             "alice",
-            &["workflow", "approve", "--question", &question, "--reason", "test"]
+            &[
+                "workflow",
+                "approve",
+                "--question",
+                &question,
+                "--reason",
+                "test"
+            ]
         )
         .succeeded()
     );
-    assert!(!site.daemon.order(&["api", "revoke", "--person", "chief"]).out.contains(&id));
-    assert!(site.daemon.order(&["api", "revoke", "--person", "alice"]).out.contains(&id));
+    assert!(
+        !site
+            .daemon
+            .order(&["api", "revoke", "--person", "chief"])
+            .out
+            .contains(&id)
+    );
+    assert!(
+        site.daemon
+            .order(&["api", "revoke", "--person", "alice"])
+            .out
+            .contains(&id)
+    );
 }
 
 #[test]
@@ -82,7 +131,10 @@ fn a_restore_names_the_revocations_that_it_loses() {
     site.daemon.order(&["api", "revoke", "--person", "alice"]);
     site.daemon.stop();
     let output = site.daemon.run(&["restore", &site.path("backup")]).out;
-    assert!(output.contains("api revoke --person alice") && !output.contains("chief"), "{output}");
+    assert!(
+        output.contains("api revoke --person alice") && !output.contains("chief"),
+        "{output}"
+    );
     site.daemon.start();
     assert_eq!(site.access(&site.bearer("chief")), 401);
 }
@@ -104,9 +156,14 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
         site
     });
     let is_admitted = |site: &Site| site.access(&site.bearer("alice")) == 200;
-    let order = |site: &Site, verb: &str| site.order("chief", &json!({verb: {"person": "alice"}})).json();
+    let order = |site: &Site, verb: &str| {
+        site.order("chief", &json!({verb: {"person": "alice"}}))
+            .json()
+    };
     let until_both = |admits: bool| {
-        until("both sites to agree", PATIENCE, || sites.iter().all(|it| is_admitted(it) == admits))
+        until("both sites to agree", PATIENCE, || {
+            sites.iter().all(|it| is_admitted(it) == admits)
+        })
     };
     until("a leader", PATIENCE, || {
         sites.iter().all(|site| {
@@ -118,7 +175,10 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     for site in &sites {
         // On a busy machine the other site may be late, but the reply must say so.
         let reply = order(site, "revoke");
-        assert!(reply["kind"] == "local" || !sites.iter().any(is_admitted), "{reply}");
+        assert!(
+            reply["kind"] == "local" || !sites.iter().any(is_admitted),
+            "{reply}"
+        );
         until_both(false);
         order(site, "reinstate");
         until_both(true);
@@ -126,15 +186,27 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
 
     links[1].set(LinkState::Cut);
     until("s0 to lead alone", PATIENCE, || {
-        sites[0].daemon.status().sites.iter().any(|it| it.name == "s0" && it.leads)
-            && sites[1].daemon.request("GET", "/v1/alone", "").is_some_and(|(status, _)| status == 200)
+        sites[0]
+            .daemon
+            .status()
+            .sites
+            .iter()
+            .any(|it| it.name == "s0" && it.leads)
+            && sites[1]
+                .daemon
+                .request("GET", "/v1/alone", "")
+                .is_some_and(|(status, _)| status == 200)
     });
     let dial = json!({"dial": {"service": "shop", "shares": {"us": 1}}});
     sites[0].daemon.order(&["api", "revoke", "--person", "bob"]);
     assert_eq!(sites[1].order("bob", &dial).json()["kind"], "local");
     let reply = order(&sites[1], "revoke");
     assert!(
-        reply["kind"] == "local" && reply["said"].as_str().unwrap().contains("not applied at s0"),
+        reply["kind"] == "local"
+            && reply["said"]
+                .as_str()
+                .unwrap()
+                .contains("not applied at s0"),
         "{reply}"
     );
     order(&sites[0], "revoke");
@@ -143,13 +215,25 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     links[1].set(LinkState::Open);
     // The reinstatement is later, but its operator did not know the isolated site's revocation.
     until_both(false);
-    until("the dial of the revoked person to be dropped", PATIENCE, || {
-        sites.iter().all(|site| site.daemon.addresses(SHOP) == ["192.0.2.1"])
-    });
+    until(
+        "the dial of the revoked person to be dropped",
+        PATIENCE,
+        || {
+            sites
+                .iter()
+                .all(|site| site.daemon.addresses(SHOP) == ["192.0.2.1"])
+        },
+    );
 
-    let stored =
-        |etcd: &Etcd| etcd.ctl(0, &["get", "", "--prefix", "--keys-only"]).1.matches("state/access/").count();
-    until("the store to have all records", PATIENCE, || stored(&etcd) == 8);
+    let stored = |etcd: &Etcd| {
+        etcd.ctl(0, &["get", "", "--prefix", "--keys-only"])
+            .1
+            .matches("state/access/")
+            .count()
+    };
+    until("the store to have all records", PATIENCE, || {
+        stored(&etcd) == 8
+    });
     etcd.replace_data(Some(&snapshot));
     until("the records to return", PATIENCE * 2, || {
         assert!(!sites.iter().any(is_admitted));
@@ -159,5 +243,7 @@ async fn a_revocation_reaches_every_site_through_partitions_and_a_restored_store
     sites.iter_mut().for_each(|site| site.daemon.stop());
     std::fs::remove_dir_all(sites[0].path("state")).unwrap();
     sites[0].daemon.start();
-    until("an emptied site to read the store", PATIENCE, || !is_admitted(&sites[0]));
+    until("an emptied site to read the store", PATIENCE, || {
+        !is_admitted(&sites[0])
+    });
 }

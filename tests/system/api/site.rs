@@ -56,8 +56,11 @@ impl DerefMut for Site {
 pub fn new_ca() -> Ca {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.distinguished_name.push(rcgen::DnType::CommonName, "test CA");
-    // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that it issues.
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "test CA");
+    // Python 3.13 requires a CA's key usage, and the identifier of its key in the certificates that
+    // it issues.
     params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
     CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
 }
@@ -73,7 +76,8 @@ pub fn issue(ca: &Ca, names: &[&str], until: i32) -> String {
 }
 
 impl Site {
-    /// Each of the `roles` gets a person, a credential and a token file of the same name. `more`: further keys of `api`.
+    /// Each of the `roles` gets a person, a credential and a token file of the same name. `more`:
+    /// further keys of `api`.
     pub fn start(name: &str, roles: &[(&str, &str)], more: &str) -> Self {
         let mut site = Self::prepare(name, roles, more);
         site.deployment.start();
@@ -81,7 +85,9 @@ impl Site {
     }
 
     pub fn prepare(name: &str, roles: &[(&str, &str)], more: &str) -> Self {
-        let deployment = Deployment::new(name, &["eu", "us", "ap"]).with_port("api").with_port("http");
+        let deployment = Deployment::new(name, &["eu", "us", "ap"])
+            .with_port("api")
+            .with_port("http");
         let daemon = &deployment.daemon;
         let ca = new_ca();
         let [api, http] = ["api", "http"].map(|port| deployment.address(port).to_string());
@@ -89,10 +95,15 @@ impl Site {
             ["eu", "us", "ap"].map(|it| format!("{{layers: {{reach: [{{tcp: \"<{it}>\"}}]}}}}"));
         daemon.write("ca.pem", &ca.pem());
         daemon.write("clients.pem", &ca.pem());
-        daemon.write("api.pem", &issue(&ca, &["127.0.0.1", "api.example.com"], 2090));
+        daemon.write(
+            "api.pem",
+            &issue(&ca, &["127.0.0.1", "api.example.com"], 2090),
+        );
         for (name, service) in [("move", "shop"), ("other", "blog")] {
-            daemon
-                .write(&format!("{name}.yaml"), &WORKFLOW.replace("NAME", name).replace("SERVICE", service));
+            daemon.write(
+                &format!("{name}.yaml"),
+                &WORKFLOW.replace("NAME", name).replace("SERVICE", service),
+            );
         }
         let mut tokens = BTreeMap::new();
         let mut entries = String::new();
@@ -101,7 +112,8 @@ impl Site {
             let new = new_token().unwrap();
             entries += &format!("    {name}: {role}\n");
             credentials += &format!(
-                "    {name}: {{person: {name}, token_sha256: \"{}\", expires: 2090-01-01, roles: [{name}]}}\n",
+                "    {name}: {{person: {name}, token_sha256: \"{}\", expires: 2090-01-01, roles: \
+                 [{name}]}}\n",
                 new.sha256
             );
             daemon.write(&format!("{name}.token"), &new.token);
@@ -128,7 +140,13 @@ api:
 {credentials}"
         );
         deployment.configure(&config);
-        Self { deployment, api, http, ca, tokens }
+        Self {
+            deployment,
+            api,
+            http,
+            ca,
+            tokens,
+        }
     }
 
     pub fn path(&self, file: &str) -> String {
@@ -145,7 +163,8 @@ api:
     }
 
     pub fn add_credential(&self, entry: &str) {
-        self.daemon.write("pointsman.yaml", &format!("{}    {entry}\n", self.config()));
+        self.daemon
+            .write("pointsman.yaml", &format!("{}    {entry}\n", self.config()));
     }
 
     #[track_caller]
@@ -160,7 +179,9 @@ api:
 
     /// Signs in with the token of a role, as a browser does. Returns the header with the cookie.
     pub fn session(&self, role: &str) -> String {
-        self.connect().ask("POST /v1/sign-in", &self.bearer(role), "").cookie()
+        self.connect()
+            .ask("POST /v1/sign-in", &self.bearer(role), "")
+            .cookie()
     }
 
     /// The status with which a request with these headers is answered.
@@ -173,19 +194,23 @@ api:
         let mut roots = RootCertStore::empty();
         roots.add(self.ca.der().clone()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let config =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.unwrap().with_root_certificates(roots);
         let config = match identity.map(str::as_bytes) {
             None => config.with_no_client_auth(),
             Some(pem) => {
                 let chain = vec![CertificateDer::from_pem_slice(pem).unwrap()];
-                config.with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(pem).unwrap()).unwrap()
+                config
+                    .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(pem).unwrap())
+                    .unwrap()
             }
         };
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         stream.set_nodelay(true).unwrap();
-        let session = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap();
+        let session =
+            ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap()).unwrap();
         Client(BufReader::new(StreamOwned::new(session, stream)))
     }
 
@@ -195,15 +220,30 @@ api:
 
     pub fn order(&self, role: &str, what: &Value) -> Answer {
         let body = json!({"reason": "test", "what": what}).to_string();
-        self.connect().ask("POST /v1/orders", &self.bearer(role), &body)
+        self.connect()
+            .ask("POST /v1/orders", &self.bearer(role), &body)
     }
 
     /// Runs a command with the token of a role, and without a configuration.
     pub fn remote(&self, servers: &str, role: &str, arguments: &[&str]) -> CommandOutput {
         let ca = self.path("ca.pem");
         let token = self.path(&format!("{role}.token"));
-        let options = ["-c", "/nowhere", "--server", servers, "--server-ca", &ca, "--token-file", &token];
-        binary().args(options).args(arguments).output().unwrap().into()
+        let options = [
+            "-c",
+            "/nowhere",
+            "--server",
+            servers,
+            "--server-ca",
+            &ca,
+            "--token-file",
+            &token,
+        ];
+        binary()
+            .args(options)
+            .args(arguments)
+            .output()
+            .unwrap()
+            .into()
     }
 }
 
@@ -221,8 +261,14 @@ impl Answer {
     /// The header that sends the answer's cookie back.
     #[track_caller]
     pub fn cookie(&self) -> String {
-        let set = self.head.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
-        format!("cookie: other=1; {}\r\n", set.unwrap_or_else(|| panic!("{self:?}")))
+        let set = self
+            .head
+            .lines()
+            .find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+        format!(
+            "cookie: other=1; {}\r\n",
+            set.unwrap_or_else(|| panic!("{self:?}"))
+        )
     }
 
     pub fn json(&self) -> Value {
@@ -234,11 +280,13 @@ impl Client {
     /// `request`: the method and the path.
     pub fn ask(&mut self, request: &str, headers: &str, body: &str) -> Answer {
         self.send(&format!(
-            "{request} HTTP/1.1\r\nhost: api.example.com\r\n{headers}content-type: application/json\r\n\
+            "{request} HTTP/1.1\r\nhost: api.example.com\r\n\
+             {headers}content-type: application/json\r\n\
              content-length: {}\r\n\r\n{body}",
             body.len()
         ));
-        self.answer().unwrap_or_else(|| panic!("{request} has no answer"))
+        self.answer()
+            .unwrap_or_else(|| panic!("{request} has no answer"))
     }
 
     pub fn send(&mut self, text: &str) {
@@ -257,9 +305,15 @@ impl Client {
                 Ok(_) => {}
             }
         }
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let length = head
+            .lines()
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut body = vec![0; length.unwrap_or(0)];
         self.0.read_exact(&mut body).ok()?;
-        Some(Answer { status: head[9..12].parse().unwrap(), head, body: String::from_utf8(body).unwrap() })
+        Some(Answer {
+            status: head[9..12].parse().unwrap(),
+            head,
+            body: String::from_utf8(body).unwrap(),
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! Teams that share one workflow file cannot reach each other's services and databases through its parameters.
+//! Teams that share one workflow file cannot reach each other's services and databases through its
+//! parameters.
 
 use serde_json::{Value, json};
 
@@ -15,7 +16,8 @@ stages:
   dial: {agent: dial, spec: {service: '${service}'}}
 ";
 
-/// `shop` uses `orders`, `blog` uses `ledger`, and no service uses `archive`. The entry `any` sets no parameters.
+/// `shop` uses `orders`, `blog` uses `ledger`, and no service uses `archive`. The entry `any` sets
+/// no parameters.
 const ENTRIES: &str = "\
 clusters:
   orders: {postgres: {password: {file: password}, across: {eu: ['host=127.0.0.1 port=1 user=p'], us: ['host=127.0.0.1 port=2 user=p']}}}
@@ -28,10 +30,22 @@ workflows:
 ";
 
 const ROLES: [(&str, &str); 5] = [
-    ("team", "{allow: [read, run, steer], services: [shop], workflows: [shop, any]}"),
-    ("entry", "{allow: [read, run, steer], workflows: [shop, any]}"),
-    ("both-teams", "{allow: [read, run, steer], services: [shop, blog], workflows: [shop, any]}"),
-    ("other-team", "{allow: [read, run, steer], services: [blog], workflows: [blog, any]}"),
+    (
+        "team",
+        "{allow: [read, run, steer], services: [shop], workflows: [shop, any]}",
+    ),
+    (
+        "entry",
+        "{allow: [read, run, steer], workflows: [shop, any]}",
+    ),
+    (
+        "both-teams",
+        "{allow: [read, run, steer], services: [shop, blog], workflows: [shop, any]}",
+    ),
+    (
+        "other-team",
+        "{allow: [read, run, steer], services: [blog], workflows: [blog, any]}",
+    ),
     ("all", "{allow: [read, run, steer, override_guards]}"),
 ];
 
@@ -40,8 +54,14 @@ fn prepare(name: &str) -> Site {
     site.daemon.write("team.yaml", WORKFLOW);
     site.daemon.write("password", "points\n");
     site.daemon.write("hook", "hunter2");
-    site.edit("workflows: [{file: move.yaml}, {file: other.yaml}]\n", ENTRIES);
-    site.edit("policy: {failover: [eu, us]},", "policy: {failover: [eu, us]}, switched_by: workflow,");
+    site.edit(
+        "workflows: [{file: move.yaml}, {file: other.yaml}]\n",
+        ENTRIES,
+    );
+    site.edit(
+        "policy: {failover: [eu, us]},",
+        "policy: {failover: [eu, us]}, switched_by: workflow,",
+    );
     site.edit(
         "    policy: {failover: [eu, us, ap]}",
         "    switched_by: workflow\n    policy: {failover: [eu, us]}",
@@ -62,8 +82,16 @@ fn a_role_must_cover_what_the_callers_parameters_add() {
 
     for (workflow, parameters, permitted) in [
         ("shop", json!({}), &own[..]),
-        ("shop", json!({"database": "orders", "question": "Now"}), &own),
-        ("shop", json!({"database": "ledger"}), &["both-teams", "all"]),
+        (
+            "shop",
+            json!({"database": "orders", "question": "Now"}),
+            &own,
+        ),
+        (
+            "shop",
+            json!({"database": "ledger"}),
+            &["both-teams", "all"],
+        ),
         ("shop", json!({"service": "blog"}), &["both-teams", "all"]),
         ("shop", json!({"database": "archive"}), &["all"]),
         (
@@ -77,8 +105,14 @@ fn a_role_must_cover_what_the_callers_parameters_add() {
         let body = json!({"reason": "test", "what": what}).to_string();
         for (role, _) in ROLES {
             let is_permitted = permitted.contains(&role);
-            let preview = site.connect().ask("POST /v1/orders/preview", &site.bearer(role), &body);
-            assert_eq!(preview.status != 403, is_permitted, "{role}: {what}: {preview:?}");
+            let preview = site
+                .connect()
+                .ask("POST /v1/orders/preview", &site.bearer(role), &body);
+            assert_eq!(
+                preview.status != 403,
+                is_permitted,
+                "{role}: {what}: {preview:?}"
+            );
             if !is_permitted {
                 assert_eq!(site.order(role, &what).status, 403, "{role}: {what}");
             }
@@ -99,7 +133,9 @@ fn a_team_cannot_steer_a_move_of_another_teams_database() {
         );
     }
     site.start();
-    until("role changes to be armed", PATIENCE, || site.daemon.get("/v1/status")["disarmed"].is_null());
+    until("role changes to be armed", PATIENCE, || {
+        site.daemon.get("/v1/status")["disarmed"].is_null()
+    });
 
     let mut what = run("shop", &json!({"database": "ledger"}));
     what["run"]["even_if_unfit"] = json!(true);
@@ -119,17 +155,47 @@ fn a_token_cannot_replace_what_its_entry_sets() {
     site.start();
 
     for (workflow, parameters, refusal) in [
-        ("shop", json!({"database": "ledger"}), Some("leave out `database`")),
-        ("shop", json!({"service": "blog"}), Some("leave out `service`")),
-        ("any", json!({"database": "archive"}), Some("no service uses that database")),
-        ("shop", json!({"database": "orders", "question": "Now"}), None),
-        ("any", json!({"service": "blog", "database": "ledger"}), None),
+        (
+            "shop",
+            json!({"database": "ledger"}),
+            Some("leave out `database`"),
+        ),
+        (
+            "shop",
+            json!({"service": "blog"}),
+            Some("leave out `service`"),
+        ),
+        (
+            "any",
+            json!({"database": "archive"}),
+            Some("no service uses that database"),
+        ),
+        (
+            "shop",
+            json!({"database": "orders", "question": "Now"}),
+            None,
+        ),
+        (
+            "any",
+            json!({"service": "blog", "database": "ledger"}),
+            None,
+        ),
     ] {
-        let body = json!({"from": "eu", "to": "us", "reason": "test", "parameters": parameters}).to_string();
+        let body = json!({"from": "eu", "to": "us", "reason": "test", "parameters": parameters})
+            .to_string();
         let route = format!("POST /v1/workflows/{workflow}/run");
-        let answer = site.connect().ask(&route, "authorization: Bearer hunter2\r\n", &body);
+        let answer = site
+            .connect()
+            .ask(&route, "authorization: Bearer hunter2\r\n", &body);
 
-        assert_eq!(answer.status == 403, refusal.is_some(), "{workflow}: {parameters}: {answer:?}");
-        assert!(answer.status != 401 && answer.body.contains(refusal.unwrap_or_default()), "{answer:?}");
+        assert_eq!(
+            answer.status == 403,
+            refusal.is_some(),
+            "{workflow}: {parameters}: {answer:?}"
+        );
+        assert!(
+            answer.status != 401 && answer.body.contains(refusal.unwrap_or_default()),
+            "{answer:?}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! KEDA's and Argo Rollouts' real definitions, with the shipped permissions. The tests stand in for their controllers.
+//! KEDA's and Argo Rollouts' real definitions, with the shipped permissions. The tests stand in for
+//! their controllers.
 
 use pointsman_workflow::{Act, Outcome, RetryAdvice};
 use serde_json::{Value, json};
@@ -17,7 +18,11 @@ const AUTOSCALERS: &str = "/apis/autoscaling/v2/namespaces/shop/horizontalpodaut
 
 fn start() -> Kubernetes {
     let cluster = Kubernetes::start();
-    cluster.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
+    cluster.ask(
+        "POST",
+        "/api/v1/namespaces",
+        &json!({"metadata": {"name": "shop"}}),
+    );
     let binding = json!({"metadata": {"name": "guest"}, "subjects": [{"kind": "User", "name": "guest"}],
         "roleRef": {"kind": "Role", "name": "pointsman-capacity"}});
     cluster.ask("POST", &format!("{RBAC}/rolebindings"), &binding);
@@ -78,7 +83,8 @@ fn rollouts_and_scaled_objects_are_raised_and_restored() {
     let () = install(&cluster);
     let guest = cluster.kubeconfig("guest");
     let api = format!("{ROLLOUTS}/api");
-    let specs = || ["api", "worker"].map(|name| cluster.get(&format!("{SCALED}/{name}"))["spec"].clone());
+    let specs =
+        || ["api", "worker"].map(|name| cluster.get(&format!("{SCALED}/{name}"))["spec"].clone());
     let before = specs();
     let full = op(&guest, 100, &[]);
     assert_eq!([ready(&full), findings(&full, false)], ["", ""]);
@@ -89,36 +95,59 @@ fn rollouts_and_scaled_objects_are_raised_and_restored() {
         "stableRS": "old", "currentPodHash": "new"});
     cluster.expose(&api, &status);
     let outcome = perform(full.clone(), Act::Apply, 30);
-    let Outcome::NotApplied { reason, retry: RetryAdvice::Backoff, .. } = &outcome else {
+    let Outcome::NotApplied {
+        reason,
+        retry: RetryAdvice::Backoff,
+        ..
+    } = &outcome
+    else {
         panic!("{outcome:?}")
     };
     assert!(reason.contains("rollout/api: 1 of 3"), "{reason}");
     assert_eq!(specs().map(|it| it["minReplicaCount"].clone()), [3, 2]);
     assert!(specs()[1]["idleReplicaCount"].is_null());
     assert_eq!(cluster.get(&api)["spec"]["replicas"], 3);
-    assert_eq!(cluster.get(&format!("{AUTOSCALERS}/worker"))["spec"]["minReplicas"], 1);
+    assert_eq!(
+        cluster.get(&format!("{AUTOSCALERS}/worker"))["spec"]["minReplicas"],
+        1
+    );
 
     // The canary's pods have crashed, and the three pods are the stable ones.
     let labels = json!({"app": "api"});
-    let template =
-        json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "it", "image": "none"}]}});
+    let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "it", "image": "none"}]}});
     let spec = json!({"replicas": 3, "selector": {"matchLabels": labels}, "template": template});
     cluster.ask(
         "POST",
         "/apis/apps/v1/namespaces/shop/replicasets",
         &json!({"metadata": {"name": "api-old"}, "spec": spec}),
     );
-    is_applied(&with_pods(&cluster, || perform(full, Act::Apply, 60)), "rollout/api has 3 pods");
+    is_applied(
+        &with_pods(&cluster, || perform(full, Act::Apply, 60)),
+        "rollout/api has 3 pods",
+    );
 
-    is_applied(&perform(op(&guest, 0, &[]), Act::Apply, 30), "scaledobject/worker");
+    is_applied(
+        &perform(op(&guest, 0, &[]), Act::Apply, 30),
+        "scaledobject/worker",
+    );
     assert_eq!(specs(), before);
-    assert_eq!(cluster.pods("deployments/worker"), 2, "KEDA removes the pods");
+    assert_eq!(
+        cluster.pods("deployments/worker"),
+        2,
+        "KEDA removes the pods"
+    );
 
     // A GitOps controller reverts the minimum while the stage waits.
     let worker = op(&guest, 100, &[("deployment/worker", 3)]);
     let call = std::thread::spawn(|| perform(worker, Act::Apply, 30));
-    until("the minimum", PATIENCE, || specs()[1]["minReplicaCount"] == 3);
-    cluster.ask("PATCH", &format!("{SCALED}/worker"), &json!({"spec": before[1]}));
+    until("the minimum", PATIENCE, || {
+        specs()[1]["minReplicaCount"] == 3
+    });
+    cluster.ask(
+        "PATCH",
+        &format!("{SCALED}/worker"),
+        &json!({"spec": before[1]}),
+    );
     let outcome = call.join().unwrap();
     assert!(outcome.kind_and_text().1.contains("GitOps"), "{outcome:?}");
 }
@@ -132,17 +161,29 @@ fn a_missing_definition_or_permission_is_a_note() {
     let admin = cluster.admin();
     let guest = cluster.kubeconfig("guest");
     let named = [("deployment/web", 2), ("rollout/api", 2)];
-    is_applied(&perform(op(&admin, 100, &named[1..]), Act::Apply, 30), "rollout/api");
+    is_applied(
+        &perform(op(&admin, 100, &named[1..]), Act::Apply, 30),
+        "rollout/api",
+    );
     let advice = findings(&op(&guest, 100, &named[..1]), false);
-    assert!(advice.contains("`patch`") && !advice.contains("scaledobjects"), "{advice}");
+    assert!(
+        advice.contains("`patch`") && !advice.contains("scaledobjects"),
+        "{advice}"
+    );
 
     let () = install(&cluster);
     for (replicas, left_out) in [(&named[..], "rollout/api"), (&[], "deployment/worker")] {
         let op = op(&guest, 100, replicas);
         let advice = findings(&op, false);
-        assert!(advice.contains(left_out) && advice.contains("scaledobjects"), "{advice}");
+        assert!(
+            advice.contains(left_out) && advice.contains("scaledobjects"),
+            "{advice}"
+        );
         assert_eq!(ready(&op), "");
-        is_applied(&with_pods(&cluster, || perform(op, Act::Apply, 60)), left_out);
+        is_applied(
+            &with_pods(&cluster, || perform(op, Act::Apply, 60)),
+            left_out,
+        );
     }
     assert_eq!(cluster.pods("deployments/web"), 2);
     assert!(ready(&op(&admin, 100, &[("rollout/typo", 2)])).contains("rollout/typo"));

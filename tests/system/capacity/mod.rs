@@ -1,5 +1,5 @@
-//! Capacity in a region's Kubernetes cluster: against a real API server with its controllers (long tests), and against
-//! a mock that gives responses that are rare in a real cluster.
+//! Capacity in a region's Kubernetes cluster: against a real API server with its controllers (long
+//! tests), and against a mock that gives responses that are rare in a real cluster.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod extensions;
@@ -19,11 +19,18 @@ use pointsman_workflow::{Act, Call, CapacityOp, ExecutionId, Op, Outcome, Provid
 fn op(kubeconfig: &Path, percent: u32, replicas: &[(&str, u32)]) -> Op {
     let kubernetes = Workloads {
         kubeconfig: Some(SecretRef::File(kubeconfig.to_owned())),
-        replicas: replicas.iter().map(|(name, pods)| ((*name).to_owned(), *pods)).collect(),
+        replicas: replicas
+            .iter()
+            .map(|(name, pods)| ((*name).to_owned(), *pods))
+            .collect(),
         restore: percent == 0,
         ..Workloads::default()
     };
-    Op::Capacity(CapacityOp::new("eu".into(), percent, Provider::Kubernetes { kubernetes }))
+    Op::Capacity(CapacityOp::new(
+        "eu".into(),
+        percent,
+        Provider::Kubernetes { kubernetes },
+    ))
 }
 
 fn perform(op: Op, act: Act, seconds: u64) -> Outcome {
@@ -32,7 +39,10 @@ fn perform(op: Op, act: Act, seconds: u64) -> Outcome {
         stage: "prescale".to_owned(),
         attempt: 1,
         act,
-        token: Token { epoch: 3, index: 412 },
+        token: Token {
+            epoch: 3,
+            index: 412,
+        },
         op,
         timeout: Duration::from_secs(seconds),
         began: None,
@@ -40,7 +50,11 @@ fn perform(op: Op, act: Act, seconds: u64) -> Outcome {
         asked: String::new(),
         hazards: None,
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .unwrap();
     runtime.block_on(Agents::new(Net::new()).perform(&call))
 }
 
@@ -50,7 +64,11 @@ fn ready(op: &Op) -> String {
 }
 
 fn findings(op: &Op, stops: bool) -> String {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .unwrap();
     let found = runtime.block_on(Agents::new(Net::new()).ready(op));
     found
         .into_iter()

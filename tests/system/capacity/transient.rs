@@ -1,4 +1,5 @@
-//! Each request of a stage fails in turn. The stage must reach the same result as without the failure.
+//! Each request of a stage fails in turn. The stage must reach the same result as without the
+//! failure.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -41,8 +42,7 @@ impl Cluster {
             objects.insert(format!("deployments/{name}"), object);
         }
         for (kind, name) in autoscalers {
-            let spec =
-                json!({"scaleTargetRef": {"kind": kind, "name": name}, "minReplicas": 1, "maxReplicas": 4});
+            let spec = json!({"scaleTargetRef": {"kind": kind, "name": name}, "minReplicas": 1, "maxReplicas": 4});
             objects.insert(
                 format!("horizontalpodautoscalers/{name}"),
                 json!({"metadata": {"name": name}, "spec": spec}),
@@ -73,14 +73,24 @@ impl Cluster {
         if path.contains("keda.sh") || path.contains("argoproj.io") {
             return None;
         }
-        let key = path.split_once("/namespaces/default/")?.1.trim_end_matches("/scale");
+        let key = path
+            .split_once("/namespaces/default/")?
+            .1
+            .trim_end_matches("/scale");
         if !key.contains('/') {
-            let items = self.objects.iter().filter(|(it, _)| it.starts_with(key)).map(|(_, object)| object);
+            let items = self
+                .objects
+                .iter()
+                .filter(|(it, _)| it.starts_with(key))
+                .map(|(_, object)| object);
             return Some(json!({"items": Vec::from_iter(items)}));
         }
 
         if method == Method::PATCH {
-            merge(self.objects.get_mut(key)?, &serde_json::from_slice(body).unwrap());
+            merge(
+                self.objects.get_mut(key)?,
+                &serde_json::from_slice(body).unwrap(),
+            );
             self.autoscale();
         }
         let mut object = self.objects.get(key)?.clone();
@@ -104,8 +114,14 @@ impl Cluster {
     /// The specs, and the recorded values without their time.
     fn summary(&self) -> Value {
         let each = self.objects.iter().map(|(key, object)| {
-            let record = object["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or("{}");
-            json!([key, object["spec"], serde_json::from_str::<Value>(record).unwrap()["fields"]])
+            let record = object["metadata"]["annotations"][ANNOTATION]
+                .as_str()
+                .unwrap_or("{}");
+            json!([
+                key,
+                object["spec"],
+                serde_json::from_str::<Value>(record).unwrap()["fields"]
+            ])
         });
         each.collect()
     }
@@ -113,10 +129,15 @@ impl Cluster {
 
 /// RFC 7396.
 fn merge(target: &mut Value, patch: &Value) {
-    let Some(fields) = patch.as_object() else { return patch.clone_into(target) };
+    let Some(fields) = patch.as_object() else {
+        return patch.clone_into(target);
+    };
     for (key, value) in fields {
         merge(&mut target[key], value);
-        target.as_object_mut().unwrap().retain(|_, it| !it.is_null());
+        target
+            .as_object_mut()
+            .unwrap()
+            .retain(|_, it| !it.is_null());
     }
 }
 
@@ -130,13 +151,19 @@ struct Api {
 
 impl Api {
     fn start(objects: BTreeMap<String, Value>) -> Self {
-        let cluster = Arc::new(Mutex::new(Cluster { objects, ..Cluster::default() }));
+        let cluster = Arc::new(Mutex::new(Cluster {
+            objects,
+            ..Cluster::default()
+        }));
         let shared = Arc::clone(&cluster);
         let answer = move |method: Method, uri: Uri, body: Bytes| {
             std::future::ready(shared.lock().unwrap().answer(&method, uri.path(), &body))
         };
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .unwrap();
         let server = runtime.block_on(Server::http(Router::new().fallback(answer)));
 
         let scratch = Scratch::new("kubeconfig");
@@ -148,20 +175,35 @@ impl Api {
             "users": [{"name": "u", "user": {"token": "t"}}],
         });
         std::fs::write(&kubeconfig, text.to_string()).unwrap();
-        Self { cluster, kubeconfig, _server: server, _runtime: runtime, _scratch: scratch }
+        Self {
+            cluster,
+            kubeconfig,
+            _server: server,
+            _runtime: runtime,
+            _scratch: scratch,
+        }
     }
 
     fn cluster(&self) -> MutexGuard<'_, Cluster> {
         self.cluster.lock().unwrap()
     }
 
-    /// Runs the stage without a fault, and then from the same start with a fault at each of its requests.
+    /// Runs the stage without a fault, and then from the same start with a fault at each of its
+    /// requests.
     fn survives_each_fault(&self, stage: &Op) {
         let start = self.cluster().objects.clone();
         let run = |fault| {
-            *self.cluster() = Cluster { objects: start.clone(), requests: Vec::new(), fault };
+            *self.cluster() = Cluster {
+                objects: start.clone(),
+                requests: Vec::new(),
+                fault,
+            };
             let mut outcome = perform(stage.clone(), Act::Apply, 60);
-            if let Outcome::NotApplied { retry: RetryAdvice::Backoff, .. } = outcome {
+            if let Outcome::NotApplied {
+                retry: RetryAdvice::Backoff,
+                ..
+            } = outcome
+            {
                 outcome = perform(stage.clone(), Act::Apply, 60);
             }
             outcome
@@ -175,8 +217,11 @@ impl Api {
         let mut failures = Vec::new();
         for (number, request) in requests.iter().enumerate() {
             let is_change = request.starts_with("PATCH");
-            let faults =
-                if is_change { &[Fault::Unavailable, Fault::ReplyLost][..] } else { &[Fault::Unavailable] };
+            let faults = if is_change {
+                &[Fault::Unavailable, Fault::ReplyLost][..]
+            } else {
+                &[Fault::Unavailable]
+            };
             for fault in faults {
                 let outcome = run(Some((number, *fault)));
                 let summary = self.cluster().summary();
@@ -185,7 +230,11 @@ impl Api {
                 }
             }
         }
-        assert!(failures.is_empty(), "expected {expected}, but:\n{}", failures.join("\n"));
+        assert!(
+            failures.is_empty(),
+            "expected {expected}, but:\n{}",
+            failures.join("\n")
+        );
     }
 }
 
@@ -196,22 +245,42 @@ fn named_workloads_are_raised_and_restored() {
         &[("Deployment", "off"), ("Deployment", "web")],
     );
     let api = Api::start(objects);
-    let named = [("deployment/off", 6), ("deployment/plain", 3), ("deployment/web", 2), ("rollout/api", 2)];
+    let named = [
+        ("deployment/off", 6),
+        ("deployment/plain", 3),
+        ("deployment/web", 2),
+        ("rollout/api", 2),
+    ];
     api.survives_each_fault(&op(&api.kubeconfig, 100, &named));
-    assert_eq!(api.cluster().objects["deployments/off"]["spec"]["replicas"], 6);
+    assert_eq!(
+        api.cluster().objects["deployments/off"]["spec"]["replicas"],
+        6
+    );
 
     api.survives_each_fault(&op(&api.kubeconfig, 0, &named));
-    assert_eq!(api.cluster().objects["deployments/off"]["spec"]["replicas"], 0);
+    assert_eq!(
+        api.cluster().objects["deployments/off"]["spec"]["replicas"],
+        0
+    );
 }
 
 #[test]
 fn the_workloads_of_autoscalers_are_raised_and_restored() {
-    let api = Api::start(Cluster::with(&[("web", 1)], &[("Deployment", "web"), ("Deployment", "gone")]));
+    let api = Api::start(Cluster::with(
+        &[("web", 1)],
+        &[("Deployment", "web"), ("Deployment", "gone")],
+    ));
     api.survives_each_fault(&op(&api.kubeconfig, 100, &[]));
-    assert_eq!(api.cluster().objects["deployments/web"]["spec"]["replicas"], 4);
+    assert_eq!(
+        api.cluster().objects["deployments/web"]["spec"]["replicas"],
+        4
+    );
 
     api.survives_each_fault(&op(&api.kubeconfig, 0, &[]));
-    assert_eq!(api.cluster().objects["horizontalpodautoscalers/web"]["spec"]["minReplicas"], 1);
+    assert_eq!(
+        api.cluster().objects["horizontalpodautoscalers/web"]["spec"]["minReplicas"],
+        1
+    );
 }
 
 #[test]

@@ -34,7 +34,14 @@ const CLIENTS: [(&str, Prelude); 11] = [
     ("kafka", &[]),
     ("amqp", &[]),
     ("mail", &[]),
-    ("starttls", &[(b"220 hello\r\n", 8), (b"250-hello\r\n250 STARTTLS\r\n", 10), (b"220 go\r\n", 0)]),
+    (
+        "starttls",
+        &[
+            (b"220 hello\r\n", 8),
+            (b"250-hello\r\n250 STARTTLS\r\n", 10),
+            (b"220 go\r\n", 0),
+        ],
+    ),
     ("mysql", &[(MYSQL_GREETING, 36)]),
     ("postgres", &[(b"", 8), (b"S", 0)]),
 ];
@@ -49,12 +56,19 @@ async fn connect(client: &str, address: &HostPort, files: &TrustFiles) {
     let password = &Secret::new("b");
     match client {
         "web" => {
-            let request =
-                web::Request { method: Default::default(), url, headers: Default::default(), body: None };
+            let request = web::Request {
+                method: Default::default(),
+                url,
+                headers: Default::default(),
+                body: None,
+            };
             drop(web::send_trusting(net, request, ca, contact.deadline()).await);
         }
         "store" => {
-            let access = Access { ca: files.ca.clone(), ..Access::default() };
+            let access = Access {
+                ca: files.ca.clone(),
+                ..Access::default()
+            };
             let store = EtcdStore {
                 endpoints: vec![url],
                 prefix: String::new(),
@@ -70,28 +84,72 @@ async fn connect(client: &str, address: &HostPort, files: &TrustFiles) {
             redis::ask(
                 contact,
                 net,
-                &redis::Login { address, user: None, password: None, tls },
+                &redis::Login {
+                    address,
+                    user: None,
+                    password: None,
+                    tls,
+                },
                 &[&["PING"]],
             )
             .await,
         ),
         "mongodb" => drop(mongodb::Session::open(contact, net, address, tls).await),
-        "cql" => drop(cql::log_in(contact, net, cql::Target { address, tls, plain: None }).await),
-        "kafka" => {
-            drop(kafka::Broker::connect(contact, net, kafka::Target { address, tls, login: None }).await)
-        }
+        "cql" => drop(
+            cql::log_in(
+                contact,
+                net,
+                cql::Target {
+                    address,
+                    tls,
+                    plain: None,
+                },
+            )
+            .await,
+        ),
+        "kafka" => drop(
+            kafka::Broker::connect(
+                contact,
+                net,
+                kafka::Target {
+                    address,
+                    tls,
+                    login: None,
+                },
+            )
+            .await,
+        ),
         "amqp" => drop(
             amqp::publish(
                 contact,
                 net,
-                amqp::Target { address, tls, user, password, vhost: "/", queue: "q" },
+                amqp::Target {
+                    address,
+                    tls,
+                    user,
+                    password,
+                    vhost: "/",
+                    queue: "q",
+                },
             )
             .await,
         ),
         "mail" => drop(smtp::connect(contact, net, address, (MailTls::Always, files), "a").await),
-        "starttls" => drop(smtp::connect(contact, net, address, (MailTls::Starttls, files), "a").await),
+        "starttls" => {
+            drop(smtp::connect(contact, net, address, (MailTls::Starttls, files), "a").await)
+        }
         "mysql" => drop(
-            mysql::Session::open(contact, net, &mysql::Login { address, user, password: None, tls }).await,
+            mysql::Session::open(
+                contact,
+                net,
+                &mysql::Login {
+                    address,
+                    user,
+                    password: None,
+                    tls,
+                },
+            )
+            .await,
         ),
         _ => {
             let login = postgres::Login {
@@ -113,11 +171,19 @@ async fn connect(client: &str, address: &HostPort, files: &TrustFiles) {
 /// It shows even certificates that rustls cannot read.
 fn acceptor(made: &Made) -> TlsAcceptor {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let key = provider.key_provider.load_private_key(PrivateKeyDer::from_pem_file(&made.server.1).unwrap());
-    let shown = CertifiedKey::new(vec![CertificateDer::from_pem_file(&made.server.0).unwrap()], key.unwrap());
-    let builder = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let mut config =
-        builder.unwrap().with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+    let key = provider
+        .key_provider
+        .load_private_key(PrivateKeyDer::from_pem_file(&made.server.1).unwrap());
+    let shown = CertifiedKey::new(
+        vec![CertificateDer::from_pem_file(&made.server.0).unwrap()],
+        key.unwrap(),
+    );
+    let builder =
+        rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let mut config = builder
+        .unwrap()
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
     config.send_tls13_tickets = 0;
     Arc::new(config).into()
 }
@@ -127,14 +193,29 @@ async fn every_client_trusts_the_same_servers_as_openssl() {
     let scratch = Scratch::new("clients");
     for made in make(scratch.path()) {
         let mut openssl = Command::new("openssl");
-        openssl.args(["verify", "-purpose", "sslserver", "-verify_hostname", "localhost", "-trusted"]);
-        let expected = openssl.arg(&made.ca).arg(&made.server.0).output().unwrap().status.success();
+        openssl.args([
+            "verify",
+            "-purpose",
+            "sslserver",
+            "-verify_hostname",
+            "localhost",
+            "-trusted",
+        ]);
+        let expected = openssl
+            .arg(&made.ca)
+            .arg(&made.server.0)
+            .output()
+            .unwrap()
+            .status
+            .success();
         let acceptor = &acceptor(&made);
         let files = TrustFiles::ca(Some(&made.ca));
         for (client, prelude) in CLIENTS {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let address =
-                HostPort { host: "localhost".to_owned(), port: listener.local_addr().unwrap().port() };
+            let address = HostPort {
+                host: "localhost".to_owned(),
+                port: listener.local_addr().unwrap().port(),
+            };
             let server = async move {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 for (sent, awaited) in prelude {
@@ -144,7 +225,12 @@ async fn every_client_trusts_the_same_servers_as_openssl() {
                 acceptor.accept(stream).await.map(drop)
             };
             let (handshake, ()) = tokio::join!(server, Box::pin(connect(client, &address, &files)));
-            assert_eq!(handshake.is_ok(), expected, "{client}, {}: {handshake:?}", made.how);
+            assert_eq!(
+                handshake.is_ok(),
+                expected,
+                "{client}, {}: {handshake:?}",
+                made.how
+            );
         }
     }
 }
@@ -165,12 +251,18 @@ controller.Controller(handlers.Debugging(), '127.0.0.1', {port}, ready_timeout=6
 time.sleep(600)"
     );
     let log = site.daemon.directory().join("mail.log");
-    let _server = Program::start(Command::new("/usr/bin/python3").args(["-uc", &server]), "mail", &log);
-    until("the mail server", PATIENCE, || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
+    let _server = Program::start(
+        Command::new("/usr/bin/python3").args(["-uc", &server]),
+        "mail",
+        &log,
+    );
+    until("the mail server", PATIENCE, || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
     site.write("password", "secret");
     site.configure(&format!(
-        "channels: {{mail: {{mail: {{server: 'localhost:{port}', username: ada, password: {{file: password}}, \
-         from: a@example.com, to: [b@example.com]}}}}}}"
+        "channels: {{mail: {{mail: {{server: 'localhost:{port}', username: ada, password: {{file: \
+         password}}, from: a@example.com, to: [b@example.com]}}}}}}"
     ));
     let mut command = binary();
     command.env("SSL_CERT_FILE", &made.ca);

@@ -38,13 +38,22 @@ fn start() -> Nsd {
     let scratch = Scratch::new("nsd");
     let port = ports::free_for_both();
     // More TXT data than a datagram can carry.
-    let long: String = (0..40).map(|n| format!("long TXT \"{n} {}\"\n", "x".repeat(100))).collect();
-    std::fs::write(scratch.path().join("example.com.zone"), format!("{ZONE}{long}")).unwrap();
+    let long: String = (0..40)
+        .map(|n| format!("long TXT \"{n} {}\"\n", "x".repeat(100)))
+        .collect();
+    std::fs::write(
+        scratch.path().join("example.com.zone"),
+        format!("{ZONE}{long}"),
+    )
+    .unwrap();
     let at = scratch.path().display();
     let configuration = format!(
-        "server:\n ip-address: 127.0.0.1@{port}\n username: \"\"\n zonesdir: \"{at}\"\n pidfile: \"{at}/pid\"\n \
-         database: \"\"\n xfrdfile: \"{at}/xfrd\"\n zonelistfile: \"{at}/zones\"\n logfile: \"{at}/log\"\n server-count: 1\n\
-         remote-control:\n control-enable: no\nzone:\n name: example.com\n zonefile: example.com.zone\n"
+        "server:\n ip-address: 127.0.0.1@{port}\n username: \"\"\n zonesdir: \"{at}\"\n \
+         pidfile: \"{at}/pid\"\n \
+         database: \"\"\n xfrdfile: \"{at}/xfrd\"\n zonelistfile: \"{at}/zones\"\n \
+         logfile: \"{at}/log\"\n server-count: 1\n\
+         remote-control:\n control-enable: no\nzone:\n name: example.com\n \
+         zonefile: example.com.zone\n"
     );
     let file = scratch.path().join("nsd.conf");
     std::fs::write(&file, configuration).unwrap();
@@ -55,11 +64,19 @@ fn start() -> Nsd {
     until("nsd to answer", Duration::from_secs(20), || {
         !client::addresses(([127, 0, 0, 1], port).into(), "www.example.com").is_empty()
     });
-    Nsd { port, _program: program, _scratch: scratch }
+    Nsd {
+        port,
+        _program: program,
+        _scratch: scratch,
+    }
 }
 
 fn check(port: u16, name: &str, rtype: RecordType) -> DnsCheck {
-    let expect = DnsExpect { rcode: Rcode::NOERROR, records: DnsRecords::Some, authoritative: None };
+    let expect = DnsExpect {
+        rcode: Rcode::NOERROR,
+        records: DnsRecords::Some,
+        authoritative: None,
+    };
     DnsCheck {
         server: at("127.0.0.1", port),
         name: Name::parse(name).unwrap(),
@@ -69,13 +86,23 @@ fn check(port: u16, name: &str, rtype: RecordType) -> DnsCheck {
     }
 }
 
-fn records(check: DnsCheck, make: fn(Vec<ExpectedRecord>) -> DnsRecords, texts: &[&str]) -> DnsCheck {
+fn records(
+    check: DnsCheck,
+    make: fn(Vec<ExpectedRecord>) -> DnsRecords,
+    texts: &[&str],
+) -> DnsCheck {
     let parse = |text: &&str| ExpectedRecord {
         text: (*text).to_owned(),
         rdata: zone::parse_rdata(check.rtype, text, &[0]).unwrap(),
     };
     let records = make(texts.iter().map(parse).collect());
-    DnsCheck { expect: DnsExpect { records, ..check.expect.clone() }, ..check }
+    DnsCheck {
+        expect: DnsExpect {
+            records,
+            ..check.expect.clone()
+        },
+        ..check
+    }
 }
 
 async fn see(check: DnsCheck) -> Finding {
@@ -89,8 +116,14 @@ async fn evaluates_the_answers_of_a_real_server() {
     passes(see(a("www.example.com")).await, "NOERROR, A 192.0.2.1");
     passes(see(a("alias.example.com")).await, "NOERROR, A 192.0.2.1");
     fails(see(a("gone.example.com")).await, "NXDOMAIN, wanted NOERROR");
-    fails(see(a("mail.example.com")).await, "NOERROR without any A record");
-    fails(see(a("elsewhere.example.net")).await, "REFUSED, wanted NOERROR");
+    fails(
+        see(a("mail.example.com")).await,
+        "NOERROR without any A record",
+    );
+    fails(
+        see(a("elsewhere.example.net")).await,
+        "REFUSED, wanted NOERROR",
+    );
     let gone = |check: DnsCheck| DnsCheck {
         expect: DnsExpect {
             rcode: Rcode::NXDOMAIN,
@@ -99,13 +132,30 @@ async fn evaluates_the_answers_of_a_real_server() {
         },
         ..check
     };
-    passes(see(gone(a("gone.example.com"))).await, "NXDOMAIN, no A record");
-    fails(see(gone(a("www.example.com"))).await, "NOERROR, wanted NXDOMAIN");
+    passes(
+        see(gone(a("gone.example.com"))).await,
+        "NXDOMAIN, no A record",
+    );
+    fails(
+        see(gone(a("www.example.com"))).await,
+        "NOERROR, wanted NXDOMAIN",
+    );
 
     let contains = DnsRecords::Contains;
     let equals = DnsRecords::Equals;
-    passes(see(records(a("www.example.com"), contains, &["192.0.2.11"])).await, "NOERROR");
-    passes(see(records(a("www.example.com"), equals, &["192.0.2.11", "192.0.2.10"])).await, "NOERROR");
+    passes(
+        see(records(a("www.example.com"), contains, &["192.0.2.11"])).await,
+        "NOERROR",
+    );
+    passes(
+        see(records(
+            a("www.example.com"),
+            equals,
+            &["192.0.2.11", "192.0.2.10"],
+        ))
+        .await,
+        "NOERROR",
+    );
     fails(
         see(records(a("www.example.com"), equals, &["192.0.2.11"])).await,
         "there are more records than expected",
@@ -114,26 +164,42 @@ async fn evaluates_the_answers_of_a_real_server() {
         see(records(a("www.example.com"), contains, &["192.0.2.99"])).await,
         "there is no `192.0.2.99`: A 192",
     );
-    passes(see(records(a("mail.example.com"), equals, &[])).await, "NOERROR, no A record");
+    passes(
+        see(records(a("mail.example.com"), equals, &[])).await,
+        "NOERROR, no A record",
+    );
     // Names are compared without case.
     let mx = check(nsd.port, "MAIL.example.com", RecordType::MX);
-    passes(see(records(mx, equals, &["10 mail.EXAMPLE.com."])).await, "NOERROR, MX 10 mail.example.com.");
+    passes(
+        see(records(mx, equals, &["10 mail.EXAMPLE.com."])).await,
+        "NOERROR, MX 10 mail.example.com.",
+    );
 
     let authoritative = |name: &str, wanted| DnsCheck {
-        expect: DnsExpect { authoritative: Some(wanted), ..a(name).expect },
+        expect: DnsExpect {
+            authoritative: Some(wanted),
+            ..a(name).expect
+        },
         ..a(name)
     };
     passes(see(authoritative("www.example.com", true)).await, "NOERROR");
-    fails(see(authoritative("www.example.com", false)).await, "the answer is authoritative");
+    fails(
+        see(authoritative("www.example.com", false)).await,
+        "the answer is authoritative",
+    );
     // An answer that does not fit a datagram is fetched over TCP.
     let long = see(check(nsd.port, "long.example.com", RecordType::TXT)).await;
     passes(long, "(over TCP)");
 }
 
 /// Starts a fake server that answers each datagram with the datagrams that `answer` returns.
-async fn lying(answer: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> (SocketAddr, JoinSet<()>) {
+async fn lying(
+    answer: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + 'static,
+) -> (SocketAddr, JoinSet<()>) {
     // Another test could listen for TCP on a port that the kernel chooses.
-    let socket = UdpSocket::bind(("127.0.0.1", ports::free_for_both())).await.unwrap();
+    let socket = UdpSocket::bind(("127.0.0.1", ports::free_for_both()))
+        .await
+        .unwrap();
     let address = socket.local_addr().unwrap();
     let mut task = JoinSet::new();
     task.spawn(async move {
@@ -149,12 +215,18 @@ async fn lying(answer: impl Fn(&[u8]) -> Vec<Vec<u8>> + Send + 'static) -> (Sock
 
 #[tokio::test]
 async fn invalid_replies_do_not_count_as_answers() {
-    let see = async |address: SocketAddr| see(check(address.port(), "www.example.com", RecordType::A)).await;
+    let see = async |address: SocketAddr| {
+        see(check(address.port(), "www.example.com", RecordType::A)).await
+    };
     // No socket is open at this port: the kernel reports the refusal.
-    fails(see(([127, 0, 0, 1], ports::free_for_both()).into()).await, "connection refused by 127.0.0.1");
+    fails(
+        see(([127, 0, 0, 1], ports::free_for_both()).into()).await,
+        "connection refused by 127.0.0.1",
+    );
     let (silent, _task) = lying(|_| Vec::new()).await;
     fails(see(silent).await, "no answer from 127.0.0.1");
-    // Garbage, a wrong message id, another question, and the query itself: none of them is an answer.
+    // Garbage, a wrong message id, another question, and the query itself: none of them is an
+    // answer.
     let (rubbish, _task) = lying(|_| vec![b"SSH-2.0".to_vec(), Vec::new(), vec![0xff; 500]]).await;
     fails(see(rubbish).await, "no answer from 127.0.0.1");
     let (echo, _task) = lying(|query| vec![query.to_vec()]).await;

@@ -1,11 +1,13 @@
-//! Client certificates, and TCP checks that send text over TLS, against servers that require a certificate:
-//! OpenSSL's `s_server`, and nginx for redirects.
+//! Client certificates, and TCP checks that send text over TLS, against servers that require a
+//! certificate: OpenSSL's `s_server`, and nginx for redirects.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use pointsman_config::{CheckKind, HttpCheck, HttpExpect, Match, TcpCheck, TcpTls, TlsCheck, TlsVersion};
+use pointsman_config::{
+    CheckKind, HttpCheck, HttpExpect, Match, TcpCheck, TcpTls, TlsCheck, TlsVersion,
+};
 
 use crate::checks::nginx::Nginx;
 use crate::checks::{at, fails, http, passes, run, unknown};
@@ -24,13 +26,33 @@ fn start(scratch: &Scratch, certificates: &Certificates, version: &str) -> Deman
     let openssl = find("openssl", "openssl", &[]);
     let port = ports::free();
     let mut command = Command::new(openssl);
-    command.args(["s_server", "-www", "-Verify", "1", "-verify_return_error", version]);
+    command.args([
+        "s_server",
+        "-www",
+        "-Verify",
+        "1",
+        "-verify_return_error",
+        version,
+    ]);
     command.args(["-accept", &format!("127.0.0.1:{port}")]);
-    command.arg("-cert").arg(&certificates.server.0).arg("-key").arg(&certificates.server.1);
+    command
+        .arg("-cert")
+        .arg(&certificates.server.0)
+        .arg("-key")
+        .arg(&certificates.server.1);
     command.arg("-CAfile").arg(&certificates.ca);
-    let program = Program::start(&mut command, "s_server", &scratch.path().join("s_server.log"));
-    until("s_server", Duration::from_secs(20), || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
-    Demanding { port, _program: program }
+    let program = Program::start(
+        &mut command,
+        "s_server",
+        &scratch.path().join("s_server.log"),
+    );
+    until("s_server", Duration::from_secs(20), || {
+        std::net::TcpStream::connect(("127.0.0.1", port)).is_ok()
+    });
+    Demanding {
+        port,
+        _program: program,
+    }
 }
 
 #[tokio::test]
@@ -44,7 +66,14 @@ async fn a_server_that_demands_a_certificate_gets_it() {
         let port = server.port;
         let web = |identity: Pair| {
             let get = http(&format!("https://localhost:{port}/"));
-            CheckKind::Http(HttpCheck { ca: Some(own.ca.clone()), identity, ..get }.into())
+            CheckKind::Http(
+                HttpCheck {
+                    ca: Some(own.ca.clone()),
+                    identity,
+                    ..get
+                }
+                .into(),
+            )
         };
         let session = |identity: Pair| {
             CheckKind::Tls(TlsCheck {
@@ -57,7 +86,11 @@ async fn a_server_that_demands_a_certificate_gets_it() {
             })
         };
         let talk = |identity: Pair, name: &str, expect: Option<&str>| {
-            let tls = TcpTls { server_name: name.to_owned(), ca: Some(own.ca.clone()), identity };
+            let tls = TcpTls {
+                server_name: name.to_owned(),
+                ca: Some(own.ca.clone()),
+                identity,
+            };
             CheckKind::Tcp(TcpCheck {
                 address: at("127.0.0.1", port),
                 send: expect.map_or(Vec::new(), |_| b"GET / HTTP/1.0\r\n\r\n".to_vec()),
@@ -68,19 +101,35 @@ async fn a_server_that_demands_a_certificate_gets_it() {
         let ours = || Some(own.client.clone());
         passes(run(web(ours())).await, "status 200");
         passes(run(session(ours())).await, "certificate valid for");
-        passes(run(talk(ours(), "localhost", Some("200 ok"))).await, "heard `200 ok`");
-        passes(run(talk(ours(), "localhost", None)).await, "TLS established in ");
-        fails(run(talk(ours(), "localhost", Some("HTTP/1.0 500"))).await, "received `HTTP/1.0 200 ok");
-        fails(run(talk(ours(), "other.example", None)).await, "is not accepted");
+        passes(
+            run(talk(ours(), "localhost", Some("200 ok"))).await,
+            "heard `200 ok`",
+        );
+        passes(
+            run(talk(ours(), "localhost", None)).await,
+            "TLS established in ",
+        );
+        fails(
+            run(talk(ours(), "localhost", Some("HTTP/1.0 500"))).await,
+            "received `HTTP/1.0 200 ok",
+        );
+        fails(
+            run(talk(ours(), "other.example", None)).await,
+            "is not accepted",
+        );
         for other in [None, Some(stranger.clone())] {
             let refused = "does not accept our certificate";
-            // Without a certificate TLS 1.2 answers with an alert that can have many causes (RFC 5246 §7.4.6).
+            // Without a certificate TLS 1.2 answers with an alert that can have many causes (RFC
+            // 5246 §7.4.6).
             if other.is_none() && version == "-tls1_2" {
                 fails(run(web(other.clone())).await, "aborts the handshake");
                 continue;
             }
             unknown(run(web(other.clone())).await, refused);
-            unknown(run(talk(other.clone(), "localhost", Some("200 ok"))).await, refused);
+            unknown(
+                run(talk(other.clone(), "localhost", Some("200 ok"))).await,
+                refused,
+            );
             if other.is_some() {
                 unknown(run(session(other.clone())).await, refused);
                 unknown(run(talk(other, "localhost", None)).await, refused);
@@ -89,7 +138,10 @@ async fn a_server_that_demands_a_certificate_gets_it() {
         // A missing key file is a fault on the daemon's side.
         let lost = Some((own.client.0.clone(), scratch.path().join("no.key")));
         unknown(run(web(lost.clone())).await, "cannot prepare TLS");
-        unknown(run(talk(lost, "localhost", None)).await, "cannot prepare TLS");
+        unknown(
+            run(talk(lost, "localhost", None)).await,
+            "cannot prepare TLS",
+        );
         let mixed = Some((own.client.0.clone(), own.server.1.clone()));
         unknown(run(session(mixed)).await, "does not fit");
     }
@@ -102,16 +154,29 @@ async fn a_rejection_is_unknown_while_our_certificate_is_expired() {
     let key = rcgen::KeyPair::generate().unwrap();
     let mut parameters = rcgen::CertificateParams::default();
     parameters.not_after = rcgen::date_time_ymd(2020, 1, 1);
-    let expired = (scratch.path().join("client.pem"), scratch.path().join("client.key"));
+    let expired = (
+        scratch.path().join("client.pem"),
+        scratch.path().join("client.key"),
+    );
     std::fs::write(&expired.0, parameters.self_signed(&key).unwrap().pem()).unwrap();
     std::fs::write(&expired.1, key.serialize_pem()).unwrap();
     let get = |path: &str, identity: &(PathBuf, PathBuf)| {
         let get = http(&format!("https://localhost:{}{path}", nginx.tls));
         let ca = Some(nginx.certificates.ca.clone());
-        run(CheckKind::Http(HttpCheck { ca, identity: Some(identity.clone()), ..get }.into()))
+        run(CheckKind::Http(
+            HttpCheck {
+                ca,
+                identity: Some(identity.clone()),
+                ..get
+            }
+            .into(),
+        ))
     };
     // nginx answers this path with 400, as it answers a certificate that it cannot verify.
-    unknown(get("/%00", &expired).await, "our client certificate expired at 2020");
+    unknown(
+        get("/%00", &expired).await,
+        "our client certificate expired at 2020",
+    );
     fails(get("/%00", &nginx.certificates.client).await, "status 400");
     fails(get("/no-such-page", &expired).await, "status 404");
 }
@@ -145,16 +210,31 @@ async fn the_client_certificate_is_sent_only_to_the_configured_origin() {
                 ca: Some(nginx.certificates.ca.clone()),
                 identity,
                 redirects: 1,
-                expect: HttpExpect { body: Some(Match::Equals(wanted.to_owned())), ..HttpExpect::default() },
+                expect: HttpExpect {
+                    body: Some(Match::Equals(wanted.to_owned())),
+                    ..HttpExpect::default()
+                },
                 ..http(&format!("https://127.0.0.1:{port}{path}"))
             }
             .into(),
         )
     };
     let ours = || Some(nginx.certificates.client.clone());
-    passes(run(who(nginx.asking, "/who", ours(), "SUCCESS")).await, "status 200");
-    passes(run(who(nginx.asking, "/who", None, "NONE")).await, "status 200");
-    passes(run(who(nginx.asking, "/ask", ours(), "SUCCESS")).await, "status 200");
+    passes(
+        run(who(nginx.asking, "/who", ours(), "SUCCESS")).await,
+        "status 200",
+    );
+    passes(
+        run(who(nginx.asking, "/who", None, "NONE")).await,
+        "status 200",
+    );
+    passes(
+        run(who(nginx.asking, "/ask", ours(), "SUCCESS")).await,
+        "status 200",
+    );
     // The certificate is not shown to another origin.
-    passes(run(who(nginx.tls, "/ask", ours(), "NONE")).await, "status 200");
+    passes(
+        run(who(nginx.tls, "/ask", ours(), "NONE")).await,
+        "status 200",
+    );
 }

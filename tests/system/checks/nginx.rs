@@ -16,7 +16,8 @@ pub struct Nginx {
     pub tls: u16,
     /// Port for HTTP/1.1 over TLS 1.2, and nothing else.
     pub old: u16,
-    /// Port for TLS with an optional client certificate; `/who` reports whether the server got a valid one.
+    /// Port for TLS with an optional client certificate; `/who` reports whether the server got a
+    /// valid one.
     pub asking: u16,
     pub certificates: Certificates,
     _program: Program,
@@ -31,8 +32,15 @@ impl Nginx {
         let certificates = certificates(scratch.path());
         let [plain, h2c, tls, old, asking] = std::array::from_fn(|_| ports::free());
         let file = scratch.path().join("nginx.conf");
-        std::fs::write(&file, configuration(scratch.path(), &certificates, [plain, h2c, tls, old, asking]))
-            .unwrap();
+        std::fs::write(
+            &file,
+            configuration(
+                scratch.path(),
+                &certificates,
+                [plain, h2c, tls, old, asking],
+            ),
+        )
+        .unwrap();
         let log = scratch.path().join("output");
         let mut command = Command::new(binary);
         command.arg("-c").arg(&file).arg("-p").arg(scratch.path());
@@ -42,7 +50,16 @@ impl Nginx {
                 .iter()
                 .all(|port| std::net::TcpStream::connect(("127.0.0.1", *port)).is_ok())
         });
-        Self { plain, h2c, tls, old, asking, certificates, _program: program, _scratch: scratch }
+        Self {
+            plain,
+            h2c,
+            tls,
+            old,
+            asking,
+            certificates,
+            _program: program,
+            _scratch: scratch,
+        }
     }
 }
 

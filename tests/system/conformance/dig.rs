@@ -6,7 +6,8 @@ use std::process::Command;
 use crate::common::daemon::{Daemon, pointsman};
 use crate::common::find;
 
-/// Every kind of record, but no set of several addresses, because their order changes with each reply.
+/// Every kind of record, but no set of several addresses, because their order changes with each
+/// reply.
 const ZONE: &str = r#"
 $ORIGIN example.com.
 $TTL 300
@@ -106,8 +107,18 @@ const ASKED: &[Asked<'_>] = &[
     ("example.com", "NS", &["+dnssec"], &["--dnssec"]),
     ("example.com", "MX", &["+noedns"], &["--no-edns"]),
     ("www.example.com", "A", &["+tcp"], &["--tcp"]),
-    ("www.example.com", "A", &["+subnet=192.0.2.0/24"], &["--subnet", "192.0.2.0/24"]),
-    ("www.example.com", "A", &["+subnet=2001:db8::/56"], &["--subnet", "2001:db8::/56"]),
+    (
+        "www.example.com",
+        "A",
+        &["+subnet=192.0.2.0/24"],
+        &["--subnet", "192.0.2.0/24"],
+    ),
+    (
+        "www.example.com",
+        "A",
+        &["+subnet=2001:db8::/56"],
+        &["--subnet", "2001:db8::/56"],
+    ),
     ("www.example.com", "AAAA", &[], &[]),
     ("nothing.example.com", "A", &[], &[]),
     ("a.wild.example.com", "TXT", &[], &[]),
@@ -120,14 +131,34 @@ const ASKED: &[Asked<'_>] = &[
     ("x\\.y.example.com", "A", &[], &[]),
     ("q\\032q.example.com", "A", &[], &[]),
     ("\\$a\\;b.example.com", "A", &[], &[]),
-    ("a-name-of-more-than-thirty-two-octets.below.example.com", "A", &[], &[]),
+    (
+        "a-name-of-more-than-thirty-two-octets.below.example.com",
+        "A",
+        &[],
+        &[],
+    ),
     ("web.example.com", "HTTPS", &[], &[]),
     ("svc.example.com", "SVCB", &[], &[]),
     ("www.example.com", "ANY", &["+notcp"], &["--udp"]),
     ("www.elsewhere", "A", &[], &[]),
-    ("big.example.com", "TXT", &["+bufsize=512"], &["--bufsize", "512"]),
-    ("big.example.com", "TXT", &["+noedns", "+ignore"], &["--no-edns", "--udp"]),
-    ("big.example.com", "TXT", &["+bufsize=1232"], &["--bufsize", "1232"]),
+    (
+        "big.example.com",
+        "TXT",
+        &["+bufsize=512"],
+        &["--bufsize", "512"],
+    ),
+    (
+        "big.example.com",
+        "TXT",
+        &["+noedns", "+ignore"],
+        &["--no-edns", "--udp"],
+    ),
+    (
+        "big.example.com",
+        "TXT",
+        &["+bufsize=1232"],
+        &["--bufsize", "1232"],
+    ),
 ];
 
 #[test]
@@ -138,24 +169,40 @@ fn output_matches_dig() {
     daemon.write("pointsman.yaml", CONFIG);
     daemon.start();
     let mut wrong = Vec::new();
-    let odd = ODD.iter().map(|rtype| ("odd.example.com", *rtype, &[][..], &[][..]));
+    let odd = ODD
+        .iter()
+        .map(|rtype| ("odd.example.com", *rtype, &[][..], &[][..]));
     for (name, rtype, to_dig, to_us) in ASKED.iter().copied().chain(odd) {
         let server = daemon.dns();
         let mut command = Command::new(&dig);
-        command.arg(format!("@{}", server.ip())).arg("-p").arg(server.port().to_string());
-        command.args("+noall +comments +question +answer +authority +additional +norecurse".split(' '));
-        command.args(["+nocookie", "+nosplit", "+time=5", "+tries=2"]).args(to_dig).args([name, rtype]);
+        command
+            .arg(format!("@{}", server.ip()))
+            .arg("-p")
+            .arg(server.port().to_string());
+        command.args(
+            "+noall +comments +question +answer +authority +additional +norecurse".split(' '),
+        );
+        command
+            .args(["+nocookie", "+nosplit", "+time=5", "+tries=2"])
+            .args(to_dig)
+            .args([name, rtype]);
         command.env("HOME", daemon.directory()).env("LC_ALL", "C");
         let theirs = String::from_utf8(command.output().unwrap().stdout).unwrap();
         let zone = daemon.directory().join("example.com.zone");
-        let arguments = [&["query", "--zone", zone.to_str().unwrap(), name, rtype][..], to_us].concat();
+        let arguments = [
+            &["query", "--zone", zone.to_str().unwrap(), name, rtype][..],
+            to_us,
+        ]
+        .concat();
         let output = pointsman(Path::new("/nowhere"), &arguments);
         assert!(output.succeeded(), "{arguments:?}: {output}");
         let theirs = body(&theirs);
         let ours = body(&output.out);
         assert!(ours.contains("->>HEADER<<-"), "{output}");
         if ours != theirs {
-            wrong.push(format!("{name} {rtype} {to_us:?}\nwe:\n{ours}\ndig:\n{theirs}\n"));
+            wrong.push(format!(
+                "{name} {rtype} {to_us:?}\nwe:\n{ours}\ndig:\n{theirs}\n"
+            ));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -164,7 +211,14 @@ fn output_matches_dig() {
 /// The output from the header on, without the message id and without dig's lines about itself.
 fn body(text: &str) -> String {
     let lines = text.lines().filter(|line| {
-        let of_itself = [";; Got answer:", ";; Warning", ";; MSG SIZE", "; <<>>", ";; global", "; ("];
+        let of_itself = [
+            ";; Got answer:",
+            ";; Warning",
+            ";; MSG SIZE",
+            "; <<>>",
+            ";; global",
+            "; (",
+        ];
         !of_itself.iter().any(|start| line.starts_with(start))
     });
     let lines = lines.map(|line| match line.split_once(", id: ") {
@@ -181,12 +235,28 @@ fn json_output_describes_the_reply() {
     let zone = scratch.path().join("zone");
     std::fs::write(&zone, ZONE).unwrap();
     let zone = zone.to_str().unwrap();
-    let arguments = ["query", "--zone", zone, "lab.example.com", "NS", "--output", "json", "--dnssec"];
+    let arguments = [
+        "query",
+        "--zone",
+        zone,
+        "lab.example.com",
+        "NS",
+        "--output",
+        "json",
+        "--dnssec",
+    ];
     let output = pointsman(Path::new("/nowhere"), &arguments);
     assert!(output.succeeded(), "{output}");
     let json: serde_json::Value = serde_json::from_str(&output.out).unwrap();
-    assert_eq!((&json["status"], &json["transport"]), (&"NOERROR".into(), &"udp".into()));
-    assert_eq!(json["flags"], serde_json::json!(["qr"]), "a referral has no authority");
+    assert_eq!(
+        (&json["status"], &json["transport"]),
+        (&"NOERROR".into(), &"udp".into())
+    );
+    assert_eq!(
+        json["flags"],
+        serde_json::json!(["qr"]),
+        "a referral has no authority"
+    );
     assert_eq!(json["edns"]["dnssec_ok"], true);
     assert_eq!(json["answer"], serde_json::json!([]));
     assert_eq!(
@@ -197,10 +267,23 @@ fn json_output_describes_the_reply() {
     );
     assert_eq!(json["question"]["type"], "NS");
     // Like dig, the command repeats a query over TCP if the reply does not fit a datagram.
-    let arguments = ["query", "--zone", zone, "big.example.com", "TXT", "--bufsize", "512", "-o", "json"];
+    let arguments = [
+        "query",
+        "--zone",
+        zone,
+        "big.example.com",
+        "TXT",
+        "--bufsize",
+        "512",
+        "-o",
+        "json",
+    ];
     let json: serde_json::Value =
         serde_json::from_str(&pointsman(Path::new("/nowhere"), &arguments).out).unwrap();
-    assert_eq!((&json["transport"], json["answer"].as_array().unwrap().len()), (&"tcp".into(), 3));
+    assert_eq!(
+        (&json["transport"], json["answer"].as_array().unwrap().len()),
+        (&"tcp".into(), 3)
+    );
 }
 
 /// The message suggests `--origin` only if that helps.
@@ -210,17 +293,35 @@ fn a_file_without_an_origin_gets_a_hint_to_name_the_apex() {
     let ask = |name: &str, text: &str, more: &[&str]| {
         daemon.write(name, text);
         let file = daemon.directory().join(name);
-        let arguments =
-            [&["query", "--zone", file.to_str().unwrap(), "www.example.com", "A"][..], more].concat();
+        let arguments = [
+            &[
+                "query",
+                "--zone",
+                file.to_str().unwrap(),
+                "www.example.com",
+                "A",
+            ][..],
+            more,
+        ]
+        .concat();
         let output = pointsman(Path::new("/nowhere"), &arguments);
         assert!(!output.succeeded(), "{name}: {output}");
         output.err.contains("--origin")
     };
-    let soa = "@ 300 SOA ns1.example.org. h.example.org. 1 1h 10m 2w 30\n@ 300 NS ns1.example.org.\n";
+    let soa =
+        "@ 300 SOA ns1.example.org. h.example.org. 1 1h 10m 2w 30\n@ 300 NS ns1.example.org.\n";
     let broken = "www 300 AAA 192.0.2.1\n";
     let outside = "ns1.example.net. 300 A 192.0.2.1\n";
     assert!(ask("open.zone", &format!("{soa}{outside}{broken}"), &[]));
-    assert!(!ask("named.zone", &format!("{soa}{outside}"), &["--origin", "example.com"]));
-    assert!(!ask("stated.zone", &format!("$ORIGIN example.com.\n{soa}{outside}"), &[]));
+    assert!(!ask(
+        "named.zone",
+        &format!("{soa}{outside}"),
+        &["--origin", "example.com"]
+    ));
+    assert!(!ask(
+        "stated.zone",
+        &format!("$ORIGIN example.com.\n{soa}{outside}"),
+        &[]
+    ));
     assert!(!ask("broken.zone", &format!("{soa}{broken}"), &[]));
 }

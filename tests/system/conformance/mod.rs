@@ -1,4 +1,5 @@
-//! The engine's answers compared with those of other authoritative servers, and with published test cases.
+//! The engine's answers compared with those of other authoritative servers, and with published test
+//! cases.
 #![allow(clippy::unwrap_used, missing_docs, reason = "a test may")]
 
 mod differential;

@@ -30,7 +30,9 @@ impl fmt::Debug for Reply {
         write!(f, "{} {:?}", self.rcode, self.flags)?;
         for section in &self.sections {
             f.write_str("\n  --")?;
-            section.iter().try_for_each(|record| write!(f, "\n  {record}"))?;
+            section
+                .iter()
+                .try_for_each(|record| write!(f, "\n  {record}"))?;
         }
         Ok(())
     }
@@ -38,7 +40,11 @@ impl fmt::Debug for Reply {
 
 impl Default for Reply {
     fn default() -> Self {
-        Self { rcode: Rcode::NOERROR, flags: BTreeSet::new(), sections: Default::default() }
+        Self {
+            rcode: Rcode::NOERROR,
+            flags: BTreeSet::new(),
+            sections: Default::default(),
+        }
     }
 }
 
@@ -47,8 +53,14 @@ impl From<Message> for Reply {
         let kept = |word: &&str| !matches!(*word, "rd" | "ra" | "cd");
         Self {
             rcode: message.rcode(),
-            flags: message.flag_names().filter(kept).map(str::to_owned).collect(),
-            sections: message.sections.map(|section| section.iter().map(line).collect()),
+            flags: message
+                .flag_names()
+                .filter(kept)
+                .map(str::to_owned)
+                .collect(),
+            sections: message
+                .sections
+                .map(|section| section.iter().map(line).collect()),
         }
     }
 }
@@ -60,7 +72,11 @@ fn line(record: &MessageRecord) -> String {
     record.owner.make_ascii_lowercase();
     if let Some(parts) = split_rdata(record.rtype, &record.rdata) {
         let folded = |(field, part): &(Field, &[u8])| {
-            if field.is_name() { part.to_ascii_lowercase() } else { part.to_vec() }
+            if field.is_name() {
+                part.to_ascii_lowercase()
+            } else {
+                part.to_vec()
+            }
         };
         record.rdata = parts.iter().flat_map(folded).collect();
     }
@@ -77,8 +93,15 @@ pub fn table(apex: &Name, text: &str) -> Result<Table, Diagnostics> {
 
 /// The engine's reply to a message; `None` if it does not answer.
 pub fn engine(table: &Table, query: &[u8], over_tcp: bool) -> Option<Vec<u8>> {
-    let transport = if over_tcp { Transport::Tcp } else { Transport::Udp };
-    let asker = Asker { client: [127, 0, 0, 1].into(), transport };
+    let transport = if over_tcp {
+        Transport::Tcp
+    } else {
+        Transport::Udp
+    };
+    let asker = Asker {
+        client: [127, 0, 0, 1].into(),
+        transport,
+    };
     let mut out = vec![0; 65_535];
     let mut worker = WorkerState::new(fastrand::Rng::with_seed(1), 0);
     let len = answer(query, &mut out, table, &asker, &mut worker)?;

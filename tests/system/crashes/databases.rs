@@ -27,26 +27,38 @@ const OF_POSTGRESQL: &[&str] = &[
     "standby_cluster",
     "candidate",
 ];
-const TIMELINE: &str = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
+const TIMELINE: &str =
+    "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int";
 
-/// The files for a workflow that moves a cluster's writer, from the cluster's kind, the servers of each region, and
-/// additional options.
+/// The files for a workflow that moves a cluster's writer, from the cluster's kind, the servers of
+/// each region, and additional options.
 fn files(daemon: &Daemon, kind: &str, [eu, us]: [Vec<String>; 2], options: &str) -> Files {
     for password in ["points", "apples", "copy", "patroni"] {
         daemon.write(password, password);
     }
     let top = format!(
-        "clusters: {{db: {{{kind}: {{across: {{eu: {eu:?}, us: {us:?}}}, password: {{file: points}}, {options}}}}}}}"
+        "clusters: {{db: {{{kind}: {{across: {{eu: {eu:?}, us: {us:?}}}, password: {{file: \
+         points}}, {options}}}}}}}"
     );
-    let stages =
-        ["writer", "reader"].map(|role| format!("agent: database, spec: {{cluster: db, role: {role}}}"));
-    Files { top, stages: stages.into(), ..Files::default() }
+    let stages = ["writer", "reader"]
+        .map(|role| format!("agent: database, spec: {{cluster: db, role: {role}}}"));
+    Files {
+        top,
+        stages: stages.into(),
+        ..Files::default()
+    }
 }
 
 /// `written`: what applications wrote in each region; `there`: what the new writer has.
 fn nothing_is_lost(written: &[Vec<Write>; 2], to: usize, there: &BTreeSet<String>) {
     never_two_writers(&written[1 - to], &written[to]);
-    assert!(written.iter().flatten().all(|write| there.contains(&write.note)), "a write is lost");
+    assert!(
+        written
+            .iter()
+            .flatten()
+            .all(|write| there.contains(&write.note)),
+        "a write is lost"
+    );
 }
 
 struct Postgresql {
@@ -65,9 +77,20 @@ impl System for Postgresql {
             let port = proxy.before(&server.target().address.to_string()).port();
             vec![format!("host=127.0.0.1 port={port} user=pointsman")]
         });
-        let files =
-            files(daemon, "postgres", places, "application: {proof: {user: app, password: {file: apples}}}");
-        (Self { servers: [eu, us], applications: None, moves: 0 }, files)
+        let files = files(
+            daemon,
+            "postgres",
+            places,
+            "application: {proof: {user: app, password: {file: apples}}}",
+        );
+        (
+            Self {
+                servers: [eu, us],
+                applications: None,
+                moves: 0,
+            },
+            files,
+        )
     }
 
     fn prepare(&mut self, to: usize) {
@@ -79,8 +102,11 @@ impl System for Postgresql {
             new.start();
         }
         old.wait_for(new);
-        let applications =
-            self.applications.insert(self.servers.each_ref().map(|server| server.writer_that_stays("web")));
+        let applications = self.applications.insert(
+            self.servers
+                .each_ref()
+                .map(|server| server.writer_that_stays("web")),
+        );
         block_on(applications[1 - to].until_acknowledged(1));
     }
 
@@ -89,9 +115,16 @@ impl System for Postgresql {
         let new = &self.servers[to];
         let applications = self.applications.take().unwrap();
         block_on(applications[to].until_acknowledged(1));
-        nothing_is_lost(&applications.map(|application| block_on(application.stop())), to, &notes(new));
+        nothing_is_lost(
+            &applications.map(|application| block_on(application.stop())),
+            to,
+            &notes(new),
+        );
         assert_eq!(new.sql(TIMELINE), (self.moves + 1).to_string());
-        assert_eq!([&self.servers[1 - to], new].map(logins), ["pointsman", "app pointsman web"]);
+        assert_eq!(
+            [&self.servers[1 - to], new].map(logins),
+            ["pointsman", "app pointsman web"]
+        );
     }
 }
 
@@ -119,18 +152,29 @@ impl System for Mariadb {
 
     fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
         let servers = mysql_pair::Server::pair(&Kind::mariadb());
-        let places =
-            servers.each_ref().map(|server| vec![proxy.before(&server.address().to_string()).to_string()]);
-        let options = "user: pointsman, proof: {user: shop, password: {file: apples}}, replication: {user: replica, password: {file: copy}}";
+        let places = servers
+            .each_ref()
+            .map(|server| vec![proxy.before(&server.address().to_string()).to_string()]);
+        let options = "user: pointsman, proof: {user: shop, password: {file: apples}}, \
+                       replication: {user: replica, password: {file: copy}}";
         let mut files = files(daemon, "mysql", places, options);
         // The promotion alone has to make the old writer follow.
         files.stages.truncate(1);
-        (Self { servers, applications: None, moves: 0 }, files)
+        (
+            Self {
+                servers,
+                applications: None,
+                moves: 0,
+            },
+            files,
+        )
     }
 
     fn prepare(&mut self, to: usize) {
         self.servers[1 - to].sql("DELETE FROM shop.orders");
-        let applications = self.applications.insert(self.servers.each_ref().map(mysql_pair::Server::writer));
+        let applications = self
+            .applications
+            .insert(self.servers.each_ref().map(mysql_pair::Server::writer));
         block_on(applications[1 - to].until_acknowledged(1));
     }
 
@@ -140,7 +184,11 @@ impl System for Mariadb {
         let new = &self.servers[to];
         let applications = self.applications.take().unwrap();
         block_on(applications[to].until_acknowledged(1));
-        nothing_is_lost(&applications.map(|application| block_on(application.stop())), to, &new.notes());
+        nothing_is_lost(
+            &applications.map(|application| block_on(application.stop())),
+            to,
+            &new.notes(),
+        );
         assert_eq!(
             new.sql("SELECT timeline, region FROM pointsman.fence"),
             format!("{}|{}", self.moves, REGIONS[to])
@@ -151,7 +199,12 @@ impl System for Mariadb {
 }
 
 /// The files for servers under Patroni, by their addresses in each region.
-fn under_patroni(proxy: &Proxy, daemon: &Daemon, hosts: [&[String]; 2], spans_regions: bool) -> Files {
+fn under_patroni(
+    proxy: &Proxy,
+    daemon: &Daemon,
+    hosts: [&[String]; 2],
+    spans_regions: bool,
+) -> Files {
     let sql = ports::free();
     let rest = ports::free();
     let place = |host: &String| {
@@ -160,12 +213,19 @@ fn under_patroni(proxy: &Proxy, daemon: &Daemon, hosts: [&[String]; 2], spans_re
         format!("host={host} port={sql} user=pointsman")
     };
     let options = format!(
-        "patroni: {{port: {rest}, user: admin, password: {{file: patroni}}, spans_regions: {spans_regions}}}"
+        "patroni: {{port: {rest}, user: admin, password: {{file: patroni}}, spans_regions: \
+         {spans_regions}}}"
     );
-    files(daemon, "postgres", hosts.map(|hosts| hosts.iter().map(place).collect()), &options)
+    files(
+        daemon,
+        "postgres",
+        hosts.map(|hosts| hosts.iter().map(place).collect()),
+        &options,
+    )
 }
 
-/// Writes an order to a server as the application; returns the server's number of orders afterwards.
+/// Writes an order to a server as the application; returns the server's number of orders
+/// afterwards.
 fn order(host: &str) -> Result<usize, String> {
     let sql = "INSERT INTO orders (note) VALUES ('x'); SELECT count(*) FROM orders";
     query(&format!("host={host} user=web dbname=postgres"), sql).map(|count| count.parse().unwrap())
@@ -186,25 +246,41 @@ impl System for StandbyCluster {
         eu.sql(ROLES);
         let us = Region::start("us", Some(&eu.wait_for_leader()));
         let files = under_patroni(proxy, daemon, [&eu.addresses, &us.addresses], false);
-        (Self { regions: [eu, us], moves: 0 }, files)
+        (
+            Self {
+                regions: [eu, us],
+                moves: 0,
+            },
+            files,
+        )
     }
 
     fn prepare(&mut self, to: usize) {
         let writer = self.regions[1 - to].wait_for_leader();
         self.regions[to].patronictl(&format!(
-            "patronictl edit-config --set standby_cluster.host={writer} --set standby_cluster.port=5432"
+            "patronictl edit-config --set standby_cluster.host={writer} --set \
+             standby_cluster.port=5432"
         ));
         let orders = Ok(order(&writer).unwrap().to_string());
         until("the region to follow", PATIENCE, || {
-            follows(&self.regions[to]) && self.regions[to].try_sql("SELECT count(*) FROM orders") == orders
+            follows(&self.regions[to])
+                && self.regions[to].try_sql("SELECT count(*) FROM orders") == orders
         });
     }
 
     fn check(&mut self, to: usize, _: &Proxy) {
         self.moves += 1;
-        assert_eq!(order(&self.regions[to].wait_for_leader()), Ok(2 * self.moves));
+        assert_eq!(
+            order(&self.regions[to].wait_for_leader()),
+            Ok(2 * self.moves)
+        );
         assert_eq!(self.regions[to].sql(TIMELINE), (self.moves + 1).to_string());
-        assert!(self.regions[1 - to].addresses.iter().all(|host| order(host).is_err()));
+        assert!(
+            self.regions[1 - to]
+                .addresses
+                .iter()
+                .all(|host| order(host).is_err())
+        );
     }
 }
 
@@ -221,7 +297,12 @@ impl System for Switchover {
     fn start(proxy: &Proxy, daemon: &Daemon) -> (Self, Files) {
         let cluster = Region::start("all", None);
         cluster.sql(ROLES);
-        let files = under_patroni(proxy, daemon, [&cluster.addresses[..1], &cluster.addresses[1..]], true);
+        let files = under_patroni(
+            proxy,
+            daemon,
+            [&cluster.addresses[..1], &cluster.addresses[1..]],
+            true,
+        );
         (Self { cluster, moves: 0 }, files)
     }
 
@@ -243,7 +324,11 @@ struct Bootstrap(Scene<Galera>);
 
 impl Bootstrap {
     fn is(&self, status: &str) -> bool {
-        let output = self.0.system.sql(self.0.scratch.path(), 0, "SHOW STATUS LIKE 'wsrep_cluster_status'");
+        let output = self.0.system.sql(
+            self.0.scratch.path(),
+            0,
+            "SHOW STATUS LIKE 'wsrep_cluster_status'",
+        );
         output.is_some_and(|output| output.ends_with(&format!("\t{status}")))
     }
 }
@@ -260,7 +345,12 @@ impl System for Bootstrap {
         scene.system.until_synced(scene.scratch.path(), 0);
         scene.net.host(scene.net.watcher()).enter();
         let [eu, us] = [0, 1].map(|host| format!("{}:3306", scene.net.address(host)));
-        let files = files(daemon, "galera", [vec![proxy.before(&eu).to_string()], vec![us]], "user: founder");
+        let files = files(
+            daemon,
+            "galera",
+            [vec![proxy.before(&eu).to_string()], vec![us]],
+            "user: founder",
+        );
         daemon.write("points", "w4tch");
         let stages = vec!["agent: database, spec: {cluster: db, role: bootstrap}".to_owned()];
         (Self(scene), Files { stages, ..files })

@@ -1,6 +1,6 @@
-//! Exactly-once effects: daemon and agent get `kill -9` at each request by which a stage may change a real system. The
-//! execution must still succeed, the crash must not cause an approval request, and the system must be changed exactly
-//! once.
+//! Exactly-once effects: daemon and agent get `kill -9` at each request by which a stage may change
+//! a real system. The execution must still succeed, the crash must not cause an approval request,
+//! and the system must be changed exactly once.
 //!
 //! `make test` tests a few of these crash points, `make test-long` all of them.
 #![allow(clippy::unwrap_used, clippy::print_stderr, reason = "tests")]
@@ -26,8 +26,8 @@ const REGIONS: [&str; 2] = ["eu", "us"];
 /// Upper bound on the crash points of any workflow here.
 const POINTS_MAX: usize = 300;
 
-/// A system that a workflow changes. It is moved back and forth between two regions, which are indexes into
-/// [`REGIONS`].
+/// A system that a workflow changes. It is moved back and forth between two regions, which are
+/// indexes into [`REGIONS`].
 trait System: Sized {
     /// Texts that identify the requests that may change the system. If empty, any request may.
     const CHANGES: &[&str] = &[];
@@ -86,8 +86,16 @@ impl<S: System> Site<S> {
         let daemon = Daemon::prepare("crashes");
         let proxy = Proxy::new(S::CHANGES);
         let port = ports::free();
-        let (system, Files { top, region, stages }) = S::start(&proxy, &daemon);
-        let mut agents = format!("  Http: {{url: \"http://127.0.0.1:{port}\", token: {{file: token}}}}\n");
+        let (
+            system,
+            Files {
+                top,
+                region,
+                stages,
+            },
+        ) = S::start(&proxy, &daemon);
+        let mut agents =
+            format!("  Http: {{url: \"http://127.0.0.1:{port}\", token: {{file: token}}}}\n");
         let mut bus = None;
         if ways.contains(&Way::Kafka) {
             let (kafka, etcd) = bus.insert((Kafka::start_here(), Etcd::start(1)));
@@ -95,30 +103,53 @@ impl<S: System> Site<S> {
             let broker = kafka.address(0);
             let member = etcd.url(0);
             let text = format!(
-                "{{kafka: {{brokers: [\"{broker}\"], topic: calls}}, etcd: {{endpoints: [\"{member}\"]}}}}"
+                "{{kafka: {{brokers: [\"{broker}\"], topic: calls}}, etcd: {{endpoints: \
+                 [\"{member}\"]}}}}"
             );
             daemon.write("bus.yaml", &text);
             agents += &format!("  Kafka: {text}\n");
         }
         let mut workflows = String::new();
         for way in ways {
-            let runs_on = if *way == Way::Local { String::new() } else { format!(", runs_on: {way:?}") };
-            let stages: String =
-                stages.iter().enumerate().map(|(n, keys)| format!("  s{n}: {{{keys}{runs_on}}}\n")).collect();
-            daemon.write(&format!("{way:?}.yaml"), &format!("version: 1\nstages:\n{stages}"));
+            let runs_on = if *way == Way::Local {
+                String::new()
+            } else {
+                format!(", runs_on: {way:?}")
+            };
+            let stages: String = stages
+                .iter()
+                .enumerate()
+                .map(|(n, keys)| format!("  s{n}: {{{keys}{runs_on}}}\n"))
+                .collect();
+            daemon.write(
+                &format!("{way:?}.yaml"),
+                &format!("version: 1\nstages:\n{stages}"),
+            );
             workflows += &format!("  - {{file: {way:?}.yaml}}\n");
         }
         let regions = block_on(Server::start(async |_| ()));
-        let region =
-            format!("{{{region} layers: {{reach: [{{tcp: {{address: \"{}\"}}}}]}}}}", regions.address);
+        let region = format!(
+            "{{{region} layers: {{reach: [{{tcp: {{address: \"{}\"}}}}]}}}}",
+            regions.address
+        );
         let text = format!(
             "mode: act\ndefaults: {{check: {{interval: 2s, timeout: 1900ms, rise: 1}}}}\n\
-             regions: {{eu: {region}, us: {region}}}\nagents:\n{agents}workflows:\n{workflows}{top}\n"
+             regions: {{eu: {region}, us: {region}}}\nagents:\n{agents}workflows:\n\
+             {workflows}{top}\n"
         );
         daemon.write("pointsman.yaml", &complete(&text));
         daemon.write("token", "hunter2\n");
         let agents = Default::default();
-        let mut site = Self { daemon, agents, port, proxy, system, moves: 0, _regions: regions, _bus: bus };
+        let mut site = Self {
+            daemon,
+            agents,
+            port,
+            proxy,
+            system,
+            moves: 0,
+            _regions: regions,
+            _bus: bus,
+        };
         ways.iter().for_each(|way| site.start_agent(*way));
         site.daemon.start();
         site
@@ -127,17 +158,31 @@ impl<S: System> Site<S> {
     fn start_agent(&mut self, way: Way) {
         self.agents[way as usize] = None;
         let mut command = binary();
-        command.current_dir(self.daemon.directory()).args(["agent", "run", "--state", &format!("{way:?}")]);
+        command.current_dir(self.daemon.directory()).args([
+            "agent",
+            "run",
+            "--state",
+            &format!("{way:?}"),
+        ]);
         match way {
             Way::Local => return,
-            Way::Http => command.args(["--listen", &format!("127.0.0.1:{}", self.port), "--token", "token"]),
+            Way::Http => command.args([
+                "--listen",
+                &format!("127.0.0.1:{}", self.port),
+                "--token",
+                "token",
+            ]),
             Way::Kafka => command.args(["--bus", "bus.yaml"]),
         };
-        self.agents[way as usize] =
-            Some(Program::start(&mut command, "agent", &self.daemon.directory().join("agents.log")));
+        self.agents[way as usize] = Some(Program::start(
+            &mut command,
+            "agent",
+            &self.daemon.directory().join("agents.log"),
+        ));
     }
 
-    /// Moves to the other region, with a crash at this point. `false`: the execution has fewer points.
+    /// Moves to the other region, with a crash at this point. `false`: the execution has fewer
+    /// points.
     fn crash(&mut self, way: Way, victim: Victim, point: usize) -> bool {
         eprintln!("{way:?}: the {victim:?} is killed at point {point}");
         self.moves += 1;
@@ -146,10 +191,15 @@ impl<S: System> Site<S> {
         until("the daemon to be ready", PATIENCE, || {
             self.daemon.health(REGIONS[to]) == "healthy" && self.daemon.status().disarmed.is_none()
         });
-        // A test of readiness follows each start and each execution. If its requests counted as points, the daemon could
-        // be killed before it has stored the next execution. The command waits for that test, but only for 30 s.
+        // A test of readiness follows each start and each execution. If its requests counted as
+        // points, the daemon could be killed before it has stored the next execution. The command
+        // waits for that test, but only for 30 s.
         until("the test of readiness to end", PATIENCE, || {
-            !self.daemon.cli(&["workflow", "ready"]).err.contains("has not ended in time")
+            !self
+                .daemon
+                .cli(&["workflow", "ready"])
+                .err
+                .contains("has not ended in time")
         });
         let pid = match victim {
             Victim::Daemon => self.daemon.pid(),
@@ -178,12 +228,21 @@ impl<S: System> Site<S> {
                     Victim::Agent => self.start_agent(way),
                 }
             }
-            let Some(view) = self.newest() else { return false };
+            let Some(view) = self.newest() else {
+                return false;
+            };
             if !view.decisions.is_empty() {
-                assert!(S::ASKS && !std::mem::replace(&mut approved, true), "{view:#?}");
-                self.daemon.cli(&["workflow", "approve", "--reason", "test"]);
+                assert!(
+                    S::ASKS && !std::mem::replace(&mut approved, true),
+                    "{view:#?}"
+                );
+                self.daemon
+                    .cli(&["workflow", "approve", "--reason", "test"]);
             }
-            assert!(!view.state.is_over() || view.state == State::Succeeded, "{view:#?}");
+            assert!(
+                !view.state.is_over() || view.state == State::Succeeded,
+                "{view:#?}"
+            );
             view.state.is_over() && restarted == self.proxy.has_killed()
         });
         self.proxy.disarm();
@@ -213,9 +272,11 @@ fn with_site<S: System>(ways: &[Way], test: impl FnOnce(Site<S>)) {
 /// One point for each victim.
 fn at_some_points<S: System>() {
     with_site::<S>(&[Way::Local, Way::Http], |mut site| {
-        for (way, victim) in
-            [(Way::Local, Victim::Daemon), (Way::Http, Victim::Agent), (Way::Http, Victim::Daemon)]
-        {
+        for (way, victim) in [
+            (Way::Local, Victim::Daemon),
+            (Way::Http, Victim::Agent),
+            (Way::Http, Victim::Daemon),
+        ] {
             let name = format!("{way:?} {victim:?}");
             let picked = every(S::POINTS as u32, &name);
             let point = (0..S::POINTS).find(|point| picked(*point)).unwrap();
@@ -224,8 +285,9 @@ fn at_some_points<S: System>() {
     });
 }
 
-/// Crashes the process that runs the stage at every point. The exchange between daemon and agent is the same at all
-/// points, so a few points are enough for Kafka, and for a daemon whose agent keeps running.
+/// Crashes the process that runs the stage at every point. The exchange between daemon and agent is
+/// the same at all points, so a few points are enough for Kafka, and for a daemon whose agent keeps
+/// running.
 fn at_every_point<S: System>() {
     with_site::<S>(&[Way::Local, Way::Http, Way::Kafka], |mut site| {
         let some = S::POINTS.div_ceil(5);
@@ -236,8 +298,13 @@ fn at_every_point<S: System>() {
             (Way::Kafka, Victim::Agent, some),
             (Way::Kafka, Victim::Daemon, some),
         ] {
-            let points = (0..POINTS_MAX).step_by(step).find(|point| !site.crash(way, victim, *point));
-            assert!(points.is_some_and(|points| points >= S::POINTS), "{points:?} points");
+            let points = (0..POINTS_MAX)
+                .step_by(step)
+                .find(|point| !site.crash(way, victim, *point));
+            assert!(
+                points.is_some_and(|points| points >= S::POINTS),
+                "{points:?} points"
+            );
         }
     });
 }

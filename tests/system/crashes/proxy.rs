@@ -24,13 +24,16 @@ struct State {
     killed: bool,
 }
 
-/// The statements that may change PostgreSQL. It gets the text once, and runs it at each Bind message with its name.
+/// The statements that may change PostgreSQL. It gets the text once, and runs it at each Bind
+/// message with its name.
 #[derive(Default)]
 struct Prepared(BTreeSet<Vec<u8>>);
 
 impl Prepared {
     fn runs_change(&mut self, request: &[u8], has_change: bool) -> bool {
-        let [kind, _, _, _, _, body @ ..] = request else { return false };
+        let [kind, _, _, _, _, body @ ..] = request else {
+            return false;
+        };
         let mut names = body.split(|byte| *byte == 0);
         if *kind == b'P' && has_change {
             self.0.extend(names.next().map(Vec::from));
@@ -41,14 +44,20 @@ impl Prepared {
 
 impl Proxy {
     pub fn new(changes: &'static [&'static str]) -> Self {
-        Self { changes, state: Arc::default() }
+        Self {
+            changes,
+            state: Arc::default(),
+        }
     }
 
-    /// At point 0 the process is killed and its first request is lost. At point N its Nth request arrives, and the
-    /// process never receives the response.
+    /// At point 0 the process is killed and its first request is lost. At point N its Nth request
+    /// arrives, and the process never receives the response.
     pub fn arm(&self, pid: u32, point: usize) {
         let pid = Pid::from_raw(pid.cast_signed()).unwrap();
-        *self.state.lock().unwrap() = State { armed: Some((pid, point)), ..State::default() };
+        *self.state.lock().unwrap() = State {
+            armed: Some((pid, point)),
+            ..State::default()
+        };
     }
 
     pub fn disarm(&self) {
@@ -61,7 +70,13 @@ impl Proxy {
 
     /// The number of forwarded requests that match.
     pub fn passed(&self, like: impl Fn(&str) -> bool) -> usize {
-        self.state.lock().unwrap().passed.iter().filter(|request| like(request)).count()
+        self.state
+            .lock()
+            .unwrap()
+            .passed
+            .iter()
+            .filter(|request| like(request))
+            .count()
     }
 
     /// A new address on loopback that leads to the target.
@@ -77,7 +92,9 @@ impl Proxy {
         let address = listener.local_addr().unwrap();
         std::thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                let (Ok(server), proxy) = (TcpStream::connect(&target), proxy.clone()) else { continue };
+                let (Ok(server), proxy) = (TcpStream::connect(&target), proxy.clone()) else {
+                    continue;
+                };
                 std::thread::spawn(move || proxy.join(&client, &server));
             }
         });
@@ -95,8 +112,8 @@ impl Proxy {
             let mut prepared = Prepared::default();
             while let Ok(length @ 1..) = client.read(&mut buffer) {
                 let request = String::from_utf8_lossy(&buffer[..length]);
-                let changes =
-                    self.changes.is_empty() || self.changes.iter().any(|text| request.contains(text));
+                let changes = self.changes.is_empty()
+                    || self.changes.iter().any(|text| request.contains(text));
                 let runs = prepared.runs_change(&buffer[..length], changes);
                 if ((changes || runs) && !self.count(&request))
                     || server.write_all(&buffer[..length]).is_err()

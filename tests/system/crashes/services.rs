@@ -41,17 +41,23 @@ impl System for Hooks {
         let done = Arc::<Mutex<Vec<String>>>::default();
         let written = Arc::clone(&done);
         let read = Arc::clone(&done);
-        let route =
-            post(async move |Path(what)| written.lock().unwrap().push(what)).get(async move |Path(what)| {
-                if read.lock().unwrap().contains(&what) { StatusCode::OK } else { StatusCode::NOT_FOUND }
-            });
+        let route = post(async move |Path(what)| written.lock().unwrap().push(what)).get(
+            async move |Path(what)| {
+                if read.lock().unwrap().contains(&what) {
+                    StatusCode::OK
+                } else {
+                    StatusCode::NOT_FOUND
+                }
+            },
+        );
         let server = block_on(Server::http(Router::new().route("/{what}", route)));
         let shop = block_on(Shop::start());
-        let [jobs, hooks] =
-            [server.address, shop.address()].map(|at| format!("http://{}", proxy.before(&at.to_string())));
+        let [jobs, hooks] = [server.address, shop.address()]
+            .map(|at| format!("http://{}", proxy.before(&at.to_string())));
         let stages = [
             format!(
-                "exec, attempt_timeout: 4s, spec: {{command: [{curl}, -sfXPOST, '{jobs}/exec'], observe: [/bin/sh, -c, '{curl} -sf {jobs}/exec || exit 1']}}"
+                "exec, attempt_timeout: 4s, spec: {{command: [{curl}, -sfXPOST, '{jobs}/exec'], \
+                 observe: [/bin/sh, -c, '{curl} -sf {jobs}/exec || exit 1']}}"
             ),
             format!("http, spec: {{url: '{jobs}/http', observe: {{url: '{jobs}/http'}}}}"),
             format!("capacity, spec: {{hook: {{url: '{hooks}/capacity'}}}}"),
@@ -60,12 +66,27 @@ impl System for Hooks {
         ];
         let stages = stages.map(|keys| format!("agent: {keys}")).into();
         let top = format!("channels: {{people: {{webhook: {{url: '{hooks}/told'}}}}}}");
-        (Self { done, shop, moves: 0, _server: server }, Files { top, stages, ..Files::default() })
+        (
+            Self {
+                done,
+                shop,
+                moves: 0,
+                _server: server,
+            },
+            Files {
+                top,
+                stages,
+                ..Files::default()
+            },
+        )
     }
 
     fn check(&mut self, _: usize, _: &Proxy) {
         self.moves += 1;
-        assert_eq!(std::mem::take(&mut *self.done.lock().unwrap()), ["exec", "http"]);
+        assert_eq!(
+            std::mem::take(&mut *self.done.lock().unwrap()),
+            ["exec", "http"]
+        );
         // Hooks and channels may get a request again, under the same key.
         assert_eq!(self.shop.times_room_was_made(), self.moves);
         let mut told = self.shop.told();
@@ -87,18 +108,37 @@ impl System for DynamicUpdate {
         let bind = Primary::bind(crate::primaries::ZONE);
         daemon.write("secret", SECRET);
         let server = proxy.before(&bind.address.to_string());
-        let top = "keys: {transfer-key: {algorithm: hmac-sha256, secret: {file: secret}}}".to_owned();
+        let top =
+            "keys: {transfer-key: {algorithm: hmac-sha256, secret: {file: secret}}}".to_owned();
         let stages = vec![format!(
-            "agent: update, spec: {{server: '{server}', key: transfer-key, zone: a.test, {RECORDS}}}"
+            "agent: update, spec: {{server: '{server}', key: transfer-key, zone: a.test, \
+             {RECORDS}}}"
         )];
-        (Self { bind, moves: 0 }, Files { top, stages, ..Files::default() })
+        (
+            Self { bind, moves: 0 },
+            Files {
+                top,
+                stages,
+                ..Files::default()
+            },
+        )
     }
 
     fn check(&mut self, to: usize, _: &Proxy) {
         self.moves += 1;
-        assert_eq!(client::addresses(self.bind.address, "www.a.test"), [format!("192.0.2.1{to}")]);
+        assert_eq!(
+            client::addresses(self.bind.address, "www.a.test"),
+            [format!("192.0.2.1{to}")]
+        );
         let mut dig = tool("dig", "bind9-dnsutils");
-        dig.args(["@127.0.0.1", "-p", &self.bind.address.port().to_string(), "+short", "a.test", "SOA"]);
+        dig.args([
+            "@127.0.0.1",
+            "-p",
+            &self.bind.address.port().to_string(),
+            "+short",
+            "a.test",
+            "SOA",
+        ]);
         let soa = String::from_utf8(dig.output().unwrap().stdout).unwrap();
         assert_eq!(
             soa.split(' ').nth(2),
@@ -120,11 +160,19 @@ impl System for Route53 {
         let zone = &moto.zone;
         let endpoint = proxy.before(moto.endpoint.trim_start_matches("http://"));
         let route53 = format!(
-            "hosted_zone: {zone}, endpoint: 'http://{endpoint}', access_key_id: {{file: id}}, secret_access_key: {{file: key}}"
+            "hosted_zone: {zone}, endpoint: 'http://{endpoint}', access_key_id: {{file: id}}, \
+             secret_access_key: {{file: key}}"
         );
-        let stages =
-            vec![format!("agent: update, spec: {{route53: {{{route53}}}, zone: example.org, {RECORDS}}}")];
-        (Self(moto), Files { stages, ..Files::default() })
+        let stages = vec![format!(
+            "agent: update, spec: {{route53: {{{route53}}}, zone: example.org, {RECORDS}}}"
+        )];
+        (
+            Self(moto),
+            Files {
+                stages,
+                ..Files::default()
+            },
+        )
     }
 
     fn check(&mut self, to: usize, proxy: &Proxy) {
@@ -145,7 +193,8 @@ struct Scale {
 }
 
 impl Drop for Scale {
-    /// If the thread still had the cluster when the test ends, the cluster's servers would keep running.
+    /// If the thread still had the cluster when the test ends, the cluster's servers would keep
+    /// running.
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.node.take() {
             drop(stop);
@@ -164,32 +213,52 @@ impl System for Scale {
 
     fn start(proxy: &Proxy, _: &Daemon) -> (Self, Files) {
         let kubernetes = Arc::new(Kubernetes::start());
-        kubernetes.ask("POST", "/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}));
+        kubernetes.ask(
+            "POST",
+            "/api/v1/namespaces",
+            &json!({"metadata": {"name": "shop"}}),
+        );
         kubernetes.workload("Deployment", "web", 1);
         kubernetes.autoscaler("Deployment", "web", 1, 2);
         let server = format!("127.0.0.1:{}", kubernetes.port);
         let file = kubernetes.directory().join("by-proxy");
         let direct = std::fs::read_to_string(kubernetes.admin()).unwrap();
-        std::fs::write(&file, direct.replace(&server, &proxy.before(&server).to_string())).unwrap();
+        std::fs::write(
+            &file,
+            direct.replace(&server, &proxy.before(&server).to_string()),
+        )
+        .unwrap();
         let cluster = Arc::clone(&kubernetes);
         let (stop, stopped) = channel();
         let thread = std::thread::spawn(move || {
-            while stopped.recv_timeout(Duration::from_millis(300)) == Err(RecvTimeoutError::Timeout) {
+            while stopped.recv_timeout(Duration::from_millis(300)) == Err(RecvTimeoutError::Timeout)
+            {
                 cluster.run_pods();
             }
         });
         let region = format!("kubernetes: {{kubeconfig: {{file: {}}}}},", file.display());
         let stages = vec!["agent: capacity".to_owned()];
         (
-            Self { kubernetes, generation: 0, node: Some((stop, thread)) },
-            Files { region, stages, ..Files::default() },
+            Self {
+                kubernetes,
+                generation: 0,
+                node: Some((stop, thread)),
+            },
+            Files {
+                region,
+                stages,
+                ..Files::default()
+            },
         )
     }
 
     fn prepare(&mut self, _: usize) {
-        self.kubernetes.ask("PATCH", AUTOSCALER, &json!({"spec": {"minReplicas": 1}}));
+        self.kubernetes
+            .ask("PATCH", AUTOSCALER, &json!({"spec": {"minReplicas": 1}}));
         until("one pod to be left", super::PATIENCE, || {
-            let deployment = self.kubernetes.ask("PATCH", DEPLOYMENT, &json!({"spec": {"replicas": 1}}));
+            let deployment =
+                self.kubernetes
+                    .ask("PATCH", DEPLOYMENT, &json!({"spec": {"replicas": 1}}));
             self.generation = deployment["metadata"]["generation"].as_u64().unwrap();
             deployment["status"]["replicas"] == 1
         });

@@ -20,7 +20,10 @@ struct Regions {
 
 /// The command that lets the Sentinels of a region log in at a server.
 fn grant(region: &str) -> String {
-    manual_line("user sentinel-eu ").replace("user sentinel-eu", &format!("ACL SETUSER sentinel-{region}"))
+    manual_line("user sentinel-eu ").replace(
+        "user sentinel-eu",
+        &format!("ACL SETUSER sentinel-{region}"),
+    )
 }
 
 impl Regions {
@@ -36,7 +39,10 @@ impl Regions {
             down_after,
         };
         for sentinel in &regions.sentinels[0] {
-            sentinel.run(&format!("SENTINEL MONITOR carts 127.0.0.1 {} 2", regions.servers[0].port));
+            sentinel.run(&format!(
+                "SENTINEL MONITOR carts 127.0.0.1 {} 2",
+                regions.servers[0].port
+            ));
             sentinel.run("SENTINEL SET carts auth-user sentinel-east auth-pass points");
         }
         regions.until_monitored(0);
@@ -46,36 +52,73 @@ impl Regions {
     /// A promotion of the first server in the region with this position.
     fn writer(&self, region: usize) -> DatabaseOp {
         let mut op = writer(&self.servers, REGIONS[region]);
-        let login = |user: String| RedisLogin { user: Some(user), password: op.password.clone() };
+        let login = |user: String| RedisLogin {
+            user: Some(user),
+            password: op.password.clone(),
+        };
         let down_after = self.down_after;
         let failover_timeout = Duration::from_secs(7);
         let group = |(region, sentinels): (&str, &[Sentinel; 3])| {
-            let addresses = sentinels.iter().map(|sentinel| loopback(sentinel.port)).collect();
-            let options = SentinelOptions { quorum: 2, down_after, failover_timeout, parallel_syncs: 4 };
+            let addresses = sentinels
+                .iter()
+                .map(|sentinel| loopback(sentinel.port))
+                .collect();
+            let options = SentinelOptions {
+                quorum: 2,
+                down_after,
+                failover_timeout,
+                parallel_syncs: 4,
+            };
             (
                 region.to_owned(),
-                SentinelGroup { addresses, auth: login(format!("sentinel-{region}")), options },
+                SentinelGroup {
+                    addresses,
+                    auth: login(format!("sentinel-{region}")),
+                    options,
+                },
             )
         };
-        let groups = REGIONS.into_iter().zip(&self.sentinels).map(group).collect();
-        let sentinels =
-            RedisSentinels { master: "carts".to_owned(), login: login("pointsman".to_owned()), groups };
+        let groups = REGIONS
+            .into_iter()
+            .zip(&self.sentinels)
+            .map(group)
+            .collect();
+        let sentinels = RedisSentinels {
+            master: "carts".to_owned(),
+            login: login("pointsman".to_owned()),
+            groups,
+        };
         op.sentinels = Some(Box::new(sentinels));
-        op.nodes =
-            self.servers.iter().enumerate().map(|(at, server)| node(REGIONS[at / 2], server)).collect();
+        op.nodes = self
+            .servers
+            .iter()
+            .enumerate()
+            .map(|(at, server)| node(REGIONS[at / 2], server))
+            .collect();
         op
     }
 
     fn reader(&self, region: usize) -> DatabaseOp {
-        DatabaseOp { role: DatabaseRole::Reader, ..self.writer(region) }
+        DatabaseOp {
+            role: DatabaseRole::Reader,
+            ..self.writer(region)
+        }
     }
 
     /// Checks that this server is the only writer, and that only its region's Sentinels monitor.
     #[track_caller]
     fn is_master(&self, at: usize) {
         let port = Some(self.servers[at].port);
-        assert_eq!(self.sentinels[at / 2].each_ref().map(Sentinel::monitors), [port; 3]);
-        assert_eq!(self.sentinels[1 - at / 2].each_ref().map(Sentinel::monitors), [None; 3]);
+        assert_eq!(
+            self.sentinels[at / 2].each_ref().map(Sentinel::monitors),
+            [port; 3]
+        );
+        assert_eq!(
+            self.sentinels[1 - at / 2]
+                .each_ref()
+                .map(Sentinel::monitors),
+            [None; 3]
+        );
         assert_eq!(
             self.servers.each_ref().map(Server::accepts_writes),
             [0, 1, 2, 3].map(|other| other == at)
@@ -84,12 +127,16 @@ impl Regions {
 
     /// Waits until all servers follow this one, and its Sentinels know them and each other.
     fn until_monitored(&self, at: usize) {
-        let others = self.servers.iter().filter(|server| server.port != self.servers[at].port);
+        let others = self
+            .servers
+            .iter()
+            .filter(|server| server.port != self.servers[at].port);
         others.for_each(|replica| self.servers[at].wait_for(replica));
         for sentinel in &self.sentinels[at / 2] {
             until("the Sentinel to know its group", PATIENCE, || {
                 let master = sentinel.master();
-                ["num-slaves", "num-other-sentinels"].map(|field| master[field].as_str()) == ["3", "2"]
+                ["num-slaves", "num-other-sentinels"].map(|field| master[field].as_str())
+                    == ["3", "2"]
             });
         }
     }
@@ -97,18 +144,32 @@ impl Regions {
     /// Promotes west while east's primary is down. Returns the obligations.
     async fn fail_over(&self) -> Vec<DatabaseOp> {
         for replica in &self.servers[2..] {
-            until("the link to go down", PATIENCE, || replica.info("master_link_status") == "down");
+            until("the link to go down", PATIENCE, || {
+                replica.info("master_link_status") == "down"
+            });
         }
-        let question = asks_about(apply(PROMOTE, self.writer(1)).await, unfenced(self.servers[0].port));
+        let question = asks_about(
+            apply(PROMOTE, self.writer(1)).await,
+            unfenced(self.servers[0].port),
+        );
         let outcome = perform(approved(call(PROMOTE, self.writer(1)), &question)).await;
         let done = applied(outcome, "the Sentinels of west monitor");
-        let owed = done.owed.into_iter().map(|owed| *owed).chain(done.also_owed);
-        owed.map(|owed| owed.op.database().unwrap().clone()).collect()
+        let owed = done
+            .owed
+            .into_iter()
+            .map(|owed| *owed)
+            .chain(done.also_owed);
+        owed.map(|owed| owed.op.database().unwrap().clone())
+            .collect()
     }
 
     /// A move to west and the readiness test both name the problem, and nothing changes.
     async fn is_refused(&self, description: &str) {
-        not_applied(apply(PROMOTE, self.writer(1)).await, RetryAdvice::Backoff, description);
+        not_applied(
+            apply(PROMOTE, self.writer(1)).await,
+            RetryAdvice::Backoff,
+            description,
+        );
         let found = obstacles(self.writer(1)).await;
         assert!(found.contains(description), "{found}");
         assert!(self.servers[0].accepts_writes());
@@ -128,9 +189,15 @@ async fn monitoring_moves_with_the_writer(program: &Path) {
         let new = regions.servers[to * 2].writer();
         old.until_acknowledged(WRITES);
         let promotion = || call(&stage, regions.writer(to));
-        let outcome =
-            if turn < 2 { perform(promotion()).await } else { interrupted_until_done(promotion).await };
-        applied(outcome, &format!("the Sentinels of {} monitor", REGIONS[to]));
+        let outcome = if turn < 2 {
+            perform(promotion()).await
+        } else {
+            interrupted_until_done(promotion).await
+        };
+        applied(
+            outcome,
+            &format!("the Sentinels of {} monitor", REGIONS[to]),
+        );
         new.until_acknowledged(WRITES);
         let old = old.stop();
         let new = new.stop();
@@ -138,18 +205,33 @@ async fn monitoring_moves_with_the_writer(program: &Path) {
         all.extend(old.into_iter().chain(new));
         regions.until_monitored(to * 2);
         regions.is_master(to * 2);
-        regions.servers.iter().for_each(|server| has_all(&server.notes(), &all));
+        regions
+            .servers
+            .iter()
+            .for_each(|server| has_all(&server.notes(), &all));
     }
     // Both groups keep their state over a crash.
     for sentinel in regions.sentinels.iter_mut().flatten() {
         sentinel.kill();
         sentinel.start();
-        assert!(!sentinel.log().contains("+try-failover"), "{}", sentinel.log());
+        assert!(
+            !sentinel.log().contains("+try-failover"),
+            "{}",
+            sentinel.log()
+        );
     }
     regions.is_master(0);
     let master = regions.sentinels[0][0].master();
-    let settings = ["quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs"];
-    assert_eq!(settings.map(|name| master[name].as_str()), ["2", "600000", "7000", "4"]);
+    let settings = [
+        "quorum",
+        "down-after-milliseconds",
+        "failover-timeout",
+        "parallel-syncs",
+    ];
+    assert_eq!(
+        settings.map(|name| master[name].as_str()),
+        ["2", "600000", "7000", "4"]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,20 +245,30 @@ async fn sentinels_fail_over_within_their_region(program: &Path) {
     applied(apply(PROMOTE, regions.writer(1)).await, "nothing is lost");
     regions.until_monitored(2);
     // Sentinels would prefer these, if they could log in there.
-    regions.servers[..2].iter().for_each(|server| drop(server.run("CONFIG SET replica-priority 1")));
+    regions.servers[..2]
+        .iter()
+        .for_each(|server| drop(server.run("CONFIG SET replica-priority 1")));
     regions.servers[2].kill();
     let second = Some(regions.servers[3].port);
     until("west's Sentinels to fail over", PATIENCE * 2, || {
-        let has_ended = |it: &Sentinel| it.monitors() == second && !it.master()["flags"].contains("failover");
+        let has_ended =
+            |it: &Sentinel| it.monitors() == second && !it.master()["flags"].contains("failover");
         regions.sentinels[1].iter().all(has_ended)
     });
     regions.servers[3].run("SADD orders second");
 
-    // East still follows the dead server. It may have got a last message from the Sentinels that the new master lacks.
-    applied(perform(rejoin(regions.reader(0), LostCommits::Save)).await, "follows west");
+    // East still follows the dead server. It may have got a last message from the Sentinels that
+    // the new master lacks.
+    applied(
+        perform(rejoin(regions.reader(0), LostCommits::Save)).await,
+        "follows west",
+    );
     applied(apply("back", regions.writer(0)).await, "nothing is lost");
     assert!(regions.servers[0].notes().contains("second") && !regions.servers[3].accepts_writes());
-    assert_eq!(regions.sentinels[1].each_ref().map(Sentinel::monitors), [None; 3]);
+    assert_eq!(
+        regions.sentinels[1].each_ref().map(Sentinel::monitors),
+        [None; 3]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -195,40 +287,77 @@ async fn a_lost_region_returns(program: &Path) {
     regions.servers[2..].iter().for_each(Server::resume);
     // With this login, east's Sentinels would make west a replica when they return.
     regions.servers[2].run(&grant("east"));
-    not_applied(apply(PROMOTE, regions.writer(1)).await, RetryAdvice::Backoff, "could undo a promotion");
+    not_applied(
+        apply(PROMOTE, regions.writer(1)).await,
+        RetryAdvice::Backoff,
+        "could undo a promotion",
+    );
     regions.servers[2].run("ACL DELUSER sentinel-east");
     let mut open = Client::open(regions.servers[2].port).unwrap();
     open.ask("ACL SETUSER default nopass").unwrap();
-    not_applied(apply(PROMOTE, regions.writer(1)).await, RetryAdvice::Backoff, "needs no password");
+    not_applied(
+        apply(PROMOTE, regions.writer(1)).await,
+        RetryAdvice::Backoff,
+        "needs no password",
+    );
     open.ask("ACL SETUSER default >s3cret").unwrap();
     let owed = regions.fail_over().await;
     regions.servers[2].run("SADD orders new");
 
     // East returns long before Pointsman reaches it, except for one Sentinel.
     regions.servers[..2].iter_mut().for_each(Server::start);
-    regions.sentinels[0][..2].iter_mut().for_each(Sentinel::start);
+    regions.sentinels[0][..2]
+        .iter_mut()
+        .for_each(Sentinel::start);
     regions.servers[0].wait_for(&regions.servers[1]);
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(regions.sentinels[0][0].monitors(), Some(regions.servers[0].port));
+    assert_eq!(
+        regions.sentinels[0][0].monitors(),
+        Some(regions.servers[0].port)
+    );
     assert!(regions.servers[2].accepts_writes() && regions.servers[2].notes().contains("new"));
 
-    let missing =
-        format!("the Sentinel 127.0.0.1:{} in east may still monitor", regions.sentinels[0][2].port);
-    not_applied(apply("owed", owed[0].clone()).await, RetryAdvice::Backoff, &missing);
+    let missing = format!(
+        "the Sentinel 127.0.0.1:{} in east may still monitor",
+        regions.sentinels[0][2].port
+    );
+    not_applied(
+        apply("owed", owed[0].clone()).await,
+        RetryAdvice::Backoff,
+        &missing,
+    );
     assert!(!regions.servers[0].accepts_writes());
-    not_applied(perform(rejoin(regions.reader(0), LostCommits::Save)).await, RetryAdvice::Backoff, &missing);
+    not_applied(
+        perform(rejoin(regions.reader(0), LostCommits::Save)).await,
+        RetryAdvice::Backoff,
+        &missing,
+    );
     regions.sentinels[0][2].start();
-    not_applied(observe("owed", owed[0].clone()).await, RetryAdvice::Backoff, &missing);
+    not_applied(
+        observe("owed", owed[0].clone()).await,
+        RetryAdvice::Backoff,
+        &missing,
+    );
     applied(apply("owed", owed[0].clone()).await, "stays fenced");
     regions.is_master(2);
 
     let stage = || rejoin(regions.reader(0), LostCommits::Ask);
     let question = asks(perform(stage()).await, "shares no replication ID");
-    let done = applied(perform(approved(stage(), &question)).await, "has a new copy of the data");
-    let saved = done.outputs["saved"].split(", ").map(|path| saved_notes(program, path).contains("late"));
+    let done = applied(
+        perform(approved(stage(), &question)).await,
+        "has a new copy of the data",
+    );
+    let saved = done.outputs["saved"]
+        .split(", ")
+        .map(|path| saved_notes(program, path).contains("late"));
     assert_eq!(saved.collect::<Vec<_>>(), [true, true]);
     regions.until_monitored(2);
-    assert!(regions.servers.iter().all(|server| server.notes() == ["first", "new"].map(String::from).into()));
+    assert!(
+        regions
+            .servers
+            .iter()
+            .all(|server| server.notes() == ["first", "new"].map(String::from).into())
+    );
 
     // An obligation that outlasts the move back leaves the Sentinels alone.
     applied(apply("back", regions.writer(0)).await, "nothing is lost");
@@ -250,14 +379,29 @@ async fn the_sentinels_of_a_dead_primary_stop_before_the_promotion() {
     regions.servers[..2].iter_mut().for_each(Server::kill);
     regions.sentinels[1][2].kill();
     for replica in &regions.servers[2..] {
-        until("the link to go down", PATIENCE, || replica.info("master_link_status") == "down");
+        until("the link to go down", PATIENCE, || {
+            replica.info("master_link_status") == "down"
+        });
     }
-    let question = asks_about(apply(PROMOTE, regions.writer(1)).await, unfenced(regions.servers[0].port));
-    assert_eq!(regions.sentinels[0][0].monitors(), Some(regions.servers[0].port), "asking changes nothing");
+    let question = asks_about(
+        apply(PROMOTE, regions.writer(1)).await,
+        unfenced(regions.servers[0].port),
+    );
+    assert_eq!(
+        regions.sentinels[0][0].monitors(),
+        Some(regions.servers[0].port),
+        "asking changes nothing"
+    );
     let outcome = perform(approved(call(PROMOTE, regions.writer(1)), &question)).await;
     applied(outcome, "is not monitored by the Sentinel");
-    assert_eq!(regions.sentinels[0].each_ref().map(Sentinel::monitors), [None; 3]);
-    assert_eq!(regions.sentinels[1][0].monitors(), Some(regions.servers[2].port));
+    assert_eq!(
+        regions.sentinels[0].each_ref().map(Sentinel::monitors),
+        [None; 3]
+    );
+    assert_eq!(
+        regions.sentinels[1][0].monitors(),
+        Some(regions.servers[2].port)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,16 +416,24 @@ async fn a_move_that_would_fight_with_sentinels_is_refused() {
     let [east, second, west, _] = &regions.servers;
     let sentinel = &regions.sentinels[1][0];
     sentinel.run("ACL SETUSER pointsman -sentinel|monitor");
-    regions.is_refused("pointsman may not run sentinel|monitor").await;
+    regions
+        .is_refused("pointsman may not run sentinel|monitor")
+        .await;
     sentinel.run("ACL SETUSER pointsman +sentinel|monitor");
 
     west.run("ACL SETUSER sentinel-west off");
-    regions.is_refused("the Sentinels of west cannot log in").await;
+    regions
+        .is_refused("the Sentinels of west cannot log in")
+        .await;
     west.run("ACL SETUSER sentinel-west on");
 
     let mut unlisted = regions.writer(1);
     unlisted.sentinels.as_mut().unwrap().master = "other".to_owned();
-    not_applied(apply(PROMOTE, unlisted).await, RetryAdvice::Backoff, "that `sentinels` does not list");
+    not_applied(
+        apply(PROMOTE, unlisted).await,
+        RetryAdvice::Backoff,
+        "that `sentinels` does not list",
+    );
     regions.is_master(0);
 
     // The failover cannot end, because the replica refuses its promotion.
@@ -289,10 +441,17 @@ async fn a_move_that_would_fight_with_sentinels_is_refused() {
     let leader = &regions.sentinels[0][0];
     leader.run("SENTINEL SET carts failover-timeout 600000");
     until("a failover to begin", PATIENCE, || {
-        Client::open(leader.port).unwrap().ask("SENTINEL FAILOVER carts").is_ok()
+        Client::open(leader.port)
+            .unwrap()
+            .ask("SENTINEL FAILOVER carts")
+            .is_ok()
     });
     regions.is_refused("is failing over").await;
-    not_applied(apply(DEMOTE, regions.reader(0)).await, RetryAdvice::Backoff, "is failing over");
+    not_applied(
+        apply(DEMOTE, regions.reader(0)).await,
+        RetryAdvice::Backoff,
+        "is failing over",
+    );
     assert!(east.accepts_writes());
 }
 
@@ -302,8 +461,15 @@ async fn a_move_that_fails_leaves_the_writer_monitored() {
     let regions = Regions::start(&program, NEVER);
     let [east, _, west, _] = &regions.servers;
     regions.sentinels[0][1].run("SENTINEL REMOVE carts");
-    assert!(obstacles(regions.writer(1)).await.contains("`role: writer`"));
-    applied(apply("start", regions.writer(0)).await, "the Sentinels of east monitor");
+    assert!(
+        obstacles(regions.writer(1))
+            .await
+            .contains("`role: writer`")
+    );
+    applied(
+        apply("start", regions.writer(0)).await,
+        "the Sentinels of east monitor",
+    );
     regions.is_master(0);
 
     // An attempt has ended while it stopped the Sentinels, and the next one is refused.
@@ -320,35 +486,55 @@ async fn a_move_that_fails_leaves_the_writer_monitored() {
     // West cannot get the end of the stream from a fenced server.
     west.stall();
     applied(apply(DEMOTE, regions.reader(0)).await, "is fenced");
-    assert_eq!(regions.sentinels[0].each_ref().map(Sentinel::monitors), [None; 3]);
+    assert_eq!(
+        regions.sentinels[0].each_ref().map(Sentinel::monitors),
+        [None; 3]
+    );
     assert!(!east.accepts_writes());
-    not_applied(apply(PROMOTE, regions.writer(1)).await, RetryAdvice::Backoff, "accepts writes again");
+    not_applied(
+        apply(PROMOTE, regions.writer(1)).await,
+        RetryAdvice::Backoff,
+        "accepts writes again",
+    );
     regions.is_master(0);
 }
 
 /// The daemon fails over when a region's servers die, and rejoins them when they return.
 async fn unattended_cycles(program: &Path) {
     let mut regions = Regions::start(program, NEVER);
-    let password = format!("{{file: \"{}\"}}", regions.servers[0].file("password").display());
+    let password = format!(
+        "{{file: \"{}\"}}",
+        regions.servers[0].file("password").display()
+    );
     let list = |ports: &[u16]| {
-        format!("{:?}", ports.iter().map(|port| loopback(*port).to_string()).collect::<Vec<_>>())
+        format!(
+            "{:?}",
+            ports
+                .iter()
+                .map(|port| loopback(*port).to_string())
+                .collect::<Vec<_>>()
+        )
     };
     let group = |at: usize| {
         let region = REGIONS[at];
         let addresses = list(&regions.sentinels[at].each_ref().map(|it| it.port));
-        format!("{region}: {{addresses: {addresses}, auth_user: sentinel-{region}, auth_pass: {password}}}")
+        format!(
+            "{region}: {{addresses: {addresses}, auth_user: sentinel-{region}, auth_pass: \
+             {password}}}"
+        )
     };
     let ports = regions.servers.each_ref().map(|server| server.port);
     let cluster = format!(
-        "across: {{east: {}, west: {}}}, sentinels: {{master: carts, user: pointsman, password: {password}, \
-         down_after: 10m, regions: {{{}, {}}}}}",
+        "across: {{east: {}, west: {}}}, sentinels: {{master: carts, user: pointsman, password: \
+         {password}, down_after: 10m, regions: {{{}, {}}}}}",
         list(&ports[..2]),
         list(&ports[2..]),
         group(0),
         group(1)
     );
     let workflows = "  - {file: move.yaml}\n  \
-        - {file: rejoin.yaml, when: [{region: east, returns: carts, for: 1s}, {region: west, returns: carts, for: 1s}]}";
+         - {file: rejoin.yaml, when: [{region: east, returns: carts, for: 1s}, {region: west, \
+         returns: carts, for: 1s}]}";
     let mut daemon = prepare_daemon(&regions.servers[0], &cluster, workflows);
     daemon.write(
         "rejoin.yaml",
@@ -358,7 +544,10 @@ async fn unattended_cycles(program: &Path) {
     daemon.start();
     let has_succeeded = |count: usize| {
         let executions = daemon.executions();
-        executions.len() == count && executions.iter().all(|view| matches!(view.state, State::Succeeded))
+        executions.len() == count
+            && executions
+                .iter()
+                .all(|view| matches!(view.state, State::Succeeded))
     };
     let mut all = Vec::new();
     for turn in 0..times(2) as usize {
@@ -372,7 +561,9 @@ async fn unattended_cycles(program: &Path) {
         // Otherwise the second replica may have more of the log, and be promoted instead.
         regions.servers[to * 2 + 1].stall();
         regions.sentinels[from].iter_mut().for_each(Sentinel::kill);
-        regions.servers[from * 2..][..2].iter_mut().for_each(Server::kill);
+        regions.servers[from * 2..][..2]
+            .iter_mut()
+            .for_each(Server::kill);
         regions.servers[to * 2 + 1].resume();
         let written = old.stop();
         let new = regions.servers[to * 2].writer();
@@ -380,14 +571,27 @@ async fn unattended_cycles(program: &Path) {
         until("the region to be lost", PATIENCE, || {
             !matches!(&*daemon.health(REGIONS[from]), "healthy" | "degraded")
         });
-        let run =
-            ["workflow", "run", "move", "--from", REGIONS[from], "--to", REGIONS[to], "--reason", "test"];
-        until("the move to be admitted", PATIENCE, || daemon.cli(&run).succeeded());
+        let run = [
+            "workflow",
+            "run",
+            "move",
+            "--from",
+            REGIONS[from],
+            "--to",
+            REGIONS[to],
+            "--reason",
+            "test",
+        ];
+        until("the move to be admitted", PATIENCE, || {
+            daemon.cli(&run).succeeded()
+        });
         until("the failover", PATIENCE, || has_succeeded(turn * 2 + 1));
         new.until_acknowledged(WRITES);
 
         regions.sentinels[from].iter_mut().for_each(Sentinel::start);
-        regions.servers[from * 2..][..2].iter_mut().for_each(Server::start);
+        regions.servers[from * 2..][..2]
+            .iter_mut()
+            .for_each(Server::start);
         until("the rejoin", PATIENCE, || has_succeeded(turn * 2 + 2));
         all.extend(new.stop());
         regions.until_monitored(to * 2);
@@ -401,7 +605,13 @@ async fn unattended_cycles(program: &Path) {
             .unwrap()
             .iter()
             .filter_map(|it| it["stages"][0]["outputs"]["saved"].as_str());
-        has_all(&saved_notes(program, saved.next_back().unwrap().split(", ").next().unwrap()), &written);
+        has_all(
+            &saved_notes(
+                program,
+                saved.next_back().unwrap().split(", ").next().unwrap(),
+            ),
+            &written,
+        );
     }
 }
 

@@ -1,5 +1,5 @@
-//! The daemon with a signed zone: it signs at the start, when a region flips, and before signatures expire,
-//! while a validating resolver finds every answer secure.
+//! The daemon with a signed zone: it signs at the start, when a region flips, and before signatures
+//! expire, while a validating resolver finds every answer secure.
 
 use std::net::TcpListener;
 use std::time::Duration;
@@ -43,22 +43,38 @@ services:
         )),
     );
     daemon.start();
-    until("both regions to be healthy", Duration::from_secs(30), || {
-        ["eu-west", "us-east"].iter().all(|region| daemon.health(region) == "healthy")
-    });
-    // A key is announced to the parent only when caches know it, so use the DNSKEY set that the daemon serves.
+    until(
+        "both regions to be healthy",
+        Duration::from_secs(30),
+        || {
+            ["eu-west", "us-east"]
+                .iter()
+                .all(|region| daemon.health(region) == "healthy")
+        },
+    );
+    // A key is announced to the parent only when caches know it, so use the DNSKEY set that the
+    // daemon serves.
     let keys = resolve(daemon.dns(), "gtm.example.com", RecordType::DNSKEY);
-    let keys = keys.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
+    let keys = keys.sections[0]
+        .iter()
+        .filter(|record| record.rtype == RecordType::DNSKEY);
     let anchors: Vec<_> = keys.map(|key| key.to_string().replace('\t', " ")).collect();
     assert_eq!(anchors.len(), 1);
     let unbound = Unbound::validating("gtm.example.com", daemon.dns(), &anchors);
     let secure = |text: &str, rtype: RecordType| {
         let message = resolve(unbound.address, text, rtype);
-        assert!(is_secure(&message), "{text} {rtype}:\n{message}\n{}", daemon.log());
+        assert!(
+            is_secure(&message),
+            "{text} {rtype}:\n{message}\n{}",
+            daemon.log()
+        );
         addresses(&message)
     };
     let everything = |region: &str| {
-        assert_eq!(secure("storefront.gtm.example.com", RecordType::A), [region]);
+        assert_eq!(
+            secure("storefront.gtm.example.com", RecordType::A),
+            [region]
+        );
         assert_eq!(secure("gtm.example.com", RecordType::A), [region]);
         for (text, rtype) in [
             ("gtm.example.com", RecordType::SOA),
@@ -71,23 +87,45 @@ services:
     };
     let expire = || std::thread::sleep(Duration::from_millis(2300));
     everything(EU);
-    let drained = daemon.cli(&["region", "drain", "eu-west", "--reason", "a drill", "--expires", "1h"]);
+    let drained = daemon.cli(&[
+        "region",
+        "drain",
+        "eu-west",
+        "--reason",
+        "a drill",
+        "--expires",
+        "1h",
+    ]);
     assert!(drained.succeeded(), "{drained}");
-    until("the flip", Duration::from_secs(20), || daemon.addresses("storefront.gtm.example.com") == [US]);
+    until("the flip", Duration::from_secs(20), || {
+        daemon.addresses("storefront.gtm.example.com") == [US]
+    });
     expire();
     everything(US);
-    let released = daemon.cli(&["region", "release", "eu-west", "--reason", "the drill is over"]);
+    let released = daemon.cli(&[
+        "region",
+        "release",
+        "eu-west",
+        "--reason",
+        "the drill is over",
+    ]);
     assert!(released.succeeded(), "{released}");
-    until("the failback", Duration::from_secs(20), || daemon.addresses("storefront.gtm.example.com") == [EU]);
+    until("the failback", Duration::from_secs(20), || {
+        daemon.addresses("storefront.gtm.example.com") == [EU]
+    });
     expire();
     everything(EU);
     // Longer than a signature is valid.
     let made = || daemon.log().matches("dnssec.signed").count();
-    until("signatures to be made for the fifth time", Duration::from_secs(60), || {
-        std::thread::sleep(Duration::from_millis(500));
-        everything(EU);
-        made() >= 5
-    });
+    until(
+        "signatures to be made for the fifth time",
+        Duration::from_secs(60),
+        || {
+            std::thread::sleep(Duration::from_millis(500));
+            everything(EU);
+            made() >= 5
+        },
+    );
     assert!(daemon.metric("pointsman_dnssec_signatures").unwrap() > 10.0);
     // A reload signs the zone before it is applied.
     let before = made();
@@ -104,7 +142,8 @@ fn a_zone_that_is_signed_already_is_not_signed_again() {
     let daemon = Daemon::prepare("signed-twice");
     daemon.write(
         "gtm.example.com.zone",
-        "$TTL 300\n@ SOA ns1 h 1 2 3 4 5\n@ NS ns1\nns1 A 192.0.2.53\n@ DNSKEY 256 3 15 l02Woi0iS8Aa25FQkUd9RMzZHJpBoRQwAQEX1SxZJA4=\n",
+        "$TTL 300\n@ SOA ns1 h 1 2 3 4 5\n@ NS ns1\nns1 A 192.0.2.53\n\
+         @ DNSKEY 256 3 15 l02Woi0iS8Aa25FQkUd9RMzZHJpBoRQwAQEX1SxZJA4=\n",
     );
     let config = |dnssec: &str| {
         complete(&format!(
@@ -115,8 +154,14 @@ zones: [{{name: gtm.example.com, file: gtm.example.com.zone{dnssec}}}]
     };
     daemon.write("pointsman.yaml", &config(", dnssec: {}"));
     let output = daemon.cli(&["check"]);
-    assert!(!output.succeeded() && output.err.contains("gtm.example.com.zone:5:1"), "{output}");
+    assert!(
+        !output.succeeded() && output.err.contains("gtm.example.com.zone:5:1"),
+        "{output}"
+    );
     daemon.write("pointsman.yaml", &config(""));
     let output = daemon.cli(&["check"]);
-    assert!(output.succeeded() && !output.err.contains("gtm.example.com.zone:5:1"), "{output}");
+    assert!(
+        output.succeeded() && !output.err.contains("gtm.example.com.zone:5:1"),
+        "{output}"
+    );
 }

@@ -5,7 +5,9 @@ use pointsman_policy::{Audience, Choice, Pick};
 use pointsman_query::{Asker, Counter, Transport, answer};
 use pointsman_sign::{Algorithm, Flags, KeyUse, SignatureTimes, ZoneKeys};
 use pointsman_table::{Answers, DnsRuntime, Image, Table, Unions};
-use pointsman_wire::{Message, MessageRecord, Rcode, RecordType, ShowName, ask, name_len, read_bitmap};
+use pointsman_wire::{
+    Message, MessageRecord, Rcode, RecordType, ShowName, ask, name_len, read_bitmap,
+};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -43,14 +45,29 @@ fn zoo_with(config: &str, keys: &Arc<ZoneKeys>, test: impl FnOnce(&mut Asking<'_
     let zone = zoo::zone("example.com", &format!("{}{MORE}", zoo::ZONE));
     let (image, _) = Image::build(&[zone], &config).unwrap();
     let signed = sign(&image, &config.services, &[Arc::clone(keys)], NOW);
-    let table = table(&image, &config.services, &signed, &choices(&config.services, pick, zoo::SERVICE_TTL));
+    let table = table(
+        &image,
+        &config.services,
+        &signed,
+        &choices(&config.services, pick, zoo::SERVICE_TTL),
+    );
     let table = table.with_dns_runtime(Arc::new(DnsRuntime::new(&config, Vec::new())));
     test(&mut Asking::new(&table));
 }
 
 fn names() -> Vec<String> {
-    let below = zoo::NAMES.iter().chain(&["safe", "q.safe", "q.only", "deep.under", "under", "*.nothing"]);
-    below.map(|name| format!("{name}.example.com")).chain(["example.com".to_owned()]).collect()
+    let below = zoo::NAMES.iter().chain(&[
+        "safe",
+        "q.safe",
+        "q.only",
+        "deep.under",
+        "under",
+        "*.nothing",
+    ]);
+    below
+        .map(|name| format!("{name}.example.com"))
+        .chain(["example.com".to_owned()])
+        .collect()
 }
 
 /// The records other than those of DNSSEC, sorted.
@@ -92,12 +109,18 @@ fn every_signed_answer_validates() {
                     *proofs.entry(proof).or_insert(0) += 1;
                     // Signed and unsigned replies have the same data.
                     let plain = zoo.plain(&name, rtype);
-                    let fixed = !["spread", "q.safe"].iter().any(|some| name.starts_with(some))
+                    let fixed = !["spread", "q.safe"]
+                        .iter()
+                        .any(|some| name.starts_with(some))
                         && rtype != RecordType::ANY;
                     if fixed && ![RecordType::NSEC, RecordType::DS].contains(&rtype) {
                         assert_eq!(data(&message), data(&plain), "{what}");
                     }
-                    let expected = if proof == Proof::Nxdomain { Rcode::NXDOMAIN } else { message.rcode() };
+                    let expected = if proof == Proof::Nxdomain {
+                        Rcode::NXDOMAIN
+                    } else {
+                        message.rcode()
+                    };
                     if rtype != RecordType::NSEC {
                         assert_eq!(plain.rcode(), expected, "{what}");
                     }
@@ -111,7 +134,10 @@ fn every_signed_answer_validates() {
                 Proof::SecureReferral,
                 Proof::InsecureReferral,
             ] {
-                assert!(proofs.contains_key(&proof), "{proof:?} is not among {proofs:?}");
+                assert!(
+                    proofs.contains_key(&proof),
+                    "{proof:?} is not among {proofs:?}"
+                );
             }
         });
     }
@@ -124,9 +150,22 @@ fn queries_without_the_do_bit_get_no_signatures() {
         for name in names() {
             for rtype in TYPES.map(RecordType) {
                 let message = zoo.plain(&name, rtype);
-                let types: Vec<_> = message.sections.iter().flatten().map(|record| record.rtype).collect();
-                for dnssec in [RecordType::RRSIG, RecordType::NSEC, RecordType::DNSKEY, RecordType::CDS] {
-                    assert!(rtype == dnssec || !types.contains(&dnssec), "{name} {rtype}:\n{message}");
+                let types: Vec<_> = message
+                    .sections
+                    .iter()
+                    .flatten()
+                    .map(|record| record.rtype)
+                    .collect();
+                for dnssec in [
+                    RecordType::RRSIG,
+                    RecordType::NSEC,
+                    RecordType::DNSKEY,
+                    RecordType::CDS,
+                ] {
+                    assert!(
+                        rtype == dnssec || !types.contains(&dnssec),
+                        "{name} {rtype}:\n{message}"
+                    );
                 }
                 assert_eq!(message.opt.unwrap().flags, 0);
             }
@@ -143,16 +182,29 @@ fn nxdomain_is_returned_to_clients_that_support_compact_denial() {
     let keys = one_key("example.com", Algorithm::Ed25519);
     zoo_of(&keys, |zoo| {
         let nothing = name("nothing.example.com");
-        for (compact, rcode, flags) in [(false, Rcode::NOERROR, 0x8000), (true, Rcode::NXDOMAIN, 0xc000)] {
-            let message = zoo.send(&ask_signed(nothing.as_wire(), RecordType::A, compact), Transport::Udp);
-            assert_eq!((message.rcode(), message.opt.as_ref().unwrap().flags), (rcode, flags), "{message}");
+        for (compact, rcode, flags) in [
+            (false, Rcode::NOERROR, 0x8000),
+            (true, Rcode::NXDOMAIN, 0xc000),
+        ] {
+            let message = zoo.send(
+                &ask_signed(nothing.as_wire(), RecordType::A, compact),
+                Transport::Udp,
+            );
+            assert_eq!(
+                (message.rcode(), message.opt.as_ref().unwrap().flags),
+                (rcode, flags),
+                "{message}"
+            );
             assert_eq!(
                 validator(&keys).check(&message, nothing.as_wire(), RecordType::A),
                 Ok(Proof::Nxdomain)
             );
         }
         // NXNAME cannot be queried (RFC 9824 §3.5).
-        assert_eq!(zoo.signed("host.example.com", RecordType::NXNAME).rcode(), Rcode::FORMERR);
+        assert_eq!(
+            zoo.signed("host.example.com", RecordType::NXNAME).rcode(),
+            Rcode::FORMERR
+        );
     });
 }
 
@@ -194,7 +246,10 @@ fn online_signatures_are_cached() {
 #[test]
 fn a_flood_of_names_costs_no_more_than_the_budget() {
     // With two signing keys each name takes two signatures.
-    for (keys, known) in [(one_key("example.com", Algorithm::Ed25519), 10), (many_keys("example.com"), 5)] {
+    for (keys, known) in [
+        (one_key("example.com", Algorithm::Ed25519), 10),
+        (many_keys("example.com"), 5),
+    ] {
         flood_of_names(&keys, known);
     }
 }
@@ -204,7 +259,11 @@ fn flood_of_names(keys: &Arc<ZoneKeys>, known: u64) {
     zoo_with(&config, keys, |zoo| {
         let mut truncated = 0;
         for n in 0..30 {
-            let query = ask_signed(name(&format!("n{n}.example.com")).as_wire(), RecordType::A, false);
+            let query = ask_signed(
+                name(&format!("n{n}.example.com")).as_wire(),
+                RecordType::A,
+                false,
+            );
             let message = zoo.send(&query, Transport::Udp);
             truncated += u64::from(message.flags & 0x200 != 0);
             if message.flags & 0x200 != 0 {
@@ -217,11 +276,15 @@ fn flood_of_names(keys: &Arc<ZoneKeys>, known: u64) {
         // Answers that are signed ahead or were signed before are still given.
         for known in ["host.example.com", "n3.example.com"] {
             let message = zoo.signed(known, RecordType::AAAA);
-            validator(keys).check(&message, name(known).as_wire(), RecordType::AAAA).unwrap();
+            validator(keys)
+                .check(&message, name(known).as_wire(), RecordType::AAAA)
+                .unwrap();
         }
         zoo.worker.now += 1;
         let message = zoo.signed("n29.example.com", RecordType::A);
-        validator(keys).check(&message, name("n29.example.com").as_wire(), RecordType::A).unwrap();
+        validator(keys)
+            .check(&message, name("n29.example.com").as_wire(), RecordType::A)
+            .unwrap();
     });
 }
 
@@ -237,9 +300,15 @@ fn rate_limited_answers_are_not_signed() {
         let mut out = [0; 1232];
         for n in 0..60 {
             for at in ["", ".wild"] {
-                let query =
-                    ask_signed(name(&format!("n{n}{at}.example.com")).as_wire(), RecordType::A, false);
-                let asker = Asker { client: [192, 0, 2, 1].into(), transport: Transport::Udp };
+                let query = ask_signed(
+                    name(&format!("n{n}{at}.example.com")).as_wire(),
+                    RecordType::A,
+                    false,
+                );
+                let asker = Asker {
+                    client: [192, 0, 2, 1].into(),
+                    transport: Transport::Udp,
+                };
                 if let Some(len) = answer(&query, &mut out, table, &asker, &mut zoo.worker) {
                     let message = Message::read(&out[..len]).unwrap();
                     sent[usize::from(message.flags & 0x200 != 0)] += 1;
@@ -247,8 +316,8 @@ fn rate_limited_answers_are_not_signed() {
             }
         }
         let counts = &zoo.worker.counts;
-        // Ten answers of each kind are sent. Each of the rest is counted once, and about half of them are
-        // sent truncated (slip).
+        // Ten answers of each kind are sent. Each of the rest is counted once, and about half of
+        // them are sent truncated (slip).
         assert_eq!(sent[0], 20, "{counts:?}");
         assert_eq!(counts[Counter::RateSlipped], sent[1]);
         assert_eq!(counts[Counter::RateDropped] + sent[1], 100);
@@ -261,9 +330,13 @@ fn rate_limited_answers_are_not_signed() {
 fn oversized_signed_answers_are_truncated() {
     let keys = many_keys("example.com");
     zoo_of(&keys, |zoo| {
-        for text in
-            ["big.example.com", "example.com", "host.example.com", "nothing.example.com", "q.lab.example.com"]
-        {
+        for text in [
+            "big.example.com",
+            "example.com",
+            "host.example.com",
+            "nothing.example.com",
+            "q.lab.example.com",
+        ] {
             let wire = name(text);
             for payload in [512u16, 700, 900, 1232] {
                 for rtype in [1, 16, 48, 2].map(RecordType) {
@@ -274,9 +347,11 @@ fn oversized_signed_answers_are_truncated() {
                     if message.flags & 0x200 != 0 {
                         assert!(message.sections.iter().all(Vec::is_empty), "{message}");
                     } else {
-                        validator(&keys).check(&message, wire.as_wire(), rtype).unwrap_or_else(|why| {
-                            panic!("{why} {} {rtype}\n{message}", ShowName(wire.as_wire()))
-                        });
+                        validator(&keys)
+                            .check(&message, wire.as_wire(), rtype)
+                            .unwrap_or_else(|why| {
+                                panic!("{why} {} {rtype}\n{message}", ShowName(wire.as_wire()))
+                            });
                     }
                 }
             }
@@ -284,21 +359,41 @@ fn oversized_signed_answers_are_truncated() {
     });
 }
 
-/// RFC 8906 §8.2.7, for zones whose keys fit into 512 bytes and for those whose keys do not: a truncated
-/// reply must still have the OPT record with DO set.
+/// RFC 8906 §8.2.7, for zones whose keys fit into 512 bytes and for those whose keys do not: a
+/// truncated reply must still have the OPT record with DO set.
 #[test]
 fn oversized_key_sets_are_truncated_as_rfc_8906_requires() {
     // Both keys are in the middle of a rollover.
     let used = |flags, signs_keys, signs_zone| {
         let key = new_key(Algorithm::EcdsaP256Sha256, flags);
-        KeyUse { key, published: true, signs_keys, signs_zone, for_parent: signs_keys }
+        KeyUse {
+            key,
+            published: true,
+            signs_keys,
+            signs_zone,
+            for_parent: signs_keys,
+        }
     };
     let ksk = Flags::SecureEntryPoint;
     let zsk = Flags::Zone;
-    let uses =
-        [used(ksk, true, false), used(ksk, true, false), used(zsk, false, true), used(zsk, false, false)];
-    let four = ZoneKeys::new(name("example.com"), &uses, false, 300, SignatureTimes::default()).unwrap();
-    for (keys, cut) in [(one_key("example.com", Algorithm::Ed25519), false), (Arc::new(four), true)] {
+    let uses = [
+        used(ksk, true, false),
+        used(ksk, true, false),
+        used(zsk, false, true),
+        used(zsk, false, false),
+    ];
+    let four = ZoneKeys::new(
+        name("example.com"),
+        &uses,
+        false,
+        300,
+        SignatureTimes::default(),
+    )
+    .unwrap();
+    for (keys, cut) in [
+        (one_key("example.com", Algorithm::Ed25519), false),
+        (Arc::new(four), true),
+    ] {
         zoo_of(&keys, |zoo| {
             let wire = name("example.com");
             let mut query = ask_signed(wire.as_wire(), RecordType::DNSKEY, false);
@@ -306,14 +401,25 @@ fn oversized_key_sets_are_truncated_as_rfc_8906_requires() {
             query[at..at + 2].copy_from_slice(&512u16.to_be_bytes());
             let message = zoo.send(&query, Transport::Udp);
             let opt = message.opt.as_ref().unwrap();
-            assert_eq!((message.rcode(), opt.version, opt.flags), (Rcode::NOERROR, 0, 0x8000), "{message}");
+            assert_eq!(
+                (message.rcode(), opt.version, opt.flags),
+                (Rcode::NOERROR, 0, 0x8000),
+                "{message}"
+            );
             assert_eq!(message.flags & 0x200 != 0, cut, "{message}");
             assert_eq!(message.sections[0].is_empty(), cut, "{message}");
             // The same for queries for the keys without their signatures.
             let plain = ask(1, &wire, RecordType::DNSKEY, Some(512));
             let message = zoo.send(&plain, Transport::Udp);
-            assert_eq!((message.rcode(), message.opt.as_ref().unwrap().flags), (Rcode::NOERROR, 0));
-            assert_eq!(message.sections[0].len(), if cut { 4 } else { 1 }, "{message}");
+            assert_eq!(
+                (message.rcode(), message.opt.as_ref().unwrap().flags),
+                (Rcode::NOERROR, 0)
+            );
+            assert_eq!(
+                message.sections[0].len(),
+                if cut { 4 } else { 1 },
+                "{message}"
+            );
             let whole = zoo.send(&query, Transport::Tcp);
             assert_eq!(
                 validator(&keys).check(&whole, wire.as_wire(), RecordType::DNSKEY),
@@ -323,8 +429,9 @@ fn oversized_key_sets_are_truncated_as_rfc_8906_requires() {
     }
 }
 
-/// Every type that a query would find at a name must be in the type list of its denials, or a cache would deny it (RFC
-/// 8198). No denial may be cached longer than the SOA record allows, whatever else the reply contains (RFC 9077).
+/// Every type that a query would find at a name must be in the type list of its denials, or a cache
+/// would deny it (RFC 8198). No denial may be cached longer than the SOA record allows, whatever
+/// else the reply contains (RFC 9077).
 #[test]
 fn denials_list_every_type_and_respect_the_negative_ttl() {
     let keys = one_key("example.com", Algorithm::Ed25519);
@@ -335,10 +442,12 @@ fn denials_list_every_type_and_respect_the_negative_ttl() {
         for text in names() {
             let wire = name(&text);
             let nsec = zoo.signed(&text, RecordType::NSEC);
-            let own =
-                |record: &&MessageRecord| record.rtype == RecordType::NSEC && record.owner == wire.as_wire();
+            let own = |record: &&MessageRecord| {
+                record.rtype == RecordType::NSEC && record.owner == wire.as_wire()
+            };
             let nsec = nsec.sections.iter().flatten().find(own);
-            // No list below a delegation, nor where a wildcard gives a CNAME, which answers every type.
+            // No list below a delegation, nor where a wildcard gives a CNAME, which answers every
+            // type.
             let has: Option<Vec<_>> = nsec.map(|nsec| {
                 let next = name_len(&nsec.rdata).unwrap();
                 read_bitmap(&nsec.rdata[next..]).collect()
@@ -357,19 +466,28 @@ fn denials_list_every_type_and_respect_the_negative_ttl() {
                     if record.rtype == RecordType::NSEC || signs_one {
                         denials += 1;
                         assert!(record.ttl <= minimum, "{text} {rtype}:\n{message}");
-                        // A cache may not take a longer TTL from the signature either (RFC 4035 §5.3.3).
-                        let original = record.rdata[4..8].first_chunk().map(|four| u32::from_be_bytes(*four));
-                        assert!(!signs_one || original <= Some(minimum), "{text} {rtype}:\n{message}");
+                        // A cache may not take a longer TTL from the signature either (RFC 4035
+                        // §5.3.3).
+                        let original = record.rdata[4..8]
+                            .first_chunk()
+                            .map(|four| u32::from_be_bytes(*four));
+                        assert!(
+                            !signs_one || original <= Some(minimum),
+                            "{text} {rtype}:\n{message}"
+                        );
                     }
                 }
             }
         }
-        assert!(denials > 200 && shown > 25, "{denials} denials, {shown} shown");
+        assert!(
+            denials > 200 && shown > 25,
+            "{denials} denials, {shown} shown"
+        );
     });
 }
 
-/// A type that one region lacks may exist in another, and is queried after a flip: no cached denial may deny
-/// it (RFC 8198).
+/// A type that one region lacks may exist in another, and is queried after a flip: no cached denial
+/// may deny it (RFC 8198).
 #[test]
 fn denials_list_the_types_of_all_regions() {
     let split = "  split:
@@ -382,19 +500,26 @@ fn denials_list_the_types_of_all_regions() {
         let a = RecordType::A;
         let txt = RecordType::TXT;
         let aaaa = RecordType::AAAA;
-        for (asked, others) in
-            [(RecordType::MX, vec![a, txt, aaaa]), (aaaa, vec![a, txt]), (txt, vec![a, aaaa])]
-        {
+        for (asked, others) in [
+            (RecordType::MX, vec![a, txt, aaaa]),
+            (aaaa, vec![a, txt]),
+            (txt, vec![a, aaaa]),
+        ] {
             let message = zoo.signed("split.example.com", asked);
-            let nsec = message.sections[1].iter().find(|record| record.rtype == RecordType::NSEC).unwrap();
-            let types: Vec<_> = read_bitmap(&nsec.rdata[name_len(&nsec.rdata).unwrap()..]).collect();
+            let nsec = message.sections[1]
+                .iter()
+                .find(|record| record.rtype == RecordType::NSEC)
+                .unwrap();
+            let types: Vec<_> =
+                read_bitmap(&nsec.rdata[name_len(&nsec.rdata).unwrap()..]).collect();
             let expected = [&others[..], &[RecordType::RRSIG, RecordType::NSEC]].concat();
             assert_eq!(types, expected, "{asked}: {message}");
         }
     });
 }
 
-/// A name that matches a service's wildcard is signed when it is queried, and again when the service's answer changes.
+/// A name that matches a service's wildcard is signed when it is queried, and again when the
+/// service's answer changes.
 #[test]
 fn wildcard_service_answers_are_signed_again_when_they_change() {
     let any = "  any:
@@ -424,8 +549,16 @@ fn wildcard_service_answers_are_signed_again_when_they_change() {
         }
         let message = asking.signed("q.any.example.com", rtype);
         let proof = validator(&keys).check(&message, asked.as_wire(), rtype);
-        assert_eq!(proof, Ok(expected), "{rtype} from region {picked}: {message}");
-        let ttls = message.sections.iter().flatten().filter(|record| record.rtype != RecordType::OPT);
+        assert_eq!(
+            proof,
+            Ok(expected),
+            "{rtype} from region {picked}: {message}"
+        );
+        let ttls = message
+            .sections
+            .iter()
+            .flatten()
+            .filter(|record| record.rtype != RecordType::OPT);
         assert!(
             ttls.clone().all(|record| record.ttl <= zoo::SERVICE_TTL),
             "no longer than a flip: {message}"
@@ -448,8 +581,8 @@ services:
     answers: {r0: {a: [192.0.2.1]}, r1: {a: [192.0.2.2]}, r2: {a: [192.0.2.3]}, r3: {a: [192.0.2.4]}}
 ";
 
-/// A set that combines two of four regions is signed when first needed and reused after that. It is signed
-/// again with the whole zone, and the earlier signature ends before the others do.
+/// A set that combines two of four regions is signed when first needed and reused after that. It is
+/// signed again with the whole zone, and the earlier signature ends before the others do.
 #[test]
 fn combined_sets_are_signed_again_with_the_whole_zone() {
     let config = zoo::config(FOUR);
@@ -462,7 +595,8 @@ fn combined_sets_are_signed_again_with_the_whole_zone() {
     let four = name("four.example.com");
     for now in [NOW, NOW + 30 * 86_400] {
         let signed = sign(&image, &config.services, &[Arc::clone(&keys)], now);
-        // Signatures last 14 days, less up to a twentieth, and are renewed five days before the first one ends.
+        // Signatures last 14 days, less up to a twentieth, and are renewed five days before the
+        // first one ends.
         let renewed = now + 14 * 86_400 / 20 * 19 - 5 * 86_400;
         assert_eq!(signed.renew_at().as_second(), renewed);
         let mut answer = || {
@@ -470,10 +604,15 @@ fn combined_sets_are_signed_again_with_the_whole_zone() {
             let table = Table::new(Generation(1), Arc::clone(&image), vec![answers.clone()])
                 .with_signatures(Arc::clone(&signed), vec![united]);
             let message = Asking::new(&table).signed("four.example.com", RecordType::A);
-            let validator = Validator { now: now as u32, ..validator(&keys) };
+            let validator = Validator {
+                now: now as u32,
+                ..validator(&keys)
+            };
             let proof = validator.check(&message, four.as_wire(), RecordType::A);
             assert_eq!(proof, Ok(Proof::Positive), "{message}");
-            let signature = message.sections[0].iter().find(|record| record.rtype == RecordType::RRSIG);
+            let signature = message.sections[0]
+                .iter()
+                .find(|record| record.rtype == RecordType::RRSIG);
             signature.unwrap().rdata.clone()
         };
         // ECDSA signatures differ each time that they are made.
@@ -481,19 +620,30 @@ fn combined_sets_are_signed_again_with_the_whole_zone() {
     }
 }
 
-/// The parent's DS belongs only to the key-signing key: that key signs the sets that publish keys, and the
-/// other one signs everything else.
+/// The parent's DS belongs only to the key-signing key: that key signs the sets that publish keys,
+/// and the other one signs everything else.
 #[test]
 fn ksk_signs_key_sets_and_zsk_signs_the_rest() {
     let keys = many_keys("example.com");
     zoo_of(&keys, |zoo| {
         for rtype in [48, 59, 60, 6, 15, 16].map(RecordType) {
             let message = zoo.signed("example.com", rtype);
-            let signatures = message.sections[0].iter().filter(|record| record.rtype == RecordType::RRSIG);
-            let tags: Vec<_> =
-                signatures.map(|record| u16::from_be_bytes([record.rdata[16], record.rdata[17]])).collect();
-            let signers = if (48..=60).contains(&rtype.0) { keys.key_signers() } else { keys.zone_signers() };
-            assert_eq!(tags, signers.iter().map(|key| key.tag()).collect::<Vec<_>>(), "{rtype}: {message}");
+            let signatures = message.sections[0]
+                .iter()
+                .filter(|record| record.rtype == RecordType::RRSIG);
+            let tags: Vec<_> = signatures
+                .map(|record| u16::from_be_bytes([record.rdata[16], record.rdata[17]]))
+                .collect();
+            let signers = if (48..=60).contains(&rtype.0) {
+                keys.key_signers()
+            } else {
+                keys.zone_signers()
+            };
+            assert_eq!(
+                tags,
+                signers.iter().map(|key| key.tag()).collect::<Vec<_>>(),
+                "{rtype}: {message}"
+            );
         }
     });
 }
@@ -511,7 +661,10 @@ fn cached_online_signatures_are_renewed_with_the_zone() {
         let table = table(&image, &config.services, &signed, &choices);
         let mut asking = Asking::new(&table);
         asking.worker = worker.take().unwrap_or(asking.worker);
-        let validator = Validator { now: now as u32, ..validator(&keys) };
+        let validator = Validator {
+            now: now as u32,
+            ..validator(&keys)
+        };
         for (text, rtype) in [("nothing", 1), ("q.wild", 1), ("q.wild", 28)] {
             let text = format!("{text}.example.com");
             let rtype = RecordType(rtype);
@@ -523,8 +676,8 @@ fn cached_online_signatures_are_renewed_with_the_zone() {
     }
 }
 
-/// At a delegation the parent side signs only its own records. It signs neither NS records nor addresses, and
-/// leaves the child's types out of the type list (RFC 4035 §2.2, §2.3).
+/// At a delegation the parent side signs only its own records. It signs neither NS records nor
+/// addresses, and leaves the child's types out of the type list (RFC 4035 §2.2, §2.3).
 #[test]
 fn records_below_a_delegation_are_not_signed() {
     let config = zoo::config(zoo::CONFIG);
@@ -532,12 +685,24 @@ fn records_below_a_delegation_are_not_signed() {
     let (image, _) = Image::build(&[zoo::zone("example.com", &text)], &config).unwrap();
     let keys = one_key("example.com", Algorithm::Ed25519);
     let signed = sign(&image, &config.services, &[keys], NOW);
-    let table = table(&image, &config.services, &signed, &choices(&config.services, pick, zoo::SERVICE_TTL));
+    let table = table(
+        &image,
+        &config.services,
+        &signed,
+        &choices(&config.services, pick, zoo::SERVICE_TTL),
+    );
     let message = Asking::new(&table).signed("q.lab.example.com", RecordType::A);
-    let nsec = message.sections[1].iter().find(|record| record.rtype == RecordType::NSEC).unwrap();
+    let nsec = message.sections[1]
+        .iter()
+        .find(|record| record.rtype == RecordType::NSEC)
+        .unwrap();
     let types: Vec<_> = read_bitmap(&nsec.rdata[name_len(&nsec.rdata).unwrap()..]).collect();
     assert_eq!(types, [RecordType::NS, RecordType::RRSIG, RecordType::NSEC]);
-    let signatures = message.sections.iter().flatten().filter(|record| record.rtype == RecordType::RRSIG);
+    let signatures = message
+        .sections
+        .iter()
+        .flatten()
+        .filter(|record| record.rtype == RecordType::RRSIG);
     let at_or_below: Vec<_> = signatures
         .filter(|record| record.owner.ends_with(name("lab.example.com").as_wire()))
         .map(|record| u16::from_be_bytes([record.rdata[0], record.rdata[1]]))
@@ -545,25 +710,37 @@ fn records_below_a_delegation_are_not_signed() {
     assert_eq!(at_or_below, [RecordType::NSEC.0], "{message}");
 }
 
-/// A DNAME owned by a wildcard name redirects what lies below the literal label `*` (RFC 4592 §4.4), and no
-/// wildcard is expanded there.
+/// A DNAME owned by a wildcard name redirects what lies below the literal label `*` (RFC 4592
+/// §4.4), and no wildcard is expanded there.
 #[test]
 fn a_dname_at_a_wildcard_is_signed_under_its_literal_name() {
     let config = zoo::config(zoo::CONFIG);
     let around = "twice DNAME *.turn\n*.turn DNAME a.turn\n";
-    let text = format!("{}to DNAME *.stars\n*.stars DNAME lab2\nq.lab2 A 192.0.2.56\n{around}", zoo::ZONE);
+    let text = format!(
+        "{}to DNAME *.stars\n*.stars DNAME lab2\nq.lab2 A 192.0.2.56\n{around}",
+        zoo::ZONE
+    );
     let (image, _) = Image::build(&[zoo::zone("example.com", &text)], &config).unwrap();
     let keys = one_key("example.com", Algorithm::Ed25519);
     let signed = sign(&image, &config.services, &[Arc::clone(&keys)], NOW);
-    let table = table(&image, &config.services, &signed, &choices(&config.services, pick, zoo::SERVICE_TTL));
-    for asked in
-        ["q.to.example.com", "q.*.stars.example.com", "r.*.stars.example.com", "any.stars.example.com"]
-    {
+    let table = table(
+        &image,
+        &config.services,
+        &signed,
+        &choices(&config.services, pick, zoo::SERVICE_TTL),
+    );
+    for asked in [
+        "q.to.example.com",
+        "q.*.stars.example.com",
+        "r.*.stars.example.com",
+        "any.stars.example.com",
+    ] {
         let message = Asking::new(&table).signed(asked, RecordType::A);
         let checked = validator(&keys).check(&message, name(asked).as_wire(), RecordType::A);
         checked.unwrap_or_else(|why| panic!("{why}\n{message}"));
     }
-    // The wildcard DNAME was used as a redirection above; here it is the answer for a name that the wildcard matches.
+    // The wildcard DNAME was used as a redirection above; here it is the answer for a name that the
+    // wildcard matches.
     let asked = "q.twice.example.com";
     let message = Asking::new(&table).signed(asked, RecordType::DNAME);
     let checked = validator(&keys).check(&message, name(asked).as_wire(), RecordType::DNAME);

@@ -1,4 +1,5 @@
-//! Random zones, services, states and queries: every answer must be provable, and none may be unsigned.
+//! Random zones, services, states and queries: every answer must be provable, and none may be
+//! unsigned.
 
 use std::collections::BTreeMap;
 
@@ -32,12 +33,19 @@ enum Stands {
 impl Stands {
     fn lines(&self, name: &str) -> String {
         match self {
-            Self::Addresses => format!("{name} A 192.0.2.1\n{name} A 192.0.2.2\n{name} AAAA 2001:db8::1\n"),
+            Self::Addresses => {
+                format!("{name} A 192.0.2.1\n{name} A 192.0.2.2\n{name} AAAA 2001:db8::1\n")
+            }
             Self::Text => format!("{name} TXT \"text\"\n{name} HTTPS 1 .\n"),
             Self::Mail(target) => format!("{name} MX 5 {target}\n{name} SRV 1 2 3 {target}\n"),
             Self::Alias(target) => format!("{name} CNAME {target}\n"),
-            Self::Cut(true) => format!("{name} NS ns.{name}\n{name} DS 1 13 2 {}\n", "00".repeat(32)),
-            Self::Cut(false) => format!("{name} NS ns.{name}\nns.{name} A 192.0.2.53\n{name} NS a\n"),
+            Self::Cut(true) => format!(
+                "{name} NS ns.{name}\n{name} DS 1 13 2 {}\n",
+                "00".repeat(32)
+            ),
+            Self::Cut(false) => {
+                format!("{name} NS ns.{name}\nns.{name} A 192.0.2.53\n{name} NS a\n")
+            }
             Self::Redirect(target) => format!("{name} DNAME {target}\n"),
         }
     }
@@ -46,8 +54,17 @@ impl Stands {
 /// A name below the apex, from few labels, so that names collide.
 fn names(deepest: usize) -> impl Strategy<Value = String> {
     let label = prop_oneof![Just("a"), Just("b"), Just("c"), Just("ns")];
-    (prop::collection::vec(label, 1..=deepest), prop::bool::weighted(0.2))
-        .prop_map(|(labels, wild)| if wild { format!("*.{}", labels.join(".")) } else { labels.join(".") })
+    (
+        prop::collection::vec(label, 1..=deepest),
+        prop::bool::weighted(0.2),
+    )
+        .prop_map(|(labels, wild)| {
+            if wild {
+                format!("*.{}", labels.join("."))
+            } else {
+                labels.join(".")
+            }
+        })
 }
 
 fn targets() -> impl Strategy<Value = String> {
@@ -81,7 +98,12 @@ fn question() -> impl Strategy<Value = (String, u16, bool, u16)> {
         2 => prop_oneof![Just("s0"), Just("s1.a"), Just("q.s2"), Just("s2"), Just("b.s1.a"), Just("Not.there")].prop_map(str::to_owned),
         1 => Just("@".to_owned()),
     ];
-    (name, prop::sample::select(TYPES.to_vec()), any::<bool>(), 512..1300u16)
+    (
+        name,
+        prop::sample::select(TYPES.to_vec()),
+        any::<bool>(),
+        512..1300u16,
+    )
 }
 
 const CONFIG: &str = "\
@@ -117,7 +139,10 @@ fn services() -> Named<ServiceId, Service> {
         for (region, target) in [(1, "there.elsewhere"), (2, "s0.example.com")] {
             if name == "s1" {
                 let mut cname = Records::default();
-                cname.add(RecordType::CNAME, crate::dnssec::signed::name(target).as_wire());
+                cname.add(
+                    RecordType::CNAME,
+                    crate::dnssec::signed::name(target).as_wire(),
+                );
                 service.answers.insert(RegionId(region), cname);
             }
         }
@@ -138,21 +163,46 @@ proptest! {
     ) {
         let services = services();
         let head = "$TTL 300\n@ SOA ns h 1 2 3 4 60\n@ NS ns.elsewhere.\n@ NS a\n";
-        let text: String = zone.iter().map(|(name, stands)| stands.lines(name)).collect();
+        let text: String = zone
+            .iter()
+            .map(|(name, stands)| stands.lines(name))
+            .collect();
         let parsed = zoo::try_zone(APEX, &format!("{head}{text}"));
         prop_assume!(parsed.is_some());
-        let Ok((image, _)) = Image::with_services(&[parsed.unwrap()], &services) else { return Err(TestCaseError::reject("a service has no place")) };
-        let keys = if second { many_keys(APEX) } else { one_key(APEX, Algorithm::Ed25519) };
+        let Ok((image, _)) = Image::with_services(&[parsed.unwrap()], &services) else {
+            return Err(TestCaseError::reject("a service has no place"));
+        };
+        let keys = if second {
+            many_keys(APEX)
+        } else {
+            one_key(APEX, Algorithm::Ed25519)
+        };
         let signed = sign(&image, &services, &[std::sync::Arc::clone(&keys)], NOW);
         let by_name: BTreeMap<_, _> = services.names().zip(&picks).collect();
-        let table = table(&image, &services, &signed, &choices(&services, |name, _| by_name[name].clone(), 20));
+        let table = table(
+            &image,
+            &services,
+            &signed,
+            &choices(&services, |name, _| by_name[name].clone(), 20),
+        );
         let mut asking = Asking::new(&table);
-        let cuts = zone.iter().filter(|(_, stands)| matches!(stands, Stands::Cut(_)));
-        let cuts = cuts.map(|(cut, _)| name(&format!("{cut}.{APEX}")).as_wire().to_vec()).collect();
-        let validator = crate::dnssec::validator::Validator { cuts, ..validator(&keys) };
+        let cuts = zone
+            .iter()
+            .filter(|(_, stands)| matches!(stands, Stands::Cut(_)));
+        let cuts = cuts
+            .map(|(cut, _)| name(&format!("{cut}.{APEX}")).as_wire().to_vec())
+            .collect();
+        let validator = crate::dnssec::validator::Validator {
+            cuts,
+            ..validator(&keys)
+        };
         for (qname, rtype, udp, payload) in questions {
             let rtype = RecordType(rtype);
-            let qname = if qname == "@" { name(APEX) } else { name(&format!("{qname}.{APEX}")) };
+            let qname = if qname == "@" {
+                name(APEX)
+            } else {
+                name(&format!("{qname}.{APEX}"))
+            };
             let mut query = ask_signed(qname.as_wire(), rtype, false);
             let at = query.len() - 8;
             query[at..at + 2].copy_from_slice(&payload.to_be_bytes());
@@ -161,9 +211,15 @@ proptest! {
             if message.rcode() == Rcode::SERVFAIL {
                 prop_assert!(picks.contains(&Pick::Servfail), "{}", &message);
             } else if message.flags & 0x200 != 0 {
-                prop_assert!(udp && message.sections.iter().all(Vec::is_empty), "{}", &message);
+                prop_assert!(
+                    udp && message.sections.iter().all(Vec::is_empty),
+                    "{}",
+                    &message
+                );
             } else if let Err(why) = validator.check(&message, qname.as_wire(), rtype) {
-                return Err(TestCaseError::fail(format!("{why}\n{message}\nzone:\n{text}")));
+                return Err(TestCaseError::fail(format!(
+                    "{why}\n{message}\nzone:\n{text}"
+                )));
             }
         }
     }

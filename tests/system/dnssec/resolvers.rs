@@ -1,5 +1,5 @@
-//! Validating resolvers against the real server, in every state that a service can be in: a real Unbound with
-//! the zone's trust anchor, and `delv`.
+//! Validating resolvers against the real server, in every state that a service can be in: a real
+//! Unbound with the zone's trust anchor, and `delv`.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::process::Command;
@@ -40,13 +40,24 @@ impl Running {
         let zone = zoo::zone("example.com", &format!("{}{MORE}", zoo::ZONE));
         let (image, _) = Image::build(&[zone], &config).unwrap();
         let signed = sign(&image, &config.services, &[Arc::clone(keys)], now());
-        let table =
-            table(&image, &config.services, &signed, &choices(&config.services, |name, _| pick(name), ttl));
+        let table = table(
+            &image,
+            &config.services,
+            &signed,
+            &choices(&config.services, |name, _| pick(name), ttl),
+        );
         let table = Arc::new(ArcSwap::from_pointee(table));
         let sockets = Sockets::bind(&["127.0.0.1:0".parse().unwrap()], 1).unwrap();
         let address = sockets.udp_addresses()[0];
         let server = DnsServer::start(sockets, Arc::clone(&table), &config.dns, None).unwrap();
-        Self { config, image, signed, table, address, _server: server }
+        Self {
+            config,
+            image,
+            signed,
+            table,
+            address,
+            _server: server,
+        }
     }
 
     fn flip(&self, pick: impl Fn(&str) -> Pick, ttl: u32) {
@@ -61,7 +72,12 @@ impl Running {
 
     /// Signs the table again with these keys, and publishes it.
     fn sign_anew(&mut self, keys: &Arc<ZoneKeys>, pick: impl Fn(&str) -> Pick, ttl: u32) {
-        self.signed = sign(&self.image, &self.config.services, &[Arc::clone(keys)], now());
+        self.signed = sign(
+            &self.image,
+            &self.config.services,
+            &[Arc::clone(keys)],
+            now(),
+        );
         self.flip(pick, ttl);
     }
 
@@ -70,15 +86,27 @@ impl Running {
     }
 }
 
-#[allow(clippy::disallowed_methods, reason = "resolvers have a clock of their own")]
+#[allow(
+    clippy::disallowed_methods,
+    reason = "resolvers have a clock of their own"
+)]
 pub fn now() -> i64 {
-    std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs() as i64
+    std::time::SystemTime::now()
+        .duration_since(std::time::UNIX_EPOCH)
+        .unwrap()
+        .as_secs() as i64
 }
 
 /// DS records of the keys that a parent would point at.
 pub fn anchors(keys: &ZoneKeys) -> Vec<String> {
-    let ds = |rdata| ShowRdata { rtype: RecordType::DS, rdata };
-    keys.cds().iter().map(|cds| format!("{} 300 IN DS {}", keys.zone(), ds(cds))).collect()
+    let ds = |rdata| ShowRdata {
+        rtype: RecordType::DS,
+        rdata,
+    };
+    keys.cds()
+        .iter()
+        .map(|cds| format!("{} 300 IN DS {}", keys.zone(), ds(cds)))
+        .collect()
 }
 
 /// Queries a resolver with DO and RD set.
@@ -88,7 +116,9 @@ pub fn resolve(resolver: SocketAddr, text: &str, rtype: RecordType) -> Message {
     let flags_at = query.len() - 4;
     query[flags_at] = 0x80;
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(5)))
+        .unwrap();
     let mut out = [0; 4096];
     for _ in 0..4 {
         socket.send_to(&query, resolver).unwrap();
@@ -105,9 +135,18 @@ pub fn is_secure(message: &Message) -> bool {
 }
 
 pub fn addresses(message: &Message) -> Vec<String> {
-    let addresses = message.sections[0].iter().filter(|record| [1, 28].contains(&record.rtype.0));
-    let mut addresses: Vec<_> =
-        addresses.map(|record| ShowRdata { rtype: record.rtype, rdata: &record.rdata }.to_string()).collect();
+    let addresses = message.sections[0]
+        .iter()
+        .filter(|record| [1, 28].contains(&record.rtype.0));
+    let mut addresses: Vec<_> = addresses
+        .map(|record| {
+            ShowRdata {
+                rtype: record.rtype,
+                rdata: &record.rdata,
+            }
+            .to_string()
+        })
+        .collect();
     addresses.sort();
     addresses
 }
@@ -187,9 +226,10 @@ const DYNAMIC: &[(&str, u16)] = &[
 
 #[test]
 fn an_unbound_validates_every_state() {
-    for (algorithm, states) in
-        [(Algorithm::EcdsaP256Sha256, states()), (Algorithm::Ed25519, states().split_off(3))]
-    {
+    for (algorithm, states) in [
+        (Algorithm::EcdsaP256Sha256, states()),
+        (Algorithm::Ed25519, states().split_off(3)),
+    ] {
         let keys = one_key("example.com", algorithm);
         for (state, pick) in states {
             let running = Running::start(&keys, &pick, zoo::SERVICE_TTL);
@@ -253,9 +293,11 @@ fn unbound_keeps_validating_when_signatures_are_renewed() {
     let mut running = Running::start(&keys, one, 1);
     let unbound = running.unbound(&keys);
     for _ in 0..3 {
-        for (text, rtype) in
-            [("storefront.example.com", 1), ("nothing.example.com", 1), ("host.example.com", 15)]
-        {
+        for (text, rtype) in [
+            ("storefront.example.com", 1),
+            ("nothing.example.com", 1),
+            ("host.example.com", 15),
+        ] {
             let message = resolve(unbound.address, text, RecordType(rtype));
             assert!(is_secure(&message), "{message}");
         }
@@ -266,12 +308,16 @@ fn unbound_keeps_validating_when_signatures_are_renewed() {
 
 #[test]
 fn a_wrong_trust_anchor_fails_validation() {
-    // Shows that the tests above can fail: with another key as its anchor, Unbound rejects the answers.
+    // Shows that the tests above can fail: with another key as its anchor, Unbound rejects the
+    // answers.
     let keys = one_key("example.com", Algorithm::Ed25519);
     let others = one_key("example.com", Algorithm::Ed25519);
     let running = Running::start(&keys, |_| Pick::One(vec![(EU, 1)]), 1);
     let unbound = running.unbound(&others);
-    assert_eq!(resolve(unbound.address, "host.example.com", RecordType::A).rcode(), Rcode::SERVFAIL);
+    assert_eq!(
+        resolve(unbound.address, "host.example.com", RecordType::A).rcode(),
+        Rcode::SERVFAIL
+    );
 }
 
 #[test]
@@ -298,12 +344,28 @@ fn delv_validates_every_state() {
         for (text, rtype) in questions {
             let rtype = RecordType(*rtype);
             let mut command = Command::new(&delv);
-            command.args(["-4", "@127.0.0.1", "-p", &running.address.port().to_string(), "-a"]).arg(&anchor);
-            command.args(["+root=example.com", "+vtrace", text, "-t", &rtype.to_string()]);
+            command
+                .args([
+                    "-4",
+                    "@127.0.0.1",
+                    "-p",
+                    &running.address.port().to_string(),
+                    "-a",
+                ])
+                .arg(&anchor);
+            command.args([
+                "+root=example.com",
+                "+vtrace",
+                text,
+                "-t",
+                &rtype.to_string(),
+            ]);
             let output = command.output().unwrap();
             let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-            let what =
-                format!("{state}: {text} {rtype}\n{printed}\n{}", String::from_utf8_lossy(&output.stderr));
+            let what = format!(
+                "{state}: {text} {rtype}\n{printed}\n{}",
+                String::from_utf8_lossy(&output.stderr)
+            );
             if state.ends_with("servfail") && ![15, 16].contains(&rtype.0) {
                 assert!(!printed.contains("validated"), "{what}");
                 continue;

@@ -1,6 +1,6 @@
-//! Key rollovers as a resolver sees them: an Unbound that trusts only the parent's key, follows the DS
-//! records that the parent publishes, and sends queries in every phase. The parent publishes what the zone
-//! asks for (CDS, RFC 7344), and all waits for caches are waits for this Unbound.
+//! Key rollovers as a resolver sees them: an Unbound that trusts only the parent's key, follows the
+//! DS records that the parent publishes, and sends queries in every phase. The parent publishes
+//! what the zone asks for (CDS, RFC 7344), and all waits for caches are waits for this Unbound.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use pointsman_base::{RegionId, Timestamp};
 use pointsman_policy::Pick;
 use pointsman_serve::{DnsServer, Sockets};
 use pointsman_sign::{
-    Algorithm, Flags, KeyPolicy, KeyRecord, KeyRing, KeyState, Layout, Role, SigningKey, Timing, ZoneKeys,
+    Algorithm, Flags, KeyPolicy, KeyRecord, KeyRing, KeyState, Layout, Role, SigningKey, Timing,
+    ZoneKeys,
 };
 use pointsman_table::{Image, Table};
 use pointsman_wire::{Name, Rcode, RecordType, ShowRdata};
@@ -64,8 +65,8 @@ struct ValidatedZone {
     ring: KeyRing,
     policy: KeyPolicy,
     keys: BTreeMap<u16, Arc<SigningKey>>,
-    /// Current time for the keys' states, which runs faster. Signatures use the real time, because Unbound
-    /// has its own clock.
+    /// Current time for the keys' states, which runs faster. Signatures use the real time, because
+    /// Unbound has its own clock.
     at: i64,
     parent_keys: Arc<ZoneKeys>,
     /// RDATA of the DS records at the parent.
@@ -87,12 +88,18 @@ impl ValidatedZone {
             parent_propagation: Duration::ZERO,
             safety: Duration::ZERO,
         };
-        let policy = KeyPolicy { layout, algorithm, timing, ..KeyPolicy::default() };
+        let policy = KeyPolicy {
+            layout,
+            algorithm,
+            timing,
+            ..KeyPolicy::default()
+        };
         let parent_keys = one_key("corp", Algorithm::default());
         let sockets = Sockets::bind(&["127.0.0.1:0".parse().unwrap()], 1).unwrap();
         let address = sockets.udp_addresses()[0];
         let table = Arc::new(ArcSwap::from_pointee(zoo::table()));
-        let server = DnsServer::start(sockets, Arc::clone(&table), &zoo::config(CONFIG).dns, None).unwrap();
+        let server =
+            DnsServer::start(sockets, Arc::clone(&table), &zoo::config(CONFIG).dns, None).unwrap();
         let anchors = crate::dnssec::resolvers::anchors(&parent_keys);
         let unbound = Unbound::validating_below(&["corp", "x.corp"], address, &anchors);
         let ring = KeyRing::new();
@@ -120,9 +127,18 @@ impl ValidatedZone {
     }
 
     fn generate(&mut self, role: Role) -> u16 {
-        let flags = if role == Role::Zsk { Flags::Zone } else { Flags::SecureEntryPoint };
+        let flags = if role == Role::Zsk {
+            Flags::Zone
+        } else {
+            Flags::SecureEntryPoint
+        };
         let key = new_key(self.policy.algorithm, flags);
-        self.ring.keys.push(KeyRecord::new(key.tag(), key.algorithm(), role, self.time()));
+        self.ring.keys.push(KeyRecord::new(
+            key.tag(),
+            key.algorithm(),
+            role,
+            self.time(),
+        ));
         let tag = key.tag();
         assert!(self.keys.insert(tag, key).is_none(), "two keys of one tag");
         tag
@@ -140,21 +156,36 @@ impl ValidatedZone {
         let apex = name("x.corp");
         let find = |key: &KeyRecord| self.keys.get(&key.tag).cloned();
         let keys = Arc::new(self.ring.zone_keys(&apex, &self.policy, find).unwrap());
-        let ds = |rdata| ShowRdata { rtype: RecordType::DS, rdata };
-        let ds: String = self.ds.iter().map(|rdata| format!("x DS {}\n", ds(rdata))).collect();
+        let ds = |rdata| ShowRdata {
+            rtype: RecordType::DS,
+            rdata,
+        };
+        let ds: String = self
+            .ds
+            .iter()
+            .map(|rdata| format!("x DS {}\n", ds(rdata)))
+            .collect();
         let parent = format!(
-            "$TTL 1\n@ SOA ns h 1 1h 10m 2w 1\n@ NS ns\nns A 192.0.2.53\nx NS ns.x\nns.x A 192.0.2.53\n{ds}"
+            "$TTL 1\n@ SOA ns h 1 1h 10m 2w 1\n@ NS ns\nns A 192.0.2.53\nx NS ns.x\n\
+             ns.x A 192.0.2.53\n{ds}"
         );
         let config = zoo::config(CONFIG);
         let zones = [zoo::zone("x.corp", ZONE), zoo::zone("corp", &parent)];
         let (image, _) = Image::build(&zones, &config).unwrap();
-        let signed = sign(&image, &config.services, &[keys, Arc::clone(&self.parent_keys)], now());
+        let signed = sign(
+            &image,
+            &config.services,
+            &[keys, Arc::clone(&self.parent_keys)],
+            now(),
+        );
         let pick = |_: &str, _: &_| Pick::All(vec![RegionId(0), RegionId(1)]);
         let choices = choices(&config.services, pick, 1);
-        self.table.store(Arc::new(table(&image, &config.services, &signed, &choices)));
+        self.table
+            .store(Arc::new(table(&image, &config.services, &signed, &choices)));
     }
 
-    /// Sends all queries. Each must be answered in full, and every answer is validated exactly if `secure`.
+    /// Sends all queries. Each must be answered in full, and every answer is validated exactly if
+    /// `secure`.
     #[track_caller]
     fn asks(&self, secure: bool) {
         for (text, rtype, wanted) in ASKED {
@@ -166,7 +197,8 @@ impl ValidatedZone {
         }
     }
 
-    /// Takes the next step and checks the keys' states. What the resolver has cached meets the new records.
+    /// Takes the next step and checks the keys' states. What the resolver has cached meets the new
+    /// records.
     #[track_caller]
     fn becomes(&mut self, states: &[KeyState]) {
         self.step();
@@ -175,7 +207,8 @@ impl ValidatedZone {
         self.asks(self.is_entered);
     }
 
-    /// Lets a second pass for the keys, and enough time for the resolver's cache to expire; queries continue.
+    /// Lets a second pass for the keys, and enough time for the resolver's cache to expire; queries
+    /// continue.
     #[track_caller]
     fn ages(&mut self) {
         let started = self.is_entered == self.ds.is_empty();
@@ -196,8 +229,10 @@ impl ValidatedZone {
         let cds = resolve(self.unbound.address, "x.corp", RecordType::CDS);
         // The first DS is accepted without validation (RFC 8078 §3.3).
         assert!(self.ds.is_empty() || is_secure(&cds), "{cds}");
-        let wanted: Vec<_> =
-            cds.sections[0].iter().filter(|record| record.rtype == RecordType::CDS).collect();
+        let wanted: Vec<_> = cds.sections[0]
+            .iter()
+            .filter(|record| record.rtype == RecordType::CDS)
+            .collect();
         assert!(!wanted.is_empty(), "{cds}");
         self.ds = wanted.iter().map(|cds| cds.rdata.clone()).collect();
         self.serve();
@@ -209,7 +244,12 @@ impl ValidatedZone {
 
 fn key_of(ds: &[u8], zone: &ValidatedZone) -> u16 {
     let apex: Name = name("x.corp");
-    *zone.keys.iter().find(|(_, key)| key.is_named_by(&apex, ds)).expect("it names one").0
+    *zone
+        .keys
+        .iter()
+        .find(|(_, key)| key.is_named_by(&apex, ds))
+        .expect("it names one")
+        .0
 }
 
 /// Phases: only the old key; both published; the new one signs; the old one removed.
@@ -237,7 +277,10 @@ fn an_unbound_follows_a_combined_key() {
     zone.ds = vec![zone.keys[&old].ds_rdata(&name("x.corp"))];
     zone.serve();
     std::thread::sleep(EXPIRED);
-    assert_eq!(resolve(zone.unbound.address, "host.x.corp", RecordType::A).rcode(), Rcode::SERVFAIL);
+    assert_eq!(
+        resolve(zone.unbound.address, "host.x.corp", RecordType::A).rcode(),
+        Rcode::SERVFAIL
+    );
 }
 
 #[test]
@@ -250,7 +293,8 @@ fn an_unbound_follows_a_pair_of_keys() {
     zone.parent_follows();
     zone.becomes(&[Active, Active]);
     zone.ages();
-    // The zone-signing key is published before it signs, and removed after its signatures have expired.
+    // The zone-signing key is published before it signs, and removed after its signatures have
+    // expired.
     zone.generate(Role::Zsk);
     zone.becomes(&[Active, Active, Published]);
     zone.ages();

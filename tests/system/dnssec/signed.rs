@@ -21,16 +21,26 @@ pub fn name(text: &str) -> Name {
 }
 
 pub fn new_key(algorithm: Algorithm, flags: Flags) -> Arc<SigningKey> {
-    Arc::new(SigningKey::generate(algorithm, flags, &ring::rand::SystemRandom::new()).unwrap().0)
+    Arc::new(
+        SigningKey::generate(algorithm, flags, &ring::rand::SystemRandom::new())
+            .unwrap()
+            .0,
+    )
 }
 
 /// One key that signs everything.
 pub fn one_key(zone: &str, algorithm: Algorithm) -> Arc<ZoneKeys> {
     let key = new_key(algorithm, Flags::SecureEntryPoint);
-    Arc::new(ZoneKeys::one(name(zone), key, 300, SignatureTimes::default()))
+    Arc::new(ZoneKeys::one(
+        name(zone),
+        key,
+        300,
+        SignatureTimes::default(),
+    ))
 }
 
-/// A key-signing and a zone-signing key, and a third key of another algorithm that signs everything too.
+/// A key-signing and a zone-signing key, and a third key of another algorithm that signs everything
+/// too.
 pub fn many_keys(zone: &str) -> Arc<ZoneKeys> {
     let used = |key, signs_keys, signs_zone| KeyUse {
         key,
@@ -42,7 +52,11 @@ pub fn many_keys(zone: &str) -> Arc<ZoneKeys> {
     let ksk = new_key(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint);
     let zsk = new_key(Algorithm::EcdsaP256Sha256, Flags::Zone);
     let other = new_key(Algorithm::Ed25519, Flags::SecureEntryPoint);
-    let uses = [used(ksk, true, false), used(zsk, false, true), used(other, true, true)];
+    let uses = [
+        used(ksk, true, false),
+        used(zsk, false, true),
+        used(other, true, true),
+    ];
     Arc::new(ZoneKeys::new(name(zone), &uses, false, 300, SignatureTimes::default()).unwrap())
 }
 
@@ -52,7 +66,8 @@ pub fn sign(
     keys: &[Arc<ZoneKeys>],
     now: i64,
 ) -> Arc<Signed> {
-    let signing = Signing::new(image, services, keys, Timestamp::from_second(now).unwrap()).unwrap();
+    let signing =
+        Signing::new(image, services, keys, Timestamp::from_second(now).unwrap()).unwrap();
     let parts = (0..3).map(|nth| signing.part(nth, 3)).collect();
     Arc::new(signing.finish(parts))
 }
@@ -95,13 +110,20 @@ pub struct Asking<'t> {
 
 impl<'t> Asking<'t> {
     pub fn new(table: &'t Table) -> Self {
-        Self { table, worker: WorkerState::new(fastrand::Rng::with_seed(5), NOW as u32) }
+        Self {
+            table,
+            worker: WorkerState::new(fastrand::Rng::with_seed(5), NOW as u32),
+        }
     }
 
     pub fn send(&mut self, query: &[u8], transport: Transport) -> Message {
         let mut out = vec![0xee; 65_535];
-        let asker = Asker { client: Ipv4Addr::LOCALHOST.into(), transport };
-        let len = answer(query, &mut out, self.table, &asker, &mut self.worker).expect("it answers");
+        let asker = Asker {
+            client: Ipv4Addr::LOCALHOST.into(),
+            transport,
+        };
+        let len =
+            answer(query, &mut out, self.table, &asker, &mut self.worker).expect("it answers");
         Message::read(&out[..len]).unwrap_or_else(|why| panic!("{why}: {:x?}", &out[..len]))
     }
 
@@ -111,15 +133,29 @@ impl<'t> Asking<'t> {
     }
 
     pub fn plain(&mut self, name: &str, rtype: RecordType) -> Message {
-        self.send(&ask(1, &pointsman_wire::Name::parse(name).unwrap(), rtype, Some(4096)), Transport::Tcp)
+        self.send(
+            &ask(
+                1,
+                &pointsman_wire::Name::parse(name).unwrap(),
+                rtype,
+                Some(4096),
+            ),
+            Transport::Tcp,
+        )
     }
 }
 
 pub fn validator(keys: &ZoneKeys) -> Validator {
     let keys_of = keys.dnskeys().iter().map(|key| key.to_vec()).collect();
-    let cuts =
-        ["lab", "safe"].map(|label| name(&format!("{label}.{}", keys.zone())).as_wire().to_vec()).into();
-    Validator { cuts, apex: keys.zone().as_wire().to_vec(), keys: keys_of, now: NOW as u32 }
+    let cuts = ["lab", "safe"]
+        .map(|label| name(&format!("{label}.{}", keys.zone())).as_wire().to_vec())
+        .into();
+    Validator {
+        cuts,
+        apex: keys.zone().as_wire().to_vec(),
+        keys: keys_of,
+        now: NOW as u32,
+    }
 }
 
 pub fn region(id: u16, share: u32) -> (RegionId, u32) {

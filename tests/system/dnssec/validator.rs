@@ -1,5 +1,5 @@
-//! Validates one zone's answers, written only from RFC 4035 §5 and RFC 9824: it shares no code with the
-//! signer except the parser for messages.
+//! Validates one zone's answers, written only from RFC 4035 §5 and RFC 9824: it shares no code with
+//! the signer except the parser for messages.
 
 use std::collections::BTreeMap;
 
@@ -37,10 +37,19 @@ type Sets<'m> = BTreeMap<(Vec<u8>, RecordType), Vec<&'m MessageRecord>>;
 
 impl Validator {
     /// Checks that the answer to a query with DO is proven; returns what it proves.
-    pub fn check(&self, message: &Message, qname: &[u8], qtype: RecordType) -> Result<Proof, String> {
+    pub fn check(
+        &self,
+        message: &Message,
+        qname: &[u8],
+        qtype: RecordType,
+    ) -> Result<Proof, String> {
         let [answers, authorities, additionals] = &message.sections;
-        let signatures: Vec<&MessageRecord> =
-            message.sections.iter().flatten().filter(|record| record.rtype == RecordType::RRSIG).collect();
+        let signatures: Vec<&MessageRecord> = message
+            .sections
+            .iter()
+            .flatten()
+            .filter(|record| record.rtype == RecordType::RRSIG)
+            .collect();
         let answer = sets(answers);
         let authority = sets(authorities);
         let cut = authority
@@ -74,10 +83,15 @@ impl Validator {
             let covered = RecordType(u16::from_be_bytes([record.rdata[0], record.rdata[1]]));
             let owner = lower(&record.owner);
             let here = |section: &[MessageRecord]| {
-                section.iter().any(|other| lower(&other.owner) == owner && other.rtype == covered)
+                section
+                    .iter()
+                    .any(|other| lower(&other.owner) == owner && other.rtype == covered)
             };
             if qtype != RecordType::RRSIG && !message.sections.iter().any(|section| here(section)) {
-                return Err(format!("a signature over no {covered} of {}", ShowName(&owner)));
+                return Err(format!(
+                    "a signature over no {covered} of {}",
+                    ShowName(&owner)
+                ));
             }
         }
         self.conclude(message, qname, qtype, &answer, &authority, cut)
@@ -121,12 +135,19 @@ impl Validator {
             if authority.contains_key(&(cut.clone(), RecordType::DS)) {
                 return Ok(Proof::SecureReferral);
             }
-            let nsec =
-                authority.get(&(cut.clone(), RecordType::NSEC)).ok_or("a referral without DS or proof")?;
+            let nsec = authority
+                .get(&(cut.clone(), RecordType::NSEC))
+                .ok_or("a referral without DS or proof")?;
             let types = types(&nsec[0].rdata);
             let proves = types.contains(&RecordType::NS)
-                && ![RecordType::DS, RecordType::SOA].iter().any(|rtype| types.contains(rtype));
-            return if proves { Ok(Proof::InsecureReferral) } else { Err(format!("no proof: {types:?}")) };
+                && ![RecordType::DS, RecordType::SOA]
+                    .iter()
+                    .any(|rtype| types.contains(rtype));
+            return if proves {
+                Ok(Proof::InsecureReferral)
+            } else {
+                Err(format!("no proof: {types:?}"))
+            };
         }
         if !authority.contains_key(&(self.apex.clone(), RecordType::SOA)) {
             return Err("a negative answer without SOA".into());
@@ -179,7 +200,8 @@ impl Validator {
             if set.iter().any(|record| record.ttl != signature.ttl) {
                 return Err(format!("{shown}: its TTL is not that of its signature"));
             }
-            self.verify(owner, rtype, set, &signature.rdata).map_err(|why| format!("{shown}: {why}"))?;
+            self.verify(owner, rtype, set, &signature.rdata)
+                .map_err(|why| format!("{shown}: {why}"))?;
             found = true;
         }
         Ok(found)
@@ -192,13 +214,20 @@ impl Validator {
         set: &[&MessageRecord],
         rrsig: &[u8],
     ) -> Result<(), String> {
-        let four = |at: usize| u32::from_be_bytes([rrsig[at], rrsig[at + 1], rrsig[at + 2], rrsig[at + 3]]);
+        let four = |at: usize| {
+            u32::from_be_bytes([rrsig[at], rrsig[at + 1], rrsig[at + 2], rrsig[at + 3]])
+        };
         let labels = usize::from(rrsig[3]);
         let ttl = four(4);
         let expiration = four(8);
         let inception = four(12);
-        if (self.now.wrapping_sub(inception) as i32) < 0 || (expiration.wrapping_sub(self.now) as i32) < 0 {
-            return Err(format!("holds from {inception} to {expiration}, and it is {}", self.now));
+        if (self.now.wrapping_sub(inception) as i32) < 0
+            || (expiration.wrapping_sub(self.now) as i32) < 0
+        {
+            return Err(format!(
+                "holds from {inception} to {expiration}, and it is {}",
+                self.now
+            ));
         }
         if set.iter().any(|record| record.ttl > ttl) {
             return Err(format!("the TTL is above the original one, {ttl}"));
@@ -234,18 +263,31 @@ impl Validator {
         let holds = self.keys.iter().filter(fits).any(|key| match key[3] {
             13 => {
                 let point = [&[4], &key[4..]].concat();
-                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(&signed, signature).is_ok()
+                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point)
+                    .verify(&signed, signature)
+                    .is_ok()
             }
-            _ => UnparsedPublicKey::new(&ED25519, &key[4..]).verify(&signed, signature).is_ok(),
+            _ => UnparsedPublicKey::new(&ED25519, &key[4..])
+                .verify(&signed, signature)
+                .is_ok(),
         });
-        if holds { Ok(()) } else { Err("the signature does not hold".into()) }
+        if holds {
+            Ok(())
+        } else {
+            Err("the signature does not hold".into())
+        }
     }
 }
 
 fn sets(section: &[MessageRecord]) -> Sets<'_> {
     let mut sets = Sets::new();
-    for record in section.iter().filter(|record| record.rtype != RecordType::RRSIG) {
-        sets.entry((lower(&record.owner), record.rtype)).or_default().push(record);
+    for record in section
+        .iter()
+        .filter(|record| record.rtype != RecordType::RRSIG)
+    {
+        sets.entry((lower(&record.owner), record.rtype))
+            .or_default()
+            .push(record);
     }
     sets
 }
@@ -277,7 +319,13 @@ fn key_tag(key: &[u8]) -> u16 {
     let sum: u32 = key
         .iter()
         .enumerate()
-        .map(|(at, octet)| if at % 2 == 0 { u32::from(*octet) << 8 } else { u32::from(*octet) })
+        .map(|(at, octet)| {
+            if at % 2 == 0 {
+                u32::from(*octet) << 8
+            } else {
+                u32::from(*octet)
+            }
+        })
         .sum();
     (sum + (sum >> 16)) as u16
 }

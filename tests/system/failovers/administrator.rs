@@ -1,4 +1,5 @@
-//! The statements that prepare PostgreSQL, run by an administrator who is not a superuser, as at a cloud provider.
+//! The statements that prepare PostgreSQL, run by an administrator who is not a superuser, as at a
+//! cloud provider.
 
 use std::process::Command;
 
@@ -10,8 +11,13 @@ use crate::common::{PATIENCE, Scratch, until};
 /// The first block of SQL in the guide that has this text.
 pub(super) fn guide_statements(text: &str) -> String {
     let guide = include_str!("../../../docs/how-to/fail-over-postgresql.md");
-    let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("sql"));
-    blocks.find(|block| block.contains(text)).unwrap().replace('…', "points")
+    let mut blocks = guide
+        .split("```")
+        .filter_map(|block| block.strip_prefix("sql"));
+    blocks
+        .find(|block| block.contains(text))
+        .unwrap()
+        .replace('…', "points")
 }
 
 fn has_admin_options(server: &Postgres) -> bool {
@@ -29,17 +35,32 @@ fn create_administrator(server: &Postgres) -> String {
     if has_admin_options(server) {
         server.sql("GRANT app TO administrator WITH ADMIN OPTION");
     }
-    format!("{} user=administrator password=a dbname=postgres", server.place())
+    format!(
+        "{} user=administrator password=a dbname=postgres",
+        server.place()
+    )
 }
 
 /// Heartbeats are committed, and nothing but the promotion needs a further grant.
 fn assert_is_prepared(fra: &Postgres, ams: &Postgres) {
-    assert_eq!(fra.sql("SELECT pg_has_role('administrator', 'pointsman', 'USAGE')"), "f");
+    assert_eq!(
+        fra.sql("SELECT pg_has_role('administrator', 'pointsman', 'USAGE')"),
+        "f"
+    );
     fra.wait_for(ams);
-    let options = "heartbeat: {user: pointsman_heartbeat, password: {file: password}}, promote_with: ['true'], \
-                   provider_roles: [postgres], application: {roles: [app, pointsman_heartbeat]}";
-    let world = Replicated::postgres(&[fra, ams], Setup { options, ..Setup::default() });
-    until("a heartbeat", PATIENCE, || !fra.sql("TABLE pointsman.heartbeat").is_empty());
+    let options = "heartbeat: {user: pointsman_heartbeat, password: {file: password}}, \
+                   promote_with: ['true'], provider_roles: [postgres], application: {roles: [app, \
+                   pointsman_heartbeat]}";
+    let world = Replicated::postgres(
+        &[fra, ams],
+        Setup {
+            options,
+            ..Setup::default()
+        },
+    );
+    until("a heartbeat", PATIENCE, || {
+        !fra.sql("TABLE pointsman.heartbeat").is_empty()
+    });
     world.ready(0);
 }
 
@@ -48,7 +69,8 @@ fn the_statements_of_the_guide_need_no_superuser() {
     let [fra, ams] = postgres(&[]);
     let login = create_administrator(&fra);
 
-    let statements = guide_statements("CREATE ROLE pointsman ") + &guide_statements("pointsman_heartbeat");
+    let statements =
+        guide_statements("CREATE ROLE pointsman ") + &guide_statements("pointsman_heartbeat");
     for statement in statements.lines() {
         let needs_version_16 = statement.contains("INHERIT FALSE");
         if !statement.contains("pg_promote") && (!needs_version_16 || has_admin_options(&fra)) {
@@ -63,17 +85,25 @@ fn the_statements_of_init_need_no_superuser() {
     let [fra, ams] = postgres(&[]);
     let scratch = Scratch::new("administrator");
     let arguments = format!(
-        "init database --no-rejoin --name shop.gtm.example.com --region eu=127.0.0.1 --region us=127.0.0.2 \
-         --check http://127.0.0.1:1/ --name-server a=127.0.0.1 --resolver 127.0.0.1:1 --login web \
-         --database eu=127.0.0.1:{} --database us=127.0.0.1:{}",
+        "init database --no-rejoin --name shop.gtm.example.com --region eu=127.0.0.1 --region \
+         us=127.0.0.2 --check http://127.0.0.1:1/ --name-server a=127.0.0.1 --resolver 127.0.0.1:1 \
+         --login web --database eu=127.0.0.1:{} --database us=127.0.0.1:{}",
         fra.port, ams.port
     );
-    let output =
-        Command::new(tested()).args(arguments.split_whitespace()).current_dir(scratch.path()).output();
+    let output = Command::new(tested())
+        .args(arguments.split_whitespace())
+        .current_dir(scratch.path())
+        .output();
     assert!(output.as_ref().unwrap().status.success(), "{output:?}");
 
     let login = create_administrator(&fra);
-    query(&login, &std::fs::read_to_string(scratch.path().join("create-user.sql")).unwrap()).unwrap();
-    fra.sql("ALTER ROLE pointsman PASSWORD 'points'; ALTER ROLE pointsman_heartbeat PASSWORD 'points'");
+    query(
+        &login,
+        &std::fs::read_to_string(scratch.path().join("create-user.sql")).unwrap(),
+    )
+    .unwrap();
+    fra.sql(
+        "ALTER ROLE pointsman PASSWORD 'points'; ALTER ROLE pointsman_heartbeat PASSWORD 'points'",
+    );
     assert_is_prepared(&fra, &ams);
 }

@@ -9,7 +9,13 @@ use crate::common::{PATIENCE, until};
 #[test]
 fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
     let [mut fra, mut ams, lon] = postgres(&[]);
-    let world = Replicated::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
+    let world = Replicated::postgres(
+        &[&fra, &ams, &lon],
+        Setup {
+            triggers: &["ams"],
+            ..Setup::default()
+        },
+    );
     let planned = world.move_to_ams();
     world.until_seen_as_writer(&ams);
     fra.shut_down();
@@ -22,7 +28,9 @@ fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
 
     // The last writer returns while the other region is still down.
     ams.start();
-    until("the last writer to be fenced", PATIENCE, || obligations(&world.daemon) == ["fra"]);
+    until("the last writer to be fenced", PATIENCE, || {
+        obligations(&world.daemon) == ["fra"]
+    });
     assert!(is_fenced(&ams));
     insert(&lon, 1).unwrap();
     assert_eq!(world.answer(), "lon");
@@ -31,7 +39,13 @@ fn each_unreachable_server_that_could_write_is_fenced_when_it_returns() {
 #[test]
 fn an_obligation_stays_visible_after_a_reload_has_removed_its_region() {
     let [mut fra, ams] = postgres(&[]);
-    let world = Replicated::postgres(&[&fra, &ams], Setup { triggers: &["fra"], ..Setup::default() });
+    let world = Replicated::postgres(
+        &[&fra, &ams],
+        Setup {
+            triggers: &["fra"],
+            ..Setup::default()
+        },
+    );
     fra.kill();
     world.asks();
     world.order(&["workflow", "approve"]);
@@ -45,11 +59,20 @@ services: {shop: {names: [shop.gtm.example.com], policy: {failover: [ams]}, answ
     );
     let reload = world.cli(&["reload"]);
     assert!(reload.succeeded(), "{reload}");
-    world.daemon.until_problem("obligation", execution["id"].as_str());
-    assert_eq!(world.daemon.metric("pointsman_obligations_open{region=\"fra\"}"), Some(1.0));
+    world
+        .daemon
+        .until_problem("obligation", execution["id"].as_str());
+    assert_eq!(
+        world
+            .daemon
+            .metric("pointsman_obligations_open{region=\"fra\"}"),
+        Some(1.0)
+    );
 
     fra.start();
-    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
+    until("the old writer to be fenced", PATIENCE, || {
+        obligations(&world.daemon).is_empty()
+    });
     assert!(is_fenced(&fra));
 }
 
@@ -88,17 +111,27 @@ fn a_fence_that_a_new_role_has_undone_is_put_back() {
         query(&login, "SELECT 1").is_err_and(|why| why.contains("not permitted to log in"))
     });
     until("the channel to be notified", PATIENCE, || {
-        world.messages()[earlier..].iter().any(|message| names(message, "fra") && message.contains("fence"))
+        world.messages()[earlier..]
+            .iter()
+            .any(|message| names(message, "fra") && message.contains("fence"))
     });
     insert(&ams, 1).unwrap();
 }
 
-/// The arguments of the `pointsman dial` or `pointsman workflow run` command in a text, up to its reason.
+/// The arguments of the `pointsman dial` or `pointsman workflow run` command in a text, up to its
+/// reason.
 fn fix_in(text: &str) -> Option<Vec<String>> {
     text.split("pointsman ").skip(1).find_map(|rest| {
         let command = rest.split(['`', '\n']).next()?;
-        let words: Vec<_> = command.split_whitespace().take_while(|word| *word != "--reason").collect();
-        let words = if words.first() == Some(&"-c") { words.get(2..)? } else { &words };
+        let words: Vec<_> = command
+            .split_whitespace()
+            .take_while(|word| *word != "--reason")
+            .collect();
+        let words = if words.first() == Some(&"-c") {
+            words.get(2..)?
+        } else {
+            &words
+        };
         let is_fix = matches!(words, ["dial", ..] | ["workflow", "run", ..]);
         is_fix.then(|| words.iter().map(|word| (*word).to_owned()).collect())
     })
@@ -108,7 +141,13 @@ fn fix_in(text: &str) -> Option<Vec<String>> {
 fn clients_that_a_cancel_leaves_at_the_fence_raise_an_alert_with_the_fix() {
     let [fra, ams] = postgres(&[]);
     let stages = &[PROMOTE, "linger: {agent: wait, spec: {for: 2m}}", DIAL];
-    let world = Replicated::postgres(&[&fra, &ams], Setup { stages, ..Setup::default() });
+    let world = Replicated::postgres(
+        &[&fra, &ams],
+        Setup {
+            stages,
+            ..Setup::default()
+        },
+    );
     world.start_move();
     until("the promotion", PATIENCE, || !is_standby(&ams));
     world.order(&["workflow", "cancel"]);
@@ -117,13 +156,20 @@ fn clients_that_a_cancel_leaves_at_the_fence_raise_an_alert_with_the_fix() {
     assert_eq!(world.answer(), "fra");
 
     let in_status = || fix_in(&world.cli(&["status"]).out);
-    until("the status to show the fix", PATIENCE, || in_status().is_some());
+    until("the status to show the fix", PATIENCE, || {
+        in_status().is_some()
+    });
     let fix = in_status().unwrap();
     until("the channel to get the fix", PATIENCE, || {
-        world.messages().iter().any(|message| fix_in(message).as_ref() == Some(&fix))
+        world
+            .messages()
+            .iter()
+            .any(|message| fix_in(message).as_ref() == Some(&fix))
     });
     world.order(&fix.iter().map(String::as_str).collect::<Vec<_>>());
-    until("clients to reach the writer", PATIENCE, || world.answer() == "ams");
+    until("clients to reach the writer", PATIENCE, || {
+        world.answer() == "ams"
+    });
     until("the alert to end", PATIENCE, || in_status().is_none());
     insert(&ams, 1).unwrap();
 }

@@ -1,5 +1,6 @@
-//! The example programs of `promote_with`, with imitations of the vendors' tools. A program may say "certainly not
-//! accepted" only if no promotion can be under way, because that lifts the fence of the old writer.
+//! The example programs of `promote_with`, with imitations of the vendors' tools. A program may say
+//! "certainly not accepted" only if no promotion can be under way, because that lifts the fence of
+//! the old writer.
 
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt;
@@ -16,8 +17,9 @@ const UNKNOWN: i32 = 1;
 const REFUSED_FOR_NOW: i32 = 75;
 const REFUSED: i32 = 78;
 
-/// Each tool prints the file `described`, or fails if that is empty. For the promotion, it appends a line to `requests`,
-/// and fails with the text of the file `reply` unless that is empty. `aws` repeats a failed request by default.
+/// Each tool prints the file `described`, or fails if that is empty. For the promotion, it appends
+/// a line to `requests`, and fails with the text of the file `reply` unless that is empty. `aws`
+/// repeats a failed request by default.
 const TOOL: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 case $* in
@@ -41,7 +43,11 @@ struct Example {
 
 impl Example {
     fn new(name: &'static str, tool: &str, host: &'static str) -> Self {
-        let example = Self { name, host, scratch: Scratch::new("vendor") };
+        let example = Self {
+            name,
+            host,
+            scratch: Scratch::new("vendor"),
+        };
         std::fs::write(example.file(tool), TOOL).unwrap();
         std::fs::set_permissions(example.file(tool), PermissionsExt::from_mode(0o755)).unwrap();
         example
@@ -56,15 +62,21 @@ impl Example {
         for (name, text) in [("described", described), ("reply", reply), ("requests", "")] {
             std::fs::write(self.file(name), text).unwrap();
         }
-        let output =
-            Command::new(format!("{}/config/managed/promote-{}.sh", env!("CARGO_MANIFEST_DIR"), self.name))
-                .arg(verb)
-                .env_clear()
-                .env("PATH", format!("{}:/usr/bin:/bin", self.scratch.path().display()))
-                .env("HOME", self.scratch.path())
-                .env("POINTSMAN_HOST", self.host)
-                .output()
-                .unwrap();
+        let output = Command::new(format!(
+            "{}/config/managed/promote-{}.sh",
+            env!("CARGO_MANIFEST_DIR"),
+            self.name
+        ))
+        .arg(verb)
+        .env_clear()
+        .env(
+            "PATH",
+            format!("{}:/usr/bin:/bin", self.scratch.path().display()),
+        )
+        .env("HOME", self.scratch.path())
+        .env("POINTSMAN_HOST", self.host)
+        .output()
+        .unwrap();
         let requests = std::fs::read_to_string(self.file("requests")).unwrap();
         (output.status.code().unwrap(), requests.lines().count())
     }
@@ -81,7 +93,11 @@ impl Example {
     /// With these descriptions, no request is sent.
     fn assert_obstacles(&self, descriptions: &[(&str, i32)]) {
         for (described, status) in [("", REFUSED_FOR_NOW)].iter().chain(descriptions) {
-            assert_eq!(self.run("promote", described, ""), (*status, 0), "{described}");
+            assert_eq!(
+                self.run("promote", described, ""),
+                (*status, 0),
+                "{described}"
+            );
             assert_ne!(self.run("ready", described, "").0, ACCEPTED, "{described}");
         }
     }
@@ -93,23 +109,41 @@ fn rds_reports_only_certain_refusals() {
     example.assert_replies(
         "available source shop.c1.us-east-1.rds.example",
         &[
-            ("An error occurred (AccessDenied) when calling the PromoteReadReplica operation: no", REFUSED),
             (
-                "An error occurred (Throttling) when calling the PromoteReadReplica operation (reached",
+                "An error occurred (AccessDenied) when calling the PromoteReadReplica operation: \
+                 no",
+                REFUSED,
+            ),
+            (
+                "An error occurred (Throttling) when calling the PromoteReadReplica operation \
+                 (reached",
                 REFUSED_FOR_NOW,
             ),
             (
-                "An error occurred (InvalidDBInstanceState) when calling the PromoteReadReplica operation",
+                "An error occurred (InvalidDBInstanceState) when calling the PromoteReadReplica \
+                 operation",
                 UNKNOWN,
             ),
-            ("Connection was closed before we received a valid response", UNKNOWN),
+            (
+                "Connection was closed before we received a valid response",
+                UNKNOWN,
+            ),
         ],
     );
     example.assert_obstacles(&[
-        ("backing-up source shop.c1.us-east-1.rds.example", REFUSED_FOR_NOW),
-        ("available source shop.other-account.us-east-1.rds.example", REFUSED_FOR_NOW),
+        (
+            "backing-up source shop.c1.us-east-1.rds.example",
+            REFUSED_FOR_NOW,
+        ),
+        (
+            "available source shop.other-account.us-east-1.rds.example",
+            REFUSED_FOR_NOW,
+        ),
         ("modifying source shop.c1.us-east-1.rds.example", UNKNOWN),
-        ("configuring-log-exports source shop.c1.us-east-1.rds.example", UNKNOWN),
+        (
+            "configuring-log-exports source shop.c1.us-east-1.rds.example",
+            UNKNOWN,
+        ),
         ("backing-up None shop.c1.us-east-1.rds.example", UNKNOWN),
     ]);
 }
@@ -152,11 +186,13 @@ async fn admin_api(example: &Example) -> Server {
             let mut status = String::new();
             if !request.contains("Authorization: Bearer secret-token\r\n") {
                 status.push_str("401");
-            } else if request
-                .starts_with("POST /sql/v1beta4/projects/acme/instances/shop/promoteReplica?failover=false ")
-            {
-                let mut requests =
-                    std::fs::File::options().append(true).open(directory.join("requests")).unwrap();
+            } else if request.starts_with(
+                "POST /sql/v1beta4/projects/acme/instances/shop/promoteReplica?failover=false ",
+            ) {
+                let mut requests = std::fs::File::options()
+                    .append(true)
+                    .open(directory.join("requests"))
+                    .unwrap();
                 writeln!(requests, "promote").unwrap();
                 status = std::fs::read_to_string(directory.join("reply")).unwrap();
             } else if !request.starts_with("GET /sql/v1beta4/projects/acme/instances/shop?") {
@@ -165,8 +201,9 @@ async fn admin_api(example: &Example) -> Server {
 
             if status != "lost" {
                 let status = if status.is_empty() { "200" } else { &status };
-                let reply =
-                    format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: 3\r\n\r\n403");
+                let reply = format!(
+                    "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: 3\r\n\r\n403"
+                );
                 stream.write_all(reply.as_bytes()).await.unwrap();
             }
         }
@@ -198,10 +235,22 @@ async fn cloud_sql_sends_one_request_and_reports_only_certain_refusals() {
         ],
     );
     example.assert_obstacles(&[
-        ("READ_REPLICA_INSTANCE other acme RUNNABLE 10.0.0.55", REFUSED_FOR_NOW),
-        ("READ_REPLICA_INSTANCE unreadable acme RUNNABLE 10.0.0.5", REFUSED_FOR_NOW),
-        ("READ_REPLICA_INSTANCE shop acme STOPPED 10.0.0.5", REFUSED_FOR_NOW),
-        ("READ_REPLICA_INSTANCE shop acme MAINTENANCE 10.0.0.5", UNKNOWN),
+        (
+            "READ_REPLICA_INSTANCE other acme RUNNABLE 10.0.0.55",
+            REFUSED_FOR_NOW,
+        ),
+        (
+            "READ_REPLICA_INSTANCE unreadable acme RUNNABLE 10.0.0.5",
+            REFUSED_FOR_NOW,
+        ),
+        (
+            "READ_REPLICA_INSTANCE shop acme STOPPED 10.0.0.5",
+            REFUSED_FOR_NOW,
+        ),
+        (
+            "READ_REPLICA_INSTANCE shop acme MAINTENANCE 10.0.0.5",
+            UNKNOWN,
+        ),
         ("CLOUD_SQL_INSTANCE shop acme RUNNABLE 10.0.0.5", UNKNOWN),
     ]);
     drop(api);

@@ -1,4 +1,5 @@
-//! What a rejoin replaces stays on the server's host, is named, and is removed only if nothing unique is in it.
+//! What a rejoin replaces stays on the server's host, is named, and is removed only if nothing
+//! unique is in it.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -18,7 +19,11 @@ fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
     set(&servers[1], "autovacuum", "off");
     let (world, mut hosts) = start(&servers, &rejoin_stage(""));
     for host in &mut hosts {
-        fs::write(host.file(), fs::read_to_string(host.file()).unwrap() + "keep_for: 1s\n").unwrap();
+        fs::write(
+            host.file(),
+            fs::read_to_string(host.file()).unwrap() + "keep_for: 1s\n",
+        )
+        .unwrap();
         host.stop_agent();
         host.start_agent();
     }
@@ -27,24 +32,58 @@ fn a_prepared_transaction_counts_as_a_commit_and_only_a_spare_copy_expires() {
     fra.sql("BEGIN; INSERT INTO orders (note) VALUES ('paid'); PREPARE TRANSACTION 'payment-1'");
     assert!(names(question(&rejoin(&world, "fra", "ams")).unwrap(), "1"));
     let execution = approve(&world);
-    assert!(output(&execution, "only_there").contains("payment-1"), "{execution:#}");
-    until("the channel to name it", PATIENCE, || world.messages().iter().any(|it| it.contains("payment-1")));
+    assert!(
+        output(&execution, "only_there").contains("payment-1"),
+        "{execution:#}"
+    );
+    until("the channel to name it", PATIENCE, || {
+        world.messages().iter().any(|it| it.contains("payment-1"))
+    });
     assert_follows(fra, ams);
     let unique = Path::new(output(&execution, "saved"));
-    assert!(fs::read_dir(unique.join("log")).unwrap().next().is_some(), "the server's log is kept");
+    assert!(
+        fs::read_dir(unique.join("log")).unwrap().next().is_some(),
+        "the server's log is kept"
+    );
 
     world.until_seen_as_writer(ams);
-    until("fra to be healthy", PATIENCE, || world.daemon.health("fra") == "healthy");
-    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    until("fra to be healthy", PATIENCE, || {
+        world.daemon.health("fra") == "healthy"
+    });
+    world.order(&[
+        "workflow", "run", "failover", "--from", "ams", "--to", "fra",
+    ]);
     world.succeeds("fra");
     assert_ne!(output(&rejoin(&world, "ams", "fra"), "saved"), "");
-    until("the spare copy to expire", PATIENCE, || hosts[1].kept().is_empty());
+    until("the spare copy to expire", PATIENCE, || {
+        hosts[1].kept().is_empty()
+    });
     assert_eq!(hosts[0].kept(), [unique]);
-    assert!(hosts[0].control(unique, &["start", "-o", &format!("-p {}", crate::common::ports::free())]));
-    let discard = || binary().args(["agent", "discard"]).arg(unique).output().unwrap().status.success();
+    assert!(hosts[0].control(
+        unique,
+        &[
+            "start",
+            "-o",
+            &format!("-p {}", crate::common::ports::free())
+        ]
+    ));
+    let discard = || {
+        binary()
+            .args(["agent", "discard"])
+            .arg(unique)
+            .output()
+            .unwrap()
+            .status
+            .success()
+    };
     assert!(!discard(), "a server runs on it");
     assert!(hosts[0].control(unique, &["stop"]));
-    assert!(fs::read_dir(unique.join("pg_twophase")).unwrap().next().is_some());
+    assert!(
+        fs::read_dir(unique.join("pg_twophase"))
+            .unwrap()
+            .next()
+            .is_some()
+    );
     assert!(discard() && hosts[0].kept().is_empty());
 }
 
@@ -68,7 +107,9 @@ fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
     let (world, hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     insert(fra, 5).unwrap();
     world.start_move();
-    until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+    until("the trigger to start a rejoin", PATIENCE, || {
+        world.execution()["workflow"] == "rejoin"
+    });
     let execution = world.settled();
     assert_eq!(output(&execution, "method"), "repoint");
     assert_follows(fra, ams);
@@ -77,11 +118,19 @@ fn a_planned_move_needs_no_rewind_and_keeps_unlogged_rows_and_unarchived_log() {
     let saved = Path::new(output(&execution, "saved"));
     let first = output(&execution, "archive_gap").split(' ').next().unwrap();
     assert!(saved.join("pg_wal").join(first).is_file(), "{execution:#}");
-    until("the channel to name the gap", PATIENCE, || world.messages().iter().any(|it| it.contains(first)));
-    assert_eq!(read_saved(&hosts[0], saved, "SELECT count(*) FROM sessions"), "7");
+    until("the channel to name the gap", PATIENCE, || {
+        world.messages().iter().any(|it| it.contains(first))
+    });
+    assert_eq!(
+        read_saved(&hosts[0], saved, "SELECT count(*) FROM sessions"),
+        "7"
+    );
     world.cli(&["workflow", "ready"]);
     let status = world.cli(&["status"]).out;
-    assert!(status.contains(saved.to_str().unwrap()) && names(&status, "unlogged"), "{status}");
+    assert!(
+        status.contains(saved.to_str().unwrap()) && names(&status, "unlogged"),
+        "{status}"
+    );
 }
 
 #[test]
@@ -98,12 +147,20 @@ fn the_unarchived_log_of_a_standby_that_an_operator_has_made_is_kept() {
     let execution = rejoin(&world, "fra", "ams");
     assert_follows(fra, ams);
     assert_ne!(output(&execution, "archive_gap"), "");
-    assert!(Path::new(output(&execution, "saved")).join("pg_wal").join(segment).is_file());
+    assert!(
+        Path::new(output(&execution, "saved"))
+            .join("pg_wal")
+            .join(segment)
+            .is_file()
+    );
     // The rewind has removed all slots. A repoint would have kept them.
     assert_eq!(output(&execution, "method"), "rewind");
     fra.sql("SELECT pg_create_physical_replication_slot('forgotten', true)");
     let ready = world.cli(&["workflow", "ready"]).out;
-    assert!(ready.contains("forgotten"), "the slot would fill the disk: {ready}");
+    assert!(
+        ready.contains("forgotten"),
+        "the slot would fill the disk: {ready}"
+    );
 }
 
 #[test]
@@ -116,23 +173,35 @@ fn a_writer_that_was_shut_down_for_a_move_returns_if_nothing_was_promoted() {
     hosts[0].hold_after(Some(" stop"));
     world.start_move();
     hosts[0].until_held(" stop");
-    assert!(signal.exists() && is_standby(ams), "it cannot start as a writer before the promotion");
+    assert!(
+        signal.exists() && is_standby(ams),
+        "it cannot start as a writer before the promotion"
+    );
 
     // The next daemon finds the server stopped, and its own promotion fails too.
     world.daemon.kill();
     ams.block_promotion(true);
     hosts[0].hold_after(None);
     world.daemon.start();
-    until("the role to be given back", PATIENCE, || insert(fra, 1).is_ok());
-    world.order(&["workflow", "pause", world.execution()["id"].as_str().unwrap()]);
-    until("the attempts to end", PATIENCE, || world.execution()["stages"][0]["state"] != "running");
+    until("the role to be given back", PATIENCE, || {
+        insert(fra, 1).is_ok()
+    });
+    world.order(&[
+        "workflow",
+        "pause",
+        world.execution()["id"].as_str().unwrap(),
+    ]);
+    until("the attempts to end", PATIENCE, || {
+        world.execution()["stages"][0]["state"] != "running"
+    });
     assert!(!signal.exists() && is_standby(ams));
     assert_eq!(fra.sql("SELECT count(*) FROM sessions"), "7");
     ams.block_promotion(false);
     assert_follows(ams, fra);
 }
 
-/// Saves two copies with unique data and a spare copy, which the binary under test has kept, without their database files.
+/// Saves two copies with unique data and a spare copy, which the binary under test has kept,
+/// without their database files.
 fn record_copies(sample: &Path) {
     let servers = postgres::<2>(&["autovacuum = off"]);
     let [fra, ams] = &servers;
@@ -144,14 +213,24 @@ fn record_copies(sample: &Path) {
     assert_ne!(output(&rejoin(&world, "fra", "ams"), "only_there"), "");
     world.until_seen_as_writer(ams);
     world.daemon.until_health("fra", "healthy");
-    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    world.order(&[
+        "workflow", "run", "failover", "--from", "ams", "--to", "fra",
+    ]);
     world.succeeds("fra");
     assert_eq!(output(&rejoin(&world, "ams", "fra"), "only_there"), "");
     for copy in hosts.iter().flat_map(|host| host.kept()) {
         let name = copy.file_name().unwrap().to_str().unwrap();
         fs::create_dir_all(sample.join(name)).unwrap();
-        for file in [format!("{name}/PG_VERSION"), format!("{name}.json"), "lock".to_owned()] {
-            fs::write(sample.join(&file), fs::read(copy.with_file_name(&file)).unwrap()).unwrap();
+        for file in [
+            format!("{name}/PG_VERSION"),
+            format!("{name}.json"),
+            "lock".to_owned(),
+        ] {
+            fs::write(
+                sample.join(&file),
+                fs::read(copy.with_file_name(&file)).unwrap(),
+            )
+            .unwrap();
         }
     }
 }
@@ -172,12 +251,21 @@ fn the_copies_of_release_3c1bba51_are_listed_and_can_be_discarded() {
     }
     hosts[0].start_agent();
 
-    // The spare copy has an expiry time, or is already removed: that depends on the date and on the free space.
+    // The spare copy has an expiry time, or is already removed: that depends on the date and on the
+    // free space.
     let mut permanent = Vec::new();
     until("the status to list the copies", PATIENCE, || {
         world.cli(&["workflow", "ready"]);
-        let findings = world.daemon.status().readiness.into_iter().flat_map(|it| it.findings);
-        permanent = findings.filter_map(|it| it.kept).filter(|copy| copy.expires.is_none()).collect();
+        let findings = world
+            .daemon
+            .status()
+            .readiness
+            .into_iter()
+            .flat_map(|it| it.findings);
+        permanent = findings
+            .filter_map(|it| it.kept)
+            .filter(|copy| copy.expires.is_none())
+            .collect();
         !permanent.is_empty()
     });
     permanent.sort();
@@ -185,7 +273,12 @@ fn the_copies_of_release_3c1bba51_are_listed_and_can_be_discarded() {
     assert_eq!(permanent.len(), 2, "{permanent:#?}");
     let contents = [&["1 unlogged table"][..], &["2 transactions", "payment-1"]];
     for (copy, parts) in permanent.iter().zip(contents) {
-        assert!(parts.iter().all(|part| copy.contents.as_ref().unwrap().contains(part)), "{copy:?}");
+        assert!(
+            parts
+                .iter()
+                .all(|part| copy.contents.as_ref().unwrap().contains(part)),
+            "{copy:?}"
+        );
         world.daemon.run(&["agent", "discard", &copy.path]);
         assert!(!Path::new(&copy.path).exists());
     }

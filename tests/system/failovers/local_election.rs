@@ -1,4 +1,5 @@
-//! With a Patroni cluster in each region, Patroni replaces a lost leader before a failover can begin.
+//! With a Patroni cluster in each region, Patroni replaces a lost leader before a failover can
+//! begin.
 
 use std::time::Duration;
 
@@ -14,23 +15,36 @@ fn stays_in_its_region(lose_leader: fn(&mut Region)) {
     fra.wait_for_standby();
     let first = fra.wait_for_leader();
     let ams = Region::start("ams", Some(&format!("\"{}\"", fra.addresses.join(","))));
-    let servers =
-        [&fra, &ams].map(|it| it.addresses.each_ref().map(|host| format!("host={host} user=pointsman")));
+    let servers = [&fra, &ams].map(|it| {
+        it.addresses
+            .each_ref()
+            .map(|host| format!("host={host} user=pointsman"))
+    });
     // The fixture's own cluster has a short `time_to_truth`, and this test is about the default.
     let cluster = format!(
-        "clusters: {{db: {{postgres: {{across: {{fra: {:?}, ams: {:?}}}, password: {{file: password}}, patroni: {{}}, \
-         silent_means: no_quorum, unreachable_writer: promote}}}}}}\n",
+        "clusters: {{db: {{postgres: {{across: {{fra: {:?}, ams: {:?}}}, password: {{file: \
+         password}}, patroni: {{}}, silent_means: no_quorum, unreachable_writer: promote}}}}}}\n",
         servers[0], servers[1]
     );
-    let setup = Setup { triggers: &["fra"], more: &cluster, ..Setup::default() };
+    let setup = Setup {
+        triggers: &["fra"],
+        more: &cluster,
+        ..Setup::default()
+    };
     let site = Replicated::with_members("postgres", &servers.map(|it| it.join(";")), "", setup);
 
     lose_leader(&mut fra);
-    until("Patroni to elect the other server", Duration::from_secs(90), || {
-        assert!(site.execution().is_null(), "{:#}", site.execution());
-        fra.leader().is_some_and(|leader| leader != first)
-            && fra.try_sql("INSERT INTO orders (note) VALUES ('after')").is_ok()
-    });
+    until(
+        "Patroni to elect the other server",
+        Duration::from_secs(90),
+        || {
+            assert!(site.execution().is_null(), "{:#}", site.execution());
+            fra.leader().is_some_and(|leader| leader != first)
+                && fra
+                    .try_sql("INSERT INTO orders (note) VALUES ('after')")
+                    .is_ok()
+        },
+    );
     site.daemon.until_health("fra", "healthy");
     assert!(site.execution().is_null() && follows(&ams));
     assert_eq!(site.answer(), "fra");

@@ -1,7 +1,9 @@
-//! Failures that operators of replicated databases meet, played against the shipped binary and real servers.
+//! Failures that operators of replicated databases meet, played against the shipped binary and real
+//! servers.
 //!
-//! The tests assert facts: who accepts writes, which rows exist, exit codes, obligations and DNS answers. Of a
-//! message they require only that it names the role, setting or command that the operator needs.
+//! The tests assert facts: who accepts writes, which rows exist, exit codes, obligations and DNS
+//! answers. Of a message they require only that it names the role, setting or command that the
+//! operator needs.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 mod administrator;
@@ -10,8 +12,6 @@ mod cloud;
 mod cloud_programs;
 mod cloudnative_pg;
 mod disks;
-mod operators;
-mod ordinary;
 mod kept;
 mod local_election;
 mod losses;
@@ -19,11 +19,13 @@ mod many;
 mod needless;
 mod notes;
 mod obstacles;
+mod operators;
+mod ordinary;
 mod refusals;
+mod rehearsed;
 mod rejoin;
 mod rejoin_mysql;
 mod rejoin_patroni;
-mod rehearsed;
 mod restored;
 pub mod returns;
 mod role;

@@ -26,7 +26,10 @@ fn slots_and_unlogged_tables_are_named() {
         assert!(names(&ready, name), "{name}: {ready}");
     }
     world.move_to_ams();
-    assert_eq!(ams.sql("SELECT slot_name FROM pg_replication_slots; TABLE carts"), "");
+    assert_eq!(
+        ams.sql("SELECT slot_name FROM pg_replication_slots; TABLE carts"),
+        ""
+    );
 }
 
 #[test]
@@ -49,18 +52,24 @@ fn too_little_retained_wal_for_a_rewind_is_named() {
     until("the old writer to follow", PATIENCE, || orders(&fra) == 1);
 }
 
-/// A third standby keeps streaming from the fenced writer. Once it has replayed what that server logs after the
-/// promotion, a new `primary_conninfo` is not enough to make it follow.
+/// A third standby keeps streaming from the fenced writer. Once it has replayed what that server
+/// logs after the promotion, a new `primary_conninfo` is not enough to make it follow.
 #[test]
 fn a_standby_that_will_not_follow_is_named() {
     let [fra, ams, lon] = postgres(&[]);
-    let setup = Setup { stages: &[PROMOTE, DIAL, DEMOTE], ..Setup::default() };
+    let setup = Setup {
+        stages: &[PROMOTE, DIAL, DEMOTE],
+        ..Setup::default()
+    };
     let world = Replicated::postgres(&[&fra, &ams, &lon], setup);
     let ready = world.ready(0);
     assert!(names(&ready, "lon"), "{ready}");
 
     world.move_to_ams();
     let shown = world.describe("show");
-    let mut about_lon = shown.lines().filter_map(|line| line.split_once(" lon ")).map(|(_, rest)| rest);
+    let mut about_lon = shown
+        .lines()
+        .filter_map(|line| line.split_once(" lon "))
+        .map(|(_, rest)| rest);
     assert!(about_lon.any(|advice| advice.contains("rewind")), "{shown}");
 }

@@ -1,5 +1,5 @@
-//! Writers that a fence would not stop, and replicas that lack data: `workflow ready` exits with 1, and a
-//! planned move is refused before the fence. Both name the obstacle.
+//! Writers that a fence would not stop, and replicas that lack data: `workflow ready` exits with 1,
+//! and a planned move is refused before the fence. Both name the obstacle.
 
 use std::io::Write;
 use std::process::Stdio;
@@ -7,7 +7,9 @@ use std::process::Stdio;
 use crate::common::deployment::runtime;
 use crate::common::mysql_pair::{Kind, Server};
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{Replicated, Setup, insert, is_standby, names, orders, postgres, question};
+use crate::common::replicated::{
+    Replicated, Setup, insert, is_standby, names, orders, postgres, question,
+};
 use crate::common::{PATIENCE, until};
 
 #[track_caller]
@@ -16,7 +18,10 @@ fn is_refused(world: &Replicated, obstacle: &str) {
     assert!(names(&ready, obstacle), "{ready}");
     world.start_move();
     let execution = world.settled();
-    assert!(execution["state"] == "paused" && question(&execution).is_none(), "{execution:#}");
+    assert!(
+        execution["state"] == "paused" && question(&execution).is_none(),
+        "{execution:#}"
+    );
     let shown = world.describe("show");
     assert!(names(&shown, obstacle), "{shown}");
     assert_eq!(world.answer(), "fra");
@@ -37,8 +42,8 @@ fn postgres_refuses(world: &Replicated, [fra, ams]: [&Postgres; 2], obstacle: &s
 fn mariadb_refuses(world: &Replicated, [fra, ams]: [&Server; 2], obstacle: &str) {
     fra.sql("SET GLOBAL log_output = 'TABLE', GLOBAL general_log = ON");
     is_refused(world, obstacle);
-    let fences =
-        fra.sql("SELECT argument FROM mysql.general_log WHERE argument RLIKE 'read_only *= *(ON|1)'");
+    let fences = fra
+        .sql("SELECT argument FROM mysql.general_log WHERE argument RLIKE 'read_only *= *(ON|1)'");
     assert_eq!(fences, "");
     assert!(fra.accepts_writes() && !ams.accepts_writes());
 }
@@ -63,7 +68,8 @@ fn a_privileged_role_is_an_obstacle_while_it_has_a_session(privilege: &str) {
 
     let acknowledged = runtime().block_on(application.stop()).len();
     until("the session to end", PATIENCE, || {
-        fra.sql("SELECT pid FROM pg_stat_activity WHERE usename = 'app'").is_empty()
+        fra.sql("SELECT pid FROM pg_stat_activity WHERE usename = 'app'")
+            .is_empty()
     });
     moves_now(&world);
     assert_eq!(orders(&ams), acknowledged + 1);
@@ -84,7 +90,10 @@ fn a_superuser_with_a_session() {
 fn a_superuser_that_is_declared_as_the_application() {
     let [fra, ams] = postgres(&[]);
     fra.sql("ALTER ROLE app SUPERUSER");
-    let setup = Setup { options: "application: {roles: [app]}", ..Setup::default() };
+    let setup = Setup {
+        options: "application: {roles: [app]}",
+        ..Setup::default()
+    };
     let world = Replicated::postgres(&[&fra, &ams], setup);
     postgres_refuses(&world, [&fra, &ams], "app");
 
@@ -93,23 +102,29 @@ fn a_superuser_that_is_declared_as_the_application() {
     moves_now(&world);
 }
 
-/// A fenced subscriber would keep consuming the publisher's changes, which the new writer would never get.
+/// A fenced subscriber would keep consuming the publisher's changes, which the new writer would
+/// never get.
 #[test]
 fn an_enabled_subscription() {
     let [fra, ams] = postgres(&[]);
     let publisher = Postgres::primary_with("publisher", &["wal_level = logical"]);
     let table = "CREATE TABLE prices (id int PRIMARY KEY)";
-    publisher.sql(&format!("{table}; CREATE PUBLICATION prices FOR TABLE prices"));
+    publisher.sql(&format!(
+        "{table}; CREATE PUBLICATION prices FOR TABLE prices"
+    ));
     fra.sql(table);
     let source = publisher.superuser();
     fra.sql(&format!(
-        "CREATE SUBSCRIPTION price_feed CONNECTION '{source}' PUBLICATION prices WITH (copy_data = false)"
+        "CREATE SUBSCRIPTION price_feed CONNECTION '{source}' PUBLICATION prices WITH (copy_data = \
+         false)"
     ));
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     postgres_refuses(&world, [&fra, &ams], "price_feed");
 
     publisher.sql("INSERT INTO prices VALUES (1)");
-    until("the first price to arrive", PATIENCE, || fra.sql("TABLE prices") == "1");
+    until("the first price to arrive", PATIENCE, || {
+        fra.sql("TABLE prices") == "1"
+    });
     fra.sql("ALTER SUBSCRIPTION price_feed DISABLE");
     until("the subscription to stop", PATIENCE, || {
         fra.sql("SELECT pid FROM pg_stat_subscription").is_empty()
@@ -118,7 +133,9 @@ fn an_enabled_subscription() {
     publisher.sql("INSERT INTO prices VALUES (2)");
     moves_now(&world);
     ams.sql("ALTER SUBSCRIPTION price_feed ENABLE");
-    until("the new writer to have both prices", PATIENCE, || ams.sql("SELECT count(*) FROM prices") == "2");
+    until("the new writer to have both prices", PATIENCE, || {
+        ams.sql("SELECT count(*) FROM prices") == "2"
+    });
 }
 
 /// `read_only` does not stop an event whose definer is privileged.
@@ -157,7 +174,10 @@ fn a_filtered_replica() {
 fn a_statement_that_cannot_be_rolled_back_is_awaited_and_an_idle_lock_is_not() {
     let kind = Kind::mariadb();
     let [fra, ams] = Server::pair(&kind);
-    fra.sql("CREATE TABLE shop.prices ENGINE = MyISAM SELECT seq AS id, 0 AS cents FROM shop.seq_1_to_40");
+    fra.sql(
+        "CREATE TABLE shop.prices ENGINE = MyISAM SELECT seq AS id, 0 AS cents FROM \
+         shop.seq_1_to_40",
+    );
     let world = Replicated::mariadb(&[&fra, &ams], Setup::default());
     let login = |sql: &str| {
         let mut client = kind.program("mariadb", "mysql");
@@ -176,13 +196,21 @@ fn a_statement_that_cannot_be_rolled_back_is_awaited_and_an_idle_lock_is_not() {
     };
     fra.sql("GRANT UPDATE, SELECT, LOCK TABLES ON shop.* TO shop");
     let mut idle = login("LOCK TABLES shop.orders WRITE");
-    until("the lock", PATIENCE, || !fra.sql("SHOW OPEN TABLES FROM shop WHERE In_use > 0").is_empty());
+    until("the lock", PATIENCE, || {
+        !fra.sql("SHOW OPEN TABLES FROM shop WHERE In_use > 0")
+            .is_empty()
+    });
     let mut update = login("UPDATE shop.prices SET cents = cents + 1 + SLEEP(0.1)");
     until("the update", PATIENCE, || {
-        fra.sql("SELECT count(*) FROM information_schema.processlist WHERE info LIKE 'UPDATE shop%'") == "1"
+        fra.sql(
+            "SELECT count(*) FROM information_schema.processlist WHERE info LIKE 'UPDATE shop%'",
+        ) == "1"
     });
     world.move_to_ams();
     assert!(update.wait().unwrap().success());
-    assert_eq!([&fra, &ams].map(|server| server.sql("SELECT sum(cents) FROM shop.prices")), ["40", "40"]);
+    assert_eq!(
+        [&fra, &ams].map(|server| server.sql("SELECT sum(cents) FROM shop.prices")),
+        ["40", "40"]
+    );
     idle.kill().and_then(|()| idle.wait()).unwrap();
 }

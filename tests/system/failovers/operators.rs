@@ -1,6 +1,9 @@
-//! A move by SQL is refused if a Kubernetes operator would undo it. The servers only carry the operators' marks.
+//! A move by SQL is refused if a Kubernetes operator would undo it. The servers only carry the
+//! operators' marks.
 
-use crate::common::replicated::{Replicated, Setup, has_succeeded, insert, is_standby, names, postgres};
+use crate::common::replicated::{
+    Replicated, Setup, has_succeeded, insert, is_standby, names, postgres,
+};
 
 #[test]
 fn a_move_that_an_operator_would_undo_is_refused_before_the_fence() {
@@ -16,15 +19,23 @@ fn a_move_that_an_operator_would_undo_is_refused_before_the_fence() {
         site.start_move();
         assert!(!has_succeeded(&site.settled()));
         assert!(insert(&fra, 1).is_ok() && is_standby(&ams));
-        assert_eq!(fra.sql("SELECT to_regclass('pointsman.fence') IS NULL"), "t");
+        assert_eq!(
+            fra.sql("SELECT to_regclass('pointsman.fence') IS NULL"),
+            "t"
+        );
     }
 }
 
 #[test]
 fn a_named_key_allows_that_move() {
     let [fra, ams] = postgres(&["cnpg.config_sha256 = '0'"]);
-    let site =
-        Replicated::postgres(&[&fra, &ams], Setup { options: "ignore_operator: true", ..Setup::default() });
+    let site = Replicated::postgres(
+        &[&fra, &ams],
+        Setup {
+            options: "ignore_operator: true",
+            ..Setup::default()
+        },
+    );
     assert!(names(&site.ready(0), "CloudNativePG"));
     site.move_to_ams();
 }

@@ -15,11 +15,20 @@ use crate::common::{PATIENCE, servers, until};
 
 fn unattended(servers: &[Postgres]) -> Replicated {
     let options = "unreachable_writer: promote";
-    Replicated::postgres(&Vec::from_iter(servers), Setup { options, triggers: &["fra"], ..Setup::default() })
+    Replicated::postgres(
+        &Vec::from_iter(servers),
+        Setup {
+            options,
+            triggers: &["fra"],
+            ..Setup::default()
+        },
+    )
 }
 
 fn freeze(server: &Postgres, condition: &str) {
-    let pid = server.sql(&format!("SELECT pid FROM pg_stat_activity WHERE {condition}"));
+    let pid = server.sql(&format!(
+        "SELECT pid FROM pg_stat_activity WHERE {condition}"
+    ));
     kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::STOP).unwrap();
 }
 
@@ -41,7 +50,9 @@ fn a_refused_move_gives_way_to_a_failover() {
     let mut servers = postgres::<2>(&[]);
     let world = unattended(&servers);
     let _session = servers[0].psql("SELECT pg_sleep(600)");
-    until("the session", PATIENCE, || !world.cli(&["workflow", "ready"]).succeeded());
+    until("the session", PATIENCE, || {
+        !world.cli(&["workflow", "ready"]).succeeded()
+    });
     world.start_move();
     assert!(!has_succeeded(&world.settled()));
     servers[0].kill();
@@ -77,14 +88,20 @@ async fn carry(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
 
 /// A port at which the server is 300 ms away.
 fn far_away(port: u16) -> u16 {
-    let listener = runtime().block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+    let listener = runtime()
+        .block_on(TcpListener::bind("127.0.0.1:0"))
+        .unwrap();
     let own = listener.local_addr().unwrap().port();
     runtime().spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             tokio::spawn(async move {
                 tokio::time::sleep(ONE_WAY * 2).await;
-                let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else { return };
-                [&client, &server].iter().for_each(|it| it.set_nodelay(true).unwrap());
+                let Ok(server) = TcpStream::connect(("127.0.0.1", port)).await else {
+                    return;
+                };
+                [&client, &server]
+                    .iter()
+                    .for_each(|it| it.set_nodelay(true).unwrap());
                 let (from_client, to_client) = client.into_split();
                 let (from_server, to_server) = server.into_split();
                 tokio::join!(carry(from_client, to_server), carry(from_server, to_client));
@@ -109,7 +126,10 @@ fn the_default_time_limits_suffice_for_a_distant_standby_with_tls() {
     };
     let world = Replicated::with_members("postgres", &members, "", setup);
     let workflow = world.daemon.read("failover.yaml");
-    world.daemon.write("failover.yaml", &workflow.replace("attempt_timeout: 20s, ", ""));
+    world.daemon.write(
+        "failover.yaml",
+        &workflow.replace("attempt_timeout: 20s, ", ""),
+    );
     world.reload(str::to_owned);
     world.ready(0);
     fra.kill();

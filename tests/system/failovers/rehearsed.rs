@@ -17,10 +17,13 @@ fn unattended() -> Setup<'static> {
 
 #[track_caller]
 fn until_predicted(world: &Replicated, result: &str, words: &str) {
-    let metric = format!("pointsman_workflow_rehearsal{{workflow=\"failover\",result=\"{result}\"}}");
+    let metric =
+        format!("pointsman_workflow_rehearsal{{workflow=\"failover\",result=\"{result}\"}}");
     until(result, PATIENCE, || {
         let ready = world.cli(&["workflow", "ready"]).out;
-        ready.lines().any(|line| line.contains(" is lost: ") && line.contains(words))
+        ready
+            .lines()
+            .any(|line| line.contains(" is lost: ") && line.contains(words))
             && world.daemon.metric(&metric) == Some(1.0)
     });
 }
@@ -42,7 +45,11 @@ fn the_prediction_follows_privileges_and_orders_and_comes_true() {
             "in the schema",
             "DROP SCHEMA pointsman",
         ),
-        ("ALTER ROLE pointsman PASSWORD 'rotated'", "password", "ALTER ROLE pointsman PASSWORD 'points'"),
+        (
+            "ALTER ROLE pointsman PASSWORD 'rotated'",
+            "password",
+            "ALTER ROLE pointsman PASSWORD 'points'",
+        ),
     ] {
         fra.sql(damage);
         until_predicted(&world, "fails", words);
@@ -71,7 +78,9 @@ fn mariadb_recovers_until_its_replica_stops() {
     let world = Replicated::mariadb(&[&fra, &ams], unattended());
     until_predicted(&world, "recovers", "");
     ams.sql("STOP REPLICA IO_THREAD");
-    until("another result", PATIENCE, || !world.ready(1).contains("recovers"));
+    until("another result", PATIENCE, || {
+        !world.ready(1).contains("recovers")
+    });
 }
 
 #[test]
@@ -80,7 +89,10 @@ fn a_planned_move_meets_its_rpo() {
     let world = Replicated::postgres(&[&fra, &ams], Setup::default());
     world.move_to_ams();
     let report: Value = world.daemon.cli_json(&["workflow", "report"]);
-    assert!(report["verdicts"][1]["about"] == "RPO" && report["verdicts"][1]["met"] == true, "{report:#}");
+    assert!(
+        report["verdicts"][1]["about"] == "RPO" && report["verdicts"][1]["met"] == true,
+        "{report:#}"
+    );
 }
 
 #[test]
@@ -92,7 +104,9 @@ fn a_standby_that_does_not_apply_or_receive_the_log_is_not_relied_on() {
     let sleeping = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
     std::thread::scope(|scope| {
         scope.spawn(|| query(&reader, "SELECT count(*) FROM orders; SELECT pg_sleep(90)"));
-        until("the query", PATIENCE, || ams.sql(&format!("SELECT count(*) {sleeping}")) == "1");
+        until("the query", PATIENCE, || {
+            ams.sql(&format!("SELECT count(*) {sleeping}")) == "1"
+        });
         fra.sql("ALTER TABLE orders ADD more int");
         until_predicted(&world, "unknown", "applying");
         ams.sql(&format!("SELECT pg_cancel_backend(pid) {sleeping}"));

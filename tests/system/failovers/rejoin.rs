@@ -13,8 +13,8 @@ use crate::common::database_host::{DatabaseHost, GRANTS};
 use crate::common::deployment::runtime;
 use crate::common::postgres::{Postgres, query};
 use crate::common::replicated::{
-    DEMOTE, DIAL, PROMOTE, Replicated, Setup, disconnect, has_succeeded, insert, is_fenced, is_standby,
-    names, obligations, orders, postgres, question, set,
+    DEMOTE, DIAL, PROMOTE, Replicated, Setup, disconnect, has_succeeded, insert, is_fenced,
+    is_standby, names, obligations, orders, postgres, question, set,
 };
 use crate::common::{PATIENCE, ports, until};
 
@@ -24,13 +24,17 @@ pub(super) const ON_RETURN: &str =
 
 pub(super) fn rejoin_stage(more: &str) -> String {
     format!(
-        "rejoin: {{agent: database, runs_on: \"db-${{activate}}\", attempt_timeout: 2m, spec: {{cluster: db, role: standby, \
-         {more}}}, retry: {{max_attempts: 60, initial_interval: 200ms, max_interval: 500ms}}}}"
+        "rejoin: {{agent: database, runs_on: \"db-${{activate}}\", attempt_timeout: 2m, spec: \
+         {{cluster: db, role: standby, {more}}}, retry: {{max_attempts: 60, initial_interval: \
+         200ms, max_interval: 500ms}}}}"
     )
 }
 
 /// A daemon with the workflows `failover` and `rejoin`, and an agent for each server.
-pub(super) fn start<const N: usize>(servers: &[Postgres; N], stage: &str) -> (Replicated, [DatabaseHost; N]) {
+pub(super) fn start<const N: usize>(
+    servers: &[Postgres; N],
+    stage: &str,
+) -> (Replicated, [DatabaseHost; N]) {
     start_when(servers, "", stage)
 }
 
@@ -40,13 +44,22 @@ pub(super) fn start_when<const N: usize>(
     stage: &str,
 ) -> (Replicated, [DatabaseHost; N]) {
     servers[0].sql(GRANTS);
-    servers[1..].iter().for_each(|standby| servers[0].wait_for(standby));
+    servers[1..]
+        .iter()
+        .for_each(|standby| servers[0].wait_for(standby));
     let hosts = servers.each_ref().map(DatabaseHost::start);
-    let agents = hosts.iter().zip(REGIONS).map(|(host, region)| format!("db-{region}: {}", host.entry()));
+    let agents = hosts
+        .iter()
+        .zip(REGIONS)
+        .map(|(host, region)| format!("db-{region}: {}", host.entry()));
     let more = format!("agents: {{{}}}\n", agents.collect::<Vec<_>>().join(", "));
     let setup = Setup {
         more: &more,
-        stages: &[PROMOTE, DIAL, &DEMOTE.replace("agent:", "needs: [dial], agent:")],
+        stages: &[
+            PROMOTE,
+            DIAL,
+            &DEMOTE.replace("agent:", "needs: [dial], agent:"),
+        ],
         other_workflow: Some(("rejoin", when, stage)),
         ..Setup::default()
     };
@@ -57,26 +70,37 @@ pub(super) fn start_when<const N: usize>(
 #[track_caller]
 pub(super) fn rejoin(world: &Replicated, region: &str, writer: &str) -> Value {
     let earlier = world.execution();
-    world.order(&["workflow", "run", "rejoin", "--from", writer, "--to", region]);
+    world.order(&[
+        "workflow", "run", "rejoin", "--from", writer, "--to", region,
+    ]);
     world.settled_after(&earlier)
 }
 
 #[track_caller]
 pub(super) fn output<'a>(execution: &'a Value, name: &str) -> &'a str {
     assert!(has_succeeded(execution), "{execution:#}");
-    execution["stages"][0]["outputs"][name].as_str().unwrap_or_default()
+    execution["stages"][0]["outputs"][name]
+        .as_str()
+        .unwrap_or_default()
 }
 
 #[track_caller]
 pub(super) fn approve(world: &Replicated) -> Value {
-    world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap()]);
-    until("the rejoin to end", PATIENCE * 2, || world.execution()["ended"].is_string());
+    world.order(&[
+        "workflow",
+        "approve",
+        world.execution()["id"].as_str().unwrap(),
+    ]);
+    until("the rejoin to end", PATIENCE * 2, || {
+        world.execution()["ended"].is_string()
+    });
     world.execution()
 }
 
 #[track_caller]
 pub(super) fn assert_follows(standby: &Postgres, writer: &Postgres) {
-    const CONTENT: &str = "SELECT count(*), md5(string_agg(orders::text, ',' ORDER BY id)) FROM orders";
+    const CONTENT: &str =
+        "SELECT count(*), md5(string_agg(orders::text, ',' ORDER BY id)) FROM orders";
     insert(writer, 1).unwrap();
     writer.wait_for(standby);
     assert!(is_standby(standby));
@@ -90,14 +114,22 @@ fn fail_with_loss(world: &Replicated, fra: &mut Postgres, ams: &Postgres) {
     fra.kill();
     world.start_move();
     world.asks();
-    world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap()]);
-    until("the failover to end", PATIENCE, || world.execution()["ended"].is_string());
+    world.order(&[
+        "workflow",
+        "approve",
+        world.execution()["id"].as_str().unwrap(),
+    ]);
+    until("the failover to end", PATIENCE, || {
+        world.execution()["ended"].is_string()
+    });
     insert(ams, 1).unwrap();
 }
 
 fn return_fenced(world: &Replicated, fra: &mut Postgres) {
     fra.start();
-    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
+    until("the old writer to be fenced", PATIENCE, || {
+        obligations(&world.daemon).is_empty()
+    });
     assert!(is_fenced(fra));
 }
 
@@ -112,8 +144,14 @@ pub(super) fn read_saved(host: &DatabaseHost, saved: &Path, sql: &str) -> String
 
 /// The number of orders in the only saved data directory, and whether that is read-only.
 fn saved_orders(host: &DatabaseHost) -> String {
-    let [saved] = &host.kept()[..] else { panic!("{:?}", host.kept()) };
-    read_saved(host, saved, "SELECT count(*), pg_is_in_recovery() FROM orders")
+    let [saved] = &host.kept()[..] else {
+        panic!("{:?}", host.kept())
+    };
+    read_saved(
+        host,
+        saved,
+        "SELECT count(*), pg_is_in_recovery() FROM orders",
+    )
 }
 
 #[test]
@@ -131,13 +169,29 @@ fn planned_cycles_under_load_need_no_operator_and_lose_nothing() {
         let after = servers[new].writer("app");
         runtime().block_on(before.until_acknowledged(5));
         world.until_seen_as_writer(&servers[old]);
-        until("the target to be healthy", PATIENCE, || world.daemon.health(REGIONS[new]) == "healthy");
-        world.order(&["workflow", "run", "failover", "--from", REGIONS[old], "--to", REGIONS[new]]);
-        until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+        until("the target to be healthy", PATIENCE, || {
+            world.daemon.health(REGIONS[new]) == "healthy"
+        });
+        world.order(&[
+            "workflow",
+            "run",
+            "failover",
+            "--from",
+            REGIONS[old],
+            "--to",
+            REGIONS[new],
+        ]);
+        until("the trigger to start a rejoin", PATIENCE, || {
+            world.execution()["workflow"] == "rejoin"
+        });
         let execution = world.settled();
         assert_eq!(world.answer(), REGIONS[new]);
-        assert_eq!((output(&execution, "method"), hosts[old].kept()), ("repoint", vec![]));
-        acknowledged += runtime().block_on(async { before.stop().await.len() + after.stop().await.len() });
+        assert_eq!(
+            (output(&execution, "method"), hosts[old].kept()),
+            ("repoint", vec![])
+        );
+        acknowledged +=
+            runtime().block_on(async { before.stop().await.len() + after.stop().await.len() });
         assert_follows(&servers[old], &servers[new]);
         assert!(orders(&servers[old]) > acknowledged + turn);
     }
@@ -177,11 +231,20 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
             "--even-if-unfit",
         ]);
         world.asks();
-        world.order(&["workflow", "approve", world.execution()["id"].as_str().unwrap(), "--even-if-unfit"]);
-        until("the failover to end", PATIENCE, || world.execution()["ended"].is_string());
+        world.order(&[
+            "workflow",
+            "approve",
+            world.execution()["id"].as_str().unwrap(),
+            "--even-if-unfit",
+        ]);
+        until("the failover to end", PATIENCE, || {
+            world.execution()["ended"].is_string()
+        });
 
         assert!(hosts[old].control(servers[old].data(), &["start"]));
-        until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+        until("the trigger to start a rejoin", PATIENCE, || {
+            world.execution()["workflow"] == "rejoin"
+        });
         let execution = world.settled();
         let saved = match output(&execution, "saved") {
             "" => String::new(),
@@ -190,13 +253,19 @@ fn after_crashes_under_load_every_acknowledged_commit_is_on_both_servers_or_save
         assert_follows(&servers[old], &servers[new]);
         let live = servers[old].sql(NOTES);
         let live: BTreeSet<&str> = live.lines().collect();
-        let only_saved: BTreeSet<&str> =
-            saved.lines().filter(|note| !note.is_empty() && !live.contains(note)).collect();
+        let only_saved: BTreeSet<&str> = saved
+            .lines()
+            .filter(|note| !note.is_empty() && !live.contains(note))
+            .collect();
         assert!(
-            acknowledged.iter().all(|write| live.contains(&*write.note) || only_saved.contains(&*write.note))
+            acknowledged
+                .iter()
+                .all(|write| live.contains(&*write.note) || only_saved.contains(&*write.note))
         );
         assert_eq!(
-            output(&execution, "saved_transactions").parse().unwrap_or(0),
+            output(&execution, "saved_transactions")
+                .parse()
+                .unwrap_or(0),
             only_saved.len(),
             "{execution:#}"
         );
@@ -221,14 +290,15 @@ fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment
     fs::remove_file(sparse).unwrap();
 
     // A promotion needs this lock.
-    let holder =
-        "SELECT application_name FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE locktype = 'advisory'";
+    let holder = "SELECT application_name FROM pg_locks JOIN pg_stat_activity USING (pid) WHERE \
+                  locktype = 'advisory'";
     hosts[0].hold_after(Some("sha256"));
     order("retry");
     hosts[0].until_held("sha256");
     assert_eq!(fra.sql(holder), "pointsman rejoin");
     // The writer still serves a rewind, but no longer answers Pointsman.
-    let shut_out = "ALTER ROLE pointsman NOLOGIN; SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'pointsman'";
+    let shut_out = "ALTER ROLE pointsman NOLOGIN; SELECT pg_terminate_backend(pid) FROM \
+                    pg_stat_activity WHERE usename = 'pointsman'";
     hosts[0].hold_after(Some("--source-server"));
     hosts[0].until_held("--source-server");
     ams.sql(shut_out);
@@ -241,17 +311,28 @@ fn the_data_stays_if_space_is_short_or_the_writer_is_in_doubt_at_the_last_moment
 #[ignore = "long"]
 fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_rewind() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
-    let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
+    let (world, hosts) = start(
+        &servers,
+        &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"),
+    );
     let [fra, ams] = &mut servers;
     insert(fra, 30).unwrap();
     world.move_to_ams();
     // The writer has no TLS. A wrong password would be replaced with the agent's.
-    set(fra, "primary_conninfo", "user=repl password=copy sslmode=require");
+    set(
+        fra,
+        "primary_conninfo",
+        "user=repl password=copy sslmode=require",
+    );
     assert!(!has_succeeded(&rejoin(&world, "fra", "ams")) && is_fenced(fra) && !is_standby(fra));
 
     set(fra, "primary_conninfo", "user=repl password=copy");
     hosts[0].hold_after(Some("--source-server"));
-    world.order(&["workflow", "retry", world.execution()["id"].as_str().unwrap()]);
+    world.order(&[
+        "workflow",
+        "retry",
+        world.execution()["id"].as_str().unwrap(),
+    ]);
     hosts[0].until_held("--source-server");
     ams.kill();
     hosts[0].hold_after(None);
@@ -263,7 +344,10 @@ fn a_server_keeps_its_data_if_its_login_is_wrong_or_the_writer_dies_during_the_r
 #[ignore = "long"]
 fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
-    let (world, hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
+    let (world, hosts) = start(
+        &servers,
+        &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"),
+    );
     let [fra, _] = &mut servers;
     let host = &hosts[0];
     world.move_to_ams();
@@ -272,17 +356,27 @@ fn a_server_that_was_promoted_while_the_lock_was_gone_keeps_its_commits() {
     host.until_held("IDENTIFY_SYSTEM");
     fra.sql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'");
     host.hold_after(None);
-    assert!(!has_succeeded(&world.settled()) && !is_standby(fra), "it is not stopped without the lock");
+    assert!(
+        !has_succeeded(&world.settled()) && !is_standby(fra),
+        "it is not stopped without the lock"
+    );
 
     host.hold_after(Some("--source-server"));
-    world.order(&["workflow", "retry", world.execution()["id"].as_str().unwrap()]);
+    world.order(&[
+        "workflow",
+        "retry",
+        world.execution()["id"].as_str().unwrap(),
+    ]);
     host.until_held("--source-server");
     assert!(host.control(fra.data(), &["start"]) && host.control(fra.data(), &["promote"]));
     fra.sql("INSERT INTO orders (note) VALUES ('by a superuser')");
     assert!(host.control(fra.data(), &["stop"]));
     host.hold_after(None);
     assert!(!has_succeeded(&world.settled()));
-    assert!(host.control(fra.data(), &["start"]), "the agent does not start a primary");
+    assert!(
+        host.control(fra.data(), &["start"]),
+        "the agent does not start a primary"
+    );
     assert_eq!((orders(fra), host.kept()), (1, vec![]));
 }
 
@@ -295,16 +389,30 @@ fn lost_commits_are_counted_approved_and_saved() {
     return_fenced(&world, fra);
     let execution = rejoin(&world, "fra", "ams");
     assert!(names(question(&execution).unwrap(), "3"), "{execution:#}");
-    assert!(!is_standby(fra) && orders(fra) == 30, "nothing is changed before the approval");
+    assert!(
+        !is_standby(fra) && orders(fra) == 30,
+        "nothing is changed before the approval"
+    );
 
     // An approval covers only the amount in its question.
     fra.sql("INSERT INTO orders (note) VALUES ('by a superuser')");
     world.order(&["workflow", "approve", execution["id"].as_str().unwrap()]);
-    until("a new question", PATIENCE, || question(&world.execution()).is_some_and(|text| names(text, "4")));
+    until("a new question", PATIENCE, || {
+        question(&world.execution()).is_some_and(|text| names(text, "4"))
+    });
     let execution = approve(&world);
-    assert_eq!([output(&execution, "method"), output(&execution, "saved_transactions")], ["rewind", "4"]);
+    assert_eq!(
+        [
+            output(&execution, "method"),
+            output(&execution, "saved_transactions")
+        ],
+        ["rewind", "4"]
+    );
     assert_follows(fra, ams);
-    assert_eq!(output(&execution, "saved"), hosts[0].kept()[0].to_str().unwrap());
+    assert_eq!(
+        output(&execution, "saved"),
+        hosts[0].kept()[0].to_str().unwrap()
+    );
     assert_eq!(saved_orders(&hosts[0]), "31|t");
 }
 
@@ -320,14 +428,20 @@ fn an_agent_that_is_killed_after_any_command_leaves_no_writer_and_loses_no_commi
     host.kill_agent_after(&kills);
     world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
     for command in kills {
-        until(&format!("the agent to be killed after `{command}`"), PATIENCE * 2, || host.agent_has_ended());
+        until(
+            &format!("the agent to be killed after `{command}`"),
+            PATIENCE * 2,
+            || host.agent_has_ended(),
+        );
         // The host reboots, and starts the server.
         host.control(fra.data(), &["start"]);
         assert!(insert(fra, 1).is_err(), "after `{command}`");
         assert!(fra.try_sql("SELECT 1").is_ok(), "after `{command}`");
         host.start_agent();
     }
-    until("the rejoin to end", PATIENCE, || world.execution()["ended"].is_string());
+    until("the rejoin to end", PATIENCE, || {
+        world.execution()["ended"].is_string()
+    });
     assert_ne!(output(&world.execution(), "saved"), "");
     assert_follows(fra, ams);
     assert_eq!(saved_orders(host), "30|t");
@@ -345,7 +459,9 @@ fn a_stopped_old_writer_rejoins_without_ever_starting_as_a_primary() {
     assert_eq!(output(&approve(&world), "saved_transactions"), "3");
     assert_follows(fra, ams);
     assert_eq!(saved_orders(&hosts[0]), "30|t");
-    until("the obligation to be met", PATIENCE, || obligations(&world.daemon).is_empty());
+    until("the obligation to be met", PATIENCE, || {
+        obligations(&world.daemon).is_empty()
+    });
 }
 
 #[test]
@@ -360,13 +476,23 @@ fn analyze_on_a_fenced_server_is_no_loss_but_a_superusers_write_is() {
     fra.sql("ANALYZE orders");
     fra.sql("VACUUM ANALYZE");
     let execution = rejoin(&world, "fra", "ams");
-    assert_eq!([output(&execution, "method"), output(&execution, "only_there")], ["rewind", ""]);
+    assert_eq!(
+        [
+            output(&execution, "method"),
+            output(&execution, "only_there")
+        ],
+        ["rewind", ""]
+    );
     assert_eq!(saved_orders(&hosts[0]), "50|t");
 
     world.until_seen_as_writer(ams);
-    until("fra to be healthy", PATIENCE, || world.daemon.health("fra") == "healthy");
+    until("fra to be healthy", PATIENCE, || {
+        world.daemon.health("fra") == "healthy"
+    });
     let earlier = world.execution();
-    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    world.order(&[
+        "workflow", "run", "failover", "--from", "ams", "--to", "fra",
+    ]);
     assert!(has_succeeded(&world.settled_after(&earlier)));
     ams.sql("ANALYZE orders");
     ams.sql("BEGIN; INSERT INTO orders (note) VALUES ('late'); ANALYZE orders; COMMIT");
@@ -384,7 +510,9 @@ fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
     std::thread::sleep(Duration::from_secs(4));
     assert_eq!(world.execution()["workflow"], "failover");
     world.reload(|text| text.replace("returns: db,", "returns: db, even_if_stopped: true,"));
-    until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+    until("the trigger to start a rejoin", PATIENCE, || {
+        world.execution()["workflow"] == "rejoin"
+    });
     assert_eq!(output(&world.settled(), "saved_transactions"), "3");
     assert_follows(fra, ams);
 }
@@ -392,7 +520,10 @@ fn a_stopped_server_is_left_alone_unless_the_trigger_says_otherwise() {
 /// The keys of a schedule for the writer that is due every minute.
 fn every_minute() -> String {
     let minutes = (0..24 * 60).map(|minute| format!("'{:02}:{:02}'", minute / 60, minute % 60));
-    format!("if_writer_of: db, at: [{}]", minutes.collect::<Vec<_>>().join(", "))
+    format!(
+        "if_writer_of: db, at: [{}]",
+        minutes.collect::<Vec<_>>().join(", ")
+    )
 }
 
 /// The files that `init` writes recommend this.
@@ -402,11 +533,20 @@ fn a_drain_of_the_target_postpones_a_scheduled_move() {
     let servers = postgres::<2>(&["autovacuum = off"]);
     let (world, _hosts) = start(&servers, &rejoin_stage(""));
     world.order(&["region", "drain", "ams", "--expires", "1h"]);
-    world.daemon.write("back.yaml", &format!("version: 1\nstages:\n  {PROMOTE}\n  {DIAL}\n"));
-    let entry = format!("{{file: back.yaml, schedule: {{from: fra, to: ams, {}}}}}", every_minute());
+    world.daemon.write(
+        "back.yaml",
+        &format!("version: 1\nstages:\n  {PROMOTE}\n  {DIAL}\n"),
+    );
+    let entry = format!(
+        "{{file: back.yaml, schedule: {{from: fra, to: ams, {}}}}}",
+        every_minute()
+    );
     world.reload(|text| text.replace("workflows: [", &format!("workflows: [{entry}, ")));
-    let await_event =
-        |event| until(event, Duration::from_secs(60) + PATIENCE, || world.daemon.log().contains(event));
+    let await_event = |event| {
+        until(event, Duration::from_secs(60) + PATIENCE, || {
+            world.daemon.log().contains(event)
+        })
+    };
     await_event("schedule.refused");
     assert!(world.daemon.executions().is_empty());
     insert(&servers[0], 1).unwrap();
@@ -432,18 +572,36 @@ fn a_schedule_fails_back_only_while_the_writer_is_away() {
         "{{file: back.yaml, schedule: {{from: ams, to: fra, {every_minute}}}}}, \
          {{file: never.yaml, schedule: {{from: fra, to: ams, {every_minute}}}}}, "
     );
-    world.daemon.write("back.yaml", &format!("version: 1\nstages:\n  {PROMOTE}\n  {DIAL}\n"));
-    world
-        .daemon
-        .write("never.yaml", "version: 1\nstages:\n  it: {agent: exec, spec: {command: [/bin/true]}}\n");
+    world.daemon.write(
+        "back.yaml",
+        &format!("version: 1\nstages:\n  {PROMOTE}\n  {DIAL}\n"),
+    );
+    world.daemon.write(
+        "never.yaml",
+        "version: 1\nstages:\n  it: {agent: exec, spec: {command: [/bin/true]}}\n",
+    );
     world.reload(|text| text.replace("workflows: [", &format!("workflows: [{entries}")));
-    let workflows = || world.daemon.executions().into_iter().map(|it| it.workflow).collect::<Vec<_>>();
-    until("the failback and its rejoin", Duration::from_secs(60) + PATIENCE, || {
-        workflows().iter().filter(|name| *name == "rejoin").count() == 2
-    });
+    let workflows = || {
+        world
+            .daemon
+            .executions()
+            .into_iter()
+            .map(|it| it.workflow)
+            .collect::<Vec<_>>()
+    };
+    until(
+        "the failback and its rejoin",
+        Duration::from_secs(60) + PATIENCE,
+        || workflows().iter().filter(|name| *name == "rejoin").count() == 2,
+    );
     assert!(has_succeeded(&world.settled()));
     assert_follows(&servers[1], &servers[0]);
-    assert_eq!(world.daemon.log().matches("schedule.started").count(), 1, "{:?}", workflows());
+    assert_eq!(
+        world.daemon.log().matches("schedule.started").count(),
+        1,
+        "{:?}",
+        workflows()
+    );
     assert!(!world.daemon.log().contains("schedule.refused"));
 }
 
@@ -472,14 +630,28 @@ fn a_third_standby_is_repointed_with_its_slot_and_name() {
     let [fra, ams, lon] = &servers;
     fra.sql("SELECT pg_create_physical_replication_slot('london')");
     set(lon, "primary_slot_name", "london");
-    let (world, hosts) = start_when(&servers, "when: {region: lon, returns: db, for: 3s}", &rejoin_stage(""));
+    let (world, hosts) = start_when(
+        &servers,
+        "when: {region: lon, returns: db, for: 3s}",
+        &rejoin_stage(""),
+    );
     // It stops before the fork, whatever the old writer logs later.
-    set(lon, "primary_conninfo", "host=127.0.0.1 port=1 user=repl application_name=lon");
+    set(
+        lon,
+        "primary_conninfo",
+        "host=127.0.0.1 port=1 user=repl application_name=lon",
+    );
     world.move_to_ams();
-    until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
-    assert_eq!((output(&world.settled(), "method"), hosts[2].kept()), ("repoint", vec![]));
+    until("the trigger to start a rejoin", PATIENCE, || {
+        world.execution()["workflow"] == "rejoin"
+    });
+    assert_eq!(
+        (output(&world.settled(), "method"), hosts[2].kept()),
+        ("repoint", vec![])
+    );
     assert_follows(lon, ams);
-    let senders = "SELECT application_name, slot_name FROM pg_stat_replication JOIN pg_replication_slots ON pid = active_pid";
+    let senders = "SELECT application_name, slot_name FROM pg_stat_replication JOIN \
+                   pg_replication_slots ON pid = active_pid";
     assert_eq!(ams.sql(senders), "lon|london");
 }
 
@@ -516,7 +688,8 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
     world.asks();
     approve(&world);
     lon.sql("SELECT pg_promote()");
-    let history = |server: &Postgres| fs::read(server.data().join("pg_wal/00000002.history")).unwrap();
+    let history =
+        |server: &Postgres| fs::read(server.data().join("pg_wal/00000002.history")).unwrap();
     assert_eq!(history(lon), history(ams));
     insert(lon, 7).unwrap();
     insert(ams, 1000).unwrap();
@@ -533,14 +706,24 @@ fn a_timeline_with_the_same_number_and_history_file_is_not_taken_for_the_writers
 #[test]
 fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
-    let (mut world, _hosts) =
-        start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"));
+    let (mut world, _hosts) = start(
+        &servers,
+        &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 2"),
+    );
     // The checks miss the restore, so only the agent can notice it.
     world.daemon.stop();
     let [fra, ams] = &mut servers;
     let backup = fra.data().with_extension("backup");
     fra.shut_down();
-    assert!(Command::new("cp").arg("-a").arg(fra.data()).arg(&backup).status().unwrap().success());
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .arg(fra.data())
+            .arg(&backup)
+            .status()
+            .unwrap()
+            .success()
+    );
     fra.start();
     insert(fra, 7).unwrap();
     fra.wait_for(ams);
@@ -558,8 +741,14 @@ fn a_standby_whose_log_a_restored_writer_has_overwritten_is_not_restarted() {
     world.until_seen_as_writer(fra);
     let started = ams.sql("SELECT pg_postmaster_start_time()");
     let execution = rejoin(&world, "ams", "fra");
-    assert!(execution.to_string().contains("does not continue its own"), "{execution:#}");
-    assert_eq!((orders(ams), ams.sql("SELECT pg_postmaster_start_time()")), (7, started));
+    assert!(
+        execution.to_string().contains("does not continue its own"),
+        "{execution:#}"
+    );
+    assert_eq!(
+        (orders(ams), ams.sql("SELECT pg_postmaster_start_time()")),
+        (7, started)
+    );
 }
 
 #[test]
@@ -571,10 +760,15 @@ fn the_writer_and_a_server_that_is_not_the_agents_are_never_touched() {
     let started = |server: &Postgres| server.sql("SELECT pg_postmaster_start_time()");
     let before = servers.each_ref().map(started);
     let refused = |execution: Value| {
-        assert!(!has_succeeded(&execution) && question(&execution).is_none(), "{execution:#}");
+        assert!(
+            !has_succeeded(&execution) && question(&execution).is_none(),
+            "{execution:#}"
+        );
         assert_eq!(servers.each_ref().map(started), before);
         world.order(&["workflow", "cancel", execution["id"].as_str().unwrap()]);
-        until("the execution to end", PATIENCE, || world.execution()["ended"].is_string());
+        until("the execution to end", PATIENCE, || {
+            world.execution()["ended"].is_string()
+        });
     };
     refused(rejoin(&world, "fra", "ams"));
 
@@ -593,7 +787,8 @@ fn the_writer_and_a_server_that_is_not_the_agents_are_never_touched() {
 fn an_agent_for_a_database_runs_no_programs() {
     let servers = postgres::<2>(&[]);
     let marker = servers[0].directory().join("marker");
-    let stage = format!("run: {{agent: exec, runs_on: db-ams, spec: {{command: [touch, {marker:?}]}}}}");
+    let stage =
+        format!("run: {{agent: exec, runs_on: db-ams, spec: {{command: [touch, {marker:?}]}}}}");
     let (world, _hosts) = start(&servers, &stage);
     assert!(world.ready(1).contains("other_stages"));
     assert!(!has_succeeded(&rejoin(&world, "ams", "fra")) && !marker.exists());

@@ -1,4 +1,5 @@
-//! `role: standby` for MariaDB and MySQL: servers follow the new writer, and no commit is destroyed on the way.
+//! `role: standby` for MariaDB and MySQL: servers follow the new writer, and no commit is destroyed
+//! on the way.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,7 +20,8 @@ use crate::common::{PATIENCE, copy_directory, until};
 
 const NOTES: &str = "SELECT note FROM shop.orders";
 
-/// Two servers with their agents, and a daemon with the workflows `failover` and `rejoin`. Dropped in this order.
+/// Two servers with their agents, and a daemon with the workflows `failover` and `rejoin`. Dropped
+/// in this order.
 struct Pair {
     world: Replicated,
     hosts: [MysqlHost; 2],
@@ -29,15 +31,26 @@ struct Pair {
 fn start(kind: Kind, when: &str, stage: &str) -> Pair {
     let mut servers = Server::pair(&kind);
     let hosts = MysqlHost::start_all(&mut servers);
-    let agents = hosts.iter().zip(REGIONS).map(|(host, region)| format!("db-{region}: {}", host.entry()));
+    let agents = hosts
+        .iter()
+        .zip(REGIONS)
+        .map(|(host, region)| format!("db-{region}: {}", host.entry()));
     let setup = Setup {
         options: "unreachable_writer: promote, maximum_lag_time_on_failover: 5m",
         more: &format!("agents: {{{}}}\n", agents.collect::<Vec<_>>().join(", ")),
-        stages: &[PROMOTE, DIAL, &DEMOTE.replace("agent:", "needs: [dial], agent:")],
+        stages: &[
+            PROMOTE,
+            DIAL,
+            &DEMOTE.replace("agent:", "needs: [dial], agent:"),
+        ],
         other_workflow: Some(("rejoin", when, stage)),
         ..Setup::default()
     };
-    Pair { world: Replicated::mariadb(&servers.each_ref(), setup), hosts, servers }
+    Pair {
+        world: Replicated::mariadb(&servers.each_ref(), setup),
+        hosts,
+        servers,
+    }
 }
 
 fn single_attempt(more: &str) -> String {
@@ -65,7 +78,11 @@ fn purge_unreplicated_log(writer: &Server, replica: &Server) {
     until("the log to be purged", PATIENCE, || {
         // A commit lets the server finish its checkpoint, and notice that the replica has gone.
         insert(writer, "later");
-        writer.sql(&format!("PURGE BINARY LOGS TO '{newest}'; SHOW BINARY LOGS")).starts_with(newest)
+        writer
+            .sql(&format!(
+                "PURGE BINARY LOGS TO '{newest}'; SHOW BINARY LOGS"
+            ))
+            .starts_with(newest)
     });
 }
 
@@ -82,7 +99,10 @@ fn assert_follows(replica: &Server, writer: &Server) {
 /// The execution must have failed with a reason that has this text.
 #[track_caller]
 fn assert_refused(execution: &Value, text: &str) {
-    assert!(!has_succeeded(execution) && execution.to_string().contains(text), "{execution:#}");
+    assert!(
+        !has_succeeded(execution) && execution.to_string().contains(text),
+        "{execution:#}"
+    );
 }
 
 impl Pair {
@@ -98,7 +118,16 @@ impl Pair {
         let from = REGIONS[old];
         let to = REGIONS[1 - old];
         let earlier = self.world.execution();
-        self.world.order(&["workflow", "run", "failover", "--from", from, "--to", to, "--even-if-unfit"]);
+        self.world.order(&[
+            "workflow",
+            "run",
+            "failover",
+            "--from",
+            from,
+            "--to",
+            to,
+            "--even-if-unfit",
+        ]);
         let execution = self.world.settled_after(&earlier);
         assert!(has_succeeded(&execution), "{execution:#}");
     }
@@ -115,12 +144,18 @@ impl Pair {
     fn return_fenced(&self, at: usize) {
         self.hosts[at].run("start");
         self.servers[at].until_up();
-        until("the old writer to be fenced", PATIENCE, || obligations(&self.world.daemon).is_empty());
+        until("the old writer to be fenced", PATIENCE, || {
+            obligations(&self.world.daemon).is_empty()
+        });
     }
 
     /// Gives an order about the newest execution.
     fn order(&self, verb: &str) {
-        self.world.order(&["workflow", verb, self.world.execution()["id"].as_str().unwrap()]);
+        self.world.order(&[
+            "workflow",
+            verb,
+            self.world.execution()["id"].as_str().unwrap(),
+        ]);
     }
 
     /// Retries the stage, and waits until it has failed with a reason that has this text.
@@ -132,18 +167,31 @@ impl Pair {
 
     #[track_caller]
     fn until_refused(&self, text: &str) {
-        until(text, PATIENCE, || self.world.execution()["decisions"].to_string().contains(text));
+        until(text, PATIENCE, || {
+            self.world.execution()["decisions"]
+                .to_string()
+                .contains(text)
+        });
     }
 
     fn saved_losses(&self) -> String {
-        let [saved] = &self.hosts[0].kept()[..] else { panic!("{:?}", self.hosts[0].kept()) };
-        self.hosts[0].read_saved(saved, "SELECT COUNT(*) FROM shop.orders WHERE note = 'lost'")
+        let [saved] = &self.hosts[0].kept()[..] else {
+            panic!("{:?}", self.hosts[0].kept())
+        };
+        self.hosts[0].read_saved(
+            saved,
+            "SELECT COUNT(*) FROM shop.orders WHERE note = 'lost'",
+        )
     }
 }
 
 fn unattended_cycles(kind: Kind) {
     let pair = start(kind, ON_RETURN, &rejoin_stage("lost_commits: save"));
-    let Pair { world, hosts, servers } = &pair;
+    let Pair {
+        world,
+        hosts,
+        servers,
+    } = &pair;
     let _runtime = runtime().enter();
     for turn in 0..times(1) as usize {
         let old = turn % 2;
@@ -168,8 +216,9 @@ fn unattended_cycles(kind: Kind) {
 
         pair.return_fenced(old);
         until("the old writer to follow", PATIENCE * 2, || {
-            let is_connected =
-                servers[old].try_sql("SHOW REPLICA STATUS").is_ok_and(|it| it.contains("|Yes|Yes|"));
+            let is_connected = servers[old]
+                .try_sql("SHOW REPLICA STATUS")
+                .is_ok_and(|it| it.contains("|Yes|Yes|"));
             is_connected && world.execution()["ended"].is_string()
         });
         acknowledged.extend(runtime().block_on(after.stop()));
@@ -181,97 +230,182 @@ fn unattended_cycles(kind: Kind) {
             saved => hosts[old].read_saved(Path::new(saved), NOTES),
         };
         let live = servers[old].notes();
-        let only_saved: BTreeSet<&str> = saved.lines().filter(|note| !live.contains(*note)).collect();
+        let only_saved: BTreeSet<&str> =
+            saved.lines().filter(|note| !live.contains(*note)).collect();
         assert!(
-            acknowledged.iter().all(|write| live.contains(&write.note) || only_saved.contains(&*write.note))
+            acknowledged
+                .iter()
+                .all(|write| live.contains(&write.note) || only_saved.contains(&*write.note))
         );
         assert_eq!(
-            output(&execution, "saved_transactions").parse().unwrap_or(0),
+            output(&execution, "saved_transactions")
+                .parse()
+                .unwrap_or(0),
             only_saved.len(),
             "{execution:#}"
         );
         assert!(!has_loss || !only_saved.is_empty());
-        hosts[old].kept().iter().for_each(|saved| fs::remove_dir_all(saved).unwrap());
+        hosts[old]
+            .kept()
+            .iter()
+            .for_each(|saved| fs::remove_dir_all(saved).unwrap());
     }
 }
 
 fn approval(kind: Kind) {
     let pair = start(kind, "", &rejoin_stage(""));
-    let Pair { world, hosts, servers: [fra, ams] } = &pair;
+    let Pair {
+        world,
+        hosts,
+        servers: [fra, ams],
+    } = &pair;
     assert!(!world.ready(0).contains("not copied"));
     pair.fail_with_loss();
-    ams.sql("CREATE EVENT shop.nightly ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY DO SELECT 1");
+    ams.sql(
+        "CREATE EVENT shop.nightly ON SCHEDULE EVERY 1 DAY STARTS NOW() + INTERVAL 1 DAY DO SELECT \
+         1",
+    );
     // The server is stopped, as under a guard, and the stage starts it.
     let execution = rejoin(world, "fra", "ams");
-    assert!(question(&execution).is_some_and(|text| names(text, "3")), "{execution:#}");
+    assert!(
+        question(&execution).is_some_and(|text| names(text, "3")),
+        "{execution:#}"
+    );
     assert!(!fra.accepts_writes() && fra.notes().contains("lost") && hosts[0].kept().is_empty());
-    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
+    until("the old writer to be fenced", PATIENCE, || {
+        obligations(&world.daemon).is_empty()
+    });
 
     // An approval covers only the amount in its question.
     write_past_fence(fra, "INSERT INTO shop.orders (note) VALUES ('lost')");
     pair.order("approve");
-    until("a new question", PATIENCE, || question(&world.execution()).is_some_and(|text| names(text, "4")));
+    until("a new question", PATIENCE, || {
+        question(&world.execution()).is_some_and(|text| names(text, "4"))
+    });
     let execution = approve(world);
-    assert_eq!([output(&execution, "method"), output(&execution, "saved_transactions")], ["copy", "4"]);
+    assert_eq!(
+        [
+            output(&execution, "method"),
+            output(&execution, "saved_transactions")
+        ],
+        ["copy", "4"]
+    );
     assert_follows(fra, ams);
-    assert_eq!(output(&execution, "saved"), hosts[0].kept()[0].to_str().unwrap());
+    assert_eq!(
+        output(&execution, "saved"),
+        hosts[0].kept()[0].to_str().unwrap()
+    );
     assert_eq!(pair.saved_losses(), "4");
     // The copy runs no events.
     match fra.kind {
-        Kind::Mariadb => assert_eq!(fra.sql("SELECT status FROM mysql.event"), "SLAVESIDE_DISABLED"),
+        Kind::Mariadb => assert_eq!(
+            fra.sql("SELECT status FROM mysql.event"),
+            "SLAVESIDE_DISABLED"
+        ),
         Kind::Mysql => assert_eq!(fra.sql("SELECT @@super_read_only"), "1"),
     }
 }
 
 fn replicas(kind: Kind) {
     let pair = start(kind, "", &rejoin_stage(""));
-    let Pair { world, hosts, servers: [fra, ams] } = &pair;
+    let Pair {
+        world,
+        hosts,
+        servers: [fra, ams],
+    } = &pair;
     assert_eq!(output(&rejoin(world, "ams", "fra"), "method"), "none");
-    let retry =
-        if matches!(ams.kind, Kind::Mysql) { "REPLICATION SOURCE TO SOURCE" } else { "MASTER TO MASTER" };
-    ams.sql(&format!("STOP REPLICA; CHANGE {retry}_CONNECT_RETRY = 4321"));
+    let retry = if matches!(ams.kind, Kind::Mysql) {
+        "REPLICATION SOURCE TO SOURCE"
+    } else {
+        "MASTER TO MASTER"
+    };
+    ams.sql(&format!(
+        "STOP REPLICA; CHANGE {retry}_CONNECT_RETRY = 4321"
+    ));
     insert(fra, "while stopped");
-    assert_eq!((output(&rejoin(world, "ams", "fra"), "method"), hosts[1].kept()), ("repoint", vec![]));
+    assert_eq!(
+        (
+            output(&rejoin(world, "ams", "fra"), "method"),
+            hosts[1].kept()
+        ),
+        ("repoint", vec![])
+    );
     assert_follows(ams, fra);
 
     // The writer no longer has the log. Nothing is lost, so no approval is needed.
     purge_unreplicated_log(fra, ams);
-    assert_eq!((output(&rejoin(world, "ams", "fra"), "method"), hosts[1].kept().len()), ("copy", 1));
+    assert_eq!(
+        (
+            output(&rejoin(world, "ams", "fra"), "method"),
+            hosts[1].kept().len()
+        ),
+        ("copy", 1)
+    );
     assert_follows(ams, fra);
     assert!(ams.sql("SHOW REPLICA STATUS").contains("|4321|"));
 
     // A row that no GTID accounts for.
-    write_past_fence(ams, "SET sql_log_bin = 0; INSERT INTO shop.orders VALUES (9999, 'errant')");
+    write_past_fence(
+        ams,
+        "SET sql_log_bin = 0; INSERT INTO shop.orders VALUES (9999, 'errant')",
+    );
     fra.sql("INSERT INTO shop.orders VALUES (9999, 'regular')");
-    until("the replica to fail", PATIENCE, || ams.sql("SHOW REPLICA STATUS").contains("|1062|"));
+    until("the replica to fail", PATIENCE, || {
+        ams.sql("SHOW REPLICA STATUS").contains("|1062|")
+    });
     let execution = rejoin(world, "ams", "fra");
-    assert!(question(&execution).is_some_and(|text| names(text, "unknown")), "{execution:#}");
+    assert!(
+        question(&execution).is_some_and(|text| names(text, "unknown")),
+        "{execution:#}"
+    );
     assert_eq!(output(&approve(world), "method"), "copy");
     assert_follows(ams, fra);
 
     // An errant transaction, while the replica still follows.
     write_past_fence(ams, "INSERT INTO shop.orders VALUES (5000, 'errant')");
     let execution = rejoin(world, "ams", "fra");
-    assert!(question(&execution).is_some_and(|text| names(text, "1")), "{execution:#}");
+    assert!(
+        question(&execution).is_some_and(|text| names(text, "1")),
+        "{execution:#}"
+    );
     assert_eq!(output(&approve(world), "saved_transactions"), "1");
     assert_follows(ams, fra);
 }
 
 fn lost_writer(kind: Kind) {
     let pair = start(kind, "", &single_attempt("lost_commits: save"));
-    let Pair { world, hosts, servers: [fra, ams] } = &pair;
+    let Pair {
+        world,
+        hosts,
+        servers: [fra, ams],
+    } = &pair;
     // The replica is the only candidate for a promotion.
     purge_unreplicated_log(fra, ams);
     hosts[1].hold_copies(ams, true);
     world.order(&["workflow", "run", "rejoin", "--from", "fra", "--to", "ams"]);
-    until("the copy to begin", PATIENCE, || !hosts[1].kept().is_empty());
-    world.order(&["workflow", "run", "failover", "--from", "fra", "--to", "ams", "--even-if-unfit"]);
+    until("the copy to begin", PATIENCE, || {
+        !hosts[1].kept().is_empty()
+    });
+    world.order(&[
+        "workflow",
+        "run",
+        "failover",
+        "--from",
+        "fra",
+        "--to",
+        "ams",
+        "--even-if-unfit",
+    ]);
     pair.until_refused("is being changed by a `role: standby` stage");
     assert!(fra.accepts_writes() && !hosts[1].kept().is_empty());
 
     hosts[0].run("crash");
-    until("the copy to be abandoned", PATIENCE, || hosts[1].kept().is_empty());
-    until("the lock to be released", PATIENCE, || ams.sql("SELECT IS_FREE_LOCK('pointsman rejoin')") == "1");
+    until("the copy to be abandoned", PATIENCE, || {
+        hosts[1].kept().is_empty()
+    });
+    until("the lock to be released", PATIENCE, || {
+        ams.sql("SELECT IS_FREE_LOCK('pointsman rejoin')") == "1"
+    });
     pair.order("retry");
     until("the promotion", PATIENCE, || {
         if question(&world.execution()).is_some() {
@@ -286,7 +420,11 @@ fn killed_agent(kind: Kind) {
     let mut pair = start(kind, "", &rejoin_stage("lost_commits: save"));
     pair.fail_with_loss();
     pair.return_fenced(0);
-    let Pair { world, hosts: [host, _], servers: [fra, ams] } = &mut pair;
+    let Pair {
+        world,
+        hosts: [host, _],
+        servers: [fra, ams],
+    } = &mut pair;
     host.hold_copies(fra, true);
     host.write("kills", "stop\nstart\n");
     world.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
@@ -295,7 +433,9 @@ fn killed_agent(kind: Kind) {
     host.hold_copies(fra, false);
     for has_old_data in [true, false] {
         host.start_agent();
-        until("the agent to be killed", PATIENCE * 2, || host.agent_has_ended());
+        until("the agent to be killed", PATIENCE * 2, || {
+            host.agent_has_ended()
+        });
         // The host reboots, and starts the server.
         if host.is_stopped() {
             host.write("kills", "");
@@ -307,7 +447,9 @@ fn killed_agent(kind: Kind) {
         assert_eq!(fra.notes().contains("lost"), has_old_data);
     }
     host.start_agent();
-    until("the rejoin to end", PATIENCE, || world.execution()["ended"].is_string());
+    until("the rejoin to end", PATIENCE, || {
+        world.execution()["ended"].is_string()
+    });
     assert_eq!(output(&world.execution(), "method"), "copy");
     assert_follows(fra, ams);
     assert_eq!(pair.saved_losses(), "3");
@@ -318,7 +460,11 @@ fn killed_agent(kind: Kind) {
 fn the_data_stays_until_every_condition_of_a_copy_holds() {
     let mut pair = start(Kind::mariadb(), "", &single_attempt("lost_commits: save"));
     pair.fail_with_loss();
-    let Pair { world, hosts: [host, _], servers: [fra, ams] } = &pair;
+    let Pair {
+        world,
+        hosts: [host, _],
+        servers: [fra, ams],
+    } = &pair;
     host.edit("my.cnf", "read-only=ON", "read-only=OFF");
     assert_refused(&rejoin(world, "fra", "ams"), "read_only = ON");
     assert!(host.is_stopped());
@@ -326,7 +472,12 @@ fn the_data_stays_until_every_condition_of_a_copy_holds() {
     pair.return_fenced(0);
 
     ams.sql("CREATE TABLE shop.huge (id INT)");
-    fs::File::options().write(true).open(ams.data().join("shop/huge.ibd")).unwrap().set_len(1 << 43).unwrap();
+    fs::File::options()
+        .write(true)
+        .open(ams.data().join("shop/huge.ibd"))
+        .unwrap()
+        .set_len(1 << 43)
+        .unwrap();
     pair.retry_until_refused("are needed");
     ams.sql("DROP TABLE shop.huge");
 
@@ -361,14 +512,20 @@ fn the_data_stays_until_every_condition_of_a_copy_holds() {
     pair.hosts[0].start_agent();
     pair.retry_until_refused("is not seen to run");
     pair.order("cancel");
-    until("the execution to end", PATIENCE, || pair.world.execution()["ended"].is_string());
+    until("the execution to end", PATIENCE, || {
+        pair.world.execution()["ended"].is_string()
+    });
     assert_refused(&rejoin(&pair.world, "ams", "fra"), "is the writer");
     assert!(pair.servers[1].accepts_writes());
 }
 
 fn restored_writer(kind: Kind) {
     let pair = start(kind, &ON_RETURN.replace("1s", "1h"), &rejoin_stage(""));
-    let Pair { world, hosts, servers: [fra, ams] } = &pair;
+    let Pair {
+        world,
+        hosts,
+        servers: [fra, ams],
+    } = &pair;
     let snapshot = hosts[0].path("snapshot");
     let start = || {
         hosts[0].run("start");
@@ -399,7 +556,10 @@ fn restored_writer(kind: Kind) {
     world.follow_advice(&world.until_alert("diverged_standbys"), "workflow run");
     world.asks();
     let saved = output(&approve(world), "saved").to_owned();
-    assert!(names(&hosts[1].read_saved(Path::new(&saved), NOTES), "lost"));
+    assert!(names(
+        &hosts[1].read_saved(Path::new(&saved), NOTES),
+        "lost"
+    ));
     assert_follows(ams, fra);
     until_protection(world, "protected", true);
 }
@@ -411,24 +571,36 @@ fn semi_synchronous_replication_moves_with_the_writer_and_its_absence_is_an_aler
     let [mut fra, ams] = Server::pair(&Kind::mariadb());
     ams.sql("STOP REPLICA; SET GLOBAL rpl_semi_sync_slave_enabled = ON; START REPLICA");
     fra.sql("SET GLOBAL rpl_semi_sync_master_timeout = 3600000, rpl_semi_sync_master_enabled = ON");
-    let setup = Setup { options: "unreachable_writer: promote", ..Setup::default() };
+    let setup = Setup {
+        options: "unreachable_writer: promote",
+        ..Setup::default()
+    };
     let world = Replicated::mariadb(&[&fra, &ams], setup);
     let advice = world.ready(1);
-    fra.sql(advice[advice.find("GRANT").unwrap()..].split(';').next().unwrap());
+    fra.sql(
+        advice[advice.find("GRANT").unwrap()..]
+            .split(';')
+            .next()
+            .unwrap(),
+    );
     let durability = fra.sql(STATE);
     let until_seen_as_writer = |server: &Server| {
         until("the checks to see the writer", PATIENCE, || {
-            world.daemon.get("/v1/status")["groups"][0]["evidence"]["leader"] == server.address().to_string()
+            world.daemon.get("/v1/status")["groups"][0]["evidence"]["leader"]
+                == server.address().to_string()
         });
     };
 
     let moved = world.move_to_ams();
-    // Both moves can fit between two probes. The checks would then still show fra as it was before them.
+    // Both moves can fit between two probes. The checks would then still show fra as it was before
+    // them.
     until_seen_as_writer(&ams);
     assert_follows(&fra, &ams);
     assert_eq!(ams.sql(STATE), durability);
     world.daemon.until_health("fra", "healthy");
-    world.order(&["workflow", "run", "failover", "--from", "ams", "--to", "fra"]);
+    world.order(&[
+        "workflow", "run", "failover", "--from", "ams", "--to", "fra",
+    ]);
     assert!(has_succeeded(&world.settled_after(&moved)));
     assert_follows(&ams, &fra);
 
@@ -439,7 +611,10 @@ fn semi_synchronous_replication_moves_with_the_writer_and_its_absence_is_an_aler
     let alert = world.until_alert("lowered_durability");
     for statement in alert.split("SET GLOBAL ").skip(1) {
         let assignment = Vec::from_iter(statement.split([' ', ';', '`']).take(3));
-        ams.sql(&format!("SET GLOBAL {}", assignment.join(" ").trim_end_matches('.')));
+        ams.sql(&format!(
+            "SET GLOBAL {}",
+            assignment.join(" ").trim_end_matches('.')
+        ));
     }
     assert_eq!(ams.sql(STATE), durability, "{alert}");
 }
@@ -450,7 +625,12 @@ fn readiness_names_memory_tables_and_the_statement_that_converts_them() {
     let [fra, ams] = &pair.servers;
     fra.sql("CREATE TABLE shop.cache (id int PRIMARY KEY) ENGINE = MEMORY");
     let advice = pair.world.ready(1);
-    fra.sql(advice[advice.find("ALTER").unwrap()..].split(';').next().unwrap());
+    fra.sql(
+        advice[advice.find("ALTER").unwrap()..]
+            .split(';')
+            .next()
+            .unwrap(),
+    );
     fra.wait_for(ams);
     pair.world.ready(0);
 }

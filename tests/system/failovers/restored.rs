@@ -1,24 +1,37 @@
-//! A PostgreSQL writer is restored from a snapshot, and its standby continues in the new log with other data.
+//! A PostgreSQL writer is restored from a snapshot, and its standby continues in the new log with
+//! other data.
 
 use super::rejoin::{ON_RETURN, approve, assert_follows, output, rejoin_stage, start_when};
 use super::returns::until_protection;
 use crate::common::daemon::tested;
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{Replicated, Setup, insert, obligations, orders, postgres, question};
+use crate::common::replicated::{
+    Replicated, Setup, insert, obligations, orders, postgres, question,
+};
 use crate::common::{PATIENCE, copy_directory, until};
 
 const DIVERGED: &str = "diverged_standbys";
 
 fn unattended(servers: &[Postgres; 2]) -> Replicated {
-    let options =
-        "unreachable_writer: promote, maximum_lag_on_failover: 1GiB, maximum_lag_time_on_failover: 5m";
-    Replicated::postgres(&servers.each_ref(), Setup { options, ..Setup::default() })
+    let options = "unreachable_writer: promote, maximum_lag_on_failover: 1GiB, \
+                   maximum_lag_time_on_failover: 5m";
+    Replicated::postgres(
+        &servers.each_ref(),
+        Setup {
+            options,
+            ..Setup::default()
+        },
+    )
 }
 
 fn until_position_is_seen(world: &Replicated, writer: &Postgres) {
-    let end = writer.sql("SELECT pg_current_wal_lsn() - '0/0'").parse().ok();
+    let end = writer
+        .sql("SELECT pg_current_wal_lsn() - '0/0'")
+        .parse()
+        .ok();
     until("the checks to see the position", PATIENCE, || {
-        world.daemon.get("/v1/status")["groups"][0]["evidence"]["told"][0]["position"].as_u64() >= end
+        world.daemon.get("/v1/status")["groups"][0]["evidence"]["told"][0]["position"].as_u64()
+            >= end
     });
 }
 
@@ -45,8 +58,11 @@ fn restore(world: &Replicated, [fra, ams]: &mut [Postgres; 2]) -> String {
 #[test]
 fn the_advised_rejoin_asks_and_gives_the_standby_the_writers_data() {
     let mut servers = postgres::<2>(&["autovacuum = off"]);
-    let (world, hosts) =
-        start_when(&servers, &ON_RETURN.replace("1s", "1h"), &rejoin_stage("lost_commits: save"));
+    let (world, hosts) = start_when(
+        &servers,
+        &ON_RETURN.replace("1s", "1h"),
+        &rejoin_stage("lost_commits: save"),
+    );
     let alert = restore(&world, &mut servers);
     until_protection(&world, "reason", "diverged");
     world.follow_advice(&alert, "workflow run");
@@ -54,10 +70,20 @@ fn the_advised_rejoin_asks_and_gives_the_standby_the_writers_data() {
     assert_eq!(orders(&servers[1]), 100);
 
     let execution = approve(&world);
-    assert_eq!((output(&execution, "method"), hosts[1].kept().len()), ("copy", 1));
-    assert_ne!(output(&execution, "only_there"), "", "the copy must not expire");
+    assert_eq!(
+        (output(&execution, "method"), hosts[1].kept().len()),
+        ("copy", 1)
+    );
+    assert_ne!(
+        output(&execution, "only_there"),
+        "",
+        "the copy must not expire"
+    );
     let saved = std::fs::read_to_string(hosts[1].kept()[0].join("postgresql.auto.conf")).unwrap();
-    assert!(saved.contains("primary_conninfo = ''"), "the saved data must follow no server");
+    assert!(
+        saved.contains("primary_conninfo = ''"),
+        "the saved data must follow no server"
+    );
     assert_follows(&servers[1], &servers[0]);
     until_protection(&world, "protected", true);
 }
@@ -80,9 +106,14 @@ fn a_failover_asks_after_a_restart_and_never_reports_that_nothing_is_lost() {
     assert!(question(&world.settled()).is_some());
     approve(&world);
     fra.start();
-    until("the old writer to be fenced", PATIENCE, || obligations(&world.daemon).is_empty());
+    until("the old writer to be fenced", PATIENCE, || {
+        obligations(&world.daemon).is_empty()
+    });
     until("the loss to be reported", PATIENCE, || {
-        world.messages().concat().contains("An unknown number of transactions of")
+        world
+            .messages()
+            .concat()
+            .contains("An unknown number of transactions of")
     });
 }
 
@@ -95,9 +126,14 @@ fn a_new_address_keeps_the_rewind_until_an_operator_confirms_the_standby() {
     let new = fra.standby("new");
     world.reload(|text| text.replace(&ams.place(), &new.place()));
     let address = new.target().address.to_string();
-    until("the alert to name the new server", PATIENCE, || world.until_alert(DIVERGED).contains(&address));
+    until("the alert to name the new server", PATIENCE, || {
+        world.until_alert(DIVERGED).contains(&address)
+    });
     let wrong = world.cli(&["database", "confirm", "db", "ams", "--reason", "test"]);
-    assert!(!wrong.succeeded() && wrong.to_string().contains(&address), "{wrong}");
+    assert!(
+        !wrong.succeeded() && wrong.to_string().contains(&address),
+        "{wrong}"
+    );
 
     insert(fra, 1).unwrap();
     until_position_is_seen(&world, fra);

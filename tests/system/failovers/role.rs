@@ -1,6 +1,9 @@
-//! What belongs to the role of PostgreSQL's writer moves with it, and what its past has left behind does no harm.
+//! What belongs to the role of PostgreSQL's writer moves with it, and what its past has left behind
+//! does no harm.
 
-use super::rejoin::{ON_RETURN, REGIONS, assert_follows, output, rejoin, rejoin_stage, start, start_when};
+use super::rejoin::{
+    ON_RETURN, REGIONS, assert_follows, output, rejoin, rejoin_stage, start, start_when,
+};
 use crate::common::postgres::Postgres;
 use crate::common::replicated::{
     Replicated, Setup, disconnect, has_succeeded, insert, names, orders, postgres, set,
@@ -29,7 +32,9 @@ fn a_slot_is_dropped_if_its_consumer_has_moved_and_otherwise_reported() {
     fra.sql("SELECT pg_create_physical_replication_slot('backup', true)");
     let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     world.start_move();
-    until("the rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+    until("the rejoin", PATIENCE, || {
+        world.execution()["workflow"] == "rejoin"
+    });
     assert_eq!(output(&world.settled(), "method"), "repoint");
     assert_eq!(fra.sql(SLOTS), "backup");
 
@@ -41,32 +46,53 @@ fn a_slot_is_dropped_if_its_consumer_has_moved_and_otherwise_reported() {
     });
     let alert = world.until_alert("idle_slots");
     fra.sql(&alert[alert.find("SELECT").unwrap()..]);
-    until("the alert to end", PATIENCE, || world.alert("idle_slots").is_none());
+    until("the alert to end", PATIENCE, || {
+        world.alert("idle_slots").is_none()
+    });
 }
 
 #[test]
 fn a_recovery_target_and_a_stale_login_do_not_keep_the_old_writer_from_following() {
     let servers = postgres::<2>(&["autovacuum = off"]);
     let [fra, ams] = &servers;
-    fra.sql(&format!("ALTER SYSTEM SET recovery_target_time = '{}'", fra.sql("SELECT now()")));
+    fra.sql(&format!(
+        "ALTER SYSTEM SET recovery_target_time = '{}'",
+        fra.sql("SELECT now()")
+    ));
     fra.sql("ALTER SYSTEM SET recovery_target_action = promote");
-    set(fra, "primary_conninfo", &format!("{} user=former password=old application_name=fra", ams.place()));
+    set(
+        fra,
+        "primary_conninfo",
+        &format!(
+            "{} user=former password=old application_name=fra",
+            ams.place()
+        ),
+    );
     let (world, _hosts) = start(&servers, &rejoin_stage(""));
     world.move_to_ams();
     assert!(has_succeeded(&rejoin(&world, "fra", "ams")));
     assert_follows(fra, ams);
     assert_eq!(fra.histories(), ams.histories());
-    assert_eq!(ams.sql("SELECT application_name FROM pg_stat_replication"), "fra");
+    assert_eq!(
+        ams.sql("SELECT application_name FROM pg_stat_replication"),
+        "fra"
+    );
 }
 
 #[test]
 fn synchronous_replication_is_restored_at_the_writers_new_address() {
     let [fra, mut ams] = postgres::<2>(&[]);
-    fra.sql("GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman; GRANT EXECUTE ON FUNCTION pg_reload_conf() TO pointsman");
+    fra.sql(
+        "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO pointsman; GRANT EXECUTE ON \
+         FUNCTION pg_reload_conf() TO pointsman",
+    );
     set(&ams, "synchronous_standby_names", "*");
     let world = Replicated::postgres(
         &[&fra, &ams],
-        Setup { options: "without_synchronous_standby: commit", ..Setup::default() },
+        Setup {
+            options: "without_synchronous_standby: commit",
+            ..Setup::default()
+        },
     );
     world.move_to_ams();
     world.until_alert("lowered_durability");
@@ -78,7 +104,9 @@ fn synchronous_replication_is_restored_at_the_writers_new_address() {
     ams.start();
     world.reload(|text| text.replace(&old, &ams.place()));
     let _standby = ams.standby("new");
-    until("the setting to be restored", PATIENCE * 2, || ams.sql("SHOW synchronous_standby_names") == "*");
+    until("the setting to be restored", PATIENCE * 2, || {
+        ams.sql("SHOW synchronous_standby_names") == "*"
+    });
 }
 
 #[test]
@@ -115,26 +143,43 @@ fn a_logical_subscriber_continues_without_a_gap() {
         "host=127.0.0.1,127.0.0.1 port={},{} user=postgres target_session_attrs=primary",
         fra.port, ams.port
     );
-    subscriber
-        .sql(&format!("CREATE SUBSCRIPTION feed CONNECTION '{source}' PUBLICATION feed WITH (failover)"));
+    subscriber.sql(&format!(
+        "CREATE SUBSCRIPTION feed CONNECTION '{source}' PUBLICATION feed WITH (failover)"
+    ));
     let (world, _hosts) = start_when(&servers, ON_RETURN, &rejoin_stage(""));
     assert!(names(&world.ready(1), "feed"));
 
-    set(ams, "primary_conninfo", &format!("{} user=repl password=copy dbname=postgres", fra.place()));
-    servers.iter().for_each(|server| set(server, "sync_replication_slots", "on"));
+    set(
+        ams,
+        "primary_conninfo",
+        &format!("{} user=repl password=copy dbname=postgres", fra.place()),
+    );
+    servers
+        .iter()
+        .for_each(|server| set(server, "sync_replication_slots", "on"));
     for (old, new) in [(0, 1), (1, 0)] {
         until("the slot to be synchronised", PATIENCE * 2, || {
             insert(&servers[old], 1).unwrap();
             servers[old].sql("SELECT pg_log_standby_snapshot()");
             world.cli(&["workflow", "ready"]).succeeded()
         });
-        world.order(&["workflow", "run", "failover", "--from", REGIONS[old], "--to", REGIONS[new]]);
+        world.order(&[
+            "workflow",
+            "run",
+            "failover",
+            "--from",
+            REGIONS[old],
+            "--to",
+            REGIONS[new],
+        ]);
         until("the rejoin", PATIENCE, || {
             servers.iter().for_each(|server| drop(insert(server, 1)));
             world.execution()["workflow"] == "rejoin"
         });
         assert!(has_succeeded(&world.settled()));
         insert(&servers[new], 1).unwrap();
-        until("the subscriber to have all orders", PATIENCE, || orders(&subscriber) == orders(&servers[new]));
+        until("the subscriber to have all orders", PATIENCE, || {
+            orders(&subscriber) == orders(&servers[new])
+        });
     }
 }

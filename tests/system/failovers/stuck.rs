@@ -5,12 +5,19 @@ use std::process::Command;
 use rustix::process::Signal;
 
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{Replicated, Setup, insert, is_standby, names, orders, postgres, set};
+use crate::common::replicated::{
+    Replicated, Setup, insert, is_standby, names, orders, postgres, set,
+};
 use crate::common::{PATIENCE, Program, lacks, until};
 
 fn unattended() -> Setup<'static> {
     let options = "unreachable_writer: promote";
-    Setup { options, triggers: &["fra"], single_attempt: Some("8s"), ..Setup::default() }
+    Setup {
+        options,
+        triggers: &["fra"],
+        single_attempt: Some("8s"),
+        ..Setup::default()
+    }
 }
 
 /// Ends a server that `Postgres` did not start, with its child processes.
@@ -29,10 +36,15 @@ impl Drop for Server {
 fn restart_on_a_full_disk(server: &mut Postgres) -> Server {
     let unshare = |script: &str| {
         let mut command = Command::new("unshare");
-        command.args(["--mount", "sh", "-ec", script]).current_dir(server.data());
+        command
+            .args(["--mount", "sh", "-ec", script])
+            .current_dir(server.data());
         command
     };
-    if !unshare("mount -t tmpfs tmpfs base").output().is_ok_and(|output| output.status.success()) {
+    if !unshare("mount -t tmpfs tmpfs base")
+        .output()
+        .is_ok_and(|output| output.status.success())
+    {
         lacks("root, to mount file systems");
     }
     let mut command = unshare(&format!(
@@ -41,8 +53,14 @@ fn restart_on_a_full_disk(server: &mut Postgres) -> Server {
         server.command_line()
     ));
     server.shut_down();
-    let program = Server(Program::start(&mut command, "postgres", &server.directory().join("full.log")));
-    until("the server to start", PATIENCE, || server.try_sql("SELECT 1").is_ok());
+    let program = Server(Program::start(
+        &mut command,
+        "postgres",
+        &server.directory().join("full.log"),
+    ));
+    until("the server to start", PATIENCE, || {
+        server.try_sql("SELECT 1").is_ok()
+    });
     program
 }
 
@@ -58,7 +76,12 @@ fn a_full_disk_at_the_writer() {
 
     assert_eq!(world.settled()["state"], "paused");
     let shown = world.describe("show").to_lowercase();
-    assert!(["disk", "stop", "approve"].iter().all(|word| names(&shown, word)), "{shown}");
+    assert!(
+        ["disk", "stop", "approve"]
+            .iter()
+            .all(|word| names(&shown, word)),
+        "{shown}"
+    );
     assert!(is_standby(&ams));
 
     drop(server);
@@ -74,7 +97,9 @@ fn a_query_that_blocks_replay() {
     let world = Replicated::postgres(&[&fra, &ams], unattended());
     let _report = ams.psql("BEGIN; SELECT count(*) FROM orders; SELECT pg_sleep(600)");
     let sleeper = || ams.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
-    until("the report to hold its lock", PATIENCE, || !sleeper().is_empty());
+    until("the report to hold its lock", PATIENCE, || {
+        !sleeper().is_empty()
+    });
     let pid = sleeper();
     fra.sql("ALTER TABLE orders ADD paid boolean");
     insert(&fra, 10).unwrap();
@@ -86,7 +111,10 @@ fn a_query_that_blocks_replay() {
 
     assert_eq!(world.settled()["state"], "paused");
     let shown = world.describe("show");
-    assert!(names(&shown, &pid) && names(&shown, "pg_terminate_backend"), "{shown}");
+    assert!(
+        names(&shown, &pid) && names(&shown, "pg_terminate_backend"),
+        "{shown}"
+    );
 
     ams.sql(&format!("SELECT pg_terminate_backend({pid})"));
     world.order(&["workflow", "retry"]);

@@ -15,10 +15,16 @@ fn readiness_compares_the_servers_and_a_rejoin_says_why_it_fails() {
     servers[1].shut_down();
     servers[1].add_settings(&["max_connections = 60", "default_transaction_read_only = on"]);
     servers[1].start();
-    let (world, _hosts) = start(&servers, &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"));
+    let (world, _hosts) = start(
+        &servers,
+        &rejoin_stage("").replace("max_attempts: 60", "max_attempts: 1"),
+    );
     let [fra, ams] = &servers;
     let ready = world.ready(1);
-    assert!(names(&ready, "max_connections") && names(&ready, "default_transaction_read_only"), "{ready}");
+    assert!(
+        names(&ready, "max_connections") && names(&ready, "default_transaction_read_only"),
+        "{ready}"
+    );
     world.start_move();
     assert!(!has_succeeded(&world.settled()) && is_standby(ams) && insert(fra, 1).is_ok());
 
@@ -27,19 +33,30 @@ fn readiness_compares_the_servers_and_a_rejoin_says_why_it_fails() {
     world.order(&["workflow", "retry"]);
     world.succeeds("ams");
     let refused = rejoin(&world, "fra", "ams");
-    assert!(!has_succeeded(&refused) && names(&refused.to_string(), "max_connections"), "{refused:#}");
+    assert!(
+        !has_succeeded(&refused) && names(&refused.to_string(), "max_connections"),
+        "{refused:#}"
+    );
     fra.sql("ALTER SYSTEM SET max_connections = 60");
     fra.sql("SELECT pg_reload_conf()");
 
     let settings = fra.data().join("postgresql.conf");
     let valid = fs::read_to_string(&settings).unwrap();
     until("the new limit to be pending", PATIENCE, || {
-        !fra.sql("SELECT 1 FROM pg_settings WHERE pending_restart").is_empty()
+        !fra.sql("SELECT 1 FROM pg_settings WHERE pending_restart")
+            .is_empty()
     });
-    fs::write(&settings, valid.clone() + "shared_preload_libraries = 'no_such_library'\n").unwrap();
+    fs::write(
+        &settings,
+        valid.clone() + "shared_preload_libraries = 'no_such_library'\n",
+    )
+    .unwrap();
     world.order(&["workflow", "retry"]);
     let failed = world.settled();
-    assert!(!has_succeeded(&failed) && names(&failed.to_string(), "no_such_library"), "{failed:#}");
+    assert!(
+        !has_succeeded(&failed) && names(&failed.to_string(), "no_such_library"),
+        "{failed:#}"
+    );
     fs::write(&settings, valid).unwrap();
     world.order(&["workflow", "retry"]);
     assert!(has_succeeded(&world.settled()));
@@ -51,17 +68,31 @@ fn readiness_compares_the_servers_and_a_rejoin_says_why_it_fails() {
 fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported() {
     let [mut fra, ams, second] = postgres::<3>(&["autovacuum = off"]);
     fra.sql(GRANTS);
-    [&ams, &second].into_iter().for_each(|standby| fra.wait_for(standby));
+    [&ams, &second]
+        .into_iter()
+        .for_each(|standby| fra.wait_for(standby));
     let hosts = [&fra, &second].map(DatabaseHost::start);
-    let more = format!("agents: {{db-fra: {}, db-fra2: {}}}\n", hosts[0].entry(), hosts[1].entry());
+    let more = format!(
+        "agents: {{db-fra: {}, db-fra2: {}}}\n",
+        hosts[0].entry(),
+        hosts[1].entry()
+    );
     let when = ON_RETURN.replace(", {region: ams, returns: db, for: 1s}", "");
     let stage = rejoin_stage("lost_commits: save");
     let stage = stage.replace("${activate}", "${activate}*");
-    let setup = Setup { more: &more, other_workflow: Some(("rejoin", &when, &stage)), ..Setup::default() };
-    let member = |server: &crate::common::postgres::Postgres| format!("{} user=pointsman", server.place());
+    let setup = Setup {
+        more: &more,
+        other_workflow: Some(("rejoin", &when, &stage)),
+        ..Setup::default()
+    };
+    let member =
+        |server: &crate::common::postgres::Postgres| format!("{} user=pointsman", server.place());
     let world = Replicated::with_members(
         "postgres",
-        &[format!("{};{}", member(&fra), member(&second)), member(&ams)],
+        &[
+            format!("{};{}", member(&fra), member(&second)),
+            member(&ams),
+        ],
         "",
         setup,
     );
@@ -74,9 +105,13 @@ fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported(
     world.asks();
     super::rejoin::approve(&world);
     fra.start();
-    until("the trigger to start a rejoin", PATIENCE, || world.execution()["workflow"] == "rejoin");
+    until("the trigger to start a rejoin", PATIENCE, || {
+        world.execution()["workflow"] == "rejoin"
+    });
     assert_eq!(output(&world.settled(), "saved").split(", ").count(), 2);
-    [&fra, &second].into_iter().for_each(|standby| assert_follows(standby, &ams));
+    [&fra, &second]
+        .into_iter()
+        .for_each(|standby| assert_follows(standby, &ams));
 
     disconnect(&second);
     let address = second.target().address.to_string();
@@ -84,7 +119,8 @@ fn every_server_of_a_region_is_rejoined_and_one_that_is_left_behind_is_reported(
         let status = world.daemon.get("/v1/status");
         let mut alerts = status["database_alerts"].as_array().into_iter().flatten();
         alerts.any(|alert| {
-            alert["kind"] == "stranded_standbys" && alert["what"].as_str().unwrap().contains(&address)
+            alert["kind"] == "stranded_standbys"
+                && alert["what"].as_str().unwrap().contains(&address)
         })
     });
 }

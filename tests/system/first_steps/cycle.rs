@@ -1,4 +1,5 @@
-//! The printed steps lead to a failover and back, for the databases that `make outages` does not install.
+//! The printed steps lead to a failover and back, for the databases that `make outages` does not
+//! install.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -20,7 +21,11 @@ struct Setup {
 
 impl Setup {
     fn new() -> Self {
-        Self { programs: Vec::new(), steps: Vec::new(), scratch: Scratch::new("cycle") }
+        Self {
+            programs: Vec::new(),
+            steps: Vec::new(),
+            scratch: Scratch::new("cycle"),
+        }
     }
 
     fn path(&self) -> &Path {
@@ -28,42 +33,72 @@ impl Setup {
     }
 
     fn try_init(&self, options: &str) -> CommandOutput {
-        let init = "pointsman init database -o json --name shop.gtm.example.com --region us=127.0.0.2 --region eu=127.0.0.1 \
-            --check http://a:1/ --name-server a=127.0.0.1 --resolver 127.0.0.1:1 --http 127.0.0.1:0 --failback never";
+        let init = "pointsman init database -o json --name shop.gtm.example.com --region \
+             us=127.0.0.2 --region eu=127.0.0.1 --check http://a:1/ --name-server a=127.0.0.1 \
+             --resolver 127.0.0.1:1 --http 127.0.0.1:0 --failback never";
         run(self.path(), &format!("{init} {options}"))
     }
 
     #[track_caller]
     fn assert_refused(&self, options: &str, named: &str) {
         let output = self.try_init(options);
-        assert!(!output.succeeded() && output.err.contains(named), "{output}");
+        assert!(
+            !output.succeeded() && output.err.contains(named),
+            "{output}"
+        );
         assert!(!self.path().join("pointsman.yaml").exists());
     }
 
     fn init(&mut self, options: &str) {
-        self.steps = json(&self.try_init(options))["steps"].as_array().unwrap().clone();
-        succeed(self.path(), "pointsman -c pointsman.yaml check --fail-on warning");
-        succeed(self.path(), "pointsman -c pointsman.yaml test scenarios.yaml");
+        self.steps = json(&self.try_init(options))["steps"]
+            .as_array()
+            .unwrap()
+            .clone();
+        succeed(
+            self.path(),
+            "pointsman -c pointsman.yaml check --fail-on warning",
+        );
+        succeed(
+            self.path(),
+            "pointsman -c pointsman.yaml test scenarios.yaml",
+        );
         // Tests share their ports, and have no web servers.
-        let agents = [8055, 8056].map(|port| format!("s/:{port}\"/:{}\"/;", ports::free())).concat();
-        succeed(self.path(), &format!(r#"sed -i '{agents} s/:53"/:0"/; /service: /d' pointsman.yaml"#));
+        let agents = [8055, 8056]
+            .map(|port| format!("s/:{port}\"/:{}\"/;", ports::free()))
+            .concat();
+        succeed(
+            self.path(),
+            &format!(r#"sed -i '{agents} s/:53"/:0"/; /service: /d' pointsman.yaml"#),
+        );
     }
 
     fn commands(&self, containing: &str) -> Vec<String> {
-        let all = self.steps.iter().filter_map(|step| step["command"].as_str());
-        all.filter(|it| it.contains(containing)).map(str::to_owned).collect()
+        let all = self
+            .steps
+            .iter()
+            .filter_map(|step| step["command"].as_str());
+        all.filter(|it| it.contains(containing))
+            .map(str::to_owned)
+            .collect()
     }
 
-    /// `enter` runs a command as the server's user, who may not be allowed into the directory of the build.
+    /// `enter` runs a command as the server's user, who may not be allowed into the directory of
+    /// the build.
     fn install_agent(&mut self, install: &str, data: &Path, enter: &str) {
-        let printed = succeed(self.path(), &format!("{install} --no-service --data {}", data.display())).out;
+        let printed = succeed(
+            self.path(),
+            &format!("{install} --no-service --data {}", data.display()),
+        )
+        .out;
         let line = printed
             .split_once(": ")
             .expect(&printed)
             .1
             .replace(tested().to_str().unwrap(), "/proc/self/fd/0");
         let mut agent = shell(self.path(), &format!("exec {enter} {line}"));
-        let log = self.path().join(format!("agent-{}.log", self.programs.len()));
+        let log = self
+            .path()
+            .join(format!("agent-{}.log", self.programs.len()));
         self.programs.push(Program::start_with_input(
             agent.stdin(File::open(tested()).unwrap()),
             "agent",
@@ -71,18 +106,30 @@ impl Setup {
         ));
     }
 
-    /// `replicates(writer, standby)` writes in one region, and says whether the other has that write. Region 0 is `eu`.
+    /// `replicates(writer, standby)` writes in one region, and says whether the other has that
+    /// write. Region 0 is `eu`.
     fn fail_over_and_back(&mut self, replicates: impl Fn(usize, usize) -> bool) {
-        let mut serve = shell(self.path(), &format!("exec {} >> log 2>&1", self.commands(".yaml serve")[0]));
-        self.programs.push(Program::start(&mut serve, "pointsman", &self.path().join("log")));
+        let mut serve = shell(
+            self.path(),
+            &format!("exec {} >> log 2>&1", self.commands(".yaml serve")[0]),
+        );
+        self.programs.push(Program::start(
+            &mut serve,
+            "pointsman",
+            &self.path().join("log"),
+        ));
         let until_accepted = |line: &str| {
-            until(line, 2 * PATIENCE, || run(self.path(), &format!("{line} >> log 2>&1")).succeeded())
+            until(line, 2 * PATIENCE, || {
+                run(self.path(), &format!("{line} >> log 2>&1")).succeeded()
+            })
         };
         let [over, back] = self.commands("first test").try_into().unwrap();
         until_accepted("pointsman -c pointsman.yaml workflow ready");
         for (command, writer, standby) in [(over, 1, 0), (back, 0, 1)] {
             until_accepted(&command);
-            until("the old writer to follow the new one", 4 * PATIENCE, || replicates(writer, standby));
+            until("the old writer to follow the new one", 4 * PATIENCE, || {
+                replicates(writer, standby)
+            });
             until_accepted("pointsman -c pointsman.yaml status | tee -a log | grep '^db  *yes'");
         }
         until_accepted("pointsman -c pointsman.yaml workflow ready");
@@ -110,15 +157,26 @@ fn patroni() {
     succeed(setup.path(), &setup.commands("psql")[0]);
     for (name, region) in ["eu", "us"].into_iter().zip(&regions) {
         let target = region.first_process(0).unwrap();
-        let enter =
-            format!("nsenter --target={target} --pid --mount --setuid=$(id -u postgres) --setgid=$(id -g)");
-        let [install] = setup.commands(&format!("agent install db-{name}")).try_into().unwrap();
-        assert!(run(setup.path(), &format!("{install} --no-service")).err.contains("--data"));
+        let enter = format!(
+            "nsenter --target={target} --pid --mount --setuid=$(id -u postgres) --setgid=$(id -g)"
+        );
+        let [install] = setup
+            .commands(&format!("agent install db-{name}"))
+            .try_into()
+            .unwrap();
+        assert!(
+            run(setup.path(), &format!("{install} --no-service"))
+                .err
+                .contains("--data")
+        );
         setup.install_agent(&install, &region.directory(0).join("data"), &enter);
     }
     setup.fail_over_and_back(|writer, standby| {
-        let seen = format!("SELECT DISTINCT pg_is_in_recovery() FROM writers WHERE region = {writer}");
-        regions[writer].try_sql(&format!("INSERT INTO writers VALUES ({writer})")).is_ok()
+        let seen =
+            format!("SELECT DISTINCT pg_is_in_recovery() FROM writers WHERE region = {writer}");
+        regions[writer]
+            .try_sql(&format!("INSERT INTO writers VALUES ({writer})"))
+            .is_ok()
             && regions[standby].try_sql(&seen).as_deref() == Ok("t")
     });
 }
@@ -132,12 +190,18 @@ fn sentinel() {
     for (server, sentinel) in servers.iter().zip(&sentinels) {
         server.run("ACL DELUSER pointsman");
         sentinel.run("ACL DELUSER pointsman");
-        sentinel.run(&format!("SENTINEL MONITOR Carts 127.0.0.1 {} 1", servers[0].port));
+        sentinel.run(&format!(
+            "SENTINEL MONITOR Carts 127.0.0.1 {} 1",
+            servers[0].port
+        ));
         sentinel.run("SENTINEL SET Carts auth-pass s3cret down-after-milliseconds 12345");
-        until("the Sentinel to know the server", PATIENCE, || !sentinel.master()["runid"].is_empty());
+        until("the Sentinel to know the server", PATIENCE, || {
+            !sentinel.master()["runid"].is_empty()
+        });
     }
-    let both =
-        |option, [eu, us]: [u16; 2]| format!(" --{option} eu=127.0.0.1:{eu} --{option} us=127.0.0.1:{us}");
+    let both = |option, [eu, us]: [u16; 2]| {
+        format!(" --{option} eu=127.0.0.1:{eu} --{option} us=127.0.0.1:{us}")
+    };
     succeed(setup.path(), "echo s3cret > admin");
     let options = both("database", servers.each_ref().map(|it| it.port))
         + &both("sentinel", sentinels.each_ref().map(|it| it.port))
@@ -145,11 +209,16 @@ fn sentinel() {
     setup.assert_refused(&options, "SENTINEL REMOVE");
     sentinels[1].run("SENTINEL REMOVE Carts");
     sentinels[0].run("SENTINEL RESET Carts");
-    until("the Sentinel to know the server", PATIENCE, || !sentinels[0].master()["runid"].is_empty());
+    until("the Sentinel to know the server", PATIENCE, || {
+        !sentinels[0].master()["runid"].is_empty()
+    });
     setup.init(&options);
 
     for command in setup.commands("redis-cli") {
-        let replies = succeed(setup.path(), &format!("export REDISCLI_AUTH=s3cret; {command}"));
+        let replies = succeed(
+            setup.path(),
+            &format!("export REDISCLI_AUTH=s3cret; {command}"),
+        );
         assert!(replies.out.lines().all(|it| it == "OK"), "{replies}");
     }
     setup.fail_over_and_back(|writer, standby| {
@@ -177,14 +246,23 @@ fn mariadb() {
     eu.sql("DROP USER pointsman@'%'");
     eu.sql(&fs::read_to_string(setup.path().join("create-user.sql")).unwrap());
     // The servers have no option file, unit or SSH. A planned move needs none of them.
-    succeed(setup.path(), "mkdir bin; cp /bin/false bin/systemctl; cp /bin/false bin/ssh");
+    succeed(
+        setup.path(),
+        "mkdir bin; cp /bin/false bin/systemctl; cp /bin/false bin/ssh",
+    );
     for (install, server) in setup.commands("agent install").iter().zip(&servers) {
         let (_, install) = install.split_once("&&").unwrap();
-        setup.install_agent(&format!("{install} --unit mariadb"), server.data(), "env PATH=$PWD/bin:$PATH");
+        setup.install_agent(
+            &format!("{install} --unit mariadb"),
+            server.data(),
+            "env PATH=$PWD/bin:$PATH",
+        );
     }
     setup.fail_over_and_back(|writer, standby| {
         servers[writer].accepts_writes() && {
-            servers[writer].sql(&format!("INSERT IGNORE INTO shop.orders (note) VALUES ('at {writer}')"));
+            servers[writer].sql(&format!(
+                "INSERT IGNORE INTO shop.orders (note) VALUES ('at {writer}')"
+            ));
             servers[standby].notes().contains(&format!("at {writer}"))
         }
     });

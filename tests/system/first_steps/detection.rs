@@ -14,8 +14,10 @@ fn init(at: &Path, [eu, us]: [u16; 2], login: &str) -> CommandOutput {
     run(
         at,
         &format!(
-            "pointsman init database --no-rejoin -o json --name shop.gtm.example.com --region eu=127.0.0.1 --region us=127.0.0.2 --check http://a:1/ \
-         --name-server a=127.0.0.1 --resolver 127.0.0.1:1 --database eu=127.0.0.1:{eu} --database us=127.0.0.1:{us} {login}"
+            "pointsman init database --no-rejoin -o json --name shop.gtm.example.com --region \
+             eu=127.0.0.1 --region us=127.0.0.2 --check http://a:1/ --name-server a=127.0.0.1 \
+             --resolver 127.0.0.1:1 --database eu=127.0.0.1:{eu} --database us=127.0.0.1:{us} \
+             {login}"
         ),
     )
 }
@@ -31,13 +33,18 @@ fn assert_found(output: &CommandOutput, system: &str, port: u16) -> Value {
 }
 
 fn assert_workflow_becomes_ready(at: &Path) {
-    succeed(at, r#"sed -i 's/:53"/:0"/; s/:8053/:0/; /service: /d' pointsman.yaml"#);
+    succeed(
+        at,
+        r#"sed -i 's/:53"/:0"/; s/:8053/:0/; /service: /d' pointsman.yaml"#,
+    );
     let _daemon = Program::start(
         &mut shell(at, "exec pointsman -c pointsman.yaml serve"),
         "pointsman",
         &at.join("log"),
     );
-    until("readiness", PATIENCE, || run(at, "pointsman -c pointsman.yaml workflow ready >> log").succeeded());
+    until("readiness", PATIENCE, || {
+        run(at, "pointsman -c pointsman.yaml workflow ready >> log").succeeded()
+    });
 }
 
 #[test]
@@ -47,25 +54,38 @@ fn postgres_must_be_one_writer_with_its_standby() {
     let scratch = Scratch::new("detect");
     let refuses = |ports, login, named: &str| {
         let output = init(scratch.path(), ports, login);
-        assert!(!output.succeeded() && output.err.contains(named), "{output}");
+        assert!(
+            !output.succeeded() && output.err.contains(named),
+            "{output}"
+        );
         assert_eq!(succeed(scratch.path(), "ls").out, "");
     };
     refuses([writer.port, other.port], "", "several writers");
     refuses([standby.port, other.port], "", "not a copy");
-    refuses([writer.port, standby.port], "--login app", "--password-file");
+    refuses(
+        [writer.port, standby.port],
+        "--login app",
+        "--password-file",
+    );
     refuses([writer.port, 1], "", "127.0.0.1:1");
 
     // This user has no privileges, and cannot write.
     writer.sql("ALTER ROLE web SET default_transaction_read_only = on");
     assert_found(
-        &init(Scratch::new("detect").path(), [standby.port, writer.port], "--login web"),
+        &init(
+            Scratch::new("detect").path(),
+            [standby.port, writer.port],
+            "--login web",
+        ),
         "postgres",
         writer.port,
     );
 
     let _session = writer.psql("SET application_name = 'Patroni heartbeat'; SELECT pg_sleep(600)");
     until("the session", PATIENCE, || {
-        writer.sql("SELECT application_name FROM pg_stat_activity").contains("Patroni")
+        writer
+            .sql("SELECT application_name FROM pg_stat_activity")
+            .contains("Patroni")
     });
     refuses([writer.port, standby.port], "--login web", "--patroni-port");
 }
@@ -78,7 +98,11 @@ fn mysql_is_set_up(kind: &mysql_pair::Kind, system: &str) {
         writer.password_file("points").display(),
         writer.ca().display()
     );
-    assert_found(&init(scratch.path(), [replica.port, writer.port], &login), system, writer.port);
+    assert_found(
+        &init(scratch.path(), [replica.port, writer.port], &login),
+        system,
+        writer.port,
+    );
     writer.sql("DROP USER pointsman@'%'");
     writer.sql(&fs::read_to_string(scratch.path().join("create-user.sql")).unwrap());
     assert_workflow_becomes_ready(scratch.path());
@@ -111,12 +135,17 @@ fn redis() {
     }
     succeed(
         scratch.path(),
-        &format!("export REDISCLI_AUTH=s3cret; {}", printed["steps"][0]["command"].as_str().unwrap()),
+        &format!(
+            "export REDISCLI_AUTH=s3cret; {}",
+            printed["steps"][0]["command"].as_str().unwrap()
+        ),
     );
     assert_workflow_becomes_ready(scratch.path());
 
     let _sentinel = primary.sentinel();
     until("Sentinel to be found", PATIENCE, || {
-        init(Scratch::new("detect").path(), ports, &login).err.contains("--sentinel")
+        init(Scratch::new("detect").path(), ports, &login)
+            .err
+            .contains("--sentinel")
     });
 }

@@ -9,25 +9,34 @@ use pointsman_test_support::repository;
 use super::{json, run, succeed};
 use crate::common::{PATIENCE, Program, Scratch, find, find_conda, until};
 
-const COMMON: &str =
-    "--offline --name shop.gtm.example.com --region eu-west=192.0.2.10 --region us-east=198.51.100.10";
-const DATABASE: &str =
-    "database --database eu-west=db1.example.com:5432 --database us-east=db2.example.com:5432 --system";
+const COMMON: &str = "--offline --name shop.gtm.example.com --region eu-west=192.0.2.10 --region \
+                      us-east=198.51.100.10";
+const DATABASE: &str = "database --database eu-west=db1.example.com:5432 --database \
+                        us-east=db2.example.com:5432 --system";
 const ONE: &str = "--name-server lon1=203.0.113.53";
 const TWO: &str = "--name-server fra1=192.0.2.53@eu-west --name-server nyc1=198.51.100.53@us-east \
-    --etcd https://etcd-fra1.example.com:2379,https://etcd-nyc1.example.com:2379,https://etcd-lon1.example.com:2379";
+     --etcd https://etcd-fra1.example.com:2379,https://etcd-nyc1.example.com:2379,https://etcd-lon1.example.com:2379";
 
 fn assert_valid(directory: &Path) {
-    succeed(directory, "pointsman -c pointsman.yaml check --fail-on warning");
+    succeed(
+        directory,
+        "pointsman -c pointsman.yaml check --fail-on warning",
+    );
     let tested = succeed(directory, "pointsman test -c pointsman.yaml scenarios.yaml");
     assert_eq!(tested.out.matches("ok: ").count(), 2, "{tested}");
 }
 
 fn assert_valid_with_any_sites(template: &str) {
     let witness = (template != "kubernetes").then(|| format!("{TWO} --witness lon1"));
-    for sites in [ONE.to_owned(), format!("{TWO} {ONE}")].into_iter().chain(witness) {
+    for sites in [ONE.to_owned(), format!("{TWO} {ONE}")]
+        .into_iter()
+        .chain(witness)
+    {
         let scratch = Scratch::new("init");
-        succeed(scratch.path(), &format!("pointsman init {template} {COMMON} {sites}"));
+        succeed(
+            scratch.path(),
+            &format!("pointsman init {template} {COMMON} {sites}"),
+        );
         assert_valid(scratch.path());
     }
 }
@@ -54,14 +63,18 @@ fn the_shipped_example_is_what_init_writes() {
     succeed(
         scratch.path(),
         &format!(
-            "pointsman init {DATABASE} postgres {COMMON} {TWO} --witness lon1 && rm *.password create-user.sql agent.*"
+            "pointsman init {DATABASE} postgres {COMMON} {TWO} --witness lon1 && rm *.password \
+             create-user.sql agent.*"
         ),
     );
     let shipped = pointsman_workflow::quoted(shipped.to_str().unwrap());
     if std::env::var_os("POINTSMAN_BLESS").is_some_and(|bless| bless == "1") {
         succeed(scratch.path(), &format!("cp -r . {shipped}"));
     }
-    succeed(scratch.path(), &format!("diff -r . {shipped} # POINTSMAN_BLESS=1 updates the example"));
+    succeed(
+        scratch.path(),
+        &format!("diff -r . {shipped} # POINTSMAN_BLESS=1 updates the example"),
+    );
 }
 
 #[test]
@@ -86,25 +99,46 @@ fn bad_options_are_named_and_leave_no_file() {
     for (arguments, named) in [
         (String::new(), "--region"),
         (format!("website {COMMON} {TWO}"), "--witness"),
-        (format!("kubernetes {COMMON} {TWO} --witness a"), "--witness"),
-        (format!("{website} {TWO}").replace("@us-east", "@eu-west"), "eu-west"),
-        (format!("{website} --name-server a=192.0.2.1 --witness b"), "--etcd"),
+        (
+            format!("kubernetes {COMMON} {TWO} --witness a"),
+            "--witness",
+        ),
+        (
+            format!("{website} {TWO}").replace("@us-east", "@eu-west"),
+            "eu-west",
+        ),
+        (
+            format!("{website} --name-server a=192.0.2.1 --witness b"),
+            "--etcd",
+        ),
         (format!("{website}@mars"), "mars"),
         (format!("{website} --zone tm.example.com"), "--zone"),
         (format!("{website} --system redis"), "--system"),
         (website.replace("shop.gtm.", ""), "--zone"),
-        (website.replace("shop.gtm.example.com", "example.co.uk"), "--zone"),
+        (
+            website.replace("shop.gtm.example.com", "example.co.uk"),
+            "--zone",
+        ),
         (format!("{website} --failback 03:00"), "--failback"),
         (format!("{website} --channel '#ops'"), "--channel"),
-        (format!("{DATABASE} redis {COMMON} {ONE} --failback 3pm"), "03:00"),
+        (
+            format!("{DATABASE} redis {COMMON} {ONE} --failback 3pm"),
+            "03:00",
+        ),
         (website.replace("lon1", "shop"), "--name"),
         (website.replace("192.0.2.10", "192.0.2.300"), "192.0.2.300"),
         (website.replace("us-east", "'a;b'"), "a;b"),
         (website.replace("shop.gtm", "shop.a/b"), "--name"),
-        (format!("{DATABASE} redis {COMMON} {ONE}").replace("us-east=db", "eu-west=db"), "us-east"),
+        (
+            format!("{DATABASE} redis {COMMON} {ONE}").replace("us-east=db", "eu-west=db"),
+            "us-east",
+        ),
     ] {
         let output = run(scratch.path(), &format!("pointsman init {arguments}"));
-        assert!(matches!(output.code, Some(1 | 2)) && output.err.contains(named), "{arguments}: {output}");
+        assert!(
+            matches!(output.code, Some(1 | 2)) && output.err.contains(named),
+            "{arguments}: {output}"
+        );
         assert_eq!(succeed(scratch.path(), "ls").out, "", "{arguments}");
     }
 }
@@ -116,7 +150,10 @@ fn no_file_is_overwritten_and_the_password_is_private() {
     let init = format!("umask 0; pointsman init {DATABASE} postgres {COMMON} {ONE}");
     succeed(at, "echo mine > db.password");
     assert_eq!(run(at, &init).code, Some(1));
-    assert_eq!(succeed(at, "ls; cat *; rm *; ln -s elsewhere failover.yaml").out, "db.password\nmine\n");
+    assert_eq!(
+        succeed(at, "ls; cat *; rm *; ln -s elsewhere failover.yaml").out,
+        "db.password\nmine\n"
+    );
     assert_eq!(run(at, &init).code, Some(1));
     assert_eq!(succeed(at, "ls").out, "failover.yaml\n");
 
@@ -124,8 +161,15 @@ fn no_file_is_overwritten_and_the_password_is_private() {
         let printed = succeed(at, &format!("{init} --to {format} -o {format}")).to_string();
         let password = fs::read_to_string(at.join(format).join("db.password")).unwrap();
         assert!(printed.contains("CREATE ROLE") && !printed.contains(password.trim()));
-        assert_eq!(succeed(&at.join(format), "stat -c %a $(grep -l -f db.password *)").out, "600\n600\n");
-        let public = succeed(&at.join(format), "find * -perm /077 ! -name '*.yaml' ! -name '*.zone'").out;
+        assert_eq!(
+            succeed(&at.join(format), "stat -c %a $(grep -l -f db.password *)").out,
+            "600\n600\n"
+        );
+        let public = succeed(
+            &at.join(format),
+            "find * -perm /077 ! -name '*.yaml' ! -name '*.zone'",
+        )
+        .out;
         assert_eq!(public, "agent.pem\nparent-records.txt\n");
         password
     });
@@ -135,22 +179,35 @@ fn no_file_is_overwritten_and_the_password_is_private() {
 #[test]
 fn the_chart_accepts_the_printed_command() {
     let helm = find_conda("helm");
-    for (sites, address) in
-        [(ONE.to_owned(), "203.0.113.53"), (format!("--name-server 1=2001:db8::53 {TWO}"), "2001:db8::53")]
-    {
+    for (sites, address) in [
+        (ONE.to_owned(), "203.0.113.53"),
+        (
+            format!("--name-server 1=2001:db8::53 {TWO}"),
+            "2001:db8::53",
+        ),
+    ] {
         let scratch = Scratch::new("init");
-        let printed =
-            json(&succeed(scratch.path(), &format!("pointsman init kubernetes -o json {COMMON} {sites}")));
-        let (_, arguments) =
-            printed["steps"][1]["command"].as_str().unwrap().split_once("helm install").unwrap();
+        let printed = json(&succeed(
+            scratch.path(),
+            &format!("pointsman init kubernetes -o json {COMMON} {sites}"),
+        ));
+        let (_, arguments) = printed["steps"][1]["command"]
+            .as_str()
+            .unwrap()
+            .split_once("helm install")
+            .unwrap();
         let line = format!(
             "DEPLOY='{}/deploy' IMAGE=image; '{}' template {arguments}",
             repository().display(),
             helm.display()
         );
         let objects = succeed(scratch.path(), &line).out;
-        for part in [address, "IN SOA", "agent: dial", "mountPath: /etc/pointsman-secrets/pointsman-clusters"]
-        {
+        for part in [
+            address,
+            "IN SOA",
+            "agent: dial",
+            "mountPath: /etc/pointsman-secrets/pointsman-clusters",
+        ] {
             assert!(objects.contains(part), "{part}: {objects}");
         }
     }
@@ -162,10 +219,19 @@ fn a_name_in_the_main_domain_becomes_a_cname_and_is_checked_as_clients_see_it() 
     let line = format!("pointsman init website {COMMON} {ONE}").replace("shop.gtm", "shop");
     let printed = succeed(scratch.path(), &line).out;
     let (_, after_check) = printed.split_once(" doctor").unwrap();
-    assert!(after_check.contains("shop.example.com. 300 IN CNAME shop.gtm.example.com."), "{printed}");
+    assert!(
+        after_check.contains("shop.example.com. 300 IN CNAME shop.gtm.example.com."),
+        "{printed}"
+    );
     assert_valid(scratch.path());
-    succeed(scratch.path(), "grep -F https://shop.example.com/ pointsman.yaml");
-    succeed(scratch.path(), "grep -F 'names: [shop.gtm.example.com]' pointsman.yaml");
+    succeed(
+        scratch.path(),
+        "grep -F https://shop.example.com/ pointsman.yaml",
+    );
+    succeed(
+        scratch.path(),
+        "grep -F 'names: [shop.gtm.example.com]' pointsman.yaml",
+    );
 }
 
 #[test]
@@ -176,14 +242,28 @@ fn a_channel_gets_its_kind_from_its_secret() {
         (&*"a1".repeat(16), "pagerduty"),
     ] {
         let scratch = Scratch::new("init");
-        let printed =
-            succeed(scratch.path(), &format!("pointsman init website {COMMON} {ONE} --channel {secret}")).out;
-        assert!(printed.contains("channel test on-call") && !printed.contains(secret), "{printed}");
-        assert_eq!(succeed(scratch.path(), &format!("stat -c %a $(grep -lF {secret} *)")).out, "600\n");
+        let printed = succeed(
+            scratch.path(),
+            &format!("pointsman init website {COMMON} {ONE} --channel {secret}"),
+        )
+        .out;
+        assert!(
+            printed.contains("channel test on-call") && !printed.contains(secret),
+            "{printed}"
+        );
+        assert_eq!(
+            succeed(
+                scratch.path(),
+                &format!("stat -c %a $(grep -lF {secret} *)")
+            )
+            .out,
+            "600\n"
+        );
         succeed(
             scratch.path(),
             &format!(
-                "grep '^channels: .*{kind}' pointsman.yaml && pointsman -c pointsman.yaml check --secrets"
+                "grep '^channels: .*{kind}' pointsman.yaml && pointsman -c pointsman.yaml check \
+                 --secrets"
             ),
         );
     }
@@ -197,19 +277,36 @@ fn an_agent_is_not_installed_on_another_host() {
         &format!("pointsman init {DATABASE} postgres {COMMON} {ONE}")
             .replace("db1.example.com", "192.0.2.77"),
     );
-    let output = run(scratch.path(), "pointsman -c pointsman.yaml agent install db-eu-west_1 --no-service");
-    assert!(output.code == Some(1) && output.err.contains("--member 192.0.2.77:5432"), "{output}");
+    let output = run(
+        scratch.path(),
+        "pointsman -c pointsman.yaml agent install db-eu-west_1 --no-service",
+    );
+    assert!(
+        output.code == Some(1) && output.err.contains("--member 192.0.2.77:5432"),
+        "{output}"
+    );
 }
 
 #[test]
 fn answers_outlast_a_server_that_cannot_be_reached() {
     let scratch = Scratch::new("init");
-    let answers = "database shop.example.com eu=127.0.0.1 us=127.0.0.2 '' a=127.0.0.1 127.0.0.1:1 127.0.0.1:2 '' '~/pw' '' ''";
+    let answers = "database shop.example.com eu=127.0.0.1 us=127.0.0.2 '' a=127.0.0.1 127.0.0.1:1 \
+                   127.0.0.1:2 '' '~/pw' '' ''";
     let terminal = "HOME=$PWD script -qc 'pointsman init' /dev/null";
-    let shown = run(scratch.path(), &format!("echo x > pw; printf '%s\\n' {answers} | {terminal}")).out;
-    let line = shown.lines().find(|line| line.contains("pointsman init database")).expect(&shown);
+    let shown = run(
+        scratch.path(),
+        &format!("echo x > pw; printf '%s\\n' {answers} | {terminal}"),
+    )
+    .out;
+    let line = shown
+        .lines()
+        .find(|line| line.contains("pointsman init database"))
+        .expect(&shown);
     let (command, file) = line.trim().split_once("--password-file").unwrap();
-    succeed(scratch.path(), &format!("rm {file} && {command} --offline --system postgres"));
+    succeed(
+        scratch.path(),
+        &format!("rm {file} && {command} --offline --system postgres"),
+    );
     assert_valid(scratch.path());
 }
 
@@ -218,18 +315,38 @@ fn etcd_forms_a_cluster_from_the_printed_settings() {
     let scratch = Scratch::new("init");
     // The process ID gives this test loopback addresses of its own.
     let [.., high, low] = std::process::id().to_be_bytes();
-    let urls = [201, 202, 203].map(|net| format!("http://127.{net}.{high}.{low}:2479")).join(",");
+    let urls = [201, 202, 203]
+        .map(|net| format!("http://127.{net}.{high}.{low}:2479"))
+        .join(",");
     let sites = TWO.split("--etcd").next().unwrap();
     let line = format!("pointsman init website -o json {COMMON} {sites} {ONE} --etcd {urls}");
     let printed = json(&succeed(scratch.path(), &line));
-    let (common, members) = printed["steps"][0]["settings"].as_str().unwrap().split_once("\n\n").unwrap();
+    let (common, members) = printed["steps"][0]["settings"]
+        .as_str()
+        .unwrap()
+        .split_once("\n\n")
+        .unwrap();
     let _members = Vec::from_iter(members.split("\n\n").enumerate().map(|(number, own)| {
         let mut etcd = Command::new(find("etcd", "etcd-server", &[]));
         let data = scratch.path().join(number.to_string());
-        etcd.envs(common.lines().chain(own.lines()).filter_map(|line| line.split_once('=')));
-        Program::start(etcd.env("ETCD_DATA_DIR", &data), "etcd", &data.with_extension("log"))
+        etcd.envs(
+            common
+                .lines()
+                .chain(own.lines())
+                .filter_map(|line| line.split_once('=')),
+        );
+        Program::start(
+            etcd.env("ETCD_DATA_DIR", &data),
+            "etcd",
+            &data.with_extension("log"),
+        )
     }));
     let etcdctl = find("etcdctl", "etcd-client", &[]);
-    let list = format!("no_proxy='*' {} --endpoints {urls} member list", etcdctl.display());
-    until("three members", PATIENCE, || run(scratch.path(), &list).out.matches(", started,").count() == 3);
+    let list = format!(
+        "no_proxy='*' {} --endpoints {urls} member list",
+        etcdctl.display()
+    );
+    until("three members", PATIENCE, || {
+        run(scratch.path(), &list).out.matches(", started,").count() == 3
+    });
 }

@@ -1,4 +1,5 @@
-//! From nothing to a failover that a resolver sees, in at most ten commands and with no file edited.
+//! From nothing to a failover that a resolver sees, in at most ten commands and with no file
+//! edited.
 
 use rustix::process::Signal;
 
@@ -6,7 +7,9 @@ use super::world::{EU, US, World};
 
 fn assert_us_has_taken_over(world: &World) {
     world.until_resolved(US);
-    world.standby.sql("INSERT INTO orders (note) VALUES ('after')");
+    world
+        .standby
+        .sql("INSERT INTO orders (note) VALUES ('after')");
     assert_eq!(world.standby.sql("SELECT count(*) FROM orders"), "2");
     assert!(world.commands <= 10, "{} commands", world.commands);
 }
@@ -21,7 +24,12 @@ fn one_site_moves_the_writer_and_the_clients() {
 
     world.type_in("lon1", &fail_over);
     assert_us_has_taken_over(&world);
-    assert_eq!(world.writer.sql("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'app'"), "f");
+    assert_eq!(
+        world
+            .writer
+            .sql("SELECT rolcanlogin FROM pg_roles WHERE rolname = 'app'"),
+        "f"
+    );
 }
 
 #[test]
@@ -40,6 +48,9 @@ fn two_data_centres_and_a_witness_survive_the_loss_of_one() {
         it.out.contains("workflow approve")
     });
     assert_eq!(world.standby.sql("SELECT pg_is_in_recovery()"), "t");
-    world.type_in("nyc1", "pointsman -c pointsman.yaml workflow approve --reason 'eu is gone'");
+    world.type_in(
+        "nyc1",
+        "pointsman -c pointsman.yaml workflow approve --reason 'eu is gone'",
+    );
     assert_us_has_taken_over(&world);
 }

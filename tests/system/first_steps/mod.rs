@@ -19,7 +19,13 @@ use crate::common::daemon::{CommandOutput, command_of, tested};
 /// A shell that runs a line in a directory, with the tested binary in its `PATH`.
 fn shell(directory: &Path, line: &str) -> Command {
     let mut shell = command_of(Path::new("/bin/sh"));
-    shell.env("PATH", format!("{}:/usr/bin:/bin:/usr/sbin", tested().parent().unwrap().display()));
+    shell.env(
+        "PATH",
+        format!(
+            "{}:/usr/bin:/bin:/usr/sbin",
+            tested().parent().unwrap().display()
+        ),
+    );
     shell.current_dir(directory).args(["-c", line]);
     shell
 }
@@ -52,7 +58,12 @@ fn findings(output: &CommandOutput) -> Vec<Value> {
 
 /// The arguments with which `doctor` examines only these areas, and fails on a warning.
 fn doctor_of(areas: &str) -> String {
-    let others =
-        pointsman_doctor::Area::ALL.map(|it| it.as_str()).into_iter().filter(|it| !areas.contains(it));
-    format!("doctor -o json --fail-on warning --skip {}", Vec::from_iter(others).join(","))
+    let others = pointsman_doctor::Area::ALL
+        .map(|it| it.as_str())
+        .into_iter()
+        .filter(|it| !areas.contains(it));
+    format!(
+        "doctor -o json --fail-on warning --skip {}",
+        Vec::from_iter(others).join(",")
+    )
 }

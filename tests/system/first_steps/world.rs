@@ -1,4 +1,5 @@
-//! A company before it installs Pointsman: a parent zone, a resolver, and two regions with a web server and PostgreSQL.
+//! A company before it installs Pointsman: a parent zone, a resolver, and two regions with a web
+//! server and PostgreSQL.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,12 +23,17 @@ pub const US: &str = "10.77.0.2";
 /// `lb.example.com` is no zone, so the parent is two labels up.
 pub const ZONE: &str = "gtm.lb.example.com";
 
-const NSD: &str = "server:\n ip-address: 10.77.0.4\n username: \"\"\n zonesdir: \".\"\n database: \"\"\n pidfile: \"\"\n \
-    zonelistfile: zone.list\n xfrdfile: xfrd\n xfrdir: \".\"\nremote-control:\n control-enable: no\n\
-    zone:\n name: example.com\n zonefile: zone\n";
-const UNBOUND: &str = "server:\n interface: 10.77.0.4@5300\n access-control: 10.77.0.0/24 allow\n username: \"\"\n \
-    chroot: \"\"\n directory: \".\"\n pidfile: \"\"\n use-syslog: no\n do-ip6: no\n module-config: iterator\n \
-    infra-host-ttl: 1\nstub-zone:\n name: example.com\n stub-addr: 10.77.0.4\n";
+const NSD: &str = "server:\n ip-address: 10.77.0.4\n username: \"\"\n zonesdir: \".\"\n \
+                   database: \"\"\n \
+                   pidfile: \"\"\n \
+                   zonelistfile: zone.list\n xfrdfile: xfrd\n xfrdir: \".\"\nremote-control:\n \
+                   control-enable: no\n\
+                   zone:\n name: example.com\n zonefile: zone\n";
+const UNBOUND: &str = "server:\n interface: 10.77.0.4@5300\n access-control: 10.77.0.0/24 allow\n \
+     username: \"\"\n \
+     chroot: \"\"\n directory: \".\"\n pidfile: \"\"\n use-syslog: no\n do-ip6: no\n \
+     module-config: iterator\n \
+     infra-host-ttl: 1\nstub-zone:\n name: example.com\n stub-addr: 10.77.0.4\n";
 
 pub struct World {
     daemons: BTreeMap<String, Program>,
@@ -45,14 +51,20 @@ pub struct World {
 
 impl World {
     pub fn new() -> Self {
-        for (program, package) in [("nsd", "nsd"), ("unbound", "unbound"), ("dig", "bind9-dnsutils")] {
+        for (program, package) in [
+            ("nsd", "nsd"),
+            ("unbound", "unbound"),
+            ("dig", "bind9-dnsutils"),
+        ] {
             find(program, package, &["/usr/sbin"]);
         }
         let net = Net::start(HOSTS.len());
         let scratch = Scratch::new("first-steps");
         let writer = Postgres::primary_on("eu", &net.host(0));
-        writer
-            .sql("DROP OWNED BY pointsman; DROP ROLE pointsman; INSERT INTO orders (note) VALUES ('before')");
+        writer.sql(
+            "DROP OWNED BY pointsman; DROP ROLE pointsman; INSERT INTO orders (note) VALUES \
+             ('before')",
+        );
         writer.sql("ALTER SYSTEM SET wal_receiver_timeout = '10s'");
         let standby = writer.standby_on("us", &net.host(1));
         let web = |host| WebServer::start(&net.host(host), &[(80, "")], "");
@@ -86,18 +98,25 @@ impl World {
 
     /// Starts etcd. Returns the options for a site in each region and a witness.
     pub fn two_data_centres(&mut self) -> String {
-        let urls =
-            self.etcd.insert(Etcd::start_on(&[0, 1, 2].map(|host| self.net.host(host)))).urls().join(",");
-        format!("--name-server fra1={EU}@eu --name-server nyc1={US}@us --witness lon1 --etcd {urls}")
+        let urls = self
+            .etcd
+            .insert(Etcd::start_on(&[0, 1, 2].map(|host| self.net.host(host))))
+            .urls()
+            .join(",");
+        format!(
+            "--name-server fra1={EU}@eu --name-server nyc1={US}@us --witness lon1 --etcd {urls}"
+        )
     }
 
-    /// Runs `init` at a site, and follows the printed steps up to `doctor`. Returns the command of the last step.
+    /// Runs `init` at a site, and follows the printed steps up to `doctor`. Returns the command of
+    /// the last step.
     pub fn install(&mut self, first: &str, sites: &str) -> String {
         fs::create_dir(self.directory(first)).unwrap();
         // The writer's region is named last, so that only detection can put it first.
         let init = format!(
-            "pointsman init database --no-rejoin -o json --name shop.{ZONE} --region us={US} --region eu={EU} --check http://shop.example.com/ \
-             --database us={US}:{} --database eu={EU}:{} --resolver 10.77.0.4:5300 {sites}",
+            "pointsman init database --no-rejoin -o json --name shop.{ZONE} --region us={US} \
+             --region eu={EU} --check http://shop.example.com/ --database us={US}:{} --database \
+             eu={EU}:{} --resolver 10.77.0.4:5300 {sites}",
             self.standby.port, self.writer.port
         );
         let printed = json(&self.type_in(first, &init));
@@ -120,9 +139,9 @@ impl World {
             (Some(line), _) => drop(self.succeed(site, line)),
             (None, Some(records)) => self.publish(records),
             (None, None) => {
-                ["nyc1", "lon1"]
-                    .iter()
-                    .for_each(|other| copy_directory(&self.directory(first), &self.directory(other)));
+                ["nyc1", "lon1"].iter().for_each(|other| {
+                    copy_directory(&self.directory(first), &self.directory(other))
+                });
                 // One command for each copy.
                 self.commands += 1;
             }
@@ -133,7 +152,9 @@ impl World {
     pub fn start(&mut self, site: &str, mut command: Command) {
         self.stop(site);
         let log = self.scratch.path().join(format!("{site}.log"));
-        let daemon = self.host(site).run(|| Program::start(&mut command, site, &log));
+        let daemon = self
+            .host(site)
+            .run(|| Program::start(&mut command, site, &log));
         self.daemons.insert(site.to_owned(), daemon);
     }
 
@@ -150,7 +171,9 @@ impl World {
         let serial = pointsman_base::stable_hash(records.as_bytes()) as u32 >> 1;
         fs::write(
             parent.join("zone"),
-            format!("$TTL 60\n@ SOA ns host {serial} 60 60 60 1\n@ NS ns\nns A 10.77.0.4\n{records}\n"),
+            format!(
+                "$TTL 60\n@ SOA ns host {serial} 60 60 60 1\n@ NS ns\nns A 10.77.0.4\n{records}\n"
+            ),
         )
         .unwrap();
         let host = self.host("parent");
@@ -166,9 +189,11 @@ impl World {
                 }))
             }
         }
-        self.until_output("parent", "dig +short +time=1 @10.77.0.4 example.com SOA", |it| {
-            it.out.contains(&serial.to_string())
-        });
+        self.until_output(
+            "parent",
+            "dig +short +time=1 @10.77.0.4 example.com SOA",
+            |it| it.out.contains(&serial.to_string()),
+        );
     }
 
     pub fn directory(&self, site: &str) -> PathBuf {
@@ -176,7 +201,8 @@ impl World {
     }
 
     fn host(&self, site: &str) -> Host {
-        self.net.host(HOSTS.iter().position(|it| *it == site).unwrap())
+        self.net
+            .host(HOSTS.iter().position(|it| *it == site).unwrap())
     }
 
     pub fn run(&self, site: &str, line: &str) -> CommandOutput {
@@ -219,22 +245,34 @@ impl World {
     /// Waits until the errors and warnings of `doctor` are exactly of these kinds.
     #[track_caller]
     pub fn until_only(&self, site: &str, kinds: &[&str]) {
-        self.until_output(site, "pointsman -c pointsman.yaml doctor -o json", |output| {
-            findings(output).iter().filter(|it| it["severity"] != "note").map(|it| &it["kind"]).eq(kinds)
-        });
+        self.until_output(
+            site,
+            "pointsman -c pointsman.yaml doctor -o json",
+            |output| {
+                findings(output)
+                    .iter()
+                    .filter(|it| it["severity"] != "note")
+                    .map(|it| &it["kind"])
+                    .eq(kinds)
+            },
+        );
     }
 
     #[track_caller]
     pub fn until_resolved(&self, address: &str) {
-        self.until_output("parent", &format!("dig +short +time=2 @10.77.0.4 -p 5300 shop.{ZONE}"), |it| {
-            it.out.trim() == address
-        });
+        self.until_output(
+            "parent",
+            &format!("dig +short +time=2 @10.77.0.4 -p 5300 shop.{ZONE}"),
+            |it| it.out.trim() == address,
+        );
     }
 }
 
 impl Drop for World {
     /// NSD has child processes.
     fn drop(&mut self) {
-        self.nsd.iter().for_each(|nsd| nsd.signal_group(rustix::process::Signal::KILL));
+        self.nsd
+            .iter()
+            .for_each(|nsd| nsd.signal_group(rustix::process::Signal::KILL));
     }
 }

@@ -16,7 +16,11 @@ fn is_watched(daemon: &Daemon) -> bool {
 }
 
 fn requests(mock: &Mock, text: &str) -> usize {
-    mock.state().requests.iter().filter(|it| it.contains(text)).count()
+    mock.state()
+        .requests
+        .iter()
+        .filter(|it| it.contains(text))
+        .count()
 }
 
 #[test]
@@ -29,12 +33,19 @@ fn a_failing_kind_affects_only_the_objects_that_use_it() {
     eu.put("endpointslices", slice(false));
     until_answer(&daemon, "n0", US);
     assert!(is_watched(&daemon) && daemon.events("kubernetes.watch_failed").is_empty());
-    assert_eq!(requests(&eu, "endpointslices?limit"), 1, "the other kinds are not listed again");
+    assert_eq!(
+        requests(&eu, "endpointslices?limit"),
+        1,
+        "the other kinds are not listed again"
+    );
 
     eu.state().faults.push(("endpointslices", 500));
     until("the failure", PATIENCE, || !is_watched(&daemon));
     until_status_says(&daemon, "EndpointSlice");
-    assert_eq!(daemon.event("kubernetes.watch_failed")["kind"], "EndpointSlice");
+    assert_eq!(
+        daemon.event("kubernetes.watch_failed")["kind"],
+        "EndpointSlice"
+    );
     eu.put("endpointslices", slice(true));
     eu.state().faults.pop();
     until_answer(&daemon, "n0", EU);
@@ -47,10 +58,15 @@ fn a_route_in_an_alpha_version_is_answered_with_its_public_address() {
     eu.state().faults = vec![("/v1/tcproutes", 404)];
     let metadata = json!({"namespace": "shop", "name": "web"});
     let parent = json!({"name": "web"});
-    let status =
-        json!({"parents": [{"parentRef": parent, "conditions": [{"type": "Accepted", "status": "True"}]}]});
-    eu.put("tcproutes", json!({"metadata": metadata, "spec": {"parentRefs": [parent]}, "status": status}));
-    eu.put("gateways", json!({"metadata": metadata, "status": {"addresses": [{"value": "10.0.0.5"}]}}));
+    let status = json!({"parents": [{"parentRef": parent, "conditions": [{"type": "Accepted", "status": "True"}]}]});
+    eu.put(
+        "tcproutes",
+        json!({"metadata": metadata, "spec": {"parentRefs": [parent]}, "status": status}),
+    );
+    eu.put(
+        "gateways",
+        json!({"metadata": metadata, "status": {"addresses": [{"value": "10.0.0.5"}]}}),
+    );
     let mut tcp = object("tcp");
     tcp["spec"]["targetRef"]["kind"] = json!("TCPRoute");
     eu.put("globalservices", tcp);
@@ -59,11 +75,20 @@ fn a_route_in_an_alpha_version_is_answered_with_its_public_address() {
 
     eu.state().refusal = Some(503);
     until("the failure", PATIENCE, || !is_watched(&daemon));
-    let mapped = "public_addresses: {eu: {10.0.0.5: [203.0.113.5]}, us: {0.0.0.0/0: [203.0.113.6]}}, claims:";
-    daemon.write("pointsman.yaml", &fs::read_to_string(daemon.config()).unwrap().replace("claims:", mapped));
+    let mapped = "public_addresses: {eu: {10.0.0.5: [203.0.113.5]}, us: {0.0.0.0/0: \
+                  [203.0.113.6]}}, claims:";
+    daemon.write(
+        "pointsman.yaml",
+        &fs::read_to_string(daemon.config())
+            .unwrap()
+            .replace("claims:", mapped),
+    );
     let output = daemon.cli(&["reload"]);
     assert!(output.succeeded(), "{output}");
-    assert_eq!([answer(&daemon, "tcp"), answer(&daemon, "n0")], ["203.0.113.5", EU]);
+    assert_eq!(
+        [answer(&daemon, "tcp"), answer(&daemon, "n0")],
+        ["203.0.113.5", EU]
+    );
 }
 
 #[test]
@@ -71,9 +96,15 @@ fn no_request_is_repeated_before_retry_after() {
     let [eu, us] = [EU, US].map(Mock::start);
     eu.state().faults = vec![("ingresses", 429), ("PATCH", 429)];
     let began = now();
-    let (daemon, _up) = start("objects-throttled", [&eu.kubeconfig(), &us.kubeconfig()], "");
+    let (daemon, _up) = start(
+        "objects-throttled",
+        [&eu.kubeconfig(), &us.kubeconfig()],
+        "",
+    );
     assert_eq!(answer(&daemon, "n0"), EU);
-    until("a second request", PATIENCE, || requests(&eu, "ingresses") > 1 || requests(&eu, "PATCH") > 1);
+    until("a second request", PATIENCE, || {
+        requests(&eu, "ingresses") > 1 || requests(&eu, "PATCH") > 1
+    });
     assert!(now() - began >= Duration::from_secs(RETRY_AFTER));
 }
 
@@ -88,9 +119,14 @@ impl Plugin {
                 "$(wc -l <"$0.runs")" "$(date -u -d "$1" +%FT%TZ)""#;
         fs::write(&script, text).unwrap();
         let user = json!({"exec": {"apiVersion": "v1", "command": "sh", "args": [script, life]}});
-        let config =
-            fs::read_to_string(mock.kubeconfig()).unwrap().replace("cluster: k", "cluster: k, user: u");
-        fs::write(mock.kubeconfig(), format!("{config}users: [{{name: u, user: {user}}}]\n")).unwrap();
+        let config = fs::read_to_string(mock.kubeconfig())
+            .unwrap()
+            .replace("cluster: k", "cluster: k, user: u");
+        fs::write(
+            mock.kubeconfig(),
+            format!("{config}users: [{{name: u, user: {user}}}]\n"),
+        )
+        .unwrap();
         Self(script)
     }
 
@@ -104,12 +140,20 @@ fn all_watches_share_a_token_until_it_is_refused() {
     let [eu, us] = [EU, US].map(Mock::start);
     let plugin = Plugin::install(&eu, "1 hour");
     let (daemon, _up) = start("objects-token", [&eu.kubeconfig(), &us.kubeconfig()], "");
-    until("some watches", PATIENCE, || requests(&eu, "ingresses?watch") > 6);
+    until("some watches", PATIENCE, || {
+        requests(&eu, "ingresses?watch") > 6
+    });
     assert_eq!(plugin.runs(), 1);
     eu.state().faults.push(("token-1", 401));
     eu.put("endpointslices", slice(false));
     until_answer(&daemon, "n0", US);
-    assert_eq!((plugin.runs(), daemon.events("kubernetes.watch_failed").len()), (2, 0));
+    assert_eq!(
+        (
+            plugin.runs(),
+            daemon.events("kubernetes.watch_failed").len()
+        ),
+        (2, 0)
+    );
 }
 
 #[test]
@@ -118,7 +162,9 @@ fn a_token_outlasts_the_next_reading_of_the_kubeconfig() {
     let [eu, us] = [EU, US].map(Mock::start);
     let plugin = Plugin::install(&eu, "1 hour");
     let _running = start("objects-reread", [&eu.kubeconfig(), &us.kubeconfig()], "");
-    until("over a minute of watches", PATIENCE * 3, || requests(&eu, "ingresses?watch") > 130);
+    until("over a minute of watches", PATIENCE * 3, || {
+        requests(&eu, "ingresses?watch") > 130
+    });
     assert_eq!(plugin.runs(), 1);
 }
 

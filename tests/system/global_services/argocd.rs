@@ -9,13 +9,17 @@ use crate::common::find;
 #[test]
 fn the_health_follows_the_conditions_of_the_present_spec() {
     let lua = find("lua5.1", "lua5.1", &[]);
-    let patch: Value = serde_yaml::from_str(include_str!("../../../deploy/argocd-health.yaml")).unwrap();
-    let script = patch["data"]["resource.customizations.health.pointsman.io_GlobalService"].as_str().unwrap();
+    let patch: Value =
+        serde_yaml::from_str(include_str!("../../../deploy/argocd-health.yaml")).unwrap();
+    let script = patch["data"]["resource.customizations.health.pointsman.io_GlobalService"]
+        .as_str()
+        .unwrap();
     let status = |generation: u32, accepted: &str, ready: &str| {
         let conditions = [("Accepted", accepted), ("Ready", ready)].map(|(kind, reason)| {
             let status = if kind == reason { "True" } else { "False" };
             format!(
-                "{{type='{kind}', status='{status}', reason='{reason}', observedGeneration={generation}}}"
+                "{{type='{kind}', status='{status}', reason='{reason}', \
+                 observedGeneration={generation}}}"
             )
         });
         format!("{{conditions={{{}}}}}", conditions.join(","))
@@ -28,7 +32,10 @@ fn the_health_follows_the_conditions_of_the_present_spec() {
         (status(2, "Accepted", "NotServed"), "Progressing"),
         (status(2, "Invalid", "Ready"), "Degraded"),
         (status(2, "ClustersDisagree", "NotServed"), "Healthy"),
-        (status(2, "ClustersDisagree", "NoReadyEndpoints"), "Progressing"),
+        (
+            status(2, "ClustersDisagree", "NoReadyEndpoints"),
+            "Progressing",
+        ),
     ] {
         let object = format!("obj = {{metadata={{generation=2}}, status={status}}}");
         let program = format!("{object}; io.write((function() {script} end)().status)");

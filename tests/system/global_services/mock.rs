@@ -51,15 +51,27 @@ impl Mock {
         let service = json!({"metadata": {"namespace": "shop", "name": "web"}, "status": status});
         let mut objects = vec![("services", service), ("endpointslices", slice(true))];
         objects.extend((0..12).map(|nth| ("globalservices", object(&format!("n{nth}")))));
-        let mock = Self { state: Arc::new(Mutex::new(State { objects, ..State::default() })), scratch };
+        let mock = Self {
+            state: Arc::new(Mutex::new(State {
+                objects,
+                ..State::default()
+            })),
+            scratch,
+        };
         let text = format!(
             "current-context: c\ncontexts: [{{name: c, context: {{cluster: k}}}}]\n\
-             clusters: [{{name: k, cluster: {{server: 'http://{}', insecure-skip-tls-verify: true}}}}]\n",
+             clusters: [{{name: k, cluster: {{server: 'http://{}', insecure-skip-tls-verify: \
+             true}}}}]\n",
             listener.local_addr().unwrap()
         );
         std::fs::write(mock.kubeconfig(), text).unwrap();
         let state = Arc::clone(&mock.state);
-        std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| serve(stream, &state)));
+        std::thread::spawn(move || {
+            listener
+                .incoming()
+                .flatten()
+                .for_each(|stream| serve(stream, &state))
+        });
         mock
     }
 
@@ -73,41 +85,67 @@ impl Mock {
 
     pub fn put(&self, resource: &'static str, mut object: Value) {
         let mut state = self.state();
-        state
-            .objects
-            .retain(|(of, old)| *of != resource || old["metadata"]["name"] != object["metadata"]["name"]);
+        state.objects.retain(|(of, old)| {
+            *of != resource || old["metadata"]["name"] != object["metadata"]["name"]
+        });
         object["metadata"]["resourceVersion"] = json!("2");
         state.objects.push((resource, object.clone()));
-        state.events.push((resource, json!({"type": "MODIFIED", "object": object})));
+        state
+            .events
+            .push((resource, json!({"type": "MODIFIED", "object": object})));
     }
 
     pub fn delete(&self, name: &str) {
         let mut state = self.state();
         let mut object = object(name);
-        state.objects.retain(|(_, old)| old["metadata"]["name"] != name);
+        state
+            .objects
+            .retain(|(_, old)| old["metadata"]["name"] != name);
         object["metadata"]["resourceVersion"] = json!("2");
-        state.events.push(("globalservices", json!({"type": "DELETED", "object": object})));
+        state.events.push((
+            "globalservices",
+            json!({"type": "DELETED", "object": object}),
+        ));
     }
 
     pub fn has_got_a_status(&self) -> bool {
-        self.state().requests.iter().any(|request| request.starts_with("PATCH"))
+        self.state()
+            .requests
+            .iter()
+            .any(|request| request.starts_with("PATCH"))
     }
 
     pub fn expire(&self) {
-        self.state().events.push(("services", json!({"type": "ERROR", "object": {"code": 410}})));
+        self.state().events.push((
+            "services",
+            json!({"type": "ERROR", "object": {"code": 410}}),
+        ));
     }
 }
 
 fn serve(mut stream: TcpStream, state: &Mutex<State>) {
-    let mut lines = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    let mut lines = BufReader::new(&stream)
+        .lines()
+        .map_while(Result::ok)
+        .take_while(|line| !line.is_empty());
     let Some(request) = lines.next() else { return };
     let head = lines.fold(request.clone(), |head, line| head + &line);
-    let (path, query) = request.split(' ').nth(1).unwrap().split_once('?').unwrap_or_default();
+    let (path, query) = request
+        .split(' ')
+        .nth(1)
+        .unwrap()
+        .split_once('?')
+        .unwrap_or_default();
     let resource = path.rsplit('/').next().unwrap();
     let mut state = state.lock().unwrap();
     state.requests.push(request.clone());
-    let fault = state.faults.iter().find(|(text, _)| head.contains(text)).map(|(_, status)| *status);
-    let is_installed = !path.contains("gateway") || state.objects.iter().any(|(of, _)| *of == resource);
+    let fault = state
+        .faults
+        .iter()
+        .find(|(text, _)| head.contains(text))
+        .map(|(_, status)| *status);
+    let is_installed =
+        !path.contains("gateway") || state.objects.iter().any(|(of, _)| *of == resource);
     let (status, body) = match state.refusal.or(fault) {
         Some(status) => (status, json!({"message": "access denied"}).to_string()),
         None if !is_installed || !request.starts_with("GET") => (404, String::new()),
@@ -116,15 +154,33 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) {
                 return silenced.push(stream);
             }
             let events = state.events.extract_if(.., |(of, _)| *of == resource);
-            (200, events.map(|(_, event)| event.to_string() + "\n").collect())
+            (
+                200,
+                events.map(|(_, event)| event.to_string() + "\n").collect(),
+            )
         }
         None => {
-            let from: usize = query.split_once("continue=").and_then(|(_, it)| it.parse().ok()).unwrap_or(0);
-            let all: Vec<_> =
-                state.objects.iter().filter(|(of, _)| *of == resource).map(|(_, it)| it).collect();
-            let next = if from + PAGE < all.len() { (from + PAGE).to_string() } else { String::new() };
+            let from: usize = query
+                .split_once("continue=")
+                .and_then(|(_, it)| it.parse().ok())
+                .unwrap_or(0);
+            let all: Vec<_> = state
+                .objects
+                .iter()
+                .filter(|(of, _)| *of == resource)
+                .map(|(_, it)| it)
+                .collect();
+            let next = if from + PAGE < all.len() {
+                (from + PAGE).to_string()
+            } else {
+                String::new()
+            };
             let items: Vec<_> = all.into_iter().skip(from).take(PAGE).collect();
-            (200, json!({"metadata": {"resourceVersion": "1", "continue": next}, "items": items}).to_string())
+            (
+                200,
+                json!({"metadata": {"resourceVersion": "1", "continue": next}, "items": items})
+                    .to_string(),
+            )
         }
     };
     let _ = write!(

@@ -1,5 +1,5 @@
-//! `GlobalService` objects: against a mock that gives responses that are rare in a real cluster, and against real API
-//! servers (long tests).
+//! `GlobalService` objects: against a mock that gives responses that are rare in a real cluster,
+//! and against real API servers (long tests).
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod access;
@@ -32,11 +32,19 @@ fn start(name: &str, kubeconfigs: [&Path; 2], zone_options: &str) -> (Daemon, Tc
 }
 
 /// `more`: further top-level keys.
-fn prepare(name: &str, [eu, us]: [&Path; 2], zone_options: &str, more: &str) -> (Daemon, TcpListener) {
+fn prepare(
+    name: &str,
+    [eu, us]: [&Path; 2],
+    zone_options: &str,
+    more: &str,
+) -> (Daemon, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let accepting = listener.try_clone().unwrap();
     std::thread::spawn(move || accepting.incoming().for_each(drop));
-    let layers = format!("layers: {{reach: [{{tcp: {{address: '{}'}}}}]}}", listener.local_addr().unwrap());
+    let layers = format!(
+        "layers: {{reach: [{{tcp: {{address: '{}'}}}}]}}",
+        listener.local_addr().unwrap()
+    );
     let config = format!(
         "zones: [{{name: gtm.example.com, file: gtm.example.com.zone{zone_options}}}]
 reload_guard: {{enforce: true}}
@@ -67,17 +75,30 @@ fn object(name: &str) -> Value {
 }
 
 fn answer(daemon: &Daemon, name: &str) -> String {
-    daemon.addresses(&format!("{name}.apps.gtm.example.com")).join(",")
+    daemon
+        .addresses(&format!("{name}.apps.gtm.example.com"))
+        .join(",")
 }
 
 #[track_caller]
 fn until_answer(daemon: &Daemon, name: &str, wanted: &str) {
-    until(&format!("{name} to be answered with `{wanted}`"), PATIENCE, || answer(daemon, name) == wanted);
+    until(
+        &format!("{name} to be answered with `{wanted}`"),
+        PATIENCE,
+        || answer(daemon, name) == wanted,
+    );
 }
 
 #[track_caller]
 fn until_status_says(daemon: &Daemon, text: &str) {
-    let description = || daemon.cli(&["status"]).out.split_whitespace().collect::<Vec<_>>().join(" ");
+    let description = || {
+        daemon
+            .cli(&["status"])
+            .out
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
     until(text, PATIENCE, || description().contains(text));
 }
 

@@ -15,7 +15,11 @@ fn start_with_half_an_object(name: &str) -> (Daemon, Mock, TcpListener) {
     let [eu, us] = [EU, US].map(Mock::start);
     eu.put("globalservices", object("a"));
     let (daemon, up) = start(name, [&eu.kubeconfig(), &us.kubeconfig()], "");
-    until("health", PATIENCE, || ["eu", "us"].iter().all(|region| daemon.health(region) == "healthy"));
+    until("health", PATIENCE, || {
+        ["eu", "us"]
+            .iter()
+            .all(|region| daemon.health(region) == "healthy")
+    });
     until_answer(&daemon, "a", EU);
     (daemon, eu, up)
 }
@@ -34,13 +38,33 @@ fn explained(daemon: &Daemon) -> String {
 #[test]
 fn a_region_without_an_address_is_not_reported_as_answered() {
     let (daemon, _eu, _up) = start_with_half_an_object("objects-drained");
-    output(&daemon, &["region", "drain", "eu", "--expires", "1h", "--reason", "test", "--even-if-empty"]);
+    output(
+        &daemon,
+        &[
+            "region",
+            "drain",
+            "eu",
+            "--expires",
+            "1h",
+            "--reason",
+            "test",
+            "--even-if-empty",
+        ],
+    );
     until_answer(&daemon, "n0", US);
     assert_eq!(answer(&daemon, "a"), EU);
-    let in_status = daemon.status().services.into_iter().find(|it| it.name == "a.shop").unwrap();
+    let in_status = daemon
+        .status()
+        .services
+        .into_iter()
+        .find(|it| it.name == "a.shop")
+        .unwrap();
     let in_explain: ServiceView = daemon.cli_json(&["explain", "a.apps.gtm.example.com"]);
     for service in [in_status, in_explain] {
-        assert_eq!(service.answers.iter().map(|it| &*it.0).collect::<Vec<_>>(), ["eu"]);
+        assert_eq!(
+            service.answers.iter().map(|it| &*it.0).collect::<Vec<_>>(),
+            ["eu"]
+        );
     }
 }
 
@@ -50,9 +74,15 @@ fn what_if_moves_no_client_to_a_region_without_an_address() {
     let predicted: Value = daemon.cli_json(&["what-if", "--live", "--lose", "eu"]);
     let after = |name: &str| {
         let mut services = predicted["services"].as_array().unwrap().iter();
-        &services.find(|it| it["names"].as_array().unwrap().contains(&json!(name))).unwrap()["after"]
+        &services
+            .find(|it| it["names"].as_array().unwrap().contains(&json!(name)))
+            .unwrap()["after"]
     };
-    assert_eq!([after("a.shop"), after("n0.shop")], ["eu", "us"], "{predicted:#}");
+    assert_eq!(
+        [after("a.shop"), after("n0.shop")],
+        ["eu", "us"],
+        "{predicted:#}"
+    );
 }
 
 #[test]
@@ -60,11 +90,14 @@ fn a_diff_moves_no_client_to_a_region_without_an_address() {
     let (daemon, _eu, _up) = start_with_half_an_object("objects-diff");
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     let service = "services: {own: {names: [a.apps.gtm.example.com], policy: {failover: [eu, us]}, \
-                   answers: {eu: 192.0.2.9, us: 198.51.100.9}}}\n";
+         answers: {eu: 192.0.2.9, us: 198.51.100.9}}}\n";
     daemon.write("pointsman.yaml", &format!("{config}{service}"));
     let reload: Value = daemon.cli_json(&["reload", "--dry-run"]);
     let changes = reload["changes"]["answers"].as_array().unwrap();
-    assert!(changes.iter().any(|change| change["if_lost"] == "eu"), "{reload:#}");
+    assert!(
+        changes.iter().any(|change| change["if_lost"] == "eu"),
+        "{reload:#}"
+    );
     let text = output(&daemon, &["reload", "--dry-run"]);
     assert!(!text.contains("us ()"), "{text}");
 }
@@ -78,7 +111,8 @@ fn a_region_without_endpoints_is_explained_with_its_own_health() {
     assert!(!text.contains("unreachable"), "{text}");
     assert!(
         text.contains(
-            "healthy; chosen, because no region is known to be ready; in Kubernetes: no ready endpoints"
+            "healthy; chosen, because no region is known to be ready; in Kubernetes: no ready \
+             endpoints"
         ),
         "{text}"
     );

@@ -12,7 +12,11 @@ use crate::common::{find, until};
 #[test]
 fn files_dials_and_signatures_work_with_objects() {
     let [eu, us] = [EU, US].map(Mock::start);
-    let (daemon, _up) = start("objects-files", [&eu.kubeconfig(), &us.kubeconfig()], ", dnssec: {}");
+    let (daemon, _up) = start(
+        "objects-files",
+        [&eu.kubeconfig(), &us.kubeconfig()],
+        ", dnssec: {}",
+    );
     let path = daemon.config().display().to_string();
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     let write = |text: &str| std::fs::write(&path, text).unwrap();
@@ -21,10 +25,22 @@ fn files_dials_and_signatures_work_with_objects() {
         assert!(printed.succeeded(), "{printed}");
         printed.out
     };
-    succeeds(&["dial", "n1.shop", "us=100", "--expires", "1h", "--reason", "test"]);
+    succeeds(&[
+        "dial",
+        "n1.shop",
+        "us=100",
+        "--expires",
+        "1h",
+        "--reason",
+        "test",
+    ]);
     eu.put("globalservices", object("a"));
     until_answer(&daemon, "a", EU);
-    assert_eq!(answer(&daemon, "n1"), US, "a dial stays while other objects change");
+    assert_eq!(
+        answer(&daemon, "n1"),
+        US,
+        "a dial stays while other objects change"
+    );
     assert!(!daemon.log().contains("daemon.reloaded"));
     let mut other = object("a");
     other["spec"]["policy"] = json!("us");
@@ -33,9 +49,19 @@ fn files_dials_and_signatures_work_with_objects() {
     let dig = find("dig", "bind9-dnsutils", &[]);
     let server = format!("@{}", daemon.dns().ip());
     let port = daemon.dns().port().to_string();
-    let arguments = [&server, "-p", &port, "+dnssec", "+short", "a.apps.gtm.example.com"];
+    let arguments = [
+        &server,
+        "-p",
+        &port,
+        "+dnssec",
+        "+short",
+        "a.apps.gtm.example.com",
+    ];
     let output = Command::new(dig).args(arguments).output().unwrap();
-    assert!(String::from_utf8_lossy(&output.stdout).contains("\nA 13 "), "{output:?}");
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("\nA 13 "),
+        "{output:?}"
+    );
     assert!(!succeeds(&["reload", "--dry-run"]).contains(".apps"));
     assert!(!succeeds(&["diff"]).contains(".apps"));
     let predicted = succeeds(&["what-if", "--live", "--lose", "eu"]);
@@ -43,10 +69,13 @@ fn files_dials_and_signatures_work_with_objects() {
 
     write(config.split_once("global_services").unwrap().0);
     let refused = daemon.cli(&["reload"]);
-    assert!(!refused.succeeded() && refused.err.contains(" 13 "), "the number of removed names: {refused}");
+    assert!(
+        !refused.succeeded() && refused.err.contains(" 13 "),
+        "the number of removed names: {refused}"
+    );
 
-    let service =
-        "services: {own: {names: [n0.apps.gtm.example.com], policy: eu, answers: {eu: {a: [192.0.2.9]}}}}\n";
+    let service = "services: {own: {names: [n0.apps.gtm.example.com], policy: eu, answers: {eu: \
+                   {a: [192.0.2.9]}}}}\n";
     write(&format!("{config}{service}"));
     succeeds(&["reload", "--confirm-within", "5m"]);
     assert_eq!(answer(&daemon, "n0"), "192.0.2.9");
@@ -68,9 +97,15 @@ fn files_dials_and_signatures_work_with_objects() {
 #[test]
 fn objects_do_not_hide_a_followed_file_that_loses_its_services() {
     let [eu, us] = [EU, US].map(Mock::start);
-    let service = "services: {own: {names: [own.gtm.example.com], policy: eu, answers: {eu: 192.0.2.9}}}\n";
+    let service =
+        "services: {own: {names: [own.gtm.example.com], policy: eu, answers: {eu: 192.0.2.9}}}\n";
     let more = format!("follow: true\n{service}");
-    let (mut daemon, _up) = prepare("objects-guard", [&eu.kubeconfig(), &us.kubeconfig()], "", &more);
+    let (mut daemon, _up) = prepare(
+        "objects-guard",
+        [&eu.kubeconfig(), &us.kubeconfig()],
+        "",
+        &more,
+    );
     daemon.start();
     let config = std::fs::read_to_string(daemon.config()).unwrap();
     daemon.write("pointsman.yaml", &config.replace(service, ""));
@@ -82,7 +117,9 @@ fn objects_do_not_hide_a_followed_file_that_loses_its_services() {
     eu.put("globalservices", object("a"));
     until_answer(&daemon, "a", EU);
     daemon.write("pointsman.yaml", &config.replace("192.0.2.9", "192.0.2.8"));
-    until("the next change", PATIENCE, || daemon.addresses("own.gtm.example.com") == ["192.0.2.8"]);
+    until("the next change", PATIENCE, || {
+        daemon.addresses("own.gtm.example.com") == ["192.0.2.8"]
+    });
     assert_eq!(answer(&daemon, "a"), EU);
 }
 
@@ -90,15 +127,21 @@ fn objects_do_not_hide_a_followed_file_that_loses_its_services() {
 fn objects_are_counted_transferred_and_forgotten() {
     let dig = find("dig", "bind9-dnsutils", &[]);
     let [eu, us] = [EU, US].map(Mock::start);
-    let zone =
-        ", serial: increment, transfer: {allow: [{prefix: 127.0.0.1/32}], dynamic_names: current_answer}";
-    let (mut daemon, _up) =
-        prepare("objects-churn", [&eu.kubeconfig(), &us.kubeconfig()], zone, "dns: {count_answers: {}}\n");
+    let zone = ", serial: increment, transfer: {allow: [{prefix: 127.0.0.1/32}], dynamic_names: \
+                current_answer}";
+    let (mut daemon, _up) = prepare(
+        "objects-churn",
+        [&eu.kubeconfig(), &us.kubeconfig()],
+        zone,
+        "dns: {count_answers: {}}\n",
+    );
     daemon.start();
     let transfer = || {
         let server = format!("@{}", daemon.dns().ip());
         let port = daemon.dns().port().to_string();
-        let output = Command::new(&dig).args([&server, "-p", &port, "gtm.example.com", "AXFR"]).output();
+        let output = Command::new(&dig)
+            .args([&server, "-p", &port, "gtm.example.com", "AXFR"])
+            .output();
         String::from_utf8(output.unwrap().stdout).unwrap()
     };
     let mut patient = object("a");
@@ -110,9 +153,13 @@ fn objects_are_counted_transferred_and_forgotten() {
     until_answer(&daemon, "a", EU);
     assert!(transfer().contains("\na.apps."), "{}", transfer());
     let count = |service: &str| {
-        daemon.metric(&format!("pointsman_service_answers_total{{service=\"{service}\",region=\"eu\"}}"))
+        daemon.metric(&format!(
+            "pointsman_service_answers_total{{service=\"{service}\",region=\"eu\"}}"
+        ))
     };
-    until("the counts", PATIENCE, || count("n0.shop") == Some(1.0) && count("a.shop") == Some(1.0));
+    until("the counts", PATIENCE, || {
+        count("n0.shop") == Some(1.0) && count("a.shop") == Some(1.0)
+    });
 
     eu.put("endpointslices", slice(false));
     until_answer(&daemon, "a", US);
@@ -123,7 +170,9 @@ fn objects_are_counted_transferred_and_forgotten() {
     eu.put("endpointslices", slice(true));
     until_answer(&daemon, "n0", EU);
     apply();
-    until("a new object not to wait for the failback of the deleted one", PATIENCE, || {
-        answer(&daemon, "a") == EU
-    });
+    until(
+        "a new object not to wait for the failback of the deleted one",
+        PATIENCE,
+        || answer(&daemon, "a") == EU,
+    );
 }

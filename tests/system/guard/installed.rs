@@ -11,7 +11,8 @@ use crate::common::postgres::Postgres;
 use crate::common::systemd::Systemd;
 use crate::common::until;
 
-/// The directories with the templates of the units. An upgrade leaves the installed units as they are.
+/// The directories with the templates of the units. An upgrade leaves the installed units as they
+/// are.
 const CURRENT_UNITS: &str = "src/cli/guard";
 const RELEASED_UNITS: &str = "tests/released/b5626cf3/units";
 
@@ -32,9 +33,12 @@ impl<'a> Trial<'a> {
         arguments: &str,
     ) -> Self {
         let config = daemon.config().display().to_string();
-        let command = format!("{BINARY} guard shop-db eu --unit {SERVER} {arguments} --config {config}");
+        let command =
+            format!("{BINARY} guard shop-db eu --unit {SERVER} {arguments} --config {config}");
         let fill = |file: &str| {
-            let template = Path::new(env!("CARGO_MANIFEST_DIR")).join(templates).join(file);
+            let template = Path::new(env!("CARGO_MANIFEST_DIR"))
+                .join(templates)
+                .join(file);
             let values = [
                 ("{command}", command.as_str()),
                 ("{server}", SERVER),
@@ -46,7 +50,9 @@ impl<'a> Trial<'a> {
                 ("{stop_timeout}", "2"),
             ];
             let text = std::fs::read_to_string(template).unwrap();
-            values.iter().fold(text, |text, (name, value)| text.replace(name, value))
+            values
+                .iter()
+                .fold(text, |text, (name, value)| text.replace(name, value))
         };
         let guard = fill("guard.service");
         let drop_in = fill("server.conf");
@@ -54,13 +60,34 @@ impl<'a> Trial<'a> {
         // A user's manager lacks some settings, and the test starts the server itself.
         let guard: String = guard
             .split_inclusive('\n')
-            .filter(|line| !["User", "Protect", "OOM", "Wants"].iter().any(|it| line.starts_with(it)))
+            .filter(|line| {
+                !["User", "Protect", "OOM", "Wants"]
+                    .iter()
+                    .any(|it| line.starts_with(it))
+            })
             .collect();
-        let units = [(GUARD, guard), (SERVER, format!("{drop_in}ExecStart={server}\n"))];
-        let units = units.map(|(name, text)| (name, text.replace("systemctl ", "systemctl --user ")));
-        let trial = Self { systemd: Systemd::start(&net.host(EU), &units), etcd, daemon };
+        let units = [
+            (GUARD, guard),
+            (SERVER, format!("{drop_in}ExecStart={server}\n")),
+        ];
+        let units =
+            units.map(|(name, text)| (name, text.replace("systemctl ", "systemctl --user ")));
+        let trial = Self {
+            systemd: Systemd::start(&net.host(EU), &units),
+            etcd,
+            daemon,
+        };
         until("automation to be off", PATIENCE, || {
-            daemon.cli(&["automation", "off", "--expires", "10m", "--reason", "restarts"]).succeeded()
+            daemon
+                .cli(&[
+                    "automation",
+                    "off",
+                    "--expires",
+                    "10m",
+                    "--reason",
+                    "restarts",
+                ])
+                .succeeded()
         });
         trial.ctl(&["start", GUARD]);
         trial.until_unverified();
@@ -82,30 +109,48 @@ impl<'a> Trial<'a> {
 
     fn until_unverified(&self) {
         until("readiness to name the cause", PATIENCE, || {
-            self.daemon.cli(&["workflow", "ready"]).out.contains(&format!("runs outside {SERVER}"))
+            self.daemon
+                .cli(&["workflow", "ready"])
+                .out
+                .contains(&format!("runs outside {SERVER}"))
         });
         assert!(!self.has_key("guard"));
     }
 
     fn until_guarded(&self) {
-        until("the guard to vouch", PATIENCE, || self.has_key("guard") && self.has_key("lease"));
+        until("the guard to vouch", PATIENCE, || {
+            self.has_key("guard") && self.has_key("lease")
+        });
     }
 
-    /// Restarts the guard, and then ends it with a signal. `until_writer` waits for the started server.
+    /// Restarts the guard, and then ends it with a signal. `until_writer` waits for the started
+    /// server.
     fn restart_and_signal(&self, signal: &str, until_writer: impl Fn()) {
         self.until_guarded();
         self.ctl(&["start", SERVER]);
         until_writer();
-        let process = Path::new("/proc").join(self.ctl(&["show", "--property=MainPID", "--value", SERVER]));
+        let process =
+            Path::new("/proc").join(self.ctl(&["show", "--property=MainPID", "--value", SERVER]));
         self.ctl(&["stop", GUARD]);
         assert!(!self.has_key("guard"));
         self.ctl(&["start", GUARD]);
         self.until_guarded();
-        assert!(process.exists(), "a restart of the guard has stopped the server");
+        assert!(
+            process.exists(),
+            "a restart of the guard has stopped the server"
+        );
 
-        self.ctl(&["kill", "--kill-whom=main", &format!("--signal={signal}"), GUARD]);
+        self.ctl(&[
+            "kill",
+            "--kill-whom=main",
+            &format!("--signal={signal}"),
+            GUARD,
+        ]);
         until("the server to be stopped", PATIENCE, || !process.exists());
-        assert!(self.has_key("guard") && self.has_key("lease"), "the server has outlived its lease");
+        assert!(
+            self.has_key("guard") && self.has_key("lease"),
+            "the server has outlived its lease"
+        );
     }
 }
 
@@ -150,7 +195,9 @@ fn guards_postgresql(templates: &str) {
     trial.until_unverified();
     eu.sql("SELECT 1");
     eu.shut_down();
-    trial.restart_and_signal("STOP", || until("the server", PATIENCE, || eu.try_sql("SELECT 1").is_ok()));
+    trial.restart_and_signal("STOP", || {
+        until("the server", PATIENCE, || eu.try_sql("SELECT 1").is_ok())
+    });
 }
 
 #[test]
@@ -159,13 +206,27 @@ fn a_guard_vouches_only_for_a_mariadb_that_it_would_stop() {
     let _alone = Systemd::turn();
     let net = Net::start(3);
     let etcd = Etcd::start_on(&[net.host(SITE)]);
-    let [eu, us] = &mut Server::cluster_on(&Kind::mariadb(), &[net.host(EU), net.host(US)])[..] else {
+    let [eu, us] = &mut Server::cluster_on(&Kind::mariadb(), &[net.host(EU), net.host(US)])[..]
+    else {
         panic!("two")
     };
     let mut daemon = Daemon::prepare("installed-guard-mysql");
-    configure(&daemon, &net, &etcd, &super::mysql_cluster(eu, us), [eu.address(), us.address()]);
+    configure(
+        &daemon,
+        &net,
+        &etcd,
+        &super::mysql_cluster(eu, us),
+        [eu.address(), us.address()],
+    );
     net.host(SITE).run(|| daemon.start());
-    let trial = Trial::start(&net, &etcd, &daemon, CURRENT_UNITS, &format!("{:?}", eu.command()), "");
+    let trial = Trial::start(
+        &net,
+        &etcd,
+        &daemon,
+        CURRENT_UNITS,
+        &format!("{:?}", eu.command()),
+        "",
+    );
     assert!(eu.accepts_writes());
 
     eu.shut_down();

@@ -16,7 +16,8 @@ use crate::common::{Scratch, config, now, until};
 const GUARD: usize = 0;
 const STORE: usize = 1;
 
-/// The writer may run for 22 s after a renewal. That is longer than by default, to leave a busy machine some seconds.
+/// The writer may run for 22 s after a renewal. That is longer than by default, to leave a busy
+/// machine some seconds.
 const LEASE: Duration = Duration::from_secs(30);
 const STOPS_WITHIN: Duration = Duration::from_secs(8);
 /// TCP retransmits on the old connection after 13 s, and then after 25 s.
@@ -30,9 +31,21 @@ fn store_with_login(etcd: &Etcd, files: &Scratch) -> EtcdStore {
 
     let password = files.path().join("password");
     std::fs::write(&password, "points").unwrap();
-    let login = format!("prefix: /gtm/, username: gtm, password: {{file: '{}'}}", password.display());
-    let store = format!("{{embedded: {{path: state}}, etcd: {{endpoints: ['{}'], {login}}}}}", etcd.url(0));
-    config(&complete(&format!("store: {store}\nregions: {{east: {{}}}}\n"))).store.etcd.clone().unwrap()
+    let login = format!(
+        "prefix: /gtm/, username: gtm, password: {{file: '{}'}}",
+        password.display()
+    );
+    let store = format!(
+        "{{embedded: {{path: state}}, etcd: {{endpoints: ['{}'], {login}}}}}",
+        etcd.url(0)
+    );
+    config(&complete(&format!(
+        "store: {store}\nregions: {{east: {{}}}}\n"
+    )))
+    .store
+    .etcd
+    .clone()
+    .unwrap()
 }
 
 #[test]
@@ -55,7 +68,12 @@ fn a_writer_survives_a_short_partition_and_is_stopped_within_its_lease_in_a_long
         sites_ca: None,
     };
     let (tell, runs) = tokio::sync::watch::channel(false);
-    net.within(GUARD, async move { forget(&store, "db", "east").await.unwrap() }).join().unwrap();
+    net.within(
+        GUARD,
+        async move { forget(&store, "db", "east").await.unwrap() },
+    )
+    .join()
+    .unwrap();
     let guard = net.within(GUARD, settings.keep(Arc::new(Watcher(tell))));
     until("the writer to be allowed", PATIENCE, || *runs.borrow());
 
@@ -66,15 +84,27 @@ fn a_writer_survives_a_short_partition_and_is_stopped_within_its_lease_in_a_long
     net.heal(STORE);
     sleep(LEASE - STOPS_WITHIN - SHORT_PARTITION + Duration::from_secs(2));
     assert!(!guard.is_finished(), "{:?}", guard.join());
-    assert_eq!(logins(), logins_before, "a login costs etcd much CPU time, so the first one is reused");
+    assert_eq!(
+        logins(),
+        logins_before,
+        "a login costs etcd much CPU time, so the first one is reused"
+    );
 
     let cut = now();
     net.cut(STORE, GUARD);
-    until("the guard to stop its writer", PATIENCE, || guard.is_finished());
+    until("the guard to stop its writer", PATIENCE, || {
+        guard.is_finished()
+    });
     let lasted = now() - cut;
     assert!(lasted > SHORT_PARTITION, "stopped after {lasted:?}");
 
-    let keys = net.host(STORE).run(|| etcd.ctl(0, &["--user=root:secret", "get", "--prefix", "/gtm/"]).1);
-    assert!(keys.contains("east/lease/server"), "the lease has ended before the writer: {keys}");
+    let keys = net.host(STORE).run(|| {
+        etcd.ctl(0, &["--user=root:secret", "get", "--prefix", "/gtm/"])
+            .1
+    });
+    assert!(
+        keys.contains("east/lease/server"),
+        "the lease has ended before the writer: {keys}"
+    );
     assert!(guard.join().unwrap().is_err());
 }

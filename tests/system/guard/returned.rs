@@ -1,7 +1,8 @@
 //! A writer that returns while its replacement is being prepared loses no commit unasked.
 //!
-//! The tests write the guards' keys themselves. An attempt waits until the new writer's guard has a lease, and then until
-//! the old writer's has none, so these keys hold it just before and just after the bar.
+//! The tests write the guards' keys themselves. An attempt waits until the new writer's guard has a
+//! lease, and then until the old writer's has none, so these keys hold it just before and just
+//! after the bar.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,9 @@ use tokio::task::JoinHandle;
 use super::{PATIENCE, store};
 use crate::common::etcd::Etcd;
 use crate::common::until;
-use crate::database::{PROMOTE, Pair, approved, asks_about, call, in_recovery, log_of, notes, promoted};
+use crate::database::{
+    PROMOTE, Pair, approved, asks_about, call, in_recovery, log_of, notes, promoted,
+};
 
 const RECORD: &str = r#"{"lease": 1}"#;
 
@@ -30,13 +33,22 @@ impl Outage {
     fn begin() -> Self {
         let mut pair = Pair::start();
         let etcd = Etcd::start(1);
-        let agents = Agents::new(Default::default()).guarded(Guards::at(store(&etcd), Arc::new(1.into())));
+        let agents =
+            Agents::new(Default::default()).guarded(Guards::at(store(&etcd), Arc::new(1.into())));
 
         pair.east.wait_for(&pair.west);
-        let op = DatabaseOp { writer_log: Some(Box::new(log_of(&pair.east))), ..pair.writer("west") };
+        let op = DatabaseOp {
+            writer_log: Some(Box::new(log_of(&pair.east))),
+            ..pair.writer("west")
+        };
         pair.east.kill();
 
-        let outage = Self { pair, etcd, agents, op };
+        let outage = Self {
+            pair,
+            etcd,
+            agents,
+            op,
+        };
         outage.put("east/guard/server", RECORD);
         outage.put("west/guard/server", RECORD);
         outage
@@ -44,22 +56,39 @@ impl Outage {
 
     /// The promotion as a trigger starts it.
     fn automatic(&self) -> Call {
-        call(PROMOTE, DatabaseOp { lost_writer: Some("east".to_owned()), ..self.op.clone() })
+        call(
+            PROMOTE,
+            DatabaseOp {
+                lost_writer: Some("east".to_owned()),
+                ..self.op.clone()
+            },
+        )
     }
 
     fn attempt(&self, call: Call) -> JoinHandle<Outcome> {
         let agents = self.agents.clone();
-        tokio::spawn(async move { agents.perform(&Call { timeout: PATIENCE, ..call }).await })
+        tokio::spawn(async move {
+            agents
+                .perform(&Call {
+                    timeout: PATIENCE,
+                    ..call
+                })
+                .await
+        })
     }
 
     /// Lets the writer return and commit after the attempt has planned its bar.
     async fn return_before_the_bar(&mut self, call: Call) -> Outcome {
         self.put("west/barred", "an earlier move");
         let attempt = self.attempt(call);
-        until("the attempt to have a plan", PATIENCE, || !self.has("west/barred"));
+        until("the attempt to have a plan", PATIENCE, || {
+            !self.has("west/barred")
+        });
 
         self.pair.east.start();
-        self.pair.east.sql("INSERT INTO orders (note) VALUES ('late')");
+        self.pair
+            .east
+            .sql("INSERT INTO orders (note) VALUES ('late')");
         self.put("west/lease/server", "7");
         attempt.await.unwrap()
     }
@@ -84,20 +113,41 @@ async fn an_automatic_failover_gives_way() {
     let mut outage = Outage::begin();
     let outcome = outage.return_before_the_bar(outage.automatic()).await;
 
-    assert!(matches!(outcome, Outcome::NotApplied { .. }), "{outcome:#?}");
+    assert!(
+        matches!(outcome, Outcome::NotApplied { .. }),
+        "{outcome:#?}"
+    );
     assert!(!outage.has("east/barred") && in_recovery(&outage.pair.west));
-    outage.pair.east.sql("INSERT INTO orders (note) VALUES ('later')");
+    outage
+        .pair
+        .east
+        .sql("INSERT INTO orders (note) VALUES ('later')");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_approved_move_fences_it_and_keeps_its_commits() {
     let mut outage = Outage::begin();
-    let unobserved = call(PROMOTE, DatabaseOp { writer_log: None, ..outage.op.clone() });
+    let unobserved = call(
+        PROMOTE,
+        DatabaseOp {
+            writer_log: None,
+            ..outage.op.clone()
+        },
+    );
     let asked = outage.attempt(unobserved.clone()).await.unwrap();
     let question = asks_about(asked, |hazard| *hazard == Hazard::UnknownLoss);
 
-    let done = promoted(outage.return_before_the_bar(approved(unobserved, &question)).await, "west");
-    assert!(!done.outputs.contains_key(STOPPED_BY_GUARD), "{}", done.detail);
+    let done = promoted(
+        outage
+            .return_before_the_bar(approved(unobserved, &question))
+            .await,
+        "west",
+    );
+    assert!(
+        !done.outputs.contains_key(STOPPED_BY_GUARD),
+        "{}",
+        done.detail
+    );
     assert!(notes(&outage.pair.west).contains("late"));
 }
 
@@ -112,12 +162,27 @@ async fn after_the_bar_its_commits_count_as_lost() {
     // The guard is slow to read the bar, and the standby gets none of these commits.
     outage.pair.east.add_settings(&["max_wal_senders = 0"]);
     outage.pair.east.start();
-    outage.pair.east.sql("INSERT INTO orders (note) SELECT md5(n::text) FROM generate_series(1, 100000) n");
+    outage
+        .pair
+        .east
+        .sql("INSERT INTO orders (note) SELECT md5(n::text) FROM generate_series(1, 100000) n");
     tokio::time::sleep(Duration::from_secs(3)).await;
     outage.pair.east.kill();
-    assert!(outage.etcd.ctl(0, &["del", &outage.key("east/lease/server")]).0);
+    assert!(
+        outage
+            .etcd
+            .ctl(0, &["del", &outage.key("east/lease/server")])
+            .0
+    );
 
-    let is_large = |hazard: &Hazard| matches!(hazard, Hazard::Loss { at_least: Some(5_000_000..) });
+    let is_large = |hazard: &Hazard| {
+        matches!(
+            hazard,
+            Hazard::Loss {
+                at_least: Some(5_000_000..)
+            }
+        )
+    };
     asks_about(attempt.await.unwrap(), is_large);
     asks_about(outage.attempt(outage.automatic()).await.unwrap(), is_large);
     assert!(outage.has("east/barred") && in_recovery(&outage.pair.west));

@@ -21,11 +21,15 @@ fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// A running site with the names that the guides use. The workflow `failover` moves `shop`; `www` follows health.
+/// A running site with the names that the guides use. The workflow `failover` moves `shop`; `www`
+/// follows health.
 fn start_site(shop_keys: &[&str], stages: &str) -> Deployment {
     let mut site = Deployment::new("guide", &REGIONS);
     let www = site.shop_with(&[]).replace("shop", "www");
-    site.configure(&format!("services:{}{www}\n{FAILOVER}\n", site.shop_with(shop_keys)));
+    site.configure(&format!(
+        "services:{}{www}\n{FAILOVER}\n",
+        site.shop_with(shop_keys)
+    ));
     site.write("failover.yaml", &format!("stages: {{{stages}}}\n"));
     site.start();
     site
@@ -49,7 +53,8 @@ fn tutorial() {
     find("dig", "bind9-dnsutils", &[]);
     find("python3", "python3", &[]);
     let home = Scratch::new("tutorial");
-    // With its separator, a port of the page cannot be part of a port that has already replaced another.
+    // With its separator, a port of the page cannot be part of a port that has already replaced
+    // another.
     let [dns, http, eu, us] = std::array::from_fn(|_| ports::free_for_both());
     let ports = [
         (":5300\"", format!(":{dns}\"")),
@@ -62,7 +67,9 @@ fn tutorial() {
     ];
     let ports = ports.each_ref().map(|(from, to)| (*from, to.as_str()));
     let mut reader = Reader::open("start/tutorial.md", home.path(), &ports);
-    let save = |name, text: &str| fs::write(home.path().join("pointsman-tutorial").join(name), text).unwrap();
+    let save = |name, text: &str| {
+        fs::write(home.path().join("pointsman-tutorial").join(name), text).unwrap()
+    };
     let [config, workflow, addition] = reader.blocks("yaml");
     let [zone] = reader.blocks("zone");
     let config = format!("dns: {{resolvers: [\"127.0.0.1:9\"]}}\n{config}");
@@ -108,9 +115,12 @@ fn change_the_configuration() {
     copy_to("old");
     site.daemon.edit("192.0.2.2", "192.0.2.3");
     copy_to("new");
-    let scenario =
-        "{name: loss, lose: [eu-west], expect: [{service: shop, answers: [192.0.2.3], within: 1m}]}";
-    site.write("scenarios.yaml", &format!("version: 1\nscenarios: [{scenario}]\n"));
+    let scenario = "{name: loss, lose: [eu-west], expect: [{service: shop, answers: [192.0.2.3], \
+                    within: 1m}]}";
+    site.write(
+        "scenarios.yaml",
+        &format!("version: 1\nscenarios: [{scenario}]\n"),
+    );
 
     let mut reader = open("how-to/change-the-configuration.md", &site);
     reader.run_through("test scenarios.yaml");
@@ -123,7 +133,11 @@ fn change_the_configuration() {
 #[test]
 fn test_a_failover() {
     let site = start_site(&[], DIAL);
-    let mut reader = Reader::open("how-to/test-a-failover.md", site.daemon.directory(), &[("15m", "2s")]);
+    let mut reader = Reader::open(
+        "how-to/test-a-failover.md",
+        site.daemon.directory(),
+        &[("15m", "2s")],
+    );
     reader.skip_through("scenarios.yaml");
     reader.run_through("--percent");
     site.daemon.until_event("service.dial_released");
@@ -140,12 +154,19 @@ fn approve_a_failover() {
     );
     site.fail("eu-west");
     until("the question", PATIENCE, || {
-        site.daemon.cli(&["workflow", "show"]).out.contains("workflow approve")
+        site.daemon
+            .cli(&["workflow", "show"])
+            .out
+            .contains("workflow approve")
     });
     assert_eq!(site.answer(), "eu-west");
     open("how-to/steer-a-failover.md", &site).finish();
     until_moved(&site, "us-east");
-    assert!(site.daemon.read("incident.html").contains("eu-west is gone"));
+    assert!(
+        site.daemon
+            .read("incident.html")
+            .contains("eu-west is gone")
+    );
 }
 
 #[test]
@@ -154,7 +175,11 @@ fn predict_a_failure() {
     for directory in ["config", "zones"] {
         copy_directory(&repository().join(directory), &home.path().join(directory));
     }
-    let mut reader = Reader::open("how-to/test-a-failover.md", &home.path().join("config"), &[]);
+    let mut reader = Reader::open(
+        "how-to/test-a-failover.md",
+        &home.path().join("config"),
+        &[],
+    );
     reader.run_through("--lose store");
     // The example's targets do not exist here. The area `what_if` tests `--live`.
     reader.skip("pointsman what-if --lose us-east --live");
@@ -165,22 +190,38 @@ fn predict_a_failure() {
 fn sign_a_zone() {
     let mut site = Deployment::new("guide", &REGIONS);
     site.configure("services: {}\n");
-    site.write("gtm.example.com.zone", "$TTL 1\n@ SOA ns1 host 1 1h 15m 14d 1\n@ NS ns1\nns1 A 192.0.2.53\n");
+    site.write(
+        "gtm.example.com.zone",
+        "$TTL 1\n@ SOA ns1 host 1 1h 15m 14d 1\n@ NS ns1\nns1 A 192.0.2.53\n",
+    );
     site.start();
     // The guide's wait of a day takes seconds with these times.
     let parent = "parent: {servers: [], ds_ttl: 1s, propagation: 0s}";
     let times = "dnskey_ttl: 1s, max_ttl: 1s, propagation: 0s, safety: 0s";
-    site.daemon.edit("com.zone", &format!("com.zone, dnssec: {{{times}, {parent}}}"));
+    site.daemon.edit(
+        "com.zone",
+        &format!("com.zone, dnssec: {{{times}, {parent}}}"),
+    );
     site.daemon.run(&["reload"]);
     until("the key to wait for the parent", PATIENCE, || {
-        site.daemon.cli(&["keys", "status", "gtm.example.com"]).out.contains("ds-seen")
+        site.daemon
+            .cli(&["keys", "status", "gtm.example.com"])
+            .out
+            .contains("ds-seen")
     });
     let record = site.daemon.run(&["keys", "ds", "gtm.example.com"]).out;
     let tag = record.split_whitespace().nth(4).unwrap();
-    let mut reader = Reader::open("how-to/sign-a-zone.md", site.daemon.directory(), &[("12345", tag)]);
+    let mut reader = Reader::open(
+        "how-to/sign-a-zone.md",
+        site.daemon.directory(),
+        &[("12345", tag)],
+    );
     reader.run_through("ds-seen");
     until("an active key", PATIENCE, || {
-        site.daemon.cli(&["keys", "status", "gtm.example.com"]).out.contains(" active ")
+        site.daemon
+            .cli(&["keys", "status", "gtm.example.com"])
+            .out
+            .contains(" active ")
     });
     reader.finish();
 }
@@ -188,8 +229,13 @@ fn sign_a_zone() {
 #[test]
 fn back_up_and_restore() {
     let mut site = start_site(&[], DIAL);
-    site.daemon.run(&["dial", "shop", "us-east=100", "--reason", "test"]);
-    let mut reader = Reader::open("operations/backup.md", site.daemon.directory(), &[("/var/backups/", "")]);
+    site.daemon
+        .run(&["dial", "shop", "us-east=100", "--reason", "test"]);
+    let mut reader = Reader::open(
+        "operations/backup.md",
+        site.daemon.directory(),
+        &[("/var/backups/", "")],
+    );
     reader.run_through("pointsman backup");
     reader.skip("systemctl stop pointsman");
     site.daemon.stop();
@@ -221,7 +267,11 @@ fn fail_over_postgresql_and_fail_back() {
         (" sslmode=verify-full", ""),
         ("'…'", "'points'"),
     ];
-    let mut reader = Reader::open("how-to/fail-over-postgresql.md", site.daemon.directory(), &replacements);
+    let mut reader = Reader::open(
+        "how-to/fail-over-postgresql.md",
+        site.daemon.directory(),
+        &replacements,
+    );
     let [statements, heartbeat, _rewind] = reader.blocks("sql");
     let [settings] = reader.blocks("ini");
     grant_privileges(&eu, &statements);
@@ -238,7 +288,10 @@ fn fail_over_postgresql_and_fail_back() {
     site.configure(&format!("defaults: {{}}\n{config}services:{shop}\n"));
     site.write(
         "pointsman.yaml",
-        &site.daemon.read("pointsman.yaml").replace("layers: {", "layers: {quorum: [shop-db], "),
+        &site
+            .daemon
+            .read("pointsman.yaml")
+            .replace("layers: {", "layers: {quorum: [shop-db], "),
     );
     site.write("failover.yaml", &workflow);
     site.write("heartbeat.password", "points");
@@ -260,13 +313,15 @@ fn fail_over_postgresql_and_fail_back() {
     until_moved(&site, "eu-west");
     assert_eq!(orders(&eu), 15);
 
-    // The rejoin workflow is only validated here. The tests of rejoins run such workflows with agents.
+    // The rejoin workflow is only validated here. The tests of rejoins run such workflows with
+    // agents.
     let [rejoin] = reader.blocks("yaml");
     reader.finish();
     site.daemon.stop();
     site.write("rejoin.yaml", &rejoin);
-    let agents =
-        REGIONS.map(|it| format!("db-{it}: {{url: \"http://<{it}>\", token: {{file: token}}}}")).join(", ");
+    let agents = REGIONS
+        .map(|it| format!("db-{it}: {{url: \"http://<{it}>\", token: {{file: token}}}}"))
+        .join(", ");
     site.configure(&format!(
         "defaults: {{}}\n{config}  - file: rejoin.yaml\nservices:{shop}\nagents: {{{agents}}}\n"
     ));
@@ -276,7 +331,11 @@ fn fail_over_postgresql_and_fail_back() {
 #[track_caller]
 fn until_protected(site: &Deployment) {
     until("a protected database in healthy regions", PATIENCE, || {
-        site.daemon.metric("pointsman_database_protected{cluster=\"shop-db\"}") == Some(1.0)
-            && REGIONS.iter().all(|region| site.daemon.health(region) == "healthy")
+        site.daemon
+            .metric("pointsman_database_protected{cluster=\"shop-db\"}")
+            == Some(1.0)
+            && REGIONS
+                .iter()
+                .all(|region| site.daemon.health(region) == "healthy")
     });
 }

@@ -10,9 +10,15 @@ use rustix::process::Signal;
 use crate::common::daemon::{BINARY, command_of};
 use crate::common::{PATIENCE, Program, Scratch, until};
 
-/// Commands that change nothing. A busy machine can be slower than a page says, so they are repeated until they match.
-const REPEATABLE: [&str; 5] =
-    ["dig ", "pointsman status", "pointsman explain", "workflow report", "workflow ready"];
+/// Commands that change nothing. A busy machine can be slower than a page says, so they are
+/// repeated until they match.
+const REPEATABLE: [&str; 5] = [
+    "dig ",
+    "pointsman status",
+    "pointsman explain",
+    "workflow report",
+    "workflow ready",
+];
 
 /// A line of an `sh` block, or a `$` line of a `console` block with the output below it.
 #[derive(Debug)]
@@ -31,7 +37,10 @@ pub struct Reader {
 
 /// The language and the text of each fenced block.
 fn fenced_blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
-    page.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap())
+    page.split("```")
+        .skip(1)
+        .step_by(2)
+        .map(|block| block.split_once('\n').unwrap())
 }
 
 fn steps(page: &str) -> VecDeque<Step> {
@@ -40,7 +49,10 @@ fn steps(page: &str) -> VecDeque<Step> {
         for line in block.lines().map(str::trim).filter(|line| !line.is_empty()) {
             match (language, line.strip_prefix("$ ").ok_or(line)) {
                 ("sh", Err(command)) | ("console", Ok(command)) => {
-                    steps.push_back(Step { command: command.to_owned(), shown: Vec::new() });
+                    steps.push_back(Step {
+                        command: command.to_owned(),
+                        shown: Vec::new(),
+                    });
                 }
                 ("console", Err(output)) => steps.back_mut().unwrap().shown.push(output.to_owned()),
                 _ => {}
@@ -50,7 +62,8 @@ fn steps(page: &str) -> VecDeque<Step> {
     steps
 }
 
-/// Whether the output has the shown lines in order. `…` is any text; spacing, seconds and IDs of executions may differ.
+/// Whether the output has the shown lines in order. `…` is any text; spacing, seconds and IDs of
+/// executions may differ.
 fn has_lines(output: &str, shown: &[String]) -> bool {
     let varying = Regex::new(r"[\d.]+ m?s\b|-\d+-\w{4}\b| +").unwrap();
     let mut lines = output.lines().map(|line| varying.replace_all(line, ""));
@@ -62,34 +75,52 @@ fn has_lines(output: &str, shown: &[String]) -> bool {
 }
 
 impl Reader {
-    /// Opens a page below `docs/`, and a shell in `home`. The replacements give the page the test's addresses.
+    /// Opens a page below `docs/`, and a shell in `home`. The replacements give the page the test's
+    /// addresses.
     pub fn open(page: &str, home: &Path, replacements: &[(&str, &str)]) -> Self {
-        let mut page = std::fs::read_to_string(super::repository().join("docs").join(page)).unwrap();
+        let mut page =
+            std::fs::read_to_string(super::repository().join("docs").join(page)).unwrap();
         for (from, to) in replacements {
             assert!(page.contains(from), "the page no longer has `{from}`");
             page = page.replace(from, to);
         }
         let scratch = Scratch::new("reader");
         let (commands, input) = std::io::pipe().unwrap();
-        let path = format!("{}:/usr/bin:/bin", Path::new(BINARY).parent().unwrap().display());
+        let path = format!(
+            "{}:/usr/bin:/bin",
+            Path::new(BINARY).parent().unwrap().display()
+        );
         let mut bash = command_of(Path::new("/bin/bash"));
-        bash.env("PATH", path).env("HOME", home).env("POINTSMAN_CONFIG", home.join("pointsman.yaml"));
+        bash.env("PATH", path)
+            .env("HOME", home)
+            .env("POINTSMAN_CONFIG", home.join("pointsman.yaml"));
         bash.current_dir(home).stdin(commands);
         let shell = Program::start_with_input(&mut bash, "bash", &scratch.path().join("log"));
-        Self { steps: steps(&page), page, shell, input, scratch }
+        Self {
+            steps: steps(&page),
+            page,
+            shell,
+            input,
+            scratch,
+        }
     }
 
     /// The page's blocks in this language, of which there must be `N`.
     #[track_caller]
     pub fn blocks<const N: usize>(&self, language: &str) -> [String; N] {
         let blocks = fenced_blocks(&self.page).filter(|(it, _)| *it == language);
-        Vec::from_iter(blocks.map(|(_, text)| text.to_owned())).try_into().unwrap()
+        Vec::from_iter(blocks.map(|(_, text)| text.to_owned()))
+            .try_into()
+            .unwrap()
     }
 
     /// Runs the next commands, up to and including the first that contains `text`.
     #[track_caller]
     pub fn run_through(&mut self, text: &str) {
-        let last = self.steps.iter().position(|step| step.command.contains(text));
+        let last = self
+            .steps
+            .iter()
+            .position(|step| step.command.contains(text));
         for _ in 0..=last.unwrap_or_else(|| panic!("`{text}` is not among {:#?}", self.steps)) {
             self.run_next();
         }
@@ -101,10 +132,15 @@ impl Reader {
         assert_eq!(self.steps.pop_front().unwrap().command, command);
     }
 
-    /// Leaves out the commands up to and including the first that contains `text`, because another test runs them.
+    /// Leaves out the commands up to and including the first that contains `text`, because another
+    /// test runs them.
     #[track_caller]
     pub fn skip_through(&mut self, text: &str) {
-        let last = self.steps.iter().position(|step| step.command.contains(text)).unwrap();
+        let last = self
+            .steps
+            .iter()
+            .position(|step| step.command.contains(text))
+            .unwrap();
         self.steps.drain(..=last);
     }
 
@@ -117,31 +153,40 @@ impl Reader {
 
     fn run_next(&mut self) {
         let Step { command, shown } = self.steps.pop_front().unwrap();
-        until(&format!("`{command}` to succeed with {shown:#?}"), PATIENCE, || {
-            let (code, output) = self.execute(&command);
-            // `status` exits with 1 if it lists a problem.
-            let has_worked = code == 0 || code == 1 && command.ends_with("pointsman status");
-            let is_as_shown = has_worked && has_lines(&output, &shown);
-            let may_repeat = REPEATABLE.iter().any(|it| command.contains(it));
-            assert!(
-                is_as_shown || may_repeat,
-                "`{command}` exits with {code}:\n{output}\nThe page shows {shown:#?}"
-            );
-            is_as_shown
-        });
+        until(
+            &format!("`{command}` to succeed with {shown:#?}"),
+            PATIENCE,
+            || {
+                let (code, output) = self.execute(&command);
+                // `status` exits with 1 if it lists a problem.
+                let has_worked = code == 0 || code == 1 && command.ends_with("pointsman status");
+                let is_as_shown = has_worked && has_lines(&output, &shown);
+                let may_repeat = REPEATABLE.iter().any(|it| command.contains(it));
+                assert!(
+                    is_as_shown || may_repeat,
+                    "`{command}` exits with {code}:\n{output}\nThe page shows {shown:#?}"
+                );
+                is_as_shown
+            },
+        );
     }
 
-    /// The exit code and the output of a command. The output also goes to the log that a failed test prints.
+    /// The exit code and the output of a command. The output also goes to the log that a failed
+    /// test prints.
     fn execute(&mut self, command: &str) -> (u8, String) {
         let [output, code] = ["output", "code"].map(|name| self.scratch.path().join(name));
         std::fs::write(&code, "").unwrap();
         let to = output.display();
         let status = code.display();
         // Background jobs keep the previous file open, so each command gets a new one.
-        let line = format!("rm -f {to}; {{ {command}\n}} </dev/null >{to} 2>&1; echo $? >{status}; cat {to}");
+        let line = format!(
+            "rm -f {to}; {{ {command}\n}} </dev/null >{to} 2>&1; echo $? >{status}; cat {to}"
+        );
         writeln!(self.input, "{line}").unwrap();
         let read = |file| std::fs::read_to_string(file).unwrap();
-        until(&format!("`{command}` to end"), 2 * PATIENCE, || read(&code).ends_with('\n'));
+        until(&format!("`{command}` to end"), 2 * PATIENCE, || {
+            read(&code).ends_with('\n')
+        });
         (read(&code).trim().parse().unwrap(), read(&output))
     }
 }

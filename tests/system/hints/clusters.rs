@@ -18,7 +18,15 @@ fn watching(system: &str, members: &[String], keys: &str) -> Daemon {
          regions:\n  eu: {{layers: {{quorum: [store]}}}}\n"
     ));
     // A database without a standby is degraded.
-    until_health(&daemon, "eu", if members.len() == 1 { "degraded" } else { "healthy" });
+    until_health(
+        &daemon,
+        "eu",
+        if members.len() == 1 {
+            "degraded"
+        } else {
+            "healthy"
+        },
+    );
     daemon
 }
 
@@ -58,7 +66,11 @@ fn a_frozen_majority_is_noticed_through_the_watch_of_the_survivor() {
 #[test]
 fn elections_flip_nothing() {
     let mut etcd = Etcd::start(3);
-    let daemon = watching("etcd", &etcd.urls(), "interval: 2s, timeout: 1s, time_to_truth: 10s");
+    let daemon = watching(
+        "etcd",
+        &etcd.urls(),
+        "interval: 2s, timeout: 1s, time_to_truth: 10s",
+    );
     for _ in 0..3 {
         let leader = etcd.leader();
         etcd.kill(leader);
@@ -86,7 +98,9 @@ fn holds_a_session_only_if_asked(system: &str, member: String, keys: &str, kill:
 #[test]
 fn postgresql_sessions_are_held_only_if_asked() {
     let mut server = Postgres::primary("hints");
-    let SecretRef::File(password) = server.password("points", "points") else { panic!("not a file") };
+    let SecretRef::File(password) = server.password("points", "points") else {
+        panic!("not a file")
+    };
     let member = format!("{} user=pointsman", server.place());
     let keys = format!("password: {{file: {}}}", password.display());
     holds_a_session_only_if_asked("postgres", member, &keys, || server.kill());
@@ -96,16 +110,26 @@ fn postgresql_sessions_are_held_only_if_asked() {
 fn mariadb_sessions_are_held_only_if_asked() {
     let kind = Kind::mariadb();
     let mut server = mysql_pair::Server::cluster(&kind, 1).remove(0);
-    let keys = format!("user: pointsman, password: {{file: {}}}", server.password_file("points").display());
-    holds_a_session_only_if_asked("mysql", server.address().to_string(), &keys, || server.kill());
+    let keys = format!(
+        "user: pointsman, password: {{file: {}}}",
+        server.password_file("points").display()
+    );
+    holds_a_session_only_if_asked("mysql", server.address().to_string(), &keys, || {
+        server.kill()
+    });
 }
 
 #[test]
 fn redis_sessions_are_held_only_if_asked() {
     let program = find("redis-server", "redis-server", &[]);
     let mut server = redis_servers::Server::new(&program, "");
-    let keys = format!("user: pointsman, password: {{file: {}}}", server.file("password").display());
-    holds_a_session_only_if_asked("redis", format!("127.0.0.1:{}", server.port), &keys, || server.kill());
+    let keys = format!(
+        "user: pointsman, password: {{file: {}}}",
+        server.file("password").display()
+    );
+    holds_a_session_only_if_asked("redis", format!("127.0.0.1:{}", server.port), &keys, || {
+        server.kill()
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,15 +145,26 @@ async fn close_rounds_do_not_wait_for_frozen_members_and_still_see_them_return()
     let mut until_round = async |wanted: fn(&Round) -> bool| {
         let found = async {
             let mut skipped = 0;
-            while !matches!(reports.recv().await.unwrap(), ProbeReport::Round(round) if wanted(&round)) {
+            while !matches!(reports.recv().await.unwrap(), ProbeReport::Round(round) if wanted(&round))
+            {
                 skipped += 1;
             }
             skipped
         };
         tokio::time::timeout(PATIENCE, found).await.unwrap()
     };
-    let is_short = |round: &Round| round.took.as_secs() == 0 && matches!(round.views[1], NodeView::Silent(_));
-    assert!(until_round(is_short).await >= 2, "two rounds wait for the whole timeout");
+    let is_short =
+        |round: &Round| round.took.as_secs() == 0 && matches!(round.views[1], NodeView::Silent(_));
+    assert!(
+        until_round(is_short).await >= 2,
+        "two rounds wait for the whole timeout"
+    );
     [1, 2].into_iter().for_each(|member| etcd.resume(member));
-    until_round(|round| round.views.iter().all(|view| matches!(view, NodeView::Answered(_)))).await;
+    until_round(|round| {
+        round
+            .views
+            .iter()
+            .all(|view| matches!(view, NodeView::Answered(_)))
+    })
+    .await;
 }

@@ -45,7 +45,10 @@ impl Patient {
                 open.fetch_sub(1, Ordering::SeqCst);
             }
         });
-        Self { server: server.await, open }
+        Self {
+            server: server.await,
+            open,
+        }
     }
 
     fn check(&self, keys: &str) -> String {
@@ -74,7 +77,9 @@ async fn passes(reports: &mut mpsc::Receiver<ProbeReport>, mut passes: usize) ->
     let mut hints = 0;
     while passes > 0 {
         match timeout(PATIENCE, reports.recv()).await.unwrap().unwrap() {
-            ProbeReport::Sample(sample) => passes -= usize::from(matches!(sample.finding, Finding::Pass(_))),
+            ProbeReport::Sample(sample) => {
+                passes -= usize::from(matches!(sample.finding, Finding::Pass(_)))
+            }
             _ => hints += 1,
         }
     }
@@ -91,8 +96,10 @@ async fn the_last_worker_of_a_server_is_left_to_its_clients() {
         passes(&mut site.1, 1).await;
         sites.push(site);
     }
-    until_async("a free worker", PATIENCE, async || target.server.connections() == 6 && target.open() <= 1)
-        .await;
+    until_async("a free worker", PATIENCE, async || {
+        target.server.connections() == 6 && target.open() <= 1
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,14 +108,19 @@ async fn a_probe_gets_the_worker_of_the_held_connection_if_no_other_is_free() {
     let (_probes, mut reports) = probes("", &[target.check("interval: 3s, timeout: 3s")]);
     passes(&mut reports, 2).await;
     let _client = TcpStream::connect(target.server.address).await.unwrap();
-    let Some(ProbeReport::Sample(sample)) = reports.recv().await else { panic!("no sample") };
+    let Some(ProbeReport::Sample(sample)) = reports.recv().await else {
+        panic!("no sample")
+    };
     assert!(matches!(sample.finding, Finding::Pass(_)), "{sample:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_timeout_is_no_hint_for_long() {
     let target = Patient::start(OK, 9, Duration::from_millis(250)).await;
-    let (_probes, mut reports) = probes("", &[target.check("interval: 500ms, retry_interval: 100ms")]);
+    let (_probes, mut reports) = probes(
+        "",
+        &[target.check("interval: 500ms, retry_interval: 100ms")],
+    );
     let hints = passes(&mut reports, 16).await;
     assert!(hints <= 3, "{hints}");
 }
@@ -116,12 +128,21 @@ async fn an_idle_timeout_is_no_hint_for_long() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_connection_stays_open_without_a_complete_answer_and_consent() {
     let cases = [
-        ("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n", ""),
+        (
+            "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
+            "",
+        ),
         ("HTTP/1.0 200 OK\r\ncontent-length: 0\r\n\r\n", ""),
         ("HTTP/1.1 200 OK\r\n\r\n", ""),
         ("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok", ""),
-        ("HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok", "method: POST, body: x"),
-        ("HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n", ""),
+        (
+            "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\nok",
+            "method: POST, body: x",
+        ),
+        (
+            "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\nok\r\n",
+            "",
+        ),
         (OK, "hold_connection: false"),
         (OK, "fall: 2"),
         (OK, "headers: {Connection: close}"),
@@ -136,9 +157,15 @@ async fn no_connection_stays_open_without_a_complete_answer_and_consent() {
     let (_probes, mut reports) = probes("", &checks);
     assert_eq!(passes(&mut reports, cases.len()).await, 0);
     for (target, case) in targets.iter().zip(cases) {
-        until_async(&format!("{case:?} to be closed"), PATIENCE, async || target.open() == 0).await;
+        until_async(&format!("{case:?} to be closed"), PATIENCE, async || {
+            target.open() == 0
+        })
+        .await;
     }
-    assert!(reports.try_recv().is_err(), "closing a connection ourselves is no hint");
+    assert!(
+        reports.try_recv().is_err(),
+        "closing a connection ourselves is no hint"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -151,8 +178,17 @@ async fn held_connections_are_limited_and_end_with_the_probes() {
     let (probes, mut reports) = probes(", probes_max: 16", &checks);
     passes(&mut reports, checks.len()).await;
     let open = || targets.iter().map(Patient::open).sum::<usize>();
-    let tested = || targets.iter().map(|target| target.server.connections()).sum::<usize>() == 7;
-    until_async("two held connections", PATIENCE, async || tested() && open() == 2).await;
+    let tested = || {
+        targets
+            .iter()
+            .map(|target| target.server.connections())
+            .sum::<usize>()
+            == 7
+    };
+    until_async("two held connections", PATIENCE, async || {
+        tested() && open() == 2
+    })
+    .await;
     probes.stop().await;
     until_async("all to be closed", PATIENCE, async || open() == 0).await;
 }
@@ -160,12 +196,22 @@ async fn held_connections_are_limited_and_end_with_the_probes() {
 #[test]
 fn a_key_without_effect_is_an_error() {
     for (check, error) in [
-        ("tcp: {address: \"127.0.0.1:1\", hold_connection: true}", "`tcp` cannot hold a connection"),
-        ("http: {url: \"http://127.0.0.1:1/\", fall: 3, hold_connection: true}", "set a `retry_interval`"),
+        (
+            "tcp: {address: \"127.0.0.1:1\", hold_connection: true}",
+            "`tcp` cannot hold a connection",
+        ),
+        (
+            "http: {url: \"http://127.0.0.1:1/\", fall: 3, hold_connection: true}",
+            "set a `retry_interval`",
+        ),
     ] {
         let daemon = Daemon::prepare("hints");
         daemon.write("pointsman.yaml", &text("", &[check.to_owned()]));
         let output = daemon.cli(&["check"]);
-        assert!(!output.succeeded() && output.err.contains(error), "{}", output.err);
+        assert!(
+            !output.succeeded() && output.err.contains(error),
+            "{}",
+            output.err
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Held connections and other hints. Most tests probe once an hour, so that only a hint can reveal a failure.
+//! Held connections and other hints. Most tests probe once an hour, so that only a hint can reveal
+//! a failure.
 #![allow(clippy::unwrap_used, missing_docs, reason = "tests")]
 
 mod clusters;
@@ -24,7 +25,9 @@ fn daemon(text: &str) -> Daemon {
 
 #[track_caller]
 fn until_health(daemon: &Daemon, region: &str, health: &str) {
-    until(&format!("{region} to be {health}"), PATIENCE, || daemon.health(region) == health);
+    until(&format!("{region} to be {health}"), PATIENCE, || {
+        daemon.health(region) == health
+    });
 }
 
 #[track_caller]
@@ -35,10 +38,16 @@ fn until_held(daemon: &Daemon, connections: u32) {
 }
 
 fn hints(daemon: &Daemon) -> f64 {
-    daemon.metric("pointsman_held_connections_closed_total{outcome=\"hint\"}").unwrap()
+    daemon
+        .metric("pointsman_held_connections_closed_total{outcome=\"hint\"}")
+        .unwrap()
 }
 
 /// How often a region has changed to a health.
 fn flips(daemon: &Daemon, region: &str, to: &str) -> f64 {
-    daemon.metric(&format!("pointsman_flips_total{{region=\"{region}\",to=\"{to}\"}}")).unwrap_or(0.0)
+    daemon
+        .metric(&format!(
+            "pointsman_flips_total{{region=\"{region}\",to=\"{to}\"}}"
+        ))
+        .unwrap_or(0.0)
 }

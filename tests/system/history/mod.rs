@@ -1,4 +1,5 @@
-//! `history` and `explain --at`: the shipped binary's account of its past, compared with what really happened.
+//! `history` and `explain --at`: the shipped binary's account of its past, compared with what
+//! really happened.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 mod answers;
@@ -19,7 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const WWW: &str = "www.gtm.example.com";
 const BLOG: &str = "blog.gtm.example.com";
 
-/// `www` fails over from `eu` to `us`, `blog` is only in `ap`, and the workflow `move` dials `shop` after an approval.
+/// `www` fails over from `eu` to `us`, `blog` is only in `ap`, and the workflow `move` dials `shop`
+/// after an approval.
 const CONFIG: &str = r#"
 workflows: [{file: move.yaml}]
 regions:
@@ -61,16 +63,30 @@ fn run(daemon: &Daemon, command: &str) {
 /// Runs `move` with an approval.
 #[track_caller]
 pub fn run_and_approve(daemon: &Daemon) {
-    run(daemon, "workflow run move --from eu --to us --owner dan --reason moving");
-    until("the question", PATIENCE, || daemon.executions().iter().any(|view| !view.decisions.is_empty()));
+    run(
+        daemon,
+        "workflow run move --from eu --to us --owner dan --reason moving",
+    );
+    until("the question", PATIENCE, || {
+        daemon
+            .executions()
+            .iter()
+            .any(|view| !view.decisions.is_empty())
+    });
     run(daemon, "workflow approve --owner eve --reason agreed");
-    until("the execution to end", PATIENCE, || daemon.executions().iter().all(|view| view.state.is_over()));
+    until("the execution to end", PATIENCE, || {
+        daemon.executions().iter().all(|view| view.state.is_over())
+    });
 }
 
 /// The history with these options.
 #[track_caller]
 pub fn history(daemon: &Daemon, options: &str) -> History {
-    daemon.cli_json(&std::iter::once("history").chain(options.split_whitespace()).collect::<Vec<_>>())
+    daemon.cli_json(
+        &std::iter::once("history")
+            .chain(options.split_whitespace())
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// The topics of the entries, in order.
@@ -81,7 +97,11 @@ pub fn topics(history: &History) -> Vec<Topic> {
 /// Each owner's name, without the user ID, and the reason.
 pub fn owners(history: &History) -> Vec<String> {
     let each = history.entries.iter().filter_map(|entry| {
-        Some(format!("{} {}", entry.owner.as_ref()?.split(' ').next()?, entry.reason.as_ref()?))
+        Some(format!(
+            "{} {}",
+            entry.owner.as_ref()?.split(' ').next()?,
+            entry.reason.as_ref()?
+        ))
     });
     each.collect()
 }

@@ -18,7 +18,10 @@ fn measured_shares_stand_next_to_the_intended_ones() {
         .map(|_| daemon.addresses("www.gtm.example.com"))
         .filter(|addresses| *addresses == ["192.0.2.1"])
         .count();
-    for (page, name) in [("#/services/www", "service"), ("#/regions/eu-west", "region")] {
+    for (page, name) in [
+        ("#/services/www", "service"),
+        ("#/regions/eu-west", "region"),
+    ] {
         for (size, screen) in [(DESKTOP, "desktop"), (PHONE, "phone")] {
             browser.resize(size);
             browser.open(&daemon, page);

@@ -44,18 +44,29 @@ impl Browser {
                 "--remote-debugging-pipe",
                 "--no-first-run",
             ])
-            .args(["--disable-background-networking", "--disable-component-update", "--no-proxy-server"])
+            .args([
+                "--disable-background-networking",
+                "--disable-component-update",
+                "--no-proxy-server",
+            ])
             .arg(format!(
-                "--host-resolver-rules=MAP {NOT_LOOPBACK} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"
+                "--host-resolver-rules=MAP {NOT_LOOPBACK} 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE \
+                 127.0.0.1"
             ))
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .env("TMPDIR", profile.path())
             .stdin(std::os::fd::OwnedFd::from(theirs));
-        let program = Program::start_with_input(&mut command, "Chromium", &profile.path().join("log"));
+        let program =
+            Program::start_with_input(&mut command, "Chromium", &profile.path().join("log"));
         // The command has the other end of the pipe, which must close when Chromium exits.
         drop(command);
-        let mut browser =
-            Self { program, pipe: BufReader::new(ours), session: None, calls: 0, _profile: profile };
+        let mut browser = Self {
+            program,
+            pipe: BufReader::new(ours),
+            session: None,
+            calls: 0,
+            _profile: profile,
+        };
         browser.new_tab();
         browser
     }
@@ -64,8 +75,10 @@ impl Browser {
     pub fn new_tab(&mut self) {
         self.session = None;
         let tab = self.call("Target.createTarget", json!({"url": "about:blank"}));
-        let attached =
-            self.call("Target.attachToTarget", json!({"targetId": tab["targetId"], "flatten": true}));
+        let attached = self.call(
+            "Target.attachToTarget",
+            json!({"targetId": tab["targetId"], "flatten": true}),
+        );
         self.session = Some(attached["sessionId"].clone());
         for domain in ["Runtime", "Log", "Page"] {
             self.call(&format!("{domain}.enable"), json!({}));
@@ -80,7 +93,10 @@ impl Browser {
         if let Some(session) = &self.session {
             request["sessionId"] = session.clone();
         }
-        self.pipe.get_mut().write_all(format!("{request}\0").as_bytes()).unwrap();
+        self.pipe
+            .get_mut()
+            .write_all(format!("{request}\0").as_bytes())
+            .unwrap();
         loop {
             let mut message = Vec::new();
             self.pipe.read_until(0, &mut message).unwrap();
@@ -88,14 +104,20 @@ impl Browser {
             let message: Value = serde_json::from_slice(&message).unwrap();
             match message["method"].as_str() {
                 Some(
-                    "Runtime.exceptionThrown" | "Runtime.consoleAPICalled" | "Page.javascriptDialogOpening",
+                    "Runtime.exceptionThrown"
+                    | "Runtime.consoleAPICalled"
+                    | "Page.javascriptDialogOpening",
                 ) => {
                     panic!("{message}")
                 }
-                // Tests make requests fail on purpose. The recommendation is a user name next to the token.
+                // Tests make requests fail on purpose. The recommendation is a user name next to
+                // the token.
                 Some("Log.entryAdded") => {
                     let source = &message["params"]["entry"]["source"];
-                    assert!(source == "network" || source == "recommendation", "{message}");
+                    assert!(
+                        source == "network" || source == "recommendation",
+                        "{message}"
+                    );
                 }
                 None if message["id"] == self.calls => return message["result"].clone(),
                 _ => {}
@@ -104,7 +126,8 @@ impl Browser {
     }
 
     pub fn resize(&mut self, (width, height): (u32, u32)) {
-        let metrics = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        let metrics =
+            json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.call("Emulation.setDeviceMetricsOverride", metrics);
     }
 
@@ -123,8 +146,14 @@ impl Browser {
     /// The value of a JavaScript expression; null while a page is being replaced.
     #[track_caller]
     pub fn evaluate(&mut self, expression: &str) -> Value {
-        let answer = self.call("Runtime.evaluate", json!({"expression": expression, "returnByValue": true}));
-        assert!(answer["exceptionDetails"].is_null(), "{expression}: {answer}");
+        let answer = self.call(
+            "Runtime.evaluate",
+            json!({"expression": expression, "returnByValue": true}),
+        );
+        assert!(
+            answer["exceptionDetails"].is_null(),
+            "{expression}: {answer}"
+        );
         answer["result"]["value"].clone()
     }
 
@@ -136,14 +165,22 @@ impl Browser {
     /// Waits until an element that matches the selector shows this text.
     #[track_caller]
     pub fn wait_for(&mut self, selector: &str, text: &str) {
-        self.wait_until(&format!("{}.some((text) => text.includes({}))", texts(selector), json!(text)));
+        self.wait_until(&format!(
+            "{}.some((text) => text.includes({}))",
+            texts(selector),
+            json!(text)
+        ));
     }
 
     #[track_caller]
     pub fn wait_until(&mut self, condition: &str) {
         let began = now();
         while self.evaluate(condition) != true {
-            assert!(now() - began < PATIENCE, "never true: {condition}\n{}", self.texts("body").concat());
+            assert!(
+                now() - began < PATIENCE,
+                "never true: {condition}\n{}",
+                self.texts("body").concat()
+            );
             std::thread::sleep(Duration::from_millis(50));
         }
     }
@@ -151,15 +188,21 @@ impl Browser {
     /// Presses a key for each character; `\r` is Enter.
     pub fn type_keys(&mut self, keys: &str) {
         for char in keys.chars() {
-            let (key, code) = if char == '\r' { ("Enter".to_owned(), 13) } else { (char.to_string(), 0) };
+            let (key, code) = if char == '\r' {
+                ("Enter".to_owned(), 13)
+            } else {
+                (char.to_string(), 0)
+            };
             for kind in ["keyDown", "keyUp"] {
-                let event = json!({"type": kind, "key": key, "text": char, "windowsVirtualKeyCode": code});
+                let event =
+                    json!({"type": kind, "key": key, "text": char, "windowsVirtualKeyCode": code});
                 self.call("Input.dispatchKeyEvent", event);
             }
         }
     }
 
-    /// Waits for an enabled element with this text that nothing covers, and clicks it with the mouse.
+    /// Waits for an enabled element with this text that nothing covers, and clicks it with the
+    /// mouse.
     #[track_caller]
     pub fn tap(&mut self, selector: &str, text: &str) {
         for _ in 0..10 {
@@ -194,7 +237,8 @@ impl Browser {
             tapped",
         );
         for kind in ["mousePressed", "mouseReleased"] {
-            let event = json!({"type": kind, "x": at[0], "y": at[1], "button": "left", "clickCount": 1});
+            let event =
+                json!({"type": kind, "x": at[0], "y": at[1], "button": "left", "clickCount": 1});
             self.call("Input.dispatchMouseEvent", event);
         }
         self.evaluate("window.missed") != true
@@ -211,13 +255,20 @@ impl Browser {
 
     /// Saves a screenshot, if `POINTSMAN_TEST_SCREENSHOTS` names a directory.
     pub fn shoot(&mut self, name: &str) {
-        let Some(directory) = std::env::var_os("POINTSMAN_TEST_SCREENSHOTS") else { return };
+        let Some(directory) = std::env::var_os("POINTSMAN_TEST_SCREENSHOTS") else {
+            return;
+        };
         let image = self.call("Page.captureScreenshot", json!({}));
         let image = pointsman_base::from_base64(image["data"].as_str().unwrap()).unwrap();
-        std::fs::write(std::path::Path::new(&directory).join(format!("{name}.png")), image).unwrap();
+        std::fs::write(
+            std::path::Path::new(&directory).join(format!("{name}.png")),
+            image,
+        )
+        .unwrap();
     }
 
-    /// Checks that a phone's page fits, and saves screenshots for a phone and a desktop, light and dark.
+    /// Checks that a phone's page fits, and saves screenshots for a phone and a desktop, light and
+    /// dark.
     #[track_caller]
     pub fn shoot_all(&mut self, name: &str) {
         self.assert_fits();
@@ -248,7 +299,10 @@ impl Browser {
 
 fn texts(selector: &str) -> String {
     let visible = "(element) => element.checkVisibility()";
-    let elements = format!("[...document.querySelectorAll({})].filter({visible})", json!(selector));
+    let elements = format!(
+        "[...document.querySelectorAll({})].filter({visible})",
+        json!(selector)
+    );
     format!("{elements}.map((element) => element.innerText ?? element.textContent)")
 }
 

@@ -6,17 +6,20 @@ use crate::common::etcd::Etcd;
 
 const REGIONS: [&str; 2] = ["eu-west", "us-east"];
 const FAILOVER: &str = "version: 1\nstages:\n  \
-    sure: {agent: approval, timeout: 10m, spec: {question: \"Give up ${deactivate}?\"}}\n  \
-    dial: {agent: dial, needs: [sure], spec: {service: cart}}\n";
+     sure: {agent: approval, timeout: 10m, spec: {question: \"Give up ${deactivate}?\"}}\n  \
+     dial: {agent: dial, needs: [sure], spec: {service: cart}}\n";
 
 #[test]
 fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
     let mut browser = Browser::start("page-dead");
-    let services =
-        service("www", REGIONS, ", failback: manual") + &service("cart", REGIONS, ", switched_by: workflow");
+    let services = service("www", REGIONS, ", failback: manual")
+        + &service("cart", REGIONS, ", switched_by: workflow");
     let daemon = start("page-dead", &TWO, &format!("services:\n{services}"), &[]);
     browser.open(&daemon, "");
-    assert_eq!(browser.texts(".answer.good .state"), ["Yes, 2 of 2 services", "Nothing", "Nothing"]);
+    assert_eq!(
+        browser.texts(".answer.good .state"),
+        ["Yes, 2 of 2 services", "Nothing", "Nothing"]
+    );
 
     report(&daemon, "eu-west", "fail", "status 500");
     browser.wait_for(".answer.critical", "No: 1 of 2 services affected");
@@ -45,12 +48,17 @@ fn a_service_on_a_dead_region_is_red_until_the_shown_command_moves_it() {
 fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
     let mut browser = Browser::start("page-question");
     let rest = format!(
-        "mode: act\nservices:\n{}workflows: [{{file: failover.yaml, when: {{region: eu-west, turns: [unreachable], for: 1s}}}}]\n",
+        "mode: act\nservices:\n\
+         {}workflows: [{{file: failover.yaml, when: {{region: eu-west, turns: [unreachable], for: \
+         1s}}}}]\n",
         service("cart", REGIONS, ", switched_by: workflow")
     );
     let daemon = start("page-question", &TWO, &rest, &[("failover.yaml", FAILOVER)]);
     browser.resize(PHONE);
-    paste(&daemon, "pointsman automation off --expires 1h --reason test");
+    paste(
+        &daemon,
+        "pointsman automation off --expires 1h --reason test",
+    );
     report(&daemon, "eu-west", "fail", "status 500");
     browser.open(&daemon, "");
     // The blocked trigger, or later its stall.
@@ -59,20 +67,39 @@ fn a_question_is_shown_with_its_commands_and_ends_with_its_execution() {
     browser.wait_for(".waits", "Give up eu-west?");
     browser.assert_fits();
     assert_eq!(
-        browser.evaluate("document.querySelector('.answers').getBoundingClientRect().bottom < innerHeight"),
+        browser.evaluate(
+            "document.querySelector('.answers').getBoundingClientRect().bottom < innerHeight"
+        ),
         true
     );
     let id = daemon.executions()[0].id.to_string();
     let commands = browser.texts(".actions code");
-    assert_eq!(commands, daemon.executions()[0].decisions[0].commands, "no other command competes with them");
-    for page in ["#/services/cart", "#/regions/eu-west", &format!("#/executions/{id}")] {
+    assert_eq!(
+        commands,
+        daemon.executions()[0].decisions[0].commands,
+        "no other command competes with them"
+    );
+    for page in [
+        "#/services/cart",
+        "#/regions/eu-west",
+        &format!("#/executions/{id}"),
+    ] {
         browser.open(&daemon, page);
         assert_eq!(browser.texts(".waits .actions code"), commands, "{page}");
     }
 
-    paste(&daemon, commands.iter().find(|command| command.contains(" cancel ")).unwrap());
+    paste(
+        &daemon,
+        commands
+            .iter()
+            .find(|command| command.contains(" cancel "))
+            .unwrap(),
+    );
     browser.wait_for("h1", "cancelled");
-    assert_eq!(browser.texts(".graph .state"), ["not answered", "not started"]);
+    assert_eq!(
+        browser.texts(".graph .state"),
+        ["not answered", "not started"]
+    );
     assert!(browser.texts(".actions").is_empty());
     browser.open(&daemon, &format!("v1/executions/{id}/report"));
     browser.wait_for(".person", "Operator: cancel");
@@ -85,8 +112,10 @@ fn a_lost_site_and_a_lost_store_are_problems() {
     let mut browser = Browser::start("page-sites");
     let mut etcd = Etcd::start(1);
     let [here, mut other] = ["fra1", "nyc1"].map(|site| {
-        let store =
-            format!("{{embedded: {{path: state}}, etcd: {{endpoints: [\"{}\"], lease: 2s}}}}", etcd.url(0));
+        let store = format!(
+            "{{embedded: {{path: state}}, etcd: {{endpoints: [\"{}\"], lease: 2s}}}}",
+            etcd.url(0)
+        );
         let rest = format!("site: {{name: {site}}}\nsites: [fra1, nyc1]\nstore: {store}\n");
         start(&format!("page-{site}"), &TWO, &rest, &[])
     });
@@ -95,7 +124,10 @@ fn a_lost_site_and_a_lost_store_are_problems() {
     other.kill();
     browser.wait_for(".problems li:has(.critical)", "site nyc1 is lost");
     etcd.kill(0);
-    browser.wait_for(".problems li:has(.critical)", "site fra1 cannot reach the shared store");
+    browser.wait_for(
+        ".problems li:has(.critical)",
+        "site fra1 cannot reach the shared store",
+    );
 }
 
 #[test]
@@ -107,8 +139,8 @@ fn the_page_is_stale_while_the_daemon_does_not_answer() {
     // A frozen daemon refuses no connection.
     daemon.pause();
     browser.wait_for("#stale", "Its last answer was at");
-    let is_grey =
-        "document.title.startsWith('STALE') && getComputedStyle(document.querySelector('main')).filter";
+    let is_grey = "document.title.startsWith('STALE') && \
+                   getComputedStyle(document.querySelector('main')).filter";
     assert_eq!(browser.evaluate(is_grey), "grayscale(1)");
     assert_eq!(browser.texts(".tile b"), REGIONS, "the last state stays");
     daemon.resume();

@@ -14,7 +14,8 @@ use crate::api::site::Site;
 use crate::common::{Program, cache, http, maven, ports, shared, until};
 
 const RELEASE: &str = "26.7.3";
-const JAVA: &str = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx768m -Djava.net.preferIPv4Stack=true";
+const JAVA: &str =
+    "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx768m -Djava.net.preferIPv4Stack=true";
 
 struct Keycloak {
     program: Program,
@@ -41,7 +42,13 @@ impl Keycloak {
                     .unwrap()
                     .success()
             );
-            assert!(script().args(["build", "--db=dev-mem"]).status().unwrap().success());
+            assert!(
+                script()
+                    .args(["build", "--db=dev-mem"])
+                    .status()
+                    .unwrap()
+                    .success()
+            );
         });
         let [plain, secure] = [(); 2].map(|()| ports::free());
         let mut command = script();
@@ -54,31 +61,55 @@ impl Keycloak {
                 "--http-enabled=true",
                 "--http-host=127.0.0.1",
             ])
-            .args([format!("--http-port={plain}"), format!("--https-port={secure}")])
+            .args([
+                format!("--http-port={plain}"),
+                format!("--https-port={secure}"),
+            ])
             .envs(
                 ["KC_HTTPS_CERTIFICATE_FILE", "KC_HTTPS_CERTIFICATE_KEY_FILE"]
                     .map(|key| (key, site.path("api.pem"))),
             )
-            .envs(["KC_BOOTSTRAP_ADMIN_USERNAME", "KC_BOOTSTRAP_ADMIN_PASSWORD"].map(|key| (key, "admin")));
+            .envs(
+                ["KC_BOOTSTRAP_ADMIN_USERNAME", "KC_BOOTSTRAP_ADMIN_PASSWORD"]
+                    .map(|key| (key, "admin")),
+            );
         let program = Program::start(&mut command, "Keycloak", site.path("keycloak.log").as_ref());
         let admin = format!("127.0.0.1:{plain}");
         until("Keycloak to start", Duration::from_secs(400), || {
-            http::request(&admin, "GET", "/realms/master", "", "").is_some_and(|(status, _)| status == 200)
+            http::request(&admin, "GET", "/realms/master", "", "")
+                .is_some_and(|(status, _)| status == 200)
         });
-        Self { program, admin, issuer: format!("https://127.0.0.1:{secure}/realms/staff") }
+        Self {
+            program,
+            admin,
+            issuer: format!("https://127.0.0.1:{secure}/realms/staff"),
+        }
     }
 
     async fn change(&self, method: Method, path: &str, body: Value) {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let client = reqwest::Client::builder().no_proxy().build().unwrap();
         let login = client
-            .post(format!("http://{}/realms/master/protocol/openid-connect/token", self.admin))
+            .post(format!(
+                "http://{}/realms/master/protocol/openid-connect/token",
+                self.admin
+            ))
             .header("content-type", "application/x-www-form-urlencoded")
             .body("grant_type=password&client_id=admin-cli&username=admin&password=admin");
         let login: Value = login.send().await.unwrap().json().await.unwrap();
-        let request = client.request(method, format!("http://{}/admin/realms{path}", self.admin)).json(&body);
-        let response = request.bearer_auth(login["access_token"].as_str().unwrap()).send().await.unwrap();
-        assert!(response.status().is_success(), "{path}: {:?}", response.text().await);
+        let request = client
+            .request(method, format!("http://{}/admin/realms{path}", self.admin))
+            .json(&body);
+        let response = request
+            .bearer_auth(login["access_token"].as_str().unwrap())
+            .send()
+            .await
+            .unwrap();
+        assert!(
+            response.status().is_success(),
+            "{path}: {:?}",
+            response.text().await
+        );
     }
 }
 
@@ -126,7 +157,11 @@ async fn a_phone_signs_in_with_keycloak() {
     const OWNER: &str = "alice (credential sso:subject)";
     const MAPPERS: &str = "/staff/clients/client/protocol-mappers/models";
     const MEMBERSHIP: &str = "/staff/users/subject/groups/group";
-    let site = Site::start("page-keycloak", &[("alice", OPERATOR), ("bob", OPERATOR)], "");
+    let site = Site::start(
+        "page-keycloak",
+        &[("alice", OPERATOR), ("bob", OPERATOR)],
+        "",
+    );
     let keycloak = Keycloak::start(&site);
     let mut browser = Browser::start("page-keycloak");
     keycloak.change(Method::POST, "", realm(&site)).await;
@@ -137,7 +172,9 @@ async fn a_phone_signs_in_with_keycloak() {
     browser.open_api(&site, &link);
     browser.shoot_all("sso");
     browser.tap("#sso", "Sign in with");
-    browser.wait_until("document.querySelector('#password') !== null && document.readyState === 'complete'");
+    browser.wait_until(
+        "document.querySelector('#password') !== null && document.readyState === 'complete'",
+    );
     browser.fill("#username", "asmith");
     browser.fill("#password", "password");
     browser.type_keys("\r");
@@ -146,28 +183,43 @@ async fn a_phone_signs_in_with_keycloak() {
         browser.evaluate("[location.search, location.hash, sessionStorage.length]"),
         json!(["", link, 0])
     );
-    assert_eq!(site.daemon.event("audit.sign_in")["method"], keycloak.issuer);
+    assert_eq!(
+        site.daemon.event("audit.sign_in")["method"],
+        keycloak.issuer
+    );
 
     let key = json!({
         "name": "next", "providerId": "rsa-generated", "providerType": "org.keycloak.keys.KeyProvider",
         "config": {"priority": ["200"]},
     });
-    keycloak.change(Method::POST, "/staff/components", key).await;
+    keycloak
+        .change(Method::POST, "/staff/components", key)
+        .await;
     preview_later(&mut browser);
     browser.wait_for("dialog .notes", "1 more must approve");
     browser.tap("dialog button", "Back");
 
-    keycloak.change(Method::DELETE, MEMBERSHIP, Value::Null).await;
+    keycloak
+        .change(Method::DELETE, MEMBERSHIP, Value::Null)
+        .await;
     preview_later(&mut browser);
     browser.tap("#sso", "Sign in with");
     browser.wait_for("#signin .callout", "has no role");
     keycloak.change(Method::PUT, MEMBERSHIP, json!({})).await;
 
     let audience = json!({"claim.name": "aud", "claim.value": "other", "id.token.claim": "true"});
-    keycloak.change(Method::POST, MAPPERS, mapper("hardcoded-claim", &audience)).await;
+    keycloak
+        .change(Method::POST, MAPPERS, mapper("hardcoded-claim", &audience))
+        .await;
     browser.tap("#sso", "Sign in with");
     browser.wait_for("#signin .callout", "its audience is not");
-    keycloak.change(Method::DELETE, &format!("{MAPPERS}/hardcoded-claim"), Value::Null).await;
+    keycloak
+        .change(
+            Method::DELETE,
+            &format!("{MAPPERS}/hardcoded-claim"),
+            Value::Null,
+        )
+        .await;
     browser.tap("#sso", "Sign in with");
     browser.wait_for("body > footer", OWNER);
     assert!(site.daemon.events("api.provider_unavailable").is_empty());

@@ -13,11 +13,18 @@ use crate::api::site::{Client, Site, issue};
 #[test]
 fn a_link_survives_the_sign_in_and_never_acts() {
     let mut browser = Browser::start("page-login");
-    let site = Site::start("page-login", &[("alice", OPERATOR), ("blind", "{allow: [dial]}")], "");
+    let site = Site::start(
+        "page-login",
+        &[("alice", OPERATOR), ("blind", "{allow: [dial]}")],
+        "",
+    );
     let (id, question) = ask(&site);
     let link = format!("#/executions/{id}?question={question}");
     browser.open_api(&site, &link);
-    assert!(browser.texts("#signin .callout").is_empty(), "a first visit is no error");
+    assert!(
+        browser.texts("#signin .callout").is_empty(),
+        "a first visit is no error"
+    );
     browser.shoot("sign-in");
     browser.submit_token("guess");
     browser.wait_for("#signin .callout", "this is not a token");
@@ -35,7 +42,10 @@ fn a_link_survives_the_sign_in_and_never_acts() {
     );
     // With a session, the link opens at once.
     browser.open_api(&site, &link);
-    assert_eq!(browser.texts(".linked .offers button"), ["Approve…", "Decline…"]);
+    assert_eq!(
+        browser.texts(".linked .offers button"),
+        ["Approve…", "Decline…"]
+    );
     let requested = "performance.getEntries().some((entry) => entry.name.includes('v1/orders'))";
     assert_eq!(browser.evaluate(requested), false);
     assert!(browser.texts("dialog").is_empty() && orders(&site).is_empty());
@@ -54,11 +64,15 @@ fn a_link_survives_the_sign_in_and_never_acts() {
     browser.open_api(&site, "#/regions/eu");
     browser.sign_in(&site, "alice");
     browser.tap(".offers button", "Drain eu");
-    site.daemon.edit("2090-01-01, roles: [alice]", "2020-01-01, roles: [alice]");
+    site.daemon
+        .edit("2090-01-01, roles: [alice]", "2020-01-01, roles: [alice]");
     site.daemon.run(&["reload"]);
     browser.wait_for("#signin .callout", "expired at 2020");
     assert!(browser.texts("dialog").is_empty());
-    assert_eq!(browser.evaluate("[sessionStorage.length, location.hash]"), json!([0, "#/regions/eu"]));
+    assert_eq!(
+        browser.evaluate("[sessionStorage.length, location.hash]"),
+        json!([0, "#/regions/eu"])
+    );
 }
 
 #[test]
@@ -73,18 +87,33 @@ fn only_what_the_roles_allow_is_offered() {
     let site = Site::start("page-roles", &roles, "");
     let execution = format!("executions/{}", ask(&site).0);
     let offered = |browser: &mut Browser| {
-        let pages = [execution.as_str(), "regions/eu", "regions/ap", "services/shop", "services/blog"];
+        let pages = [
+            execution.as_str(),
+            "regions/eu",
+            "regions/ap",
+            "services/shop",
+            "services/blog",
+        ];
         let buttons = pages.map(|page| {
             browser.evaluate(&format!("location.hash = '#/{page}'"));
             browser.wait_for("h1", &format!("{} ", page.split_once('/').unwrap().1));
             // The question is also shown with its regions and its service.
-            browser.texts(if page == execution { ".offers button" } else { ".heading button" }).concat()
+            browser
+                .texts(if page == execution {
+                    ".offers button"
+                } else {
+                    ".heading button"
+                })
+                .concat()
         });
         buttons.concat()
     };
     browser.open_api(&site, "");
     for (credential, expected) in [
-        ("alice", "Approve…Decline…Drain eu…Drain ap…Dial shop…Dial blog…"),
+        (
+            "alice",
+            "Approve…Decline…Drain eu…Drain ap…Dial shop…Dial blog…",
+        ),
         ("europe", "Drain eu…Dial shop…"),
         ("reader", ""),
         ("blogger", ""),
@@ -100,7 +129,11 @@ fn only_what_the_roles_allow_is_offered() {
 #[test]
 fn the_http_listener_stays_read_only_and_gets_no_token_in_the_clear() {
     let mut browser = Browser::start("page-plain");
-    let mut site = Site::prepare("page-plain", &[("alice", OPERATOR)], "http: {require_login: true}");
+    let mut site = Site::prepare(
+        "page-plain",
+        &[("alice", OPERATOR)],
+        "http: {require_login: true}",
+    );
     site.daemon.start();
     browser.open_url(&format!("http://{}/#/regions/eu", site.http));
     browser.sign_in(&site, "alice");
@@ -146,11 +179,20 @@ fn pass_on(mut stream: &TcpStream, mut client: Client) -> Option<()> {
     loop {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
-            requests.read_line(&mut head).ok().filter(|length| *length > 0)?;
+            requests
+                .read_line(&mut head)
+                .ok()
+                .filter(|length| *length > 0)?;
         }
         // The client reads only text.
-        client.0.get_mut().write_all(head.replace("gzip", "identity").as_bytes()).ok()?;
+        client
+            .0
+            .get_mut()
+            .write_all(head.replace("gzip", "identity").as_bytes())
+            .ok()?;
         let answer = client.answer()?;
-        stream.write_all((answer.head + &answer.body).as_bytes()).ok()?;
+        stream
+            .write_all((answer.head + &answer.body).as_bytes())
+            .ok()?;
     }
 }

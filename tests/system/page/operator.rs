@@ -9,22 +9,38 @@ use crate::common::until;
 
 pub const OPERATOR: &str = "{allow: [read, drain, release, dial, approve]}";
 
-/// Starts the workflow `move`, which two persons must approve. Returns the execution's ID and its question's.
+/// Starts the workflow `move`, which two persons must approve. Returns the execution's ID and its
+/// question's.
 pub fn ask(site: &Site) -> (String, String) {
-    let output =
-        site.daemon.cli(&["workflow", "run", "move", "--from", "eu", "--to", "us", "--reason", "test"]);
+    let output = site.daemon.cli(&[
+        "workflow", "run", "move", "--from", "eu", "--to", "us", "--reason", "test",
+    ]);
     assert!(output.succeeded(), "{output}");
-    until("the question", PATIENCE, || !site.daemon.executions()[0].decisions.is_empty());
+    until("the question", PATIENCE, || {
+        !site.daemon.executions()[0].decisions.is_empty()
+    });
     let execution = site.daemon.executions().remove(0);
-    (execution.id.to_string(), execution.decisions[0].question.as_ref().unwrap().to_string())
+    (
+        execution.id.to_string(),
+        execution.decisions[0]
+            .question
+            .as_ref()
+            .unwrap()
+            .to_string(),
+    )
 }
 
 /// The owner and the reason of each order in the journal.
 pub fn orders(site: &Site) -> Vec<String> {
-    let history = site.connect().ask("GET /v1/history?kind=order", &site.bearer("alice"), "").json();
+    let history = site
+        .connect()
+        .ask("GET /v1/history?kind=order", &site.bearer("alice"), "")
+        .json();
     let entries = history["entries"].as_array().unwrap().iter();
     let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
-    entries.map(|entry| format!("{}: {}", text(&entry["owner"]), text(&entry["reason"]))).collect()
+    entries
+        .map(|entry| format!("{}: {}", text(&entry["owner"]), text(&entry["reason"])))
+        .collect()
 }
 
 pub fn token(site: &Site, credential: &str) -> String {
@@ -35,7 +51,10 @@ impl Browser {
     /// Opens a link to the API listener.
     pub fn open_api(&mut self, site: &Site, path: &str) {
         // The certificate is from the test's own CA.
-        self.call("Security.setIgnoreCertificateErrors", json!({"ignore": true}));
+        self.call(
+            "Security.setIgnoreCertificateErrors",
+            json!({"ignore": true}),
+        );
         self.open_url(&format!("https://{}/{path}", site.api));
     }
 

@@ -23,20 +23,31 @@ const LOSE_FIRST_REPLY: &str = "
 
 #[track_caller]
 fn run(site: &Site, command: &str) {
-    let output = site.daemon.cli(&command.split(' ').chain(["--reason", "meanwhile"]).collect::<Vec<_>>());
+    let output = site.daemon.cli(
+        &command
+            .split(' ')
+            .chain(["--reason", "meanwhile"])
+            .collect::<Vec<_>>(),
+    );
     assert!(output.succeeded(), "{output}");
 }
 
 #[track_caller]
 fn wait_for_shop(site: &Site, address: &str) {
-    until(address, PATIENCE, || site.daemon.addresses(SHOP) == [address]);
+    until(address, PATIENCE, || {
+        site.daemon.addresses(SHOP) == [address]
+    });
 }
 
 #[test]
 #[ignore = "long"]
 fn two_persons_approve_and_two_credentials_of_one_count_once() {
     let mut browser = Browser::start("page-two");
-    let site = Site::start("page-two", &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)], "");
+    let site = Site::start(
+        "page-two",
+        &[("alice", OPERATOR), ("phone", OPERATOR), ("bob", OPERATOR)],
+        "",
+    );
     site.daemon.edit("person: phone", "person: alice");
     site.daemon.run(&["reload"]);
     ask(&site);
@@ -46,9 +57,14 @@ fn two_persons_approve_and_two_credentials_of_one_count_once() {
     browser.shoot("overview");
     assert_eq!(browser.texts(".waits h3"), ["Move?"]);
     let mut background = |it| {
-        browser.evaluate(&format!("getComputedStyle(document.querySelector('.waits {it}')).backgroundColor"))
+        browser.evaluate(&format!(
+            "getComputedStyle(document.querySelector('.waits {it}')).backgroundColor"
+        ))
     };
-    assert_ne!(background(".offers button"), background(".offers button:last-child"));
+    assert_ne!(
+        background(".offers button"),
+        background(".offers button:last-child")
+    );
     browser.tap(".offers button", "Approve");
     browser.wait_for("dialog .notes", "1 more must approve");
     assert_eq!(browser.texts("dialog .chip"), ["eu", "us"]);
@@ -56,7 +72,10 @@ fn two_persons_approve_and_two_credentials_of_one_count_once() {
     browser.fill("#reason", "eu is on fire");
     browser.type_keys("\r");
     browser.shoot("approve");
-    assert!(browser.can_confirm() && orders(&site).is_empty(), "Enter gives no order");
+    assert!(
+        browser.can_confirm() && orders(&site).is_empty(),
+        "Enter gives no order"
+    );
     browser.tap("#confirm", "Approve");
     browser.close_accepted();
 
@@ -72,7 +91,10 @@ fn two_persons_approve_and_two_credentials_of_one_count_once() {
     wait_for_shop(&site, "192.0.2.2");
     assert_eq!(
         orders(&site)[..2],
-        ["alice (credential alice): eu is on fire", "bob (credential bob): agreed"]
+        [
+            "alice (credential alice): eu is on fire",
+            "bob (credential bob): agreed"
+        ]
     );
 }
 
@@ -88,9 +110,16 @@ fn a_stale_approval_shows_the_new_question() {
     let shown = browser.texts("dialog .question");
 
     run(&site, "workflow decline");
-    browser.wait_for("main .callout", "The question in this link is no longer asked");
+    browser.wait_for(
+        "main .callout",
+        "The question in this link is no longer asked",
+    );
     assert!(browser.texts(".linked").is_empty());
-    assert_eq!(browser.texts("dialog .question"), shown, "a refresh leaves the dialog alone");
+    assert_eq!(
+        browser.texts("dialog .question"),
+        shown,
+        "a refresh leaves the dialog alone"
+    );
     browser.confirm("Approve", "too late");
     browser.wait_for("dialog .callout", "This question is no longer asked");
     browser.wait_for("dialog .effects .question", "declined");
@@ -102,7 +131,10 @@ fn a_stale_approval_shows_the_new_question() {
     browser.wait_for("dialog .question", "declined");
     browser.wait_for("dialog .question", "Its question: Move?");
     browser.shoot("declined");
-    assert_eq!(browser.evaluate("document.querySelector('#reason').value"), "");
+    assert_eq!(
+        browser.evaluate("document.querySelector('#reason').value"),
+        ""
+    );
     browser.confirm("Approve", "I have read it");
     browser.close_accepted();
     browser.shoot("stale-link");
@@ -150,8 +182,15 @@ fn a_phone_drains_releases_and_dials_after_a_preview() {
     browser.wait_for("dialog .outcome", "Accepted earlier");
     browser.shoot("phone-repeated");
     browser.close_accepted();
-    assert_eq!(browser.evaluate("[sent.length, new Set(sent).size]"), json!([2, 1]));
-    assert_eq!(site.daemon.region("eu")["duty"], "active", "the repetition has done nothing");
+    assert_eq!(
+        browser.evaluate("[sent.length, new Set(sent).size]"),
+        json!([2, 1])
+    );
+    assert_eq!(
+        site.daemon.region("eu")["duty"],
+        "active",
+        "the repetition has done nothing"
+    );
 
     run(&site, "region drain eu --expires 1h");
     browser.tap(".offers button", "Release eu");
@@ -192,10 +231,15 @@ fn a_phone_drains_releases_and_dials_after_a_preview() {
     browser.wait_for(".timeline", "alice (credential alice): kernel update");
     browser.assert_fits();
     browser.shoot("phone-timeline");
-    let requests =
-        |route| format!("performance.getEntries().filter((it) => it.name.includes('{route}')).length");
+    let requests = |route| {
+        format!("performance.getEntries().filter((it) => it.name.includes('{route}')).length")
+    };
     browser.wait_until(&format!("{} > 2", requests("v1/page/timeline")));
-    assert_eq!(browser.evaluate(&requests("v1/history")), 1, "the journal is not polled");
+    assert_eq!(
+        browser.evaluate(&requests("v1/history")),
+        1,
+        "the journal is not polled"
+    );
 }
 
 #[test]
@@ -249,7 +293,10 @@ fn hostile_text_in_dialogs_stays_text() {
     // Poisoned names do not exist, so the requests get the real ones back.
     let heal = "const send = fetch, tail = JSON.stringify(HOSTILE).slice(1, -1);
         window.fetch = (url, options) => send(url, {...options, body: options.body?.replaceAll(tail, '')});";
-    browser.call("Page.addScriptToEvaluateOnNewDocument", json!({"source": heal}));
+    browser.call(
+        "Page.addScriptToEvaluateOnNewDocument",
+        json!({"source": heal}),
+    );
     for (page, button, shown) in [
         ("regions/eu", "Drain", "dialog .callout"),
         ("regions/us", "Release", "dialog .notes"),
@@ -257,7 +304,14 @@ fn hostile_text_in_dialogs_stays_text() {
         (&format!("executions/{id}"), "", "dialog .question"),
     ] {
         browser.open_api(&site, &format!("#/{page}"));
-        browser.tap(if button == "Drain" { ".heading button" } else { ".offers button" }, button);
+        browser.tap(
+            if button == "Drain" {
+                ".heading button"
+            } else {
+                ".offers button"
+            },
+            button,
+        );
         assert_harmless(&mut browser, shown);
     }
     browser.open_api(&site, &format!("#/reports/{id}"));

@@ -41,14 +41,19 @@ fn start(name: &str, hold: &str, channels: Value) -> Site {
     config["channels"] = channels;
     site.daemon.write("pointsman.yaml", &config.to_string());
     site.daemon.write("token", super::world::TOKEN);
-    site.daemon.write("failover.yaml", &WORKFLOW.replace("HOME/", &site.path("")));
+    site.daemon
+        .write("failover.yaml", &WORKFLOW.replace("HOME/", &site.path("")));
     site.daemon.http = Some(site.http.parse().unwrap());
     site.daemon.launch(binary());
     report(&site.daemon, "eu", "pass", "fine");
     until("DNS to be served", PATIENCE, || {
-        site.daemon.request("GET", "/readyz", "").is_some_and(|it| it.0 == 200)
+        site.daemon
+            .request("GET", "/readyz", "")
+            .is_some_and(|it| it.0 == 200)
     });
-    ["eu", "us"].iter().for_each(|region| site.daemon.until_health(region, "healthy"));
+    ["eu", "us"]
+        .iter()
+        .for_each(|region| site.daemon.until_health(region, "healthy"));
     site
 }
 
@@ -65,7 +70,10 @@ fn phone(site: &Site, person: &str, link: &str) -> Browser {
 fn give(browser: &mut Browser, button: &str, note: &str) {
     browser.tap(".offers button", button);
     browser.wait_for("dialog .notes", note);
-    browser.shoot_all(&format!("order-{}", button.to_lowercase().replace(' ', "-")));
+    browser.shoot_all(&format!(
+        "order-{}",
+        button.to_lowercase().replace(' ', "-")
+    ));
     browser.confirm("", "incident 4711");
     browser.close_accepted();
 }
@@ -78,7 +86,11 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
         *inbox.lock().unwrap() += &format!("{} ", body["text"].as_str().unwrap());
     };
     let channel = Server::http(axum::Router::new().fallback(receive)).await;
-    let site = start("phone-incident", "1s", json!({"pager": {"webhook": {"url": channel.url("/")}}}));
+    let site = start(
+        "phone-incident",
+        "1s",
+        json!({"pager": {"webhook": {"url": channel.url("/")}}}),
+    );
     report(&site.daemon, "eu", "fail", "status 500");
     let console = format!("https://{}/", site.api);
     let link = || {
@@ -96,17 +108,37 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
     alice.new_tab();
     alice.resize(PHONE);
     alice.open_api(&site, "");
-    alice.wait_for(".problems > li:first-child:has(.critical)", "Approved by alice");
-    assert_eq!(alice.texts(".waits button"), ["Decline…", "Cancel execution…"]);
+    alice.wait_for(
+        ".problems > li:first-child:has(.critical)",
+        "Approved by alice",
+    );
+    assert_eq!(
+        alice.texts(".waits button"),
+        ["Decline…", "Cancel execution…"]
+    );
     alice.shoot_all("incident-overview");
-    assert!(site.daemon.cli(&["status"]).out.lines().nth(1).unwrap().contains("workflow show"));
+    assert!(
+        site.daemon
+            .cli(&["status"])
+            .out
+            .lines()
+            .nth(1)
+            .unwrap()
+            .contains("workflow show")
+    );
 
     let mut bob = phone(&site, "bob", &link);
     give(&mut bob, "Approve", "these stages run");
     alice.open_api(&site, link.split('?').next().unwrap());
     alice.wait_until("document.querySelectorAll('.graph .state.critical').length === 2");
-    assert_eq!(alice.texts(".waits button"), ["Retry…", "Cancel execution…"].repeat(2));
-    alice.wait_for(".graph", "approved by alice (credential alice) and bob (credential bob)");
+    assert_eq!(
+        alice.texts(".waits button"),
+        ["Retry…", "Cancel execution…"].repeat(2)
+    );
+    alice.wait_for(
+        ".graph",
+        "approved by alice (credential alice) and bob (credential bob)",
+    );
     alice.shoot_all("incident-stuck");
     site.daemon.write("scale", "");
     give(&mut alice, "Retry", "stage scale");
@@ -117,21 +149,36 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
     give(&mut bob, "Resolve as done", "stage switch");
     alice.wait_for("h1", "succeeded");
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.2"]);
-    let edges = "[...document.querySelectorAll('.rail')].map((rail) => rail.querySelectorAll('path').length)";
+    let edges = "[...document.querySelectorAll('.rail')].map((rail) => \
+                 rail.querySelectorAll('path').length)";
     assert_eq!(alice.evaluate(edges), json!([0, 1, 1, 1, 2]));
     alice.shoot_all("incident-over");
 
     for (kind, name, lanes) in [
-        ("service", "shop", json!([["eu critical", "us good"], ["healthy good", "unreachable critical"]])),
+        (
+            "service",
+            "shop",
+            json!([
+                ["eu critical", "us good"],
+                ["healthy good", "unreachable critical"]
+            ]),
+        ),
         (
             "region",
             "eu",
-            json!([["1 service critical", "no clients notice"], ["healthy good", "unreachable critical"]]),
+            json!([
+                ["1 service critical", "no clients notice"],
+                ["healthy good", "unreachable critical"]
+            ]),
         ),
     ] {
         let strip = site.daemon.get(&format!("/v1/page/strip?{kind}={name}"));
         let describe = |it: &Value| {
-            format!("{} {}", it["caption"].as_str().unwrap(), it["severity"].as_str().unwrap_or("good"))
+            format!(
+                "{} {}",
+                it["caption"].as_str().unwrap(),
+                it["severity"].as_str().unwrap_or("good")
+            )
         };
         let newest = [0, 1].map(|lane| {
             strip["lanes"][lane]["periods"]
@@ -147,7 +194,11 @@ async fn two_persons_take_a_stuck_failover_from_the_notification_to_its_end() {
         alice.wait_for(".strip", "unreachable");
         alice.shoot_all(&format!("incident-{kind}"));
     }
-    let log = site.daemon.events("audit.accepted").into_iter().map(|it| json!([it["person"], it["action"]]));
+    let log = site
+        .daemon
+        .events("audit.accepted")
+        .into_iter()
+        .map(|it| json!([it["person"], it["action"]]));
     assert_eq!(
         log.collect::<Value>(),
         json!([
@@ -202,7 +253,8 @@ fn a_service_says_what_will_move_it_and_an_operator_can_do_it() {
     browser.close_accepted();
     assert_eq!(site.daemon.addresses(SHOP), ["192.0.2.2"]);
     give(&mut browser, "Cancel execution", "nothing is undone");
-    site.daemon.until_execution(pointsman_workflow::State::Cancelled);
+    site.daemon
+        .until_execution(pointsman_workflow::State::Cancelled);
 }
 
 #[test]
@@ -210,7 +262,8 @@ fn equal_problems_are_one_item_everywhere() {
     let site = Site::start("phone-merged", &[("alice", ON_CALL), ("bob", CHIEF)], "");
     let mut browser = phone(&site, "alice", "");
     for region in ["eu", "us", "ap"] {
-        site.daemon.order(&["region", "force", region, "--expires", "1h"]);
+        site.daemon
+            .order(&["region", "force", region, "--expires", "1h"]);
     }
     browser.wait_for(".problems", "3 regions are forced");
     assert_eq!(browser.texts(".problems .warning").len(), 1);

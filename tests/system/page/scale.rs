@@ -46,7 +46,12 @@ fn start_with_services(name: &str, regions: &[Region], count: usize) -> Daemon {
         let regions = [TWENTY[nth % 20].0, TWENTY[(nth + 1) % 20].0];
         service(&format!("svc-{nth}"), regions, ", switched_by: workflow")
     });
-    start(name, regions, &format!("services:\n{}", services.collect::<String>()), &[])
+    start(
+        name,
+        regions,
+        &format!("services:\n{}", services.collect::<String>()),
+        &[],
+    )
 }
 
 #[test]
@@ -55,17 +60,33 @@ fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
     let mut browser = Browser::start("page-twenty");
     let daemon = start_with_services("page-twenty", &TWENTY, 300);
     report(&daemon, "eu-central-1", "fail", "status 500");
-    let output =
-        daemon.cli(&["region", "drain", "eu-west-3", "--expires", "1h", "--reason", "switch upgrade"]);
+    let output = daemon.cli(&[
+        "region",
+        "drain",
+        "eu-west-3",
+        "--expires",
+        "1h",
+        "--reason",
+        "switch upgrade",
+    ]);
     assert!(output.succeeded(), "{output}");
     browser.open(&daemon, "");
     browser.wait_for(".problems", "15 services still send clients to eu-west-3");
-    browser.wait_for(".problems", "15 services send clients to the unhealthy region eu-central-1");
+    browser.wait_for(
+        ".problems",
+        "15 services send clients to the unhealthy region eu-central-1",
+    );
     browser.wait_for(".timeline", "switch upgrade");
-    assert_eq!(browser.texts(".tile:not(.good) .state"), ["unreachable", "drained"]);
+    assert_eq!(
+        browser.texts(".tile:not(.good) .state"),
+        ["unreachable", "drained"]
+    );
     assert_eq!(browser.texts(".map text").len(), 20);
     assert_eq!(browser.evaluate(MISPLACED_LABELS), json!([]));
-    assert_eq!(browser.evaluate("document.body.scrollHeight < 3 * innerHeight"), true);
+    assert_eq!(
+        browser.evaluate("document.body.scrollHeight < 3 * innerHeight"),
+        true
+    );
 
     let ground = "getComputedStyle(document.documentElement).backgroundColor";
     let grounds = ["light", "dark"].map(|scheme| {
@@ -91,7 +112,10 @@ fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
     browser.wait_for("h1", "Services 6");
     browser.type_keys("8");
     browser.wait_until("document.querySelectorAll('main tbody tr').length === 1");
-    assert_eq!(browser.evaluate("location.hash"), "#/services?region=eu-central-1&q=svc-28");
+    assert_eq!(
+        browser.evaluate("location.hash"),
+        "#/services?region=eu-central-1&q=svc-28"
+    );
 
     browser.resize(PHONE);
     browser.open(&daemon, "");
@@ -102,7 +126,12 @@ fn twenty_regions_are_legible_and_a_drained_one_does_not_look_healthy() {
 #[test]
 fn labels_of_regions_in_one_place_do_not_overlap() {
     let mut browser = Browser::start("page-crowd");
-    let daemon = start("page-crowd", &TWENTY.map(|(name, ..)| (name, 50.1, 8.7)), "", &[]);
+    let daemon = start(
+        "page-crowd",
+        &TWENTY.map(|(name, ..)| (name, 50.1, 8.7)),
+        "",
+        &[],
+    );
     browser.open(&daemon, "#/regions");
     assert_eq!(browser.texts(".map text").len(), 20);
     assert_eq!(browser.evaluate(MISPLACED_LABELS), json!([]));
@@ -126,19 +155,39 @@ fn ten_thousand_services_transfer_only_what_is_shown() {
     ] {
         browser.open(&daemon, page);
         browser.wait_for("main", shown);
-        let sizes = "performance.getEntries().filter((entry) => entry.transferSize).map((entry) => [entry.name, entry.transferSize])";
+        let sizes = "performance.getEntries().filter((entry) => entry.transferSize).map((entry) => \
+             [entry.name, entry.transferSize])";
         let sizes: Vec<(String, u64)> = serde_json::from_value(browser.evaluate(sizes)).unwrap();
         let own = format!("http://{}/", daemon.http.unwrap());
-        assert!(sizes.iter().all(|(url, _)| url.starts_with(&own)), "{sizes:?}");
-        let (data, files): (Vec<_>, Vec<_>) = sizes.iter().partition(|(url, _)| url.contains("/v1/"));
-        assert!(!data.is_empty() && data.iter().all(|(_, bytes)| *bytes < 20_000), "{data:?}");
-        assert!(files.iter().map(|(_, bytes)| bytes).sum::<u64>() < 150_000, "{files:?}");
-        assert_eq!(browser.evaluate("document.querySelectorAll('*').length < 1500"), true, "{page}");
+        assert!(
+            sizes.iter().all(|(url, _)| url.starts_with(&own)),
+            "{sizes:?}"
+        );
+        let (data, files): (Vec<_>, Vec<_>) =
+            sizes.iter().partition(|(url, _)| url.contains("/v1/"));
+        assert!(
+            !data.is_empty() && data.iter().all(|(_, bytes)| *bytes < 20_000),
+            "{data:?}"
+        );
+        assert!(
+            files.iter().map(|(_, bytes)| bytes).sum::<u64>() < 150_000,
+            "{files:?}"
+        );
+        assert_eq!(
+            browser.evaluate("document.querySelectorAll('*').length < 1500"),
+            true,
+            "{page}"
+        );
     }
 
     // However many requests there are, the control loop makes at most one copy per second.
     let began = now();
-    let mut copies: Vec<_> = (0..30).map(|_| daemon.get("/v1/page/regions")["head"]["at"].clone()).collect();
+    let mut copies: Vec<_> = (0..30)
+        .map(|_| daemon.get("/v1/page/regions")["head"]["at"].clone())
+        .collect();
     copies.dedup();
-    assert!(copies.len() as u64 <= (now() - began).as_secs() + 2, "{copies:?}");
+    assert!(
+        copies.len() as u64 <= (now() - began).as_secs() + 2,
+        "{copies:?}"
+    );
 }

@@ -35,7 +35,13 @@ fn haproxy_has_one_target_even_if_two_servers_accept_writes() {
     let dns = site.daemon.dns();
     let proxy = Proxy::with_resolvers(dns, fra.port, |it| it);
     let run = |proxy: &Proxy, sql| {
-        query(&format!("host=127.0.0.1 port={} user=web dbname=postgres", proxy.address.port()), sql)
+        query(
+            &format!(
+                "host=127.0.0.1 port={} user=web dbname=postgres",
+                proxy.address.port()
+            ),
+            sql,
+        )
     };
     until("a commit", PATIENCE, || run(&proxy, INSERT).is_ok());
     std::thread::scope(|scope| {
@@ -44,7 +50,9 @@ fn haproxy_has_one_target_even_if_two_servers_accept_writes() {
         succeeds(site);
         assert!(open.join().unwrap().is_err());
     });
-    until("a commit on the new writer", PATIENCE, || run(&proxy, INSERT).is_ok());
+    until("a commit on the new writer", PATIENCE, || {
+        run(&proxy, INSERT).is_ok()
+    });
     site.daemon.kill();
     fra.sql("ALTER ROLE web LOGIN");
     let restarted = Proxy::with_resolvers(dns, fra.port, |it| it);

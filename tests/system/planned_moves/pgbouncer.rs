@@ -14,7 +14,10 @@ fn start(setup: Setup, pause_max: &str) -> (Bouncer, Followed) {
 }
 
 fn transaction() -> Result<String, String> {
-    query(POOLED, &format!("BEGIN; {INSERT}; SELECT pg_sleep(0.05); COMMIT"))
+    query(
+        POOLED,
+        &format!("BEGIN; {INSERT}; SELECT pg_sleep(0.05); COMMIT"),
+    )
 }
 
 fn order(bouncer: &Bouncer, verb: &str, index: u64) -> Value {
@@ -22,7 +25,13 @@ fn order(bouncer: &Bouncer, verb: &str, index: u64) -> Value {
 }
 
 fn moves_without_an_error(stages: &[&str]) {
-    let (bouncer, Followed { site, fra, ams, .. }) = &start(Setup { stages, ..Setup::default() }, "1m");
+    let (bouncer, Followed { site, fra, ams, .. }) = &start(
+        Setup {
+            stages,
+            ..Setup::default()
+        },
+        "1m",
+    );
     assert!(!site.ready(0).contains("`bouncer`"));
     let attempts = during(3, transaction, || {
         site.start_move();
@@ -40,7 +49,12 @@ fn no_transaction_fails_in_a_planned_move() {
 
 #[test]
 fn a_pause_lasts_from_the_first_fence_to_the_dial() {
-    moves_without_an_error(&[DEMOTE, PROMOTE, "settle: {agent: wait, spec: {for: 1s}}", DIAL]);
+    moves_without_an_error(&[
+        DEMOTE,
+        PROMOTE,
+        "settle: {agent: wait, spec: {for: 1s}}",
+        DIAL,
+    ]);
 }
 
 #[test]
@@ -61,7 +75,10 @@ fn a_long_transaction_fails_alone() {
 
 #[test]
 fn a_failed_move_resumes_at_the_old_writer() {
-    let setup = Setup { single_attempt: Some("20s"), ..Setup::default() };
+    let setup = Setup {
+        single_attempt: Some("20s"),
+        ..Setup::default()
+    };
     let (bouncer, Followed { site, fra, .. }) = &start(setup, "1m");
     // The fence cannot create its tables, which no earlier inspection shows.
     fra.sql(
@@ -78,15 +95,21 @@ fn a_failed_move_resumes_at_the_old_writer() {
 
 #[test]
 fn the_deadline_ends_the_pause_of_a_killed_daemon() {
-    let setup =
-        Setup { stages: &[PROMOTE, "settle: {agent: wait, spec: {for: 6s}}", DIAL], ..Setup::default() };
+    let setup = Setup {
+        stages: &[PROMOTE, "settle: {agent: wait, spec: {for: 6s}}", DIAL],
+        ..Setup::default()
+    };
     let (bouncer, Followed { site, ams, .. }) = &mut start(setup, "4s");
     site.start_move();
-    until("the promotion", PATIENCE, || stage(site, "promote")["state"] == "applied");
+    until("the promotion", PATIENCE, || {
+        stage(site, "promote")["state"] == "applied"
+    });
     site.daemon.kill();
     bouncer.until_resumed(&["deadline"]);
     site.daemon.start();
-    until("PgBouncer to find the new writer", PATIENCE, || transaction().is_ok());
+    until("PgBouncer to find the new writer", PATIENCE, || {
+        transaction().is_ok()
+    });
     assert_eq!(orders(ams), 1);
 }
 
@@ -108,7 +131,9 @@ fn the_agent_ends_its_own_pauses_and_no_others() {
     order(bouncer, "pause", 7);
     bouncer.signal(Signal::STOP);
     order(bouncer, "resume", 7);
-    until("the agent to report the failure", PATIENCE, || bouncer.events("pooler.stuck").len() == 1);
+    until("the agent to report the failure", PATIENCE, || {
+        bouncer.events("pooler.stuck").len() == 1
+    });
     bouncer.signal(Signal::CONT);
     bouncer.until_resumed(&["restart", "stop", "failed"]);
 
@@ -118,10 +143,14 @@ fn the_agent_ends_its_own_pauses_and_no_others() {
     bouncer.until_resumed(&["restart", "stop", "failed", "failed"]);
 
     bouncer.console("PAUSE shop");
-    assert_eq!(["pause", "resume"].map(|verb| order(bouncer, verb, 9)), ["done", "done"]);
+    assert_eq!(
+        ["pause", "resume"].map(|verb| order(bouncer, verb, 9)),
+        ["done", "done"]
+    );
     assert!(bouncer.is_paused());
 
-    let program = json!({"exec": {"argv": ["/bin/true"], "env": {}, "observe": null, "idempotent": true}});
+    let program =
+        json!({"exec": {"argv": ["/bin/true"], "env": {}, "observe": null, "idempotent": true}});
     assert_ne!(bouncer.ask_agent("/v1/ready", &program), json!([]));
 }
 
@@ -136,18 +165,30 @@ fn a_move_continues_without_a_pause_that_would_not_help() {
     assert!(site.ready(0).contains("pool_mode"));
     site.start_move();
     succeeds(site);
-    assert!(stage(site, "promote")["why"].as_str().unwrap().contains("pool_mode"));
+    assert!(
+        stage(site, "promote")["why"]
+            .as_str()
+            .unwrap()
+            .contains("pool_mode")
+    );
     assert!(bouncer.events("pooler.paused").is_empty());
 }
 
 #[test]
 fn a_triggered_move_neither_waits_nor_pauses_and_pgbouncer_follows() {
-    let (bouncer, Followed { site, ams, .. }) =
-        &start(Setup { triggers: &["fra"], ..Setup::default() }, "1m");
+    let (bouncer, Followed { site, ams, .. }) = &start(
+        Setup {
+            triggers: &["fra"],
+            ..Setup::default()
+        },
+        "1m",
+    );
     site.fail("fra");
     succeeds(site);
     assert!(stage(site, "promote.ttl").is_null() && bouncer.events("pooler.paused").is_empty());
-    until("PgBouncer to find the new writer", PATIENCE, || transaction().is_ok());
+    until("PgBouncer to find the new writer", PATIENCE, || {
+        transaction().is_ok()
+    });
     assert_eq!(orders(ams), 1);
 }
 
@@ -158,7 +199,11 @@ fn a_process_that_shares_its_port_is_paused_only_through_its_socket() {
     assert!(order(&bouncer, "pause", 1) == "done" && bouncer.is_paused());
     let twin = bouncer.twin();
     order(&bouncer, "resume", 1);
-    assert!(order(&bouncer, "pause", 1).to_string().contains("so_reuseport"));
+    assert!(
+        order(&bouncer, "pause", 1)
+            .to_string()
+            .contains("so_reuseport")
+    );
     bouncer.use_socket();
     assert_eq!(order(&bouncer, "pause", 2), "done");
     drop(twin);

@@ -20,20 +20,30 @@ fn ttl(server: SocketAddr) -> u32 {
 }
 
 /// Checks with which the usual TTL is 20 s.
-const SLOW: &str =
-    "defaults: {check: {interval: 2s, timeout: 1900ms, fall: 10, rise: 1, retry_interval: 100ms}}\n";
+const SLOW: &str = "defaults: {check: {interval: 2s, timeout: 1900ms, fall: 10, rise: 1, \
+                    retry_interval: 100ms}}\n";
 
 fn until_waiting(site: &Replicated, name: &str) {
     until("the wait to be shown", PATIENCE, || {
-        stage(site, name)["why"].as_str().is_some_and(|why| why.contains("pointsman workflow skip"))
+        stage(site, name)["why"]
+            .as_str()
+            .is_some_and(|why| why.contains("pointsman workflow skip"))
     });
 }
 
 #[test]
 fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
     // The wait is longer than the stage may take.
-    let stages = &["promote: {agent: database, timeout: 12s, spec: {cluster: db, role: writer}}", DIAL];
-    let setup = Setup { more: SLOW, stages, single_attempt: Some("12s"), ..Setup::default() };
+    let stages = &[
+        "promote: {agent: database, timeout: 12s, spec: {cluster: db, role: writer}}",
+        DIAL,
+    ];
+    let setup = Setup {
+        more: SLOW,
+        stages,
+        single_attempt: Some("12s"),
+        ..Setup::default()
+    };
     let Followed { site, fra, .. } = &Followed::start(setup);
     let unbound = Unbound::start("gtm.example.com", site.daemon.dns());
     assert!(ttl(unbound.address) > 12);
@@ -44,7 +54,10 @@ fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
     site.reload(|text| format!("{text}\nconsole_url: 'http://127.0.0.1:9/'\n"));
     until("the fence", PATIENCE, || insert(fra, 1).is_err());
     let cached = client::query(unbound.address, SHOP);
-    assert!(matches!(cached, Answer::Address(to, ttl) if ttl <= 1 || to.octets()[3] == 3), "{cached:?}");
+    assert!(
+        matches!(cached, Answer::Address(to, ttl) if ttl <= 1 || to.octets()[3] == 3),
+        "{cached:?}"
+    );
     assert_eq!(site.settled()["state"], "succeeded");
     assert!(ttl(site.daemon.dns()) >= 5);
 }
@@ -52,7 +65,10 @@ fn a_planned_move_fences_only_after_longer_ttls_have_expired() {
 #[test]
 #[ignore = "long"]
 fn the_wait_follows_an_approval_precedes_the_first_fence_and_survives_a_restart() {
-    let setup = Setup { stages: &[APPROVE, DEMOTE, PROMOTE, DIAL], ..Setup::default() };
+    let setup = Setup {
+        stages: &[APPROVE, DEMOTE, PROMOTE, DIAL],
+        ..Setup::default()
+    };
     let Followed { site, fra, .. } = &mut Followed::with_ttl_max(setup, "12s");
     site.start_move();
     site.asks();
@@ -63,14 +79,20 @@ fn the_wait_follows_an_approval_precedes_the_first_fence_and_survives_a_restart(
     let killed = now();
     site.daemon.start();
     until("the fence", PATIENCE, || insert(fra, 1).is_err());
-    assert!(now() - killed > Duration::from_secs(10), "the longest TTL may still be cached");
+    assert!(
+        now() - killed > Duration::from_secs(10),
+        "the longest TTL may still be cached"
+    );
     succeeds(site);
     assert!(stage(site, "promote.ttl").is_null());
 }
 
 #[test]
 fn the_wait_can_be_cancelled_and_skipped() {
-    let Followed { site, fra, .. } = &Followed::start(Setup { more: SLOW, ..Setup::default() });
+    let Followed { site, fra, .. } = &Followed::start(Setup {
+        more: SLOW,
+        ..Setup::default()
+    });
     site.start_move();
     site.order(&["workflow", "cancel"]);
     assert_eq!(site.settled()["state"], "cancelled");
@@ -84,7 +106,11 @@ fn the_wait_can_be_cancelled_and_skipped() {
 
 #[test]
 fn nothing_waits_for_caches_once_the_source_has_failed() {
-    let setup = Setup { more: SLOW, stages: &[PROMOTE, APPROVE, DIAL], ..Setup::default() };
+    let setup = Setup {
+        more: SLOW,
+        stages: &[PROMOTE, APPROVE, DIAL],
+        ..Setup::default()
+    };
     let Followed { site, .. } = &Followed::start(setup);
     site.start_move();
     until_waiting(site, "promote.ttl");
@@ -105,7 +131,8 @@ services:{}
 ",
         site.shop_with(&["switched_by: workflow", "ttl: {max: 9s}"])
     ));
-    let others = "slow: {agent: wait, spec: {for: 90s}}\n  fixed: {agent: dial, spec: {service: fixed}}";
+    let others =
+        "slow: {agent: wait, spec: {for: 90s}}\n  fixed: {agent: dial, spec: {service: fixed}}";
     site.write("move.yaml", &format!("stages:\n  {others}\n  {DIAL}\n"));
     site.start();
     site.fail("fra");
@@ -117,8 +144,14 @@ services:{}
         has_started
     });
     seen.dedup();
-    assert!(matches!(seen[..], [5, _, .., 1]) && seen.iter().rev().is_sorted(), "{seen:?}");
-    assert!(matches!(client::query(dns, "fixed.gtm.example.com"), Answer::Address(_, 5)));
+    assert!(
+        matches!(seen[..], [5, _, .., 1]) && seen.iter().rev().is_sorted(),
+        "{seen:?}"
+    );
+    assert!(matches!(
+        client::query(dns, "fixed.gtm.example.com"),
+        Answer::Address(_, 5)
+    ));
     site.daemon.order(&["workflow", "pause", "move"]);
     assert_eq!(ttl(dns), 5);
 }
@@ -128,14 +161,21 @@ fn the_added_stage_leaves_needs_conditions_and_names_intact() {
     let stages = &[
         "promote: {agent: database, needs: [promote.ttl], spec: {cluster: db, role: writer}}",
         "promote.ttl: {agent: approval, needs: [], spec: {question: 'Now?'}}",
-        "broken: {agent: exec, needs: [promote], on_failure: continue, spec: {command: [/bin/false]}}",
+        "broken: {agent: exec, needs: [promote], on_failure: continue, spec: {command: \
+         [/bin/false]}}",
         "dial: {agent: dial, needs: [broken], when: {failed: [broken]}, spec: {service: shop}}",
     ];
-    let Followed { site, .. } = &Followed::start(Setup { stages, ..Setup::default() });
+    let Followed { site, .. } = &Followed::start(Setup {
+        stages,
+        ..Setup::default()
+    });
     site.start_move();
     site.asks();
     site.order(&["workflow", "skip", "failover", "promote.ttl.ttl"]);
-    assert_eq!(stage(site, "promote")["waits_for"], serde_json::json!(["promote.ttl"]));
+    assert_eq!(
+        stage(site, "promote")["waits_for"],
+        serde_json::json!(["promote.ttl"])
+    );
     site.order(&["workflow", "approve"]);
     succeeds(site);
     assert_eq!(stage(site, "dial")["state"], "applied");

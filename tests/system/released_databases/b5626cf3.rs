@@ -1,4 +1,5 @@
-//! The samples in `tests/released/b5626cf3`, and the steps that made them. `guard::installed` tests the units.
+//! The samples in `tests/released/b5626cf3`, and the steps that made them. `guard::installed` tests
+//! the units.
 
 use std::time::Duration;
 
@@ -14,7 +15,10 @@ use crate::common::replicated::{has_succeeded, insert, is_standby, obligations};
 use crate::common::systemd::Systemd;
 use crate::common::{PATIENCE, copy_directory, until};
 
-const RELEASE: Release = Release { commit: "b5626cf3", network: "127.0.37" };
+const RELEASE: Release = Release {
+    commit: "b5626cf3",
+    network: "127.0.37",
+};
 const GUARD: &str = "pointsman-test-guard.service";
 const SERVER: &str = "pointsman-test-server.service";
 
@@ -24,7 +28,10 @@ fn configurations_are_still_accepted() {
 
     let scratch = RELEASE.configurations();
     for example in ["teams", "two-data-centres"] {
-        succeed_in(&scratch.path().join("shipped/config").join(example), "check pointsman.yaml");
+        succeed_in(
+            &scratch.path().join("shipped/config").join(example),
+            "check pointsman.yaml",
+        );
     }
 }
 
@@ -59,14 +66,24 @@ impl Site {
     fn prepare(store: Store) -> Self {
         let sample = Sample::prepare(RELEASE, store);
         if store == Store::Etcd {
-            sample.daemon.edit("etcd: {", "etcd: {secret: {file: etcd.secret}, ");
+            sample
+                .daemon
+                .edit("etcd: {", "etcd: {secret: {file: etcd.secret}, ");
         }
         let [cloud, books] = [11_001, 11_003].map(|port| pair(&sample.address, port));
-        Self { cloud, books, store, sample }
+        Self {
+            cloud,
+            books,
+            store,
+            sample,
+        }
     }
 
     fn answer(&self, service: &str) -> String {
-        self.sample.daemon.addresses(&format!("{service}.gtm.example.com")).concat()
+        self.sample
+            .daemon
+            .addresses(&format!("{service}.gtm.example.com"))
+            .concat()
     }
 
     fn evacuation(&self) -> Value {
@@ -74,7 +91,9 @@ impl Site {
     }
 
     fn has_diverged_standby(&self) -> bool {
-        self.sample.daemon.get("/v1/status")["database_alerts"].to_string().contains("diverged_standbys")
+        self.sample.daemon.get("/v1/status")["database_alerts"]
+            .to_string()
+            .contains("diverged_standbys")
     }
 
     /// The regions that the provider was asked to promote.
@@ -83,7 +102,11 @@ impl Site {
     }
 
     fn reports_guard_without_lease(&self) -> bool {
-        self.sample.daemon.cli(&["workflow", "ready", "ledger"]).out.contains("fra has no lease")
+        self.sample
+            .daemon
+            .cli(&["workflow", "ready", "ledger"])
+            .out
+            .contains("fra has no lease")
     }
 
     /// Restores the writer of `books` from a copy that lacks 100 orders of its standby.
@@ -102,7 +125,9 @@ impl Site {
         std::fs::remove_dir_all(fra.data()).unwrap();
         std::fs::rename(snapshot, fra.data()).unwrap();
         fra.start();
-        until("the rewind to be found", PATIENCE, || self.has_diverged_standby());
+        until("the rewind to be found", PATIENCE, || {
+            self.has_diverged_standby()
+        });
     }
 
     /// Lets a guard register the writer of `books`, and kills the guard.
@@ -115,13 +140,15 @@ impl Site {
         std::fs::create_dir(&data).unwrap();
         std::fs::write(data.join("PG_VERSION"), "15\n").unwrap();
         let guard = format!(
-            "[Service]\nType=notify\nWatchdogSec=3s\nExecStart={} guard books fra --config {} --data {}\n",
+            "[Service]\nType=notify\nWatchdogSec=3s\n\
+             ExecStart={} guard books fra --config {} --data {}\n",
             tested().display(),
             daemon.config().display(),
             data.display()
         );
         let server = format!(
-            "[Unit]\nBindsTo={GUARD}\nAfter={GUARD}\n[Service]\nExecStart=/bin/sleep 600\nTimeoutStopSec=1s\n"
+            "[Unit]\nBindsTo={GUARD}\nAfter={GUARD}\n[Service]\nExecStart=/bin/sleep 600\n\
+             TimeoutStopSec=1s\n"
         );
 
         let _alone = Systemd::turn();
@@ -130,7 +157,9 @@ impl Site {
             let (is_done, output) = systemd.ctl(command);
             assert!(is_done, "{output}");
         }
-        until("its lease to end", PATIENCE, || self.reports_guard_without_lease());
+        until("its lease to end", PATIENCE, || {
+            self.reports_guard_without_lease()
+        });
     }
 
     /// Makes the sample of a store with the binary under test.
@@ -139,7 +168,10 @@ impl Site {
         site.sample.start_etcd(None);
         site.sample.daemon.start();
         until("the workflows to be ready", PATIENCE, || {
-            site.sample.daemon.cli(&["workflow", "ready", "shop"]).succeeded()
+            site.sample
+                .daemon
+                .cli(&["workflow", "ready", "shop"])
+                .succeeded()
         });
 
         if store == Store::Etcd {
@@ -148,12 +180,26 @@ impl Site {
         site.rewind_books();
 
         // The command fails when only a question is left.
-        site.sample.daemon.cli(&["region", "drain", "eu", "--move", "--expires", "1h", "--reason", "sample"]);
+        site.sample.daemon.cli(&[
+            "region",
+            "drain",
+            "eu",
+            "--move",
+            "--expires",
+            "1h",
+            "--reason",
+            "sample",
+        ]);
         site.cloud[0].kill();
-        until("the request to the provider", PATIENCE, || !site.requests().is_empty());
+        until("the request to the provider", PATIENCE, || {
+            !site.requests().is_empty()
+        });
         std::thread::sleep(Duration::from_secs(3));
 
-        site.sample.daemon.write("execution.json", &execution(&site.sample.daemon, "shop").to_string());
+        site.sample.daemon.write(
+            "execution.json",
+            &execution(&site.sample.daemon, "shop").to_string(),
+        );
         site.sample.daemon.stop();
         site.sample.pack(&["execution.json", "requests"]);
     }
@@ -173,25 +219,46 @@ impl Site {
     fn start(&mut self, seconds: u64) {
         self.sample.start(seconds);
         let daemon = &self.sample.daemon;
-        until("the site to lead, and to have checked regions and readiness", PATIENCE, || {
-            let status = daemon.status();
-            status.sites.iter().all(|site| site.leads)
-                && !status.readiness.is_empty()
-                && ["fra", "ams", "eu", "us"].iter().all(|region| daemon.health(region) == "healthy")
-        });
+        until(
+            "the site to lead, and to have checked regions and readiness",
+            PATIENCE,
+            || {
+                let status = daemon.status();
+                status.sites.iter().all(|site| site.leads)
+                    && !status.readiness.is_empty()
+                    && ["fra", "ams", "eu", "us"]
+                        .iter()
+                        .all(|region| daemon.health(region) == "healthy")
+            },
+        );
     }
 
     /// Checks everything that the samples' README lists about the state.
     #[track_caller]
     fn is_whole(&self) {
         let answers = ["shop", "www", "blog", "wiki"].map(|service| self.answer(service));
-        assert_eq!(answers, ["192.0.2.1", "192.0.2.22", "192.0.2.31", "192.0.2.41"]);
-        assert!(self.evacuation().to_string().contains(r#""state":"waiting""#), "{:#}", self.evacuation());
-        until("the rewind to be reported", PATIENCE, || self.has_diverged_standby());
+        assert_eq!(
+            answers,
+            ["192.0.2.1", "192.0.2.22", "192.0.2.31", "192.0.2.41"]
+        );
+        assert!(
+            self.evacuation()
+                .to_string()
+                .contains(r#""state":"waiting""#),
+            "{:#}",
+            self.evacuation()
+        );
+        until("the rewind to be reported", PATIENCE, || {
+            self.has_diverged_standby()
+        });
 
         let stored: Value = serde_json::from_str(&self.sample.read("execution.json")).unwrap();
         let running = execution(&self.sample.daemon, "shop");
-        assert_eq!((&running["id"], &running["state"]), (&stored["id"], &stored["state"]), "{running:#}");
+        assert_eq!(
+            (&running["id"], &running["state"]),
+            (&stored["id"], &stored["state"]),
+            "{running:#}"
+        );
         assert!(is_standby(&self.cloud[1]));
     }
 
@@ -200,8 +267,13 @@ impl Site {
     fn completes_everything(&self) {
         let daemon = &self.sample.daemon;
         assert_eq!(self.cloud[1].sql("SELECT pg_promote()"), "t");
-        until("the promotion to be noticed", PATIENCE, || has_succeeded(&execution(daemon, "shop")));
-        assert_eq!((self.answer("shop").as_str(), self.requests().as_str()), ("192.0.2.2", "ams\n"));
+        until("the promotion to be noticed", PATIENCE, || {
+            has_succeeded(&execution(daemon, "shop"))
+        });
+        assert_eq!(
+            (self.answer("shop").as_str(), self.requests().as_str()),
+            ("192.0.2.2", "ams\n")
+        );
         assert_eq!(obligations(daemon), ["fra"]);
 
         approve(daemon, "blog");
@@ -211,9 +283,19 @@ impl Site {
         assert_eq!(self.answer("wiki"), "192.0.2.42");
         assert_eq!(daemon.executions().len(), 4);
 
-        self.sample.order(&["database", "confirm", "books", &self.books[1].target().address.to_string()]);
-        until("the alert to end", PATIENCE, || !self.has_diverged_standby());
-        assert_eq!(self.reports_guard_without_lease(), self.store == Store::Etcd);
+        self.sample.order(&[
+            "database",
+            "confirm",
+            "books",
+            &self.books[1].target().address.to_string(),
+        ]);
+        until("the alert to end", PATIENCE, || {
+            !self.has_diverged_standby()
+        });
+        assert_eq!(
+            self.reports_guard_without_lease(),
+            self.store == Store::Etcd
+        );
     }
 }
 
@@ -252,11 +334,17 @@ fn transcript() {
         let status = site.sample.daemon.get("/v1/status");
         let servers = &status["groups"][1]["evidence"]["told"];
         status["sites"][0]["anycast"] == "serving"
-            && [0, 1].iter().all(|server| servers[server]["grew_ago"].is_number())
+            && [0, 1]
+                .iter()
+                .all(|server| servers[server]["grew_ago"].is_number())
             && status["workflows"][2]["rehearsal"].is_object()
             && site.reports_guard_without_lease()
             && site.has_diverged_standby()
-            && site.sample.daemon.metric("pointsman_store_quota_bytes").is_some()
+            && site
+                .sample
+                .daemon
+                .metric("pointsman_store_quota_bytes")
+                .is_some()
     });
     site.sample.replay();
 }

@@ -10,7 +10,9 @@ use super::sample::{API_PORT, Release, Sample, Store, is_recording};
 use super::{advance_log, execution, pair, run};
 use crate::common::database_host::{DatabaseHost, GRANTS};
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{disconnect, has_succeeded, insert, is_standby, obligations, question};
+use crate::common::replicated::{
+    disconnect, has_succeeded, insert, is_standby, obligations, question,
+};
 use crate::common::{PATIENCE, until};
 use crate::global_services::mock::Mock;
 use crate::transfer::world::write_key;
@@ -23,7 +25,10 @@ const REWIND: &str = "--source-server";
 const BLOG: [&str; 2] = ["192.0.2.31", "192.0.2.33"];
 const DECLARED: [&str; 2] = ["192.0.2.41", "192.0.2.42"];
 
-const RELEASE: Release = Release { commit: "c53c162f", network: "127.0.35" };
+const RELEASE: Release = Release {
+    commit: "c53c162f",
+    network: "127.0.35",
+};
 
 #[test]
 fn configurations_are_still_accepted() {
@@ -47,8 +52,16 @@ impl Site {
         let [fra, ams] = pair(&sample.address, 11_001);
         fra.sql(GRANTS);
         fra.wait_for(&ams);
-        let agent = DatabaseHost::start_at(&fra, format!("{}:{AGENT_PORT}", sample.address).parse().unwrap());
-        Self { agent, fra, ams, sample }
+        let agent = DatabaseHost::start_at(
+            &fra,
+            format!("{}:{AGENT_PORT}", sample.address).parse().unwrap(),
+        );
+        Self {
+            agent,
+            fra,
+            ams,
+            sample,
+        }
     }
 
     fn start_kubernetes(&self) -> [Mock; 2] {
@@ -62,23 +75,33 @@ impl Site {
     fn write_unreachable_kubeconfigs(&self) {
         let text = "current-context: c\ncontexts: [{name: c, context: {cluster: k}}]\n\
                     clusters: [{name: k, cluster: {server: 'http://127.0.0.1:9'}}]\n";
-        ["eu.kubeconfig", "us.kubeconfig"].into_iter().for_each(|name| self.sample.daemon.write(name, text));
+        ["eu.kubeconfig", "us.kubeconfig"]
+            .into_iter()
+            .for_each(|name| self.sample.daemon.write(name, text));
     }
 
     fn edit_for_the_trial(&self) {
-        self.sample
-            .daemon
-            .write("pointsman.yaml", &self.sample.read("pointsman.yaml").replace(BLOG[0], BLOG[1]));
+        self.sample.daemon.write(
+            "pointsman.yaml",
+            &self.sample.read("pointsman.yaml").replace(BLOG[0], BLOG[1]),
+        );
     }
 
     /// Reports more load than its target for `eu`, and little for `us`.
     fn push_loads(&self) {
-        let token = format!("authorization: Bearer {}", self.sample.read("load.token").trim());
+        let token = format!(
+            "authorization: Bearer {}",
+            self.sample.read("load.token").trim()
+        );
         for (region, load) in [("eu", 120), ("us", 10)] {
             let mut curl = Command::new("curl");
-            curl.args(["-fsS", "-o", "/dev/null", "-H", &token, "--cacert"]).arg(self.sample.file("ca.pem"));
+            curl.args(["-fsS", "-o", "/dev/null", "-H", &token, "--cacert"])
+                .arg(self.sample.file("ca.pem"));
             curl.args(["--json", &format!("{{\"load\": {load}}}")]);
-            run(curl.arg(format!("https://{}:{API_PORT}/v1/load/{region}", self.sample.address)));
+            run(curl.arg(format!(
+                "https://{}:{API_PORT}/v1/load/{region}",
+                self.sample.address
+            )));
         }
     }
 
@@ -100,37 +123,55 @@ impl Site {
         site.sample.start_etcd(None);
         let _clusters = site.start_kubernetes();
         site.sample.daemon.start();
-        until("all regions to be healthy, and the objects to be served", PATIENCE, || {
-            ["fra", "ams", "eu", "us"].iter().all(|region| site.sample.daemon.health(region) == "healthy")
-                && site.sample.daemon.addresses("n1.apps.gtm.example.com") == [DECLARED[0]]
-        });
+        until(
+            "all regions to be healthy, and the objects to be served",
+            PATIENCE,
+            || {
+                ["fra", "ams", "eu", "us"]
+                    .iter()
+                    .all(|region| site.sample.daemon.health(region) == "healthy")
+                    && site.sample.daemon.addresses("n1.apps.gtm.example.com") == [DECLARED[0]]
+            },
+        );
         for update in [
             "update add added.gtm.test 60 A 192.0.2.101",
             "update delete replaced.gtm.test A\nupdate add replaced.gtm.test 60 A 192.0.2.102",
             "update delete deleted.gtm.test",
         ] {
-            assert_eq!(nsupdate(site.sample.daemon.dns(), "gtm.test", true, update), "");
+            assert_eq!(
+                nsupdate(site.sample.daemon.dns(), "gtm.test", true, update),
+                ""
+            );
         }
         site.lose_fra_with_a_commit();
-        until("a question", PATIENCE, || question(&execution(&site.sample.daemon, "failover")).is_some());
+        until("a question", PATIENCE, || {
+            question(&execution(&site.sample.daemon, "failover")).is_some()
+        });
         site.sample.order(&["workflow", "approve", "failover"]);
         until("the failover to end", PATIENCE, || {
             execution(&site.sample.daemon, "failover")["ended"].is_string()
         });
 
-        site.sample.daemon.write("before-trial", &Clock.now().wall.to_string());
+        site.sample
+            .daemon
+            .write("before-trial", &Clock.now().wall.to_string());
         site.edit_for_the_trial();
         site.sample.order(&["reload", "--confirm-within", "1h"]);
         site.push_loads();
-        until("eu to spill", PATIENCE * 2, || site.keep().as_f64().is_some_and(|keep| keep < 1.0));
+        until("eu to spill", PATIENCE * 2, || {
+            site.keep().as_f64().is_some_and(|keep| keep < 1.0)
+        });
         site.agent.hold_after(Some(REWIND));
-        site.sample.order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
+        site.sample
+            .order(&["workflow", "run", "rejoin", "--from", "ams", "--to", "fra"]);
         site.agent.until_held(REWIND);
         site.sample.daemon.write("keep", &site.keep().to_string());
         // A clean stop would wait for the call, and record its end.
         site.sample.daemon.kill();
 
-        site.sample.daemon.write("ams.sql", &site.ams.dump("pointsman"));
+        site.sample
+            .daemon
+            .write("ams.sql", &site.ams.dump("pointsman"));
         site.sample.pack(&["before-trial", "keep", "ams.sql"]);
     }
 
@@ -147,8 +188,8 @@ impl Site {
         site
     }
 
-    /// Replaces the agent with a listener that never answers. The rejoin then keeps running, and the old writer stays
-    /// down, so that the obligation stays open.
+    /// Replaces the agent with a listener that never answers. The rejoin then keeps running, and
+    /// the old writer stays down, so that the obligation stays open.
     fn silence_agent(&mut self) -> TcpListener {
         self.agent.stop_agent();
         TcpListener::bind((self.sample.address.as_str(), AGENT_PORT)).unwrap()
@@ -157,12 +198,21 @@ impl Site {
     /// Starts the daemon with its clock at this many seconds after the sample's time.
     fn start(&mut self, seconds: u64) {
         self.sample.start(seconds);
-        until("the site to lead, and to have checked the regions", PATIENCE, || {
-            self.sample.daemon.status().sites.iter().all(|site| site.leads)
-                && ["fra", "ams", "eu", "us"]
+        until(
+            "the site to lead, and to have checked the regions",
+            PATIENCE,
+            || {
+                self.sample
+                    .daemon
+                    .status()
+                    .sites
                     .iter()
-                    .all(|region| self.sample.daemon.health(region) != "unknown")
-        });
+                    .all(|site| site.leads)
+                    && ["fra", "ams", "eu", "us"]
+                        .iter()
+                        .all(|region| self.sample.daemon.health(region) != "unknown")
+            },
+        );
     }
 
     /// Checks everything that the samples' README lists about the state.
@@ -182,11 +232,14 @@ impl Site {
         ] {
             assert_eq!(self.sample.daemon.addresses(name), addresses, "{name}");
         }
-        let earlier = self
-            .sample
-            .daemon
-            .get(&format!("/v1/history/answer?name=blog.gtm.test&at={}", self.sample.read("before-trial")));
-        assert!(earlier["answer"]["outcomes"].to_string().contains(BLOG[0]), "{earlier:#}");
+        let earlier = self.sample.daemon.get(&format!(
+            "/v1/history/answer?name=blog.gtm.test&at={}",
+            self.sample.read("before-trial")
+        ));
+        assert!(
+            earlier["answer"]["outcomes"].to_string().contains(BLOG[0]),
+            "{earlier:#}"
+        );
     }
 }
 
@@ -209,11 +262,15 @@ fn opens_whole(store: Store) {
         execution(&site.sample.daemon, "rejoin")["ended"].is_string()
     });
     let rejoin = execution(&site.sample.daemon, "rejoin");
-    assert!(has_succeeded(&rejoin) && is_standby(&site.fra), "{rejoin:#}");
+    assert!(
+        has_succeeded(&rejoin) && is_standby(&site.fra),
+        "{rejoin:#}"
+    );
     insert(&site.ams, 1).unwrap();
     site.ams.wait_for(&site.fra);
 
-    // Nobody has confirmed the trial, so the site returns to the configuration that the release has saved.
+    // Nobody has confirmed the trial, so the site returns to the configuration that the release has
+    // saved.
     site.sample.daemon.stop();
     site.start(2 * 3600);
     assert_eq!(site.sample.daemon.addresses("blog.gtm.test"), [BLOG[0]]);
@@ -240,11 +297,19 @@ fn transcript() {
     until("the site to settle", PATIENCE, || {
         let status = site.sample.daemon.get("/v1/status");
         let clusters = status["global_services"]["clusters"].as_array().unwrap();
-        clusters.iter().all(|cluster| cluster["objects"].is_number())
+        clusters
+            .iter()
+            .all(|cluster| cluster["objects"].is_number())
             && status["sites"][0]["anycast"] == "serving"
-            && status["readiness"].as_array().is_some_and(|workflows| workflows.len() == 2)
+            && status["readiness"]
+                .as_array()
+                .is_some_and(|workflows| workflows.len() == 2)
             && site.sample.daemon.get("/v1/obligations")[0]["next"].is_string()
-            && site.sample.daemon.metric("pointsman_store_quota_bytes").is_some()
+            && site
+                .sample
+                .daemon
+                .metric("pointsman_store_quota_bytes")
+                .is_some()
     });
     site.sample.replay();
 }

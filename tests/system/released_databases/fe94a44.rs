@@ -6,13 +6,18 @@ use super::sample::{Release, Sample, Store, is_recording};
 use super::{advance_log, approve, execution, pair};
 use crate::common::daemon::{CommandOutput, binary};
 use crate::common::postgres::Postgres;
-use crate::common::replicated::{has_succeeded, insert, is_fenced, is_standby, obligations, question};
+use crate::common::replicated::{
+    has_succeeded, insert, is_fenced, is_standby, obligations, question,
+};
 use crate::common::update::Update;
 use crate::common::{PATIENCE, until};
 use crate::transfer::world::write_key;
 use crate::updates::nsupdate;
 
-const RELEASE: Release = Release { commit: "fe94a44", network: "127.0.34" };
+const RELEASE: Release = Release {
+    commit: "fe94a44",
+    network: "127.0.34",
+};
 
 #[test]
 fn configurations_are_still_accepted() {
@@ -26,7 +31,10 @@ fn configurations_are_still_accepted() {
         ("features/sites.yaml", Some("fra1")),
     ] {
         let mut check = binary();
-        check.envs(site.map(|site| ("POINTSMAN_SITE", site))).arg("check").arg(root.join(file));
+        check
+            .envs(site.map(|site| ("POINTSMAN_SITE", site)))
+            .arg("check")
+            .arg(root.join(file));
         let output = CommandOutput::from(check.output().unwrap());
         assert!(output.succeeded(), "{file}: {output}");
     }
@@ -47,7 +55,11 @@ impl Site {
     fn prepare(store: Store) -> Self {
         let sample = Sample::prepare(RELEASE, store);
         write_key(&sample.daemon);
-        Self { shop: pair(&sample.address, 11_001), ledger: pair(&sample.address, 11_003), sample }
+        Self {
+            shop: pair(&sample.address, 11_001),
+            ledger: pair(&sample.address, 11_003),
+            sample,
+        }
     }
 
     fn execution(&self, workflow: &str) -> Value {
@@ -60,24 +72,37 @@ impl Site {
         site.sample.start_etcd(None);
         site.sample.daemon.start();
         until("all regions to be healthy", PATIENCE, || {
-            ["fra", "ams", "lon", "dub"].iter().all(|region| site.sample.daemon.health(region) == "healthy")
+            ["fra", "ams", "lon", "dub"]
+                .iter()
+                .all(|region| site.sample.daemon.health(region) == "healthy")
         });
         for update in [
             "update add added.gtm.test 60 A 192.0.2.101",
             "update delete replaced.gtm.test A\nupdate add replaced.gtm.test 60 A 192.0.2.102",
             "update delete deleted.gtm.test",
         ] {
-            assert_eq!(nsupdate(site.sample.daemon.dns(), "gtm.test", true, update), "");
+            assert_eq!(
+                nsupdate(site.sample.daemon.dns(), "gtm.test", true, update),
+                ""
+            );
         }
         site.ledger[0].kill();
-        until("a question", PATIENCE, || question(&site.execution("ledger")).is_some());
+        until("a question", PATIENCE, || {
+            question(&site.execution("ledger")).is_some()
+        });
         approve(&site.sample.daemon, "ledger");
         site.shop[0].kill();
-        until("a question", PATIENCE, || question(&site.execution("shop")).is_some());
-        site.sample.daemon.write("question", question(&site.execution("shop")).unwrap());
+        until("a question", PATIENCE, || {
+            question(&site.execution("shop")).is_some()
+        });
+        site.sample
+            .daemon
+            .write("question", question(&site.execution("shop")).unwrap());
         site.sample.daemon.stop();
 
-        site.sample.daemon.write("dub.sql", &site.ledger[1].dump("pointsman"));
+        site.sample
+            .daemon
+            .write("dub.sql", &site.ledger[1].dump("pointsman"));
         site.sample.pack(&["question", "dub.sql"]);
     }
 
@@ -97,27 +122,44 @@ impl Site {
     /// Starts the daemon with its clock at this many seconds after the sample's time.
     fn start(&mut self, seconds: u64) {
         self.sample.start(seconds);
-        until("the site to lead, and to have checked regions and readiness", PATIENCE, || {
-            let status = self.sample.daemon.status();
-            status.sites.iter().all(|site| site.leads)
-                && !status.readiness.is_empty()
-                && ["fra", "ams", "lon", "dub"]
-                    .iter()
-                    .all(|region| self.sample.daemon.health(region) != "unknown")
-        });
+        until(
+            "the site to lead, and to have checked regions and readiness",
+            PATIENCE,
+            || {
+                let status = self.sample.daemon.status();
+                status.sites.iter().all(|site| site.leads)
+                    && !status.readiness.is_empty()
+                    && ["fra", "ams", "lon", "dub"]
+                        .iter()
+                        .all(|region| self.sample.daemon.health(region) != "unknown")
+            },
+        );
     }
 
     /// Checks everything that the samples' README lists about the state.
     #[track_caller]
     fn is_whole(&self) {
         let pending = self.execution("shop");
-        assert_eq!(question(&pending), Some(self.sample.read("question").as_str()), "{pending:#}");
+        assert_eq!(
+            question(&pending),
+            Some(self.sample.read("question").as_str()),
+            "{pending:#}"
+        );
         assert!(is_standby(&self.shop[1]));
         assert!(has_succeeded(&self.execution("ledger")));
         assert_eq!(obligations(&self.sample.daemon), ["lon"]);
-        assert_eq!(self.sample.daemon.addresses("ledger.gtm.test"), ["192.0.2.4"]);
-        assert_eq!(self.sample.daemon.addresses("added.gtm.test"), ["192.0.2.101"]);
-        assert_eq!(self.sample.daemon.addresses("replaced.gtm.test"), ["192.0.2.102"]);
+        assert_eq!(
+            self.sample.daemon.addresses("ledger.gtm.test"),
+            ["192.0.2.4"]
+        );
+        assert_eq!(
+            self.sample.daemon.addresses("added.gtm.test"),
+            ["192.0.2.101"]
+        );
+        assert_eq!(
+            self.sample.daemon.addresses("replaced.gtm.test"),
+            ["192.0.2.102"]
+        );
         assert!(self.sample.daemon.addresses("deleted.gtm.test").is_empty());
     }
 }
@@ -145,7 +187,9 @@ fn opens_whole(store: Store) {
     approve(&site.sample.daemon, "shop");
     insert(&site.shop[1], 1).unwrap();
     assert_eq!(site.sample.daemon.addresses("shop.gtm.test"), ["192.0.2.2"]);
-    until("the stored obligation to be met", PATIENCE, || obligations(&site.sample.daemon) == ["fra"]);
+    until("the stored obligation to be met", PATIENCE, || {
+        obligations(&site.sample.daemon) == ["fra"]
+    });
     assert!(is_fenced(&site.ledger[0]));
     insert(&site.ledger[1], 1).unwrap();
 }

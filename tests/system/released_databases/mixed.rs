@@ -1,4 +1,5 @@
-//! The released binary and this one together: as daemon and remote agent, and on one state directory.
+//! The released binary and this one together: as daemon and remote agent, and on one state
+//! directory.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,11 @@ fn released() -> PathBuf {
 /// With this setup only the loss is a reason to ask.
 fn unattended() -> Setup<'static> {
     let options = "unreachable_writer: promote, maximum_lag_on_failover: 64KiB";
-    Setup { options, triggers: &["fra"], ..Setup::default() }
+    Setup {
+        options,
+        triggers: &["fra"],
+        ..Setup::default()
+    }
 }
 
 /// The writer fails with more unreplicated log than may be lost. Returns the question.
@@ -47,7 +52,9 @@ fn approve_and_fence(world: &Replicated, fra: &mut Postgres, ams: &Postgres) {
     insert(ams, 1).unwrap();
     assert_eq!(obligations(&world.daemon), ["fra"]);
     fra.start();
-    until("the obligation to be met", PATIENCE, || obligations(&world.daemon).is_empty());
+    until("the obligation to be met", PATIENCE, || {
+        obligations(&world.daemon).is_empty()
+    });
     assert!(is_fenced(fra));
 }
 
@@ -58,14 +65,23 @@ fn promote_through_an_agent(daemon: &Path, agent: &Path) {
     let token = scratch.path().join("token");
     std::fs::write(&token, "hunter2\n").unwrap();
     let mut command = command_of(agent);
-    command.args(["agent", "run", "--listen", &address, "--token"]).arg(&token);
+    command
+        .args(["agent", "run", "--listen", &address, "--token"])
+        .arg(&token);
     command.arg("--state").arg(scratch.path().join("state"));
     let _agent = Program::start(&mut command, "the agent", &scratch.path().join("log"));
-    until("the agent to listen", PATIENCE, || TcpStream::connect(&address).is_ok());
+    until("the agent to listen", PATIENCE, || {
+        TcpStream::connect(&address).is_ok()
+    });
 
     let setup = Setup {
-        stages: &["promote: {agent: database, runs_on: in-ams, spec: {cluster: db, role: writer}}", DIAL],
-        more: &format!("agents: {{in-ams: {{url: \"http://{address}\", token: {{file: {token:?}}}}}}}\n"),
+        stages: &[
+            "promote: {agent: database, runs_on: in-ams, spec: {cluster: db, role: writer}}",
+            DIAL,
+        ],
+        more: &format!(
+            "agents: {{in-ams: {{url: \"http://{address}\", token: {{file: {token:?}}}}}}}\n"
+        ),
         program: Some(daemon.to_owned()),
         ..unattended()
     };
@@ -98,9 +114,15 @@ fn a_pending_approval_survives_a_downgrade() {
     let question = fail_with_a_loss(&world, &mut fra, &ams);
     world.restart_as(released);
     let after = world.asks();
-    assert!(after.contains(&question), "before: {question}\nafter: {after}");
-    until("the standby's region to be checked", PATIENCE, || world.daemon.health("ams") != "unknown");
-    // The released version does not find its phrase for the loss in the stored question, so it asks once more.
+    assert!(
+        after.contains(&question),
+        "before: {question}\nafter: {after}"
+    );
+    until("the standby's region to be checked", PATIENCE, || {
+        world.daemon.health("ams") != "unknown"
+    });
+    // The released version does not find its phrase for the loss in the stored question, so it asks
+    // once more.
     world.order(&["workflow", "approve"]);
     let again = world.asks();
     assert!(again.contains("KiB"), "{again}");
@@ -112,8 +134,13 @@ fn a_pending_approval_survives_a_downgrade() {
 fn two_obligations_survive_a_downgrade() {
     let released = released();
     let [mut fra, mut ams, lon] = postgres(&[]);
-    let mut world =
-        Replicated::postgres(&[&fra, &ams, &lon], Setup { triggers: &["ams"], ..Setup::default() });
+    let mut world = Replicated::postgres(
+        &[&fra, &ams, &lon],
+        Setup {
+            triggers: &["ams"],
+            ..Setup::default()
+        },
+    );
     let planned = world.move_to_ams();
     world.until_seen_as_writer(&ams);
     fra.shut_down();
@@ -127,7 +154,9 @@ fn two_obligations_survive_a_downgrade() {
     assert_eq!(obligations(&world.daemon), ["ams", "fra"]);
     fra.start();
     ams.start();
-    until("both obligations to be met", PATIENCE, || obligations(&world.daemon).is_empty());
+    until("both obligations to be met", PATIENCE, || {
+        obligations(&world.daemon).is_empty()
+    });
     assert!(is_fenced(&fra) && is_fenced(&ams));
     insert(&lon, 1).unwrap();
     assert_eq!(world.answer(), "lon");
@@ -148,7 +177,9 @@ fn the_execution_of_a_return_survives_a_downgrade() {
     world.restart_as(released);
     assert_eq!(world.settled()["id"], rejoin["id"]);
     world.order(&["workflow", "approve", "--even-if-unfit"]);
-    until("the execution to succeed", PATIENCE, || world.execution()["state"] == "succeeded");
+    until("the execution to succeed", PATIENCE, || {
+        world.execution()["state"] == "succeeded"
+    });
 }
 
 #[test]
@@ -157,27 +188,52 @@ fn the_history_survives_a_downgrade() {
     let released = released();
     let mut daemon = Daemon::prepare("history-downgrade");
     let config = "regions: {eu: {}}\n\
-                  services: {www: {names: [www.gtm.example.com], policy: eu, answers: {eu: {a: [192.0.2.1]}}}}\n";
+                  services: {www: {names: [www.gtm.example.com], policy: eu, answers: {eu: {a: \
+                  [192.0.2.1]}}}}\n";
     let start = |daemon: &mut Daemon, program: &Path, owner: &str| {
         daemon.write("pointsman.yaml", &complete(config));
         daemon.start_by(command_of(program));
-        let output =
-            daemon.cli(&["region", "hold", "eu", "--expires", "1h", "--owner", owner, "--reason", "test"]);
-        assert!(output.succeeded() && !output.out.contains("not stored"), "{output}");
+        let output = daemon.cli(&[
+            "region",
+            "hold",
+            "eu",
+            "--expires",
+            "1h",
+            "--owner",
+            owner,
+            "--reason",
+            "test",
+        ]);
+        assert!(
+            output.succeeded() && !output.out.contains("not stored"),
+            "{output}"
+        );
         moment()
     };
     let before = start(&mut daemon, &tested(), "ada");
-    daemon.write("pointsman.yaml", &complete(&format!("{config}mode: wrong\n")));
+    daemon.write(
+        "pointsman.yaml",
+        &complete(&format!("{config}mode: wrong\n")),
+    );
     assert!(!daemon.cli(&["reload"]).succeeded());
     daemon.stop();
     let during = start(&mut daemon, &released, "bob");
     for command in [&["history"][..], &["explain", "www", "--at", "1s"]] {
         let output = daemon.cli(command);
-        assert!(output.code == Some(3) && output.err.contains("too old"), "{output}");
+        assert!(
+            output.code == Some(3) && output.err.contains("too old"),
+            "{output}"
+        );
     }
     daemon.stop();
     start(&mut daemon, &tested(), "cid");
-    assert_eq!(owners(&history(&daemon, "--kind order")), ["ada test", "bob test", "cid test"]);
+    assert_eq!(
+        owners(&history(&daemon, "--kind order")),
+        ["ada test", "bob test", "cid test"]
+    );
     assert!(explain(&daemon, "www", before).answer.is_some());
-    assert_eq!(explain(&daemon, "www", during).gap.unwrap().kind, GapKind::OtherProcess);
+    assert_eq!(
+        explain(&daemon, "www", during).gap.unwrap().kind,
+        GapKind::OtherProcess
+    );
 }

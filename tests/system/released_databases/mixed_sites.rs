@@ -1,4 +1,5 @@
-//! Three sites, some of release 3c1bba51 and some of this version, vote on the loss of a PostgreSQL writer.
+//! Three sites, some of release 3c1bba51 and some of this version, vote on the loss of a PostgreSQL
+//! writer.
 
 use std::path::Path;
 use std::time::Duration;
@@ -25,7 +26,8 @@ const AMS: &str = "192.0.2.2";
 /// Long enough for the sites to agree on a loss, and for the workflow to reach its promotion.
 const REACTION: Duration = Duration::from_secs(12);
 
-/// Three sites outside both regions, a primary in `fra` and a standby in `ams`. The regions' web check always passes.
+/// Three sites outside both regions, a primary in `fra` and a standby in `ams`. The regions' web
+/// check always passes.
 struct World {
     sites: [Daemon; 3],
     fra: Postgres,
@@ -35,8 +37,8 @@ struct World {
 }
 
 impl World {
-    /// The first site runs the program `leader` and leads. Both others run `followers`, so every majority needs a vote
-    /// of that program. `option`: a further key of the cluster.
+    /// The first site runs the program `leader` and leads. Both others run `followers`, so every
+    /// majority needs a vote of that program. `option`: a further key of the cluster.
     fn start(leader: &Path, followers: &Path, option: &str) -> Self {
         let [fra, ams] = postgres(&[]);
         let etcd = Etcd::start(1);
@@ -44,7 +46,8 @@ impl World {
         let web = Shop::start_on(&Host::here());
         let endpoints = etcd.urls();
         let check = web.url("/healthz");
-        let [in_fra, in_ams] = [&fra, &ams].map(|server| format!("[{} user=pointsman]", server.place()));
+        let [in_fra, in_ams] =
+            [&fra, &ams].map(|server| format!("[{} user=pointsman]", server.place()));
         let sites = ["lon1", "nyc1", "sin1"].map(|name| {
             let text = format!(
                 "\
@@ -78,13 +81,25 @@ workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unrea
             site.write("password", "points\n");
             site
         });
-        let mut world = Self { sites, fra, ams, _etcd: etcd, _web: web };
+        let mut world = Self {
+            sites,
+            fra,
+            ams,
+            _etcd: etcd,
+            _web: web,
+        };
         world.sites[0].start_by(command_of(leader));
-        until("the first site to lead", PATIENCE, || flags(&world.sites[0], "leads")[0]);
-        world.sites[1..].iter_mut().for_each(|site| site.start_by(command_of(followers)));
+        until("the first site to lead", PATIENCE, || {
+            flags(&world.sites[0], "leads")[0]
+        });
+        world.sites[1..]
+            .iter_mut()
+            .for_each(|site| site.start_by(command_of(followers)));
         world.until_connected();
         world.until_all("see healthy regions and armed role changes", |site| {
-            ["fra", "ams"].iter().all(|region| site.health(region) == "healthy")
+            ["fra", "ams"]
+                .iter()
+                .all(|region| site.health(region) == "healthy")
                 && site.get("/v1/status")["disarmed"].is_null()
         });
         // A trigger fires only for a region that the sites have agreed to be healthy.
@@ -96,7 +111,9 @@ workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unrea
 
     #[track_caller]
     fn until_all(&self, what: &str, holds: impl Fn(&Daemon) -> bool) {
-        until(&format!("all sites to {what}"), PATIENCE, || self.sites.iter().all(&holds));
+        until(&format!("all sites to {what}"), PATIENCE, || {
+            self.sites.iter().all(&holds)
+        });
     }
 
     fn until_connected(&self) {
@@ -114,22 +131,29 @@ workflows: [{{file: failover.yaml, when: {{region: fra, turns: [no_quorum, unrea
     /// Waits until the failover asks for approval. The first site must still lead.
     #[track_caller]
     fn until_the_first_site_asks(&self) {
-        self.until_all("show a question", |site| question(&failover(site)).is_some());
+        self.until_all("show a question", |site| {
+            question(&failover(site)).is_some()
+        });
         assert_eq!(failover(&self.sites[0])["owner"], "lon1");
         assert!(is_standby(&self.ams));
     }
 
-    /// One approval at the last site completes the only execution, and the old writer is fenced after `revive`.
+    /// One approval at the last site completes the only execution, and the old writer is fenced
+    /// after `revive`.
     #[track_caller]
     fn completes_the_failover(&mut self, revive: fn(&mut Postgres)) {
         approve(&self.sites[2], "failover");
         self.until_all("answer with ams", |site| site.addresses(SHOP) == [AMS]);
-        self.until_all("list the obligation to fence", |site| obligations(site) == ["fra"]);
+        self.until_all("list the obligation to fence", |site| {
+            obligations(site) == ["fra"]
+        });
         for site in &self.sites {
             assert_eq!(site.get("/v1/executions").as_array().unwrap().len(), 1);
         }
         revive(&mut self.fra);
-        self.until_all("see the obligation as met", |site| obligations(site).is_empty());
+        self.until_all("see the obligation as met", |site| {
+            obligations(site).is_empty()
+        });
         assert!(is_fenced(&self.fra));
         insert(&self.ams, 1).unwrap();
     }
@@ -141,7 +165,12 @@ fn failover(site: &Daemon) -> Value {
 
 /// One field of each site, as this site knows it.
 fn flags(site: &Daemon, flag: &str) -> Vec<bool> {
-    site.get("/v1/status")["sites"].as_array().unwrap().iter().map(|site| site[flag] == true).collect()
+    site.get("/v1/status")["sites"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|site| site[flag] == true)
+        .collect()
 }
 
 fn fail_over(leader: &Path, followers: &Path) {
@@ -175,7 +204,9 @@ fn a_pending_approval_survives_a_rolling_upgrade() {
     for site in [2, 1, 0] {
         world.upgrade(site);
         world.until_all("have checked the regions", |site| {
-            ["fra", "ams"].iter().all(|region| site.health(region) != "unknown")
+            ["fra", "ams"]
+                .iter()
+                .all(|region| site.health(region) != "unknown")
         });
     }
     world.completes_the_failover(Postgres::start);
@@ -190,11 +221,17 @@ fn a_frozen_writer_fails_over_once_most_sites_are_upgraded() {
     set(&world.ams, "wal_receiver_timeout", "3s");
     world.fra.pause();
     until("the standby to stop streaming", PATIENCE, || {
-        world.ams.sql("SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'").is_empty()
+        world
+            .ams
+            .sql("SELECT 1 FROM pg_stat_wal_receiver WHERE status = 'streaming'")
+            .is_empty()
     });
     let silent_since = now();
     while now() - silent_since < REACTION {
-        assert!(is_standby(&world.ams), "the standby was promoted without an approval");
+        assert!(
+            is_standby(&world.ams),
+            "the standby was promoted without an approval"
+        );
         for site in &world.sites {
             assert_eq!(site.addresses(SHOP), [FRA]);
             assert_eq!(flags(site, "connected"), [true; 3]);

@@ -22,8 +22,21 @@ use crate::common::{PATIENCE, until};
 /// The newest execution of a workflow, or null.
 fn execution(daemon: &Daemon, workflow: &str) -> Value {
     let executions = daemon.get("/v1/executions");
-    let executions = executions.as_array().unwrap().iter().filter(|it| it["workflow"] == workflow);
-    let number = |it: &&Value| it["id"].as_str().unwrap().split('-').nth(1).unwrap().parse::<u64>().unwrap();
+    let executions = executions
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|it| it["workflow"] == workflow);
+    let number = |it: &&Value| {
+        it["id"]
+            .as_str()
+            .unwrap()
+            .split('-')
+            .nth(1)
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+    };
     executions.max_by_key(number).cloned().unwrap_or_default()
 }
 
@@ -31,12 +44,19 @@ fn execution(daemon: &Daemon, workflow: &str) -> Value {
 #[track_caller]
 fn approve(daemon: &Daemon, workflow: &str) {
     let asked = execution(daemon, workflow)["decisions"].clone();
-    daemon.run(&["workflow", "approve", workflow, "--reason", "gone", "--owner", "ops"]);
+    daemon.run(&[
+        "workflow", "approve", workflow, "--reason", "gone", "--owner", "ops",
+    ]);
     let mut newest = Value::Null;
-    until("the execution to end or to need an operator", PATIENCE, || {
-        newest = execution(daemon, workflow);
-        newest["ended"].is_string() || (newest["decisions"].is_array() && newest["decisions"] != asked)
-    });
+    until(
+        "the execution to end or to need an operator",
+        PATIENCE,
+        || {
+            newest = execution(daemon, workflow);
+            newest["ended"].is_string()
+                || (newest["decisions"].is_array() && newest["decisions"] != asked)
+        },
+    );
     assert!(has_succeeded(&newest), "{newest:#}");
 }
 
@@ -52,10 +72,14 @@ fn run(command: &mut Command) {
     assert!(command.status().unwrap().success(), "{command:?}");
 }
 
-/// A primary on this port and a standby on the next one. Stored positions name the system identifier.
+/// A primary on this port and a standby on the next one. Stored positions name the system
+/// identifier.
 fn pair(address: &str, port: u16) -> [Postgres; 2] {
     let relocate = |server: &mut Postgres, port| {
-        server.add_settings(&[&format!("listen_addresses = '{address}'"), &format!("port = {port}")]);
+        server.add_settings(&[
+            &format!("listen_addresses = '{address}'"),
+            &format!("port = {port}"),
+        ]);
         server.host.address = address.to_owned();
         server.port = port;
         server.start();

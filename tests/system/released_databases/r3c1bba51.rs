@@ -1,4 +1,5 @@
-//! The samples in `tests/released/3c1bba51`, and the steps that made them. `failovers::kept` tests the kept copies.
+//! The samples in `tests/released/3c1bba51`, and the steps that made them. `failovers::kept` tests
+//! the kept copies.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -17,7 +18,10 @@ use crate::common::replicated::{insert, is_standby, obligations, question};
 use crate::common::{PATIENCE, until};
 use crate::dnssec::resolvers::resolve;
 
-const RELEASE: Release = Release { commit: "3c1bba51", network: "127.0.36" };
+const RELEASE: Release = Release {
+    commit: "3c1bba51",
+    network: "127.0.36",
+};
 const POOL_PORT: u16 = 11_010;
 
 #[test]
@@ -61,11 +65,19 @@ impl Site {
     fn prepare(store: Store) -> Self {
         let sample = Sample::prepare(RELEASE, store);
         if store == Store::Etcd {
-            sample.daemon.edit("etcd: {", "etcd: {secret: {file: etcd.secret}, ");
+            sample
+                .daemon
+                .edit("etcd: {", "etcd: {secret: {file: etcd.secret}, ");
         }
         let [fra, ams] = pair(&sample.address, 11_001);
-        let pool = [1, 2].map(|digit| TcpListener::bind((pool_address(&sample, digit), POOL_PORT)).unwrap());
-        Self { fra, ams, _pool: pool, sample }
+        let pool = [1, 2]
+            .map(|digit| TcpListener::bind((pool_address(&sample, digit), POOL_PORT)).unwrap());
+        Self {
+            fra,
+            ams,
+            _pool: pool,
+            sample,
+        }
     }
 
     fn failover(&self) -> Value {
@@ -73,12 +85,20 @@ impl Site {
     }
 
     fn answer(&self, service: &str) -> Vec<String> {
-        self.sample.daemon.addresses(&format!("{service}.gtm.example.com"))
+        self.sample
+            .daemon
+            .addresses(&format!("{service}.gtm.example.com"))
     }
 
     fn published_keys(&self) -> String {
-        let answer = resolve(self.sample.daemon.dns(), "gtm.example.com", RecordType::DNSKEY);
-        let keys = answer.sections[0].iter().filter(|record| record.rtype == RecordType::DNSKEY);
+        let answer = resolve(
+            self.sample.daemon.dns(),
+            "gtm.example.com",
+            RecordType::DNSKEY,
+        );
+        let keys = answer.sections[0]
+            .iter()
+            .filter(|record| record.rtype == RecordType::DNSKEY);
         let mut keys = Vec::from_iter(keys.map(ToString::to_string));
         keys.sort();
         keys.join("\n")
@@ -87,37 +107,61 @@ impl Site {
     /// Calls the TLS API with a credential's token, and returns what curl prints.
     fn call(&self, credential: &str, route: &str, arguments: &[&str]) -> String {
         let mut curl = Command::new("curl");
-        curl.current_dir(self.sample.daemon.directory()).args(arguments);
-        curl.args(["-sS", "-m", "60", "--cacert", "ca.pem", "-H", &format!("@{credential}.header")]);
-        curl.arg(format!("https://{}:{API_PORT}/v1/{route}", self.sample.address));
+        curl.current_dir(self.sample.daemon.directory())
+            .args(arguments);
+        curl.args([
+            "-sS",
+            "-m",
+            "60",
+            "--cacert",
+            "ca.pem",
+            "-H",
+            &format!("@{credential}.header"),
+        ]);
+        curl.arg(format!(
+            "https://{}:{API_PORT}/v1/{route}",
+            self.sample.address
+        ));
         CommandOutput::from(curl.output().unwrap()).to_string()
     }
 
-    /// Gives two orders that each move `www` to `us`. They use the API, because a key on the control socket belongs to
-    /// the ID of the user who runs the test.
+    /// Gives two orders that each move `www` to `us`. They use the API, because a key on the
+    /// control socket belongs to the ID of the user who runs the test.
     fn give_orders_with_keys(&self) -> [Value; 2] {
-        let drain = json!({"drain_part": {"target": "www/eu", "expires": self.sample.read("expires")}});
+        let drain =
+            json!({"drain_part": {"target": "www/eu", "expires": self.sample.read("expires")}});
         let dial = json!({"dial": {"service": "www", "shares": {"us": 100}}});
         [("change-1", drain), ("change-2", dial)].map(|(key, what)| {
             let order = json!({"reason": "sample", "what": what}).to_string();
-            let reply =
-                self.call("laptop", "orders", &["-H", &format!("Idempotency-Key: {key}"), "--json", &order]);
+            let reply = self.call(
+                "laptop",
+                "orders",
+                &["-H", &format!("Idempotency-Key: {key}"), "--json", &order],
+            );
             serde_json::from_str(&reply).unwrap_or_else(|why| panic!("{why}: {reply}"))
         })
     }
 
     fn lose_the_writer(&mut self) {
-        until("all regions to be healthy, and role changes to be armed", PATIENCE, || {
-            let daemon = &self.sample.daemon;
-            ["fra", "ams", "eu", "us"].iter().all(|region| daemon.health(region) == "healthy")
-                && daemon.get("/v1/status")["disarmed"].is_null()
-                && !daemon.status().readiness.is_empty()
-        });
+        until(
+            "all regions to be healthy, and role changes to be armed",
+            PATIENCE,
+            || {
+                let daemon = &self.sample.daemon;
+                ["fra", "ams", "eu", "us"]
+                    .iter()
+                    .all(|region| daemon.health(region) == "healthy")
+                    && daemon.get("/v1/status")["disarmed"].is_null()
+                    && !daemon.status().readiness.is_empty()
+            },
+        );
         self.fra.wait_for(&self.ams);
         // The daemon records the writer's position once a second.
         std::thread::sleep(Duration::from_secs(3));
         self.fra.kill();
-        until("a question", PATIENCE, || question(&self.failover()).is_some());
+        until("a question", PATIENCE, || {
+            question(&self.failover()).is_some()
+        });
     }
 
     /// Makes the sample of a store with the binary under test.
@@ -125,17 +169,30 @@ impl Site {
         let mut site = Self::prepare(store);
         site.sample.start_etcd(None);
         site.sample.daemon.start();
-        // After an earlier outage, the stored counters of the region differ from those of a new site.
+        // After an earlier outage, the stored counters of the region differ from those of a new
+        // site.
         site.lose_the_writer();
         site.fra.start();
-        until("the execution to be cancelled", PATIENCE, || site.failover()["state"] == "cancelled");
+        until("the execution to be cancelled", PATIENCE, || {
+            site.failover()["state"] == "cancelled"
+        });
 
-        site.sample.daemon.write("expires", &(Clock.now().wall + Duration::from_secs(3600)).to_string());
-        assert!(site.give_orders_with_keys().iter().all(|reply| reply["kind"] == "stored"));
+        site.sample.daemon.write(
+            "expires",
+            &(Clock.now().wall + Duration::from_secs(3600)).to_string(),
+        );
+        assert!(
+            site.give_orders_with_keys()
+                .iter()
+                .all(|reply| reply["kind"] == "stored")
+        );
         for line in [
             "region release eu --service www",
             "dial www --release",
-            &format!("address drain {} --expires 1h", pool_address(&site.sample, 1)),
+            &format!(
+                "address drain {} --expires 1h",
+                pool_address(&site.sample, 1)
+            ),
             "region drain eu --service blog --expires 1h",
             "api revoke --credential stolen",
             "api revoke --person bob",
@@ -145,7 +202,9 @@ impl Site {
             site.sample.order(&Vec::from_iter(line.split(' ')));
         }
         site.lose_the_writer();
-        site.sample.daemon.write("execution.json", &site.failover().to_string());
+        site.sample
+            .daemon
+            .write("execution.json", &site.failover().to_string());
         assert_ne!(site.published_keys(), "");
         site.sample.daemon.write("dnskeys", &site.published_keys());
         if store == Store::Embedded {
@@ -169,15 +228,21 @@ impl Site {
     fn start(&mut self, seconds: u64) {
         self.sample.start(seconds);
         let daemon = &self.sample.daemon;
-        until("the site to lead, and to have checked regions, pool and readiness", PATIENCE, || {
-            let status = daemon.status();
-            let pool = daemon.get("/v1/status")["pools"][0].to_string();
-            status.sites.iter().all(|site| site.leads)
-                && !status.readiness.is_empty()
-                && pool.contains("\"failed\"")
-                && !pool.contains("\"unknown\"")
-                && ["fra", "ams", "eu", "us"].iter().all(|region| daemon.health(region) != "unknown")
-        });
+        until(
+            "the site to lead, and to have checked regions, pool and readiness",
+            PATIENCE,
+            || {
+                let status = daemon.status();
+                let pool = daemon.get("/v1/status")["pools"][0].to_string();
+                status.sites.iter().all(|site| site.leads)
+                    && !status.readiness.is_empty()
+                    && pool.contains("\"failed\"")
+                    && !pool.contains("\"unknown\"")
+                    && ["fra", "ams", "eu", "us"]
+                        .iter()
+                        .all(|region| daemon.health(region) != "unknown")
+            },
+        );
     }
 
     /// Checks everything that the samples' README lists about the state.
@@ -186,20 +251,39 @@ impl Site {
         for reply in self.give_orders_with_keys() {
             assert_eq!(reply["repeated"], true, "{reply}");
         }
-        until("www to get the pool's only usable address", PATIENCE, || {
-            self.answer("www") == [pool_address(&self.sample, 2)]
-        });
+        until(
+            "www to get the pool's only usable address",
+            PATIENCE,
+            || self.answer("www") == [pool_address(&self.sample, 2)],
+        );
         assert_eq!(self.answer("blog"), ["192.0.2.32"]);
         assert_eq!(self.published_keys(), self.sample.read("dnskeys"));
-        for (credential, expected) in [("laptop", "200"), ("stolen", "401"), ("bob", "401"), ("carol", "200")]
-        {
-            let status = self.call(credential, "whoami", &["-o", "/dev/null", "-w", "%{http_code}"]);
+        for (credential, expected) in [
+            ("laptop", "200"),
+            ("stolen", "401"),
+            ("bob", "401"),
+            ("carol", "200"),
+        ] {
+            let status = self.call(
+                credential,
+                "whoami",
+                &["-o", "/dev/null", "-w", "%{http_code}"],
+            );
             assert_eq!(status, expected, "{credential}");
         }
         let stored: Value = serde_json::from_str(&self.sample.read("execution.json")).unwrap();
         let waiting = self.failover();
-        for field in ["/id", "/state", "/decisions/0/question", "/decisions/0/what"] {
-            assert_eq!(waiting.pointer(field), Some(stored.pointer(field).unwrap()), "{waiting:#}");
+        for field in [
+            "/id",
+            "/state",
+            "/decisions/0/question",
+            "/decisions/0/what",
+        ] {
+            assert_eq!(
+                waiting.pointer(field),
+                Some(stored.pointer(field).unwrap()),
+                "{waiting:#}"
+            );
         }
         assert!(is_standby(&self.ams));
     }
@@ -209,7 +293,9 @@ impl Site {
     fn completes_the_failover(&self) {
         approve(&self.sample.daemon, "failover");
         insert(&self.ams, 1).unwrap();
-        until("the clients to move", PATIENCE, || self.answer("shop") == ["192.0.2.2"]);
+        until("the clients to move", PATIENCE, || {
+            self.answer("shop") == ["192.0.2.2"]
+        });
         assert_eq!(obligations(&self.sample.daemon), ["fra"]);
         assert_eq!(self.sample.daemon.executions().len(), 2);
     }
@@ -272,7 +358,11 @@ fn transcript() {
         status["sites"][0]["anycast"] == "serving"
             && status["stranded"].is_array()
             && status["protection"][0]["reason"] == "no_writer"
-            && site.sample.daemon.metric("pointsman_store_quota_bytes").is_some()
+            && site
+                .sample
+                .daemon
+                .metric("pointsman_store_quota_bytes")
+                .is_some()
     });
     site.sample.replay();
 }

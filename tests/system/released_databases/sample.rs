@@ -1,4 +1,5 @@
-//! The files of a release's samples, and the daemon and the store with which tests make and open them.
+//! The files of a release's samples, and the daemon and the store with which tests make and open
+//! them.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::symlink;
@@ -28,9 +29,18 @@ pub fn is_recording() -> bool {
 /// Runs the binary under test in a directory. It must succeed.
 #[track_caller]
 pub fn succeed_in(directory: &Path, arguments: &str) {
-    let output =
-        CommandOutput::from(binary().current_dir(directory).args(arguments.split(' ')).output().unwrap());
-    assert!(output.succeeded(), "{arguments} in {}: {output}", directory.display());
+    let output = CommandOutput::from(
+        binary()
+            .current_dir(directory)
+            .args(arguments.split(' '))
+            .output()
+            .unwrap(),
+    );
+    assert!(
+        output.succeeded(),
+        "{arguments} in {}: {output}",
+        directory.display()
+    );
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -42,17 +52,24 @@ pub enum Store {
 #[derive(Clone, Copy)]
 pub struct Release {
     pub commit: &'static str,
-    /// The first three octets of the servers' addresses. Stored plans contain the addresses, so they cannot vary.
+    /// The first three octets of the servers' addresses. Stored plans contain the addresses, so
+    /// they cannot vary.
     pub network: &'static str,
 }
 
 impl Release {
     pub fn folder(self) -> PathBuf {
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released").join(self.commit)
+        Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("tests/released")
+            .join(self.commit)
     }
 
     fn address(self, store: Store) -> String {
-        format!("{}.{}", self.network, if store == Store::Etcd { 2 } else { 1 })
+        format!(
+            "{}.{}",
+            self.network,
+            if store == Store::Etcd { 2 } else { 1 }
+        )
     }
 
     /// A copy of the folder `configurations`.
@@ -60,8 +77,11 @@ impl Release {
         let scratch = Scratch::new("released-configurations");
         copy_directory(&self.folder().join("configurations/."), scratch.path());
         // The shipped files name these two directories of the repository.
-        symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"), scratch.path().join("shipped/tests"))
-            .unwrap();
+        symlink(
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"),
+            scratch.path().join("shipped/tests"),
+        )
+        .unwrap();
         symlink("config/zones", scratch.path().join("shipped/zones")).unwrap();
         scratch
     }
@@ -79,7 +99,8 @@ impl Release {
     }
 }
 
-/// A daemon with the files in a release's folder `site`. Drop it after all servers that use its address.
+/// A daemon with the files in a release's folder `site`. Drop it after all servers that use its
+/// address.
 pub struct Sample {
     pub daemon: Daemon,
     pub address: String,
@@ -96,17 +117,28 @@ impl Sample {
         let address = release.address(store);
         let reservation = reserve(&address);
         // The saved configuration contains the path of the original.
-        let daemon = Daemon::prepare_in(Scratch::at(format!("/tmp/pointsman-sample-{address}").into()));
+        let daemon = Daemon::prepare_in(Scratch::at(
+            format!("/tmp/pointsman-sample-{address}").into(),
+        ));
         copy_directory(&release.folder().join("site/."), daemon.directory());
         let ca = new_ca();
         daemon.write("ca.pem", &ca.pem());
         daemon.write("api.pem", &issue(&ca, &[&address], 2090));
-        let mut text = daemon.read("pointsman.yaml").replace(&release.address(Store::Embedded), &address);
+        let mut text = daemon
+            .read("pointsman.yaml")
+            .replace(&release.address(Store::Embedded), &address);
         if store == Store::Etcd {
             text += &format!("  etcd: {{endpoints: [\"http://{address}:{ETCD_PORT}\"]}}\n");
         }
         daemon.write("pointsman.yaml", &text);
-        Self { daemon, address, release, store, etcd: None, _reservation: reservation }
+        Self {
+            daemon,
+            address,
+            release,
+            store,
+            etcd: None,
+            _reservation: reservation,
+        }
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
@@ -126,13 +158,22 @@ impl Sample {
 
     #[track_caller]
     pub fn order(&self, arguments: &[&str]) {
-        self.daemon.run(&[arguments, &["--reason", "sample", "--owner", "ops"]].concat());
+        self.daemon
+            .run(&[arguments, &["--reason", "sample", "--owner", "ops"]].concat());
     }
 
     fn tar(&self, mode: &str, files: &[&str]) {
-        let name = if self.store == Store::Etcd { "etcd.tar.gz" } else { "embedded.tar.gz" };
+        let name = if self.store == Store::Etcd {
+            "etcd.tar.gz"
+        } else {
+            "embedded.tar.gz"
+        };
         let archive = self.release.folder().join(name);
-        run(Command::new("tar").arg(mode).arg(archive).args(files).current_dir(self.daemon.directory()));
+        run(Command::new("tar")
+            .arg(mode)
+            .arg(archive)
+            .args(files)
+            .current_dir(self.daemon.directory()));
     }
 
     /// Writes the archive with the store of the stopped daemon, the time, and these files.
@@ -159,7 +200,10 @@ impl Sample {
 
     /// Starts the daemon with its clock at this many seconds after the sample's time.
     pub fn start(&mut self, seconds: u64) {
-        self.daemon.start_by(at_time(&tested(), self.time() + Duration::from_secs(seconds)));
+        self.daemon.start_by(at_time(
+            &tested(),
+            self.time() + Duration::from_secs(seconds),
+        ));
     }
 
     /// Repeats the release's transcript, and stops the daemon.

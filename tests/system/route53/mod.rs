@@ -1,8 +1,8 @@
-//! `update` stages that change a hosted zone of Route 53, tested against moto's server, which AWS's own tools accept in
-//! place of AWS.
+//! `update` stages that change a hosted zone of Route 53, tested against moto's server, which AWS's
+//! own tools accept in place of AWS.
 //!
-//! moto does not refuse a batch that deletes a record with values other than its current ones; `strict` covers that
-//! case.
+//! moto does not refuse a batch that deletes a record with values other than its current ones;
+//! `strict` covers that case.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod strict;
@@ -33,19 +33,31 @@ const PATIENCE: Duration = Duration::from_secs(40);
 fn op(endpoint: &str, zone: &str, credentials: AwsCredentials, region: &str) -> Op {
     let records = [("eu", "www A 192.0.2.10"), ("us", "www 30 A 198.51.100.10")];
     let weights = |eu: u8, us: u8| -> Weights {
-        [("shop.example.org.".to_owned(), [("eu".to_owned(), eu), ("us".to_owned(), us)].into())].into()
+        [(
+            "shop.example.org.".to_owned(),
+            [("eu".to_owned(), eu), ("us".to_owned(), us)].into(),
+        )]
+        .into()
     };
     let route53 = HostedZone {
         id: zone.to_owned(),
         endpoint: endpoint.to_owned(),
         credentials,
-        weights: [("eu".to_owned(), weights(100, 0)), ("us".to_owned(), weights(0, 100))].into(),
+        weights: [
+            ("eu".to_owned(), weights(100, 0)),
+            ("us".to_owned(), weights(0, 100)),
+        ]
+        .into(),
     };
     Op::Update(UpdateOp {
-        host: ZoneHost::Route53 { route53: Box::new(route53) },
+        host: ZoneHost::Route53 {
+            route53: Box::new(route53),
+        },
         zone: "example.org.".to_owned(),
         region: region.to_owned(),
-        records: records.map(|(region, line)| (region.to_owned(), vec![line.to_owned()])).into(),
+        records: records
+            .map(|(region, line)| (region.to_owned(), vec![line.to_owned()]))
+            .into(),
         ttl: 60,
     })
 }
@@ -55,7 +67,10 @@ fn credentials(scratch: &Scratch, [id, key]: &[String; 2]) -> AwsCredentials {
     let file = scratch.path().join(format!("{id}-{}", key.len()));
     let text = format!("[dns]\naws_access_key_id = {id}\naws_secret_access_key = {key}\n");
     std::fs::write(&file, text).unwrap();
-    AwsCredentials::File { credentials: SecretRef::File(file), profile: "dns".to_owned() }
+    AwsCredentials::File {
+        credentials: SecretRef::File(file),
+        profile: "dns".to_owned(),
+    }
 }
 
 /// The result of a call: the kind of outcome with the retry time, and its message.
@@ -78,7 +93,11 @@ async fn perform(op: &Op, act: Act, index: u64, stage: &str) -> String {
 
 async fn ready(op: &Op) -> String {
     let found = Agents::new(Net::new()).ready(op).await;
-    found.into_iter().map(|finding| finding.what).collect::<Vec<_>>().join("; ")
+    found
+        .into_iter()
+        .map(|finding| finding.what)
+        .collect::<Vec<_>>()
+        .join("; ")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,7 +105,14 @@ async fn ready(op: &Op) -> String {
 async fn late_calls_and_refusals() {
     let moto = Moto::start();
     let scratch = Scratch::new("route53");
-    let mine = |region: &str| op(&moto.endpoint, &moto.zone, credentials(&scratch, &moto.changes), region);
+    let mine = |region: &str| {
+        op(
+            &moto.endpoint,
+            &moto.zone,
+            credentials(&scratch, &moto.changes),
+            region,
+        )
+    };
     let done = perform(&mine("us"), Act::Apply, 12, "dns").await;
     assert!(done.starts_with("Applied"), "{done}");
     let moved = [
@@ -103,21 +129,50 @@ async fn late_calls_and_refusals() {
     };
     is_moved();
     let again = perform(&mine("us"), Act::Apply, 14, "dns").await;
-    assert!(again.starts_with("Applied") && again.contains("already"), "{again}");
+    assert!(
+        again.starts_with("Applied") && again.contains("already"),
+        "{again}"
+    );
     let late = perform(&mine("eu"), Act::Apply, 11, "back").await;
-    assert!(late.contains("3.12 move-7-abcd/dns") && late.contains("retry: Backoff, shut: None,"), "{late}");
-    assert!(perform(&mine("us"), Act::Observe, 12, "dns").await.starts_with("Applied"));
-    assert!(perform(&mine("eu"), Act::Observe, 12, "back").await.starts_with("NotApplied"));
+    assert!(
+        late.contains("3.12 move-7-abcd/dns") && late.contains("retry: Backoff, shut: None,"),
+        "{late}"
+    );
+    assert!(
+        perform(&mine("us"), Act::Observe, 12, "dns")
+            .await
+            .starts_with("Applied")
+    );
+    assert!(
+        perform(&mine("eu"), Act::Observe, 12, "back")
+            .await
+            .starts_with("NotApplied")
+    );
     assert_eq!(ready(&mine("eu")).await, "");
 
     let reads = credentials(&scratch, &moto.reads);
-    let wrong = credentials(&scratch, &[moto.changes[0].clone() + "X", "wrong".to_owned()]);
+    let wrong = credentials(
+        &scratch,
+        &[moto.changes[0].clone() + "X", "wrong".to_owned()],
+    );
     let forged = credentials(&scratch, &[moto.reads[0].clone(), "wrong".to_owned()]);
     for (zone, credentials, description) in [
-        (moto.zone.as_str(), reads, "allow `route53:ChangeResourceRecordSets` on hosted zone"),
-        ("Z404", self::credentials(&scratch, &moto.changes), "`aws route53 list-hosted-zones` shows"),
+        (
+            moto.zone.as_str(),
+            reads,
+            "allow `route53:ChangeResourceRecordSets` on hosted zone",
+        ),
+        (
+            "Z404",
+            self::credentials(&scratch, &moto.changes),
+            "`aws route53 list-hosted-zones` shows",
+        ),
         (moto.zone.as_str(), wrong, "this access key does not exist"),
-        (moto.zone.as_str(), forged, "the secret access key does not belong to this access key id"),
+        (
+            moto.zone.as_str(),
+            forged,
+            "the secret access key does not belong to this access key id",
+        ),
     ] {
         let op = op(&moto.endpoint, zone, credentials, "eu");
         let refused = perform(&op, Act::Apply, 20, "refused").await;
@@ -148,8 +203,9 @@ async fn whole_request(client: &mut TcpStream) -> String {
     loop {
         let text = String::from_utf8_lossy(&request).to_ascii_lowercase();
         if let Some((head, body)) = text.split_once("\r\n\r\n") {
-            let length =
-                head.lines().find_map(|line| line.strip_prefix("content-length:")?.trim().parse().ok());
+            let length = head
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length:")?.trim().parse().ok());
             if body.len() >= length.unwrap_or(0) {
                 return String::from_utf8(request).unwrap();
             }
@@ -161,7 +217,14 @@ async fn whole_request(client: &mut TcpStream) -> String {
 }
 
 /// Forwards requests, and can hold back changes.
-async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, Arc<AtomicUsize>) {
+async fn gated(
+    moto: &Moto,
+) -> (
+    Server,
+    watch::Sender<Gate>,
+    Arc<AtomicUsize>,
+    Arc<AtomicUsize>,
+) {
     let gate = watch::Sender::new(Gate::Open);
     let (held, passed): (Arc<AtomicUsize>, Arc<AtomicUsize>) = Default::default();
     let address = moto.endpoint.trim_start_matches("http://").to_owned();
@@ -175,8 +238,10 @@ async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, A
         let passed = Arc::clone(&through);
         async move {
             let request = whole_request(&mut client).await;
-            // The daemon's automatic readiness test sends changes that are meant to be refused; these do not count.
-            let changes = request.starts_with("POST") && !request.contains("a check that changes nothing");
+            // The daemon's automatic readiness test sends changes that are meant to be refused;
+            // these do not count.
+            let changes =
+                request.starts_with("POST") && !request.contains("a check that changes nothing");
             if changes && gate == Gate::Request {
                 held.fetch_add(1, Ordering::SeqCst);
                 std::future::pending::<()>().await;
@@ -199,7 +264,8 @@ async fn gated(moto: &Moto) -> (Server, watch::Sender<Gate>, Arc<AtomicUsize>, A
     (server, gate, held, passed)
 }
 
-/// The daemon is killed while the request is on its way, and while the answer is: the change is made once.
+/// The daemon is killed while the request is on its way, and while the answer is: the change is
+/// made once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_workflow_changes_the_zone_once() {
     let moto = Moto::start();
@@ -232,8 +298,12 @@ stages:
             server.url("/")
         ),
     );
-    let region =
-        |shop: &Shop| format!("{{layers: {{service: [{{http: {{url: \"{}\"}}}}]}}}}", shop.url("/healthz"));
+    let region = |shop: &Shop| {
+        format!(
+            "{{layers: {{service: [{{http: {{url: \"{}\"}}}}]}}}}",
+            shop.url("/healthz")
+        )
+    };
     let text = format!(
         "\
 mode: act
@@ -251,30 +321,56 @@ workflows: [{{file: move.yaml}}]
     );
     daemon.write("pointsman.yaml", &complete(&text));
     daemon.start();
-    let moves = [("eu", "us", Gate::Answer, "198.51.100"), ("us", "eu", Gate::Request, "192.0.2")];
+    let moves = [
+        ("eu", "us", Gate::Answer, "198.51.100"),
+        ("us", "eu", Gate::Request, "192.0.2"),
+    ];
     for (number, (from, to, closed, network)) in moves.into_iter().enumerate() {
         for region in ["eu", "us"] {
-            until("the regions to be healthy", PATIENCE, || daemon.health(region) == "healthy");
+            until("the regions to be healthy", PATIENCE, || {
+                daemon.health(region) == "healthy"
+            });
         }
         gate.send_replace(closed);
-        let output = daemon.cli(&["workflow", "run", "move", "--from", from, "--to", to, "--reason", "test"]);
+        let output = daemon.cli(&[
+            "workflow", "run", "move", "--from", from, "--to", to, "--reason", "test",
+        ]);
         assert!(output.succeeded(), "{output}");
-        until("the change to be held", PATIENCE, || held.load(Ordering::SeqCst) == number + 1);
+        until("the change to be held", PATIENCE, || {
+            held.load(Ordering::SeqCst) == number + 1
+        });
         daemon.kill();
         gate.send_replace(Gate::Open);
         daemon.start();
-        let newest = || daemon.executions().pop().filter(|view| view.state.is_over());
+        let newest = || {
+            daemon
+                .executions()
+                .pop()
+                .filter(|view| view.state.is_over())
+        };
         until("the execution to be over", PATIENCE, || newest().is_some());
         let over = newest().unwrap();
         assert_eq!(over.state, State::Succeeded, "{over:?}");
-        assert_eq!(passed.load(Ordering::SeqCst), number + 1, "changes that arrived");
+        assert_eq!(
+            passed.load(Ordering::SeqCst),
+            number + 1,
+            "changes that arrived"
+        );
         assert_eq!(moto.records("www"), [format!("A {network}.10")]);
-        assert!(moto.records("shop").contains(&format!("A {to} 100 {network}.20")));
-        let [fence] = &moto.records("_pointsman")[..] else { panic!("one fence") };
+        assert!(
+            moto.records("shop")
+                .contains(&format!("A {to} 100 {network}.20"))
+        );
+        let [fence] = &moto.records("_pointsman")[..] else {
+            panic!("one fence")
+        };
         assert!(fence.ends_with(&format!(" {}/dns\"", over.id)), "{fence}");
     }
     // Neither the journal nor the log has the keys.
     daemon.stop();
     let output = daemon.cli(&["workflow", "show", "move"]);
-    assert!(!output.out.contains(&moto.changes[1]) && !daemon.log().contains(&moto.changes[1]), "{output}");
+    assert!(
+        !output.out.contains(&moto.changes[1]) && !daemon.log().contains(&moto.changes[1]),
+        "{output}"
+    );
 }

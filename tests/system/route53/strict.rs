@@ -1,5 +1,6 @@
-//! A mock that enforces the rules of Route 53 that protect against late calls, and that moto does not enforce: a batch
-//! is atomic, has a limited size, and deletes a record set only by its exact values.
+//! A mock that enforces the rules of Route 53 that protect against late calls, and that moto does
+//! not enforce: a batch is atomic, has a limited size, and deletes a record set only by its exact
+//! values.
 
 use std::sync::{Arc, Mutex};
 
@@ -18,7 +19,8 @@ use crate::common::servers::Server;
 struct Zone {
     /// Record sets as XML.
     sets: Vec<String>,
-    /// A record set with which another client replaces the set of the same name just before the next batch.
+    /// A record set with which another client replaces the set of the same name just before the
+    /// next batch.
     meanwhile: Option<String>,
     /// The status and the body of the next answer to a batch, which is not carried out.
     refusal: Option<(u16, String)>,
@@ -29,25 +31,38 @@ struct Zone {
 }
 
 fn part<'a>(xml: &'a str, tag: &str) -> &'a str {
-    let rest = xml.split_once(&format!("<{tag}>")).map_or("", |(_, rest)| rest);
-    rest.split_once(&format!("</{tag}>")).map_or("", |(inner, _)| inner)
+    let rest = xml
+        .split_once(&format!("<{tag}>"))
+        .map_or("", |(_, rest)| rest);
+    rest.split_once(&format!("</{tag}>"))
+        .map_or("", |(inner, _)| inner)
 }
 
 /// The key of a record set, in list order: labels from the right, then type and identifier.
 fn place(name: &str, rtype: &str, identifier: &str) -> (Vec<String>, String, String) {
-    let labels = name.trim_end_matches('.').rsplit('.').map(str::to_owned).collect();
+    let labels = name
+        .trim_end_matches('.')
+        .rsplit('.')
+        .map(str::to_owned)
+        .collect();
     (labels, rtype.to_owned(), identifier.to_owned())
 }
 
 fn place_of(set: &str) -> (Vec<String>, String, String) {
-    place(part(set, "Name"), part(set, "Type"), part(set, "SetIdentifier"))
+    place(
+        part(set, "Name"),
+        part(set, "Type"),
+        part(set, "SetIdentifier"),
+    )
 }
 
 impl Zone {
     /// One set at a time, so that every list has pages.
     fn list(&mut self, query: &str) -> String {
         let value = |wanted: &str| {
-            let found = query.split('&').find_map(|pair| pair.strip_prefix(wanted)?.strip_prefix('='));
+            let found = query
+                .split('&')
+                .find_map(|pair| pair.strip_prefix(wanted)?.strip_prefix('='));
             found.unwrap_or_default().replace("%5C", "\\")
         };
         self.sets.sort_by_key(|set| place_of(set));
@@ -79,7 +94,11 @@ impl Zone {
         let mut records = 0;
         let mut characters = 0;
         for change in batch.split("<Change>").skip(1) {
-            let factor = if part(change, "Action") == "UPSERT" { 2 } else { 1 };
+            let factor = if part(change, "Action") == "UPSERT" {
+                2
+            } else {
+                1
+            };
             for record in change.split("<ResourceRecord>").skip(1) {
                 records = records + factor;
                 characters = characters + factor * part(record, "Value").len();
@@ -93,7 +112,9 @@ impl Zone {
             let action = part(change, "Action");
             let set = part(change, "ResourceRecordSet");
             let set = format!("<ResourceRecordSet>{set}</ResourceRecordSet>");
-            let same = sets.iter().position(|other| place_of(other) == place_of(&set));
+            let same = sets
+                .iter()
+                .position(|other| place_of(other) == place_of(&set));
             match (action, same) {
                 ("DELETE", Some(at)) if sets[at] == set => drop(sets.remove(at)),
                 ("CREATE" | "UPSERT", None) => sets.push(set),
@@ -101,7 +122,10 @@ impl Zone {
                 _ => {
                     return (
                         400,
-                        error("InvalidChangeBatch", &format!("cannot {action} {}", part(&set, "Name"))),
+                        error(
+                            "InvalidChangeBatch",
+                            &format!("cannot {action} {}", part(&set, "Name")),
+                        ),
                     );
                 }
             }
@@ -111,14 +135,20 @@ impl Zone {
     }
 
     fn info(&mut self) -> String {
-        let status = if self.pending > 0 { "PENDING" } else { "INSYNC" };
+        let status = if self.pending > 0 {
+            "PENDING"
+        } else {
+            "INSYNC"
+        };
         self.pending = self.pending.saturating_sub(1);
         format!("<R><ChangeInfo><Id>/change/C1</Id><Status>{status}</Status></ChangeInfo></R>")
     }
 }
 
 fn error(code: &str, message: &str) -> String {
-    format!("<ErrorResponse><Error><Code>{code}</Code><Message>{message}</Message></Error></ErrorResponse>")
+    format!(
+        "<ErrorResponse><Error><Code>{code}</Code><Message>{message}</Message></Error></ErrorResponse>"
+    )
 }
 
 async fn answer(
@@ -134,7 +164,9 @@ async fn answer(
             zone.throttled -= 1;
             (400, error("Throttling", "Rate exceeded"))
         }
-        (Method::GET, "/2013-04-01/hostedzone/Z1/rrset") => (200, zone.list(uri.query().unwrap_or_default())),
+        (Method::GET, "/2013-04-01/hostedzone/Z1/rrset") => {
+            (200, zone.list(uri.query().unwrap_or_default()))
+        }
         (Method::GET, "/2013-04-01/change/C1") => (200, zone.info()),
         (method, path) => panic!("{method} {path}"),
     };
@@ -200,41 +232,82 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
     // A throttled read request does not end the attempt.
     zone.lock().unwrap().throttled = 2;
     let done = perform(&to("us"), Act::Apply, 12, "dns").await;
-    assert!(done.starts_with("Applied") && !done.contains("not all"), "{done}");
-    assert_eq!(zone.lock().unwrap().pending, 0, "it waits for all name servers");
+    assert!(
+        done.starts_with("Applied") && !done.contains("not all"),
+        "{done}"
+    );
+    assert_eq!(
+        zone.lock().unwrap().pending,
+        0,
+        "it waits for all name servers"
+    );
     let after = sets();
     for set in shop(0, 100).chain([others[0].clone(), others[2].clone()]) {
         assert!(after.contains(&set), "{set} is not in {after:#?}");
     }
     assert!(
-        after.contains(&simple("_pointsman.example.org.", "TXT", "\"3.12 move-7-abcd/dns\"")),
+        after.contains(&simple(
+            "_pointsman.example.org.",
+            "TXT",
+            "\"3.12 move-7-abcd/dns\""
+        )),
         "{after:#?}"
     );
     assert_eq!(after.len(), before.len() + 1);
     assert_eq!(ready(&to("eu")).await, "");
     assert_eq!(sets(), after);
 
-    // A newer call intervenes, and another client changes a set's weight: both are detected, and nothing is changed.
+    // A newer call intervenes, and another client changes a set's weight: both are detected, and
+    // nothing is changed.
     let newer = simple("_pointsman.example.org.", "TXT", "\"3.40 move-8-efgh/dns\"");
     for meanwhile in [weighted("AAAA", "us", 50), newer] {
         zone.lock().unwrap().meanwhile = Some(meanwhile.clone());
         let late = perform(&to("eu"), Act::Apply, 20, "back").await;
-        assert!(late.starts_with("NotApplied") && late.contains("retry: Backoff, shut: None,"), "{late}");
+        assert!(
+            late.starts_with("NotApplied") && late.contains("retry: Backoff, shut: None,"),
+            "{late}"
+        );
         assert!(sets().contains(&meanwhile) && sets().len() == after.len());
         assert!(sets().contains(&weighted("A", "us", 100)), "{:#?}", sets());
     }
     let late = perform(&to("eu"), Act::Apply, 20, "back").await;
-    assert!(late.contains("3.40 move-8-efgh/dns") && late.contains("retry: Backoff, shut: None,"), "{late}");
+    assert!(
+        late.contains("3.40 move-8-efgh/dns") && late.contains("retry: Backoff, shut: None,"),
+        "{late}"
+    );
 
-    let forged = error("SignatureDoesNotMatch", "should have been: x-amz-security-token:session");
+    let forged = error(
+        "SignatureDoesNotMatch",
+        "should have been: x-amz-security-token:session",
+    );
     for (status, refusal, expected) in [
-        (400, error("InvalidChangeBatch", "no such type"), "retry: Never, shut: None,"),
-        (400, error("Throttling", "Rate exceeded"), "retry: Backoff, shut: None,"),
-        (400, error("PriorRequestNotComplete", ""), "retry: Backoff, shut: None,"),
+        (
+            400,
+            error("InvalidChangeBatch", "no such type"),
+            "retry: Never, shut: None,",
+        ),
+        (
+            400,
+            error("Throttling", "Rate exceeded"),
+            "retry: Backoff, shut: None,",
+        ),
+        (
+            400,
+            error("PriorRequestNotComplete", ""),
+            "retry: Backoff, shut: None,",
+        ),
         (503, String::new(), "retry: Backoff, shut: None,"),
-        (403, error("ExpiredToken", ""), "retry: Backoff, shut: None,"),
+        (
+            403,
+            error("ExpiredToken", ""),
+            "retry: Backoff, shut: None,",
+        ),
         (403, forged, "retry: Never, shut: None,"),
-        (500, error("InternalFailure", "oh"), "InternalFailure: oh\", shut: None }"),
+        (
+            500,
+            error("InternalFailure", "oh"),
+            "InternalFailure: oh\", shut: None }",
+        ),
     ] {
         zone.lock().unwrap().refusal = Some((status, refusal.clone()));
         let outcome = perform(&to("eu"), Act::Apply, 50, "back").await;
@@ -243,20 +316,34 @@ async fn a_batch_is_applied_only_if_nothing_has_changed() {
         assert!(!outcome.contains("security-token"), "{outcome}");
     }
     // Only a call from a daemon with a later epoch makes the stage stale.
-    zone.lock().unwrap().meanwhile =
-        Some(simple("_pointsman.example.org.", "TXT", "\"4.1 move-9-ijkl/dns\""));
+    zone.lock().unwrap().meanwhile = Some(simple(
+        "_pointsman.example.org.",
+        "TXT",
+        "\"4.1 move-9-ijkl/dns\"",
+    ));
     perform(&to("eu"), Act::Apply, 99, "back").await;
     let late = perform(&to("eu"), Act::Apply, 99, "back").await;
-    assert!(late.starts_with("Stale") && late.contains("4.1 move-9-ijkl/dns"), "{late}");
-    // The readiness test finds a batch that is too large, although the server returns the same error code as for every
-    // trial batch.
-    let Op::Update(mut large) = to("us") else { panic!() };
+    assert!(
+        late.starts_with("Stale") && late.contains("4.1 move-9-ijkl/dns"),
+        "{late}"
+    );
+    // The readiness test finds a batch that is too large, although the server returns the same
+    // error code as for every trial batch.
+    let Op::Update(mut large) = to("us") else {
+        panic!()
+    };
     let many = (0..1001).map(|n| format!("www A 10.0.{}.{}", n / 250, n % 250));
     large.records.insert("us".to_owned(), many.collect());
     let found = ready(&Op::Update(large)).await;
     assert!(found.contains("1000 records"), "{found}");
     // The readiness test reports weights that would send traffic to no region, or to all regions.
-    zone.lock().unwrap().sets.retain(|set| part(set, "SetIdentifier") != "us");
+    zone.lock()
+        .unwrap()
+        .sets
+        .retain(|set| part(set, "SetIdentifier") != "us");
     let found = ready(&to("us")).await;
-    assert!(found.contains("shop.example.org.") && found.contains("`us`"), "{found}");
+    assert!(
+        found.contains("shop.example.org.") && found.contains("`us`"),
+        "{found}"
+    );
 }

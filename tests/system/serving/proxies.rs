@@ -10,7 +10,8 @@ use crate::common::proxies::Proxy;
 use crate::common::web_server::WebServer;
 use crate::common::{ports, until};
 
-/// A site whose regions have web servers on one port. They return `eu` and `us`, and are not what the site checks.
+/// A site whose regions have web servers on one port. They return `eu` and `us`, and are not what
+/// the site checks.
 fn with_servers() -> (Deployment, [WebServer; 2], [SocketAddr; 2]) {
     let port = ports::free();
     let server = |last, name: &str| {
@@ -23,9 +24,14 @@ fn with_servers() -> (Deployment, [WebServer; 2], [SocketAddr; 2]) {
     let servers = [server(1, "eu"), server(2, "us")];
     let mut site = prepare("");
     site.daemon.edit("192.0.2.", "127.0.0.");
-    site.daemon.edit("publish: both", "publish: both\n    ttl: 1h");
+    site.daemon
+        .edit("publish: both", "publish: both\n    ttl: 1h");
     site.start();
-    (site, servers, [1, 2].map(|last| ([127, 0, 0, last], port).into()))
+    (
+        site,
+        servers,
+        [1, 2].map(|last| ([127, 0, 0, last], port).into()),
+    )
 }
 
 #[track_caller]
@@ -46,7 +52,9 @@ fn until_weights(proxy: &Proxy, weights: [&str; 2]) {
 fn reaches_eu(connection: &mut TcpStream) -> bool {
     let mut response = [0; 1024];
     let _ = connection.write_all(b"GET /who HTTP/1.1\r\nhost: shop\r\n\r\n");
-    connection.read(&mut response).is_ok_and(|length| response[..length].ends_with(b"eu"))
+    connection
+        .read(&mut response)
+        .is_ok_and(|length| response[..length].ends_with(b"eu"))
 }
 
 #[test]
@@ -58,14 +66,26 @@ fn haproxy_follows_dials_without_an_error_and_outlives_the_daemon() {
         4,
         || proxy.get("/who").ok_or("failed".to_owned()),
         || {
-            for [eu, us] in [["0", "100"], ["100", "0"]].repeat(3).into_iter().chain([["70", "30"]]) {
-                site.daemon.order(&["dial", "shop", &format!("eu-west={eu}"), &format!("us-east={us}")]);
+            for [eu, us] in [["0", "100"], ["100", "0"]]
+                .repeat(3)
+                .into_iter()
+                .chain([["70", "30"]])
+            {
+                site.daemon.order(&[
+                    "dial",
+                    "shop",
+                    &format!("eu-west={eu}"),
+                    &format!("us-east={us}"),
+                ]);
                 until_weights(&proxy, [eu, us]);
             }
         },
     );
     assert_eq!(failures(&requests), [""; 0]);
-    let in_us = (0..200).map(|_| proxy.get("/who").unwrap()).filter(|region| region == "us").count();
+    let in_us = (0..200)
+        .map(|_| proxy.get("/who").unwrap())
+        .filter(|region| region == "us")
+        .count();
     assert!((45..=75).contains(&in_us), "{in_us}");
     site.daemon.order(&DRAIN);
     until_weights(&proxy, ["0", "100"]);
@@ -74,7 +94,8 @@ fn haproxy_follows_dials_without_an_error_and_outlives_the_daemon() {
     let keeps_its_state = || {
         sleep(Duration::from_secs(1));
         assert!(
-            proxy.stat("eu-west", "status").starts_with("DRAIN") && proxy.stat("us-east", "status") == "UP"
+            proxy.stat("eu-west", "status").starts_with("DRAIN")
+                && proxy.stat("us-east", "status") == "UP"
         );
         until_only(&proxy, "us");
     };
@@ -92,7 +113,10 @@ fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
     let (site, mut servers, addresses) = with_servers();
     // The manual offers `shutdown-sessions` for long connections.
     let tcp = |text: String| {
-        let text = text.replace("weight 100 check", "weight 100 check on-marked-down shutdown-sessions");
+        let text = text.replace(
+            "weight 100 check",
+            "weight 100 check on-marked-down shutdown-sessions",
+        );
         text.replace("mode http", "mode tcp")
     };
     let proxy = Proxy::with_agent_check(site.address("agent"), addresses, tcp);
@@ -103,11 +127,15 @@ fn haproxy_keeps_connections_in_a_drain_and_closes_them_in_a_failure() {
     until_only(&proxy, "us");
     assert!(reaches_eu(&mut connection));
     site.fail("eu-west");
-    until("HAProxy to mark the server", PATIENCE, || proxy.stat("eu-west", "status").starts_with("DOWN"));
+    until("HAProxy to mark the server", PATIENCE, || {
+        proxy.stat("eu-west", "status").starts_with("DOWN")
+    });
     assert!(!reaches_eu(&mut connection));
     site.recover("eu-west");
     site.daemon.order(&["region", "release", "eu-west"]);
-    until("the server to return", PATIENCE, || proxy.stat("eu-west", "status") == "UP");
+    until("the server to return", PATIENCE, || {
+        proxy.stat("eu-west", "status") == "UP"
+    });
     until_only(&proxy, "eu");
     // An agent's `up` must not overrule HAProxy's own check.
     servers[0].kill();
@@ -118,9 +146,16 @@ fn resolving_proxies_follow(outage: Duration) {
     let (mut site, _servers, [address, _]) = with_servers();
     let dns = site.address("dns");
     let port = address.port();
-    let proxies = [Proxy::with_resolvers(dns, port, |it| it), Proxy::nginx(dns, port)];
+    let proxies = [
+        Proxy::with_resolvers(dns, port, |it| it),
+        Proxy::nginx(dns, port),
+    ];
     let [haproxy, nginx] = &proxies;
-    let until_both = |region| [haproxy, nginx].into_iter().for_each(|proxy| until_only(proxy, region));
+    let until_both = |region| {
+        [haproxy, nginx]
+            .into_iter()
+            .for_each(|proxy| until_only(proxy, region))
+    };
     until_both("eu");
     let mut connections = [haproxy, nginx].map(|proxy| TcpStream::connect(proxy.address).unwrap());
     assert_eq!(connections.each_mut().map(reaches_eu), [true, true]);

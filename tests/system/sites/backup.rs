@@ -32,7 +32,9 @@ async fn one_backup_restores_all_sites_and_etcd() {
     trio.order(0, "workflow run move --from eu --to us");
     trio.until_succeeded(1);
     let keys = published(&trio.sites[0]);
-    until("all sites to have the keys", PATIENCE, || trio.live().all(|site| published(site) == keys));
+    until("all sites to have the keys", PATIENCE, || {
+        trio.live().all(|site| published(site) == keys)
+    });
     trio.add(0, "host");
     let before = serial(&trio.sites[1]);
     let file = back_up(&trio.sites[1]);
@@ -44,7 +46,10 @@ async fn one_backup_restores_all_sites_and_etcd() {
     trio.order(0, "store adopt --from ams1");
     trio.sites[1..].iter_mut().for_each(Daemon::start);
     trio.assert_answers(&[("host", ADDED), ("shop", US)]);
-    assert!(trio.live().all(|site| published(site) == keys && serial(site) >= before));
+    assert!(
+        trio.live()
+            .all(|site| published(site) == keys && serial(site) >= before)
+    );
     trio.until_in_step();
     trio.until_succeeded(1);
 }
@@ -52,7 +57,11 @@ async fn one_backup_restores_all_sites_and_etcd() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_destroys_nothing_and_chooses_the_keys_that_resolvers_trust() {
     let mut trio = Trio::prepare();
-    trio.edit(0, &format!("{SITE_LIST}{}", trio.store_line(0)), "store: {embedded: {path: state}}\n");
+    trio.edit(
+        0,
+        &format!("{SITE_LIST}{}", trio.store_line(0)),
+        "store: {embedded: {path: state}}\n",
+    );
     trio.edit(
         0,
         "updates:",
@@ -62,21 +71,39 @@ async fn a_restore_destroys_nothing_and_chooses_the_keys_that_resolvers_trust() 
     trio.order(0, "dial shop us=1");
     let original = published(&trio.sites[0]);
     let file = back_up(&trio.sites[0]);
-    assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(
+        std::fs::metadata(&file).unwrap().permissions().mode() & 0o777,
+        0o600
+    );
     trio.order(0, "dial shop eu=1");
     let site = &mut trio.sites[0];
     roll(site);
     until("a third key", PATIENCE, || published(site).len() == 3);
     assert_eq!(
-        site.cli(&["backup", site.directory().join("state/pointsman.redb").to_str().unwrap()]).code,
+        site.cli(&[
+            "backup",
+            site.directory()
+                .join("state/pointsman.redb")
+                .to_str()
+                .unwrap()
+        ])
+        .code,
         Some(1)
     );
-    assert_eq!(site.cli(&["restore", &file]).code, Some(1), "the daemon runs");
+    assert_eq!(
+        site.cli(&["restore", &file]).code,
+        Some(1),
+        "the daemon runs"
+    );
     site.stop();
     let whole = std::fs::read(&file).unwrap();
     for length in [0, whole.len() / 2, whole.len() - 1] {
         std::fs::write(format!("{file}.cut"), &whole[..length]).unwrap();
-        assert_eq!(site.cli(&["restore", &format!("{file}.cut")]).code, Some(1), "cut after {length} bytes");
+        assert_eq!(
+            site.cli(&["restore", &format!("{file}.cut")]).code,
+            Some(1),
+            "cut after {length} bytes"
+        );
     }
     restore(site, &file);
     assert_eq!(published(site).len(), 3, "newer keys stay");
@@ -86,9 +113,14 @@ async fn a_restore_destroys_nothing_and_chooses_the_keys_that_resolvers_trust() 
     let site = &mut trio.sites[0];
     site.stop();
     let state = site.directory().join("state");
-    let mut stores =
-        std::fs::read_dir(&state).unwrap().map(|entry| entry.unwrap().path().join("pointsman.redb"));
-    std::fs::rename(stores.find(|store| store.exists()).unwrap(), state.join("pointsman.redb")).unwrap();
+    let mut stores = std::fs::read_dir(&state)
+        .unwrap()
+        .map(|entry| entry.unwrap().path().join("pointsman.redb"));
+    std::fs::rename(
+        stores.find(|store| store.exists()).unwrap(),
+        state.join("pointsman.redb"),
+    )
+    .unwrap();
     site.start();
     trio.assert_answers(&[("shop", EU)]);
 

@@ -6,16 +6,21 @@ use super::world::PATIENCE;
 use crate::common::daemon::{CommandOutput, pointsman};
 use crate::common::until;
 
-/// Kills the leader between storing and answering an order of site 1, and gives a later order. Returns the reply to the
-/// first one.
+/// Kills the leader between storing and answering an order of site 1, and gives a later order.
+/// Returns the reply to the first one.
 pub fn overtake_unanswered_order(trio: &mut Trio) -> CommandOutput {
     let config = trio.sites[1].config();
     // The leader waits a second for this site before it answers.
     trio.sites[2].pause();
     let first = std::thread::spawn(move || {
-        pointsman(&config, &["-o", "json", "dial", "www", "us=1", "--reason", "first"])
+        pointsman(
+            &config,
+            &["-o", "json", "dial", "www", "us=1", "--reason", "first"],
+        )
     });
-    until("the first order to be stored", PATIENCE, || answer(&trio.sites[1], "www") == US);
+    until("the first order to be stored", PATIENCE, || {
+        answer(&trio.sites[1], "www") == US
+    });
     trio.sites[0].kill();
     trio.sites[2].resume();
     trio.until_connected();
@@ -45,16 +50,27 @@ async fn a_program_that_ends_while_etcd_is_away_needs_no_operator() {
     let mut trio = Trio::with_three_members();
     let gate = trio.sites[0].directory().join("gate");
     let workflow = std::fs::read_to_string(trio.sites[0].directory().join("move.yaml")).unwrap();
-    let waiting =
-        workflow.replace("runs\"", &format!("runs; until test -e {}; do sleep 0.1; done\"", gate.display()));
-    trio.sites.iter().for_each(|site| site.write("move.yaml", &waiting));
+    let waiting = workflow.replace(
+        "runs\"",
+        &format!(
+            "runs; until test -e {}; do sleep 0.1; done\"",
+            gate.display()
+        ),
+    );
+    trio.sites
+        .iter()
+        .for_each(|site| site.write("move.yaml", &waiting));
     trio.start_all();
     trio.order(1, "workflow run move --from eu --to us");
-    until("the program to start", PATIENCE, || trio.program_runs() == 1);
+    until("the program to start", PATIENCE, || {
+        trio.program_runs() == 1
+    });
     trio.links.iter().for_each(|link| link.set(LinkState::Cut));
     trio.until_alone();
     std::fs::write(gate, "").unwrap();
-    until("the program to end", PATIENCE, || !trio.sites[0].event("workflow.outcome").is_null());
+    until("the program to end", PATIENCE, || {
+        !trio.sites[0].event("workflow.outcome").is_null()
+    });
     // The outcome survives a restart, too.
     trio.sites[0].stop();
     trio.links.iter().for_each(|link| link.set(LinkState::Open));

@@ -8,7 +8,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// How long a site gets to process what it has received before [`LinkState::CutBefore`] closes the connection.
+/// How long a site gets to process what it has received before [`LinkState::CutBefore`] closes the
+/// connection.
 const DELIVERY: Duration = Duration::from_millis(300);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,7 +17,8 @@ pub enum LinkState {
     Open,
     /// Existing and new connections are closed.
     Cut,
-    /// The first connection on which etcd sends this text is closed just before the text. Then the link is open.
+    /// The first connection on which etcd sends this text is closed just before the text. Then the
+    /// link is open.
     CutBefore(&'static str),
 }
 
@@ -45,7 +47,11 @@ impl Link {
                 while relays.try_join_next().is_some() {}
             }
         });
-        Self { address, state, _task: task }
+        Self {
+            address,
+            state,
+            _task: task,
+        }
     }
 
     pub fn url(&self) -> String {
@@ -78,7 +84,9 @@ async fn relay(
             let chunk = &buffer[..length];
             let present = *state.borrow();
             if let LinkState::CutBefore(text) = present
-                && let Some(position) = chunk.windows(text.len()).position(|window| window == text.as_bytes())
+                && let Some(position) = chunk
+                    .windows(text.len())
+                    .position(|window| window == text.as_bytes())
             {
                 to_client.write_all(&chunk[..position]).await?;
                 tokio::time::sleep(DELIVERY).await;

@@ -1,7 +1,9 @@
 //! etcd loses data that the sites have acknowledged. The sites restore it from their copies.
 
 use super::link::LinkState;
-use super::trio::{ADDED, EU, NAMES, REACTION, Trio, US, answer, is_store_healthy, serial, throughout};
+use super::trio::{
+    ADDED, EU, NAMES, REACTION, Trio, US, answer, is_store_healthy, serial, throughout,
+};
 use super::world::{LEASE, PATIENCE};
 use crate::common::until;
 
@@ -20,13 +22,17 @@ async fn a_restored_snapshot_undoes_no_failover_drain_or_update() {
     trio.etcd.replace_data(Some(&snapshot));
     trio.until_in_step();
     // The region is still lost, and the snapshot does not know that its workflow has run.
-    throughout("no second run of the program", REACTION, || trio.program_runs() == 1);
+    throughout("no second run of the program", REACTION, || {
+        trio.program_runs() == 1
+    });
     trio.assert_answers(&[("shop", US), ("new", ADDED)]);
     assert!(trio.live().all(|site| serial(site) > serial_before));
     trio.until_succeeded(1);
     trio.eu.set_healthy(true);
     trio.until_health("eu", "healthy");
-    throughout("eu to stay drained", REACTION, || trio.all_answer("www", US));
+    throughout("eu to stay drained", REACTION, || {
+        trio.all_answer("www", US)
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,13 +65,21 @@ async fn a_stale_site_does_not_seed_a_wiped_store() {
     trio.add(1, "new");
     trio.order(1, "dial shop us=100");
 
-    trio.links[..2].iter().for_each(|link| link.set(LinkState::Cut));
+    trio.links[..2]
+        .iter()
+        .for_each(|link| link.set(LinkState::Cut));
     trio.until_alone();
     trio.etcd.replace_data(None);
     trio.sites[2].start();
-    until("the stale site to reach etcd", PATIENCE, || trio.etcd.revision(0) > 1);
-    throughout("the stale site to answer from its copy", LEASE, || answer(&trio.sites[2], "old") == ADDED);
-    trio.links[..2].iter().for_each(|link| link.set(LinkState::Open));
+    until("the stale site to reach etcd", PATIENCE, || {
+        trio.etcd.revision(0) > 1
+    });
+    throughout("the stale site to answer from its copy", LEASE, || {
+        answer(&trio.sites[2], "old") == ADDED
+    });
+    trio.links[..2]
+        .iter()
+        .for_each(|link| link.set(LinkState::Open));
     trio.until_in_step();
     trio.assert_answers(&[("shop", US), ("old", ADDED), ("new", ADDED)]);
 }
@@ -78,7 +92,9 @@ async fn a_deleted_prefix_is_written_back() {
     trio.until_succeeded(1);
 
     trio.etcdctl(&["del", "--prefix", "/pointsman/"]);
-    throughout("unchanged answers", LEASE, || trio.all_answer("shop", US) && trio.all_answer("new", ADDED));
+    throughout("unchanged answers", LEASE, || {
+        trio.all_answer("shop", US) && trio.all_answer("new", ADDED)
+    });
     trio.until_in_step();
     // A site without a copy can get the state only from etcd.
     trio.sites[2].stop();
@@ -98,7 +114,8 @@ async fn an_operator_chooses_the_copy_if_a_site_is_missing() {
 
     trio.etcd.replace_data(None);
     until("status to name the command", PATIENCE, || {
-        trio.live().all(|site| site.cli(&["status"]).out.contains("store adopt --from"))
+        trio.live()
+            .all(|site| site.cli(&["status"]).out.contains("store adopt --from"))
     });
     trio.assert_answers(&[("www", US), ("shop", EU), ("new", ADDED)]);
     trio.eu.set_healthy(false);
@@ -123,7 +140,9 @@ async fn diverged_copies_wait_for_an_operator() {
     trio.add(1, "old");
     trio.sites[2].stop();
     let snapshot = trio.etcd.snapshot();
-    ["new", "newer"].into_iter().for_each(|name| trio.add(1, name));
+    ["new", "newer"]
+        .into_iter()
+        .for_each(|name| trio.add(1, name));
     trio.sites[..2].iter_mut().for_each(|site| site.stop());
 
     // The stale site cannot know that the snapshot is old, and continues from it.
@@ -133,10 +152,22 @@ async fn diverged_copies_wait_for_an_operator() {
     trio.add(2, "fork");
     trio.sites[..2].iter_mut().for_each(|site| site.start());
     until("the sites to report the divergence", PATIENCE, || {
-        trio.live().all(|site| site.cli(&["status"]).out.contains("diverged"))
+        trio.live()
+            .all(|site| site.cli(&["status"]).out.contains("diverged"))
     });
-    assert_eq!([answer(&trio.sites[0], "new"), answer(&trio.sites[2], "fork")], [ADDED; 2]);
-    let copies: Vec<_> = trio.sites[0].status().sites.into_iter().map(|site| site.copy.unwrap()).collect();
+    assert_eq!(
+        [
+            answer(&trio.sites[0], "new"),
+            answer(&trio.sites[2], "fork")
+        ],
+        [ADDED; 2]
+    );
+    let copies: Vec<_> = trio.sites[0]
+        .status()
+        .sites
+        .into_iter()
+        .map(|site| site.copy.unwrap())
+        .collect();
     assert!(
         copies[0].contains(NAMES[2]) && copies[2].contains(NAMES[0]),
         "each lacks the other's: {copies:?}"
@@ -144,11 +175,15 @@ async fn diverged_copies_wait_for_an_operator() {
     let highest = trio.live().map(serial).max().unwrap();
 
     trio.order(0, &format!("store adopt --from {}", NAMES[2]));
-    until("all sites to serve the chosen copy under a higher serial", PATIENCE, || {
-        trio.all_answer("fork", ADDED)
-            && trio.all_answer("new", "")
-            && trio.live().all(|site| serial(site) > highest)
-    });
+    until(
+        "all sites to serve the chosen copy under a higher serial",
+        PATIENCE,
+        || {
+            trio.all_answer("fork", ADDED)
+                && trio.all_answer("new", "")
+                && trio.live().all(|site| serial(site) > highest)
+        },
+    );
     assert!(trio.sites[0].log().contains("store.copy_discarded"));
 }
 
@@ -160,8 +195,9 @@ async fn a_value_that_cannot_be_read_does_not_count_as_missing() {
     let value = trio.etcdctl(&["get", "--print-value-only", key]);
     trio.etcdctl(&["put", key, r#"{"dial": 7}"#]);
     until("the sites to name the key", PATIENCE, || {
-        trio.live()
-            .all(|site| !is_store_healthy(site) && site.cli(&["status"]).out.contains("state/dial/shop"))
+        trio.live().all(|site| {
+            !is_store_healthy(site) && site.cli(&["status"]).out.contains("state/dial/shop")
+        })
     });
     trio.assert_answers(&[("shop", US)]);
     trio.etcdctl(&["put", key, value.trim()]);

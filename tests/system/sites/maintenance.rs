@@ -1,4 +1,5 @@
-//! Limits and routine operations of etcd: quota, request size, compaction, authentication and reconnects.
+//! Limits and routine operations of etcd: quota, request size, compaction, authentication and
+//! reconnects.
 
 use super::link::LinkState;
 use super::trio::{ADDED, EU, SITE_LIST, Trio, US, ZONE, answer, is_store_healthy, throughout};
@@ -19,9 +20,15 @@ async fn a_store_that_is_out_of_quota_counts_as_lost() {
 
     trio.eu.set_healthy(false);
     trio.until_answer("www", US);
-    until("every site to report the store", PATIENCE, || !trio.live().any(is_store_healthy));
+    until("every site to report the store", PATIENCE, || {
+        !trio.live().any(is_store_healthy)
+    });
     trio.order(1, "region force eu --expires 1h");
-    assert_eq!(answer(&trio.sites[1], "www"), EU, "the order is in force where it was given");
+    assert_eq!(
+        answer(&trio.sites[1], "www"),
+        EU,
+        "the order is in force where it was given"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -34,9 +41,12 @@ async fn a_watch_that_is_cut_twice_skips_no_event() {
     trio.order(0, "region drain eu --expires 1h");
     assert_eq!(answer(&trio.sites[1], "www"), EU);
 
-    // etcd confirms the new watch with its current revision, and sends the missed events afterwards.
+    // etcd confirms the new watch with its current revision, and sends the missed events
+    // afterwards.
     trio.links[1].set(LinkState::CutBefore("override/eu"));
-    until("the second cut", PATIENCE, || trio.links[1].state() == LinkState::Open);
+    until("the second cut", PATIENCE, || {
+        trio.links[1].state() == LinkState::Open
+    });
     trio.until_in_step();
     trio.assert_answers(&[("www", US)]);
 }
@@ -45,30 +55,47 @@ async fn a_watch_that_is_cut_twice_skips_no_event() {
 async fn a_state_larger_than_one_request_is_seeded() {
     const OTHER: &str = "other.example.com";
     let mut trio = Trio::prepare();
-    let zone =
-        format!("zones:\n  - {{name: {OTHER}, file: other, updates: {{allow: [{{key: transfer-key}}]}}}}\n");
+    let zone = format!(
+        "zones:\n  - {{name: {OTHER}, file: other, updates: {{allow: [{{key: transfer-key}}]}}}}\n"
+    );
     trio.edit_all("zones:\n", &zone);
     for site in &trio.sites {
-        site.write("other", "$TTL 60\n@ SOA ns1 admin 1 60 60 600 60\n@ NS ns1\nns1 A 192.0.2.53\n");
+        site.write(
+            "other",
+            "$TTL 60\n@ SOA ns1 admin 1 60 60 600 60\n@ NS ns1\nns1 A 192.0.2.53\n",
+        );
     }
-    trio.edit(0, &format!("{SITE_LIST}{}", trio.store_line(0)), "store: {embedded: {path: state}}\n");
+    trio.edit(
+        0,
+        &format!("{SITE_LIST}{}", trio.store_line(0)),
+        "store: {embedded: {path: state}}\n",
+    );
     trio.sites[0].start();
     // 800 records of 1.1 kB in each zone, and an address to ask for.
     let text = format!(" {}", "x".repeat(250)).repeat(4);
     for zone in [ZONE, OTHER] {
         for message in 0..16 {
-            let records = (0..50).map(|nth| format!("update add t{message}-{nth}.{zone} 60 TXT{text}\n"));
-            let lines = records.collect::<String>() + &format!("update add a{message}.{zone} 60 A {ADDED}");
+            let records =
+                (0..50).map(|nth| format!("update add t{message}-{nth}.{zone} 60 TXT{text}\n"));
+            let lines =
+                records.collect::<String>() + &format!("update add a{message}.{zone} 60 A {ADDED}");
             assert_eq!(nsupdate(trio.sites[0].dns(), zone, true, &lines), "");
         }
     }
     trio.sites[0].stop();
 
-    trio.edit(0, "store: {embedded: {path: state}}\n", &format!("{SITE_LIST}{}", trio.store_line(0)));
+    trio.edit(
+        0,
+        "store: {embedded: {path: state}}\n",
+        &format!("{SITE_LIST}{}", trio.store_line(0)),
+    );
     trio.start_all();
     until("all sites to have both zones", PATIENCE, || {
-        trio.live()
-            .all(|site| [ZONE, OTHER].iter().all(|zone| site.addresses(&format!("a15.{zone}")) == [ADDED]))
+        trio.live().all(|site| {
+            [ZONE, OTHER]
+                .iter()
+                .all(|zone| site.addresses(&format!("a15.{zone}")) == [ADDED])
+        })
     });
     trio.order(1, "workflow run move --from eu --to us");
     trio.until_answer("shop", US);
@@ -77,8 +104,13 @@ async fn a_state_larger_than_one_request_is_seeded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_are_accepted_before_authentication_is_enabled() {
     let mut trio = Trio::prepare();
-    trio.sites.iter().for_each(|site| site.write("password", "points"));
-    trio.edit_all("lease: 2s", "lease: 2s, username: gtm, password: {file: password}");
+    trio.sites
+        .iter()
+        .for_each(|site| site.write("password", "points"));
+    trio.edit_all(
+        "lease: 2s",
+        "lease: 2s, username: gtm, password: {file: password}",
+    );
     trio.start_all();
     trio.order(1, "dial shop us=100");
     trio.until_answer("shop", US);
@@ -101,7 +133,9 @@ async fn history_is_compacted_only_if_the_configuration_allows_it() {
         site.stop();
         site.start();
     }
-    until("the history to be compacted", PATIENCE, || is_compacted(&trio));
+    until("the history to be compacted", PATIENCE, || {
+        is_compacted(&trio)
+    });
     trio.until_in_step();
     trio.assert_answers(&[("new", ADDED)]);
 }

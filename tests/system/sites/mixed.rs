@@ -11,7 +11,9 @@ use crate::released::release;
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long: part of `make test-long`"]
 async fn orders_and_workflows_work_at_each_step_of_a_rolling_upgrade() {
-    ["fe94a44", "c53c162f", "3c1bba51", "b5626cf3"].into_iter().for_each(upgrade_from);
+    ["fe94a44", "c53c162f", "3c1bba51", "b5626cf3"]
+        .into_iter()
+        .for_each(upgrade_from);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,10 +44,14 @@ async fn a_site_of_an_earlier_release_blocks_a_rollover_only_while_it_is_cut_off
     trio.sites[2].start_by(command_of(&old));
     let first = signer(&trio.sites[2]);
     roll(&trio.sites[0]);
-    until("the rollover to be blocked", ROLLOVER, || is_blocked_by(&trio.sites[0], "nyc1"));
+    until("the rollover to be blocked", ROLLOVER, || {
+        is_blocked_by(&trio.sites[0], "nyc1")
+    });
     assert_eq!(signer(&trio.sites[0]), first);
     trio.links[2].set(LinkState::Open);
-    until("the new key to sign", ROLLOVER, || trio.live().all(|site| signer(site) != first));
+    until("the new key to sign", ROLLOVER, || {
+        trio.live().all(|site| signer(site) != first)
+    });
 }
 
 fn upgrade_from(commit: &str) {
@@ -77,10 +83,16 @@ fn upgrade_from(commit: &str) {
     }
 }
 
-/// Checks that the earlier steps' changes are in force, then gives orders and runs a workflow at every site.
+/// Checks that the earlier steps' changes are in force, then gives orders and runs a workflow at
+/// every site.
 fn exercise(trio: &Trio, step: usize) {
-    let direction =
-        |run: usize| if run.is_multiple_of(2) { ("eu", "us", EU, US) } else { ("us", "eu", US, EU) };
+    let direction = |run: usize| {
+        if run.is_multiple_of(2) {
+            ("eu", "us", EU, US)
+        } else {
+            ("us", "eu", US, EU)
+        }
+    };
     for site in 0..3 {
         let run = step * 3 + site;
         let (from, to, before, after) = direction(run);
@@ -107,8 +119,20 @@ async fn a_drain_that_an_earlier_release_would_ignore_is_refused() {
     trio.sites[2].start_by(command_of(&old));
     trio.until_connected();
     for site in &trio.sites[..2] {
-        let drain =
-            site.cli(&["region", "drain", "eu", "--service", "www", "--expires", "1h", "--reason", "test"]);
-        assert!(drain.code == Some(1) && drain.err.contains("nyc1"), "{drain}");
+        let drain = site.cli(&[
+            "region",
+            "drain",
+            "eu",
+            "--service",
+            "www",
+            "--expires",
+            "1h",
+            "--reason",
+            "test",
+        ]);
+        assert!(
+            drain.code == Some(1) && drain.err.contains("nyc1"),
+            "{drain}"
+        );
     }
 }

@@ -24,7 +24,11 @@ async fn a_site_shows_what_only_another_one_cannot_do() {
     trio.sites[2].write("move.yaml", "stages: [");
     trio.sites[2].cli(&["reload"]);
     until("the failed reload", PATIENCE, || {
-        trio.sites[1].status().site_faults.iter().any(|it| it.site == "nyc1")
+        trio.sites[1]
+            .status()
+            .site_faults
+            .iter()
+            .any(|it| it.site == "nyc1")
     });
     trio.sites[2].write("move.yaml", &workflow);
     trio.sites[2].run(&["reload"]);
@@ -39,7 +43,9 @@ async fn a_site_that_was_down_gives_the_same_report() {
          hook: {{agent: http, on_failure: continue, spec: {{url: '{}'}}}}\n",
         trio.us.url("/missing")
     );
-    trio.sites.iter().for_each(|site| site.write("move.yaml", &stages));
+    trio.sites
+        .iter()
+        .for_each(|site| site.write("move.yaml", &stages));
     trio.start_all();
     trio.sites[2].stop();
     trio.eu.set_healthy(false);
@@ -52,9 +58,15 @@ async fn a_site_that_was_down_gives_the_same_report() {
         site.until_execution(State::SucceededWithExceptions);
         site.run(&["workflow", "report"]).out
     });
-    assert!(reports.iter().all(|it| *it == reports[0]), "{}", reports.concat());
     assert!(
-        ["approved by", "alice", "not applied"].iter().all(|it| reports[2].contains(it)),
+        reports.iter().all(|it| *it == reports[0]),
+        "{}",
+        reports.concat()
+    );
+    assert!(
+        ["approved by", "alice", "not applied"]
+            .iter()
+            .all(|it| reports[2].contains(it)),
         "{}",
         reports[2]
     );

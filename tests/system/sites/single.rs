@@ -2,8 +2,8 @@
 
 use super::link::LinkState;
 use super::trio::{
-    ADDED, EU, REACTION, SITE_LIST, Trio, US, execution_states, first_release, is_store_healthy, serial,
-    throughout,
+    ADDED, EU, REACTION, SITE_LIST, Trio, US, execution_states, first_release, is_store_healthy,
+    serial, throughout,
 };
 use super::world::PATIENCE;
 use crate::common::daemon::command_of;
@@ -17,8 +17,14 @@ const EMBEDDED: &str = "store: {embedded: {path: state}}\n";
 
 /// Stops all sites, and removes etcd from the configuration of the remaining one.
 fn dissolve(trio: &mut Trio) {
-    [LAST, 2, 0].into_iter().for_each(|site| trio.sites[site].stop());
-    trio.edit(LAST, &format!("{SITE_LIST}{}", trio.store_line(LAST)), EMBEDDED);
+    [LAST, 2, 0]
+        .into_iter()
+        .for_each(|site| trio.sites[site].stop());
+    trio.edit(
+        LAST,
+        &format!("{SITE_LIST}{}", trio.store_line(LAST)),
+        EMBEDDED,
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -37,14 +43,17 @@ async fn going_back_keeps_updates_orders_and_history() {
     let executions = trio.sites[LAST].executions();
     let mut serial_before = serial(&trio.sites[LAST]);
     trio.links[LAST].set(LinkState::Cut);
-    until("the site to be alone", PATIENCE, || !is_store_healthy(&trio.sites[LAST]));
+    until("the site to be alone", PATIENCE, || {
+        !is_store_healthy(&trio.sites[LAST])
+    });
     trio.order(LAST, "dial www us=100 --expires 1h");
 
     dissolve(&mut trio);
     for _ in 0..2 {
         trio.sites[LAST].start();
         trio.assert_answers(&[("shared", ADDED), ("shop", EU), ("www", US)]);
-        // A site that counts alone continues above every serial that it or another site may have published.
+        // A site that counts alone continues above every serial that it or another site may have
+        // published.
         let serial_now = serial(&trio.sites[LAST]);
         assert!(serial_now > std::mem::replace(&mut serial_before, serial_now));
         let ids = |views: &[pointsman_workflow::ExecutionView]| {
@@ -65,7 +74,11 @@ async fn going_back_keeps_updates_orders_and_history() {
     trio.sites[LAST].stop();
     trio.etcd.replace_data(None);
     trio.links[LAST].set(LinkState::Open);
-    trio.edit(LAST, EMBEDDED, &format!("{SITE_LIST}{}", trio.store_line(LAST)));
+    trio.edit(
+        LAST,
+        EMBEDDED,
+        &format!("{SITE_LIST}{}", trio.store_line(LAST)),
+    );
     std::fs::remove_dir_all(trio.sites[0].directory().join("state")).unwrap();
     for site in [LAST, 0] {
         trio.sites[site].start();
@@ -85,12 +98,18 @@ async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
             "  gate: {{agent: wait, spec: {{until: {{http: {{url: {:?}}}}}, interval: 200ms}}}}\n",
             trio.us.url("/gate")
         );
-        site.write("move.yaml", &workflow.replace("  dial: {", &format!("{gate}  dial: {{")));
+        site.write(
+            "move.yaml",
+            &workflow.replace("  dial: {", &format!("{gate}  dial: {{")),
+        );
     }
     trio.start_all();
     trio.eu.set_healthy(false);
     until("the execution to reach the gate", PATIENCE, || {
-        trio.sites[LAST].executions().iter().any(|execution| execution.stages[1].attempts > 0)
+        trio.sites[LAST]
+            .executions()
+            .iter()
+            .any(|execution| execution.stages[1].attempts > 0)
     });
 
     dissolve(&mut trio);
@@ -99,16 +118,22 @@ async fn going_back_continues_an_open_execution_and_repeats_no_stage() {
     trio.us.open_gate();
     trio.until_succeeded(1);
     trio.assert_answers(&[("shop", US)]);
-    // With the service back in the lost region, only the mark of the handled outage prevents a second execution.
+    // With the service back in the lost region, only the mark of the handled outage prevents a
+    // second execution.
     trio.order(LAST, "dial shop eu=100 --even-if-unfit");
-    throughout("no second run of the program", REACTION, || trio.program_runs() == 1);
+    throughout("no second run of the program", REACTION, || {
+        trio.program_runs() == 1
+    });
 }
 
 #[test]
 fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
     let etcd = Etcd::start(1);
     let [mut fra, ams] = postgres(&[]);
-    let store = format!("store: {{embedded: {{path: state}}, etcd: {{endpoints: [{:?}]}}}}\n", etcd.url(0));
+    let store = format!(
+        "store: {{embedded: {{path: state}}, etcd: {{endpoints: [{:?}]}}}}\n",
+        etcd.url(0)
+    );
     let setup = Setup {
         options: "unreachable_writer: promote",
         triggers: &["fra"],
@@ -131,7 +156,9 @@ fn going_back_keeps_obligations_and_is_armed_only_with_a_current_copy() {
 
     world.daemon.stop();
     let configuration = std::fs::read_to_string(world.daemon.config()).unwrap();
-    world.daemon.write("pointsman.yaml", &configuration.replace(&store, EMBEDDED));
+    world
+        .daemon
+        .write("pointsman.yaml", &configuration.replace(&store, EMBEDDED));
     world.daemon.start();
     assert_eq!(obligations(&world.daemon), ["fra"]);
     fra.start();
@@ -174,8 +201,8 @@ async fn a_stale_copy_does_not_replace_what_the_first_release_did_alone() {
     trio.assert_answers(&[("alone", ADDED), ("shared", ""), ("shop", US)]);
 }
 
-/// Sites of the first release that have accepted an update, run a workflow and been dissolved; and that release's
-/// binary.
+/// Sites of the first release that have accepted an update, run a workflow and been dissolved; and
+/// that release's binary.
 fn shared_by_the_first_release() -> (std::path::PathBuf, Trio) {
     let old = first_release();
     let mut trio = Trio::prepare();

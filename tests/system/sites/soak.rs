@@ -16,14 +16,29 @@ const REASON_BYTES: usize = 60_000;
 /// Anonymous memory in MB, descriptors, and the state directory in MB.
 fn measure(site: &Daemon) -> [u64; 3] {
     let status = std::fs::read_to_string(format!("/proc/{}/status", site.pid())).unwrap();
-    let memory: u64 =
-        status.split_once("RssAnon:").unwrap().1.split_whitespace().next().unwrap().parse().unwrap();
-    let descriptors = std::fs::read_dir(format!("/proc/{}/fd", site.pid())).unwrap().count();
-    let files = std::fs::read_dir(site.directory().join("state")).unwrap().flatten();
+    let memory: u64 = status
+        .split_once("RssAnon:")
+        .unwrap()
+        .1
+        .split_whitespace()
+        .next()
+        .unwrap()
+        .parse()
+        .unwrap();
+    let descriptors = std::fs::read_dir(format!("/proc/{}/fd", site.pid()))
+        .unwrap()
+        .count();
+    let files = std::fs::read_dir(site.directory().join("state"))
+        .unwrap()
+        .flatten();
     [
         memory >> 10,
         descriptors as u64,
-        files.filter_map(|file| file.metadata().ok()).map(|it| it.len()).sum::<u64>() >> 20,
+        files
+            .filter_map(|file| file.metadata().ok())
+            .map(|it| it.len())
+            .sum::<u64>()
+            >> 20,
     ]
 }
 
@@ -32,13 +47,31 @@ fn play(trio: &Trio, dns: [SocketAddr; 3], round: usize) -> bool {
     let site = &trio.sites[round % 3];
     trio.eu.set_healthy(round % 10 < 6);
     let shares = format!("us={}", 1 + round % 100);
-    let is_dialled =
-        site.cli(&["dial", "www", "eu=50", &shares, "--reason", &"r".repeat(REASON_BYTES)]).succeeded();
-    let update = format!("update add n{}.{ZONE} 60 A 192.0.2.9\nupdate delete n{round}.{ZONE}", round + 10);
-    let is_updated = nsupdate(dns[round % 3], ZONE, true, &update).trim().is_empty();
-    trio.edit(round % 3, &format!("spare-{}.", round / 3), &format!("spare-{}.", round / 3 + 1));
+    let is_dialled = site
+        .cli(&[
+            "dial",
+            "www",
+            "eu=50",
+            &shares,
+            "--reason",
+            &"r".repeat(REASON_BYTES),
+        ])
+        .succeeded();
+    let update = format!(
+        "update add n{}.{ZONE} 60 A 192.0.2.9\nupdate delete n{round}.{ZONE}",
+        round + 10
+    );
+    let is_updated = nsupdate(dns[round % 3], ZONE, true, &update)
+        .trim()
+        .is_empty();
+    trio.edit(
+        round % 3,
+        &format!("spare-{}.", round / 3),
+        &format!("spare-{}.", round / 3 + 1),
+    );
     if round.is_multiple_of(50) {
-        trio.etcd.ctl(0, &["compact", &trio.etcd.revision(0).to_string()]);
+        trio.etcd
+            .ctl(0, &["compact", &trio.etcd.revision(0).to_string()]);
     }
     site.cli(&["reload"]).succeeded() && is_dialled && is_updated
 }
@@ -60,8 +93,16 @@ async fn memory_descriptors_and_stores_level_off() {
             rounds.push(play(&trio, dns, rounds.len()));
             std::thread::sleep(Duration::from_millis(400));
         }
-        let keys = trio.etcdctl(&["get", "", "--prefix", "--keys-only"]).split_whitespace().count();
-        let sample: Vec<u64> = trio.sites.iter().flat_map(measure).chain([keys as u64]).collect();
+        let keys = trio
+            .etcdctl(&["get", "", "--prefix", "--keys-only"])
+            .split_whitespace()
+            .count();
+        let sample: Vec<u64> = trio
+            .sites
+            .iter()
+            .flat_map(measure)
+            .chain([keys as u64])
+            .collect();
         println!(
             "{} rounds, {} with a refusal: {sample:?}",
             rounds.len(),
@@ -74,6 +115,9 @@ async fn memory_descriptors_and_stores_level_off() {
     for column in 0..samples[0].len() {
         let [before, after] =
             [earlier, last].map(|part| part.iter().map(|sample| sample[column]).max().unwrap());
-        assert!(after <= before * 115 / 100 + 3, "column {column} has grown from {before} to {after}");
+        assert!(
+            after <= before * 115 / 100 + 3,
+            "column {column} has grown from {before} to {after}"
+        );
     }
 }

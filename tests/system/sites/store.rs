@@ -1,5 +1,5 @@
-//! The store of the sites under common operating conditions: each version of etcd, with certificates and users, members
-//! that are lost, and disks that hang.
+//! The store of the sites under common operating conditions: each version of etcd, with
+//! certificates and users, members that are lost, and disks that hang.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,16 +26,29 @@ async fn with_later_versions_of_etcd() {
     }
 }
 
-/// Sites with an etcd that requires certificates and passwords keep working whatever happens to its members.
+/// Sites with an etcd that requires certificates and passwords keep working whatever happens to its
+/// members.
 fn endures(binary: PathBuf) {
     let etcd = Etcd::start_tls_of(3, binary);
     etcd.enable_auth(&["gtm:points"], "readwrite", "/none");
-    root(&etcd, 0, &["role", "grant-permission", "pointsman", "readwrite", "/gtm/", "--prefix=true"]);
+    root(
+        &etcd,
+        0,
+        &[
+            "role",
+            "grant-permission",
+            "pointsman",
+            "readwrite",
+            "/gtm/",
+            "--prefix=true",
+        ],
+    );
     let tls = etcd.tls().unwrap().clone();
     let password = tls.ca.with_file_name("password");
     std::fs::write(&password, "points").unwrap();
     let login = format!(
-        ", prefix: /gtm/, username: gtm, password: {{file: \"{}\"}}, tls: {{ca: \"{}\", cert: \"{}\", key: \"{}\"}}",
+        ", prefix: /gtm/, username: gtm, password: {{file: \"{}\"}}, tls: {{ca: \"{}\", cert: \
+         \"{}\", key: \"{}\"}}",
         password.display(),
         tls.ca.display(),
         tls.client.0.display(),
@@ -44,7 +57,8 @@ fn endures(binary: PathBuf) {
     let mut world = World::with("sites-store", etcd, &login, MOVE);
 
     goes_on(&mut world, "a compaction", |world, what| {
-        // A site is frozen and its etcd member is down, while etcd compacts history that the site has not seen.
+        // A site is frozen and its etcd member is down, while etcd compacts history that the site
+        // has not seen.
         let away = (world.etcd.leader() + 1) % MEMBERS;
         let there = (away + 1) % MEMBERS;
         let before = world.etcd.revision(there);
@@ -52,8 +66,14 @@ fn endures(binary: PathBuf) {
         world.etcd.kill(away);
         std::thread::scope(|scope| {
             scope.spawn(|| order(world, there, what));
-            until("the order to be written", PATIENCE, || world.etcd.revision(there) > before + 1);
-            root(&world.etcd, there, &["compact", &world.etcd.revision(there).to_string()]);
+            until("the order to be written", PATIENCE, || {
+                world.etcd.revision(there) > before + 1
+            });
+            root(
+                &world.etcd,
+                there,
+                &["compact", &world.etcd.revision(there).to_string()],
+            );
             world.sites[away].resume();
         });
         world.etcd.start_member(away);
@@ -69,7 +89,10 @@ fn endures(binary: PathBuf) {
     goes_on(&mut world, "a lost quorum", |world, what| {
         (0..2).for_each(|member| world.etcd.kill(member));
         until("the sites to know that they are alone", PATIENCE, || {
-            world.sites.iter().all(|site| site.status().sites.iter().all(|site| !site.leads))
+            world
+                .sites
+                .iter()
+                .all(|site| site.status().sites.iter().all(|site| !site.leads))
         });
         order(world, 1, what);
         (0..2).for_each(|member| world.etcd.start_member(member));
@@ -82,7 +105,10 @@ fn endures(binary: PathBuf) {
     world.start(0);
     let status = world.sites[0].cli(&["status"]);
     assert!(status.out.contains("authentication failed"), "{status}");
-    assert_eq!(world.answers("store-front")[0], world.answers("store-front")[1]);
+    assert_eq!(
+        world.answers("store-front")[0],
+        world.answers("store-front")[1]
+    );
 }
 
 fn root(etcd: &Etcd, member: usize, order: &[&str]) {
@@ -95,29 +121,47 @@ fn order(world: &World, site: usize, what: &str) {
     assert!(output.succeeded(), "{what}: {output}");
 }
 
-/// Causes a fault while a workflow runs. Afterwards all sites must agree and have the order that one of them gave
-/// meanwhile, and the workflow must have ended. `trouble` gives the order, and returns the site at which it did.
+/// Causes a fault while a workflow runs. Afterwards all sites must agree and have the order that
+/// one of them gave meanwhile, and the workflow must have ended. `trouble` gives the order, and
+/// returns the site at which it did.
 fn goes_on(world: &mut World, what: &str, trouble: impl FnOnce(&mut World, &str) -> usize) {
     let before = world.sites[0].executions().len();
-    let (from, to) = if before.is_multiple_of(2) { ("eu", "us") } else { ("us", "eu") };
-    let run = ["workflow", "run", "move", "--from", from, "--to", to, "--reason", what];
+    let (from, to) = if before.is_multiple_of(2) {
+        ("eu", "us")
+    } else {
+        ("us", "eu")
+    };
+    let run = [
+        "workflow", "run", "move", "--from", from, "--to", to, "--reason", what,
+    ];
     let output = world.sites[before % MEMBERS].cli(&run);
     assert!(output.succeeded(), "{what}: {output}");
     let site = trouble(world, what);
     let over = now();
-    until(&format!("all sites to go on after {what}"), PATIENCE, || {
-        world.agree().is_some_and(|agreed| {
-            agreed.dials[SITES[site]].contains(what)
-                && agreed.executions.len() == before + 1
-                && agreed.executions.iter().all(|(_, state, _)| *state == State::Succeeded)
-        })
-    });
-    eprintln!("after {what}, all sites agree within {:.1} s", (now() - over).as_secs_f32());
+    until(
+        &format!("all sites to go on after {what}"),
+        PATIENCE,
+        || {
+            world.agree().is_some_and(|agreed| {
+                agreed.dials[SITES[site]].contains(what)
+                    && agreed.executions.len() == before + 1
+                    && agreed
+                        .executions
+                        .iter()
+                        .all(|(_, state, _)| *state == State::Succeeded)
+            })
+        },
+    );
+    eprintln!(
+        "after {what}, all sites agree within {:.1} s",
+        (now() - over).as_secs_f32()
+    );
     assert_eq!(world.answers("store-front"), [to; MEMBERS]);
 }
 
-/// The disks of etcd's members block writes: first repeatedly for a second, then for much longer than a lease. A member
-/// whose disk hangs still renews leases, so only write timeouts reveal the fault.
+/// The disks of etcd's members block writes: first repeatedly for a second, then for much longer
+/// than a lease. A member whose disk hangs still renews leases, so only write timeouts reveal the
+/// fault.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn with_disks_that_hang() {
@@ -138,9 +182,14 @@ async fn with_disks_that_hang() {
             let held = scope.spawn(|| world.etcd.hold_disk(member, LEASE * 8));
             order(world, member, what);
             until("all sites to have the order", PATIENCE, || {
-                world.agree().is_some_and(|agreed| agreed.dials[SITES[member]].contains(what))
+                world
+                    .agree()
+                    .is_some_and(|agreed| agreed.dials[SITES[member]].contains(what))
             });
-            assert!(!held.is_finished(), "the sites wait for the disk of one member");
+            assert!(
+                !held.is_finished(),
+                "the sites wait for the disk of one member"
+            );
         });
         member
     });

@@ -1,7 +1,8 @@
-//! Three sites with an etcd, for tests that break the store or give the sites different configurations.
+//! Three sites with an etcd, for tests that break the store or give the sites different
+//! configurations.
 //!
-//! Each site has its own configuration file and its own link to etcd. The service `www` follows health, and `shop`
-//! follows dials. The workflow `move` runs a program and then dials `shop`.
+//! Each site has its own configuration file and its own link to etcd. The service `www` follows
+//! health, and `shop` follows dials. The workflow `move` runs a program and then dials `shop`.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -29,8 +30,8 @@ pub const US: &str = "192.0.2.2";
 pub const ADDED: &str = "192.0.2.9";
 /// The lines of the configuration that list the sites, and that start `move` when `eu` is lost.
 pub const SITE_LIST: &str = "sites: [ams1, fra1, nyc1]\n";
-pub const TRIGGER: &str =
-    "workflows: [{file: move.yaml, when: {region: eu, turns: [unreachable], for: 500ms, cooldown: 0s}}]\n";
+pub const TRIGGER: &str = "workflows: [{file: move.yaml, when: {region: eu, turns: [unreachable], \
+                           for: 500ms, cooldown: 0s}}]\n";
 /// Long enough for a lost region to be detected and for its workflow to start.
 pub const REACTION: Duration = Duration::from_secs(3);
 
@@ -83,8 +84,9 @@ impl Trio {
         let store = self.store_line(site);
         let eu = self.eu.url("/healthz");
         let us = self.us.url("/healthz");
-        let regions =
-            format!("policy: {{failover: [eu, us]}}, answers: {{eu: {{a: [{EU}]}}, us: {{a: [{US}]}}}}");
+        let regions = format!(
+            "policy: {{failover: [eu, us]}}, answers: {{eu: {{a: [{EU}]}}, us: {{a: [{US}]}}}}"
+        );
         let text = format!(
             "\
 mode: act
@@ -105,17 +107,24 @@ services:
         );
         daemon.write("pointsman.yaml", &complete(&text));
         let runs = self.scratch.path().join("runs");
-        let program =
-            format!("{{agent: exec, spec: {{command: [/bin/sh, -c, \"echo >> {}\"]}}}}", runs.display());
+        let program = format!(
+            "{{agent: exec, spec: {{command: [/bin/sh, -c, \"echo >> {}\"]}}}}",
+            runs.display()
+        );
         let dial = "{agent: dial, spec: {service: shop}}";
-        daemon.write("move.yaml", &format!("stages:\n  program: {program}\n  dial: {dial}\n"));
+        daemon.write(
+            "move.yaml",
+            &format!("stages:\n  program: {program}\n  dial: {dial}\n"),
+        );
         write_key(daemon);
     }
 
     /// The line of a site's configuration that names etcd.
     pub fn store_line(&self, site: usize) -> String {
         let url = self.links[site].url();
-        format!("store: {{embedded: {{path: state}}, etcd: {{endpoints: [\"{url}\"], lease: 2s}}}}\n")
+        format!(
+            "store: {{embedded: {{path: state}}, etcd: {{endpoints: [\"{url}\"], lease: 2s}}}}\n"
+        )
     }
 
     /// Replaces text in a site's configuration file.
@@ -138,8 +147,12 @@ services:
 
     pub fn start_all_by(&mut self, command: impl Fn() -> Command) {
         self.sites[0].start_by(command());
-        until("the first site to lead", PATIENCE, || self.leader() == Some(0));
-        self.sites[1..].iter_mut().for_each(|site| site.start_by(command()));
+        until("the first site to lead", PATIENCE, || {
+            self.leader() == Some(0)
+        });
+        self.sites[1..]
+            .iter_mut()
+            .for_each(|site| site.start_by(command()));
         self.until_connected();
         self.until_health("eu", "healthy");
         self.until_health("us", "healthy");
@@ -166,21 +179,32 @@ services:
     #[track_caller]
     pub fn assert_answers(&self, expected: &[(&str, &str)]) {
         for (site, name) in self.sites.iter().zip(NAMES).filter(|(site, _)| site.runs()) {
-            let answers: Vec<_> = expected.iter().map(|(name, _)| (*name, answer(site, name))).collect();
-            let answers: Vec<_> = answers.iter().map(|(name, address)| (*name, address.as_str())).collect();
+            let answers: Vec<_> = expected
+                .iter()
+                .map(|(name, _)| (*name, answer(site, name)))
+                .collect();
+            let answers: Vec<_> = answers
+                .iter()
+                .map(|(name, address)| (*name, address.as_str()))
+                .collect();
             assert_eq!(answers, expected, "at {name}");
         }
     }
 
     /// How often the program of `move` has run, at all sites together.
     pub fn program_runs(&self) -> usize {
-        std::fs::read_to_string(self.scratch.path().join("runs")).unwrap_or_default().lines().count()
+        std::fs::read_to_string(self.scratch.path().join("runs"))
+            .unwrap_or_default()
+            .lines()
+            .count()
     }
 
     pub fn until_answer(&self, name: &str, address: &str) {
-        until(&format!("all sites to answer {name} with {address}"), PATIENCE, || {
-            self.all_answer(name, address)
-        });
+        until(
+            &format!("all sites to answer {name} with {address}"),
+            PATIENCE,
+            || self.all_answer(name, address),
+        );
     }
 
     pub fn until_health(&self, region: &str, health: &str) {
@@ -192,26 +216,36 @@ services:
     /// Waits until every running site lists this many executions, all of them succeeded.
     pub fn until_succeeded(&self, count: usize) {
         until(&format!("{count} executions to succeed"), PATIENCE, || {
-            self.live().all(|site| execution_states(site) == vec!["succeeded"; count])
+            self.live()
+                .all(|site| execution_states(site) == vec!["succeeded"; count])
         });
     }
 
-    /// Waits until the running sites have a leader and a healthy store, and list exactly each other as connected.
+    /// Waits until the running sites have a leader and a healthy store, and list exactly each other
+    /// as connected.
     pub fn until_connected(&self) {
         let running = self.sites.each_ref().map(Daemon::runs);
-        until("the sites to have a leader and a healthy store", PATIENCE, || {
-            let knows_others = |site: &Daemon| site_flags(site, "connected") == running;
-            self.live().all(|site| is_store_healthy(site) && knows_others(site)) && self.leader().is_some()
-        });
+        until(
+            "the sites to have a leader and a healthy store",
+            PATIENCE,
+            || {
+                let knows_others = |site: &Daemon| site_flags(site, "connected") == running;
+                self.live()
+                    .all(|site| is_store_healthy(site) && knows_others(site))
+                    && self.leader().is_some()
+            },
+        );
     }
 
     pub fn until_alone(&self) {
         until("the sites to notice that etcd is gone", PATIENCE, || {
-            self.live().all(|site| !is_store_healthy(site) && leader_at(site).is_none())
+            self.live()
+                .all(|site| !is_store_healthy(site) && leader_at(site).is_none())
         });
     }
 
-    /// Waits until a new write reaches all running sites. They have then applied everything that the store holds.
+    /// Waits until a new write reaches all running sites. They have then applied everything that
+    /// the store holds.
     pub fn until_in_step(&self) {
         self.until_connected();
         let name = format!("probe-{}", fastrand::u32(..));
@@ -228,14 +262,23 @@ services:
     pub fn order(&self, site: usize, command: &str) -> CommandOutput {
         let arguments: Vec<&str> = command.split(' ').chain(["--reason", "test"]).collect();
         let output = self.sites[site].cli(&arguments);
-        assert!(output.succeeded(), "`{command}` at {}: {output}", NAMES[site]);
+        assert!(
+            output.succeeded(),
+            "`{command}` at {}: {output}",
+            NAMES[site]
+        );
         output
     }
 
     /// Adds a name by a dynamic update, and waits until all running sites answer it.
     #[track_caller]
     pub fn add(&self, site: usize, name: &str) {
-        assert_eq!(try_add(&self.sites[site], name), "", "update at {}", NAMES[site]);
+        assert_eq!(
+            try_add(&self.sites[site], name),
+            "",
+            "update at {}",
+            NAMES[site]
+        );
         self.until_answer(name, ADDED);
     }
 
@@ -261,7 +304,12 @@ pub fn serial(site: &Daemon) -> u32 {
 
 /// Sends a dynamic update that adds a name. Returns the error, which is empty on success.
 pub fn try_add(site: &Daemon, name: &str) -> String {
-    nsupdate(site.dns(), ZONE, true, &format!("update add {name}.{ZONE} 60 A {ADDED}"))
+    nsupdate(
+        site.dns(),
+        ZONE,
+        true,
+        &format!("update add {name}.{ZONE} 60 A {ADDED}"),
+    )
 }
 
 pub fn is_store_healthy(site: &Daemon) -> bool {
@@ -276,13 +324,24 @@ pub fn leader_at(site: &Daemon) -> Option<usize> {
 // These two read plain JSON, because some tests run an earlier release.
 
 fn site_flags(site: &Daemon, flag: &str) -> Vec<bool> {
-    site.get("/v1/status")["sites"].as_array().unwrap().iter().map(|site| site[flag] == true).collect()
+    site.get("/v1/status")["sites"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|site| site[flag] == true)
+        .collect()
 }
 
 /// The states of a site's executions, sorted.
 pub fn execution_states(site: &Daemon) -> Vec<String> {
     let state = |execution: &Value| execution["state"].as_str().unwrap().to_owned();
-    let mut states: Vec<_> = site.get("/v1/executions").as_array().unwrap().iter().map(state).collect();
+    let mut states: Vec<_> = site
+        .get("/v1/executions")
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(state)
+        .collect();
     states.sort();
     states
 }
@@ -292,7 +351,11 @@ pub fn execution_states(site: &Daemon) -> Vec<String> {
 pub fn throughout(what: &str, span: Duration, mut holds: impl FnMut() -> bool) {
     let start = now();
     while now() - start < span {
-        assert!(holds(), "expected {what}; that ended after {:?}", now() - start);
+        assert!(
+            holds(),
+            "expected {what}; that ended after {:?}",
+            now() - start
+        );
         std::thread::sleep(Duration::from_millis(100));
     }
 }

@@ -1,4 +1,5 @@
-//! Sites that share a real etcd and watch two regions: on this machine's loopback, or each on a host of its own.
+//! Sites that share a real etcd and watch two regions: on this machine's loopback, or each on a
+//! host of its own.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,8 +20,8 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 /// The lease of every site.
 pub const LEASE: Duration = Duration::from_secs(2);
 pub const SITES: [&str; 5] = ["ams1", "fra1", "nyc1", "sin1", "syd1"];
-/// With one host each: the sites use the first hosts, and the first three also run an etcd member. The regions use the
-/// remaining hosts.
+/// With one host each: the sites use the first hosts, and the first three also run an etcd member.
+/// The regions use the remaining hosts.
 pub const MEMBERS: usize = 3;
 pub const EU: usize = 5;
 pub const US: usize = 6;
@@ -44,7 +45,8 @@ pub struct World {
 struct Ground {
     hosts: Vec<Host>,
     sites: usize,
-    /// Exists only if sites and regions have their own hosts: a primary in `eu`, its standby in `us`, and the network.
+    /// Exists only if sites and regions have their own hosts: a primary in `eu`, its standby in
+    /// `us`, and the network.
     apart: Option<([Postgres; 2], Net)>,
 }
 
@@ -52,7 +54,8 @@ struct Ground {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Agreed {
     leader: String,
-    /// The override on each region, if any. Failback delays are local to each site, and are not compared.
+    /// The override on each region, if any. Failback delays are local to each site, and are not
+    /// compared.
     regions: Vec<(String, Option<String>)>,
     /// The dial of each service that does not follow health, with its reason.
     pub dials: BTreeMap<String, String>,
@@ -65,9 +68,14 @@ impl World {
         Self::with(name, Etcd::start(MEMBERS), "", workflow)
     }
 
-    /// Three sites with this etcd. `login`: additional etcd options for the sites, each preceded by a comma.
+    /// Three sites with this etcd. `login`: additional etcd options for the sites, each preceded by
+    /// a comma.
     pub fn with(name: &str, etcd: Etcd, login: &str, workflow: &str) -> Self {
-        let ground = Ground { hosts: vec![Host::here(); US + 1], sites: 3, apart: None };
+        let ground = Ground {
+            hosts: vec![Host::here(); US + 1],
+            sites: 3,
+            apart: None,
+        };
         Self::build(ground, name, etcd, login, workflow)
     }
 
@@ -79,20 +87,34 @@ impl World {
         let us = eu.standby_on("us", &hosts[US]);
         let etcd = Etcd::start_on(&hosts[..MEMBERS]);
         eu.wait_for(&us);
-        let ground = Ground { hosts, sites: SITES.len(), apart: Some(([eu, us], net)) };
+        let ground = Ground {
+            hosts,
+            sites: SITES.len(),
+            apart: Some(([eu, us], net)),
+        };
         Self::build(ground, name, etcd, "", workflow)
     }
 
     fn build(ground: Ground, name: &str, etcd: Etcd, login: &str, workflow: &str) -> Self {
         let eu = Shop::start_on(&ground.hosts[EU]);
         let us = Shop::start_on(&ground.hosts[US]);
-        let clusters = ground.apart.as_ref().map(|(databases, _)| clusters(databases)).unwrap_or_default();
+        let clusters = ground
+            .apart
+            .as_ref()
+            .map(|(databases, _)| clusters(databases))
+            .unwrap_or_default();
         let urls: Vec<String> = etcd.urls().iter().map(|url| format!("\"{url}\"")).collect();
         let make = |site: usize| {
             let daemon = Daemon::prepare(&format!("{name}-{}", SITES[site]));
             // Each site asks its own member first.
-            let own_first: Vec<_> = (0..MEMBERS).map(|nth| urls[(site + nth) % MEMBERS].as_str()).collect();
-            let store = format!("endpoints: [{}], lease: {}s{login}", own_first.join(", "), LEASE.as_secs());
+            let own_first: Vec<_> = (0..MEMBERS)
+                .map(|nth| urls[(site + nth) % MEMBERS].as_str())
+                .collect();
+            let store = format!(
+                "endpoints: [{}], lease: {}s{login}",
+                own_first.join(", "),
+                LEASE.as_secs()
+            );
             daemon.write(
                 "pointsman.yaml",
                 &configuration(&SITES[..ground.sites], site, &store, [&eu, &us], &clusters),
@@ -101,11 +123,20 @@ impl World {
             daemon
         };
         let sites = (0..ground.sites).map(make).collect();
-        let mut world = Self { eu, _us: us, etcd, sites, ground };
+        let mut world = Self {
+            eu,
+            _us: us,
+            etcd,
+            sites,
+            ground,
+        };
         std::thread::scope(|scope| {
             for (site, host) in world.sites.iter_mut().zip(&world.ground.hosts) {
-                let thread = std::thread::Builder::new().name(crate::common::program::current_test());
-                thread.spawn_scoped(scope, || host.run(|| site.start())).unwrap();
+                let thread =
+                    std::thread::Builder::new().name(crate::common::program::current_test());
+                thread
+                    .spawn_scoped(scope, || host.run(|| site.start()))
+                    .unwrap();
             }
         });
         world.until_they_agree();
@@ -135,7 +166,9 @@ impl World {
 
     /// The position of the site that leads, as the running sites agree.
     pub fn leader(&self) -> Option<usize> {
-        let mut known = self.running().map(|site| site.status().sites.iter().position(|site| site.leads));
+        let mut known = self
+            .running()
+            .map(|site| site.status().sites.iter().position(|site| site.leads));
         let first = known.next()??;
         known.all(|leader| leader == Some(first)).then_some(first)
     }
@@ -144,11 +177,16 @@ impl World {
     pub fn until_they_agree(&self) {
         let well = |status: Status| {
             status.sites.iter().all(|site| site.connected)
-                && status.regions.iter().all(|region| region.health == Health::Healthy)
+                && status
+                    .regions
+                    .iter()
+                    .all(|region| region.health == Health::Healthy)
         };
-        until("all sites to know each other, and both regions", PATIENCE, || {
-            self.sites.iter().all(|site| well(site.status())) && self.leader().is_some()
-        });
+        until(
+            "all sites to know each other, and both regions",
+            PATIENCE,
+            || self.sites.iter().all(|site| well(site.status())) && self.leader().is_some(),
+        );
     }
 
     /// A site's shared state; `None` if it knows of no leader, or misses a site.
@@ -156,32 +194,67 @@ impl World {
         let status = site.status();
         let leader = status.sites.iter().find(|site| site.leads)?.name.clone();
         let regions = status.regions.into_iter();
-        let regions = regions
-            .map(|region| (region.name, if region.duty != Duty::Held { region.duty_why } else { None }));
-        let dials = status.services.into_iter().filter(|service| service.name != "shop");
+        let regions = regions.map(|region| {
+            (
+                region.name,
+                if region.duty != Duty::Held {
+                    region.duty_why
+                } else {
+                    None
+                },
+            )
+        });
+        let dials = status
+            .services
+            .into_iter()
+            .filter(|service| service.name != "shop");
         // The text before the dial depends on the site's own checks.
-        let dial = |rule: &str| rule.rsplit_once("; ").map_or(rule, |(_, dial)| dial).to_owned();
-        let executions = site.executions().into_iter().map(|view| (view.id, view.state, view.owner));
-        status.sites.iter().all(|site| site.connected).then(|| Agreed {
-            leader,
-            regions: regions.collect(),
-            dials: dials.map(|service| (service.name, dial(&service.rule))).collect(),
-            executions: executions.collect(),
-        })
+        let dial = |rule: &str| {
+            rule.rsplit_once("; ")
+                .map_or(rule, |(_, dial)| dial)
+                .to_owned()
+        };
+        let executions = site
+            .executions()
+            .into_iter()
+            .map(|view| (view.id, view.state, view.owner));
+        status
+            .sites
+            .iter()
+            .all(|site| site.connected)
+            .then(|| Agreed {
+                leader,
+                regions: regions.collect(),
+                dials: dials
+                    .map(|service| (service.name, dial(&service.rule)))
+                    .collect(),
+                executions: executions.collect(),
+            })
     }
 
     /// The shared state, if it is equal at all sites, one site leads, and no site is missing.
     pub fn agree(&self) -> Option<Agreed> {
         let first = self.agreed(&self.sites[0])?;
-        self.sites[1..].iter().all(|site| self.agreed(site).as_ref() == Some(&first)).then_some(first)
+        self.sites[1..]
+            .iter()
+            .all(|site| self.agreed(site).as_ref() == Some(&first))
+            .then_some(first)
     }
 
     /// The regions that each running site answers for a service.
     pub fn answers(&self, service: &str) -> Vec<String> {
         let region = |site: &Daemon| {
             let status = site.status();
-            let service = status.services.iter().find(|known| known.name == service).unwrap();
-            let regions: Vec<&str> = service.answers.iter().map(|(region, _)| region.as_str()).collect();
+            let service = status
+                .services
+                .iter()
+                .find(|known| known.name == service)
+                .unwrap();
+            let regions: Vec<&str> = service
+                .answers
+                .iter()
+                .map(|(region, _)| region.as_str())
+                .collect();
             regions.join("+")
         };
         self.running().map(region).collect()
@@ -189,12 +262,21 @@ impl World {
 
     /// The addresses that a site answers over DNS, asked on its own host.
     pub fn ask(&self, site: usize, service: &str) -> Vec<String> {
-        self.ground.hosts[site].run(|| self.sites[site].addresses(&format!("{service}.gtm.example.com")))
+        self.ground.hosts[site]
+            .run(|| self.sites[site].addresses(&format!("{service}.gtm.example.com")))
     }
 
     /// Dials the service that only this site gives orders for.
     pub fn dial_own(&self, site: usize, reason: &str) -> CommandOutput {
-        self.sites[site].cli(&["dial", SITES[site], "eu=50", "us=50", "--even-if-unfit", "--reason", reason])
+        self.sites[site].cli(&[
+            "dial",
+            SITES[site],
+            "eu=50",
+            "us=50",
+            "--even-if-unfit",
+            "--reason",
+            reason,
+        ])
     }
 }
 
@@ -223,9 +305,15 @@ fn clusters([eu, us]: &[Postgres; 2]) -> String {
     )
 }
 
-/// The configuration of a site. `shop` follows health, `store-front` the workflow, and one service belongs to each
-/// site.
-fn configuration(sites: &[&str], own: usize, store: &str, [eu, us]: [&Shop; 2], clusters: &str) -> String {
+/// The configuration of a site. `shop` follows health, `store-front` the workflow, and one service
+/// belongs to each site.
+fn configuration(
+    sites: &[&str],
+    own: usize,
+    store: &str,
+    [eu, us]: [&Shop; 2],
+    clusters: &str,
+) -> String {
     let service = |name: &str, net: usize, more: &str| {
         format!(
             "  {name}:
@@ -236,7 +324,11 @@ fn configuration(sites: &[&str], own: usize, store: &str, [eu, us]: [&Shop; 2], 
 {more}"
         )
     };
-    let own_services: String = sites.iter().enumerate().map(|(n, site)| service(site, n + 2, "")).collect();
+    let own_services: String = sites
+        .iter()
+        .enumerate()
+        .map(|(n, site)| service(site, n + 2, ""))
+        .collect();
     complete(&format!(
         "\
 mode: act

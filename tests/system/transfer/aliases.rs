@@ -16,8 +16,9 @@ fn secondaries_answer_with_the_addresses_of_alias_targets() {
     let mut daemon = Daemon::prepare("alias-sync");
     write_key(&daemon);
     let zones = format!(
-        "  - {{name: d.test, file: d.zone, serial: increment, transfer: {{allow: [{{key: transfer-key}}], \
-         notify: [{{address: \"127.0.0.1:{port}\", key: transfer-key}}], dynamic_names: current_answer}}}}\n"
+        "  - {{name: d.test, file: d.zone, serial: increment, transfer: {{allow: [{{key: \
+         transfer-key}}], notify: [{{address: \"127.0.0.1:{port}\", key: transfer-key}}], \
+         dynamic_names: current_answer}}}}\n"
     );
     let services = "\
 regions: {east: {}}
@@ -25,9 +26,20 @@ services:
   shop: {names: [shop.d.test], policy: {failover: [east]}, answers: {east: {alias: shop.cloud.example}}}
 ";
     let text = configuration(&zones, services).replace("127.0.0.1:0", &format!("127.0.0.1:{own}"));
-    let text = text.replace("dns: {", &format!("dns: {{resolvers: [\"{}\"], ", cloud.address));
+    let text = text.replace(
+        "dns: {",
+        &format!("dns: {{resolvers: [\"{}\"], ", cloud.address),
+    );
     daemon.write("pointsman.yaml", &text);
-    daemon.write("d.zone", &zone("d.test", 100, 2, "@ ALIAS shop.cloud.example.\n@ MX 10 ns1\n"));
+    daemon.write(
+        "d.zone",
+        &zone(
+            "d.test",
+            100,
+            2,
+            "@ ALIAS shop.cloud.example.\n@ MX 10 ns1\n",
+        ),
+    );
     daemon.start();
     let from = format!("127.0.0.1 port {own} key transfer-key");
     let secondary = Secondary::bind(port, |at| bind_zones(at, port, "", [("d.test", &from)]));
@@ -39,7 +51,14 @@ services:
         assert_eq!(there(name), ["192.0.2.1"], "{name}");
     }
     cloud.change("shop A 192.0.2.2\n");
-    until("the new address at the secondary", SYNC, || there("d.test") == ["192.0.2.2"]);
-    in_sync(&daemon, &secondaries, "d.test", serial(daemon.dns(), "d.test").unwrap());
+    until("the new address at the secondary", SYNC, || {
+        there("d.test") == ["192.0.2.2"]
+    });
+    in_sync(
+        &daemon,
+        &secondaries,
+        "d.test",
+        serial(daemon.dns(), "d.test").unwrap(),
+    );
     daemon.stop();
 }

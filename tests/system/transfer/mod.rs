@@ -1,6 +1,11 @@
-//! Zone transfers to secondary servers: the shipped binary with `dig` and `kdig`, and with real Knot, NSD and
-//! BIND secondaries.
-#![allow(clippy::unwrap_used, clippy::print_stderr, missing_docs, reason = "tests")]
+//! Zone transfers to secondary servers: the shipped binary with `dig` and `kdig`, and with real
+//! Knot, NSD and BIND secondaries.
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stderr,
+    missing_docs,
+    reason = "tests"
+)]
 
 mod aliases;
 mod asked;

@@ -9,7 +9,9 @@ use pointsman_wire::{Message, Name, Rcode, RecordType, ask};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::version::{TLS12, TLS13};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
+};
 
 use crate::common::daemon::Daemon;
 use crate::common::ports;
@@ -18,7 +20,8 @@ use crate::transfer::world::{SECRET, configuration, dig, tool, with_key, write_k
 
 const HOST: &str = "ns1.example.com";
 
-/// A daemon with a zone that clients with the key or on loopback may transfer, and its address for TLS.
+/// A daemon with a zone that clients with the key or on loopback may transfer, and its address for
+/// TLS.
 fn start(name: &str, notify: &[u16]) -> (Daemon, SocketAddr) {
     let mut daemon = Daemon::prepare(name);
     write_key(&daemon);
@@ -28,14 +31,20 @@ fn start(name: &str, notify: &[u16]) -> (Daemon, SocketAddr) {
     daemon.write("server.key", &key.serialize_pem());
     daemon.write("a.zone", &zone("a.test", 0, 2000, ""));
     let tls = SocketAddr::from(([127, 0, 0, 1], ports::free_for_both()));
-    let notify: Vec<_> =
-        notify.iter().map(|port| format!("{{address: \"127.0.0.1:{port}\", key: transfer-key}}")).collect();
+    let notify: Vec<_> = notify
+        .iter()
+        .map(|port| format!("{{address: \"127.0.0.1:{port}\", key: transfer-key}}"))
+        .collect();
     let zones = format!(
-        "  - {{name: a.test, file: a.zone, transfer: {{allow: [{{key: transfer-key}}, {{prefix: 127.0.0.0/8}}], notify: [{}]}}}}\n",
+        "  - {{name: a.test, file: a.zone, transfer: {{allow: [{{key: transfer-key}}, {{prefix: \
+         127.0.0.0/8}}], notify: [{}]}}}}\n",
         notify.join(", ")
     );
     let text = configuration(&zones, "tls: {certificate: server.pem, key: server.key}\n");
-    daemon.write("pointsman.yaml", &text.replace("listen: {", &format!("listen: {{tls: [\"{tls}\"], ")));
+    daemon.write(
+        "pointsman.yaml",
+        &text.replace("listen: {", &format!("listen: {{tls: [\"{tls}\"], ")),
+    );
     daemon.start();
     // A second version, so that there is a difference to transfer from the first.
     daemon.write("a.zone", &zone("a.test", 1, 2000, ""));
@@ -50,7 +59,9 @@ fn secured(
     version: &'static SupportedProtocolVersion,
 ) -> StreamOwned<ClientConnection, TcpStream> {
     let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(daemon.directory().join("server.pem")).unwrap()).unwrap();
+    roots
+        .add(CertificateDer::from_pem_file(daemon.directory().join("server.pem")).unwrap())
+        .unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[version])
@@ -58,14 +69,19 @@ fn secured(
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![b"dot".to_vec()];
-    let client = ClientConnection::new(Arc::new(config), ServerName::try_from(HOST).unwrap()).unwrap();
+    let client =
+        ClientConnection::new(Arc::new(config), ServerName::try_from(HOST).unwrap()).unwrap();
     let stream = TcpStream::connect(tls).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_secs(10)))
+        .unwrap();
     StreamOwned::new(client, stream)
 }
 
 fn say(stream: &mut impl Write, query: &[u8]) {
-    stream.write_all(&[&(query.len() as u16).to_be_bytes(), query].concat()).unwrap();
+    stream
+        .write_all(&[&(query.len() as u16).to_be_bytes(), query].concat())
+        .unwrap();
 }
 
 fn hear(stream: &mut impl Read) -> Message {
@@ -84,16 +100,36 @@ fn zones_go_out_over_tls() {
     let ca = format!("+tls-ca={ca}");
     let host = format!("+tls-hostname={HOST}");
     let output = dig(tls, &["+tls", &ca, &host, "a.test", "AXFR", "-y", &key]);
-    assert!(output.contains("XFR size: 2004 records") && output.contains("host1999.a.test."), "{output}");
+    assert!(
+        output.contains("XFR size: 2004 records") && output.contains("host1999.a.test."),
+        "{output}"
+    );
     daemon.write("a.zone", &zone("a.test", 2, 2001, ""));
     assert!(daemon.cli(&["reload"]).succeeded());
     let output = dig(tls, &["+tls", &ca, &host, "a.test", "IXFR=1", "-y", &key]);
-    assert!(output.contains("XFR size: 5 records") && output.contains("host2000.a.test."), "{output}");
+    assert!(
+        output.contains("XFR size: 5 records") && output.contains("host2000.a.test."),
+        "{output}"
+    );
     let mut kdig = tool("kdig", "knot-dnsutils");
     let port = tls.port().to_string();
-    kdig.args(["@127.0.0.1", "-p", &port, "+tls", &ca, &host, "-y", &key, "a.test", "AXFR"]);
+    kdig.args([
+        "@127.0.0.1",
+        "-p",
+        &port,
+        "+tls",
+        &ca,
+        &host,
+        "-y",
+        &key,
+        "a.test",
+        "AXFR",
+    ]);
     let output = String::from_utf8_lossy(&kdig.output().unwrap().stdout).into_owned();
-    assert!(output.contains("host2000.a.test.") && !output.contains(";; ERROR"), "{output}");
+    assert!(
+        output.contains("host2000.a.test.") && !output.contains(";; ERROR"),
+        "{output}"
+    );
     // Queries are answered over TLS 1.2 too, but zone transfers are not (RFC 9103 §7.2).
     let name = Name::parse("a.test").unwrap();
     for (version, rcode) in [(&TLS12, Rcode::REFUSED), (&TLS13, Rcode::NOERROR)] {
@@ -102,7 +138,10 @@ fn zones_go_out_over_tls() {
         assert_eq!(hear(&mut stream).sections[0].len(), 1);
         say(&mut stream, &ask(2, &name, RecordType::AXFR, None));
         let first = hear(&mut stream);
-        assert_eq!((first.rcode(), first.sections[0].is_empty()), (rcode, rcode == Rcode::REFUSED));
+        assert_eq!(
+            (first.rcode(), first.sections[0].is_empty()),
+            (rcode, rcode == Rcode::REFUSED)
+        );
     }
     assert!(daemon.log().contains("TLS 1.3"), "{}", daemon.log());
 }
@@ -123,7 +162,8 @@ fn nsd_and_bind_fetch_over_tls() {
         }),
         Secondary::bind(bind, |at| {
             let from = format!("127.0.0.1 port {port} key transfer-key tls primary");
-            let more = format!("tls primary {{ ca-file \"{ca}\"; remote-hostname \"{HOST}\"; }};\n");
+            let more =
+                format!("tls primary {{ ca-file \"{ca}\"; remote-hostname \"{HOST}\"; }};\n");
             bind_zones(at, bind, &more, [("a.test", &from)])
         }),
     ]
@@ -132,8 +172,18 @@ fn nsd_and_bind_fetch_over_tls() {
     daemon.write("a.zone", &zone("a.test", 2, 1990, "more IN TXT \"more\"\n"));
     assert!(daemon.cli(&["reload"]).succeeded());
     in_sync(&daemon, &secondaries, "a.test", 2);
-    let metric =
-        |event: &str| daemon.metric(&format!("pointsman_query_events_total{{event=\"{event}\"}}")).unwrap();
-    assert_eq!(metric("transfer_ixfr"), secondaries.len() as f64, "{}", daemon.log());
+    let metric = |event: &str| {
+        daemon
+            .metric(&format!(
+                "pointsman_query_events_total{{event=\"{event}\"}}"
+            ))
+            .unwrap()
+    };
+    assert_eq!(
+        metric("transfer_ixfr"),
+        secondaries.len() as f64,
+        "{}",
+        daemon.log()
+    );
     assert_eq!(metric("tls_broken"), 0.0);
 }

@@ -8,10 +8,12 @@ use std::time::Duration;
 use crate::common::daemon::Daemon;
 use crate::common::shop::Shop;
 use crate::common::{Program, Scratch, ports, until};
-use crate::transfer::world::{ODD, SECRET, configuration, dig, fetch, tool, with_key, write_key, zone};
+use crate::transfer::world::{
+    ODD, SECRET, configuration, dig, fetch, tool, with_key, write_key, zone,
+};
 
-/// Time from a change until every secondary has it: NOTIFY, SOA query, transfer and a reload of NSD, on a
-/// busy machine.
+/// Time from a change until every secondary has it: NOTIFY, SOA query, transfer and a reload of
+/// NSD, on a busy machine.
 pub const SYNC: Duration = Duration::from_secs(40);
 
 const ZONES: [&str; 2] = ["a.test", "d.test"];
@@ -62,17 +64,30 @@ impl Secondary {
         command.args(arguments).arg(&file);
         let program = Program::start(&mut command, name, &scratch.path().join("log"));
         let address = SocketAddr::from(([127, 0, 0, 1], port));
-        Self { name, address, _program: program, scratch }
+        Self {
+            name,
+            address,
+            _program: program,
+            scratch,
+        }
     }
 
     pub fn log(&self) -> String {
-        let read = |file: &str| std::fs::read_to_string(self.scratch.path().join(file)).unwrap_or_default();
+        let read = |file: &str| {
+            std::fs::read_to_string(self.scratch.path().join(file)).unwrap_or_default()
+        };
         read("log") + &read("nsd.log")
     }
 }
 
 fn knot_config(directory: &Path, port: u16, primary: SocketAddr) -> String {
-    knot_zones(directory, port, primary.port(), "", ZONES.map(|zone| (zone, "")))
+    knot_zones(
+        directory,
+        port,
+        primary.port(),
+        "",
+        ZONES.map(|zone| (zone, "")),
+    )
 }
 
 /// Knot's configuration: `more` comes before the zones, and every zone has these additional lines.
@@ -84,7 +99,12 @@ pub fn knot_zones<const N: usize>(
     zones: [(&str, &str); N],
 ) -> String {
     let directory = directory.display();
-    let zones = zones.map(|(zone, lines)| format!("  - domain: {zone}\n    storage: \"{directory}\"\n    master: primary\n    acl: [notified, fetched]\n{lines}"));
+    let zones = zones.map(|(zone, lines)| {
+        format!(
+            "  - domain: {zone}\n    storage: \"{directory}\"\n    master: primary\n    \
+             acl: [notified, fetched]\n{lines}"
+        )
+    });
     format!(
         "\
 server:
@@ -126,7 +146,8 @@ fn nsd_config(directory: &Path, port: u16, primary: SocketAddr) -> String {
     nsd_zones(directory, port, "", ZONES.map(|zone| (zone, &from[..])))
 }
 
-/// NSD's configuration: `server` is added to its `server:` section; every zone is fetched from this primary.
+/// NSD's configuration: `server` is added to its `server:` section; every zone is fetched from this
+/// primary.
 pub fn nsd_zones<const N: usize>(
     directory: &Path,
     port: u16,
@@ -188,7 +209,8 @@ pub fn bind_zones<const N: usize>(
     let directory = directory.display();
     let zones = zones.map(|(zone, from)| {
         format!(
-            "zone \"{zone}\" {{ type secondary; file \"{directory}/{zone}.db\"; primaries {{ {from}; }}; allow-notify {{ key transfer-key; }}; }};\n"
+            "zone \"{zone}\" {{ type secondary; file \"{directory}/{zone}.db\"; primaries {{ \
+             {from}; }}; allow-notify {{ key transfer-key; }}; }};\n"
         )
     });
     format!(
@@ -252,7 +274,9 @@ pub fn in_sync(daemon: &Daemon, secondaries: &[Secondary], zone: &str, wanted: u
 pub fn setup(name: &str, own: u16, ports: [u16; 3], shop: &Shop) -> Daemon {
     let daemon = Daemon::prepare(name);
     write_key(&daemon);
-    let notify = ports.map(|port| format!("{{address: \"127.0.0.1:{port}\", key: transfer-key}}")).join(", ");
+    let notify = ports
+        .map(|port| format!("{{address: \"127.0.0.1:{port}\", key: transfer-key}}"))
+        .join(", ");
     let transfer = format!("allow: [{{key: transfer-key}}], notify: [{notify}]");
     let zones = format!(
         "  - {{name: a.test, file: a.zone, transfer: {{{transfer}}}}}
@@ -280,8 +304,8 @@ services:
     daemon
 }
 
-/// Reloads, incremental transfers, a flip with its own serial, a restart, and a change too big for an
-/// incremental transfer: after each, all three secondaries have the same records as the daemon.
+/// Reloads, incremental transfers, a flip with its own serial, a restart, and a change too big for
+/// an incremental transfer: after each, all three secondaries have the same records as the daemon.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn knot_nsd_and_bind_stay_in_sync() {
     let shop = Shop::start().await;
@@ -298,7 +322,8 @@ async fn knot_nsd_and_bind_stay_in_sync() {
     let first = serial(daemon.dns(), "d.test").unwrap();
     assert!(first >= 100);
     in_sync(&daemon, &secondaries, "d.test", first);
-    let shop_of = |secondary: &Secondary| crate::common::client::addresses(secondary.address, "shop.d.test");
+    let shop_of =
+        |secondary: &Secondary| crate::common::client::addresses(secondary.address, "shop.d.test");
     for secondary in &secondaries {
         assert_eq!(shop_of(secondary), ["192.0.2.1"], "{}", secondary.name);
     }
@@ -308,28 +333,53 @@ async fn knot_nsd_and_bind_stay_in_sync() {
     let mut hosts = 500;
     for version in [2, 3, 9, 0x7000_0000, 0xe000_0000, 5] {
         hosts = hosts + rng.usize(0..40) - rng.usize(0..30);
-        let more: String =
-            (0..rng.usize(1..30)).map(|n| format!("extra{n} IN TXT \"{}\"\n", rng.u32(..))).collect();
-        daemon.write("a.zone", &zone("a.test", version, hosts, &format!("{ODD}{more}")));
+        let more: String = (0..rng.usize(1..30))
+            .map(|n| format!("extra{n} IN TXT \"{}\"\n", rng.u32(..)))
+            .collect();
+        daemon.write(
+            "a.zone",
+            &zone("a.test", version, hosts, &format!("{ODD}{more}")),
+        );
         assert!(daemon.cli(&["reload", "--zone", "a.test"]).succeeded());
         in_sync(&daemon, &secondaries, "a.test", version);
     }
-    let metric =
-        |event: &str| daemon.metric(&format!("pointsman_query_events_total{{event=\"{event}\"}}")).unwrap();
+    let metric = |event: &str| {
+        daemon
+            .metric(&format!(
+                "pointsman_query_events_total{{event=\"{event}\"}}"
+            ))
+            .unwrap()
+    };
     let differences = metric("transfer_ixfr") + metric("transfer_ixfr_udp");
-    assert!(differences >= 6.0, "{differences} differences; {}", daemon.log());
-    assert!(daemon.metric("pointsman_notify_total{outcome=\"told\"}").unwrap() >= 6.0);
+    assert!(
+        differences >= 6.0,
+        "{differences} differences; {}",
+        daemon.log()
+    );
+    assert!(
+        daemon
+            .metric("pointsman_notify_total{outcome=\"told\"}")
+            .unwrap()
+            >= 6.0
+    );
 
-    // A secondary that was away gets all steps in one transfer: dig asks for the changes since serial 2.
+    // A secondary that was away gets all steps in one transfer: dig asks for the changes since
+    // serial 2.
     let key = with_key("transfer-key", "hmac-sha256", SECRET);
-    let output = dig(daemon.dns(), &["a.test", "IXFR=2", "+noall", "+answer", "-y", &key]);
+    let output = dig(
+        daemon.dns(),
+        &["a.test", "IXFR=2", "+noall", "+answer", "-y", &key],
+    );
     let soas = output.lines().filter(|line| line.contains("SOA")).count();
     assert_eq!(soas, 4, "one difference, condensed: {output}");
 
-    // A flip raises the serial; the daemon sends a NOTIFY at once, and answers SOA queries with the new serial.
+    // A flip raises the serial; the daemon sends a NOTIFY at once, and answers SOA queries with the
+    // new serial.
     let before = serial(daemon.dns(), "d.test").unwrap();
     shop.set_healthy(false);
-    until("the flip", SYNC, || daemon.addresses("shop.d.test") == ["192.0.2.2"]);
+    until("the flip", SYNC, || {
+        daemon.addresses("shop.d.test") == ["192.0.2.2"]
+    });
     let flipped = serial(daemon.dns(), "d.test").unwrap();
     assert_eq!(flipped, before + 1);
     in_sync(&daemon, &secondaries, "d.test", flipped);
@@ -340,27 +390,44 @@ async fn knot_nsd_and_bind_stay_in_sync() {
     // An orderly restart without a change keeps the serial; one after a crash raises it.
     daemon.stop();
     daemon.start();
-    assert_eq!(serial(daemon.dns(), "d.test"), Some(flipped), "{}", daemon.log());
+    assert_eq!(
+        serial(daemon.dns(), "d.test"),
+        Some(flipped),
+        "{}",
+        daemon.log()
+    );
     daemon.kill();
     daemon.start();
     let after = serial(daemon.dns(), "d.test").unwrap();
     assert!(after > flipped, "{after} after {flipped}");
     in_sync(&daemon, &secondaries, "d.test", after);
     shop.set_healthy(true);
-    until("the way back", SYNC, || daemon.addresses("shop.d.test") == ["192.0.2.1"]);
+    until("the way back", SYNC, || {
+        daemon.addresses("shop.d.test") == ["192.0.2.1"]
+    });
     let back = serial(daemon.dns(), "d.test").unwrap();
     assert!(back > after);
     in_sync(&daemon, &secondaries, "d.test", back);
 
-    // Static names in the same zone change while the file's serial does not: the daemon raises the serial
-    // automatically.
+    // Static names in the same zone change while the file's serial does not: the daemon raises the
+    // serial automatically.
     daemon.write("d.zone", &zone("d.test", 100, 7, d));
     daemon.hang_up();
-    until("the reload", SYNC, || !daemon.addresses("host6.d.test").is_empty());
-    in_sync(&daemon, &secondaries, "d.test", serial(daemon.dns(), "d.test").unwrap());
+    until("the reload", SYNC, || {
+        !daemon.addresses("host6.d.test").is_empty()
+    });
+    in_sync(
+        &daemon,
+        &secondaries,
+        "d.test",
+        serial(daemon.dns(), "d.test").unwrap(),
+    );
 
     // Too many changes for an incremental transfer.
-    daemon.write("a.zone", &zone("a.test", 6, 30_000, "other IN A 192.0.2.9\n"));
+    daemon.write(
+        "a.zone",
+        &zone("a.test", 6, 30_000, "other IN A 192.0.2.9\n"),
+    );
     assert!(daemon.cli(&["reload"]).succeeded());
     in_sync(&daemon, &secondaries, "a.test", 6);
 }

@@ -14,16 +14,22 @@ pub const WRONG: &str = "b3RoZXI2Nzg5MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTI=";
 /// A zone file with this serial, this number of hosts, and additional records.
 pub fn zone(origin: &str, serial: u32, hosts: usize, more: &str) -> String {
     let mut text = format!(
-        "$ORIGIN {origin}.\n$TTL 300\n@ IN SOA ns1 hostmaster.example.com. {serial} 60 5 1209600 5\n  IN NS ns1\nns1 IN A 192.0.2.53\n"
+        "$ORIGIN {origin}.\n$TTL 300\n\
+         @ IN SOA ns1 hostmaster.example.com. {serial} 60 5 1209600 5\n  IN NS ns1\n\
+         ns1 IN A 192.0.2.53\n"
     );
     for host in 0..hosts {
-        text.push_str(&format!("host{host} IN A 198.18.{}.{}\n", host / 250 % 250, host % 250));
+        text.push_str(&format!(
+            "host{host} IN A 198.18.{}.{}\n",
+            host / 250 % 250,
+            host % 250
+        ));
     }
     text + more
 }
 
-/// Records that a transfer must carry unchanged: every type, a delegation with glue, names hidden below it
-/// and below a DNAME, wildcards, escapes and case.
+/// Records that a transfer must carry unchanged: every type, a delegation with glue, names hidden
+/// below it and below a DNAME, wildcards, escapes and case.
 pub const ODD: &str = r#"
 *.wild       IN TXT   "a wildcard" "in two texts"
 sub          IN NS    ns.sub
@@ -107,15 +113,22 @@ zones:
 /// A program from this package.
 pub fn tool(name: &str, package: &str) -> Command {
     let mut command = Command::new(find(name, package, &["/usr/sbin", "/sbin"]));
-    command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").current_dir("/");
+    command
+        .env_clear()
+        .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
+        .current_dir("/");
     command
 }
 
 /// dig's output for these arguments.
 pub fn dig(server: SocketAddr, arguments: &[&str]) -> String {
     let mut command = tool("dig", "bind9-dnsutils");
-    command.arg(format!("@{}", server.ip())).args(["-p", &server.port().to_string()]);
-    command.args(["+norec", "+time=5", "+tries=1"]).args(arguments);
+    command
+        .arg(format!("@{}", server.ip()))
+        .args(["-p", &server.port().to_string()]);
+    command
+        .args(["+norec", "+time=5", "+tries=1"])
+        .args(arguments);
     let output = command.output().unwrap();
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
@@ -127,15 +140,21 @@ pub fn with_key(name: &str, algorithm: &str, secret: &str) -> String {
 
 /// Serial and records of a zone, by a transfer from a server; `None` if it refuses.
 pub fn fetch(server: SocketAddr, zone: &str, more: &[&str]) -> Option<(u32, BTreeSet<String>)> {
-    let output = dig(server, &[&["+noall", "+answer", "+onesoa", zone, "AXFR"], more].concat());
+    let output = dig(
+        server,
+        &[&["+noall", "+answer", "+onesoa", zone, "AXFR"], more].concat(),
+    );
     records(&output)
 }
 
 /// Serial and records in dig's output.
 pub fn records(output: &str) -> Option<(u32, BTreeSet<String>)> {
-    let lines = output.lines().filter(|line| !line.starts_with(';') && !line.trim().is_empty());
-    let lines: BTreeSet<String> =
-        lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+    let lines = output
+        .lines()
+        .filter(|line| !line.starts_with(';') && !line.trim().is_empty());
+    let lines: BTreeSet<String> = lines
+        .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "))
+        .collect();
     let soa = lines.iter().find(|line| line.contains(" IN SOA "))?;
     let serial = soa.split(' ').nth(6)?.parse().ok()?;
     Some((serial, lines))

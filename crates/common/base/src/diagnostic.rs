@@ -1,6 +1,7 @@
 //! Errors and warnings about input files: what is wrong, where, and how to fix it.
 //!
-//! Parsers continue after an error, so the caller gets all diagnostics at once, each with its location and a snippet.
+//! Parsers continue after an error, so the caller gets all diagnostics at once, each with its
+//! location and a snippet.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -56,7 +57,8 @@ pub struct Diagnostics {
     unreadable: bool,
 }
 
-/// The longest source line that is shown as a snippet, in bytes. For a longer line only the location is printed.
+/// The longest source line that is shown as a snippet, in bytes. For a longer line only the
+/// location is printed.
 const LINE_SHOWN_MAX: usize = 1000;
 /// Maximum number of diagnostics shown. A file with more is probably not a configuration file.
 const SHOWN_MAX: usize = 50;
@@ -76,15 +78,23 @@ impl Diagnostics {
 
     fn add(&mut self, severity: Severity, place: &SourceSpan, message: String) -> &mut Diagnostic {
         let message = shortened(&without_secrets(message, place)).into_owned();
-        self.all.push(Diagnostic { severity, place: place.clone(), message, help: None, secret: false });
+        self.all.push(Diagnostic {
+            severity,
+            place: place.clone(),
+            message,
+            help: None,
+            secret: false,
+        });
         self.all.last_mut().expect("one was pushed")
     }
 
     /// A single error saying that the file could not be read.
     pub fn unreadable(path: &str, why: impl fmt::Display) -> Self {
         let mut diagnostics = Self::default();
-        diagnostics
-            .error(&SourceSpan::whole(&SourceText::new(path, "")), format!("cannot read the file: {why}"));
+        diagnostics.error(
+            &SourceSpan::whole(&SourceText::new(path, "")),
+            format!("cannot read the file: {why}"),
+        );
         diagnostics.unreadable = true;
         diagnostics
     }
@@ -106,12 +116,17 @@ impl Diagnostics {
 
     /// Whether there is at least one error.
     pub fn fatal(&self) -> bool {
-        self.all.iter().any(|diagnostic| diagnostic.severity == Severity::Error)
+        self.all
+            .iter()
+            .any(|diagnostic| diagnostic.severity == Severity::Error)
     }
 
     /// Number of errors.
     pub fn errors(&self) -> usize {
-        self.all.iter().filter(|diagnostic| diagnostic.severity == Severity::Error).count()
+        self.all
+            .iter()
+            .filter(|diagnostic| diagnostic.severity == Severity::Error)
+            .count()
     }
 
     /// Whether there are neither errors nor warnings.
@@ -128,7 +143,11 @@ impl Diagnostics {
     pub fn sorted(mut self) -> Self {
         self.all.sort_by(|a, b| {
             let key = |m: &Diagnostic| {
-                (m.place.source().name().to_owned(), m.place.span().start, m.message.clone())
+                (
+                    m.place.source().name().to_owned(),
+                    m.place.span().start,
+                    m.message.clone(),
+                )
             };
             key(a).cmp(&key(b))
         });
@@ -146,22 +165,46 @@ impl Diagnostics {
 
     /// The first few errors, on one line.
     pub fn brief(&self) -> String {
-        let errors = self.all.iter().filter(|diagnostic| diagnostic.severity == Severity::Error);
-        errors.take(BRIEF_MAX).map(ToString::to_string).collect::<Vec<_>>().join("; ")
+        let errors = self
+            .all
+            .iter()
+            .filter(|diagnostic| diagnostic.severity == Severity::Error);
+        errors
+            .take(BRIEF_MAX)
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join("; ")
     }
 
     /// All diagnostics, for output as JSON.
     pub fn located(&self) -> Vec<Located> {
-        let locate = |Diagnostic { severity, place, message, help, .. }: Diagnostic| {
+        let locate = |Diagnostic {
+                          severity,
+                          place,
+                          message,
+                          help,
+                          ..
+                      }: Diagnostic| {
             let (line, column) = place.source().line_column(place.span().start);
-            Located { severity, file: place.source().name().to_owned(), line, column, message, help }
+            Located {
+                severity,
+                file: place.source().name().to_owned(),
+                line,
+                column,
+                message,
+                help,
+            }
         };
         self.all.iter().cloned().map(locate).collect()
     }
 
     /// Renders each diagnostic with its `file:line:column`, snippet, message and hint.
     pub fn render(&self, colour: bool) -> String {
-        let renderer = if colour { Renderer::styled() } else { Renderer::plain() };
+        let renderer = if colour {
+            Renderer::styled()
+        } else {
+            Renderer::plain()
+        };
         let mut out = String::new();
         // Errors take priority over warnings within `SHOWN_MAX`.
         let mut room = [SHOWN_MAX.saturating_sub(self.errors()), SHOWN_MAX];
@@ -236,12 +279,18 @@ impl Diagnostic {
 fn around(place: &SourceSpan) -> Range<usize> {
     let text = place.source().text();
     let span = place.span();
-    let cut = |at: usize| (0..=at.min(text.len())).rfind(|at| text.is_char_boundary(*at)).unwrap_or_default();
+    let cut = |at: usize| {
+        (0..=at.min(text.len()))
+            .rfind(|at| text.is_char_boundary(*at))
+            .unwrap_or_default()
+    };
     let first = cut(span.start.saturating_sub(LINE_SHOWN_MAX));
     let start = cut(span.start);
     let end = cut(span.end);
     let last = cut(span.end + LINE_SHOWN_MAX);
-    text[first..start].rfind('\n').map_or(first, |at| first + at + 1)
+    text[first..start]
+        .rfind('\n')
+        .map_or(first, |at| first + at + 1)
         ..text[end..last].find('\n').map_or(last, |at| end + at + 1)
 }
 
@@ -249,8 +298,12 @@ fn around(place: &SourceSpan) -> Range<usize> {
 fn without_secrets(message: String, place: &SourceSpan) -> String {
     let text = &place.source().text()[around(place)];
     // A shorter secret could also match ordinary words in the message.
-    let secrets = written_secrets(text).into_iter().filter(|secret| secret.len() > MASK.len());
-    secrets.fold(message, |message, secret| message.replace(&text[secret], MASK))
+    let secrets = written_secrets(text)
+        .into_iter()
+        .filter(|secret| secret.len() > MASK.len());
+    secrets.fold(message, |message, secret| {
+        message.replace(&text[secret], MASK)
+    })
 }
 
 impl fmt::Display for Diagnostic {
@@ -290,7 +343,10 @@ mod tests {
         }
         diagnostics.error(&place, "broken");
         let text = diagnostics.render(false);
-        assert!(text.contains("error: broken") && text.ends_with("… and 51 more\n"), "{text}");
+        assert!(
+            text.contains("error: broken") && text.ends_with("… and 51 more\n"),
+            "{text}"
+        );
         assert_eq!(text.matches("warning: ").count(), SHOWN_MAX - 1);
     }
 
@@ -298,11 +354,16 @@ mod tests {
     fn a_secret_on_the_line_is_shown_neither_there_nor_in_the_message() {
         let source = SourceText::new("f", "a: 1\ndsn: host=db password=hünter2 port=x\n");
         let mut diagnostics = Diagnostics::default();
-        diagnostics
-            .error(&SourceSpan::new(&source, 10..42), "`host=db password=hünter2 port=x` has a bad port");
+        diagnostics.error(
+            &SourceSpan::new(&source, 10..42),
+            "`host=db password=hünter2 port=x` has a bad port",
+        );
         let text = diagnostics.render(false);
         assert!(!text.contains("nter2") && text.contains("f:2:6"), "{text}");
-        assert!(text.contains("2 | dsn: host=db password=******** port=x"), "{text}");
+        assert!(
+            text.contains("2 | dsn: host=db password=******** port=x"),
+            "{text}"
+        );
     }
 
     #[test]

@@ -7,12 +7,25 @@ pub fn base64(bytes: impl AsRef<[u8]>) -> String {
     BASE64.encode(bytes.as_ref())
 }
 
-/// Decodes Base64 with padding. White space is ignored, because keys and certificates are often wrapped.
+/// Decodes Base64 with padding. White space is ignored, because keys and certificates are often
+/// wrapped.
 pub fn from_base64(text: impl AsRef<[u8]>) -> Option<Vec<u8>> {
-    let digits: Vec<u8> = text.as_ref().iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    let digits: Vec<u8> = text
+        .as_ref()
+        .iter()
+        .copied()
+        .filter(|byte| !byte.is_ascii_whitespace())
+        .collect();
     // The library would accept two values in a row, such as a secret that was pasted twice.
-    let ends_at_padding = digits.iter().skip_while(|byte| **byte != b'=').all(|byte| *byte == b'=');
-    if ends_at_padding { BASE64.decode(&digits).ok() } else { None }
+    let ends_at_padding = digits
+        .iter()
+        .skip_while(|byte| **byte != b'=')
+        .all(|byte| *byte == b'=');
+    if ends_at_padding {
+        BASE64.decode(&digits).ok()
+    } else {
+        None
+    }
 }
 
 /// Encodes bytes in lower-case hexadecimal.
@@ -44,7 +57,9 @@ mod tests {
 
     #[test]
     fn malformed_base64_is_refused() {
-        for bad in ["Z", "Zg", "Zg=", "Zg===", "Zh==", "Zg==Zg==", "Z*==", "Zm9=", "=", "Zm9v=", "Zm9v===="] {
+        for bad in [
+            "Z", "Zg", "Zg=", "Zg===", "Zh==", "Zg==Zg==", "Z*==", "Zm9=", "=", "Zm9v=", "Zm9v====",
+        ] {
             assert_eq!(from_base64(bad), None, "{bad}");
         }
     }

@@ -3,12 +3,15 @@
 use std::fmt;
 
 /// The health of a region, ordered from best to worst.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Health {
     /// Every layer passes.
     Healthy,
-    /// Serves, but would not survive one more loss: not chosen as a target while a healthy region exists.
+    /// Serves, but would not survive one more loss: not chosen as a target while a healthy region
+    /// exists.
     Degraded,
     /// The region answers, but its stateful system cannot commit a write.
     NoQuorum,
@@ -20,8 +23,13 @@ pub enum Health {
 
 impl Health {
     /// All values, from best to worst, `Unknown` last.
-    pub const ALL: [Health; 5] =
-        [Health::Healthy, Health::Degraded, Health::NoQuorum, Health::Unreachable, Health::Unknown];
+    pub const ALL: [Health; 5] = [
+        Health::Healthy,
+        Health::Degraded,
+        Health::NoQuorum,
+        Health::Unreachable,
+        Health::Unknown,
+    ];
 
     /// The name used in configuration, metric labels and API answers.
     pub fn as_str(self) -> &'static str {

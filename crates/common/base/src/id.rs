@@ -54,7 +54,17 @@ index! {
 /// The number of a published routing table. It grows by one with each table and never goes back,
 /// not even across restarts.
 #[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, serde::Serialize, serde::Deserialize,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Debug,
+    Default,
+    serde::Serialize,
+    serde::Deserialize,
 )]
 pub struct Generation(pub u64);
 
@@ -80,7 +90,10 @@ pub struct IdSet<I> {
 
 impl<I> Default for IdSet<I> {
     fn default() -> Self {
-        Self { words: Vec::new(), kind: PhantomData }
+        Self {
+            words: Vec::new(),
+            kind: PhantomData,
+        }
     }
 }
 
@@ -105,7 +118,10 @@ impl<I: Index> IdSet<I> {
         if self.words.len() < other.words.len() {
             self.words.resize(other.words.len(), 0);
         }
-        self.words.iter_mut().zip(&other.words).for_each(|(mine, theirs)| *mine |= theirs);
+        self.words
+            .iter_mut()
+            .zip(&other.words)
+            .for_each(|(mine, theirs)| *mine |= theirs);
     }
 
     /// Whether the set is empty.
@@ -149,12 +165,19 @@ struct Names<I> {
 
 impl<I, T> Default for Named<I, T> {
     fn default() -> Self {
-        Self { items: Vec::new(), names: Arc::new(Names { by_id: Vec::new(), ids: HashMap::new() }) }
+        Self {
+            items: Vec::new(),
+            names: Arc::new(Names {
+                by_id: Vec::new(),
+                ids: HashMap::new(),
+            }),
+        }
     }
 }
 
 impl<I: Index, T> Named<I, T> {
-    /// Adds an item and returns its id. Returns the item as an error if the name is taken or no id is left.
+    /// Adds an item and returns its id. Returns the item as an error if the name is taken or no id
+    /// is left.
     pub fn push(&mut self, name: &str, item: T) -> Result<I, T> {
         if self.names.ids.contains_key(name) || self.items.len() >= I::MAX {
             return Err(item);
@@ -205,12 +228,18 @@ impl<I: Index, T> Named<I, T> {
 
     /// Ids and items, in order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = (I, &T)> {
-        self.items.iter().enumerate().map(|(position, item)| (I::from_position(position), item))
+        self.items
+            .iter()
+            .enumerate()
+            .map(|(position, item)| (I::from_position(position), item))
     }
 
     /// Ids and mutable items, in order.
     pub fn iter_mut(&mut self) -> impl ExactSizeIterator<Item = (I, &mut T)> {
-        self.items.iter_mut().enumerate().map(|(position, item)| (I::from_position(position), item))
+        self.items
+            .iter_mut()
+            .enumerate()
+            .map(|(position, item)| (I::from_position(position), item))
     }
 
     /// The items, in order.
@@ -242,6 +271,8 @@ impl<I: Index, T> std::ops::IndexMut<I> for Named<I, T> {
 
 impl<I: Index, T: fmt::Debug> fmt::Debug for Named<I, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map().entries(self.names.by_id.iter().zip(&self.items)).finish()
+        f.debug_map()
+            .entries(self.names.by_id.iter().zip(&self.items))
+            .finish()
     }
 }

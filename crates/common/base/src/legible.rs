@@ -1,13 +1,13 @@
 //! Makes untrusted text safe to show in a terminal, a log or a label.
 //!
-//! Checked targets control part of the text that we show. A terminal would execute escape sequences in that text
-//! (CVE-2003-0063), a line break could forge a log line, and a bidirectional override (CVE-2021-42574) could change
-//! how a line reads.
+//! Checked targets control part of the text that we show. A terminal would execute escape sequences
+//! in that text (CVE-2003-0063), a line break could forge a log line, and a bidirectional override
+//! (CVE-2021-42574) could change how a line reads.
 
 use std::borrow::Cow;
 
-/// Maximum bytes that a message quotes from a file or a target. The source can have any length, and messages are
-/// repeated in logs, API responses and the journal.
+/// Maximum bytes that a message quotes from a file or a target. The source can have any length, and
+/// messages are repeated in logs, API responses and the journal.
 const QUOTED_BYTES_MAX: usize = 1500;
 /// Bytes kept from the end of a shortened text, because the end often names the subject.
 const TAIL_BYTES: usize = 300;
@@ -18,7 +18,12 @@ pub fn shortened(text: &str) -> Cow<'_, str> {
         return Cow::Borrowed(text);
     }
     // The last character boundary at or before an offset.
-    let cut = |at: usize| (0..=at).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
+    let cut = |at: usize| {
+        (0..=at)
+            .rev()
+            .find(|at| text.is_char_boundary(*at))
+            .unwrap_or_default()
+    };
     Cow::Owned(format!(
         "{} … {}",
         &text[..cut(QUOTED_BYTES_MAX - TAIL_BYTES)],
@@ -38,16 +43,20 @@ pub fn listed<T: AsRef<str>>(names: &[T]) -> String {
     }
 }
 
-/// The error for a name that does not exist, with the names that do. `kind`: what is named, such as "workflow".
+/// The error for a name that does not exist, with the names that do. `kind`: what is named, such as
+/// "workflow".
 pub fn no_such<T: AsRef<str>>(kind: &str, name: &str, existing: &[T]) -> String {
     match existing {
         [] => format!("there is no {kind} `{name}`; none is configured"),
-        _ => format!("there is no {kind} `{name}`; there are {}", listed(existing)),
+        _ => format!(
+            "there is no {kind} `{name}`; there are {}",
+            listed(existing)
+        ),
     }
 }
 
-/// The text on one line, with control characters, line breaks and direction marks written out as escapes, and
-/// without its middle if it is too long for a message.
+/// The text on one line, with control characters, line breaks and direction marks written out as
+/// escapes, and without its middle if it is too long for a message.
 pub fn legible(text: &str) -> Cow<'_, str> {
     match shortened(text) {
         Cow::Borrowed(text) => escaped(text, |_| false),
@@ -60,7 +69,8 @@ pub fn legible_in_full(text: &str) -> Cow<'_, str> {
     escaped(text, |_| false)
 }
 
-/// Like [`legible_lines`], with a mark before each further line, so that none passes for a line of the text around it.
+/// Like [`legible_lines`], with a mark before each further line, so that none passes for a line of
+/// the text around it.
 pub fn marked_lines(text: &str) -> String {
     legible_lines(text.trim_end_matches('\n')).replace('\n', "\n  | ")
 }
@@ -81,7 +91,11 @@ fn escaped(text: &str, kept: impl Fn(char) -> bool) -> Cow<'_, str> {
     }
     let mut out = String::with_capacity(text.len() + 8);
     for char in text.chars() {
-        if is_fine(char) { out.push(char) } else { push_escaped(char, &mut out) }
+        if is_fine(char) {
+            out.push(char)
+        } else {
+            push_escaped(char, &mut out)
+        }
     }
     Cow::Owned(out)
 }
@@ -98,8 +112,8 @@ pub fn push_escaped(char: char, out: &mut String) {
     }
 }
 
-/// Whether a terminal would act on a character instead of showing it: control characters (C0, DEL, C1), line
-/// separators, and direction marks (Unicode UAX #9).
+/// Whether a terminal would act on a character instead of showing it: control characters (C0, DEL,
+/// C1), line separators, and direction marks (Unicode UAX #9).
 fn is_terminal_control(char: char) -> bool {
     let is_bidi_control = matches!(char, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     char.is_control() || is_bidi_control || matches!(char, '\u{2028}' | '\u{2029}')
@@ -113,7 +127,11 @@ mod tests {
     fn long_lists_show_the_first_names() {
         assert_eq!(listed(&["a", "b"]), "a, b");
         let many: Vec<String> = (0..10_000).map(|nth| nth.to_string()).collect();
-        assert!(listed(&many).ends_with("18, 19 and 9980 more"), "{}", listed(&many));
+        assert!(
+            listed(&many).ends_with("18, 19 and 9980 more"),
+            "{}",
+            listed(&many)
+        );
     }
 
     #[test]
@@ -135,7 +153,10 @@ mod tests {
             ("\x1b]0;owned\x07\x1b[2J", "\\x1b]0;owned\\x07\\x1b[2J"),
             ("\u{9b}31m\x7f\0", "\\x9b31m\\x7f\\x00"),
             ("one\r\nlevel=info two\t", "one\\r\\nlevel=info two\\t"),
-            ("\u{202e}ssap\u{2069}\u{2028}\u{200f}", "\\u{202e}ssap\\u{2069}\\u{2028}\\u{200f}"),
+            (
+                "\u{202e}ssap\u{2069}\u{2028}\u{200f}",
+                "\\u{202e}ssap\\u{2069}\\u{2028}\\u{200f}",
+            ),
         ] {
             assert_eq!(legible(message), shown);
         }
@@ -145,7 +166,13 @@ mod tests {
 
     #[test]
     fn an_unknown_name_is_reported_with_the_known_ones() {
-        assert_eq!(no_such("region", "x", &["eu", "us"]), "there is no region `x`; there are eu, us");
-        assert_eq!(no_such::<&str>("workflow", "x", &[]), "there is no workflow `x`; none is configured");
+        assert_eq!(
+            no_such("region", "x", &["eu", "us"]),
+            "there is no region `x`; there are eu, us"
+        );
+        assert_eq!(
+            no_such::<&str>("workflow", "x", &[]),
+            "there is no workflow `x`; none is configured"
+        );
     }
 }

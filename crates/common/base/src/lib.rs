@@ -1,18 +1,20 @@
-//! Types that every other crate uses: ids, time, source locations, diagnostics and references to secrets.
+//! Types that every other crate uses: ids, time, source locations, diagnostics and references to
+//! secrets.
 //!
-//! The crate depends on no other Pointsman crate and does no I/O. The current time is always an argument. A [`Secret`]
-//! is never printed, and the results of [`stable_hash`] never change between releases.
+//! The crate depends on no other Pointsman crate and does no I/O. The current time is always an
+//! argument. A [`Secret`] is never printed, and the results of [`stable_hash`] never change between
+//! releases.
 
+mod diagnostic;
+mod encoding;
 mod file_stamp;
 mod hash;
 mod health;
 mod id;
 mod legible;
-mod diagnostic;
 mod names;
 mod place;
 mod prefix;
-mod encoding;
 mod redact;
 mod secret;
 mod time;
@@ -24,7 +26,8 @@ pub use file_stamp::FileStamp;
 pub use hash::{mix, stable_hash};
 pub use health::Health;
 pub use id::{
-    CheckId, ClusterId, Generation, GroupId, IdSet, Index, Named, PoolId, RegionId, ScopeId, ServiceId,
+    CheckId, ClusterId, Generation, GroupId, IdSet, Index, Named, PoolId, RegionId, ScopeId,
+    ServiceId,
 };
 pub use legible::{
     legible, legible_in_full, legible_lines, listed, marked_lines, no_such, push_escaped, shortened,
@@ -32,9 +35,12 @@ pub use legible::{
 pub use names::nearest;
 pub use place::{SourceSpan, SourceText};
 pub use prefix::{Prefix, PrefixError};
-pub use redact::{SECRET_STARTS, contains_secret, is_secret_key, masked, may_be_secret_key, written_secrets};
+pub use redact::{
+    SECRET_STARTS, contains_secret, is_secret_key, masked, may_be_secret_key, written_secrets,
+};
 pub use secret::{Secret, SecretRef};
 pub use time::{
-    Expiry, Mono, Now, Timestamp, is_span_unit, parse_span, rounded_span, rounded_up_span, show_span,
+    Expiry, Mono, Now, Timestamp, is_span_unit, parse_span, rounded_span, rounded_up_span,
+    show_span,
 };
 pub use token::Token;

@@ -1,7 +1,11 @@
 //! Finds the name that was probably meant, for "did you mean …?".
 
-/// The candidate with the smallest edit distance to `written`, if that distance is small enough for a typo.
-pub fn nearest<'a>(written: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+/// The candidate with the smallest edit distance to `written`, if that distance is small enough for
+/// a typo.
+pub fn nearest<'a>(
+    written: &str,
+    candidates: impl IntoIterator<Item = &'a str>,
+) -> Option<&'a str> {
     let written = written.to_lowercase();
     let allowed = (written.chars().count() / 3).clamp(1, 3);
     candidates
@@ -53,6 +57,9 @@ mod tests {
         assert_eq!(nearest("RISE", keys), Some("rise"));
         assert_eq!(nearest("address", keys), None);
         assert_eq!(nearest("unhealthy", ["healthy"]), None);
-        assert_eq!(nearest("healthy", ["unhealthy", "healthz"]), Some("healthz"));
+        assert_eq!(
+            nearest("healthy", ["unhealthy", "healthz"]),
+            Some("healthz")
+        );
     }
 }

@@ -48,8 +48,15 @@ impl SourceText {
     }
 
     fn with_octets(name: String, text: String, octets: Option<Vec<u8>>) -> Arc<Self> {
-        let lines = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
-        Arc::new(Self { name, text, octets, lines })
+        let lines = std::iter::once(0)
+            .chain(text.match_indices('\n').map(|(at, _)| at + 1))
+            .collect();
+        Arc::new(Self {
+            name,
+            text,
+            octets,
+            lines,
+        })
     }
 
     /// The name for messages: the path as the user gave it.
@@ -69,20 +76,31 @@ impl SourceText {
 
     /// The offset of the first octet that is not UTF-8, if there is one.
     pub fn first_invalid_utf8(&self) -> Option<usize> {
-        Some(std::str::from_utf8(self.octets.as_deref()?).err()?.valid_up_to())
+        Some(
+            std::str::from_utf8(self.octets.as_deref()?)
+                .err()?
+                .valid_up_to(),
+        )
     }
 
     /// The line that holds a byte offset.
     pub fn line(&self, offset: usize) -> &str {
         let next = self.lines.partition_point(|start| *start <= offset);
-        let end = self.lines.get(next).map_or(self.text.len(), |next| next - 1);
+        let end = self
+            .lines
+            .get(next)
+            .map_or(self.text.len(), |next| next - 1);
         &self.text[self.lines[next - 1]..end]
     }
 
     /// The offset of the first line that is longer than `octets`.
     pub fn longer_line(&self, octets: usize) -> Option<usize> {
         let ends = self.lines.iter().skip(1).copied().chain([self.text.len()]);
-        self.lines.iter().zip(ends).find(|(start, end)| end - **start > octets).map(|(start, _)| *start)
+        self.lines
+            .iter()
+            .zip(ends)
+            .find(|(start, end)| end - **start > octets)
+            .map(|(start, _)| *start)
     }
 
     /// Line and column of a byte offset, both counted from 1; the column counts characters.
@@ -108,7 +126,10 @@ impl SourceSpan {
     /// A byte range of a source, clipped to its length.
     pub fn new(source: &Arc<SourceText>, span: Range<usize>) -> Self {
         let end = span.end.min(source.text.len());
-        Self { source: Arc::clone(source), span: span.start.min(end)..end }
+        Self {
+            source: Arc::clone(source),
+            span: span.start.min(end)..end,
+        }
     }
 
     /// The start of the source, for diagnostics about the whole file.
@@ -145,15 +166,20 @@ impl fmt::Debug for SourceSpan {
     }
 }
 
-/// Decodes UTF-16 that begins with a byte order mark, as Windows programs save "Unicode"; `None` for other files.
+/// Decodes UTF-16 that begins with a byte order mark, as Windows programs save "Unicode"; `None`
+/// for other files.
 fn utf_16(octets: &[u8]) -> Option<String> {
     let order: fn([u8; 2]) -> u16 = match octets {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
         _ => return None,
     };
-    let units = octets[2..].chunks(2).map(|pair| order([pair[0], pair.get(1).copied().unwrap_or_default()]));
-    char::decode_utf16(units).collect::<Result<String, _>>().ok()
+    let units = octets[2..]
+        .chunks(2)
+        .map(|pair| order([pair[0], pair.get(1).copied().unwrap_or_default()]));
+    char::decode_utf16(units)
+        .collect::<Result<String, _>>()
+        .ok()
 }
 
 #[cfg(test)]
@@ -171,8 +197,14 @@ mod tests {
 
     #[test]
     fn lines_may_end_as_on_old_macs() {
-        assert_eq!(SourceText::from_octets("zone", b"a\rb\r".to_vec()).text(), "a\nb\n");
-        assert_eq!(SourceText::from_octets("zone", b"a\r\nb\rc\n".to_vec()).text(), "a\r\nb\rc\n");
+        assert_eq!(
+            SourceText::from_octets("zone", b"a\rb\r".to_vec()).text(),
+            "a\nb\n"
+        );
+        assert_eq!(
+            SourceText::from_octets("zone", b"a\r\nb\rc\n".to_vec()).text(),
+            "a\r\nb\rc\n"
+        );
     }
 
     #[test]

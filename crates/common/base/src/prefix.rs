@@ -6,11 +6,13 @@ use std::str::FromStr;
 
 /// A network. The bits after its length are zero, so that equal networks are equal values.
 ///
-/// An IPv4-mapped IPv6 network (`::ffff:192.0.2.0/120`, RFC 4291 §2.5.5.2) is the IPv4 network that it
-/// stands for, so that a client is the same network whether the socket is bound to `0.0.0.0` or to `::`.
+/// An IPv4-mapped IPv6 network (`::ffff:192.0.2.0/120`, RFC 4291 §2.5.5.2) is the IPv4 network that
+/// it stands for, so that a client is the same network whether the socket is bound to `0.0.0.0` or
+/// to `::`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Prefix {
-    // The field order defines the sort order: IPv4 first, then by address, then shorter prefixes first.
+    // The field order defines the sort order: IPv4 first, then by address, then shorter prefixes
+    // first.
     address: IpAddr,
     len: u8,
 }
@@ -47,10 +49,16 @@ impl Prefix {
     pub fn around(address: IpAddr, len: u8) -> Self {
         let len = len.min(bits_of(address));
         match address {
-            IpAddr::V4(v4) => Self { address: Ipv4Addr::from_bits(v4.to_bits() & mask_v4(len)).into(), len },
+            IpAddr::V4(v4) => Self {
+                address: Ipv4Addr::from_bits(v4.to_bits() & mask_v4(len)).into(),
+                len,
+            },
             IpAddr::V6(v6) => match v6.to_ipv4_mapped() {
                 Some(v4) if len >= 96 => Self::around(v4.into(), len - 96),
-                _ => Self { address: Ipv6Addr::from_bits(v6.to_bits() & mask_v6(len)).into(), len },
+                _ => Self {
+                    address: Ipv6Addr::from_bits(v6.to_bits() & mask_v6(len)).into(),
+                    len,
+                },
             },
         }
     }
@@ -90,7 +98,10 @@ impl Prefix {
     }
 
     /// The prefix length: up to 32 for IPv4, up to 128 for IPv6.
-    #[allow(clippy::len_without_is_empty, reason = "the length of a prefix, not of a collection")]
+    #[allow(
+        clippy::len_without_is_empty,
+        reason = "the length of a prefix, not of a collection"
+    )]
     pub fn len(&self) -> u8 {
         self.len
     }
@@ -109,10 +120,12 @@ impl Prefix {
     pub fn covers(&self, other: &Prefix) -> bool {
         match (self.address, other.address) {
             (IpAddr::V4(mine), IpAddr::V4(theirs)) => {
-                self.len <= other.len && (mine.to_bits() ^ theirs.to_bits()) & mask_v4(self.len) == 0
+                self.len <= other.len
+                    && (mine.to_bits() ^ theirs.to_bits()) & mask_v4(self.len) == 0
             }
             (IpAddr::V6(mine), IpAddr::V6(theirs)) => {
-                self.len <= other.len && (mine.to_bits() ^ theirs.to_bits()) & mask_v6(self.len) == 0
+                self.len <= other.len
+                    && (mine.to_bits() ^ theirs.to_bits()) & mask_v6(self.len) == 0
             }
             _ => false,
         }
@@ -128,7 +141,11 @@ impl Prefix {
 impl PrefixError {
     fn length(length: &str, address: IpAddr) -> Self {
         let family = if address.is_ipv4() { "IPv4" } else { "IPv6" };
-        Self::Length { length: length.to_owned(), family, max: bits_of(address) }
+        Self::Length {
+            length: length.to_owned(),
+            family,
+            max: bits_of(address),
+        }
     }
 }
 
@@ -154,8 +171,12 @@ impl FromStr for Prefix {
             Some((address, length)) => (address, Some(length)),
             None => (text, None),
         };
-        let address: IpAddr = address.parse().map_err(|_| PrefixError::Address(address.to_owned()))?;
-        let Some(length) = length else { return Ok(Self::host(address)) };
+        let address: IpAddr = address
+            .parse()
+            .map_err(|_| PrefixError::Address(address.to_owned()))?;
+        let Some(length) = length else {
+            return Ok(Self::host(address));
+        };
         // `parse` alone would also accept "+8".
         let digits = !length.is_empty() && length.bytes().all(|byte| byte.is_ascii_digit());
         match length.parse() {
@@ -185,7 +206,9 @@ impl serde::Serialize for Prefix {
 
 impl<'de> serde::Deserialize<'de> for Prefix {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+        String::deserialize(deserializer)?
+            .parse()
+            .map_err(serde::de::Error::custom)
     }
 }
 
@@ -205,7 +228,14 @@ mod tests {
 
     #[test]
     fn texts_are_read_and_written_back() {
-        for text in ["192.0.2.0/24", "0.0.0.0/0", "::/0", "2001:db8::/32", "192.0.2.1/32", "10.0.0.0/7"] {
+        for text in [
+            "192.0.2.0/24",
+            "0.0.0.0/0",
+            "::/0",
+            "2001:db8::/32",
+            "192.0.2.1/32",
+            "10.0.0.0/7",
+        ] {
             assert_eq!(prefix(text).to_string(), text);
         }
         assert_eq!(prefix("192.0.2.1").to_string(), "192.0.2.1/32");
@@ -226,11 +256,26 @@ mod tests {
             wrong("2001:db8::1/32"),
             "2001:db8::1/32 has bits set after its length: the network is 2001:db8::/32"
         );
-        assert_eq!(wrong("192.0.2.0/33"), "`/33` is not a valid prefix length: IPv4 allows 0 to 32");
-        assert_eq!(wrong("::/129"), "`/129` is not a valid prefix length: IPv6 allows 0 to 128");
-        assert_eq!(wrong("::/300"), "`/300` is not a valid prefix length: IPv6 allows 0 to 128");
-        assert_eq!(wrong("10.0.0.0/+8"), "`/+8` is not a valid prefix length: IPv4 allows 0 to 32");
-        assert_eq!(wrong("10.0.0.0/"), "`/` is not a valid prefix length: IPv4 allows 0 to 32");
+        assert_eq!(
+            wrong("192.0.2.0/33"),
+            "`/33` is not a valid prefix length: IPv4 allows 0 to 32"
+        );
+        assert_eq!(
+            wrong("::/129"),
+            "`/129` is not a valid prefix length: IPv6 allows 0 to 128"
+        );
+        assert_eq!(
+            wrong("::/300"),
+            "`/300` is not a valid prefix length: IPv6 allows 0 to 128"
+        );
+        assert_eq!(
+            wrong("10.0.0.0/+8"),
+            "`/+8` is not a valid prefix length: IPv4 allows 0 to 32"
+        );
+        assert_eq!(
+            wrong("10.0.0.0/"),
+            "`/` is not a valid prefix length: IPv4 allows 0 to 32"
+        );
         assert_eq!(wrong("10.0.0/8"), "`10.0.0` is not an IP address");
         assert_eq!(wrong(""), "`` is not an IP address");
         assert!(wrong("::ffff:192.0.2.1/120").ends_with("the network is 192.0.2.0/24"));
@@ -238,10 +283,24 @@ mod tests {
 
     #[test]
     fn first_and_last_span_the_network() {
-        let span = |text: &str| (prefix(text).first().to_string(), prefix(text).last().to_string());
-        assert_eq!(span("192.0.2.0/24"), ("192.0.2.0".into(), "192.0.2.255".into()));
-        assert_eq!(span("0.0.0.0/0"), ("0.0.0.0".into(), "255.255.255.255".into()));
-        assert_eq!(span("2001:db8::/127"), ("2001:db8::".into(), "2001:db8::1".into()));
+        let span = |text: &str| {
+            (
+                prefix(text).first().to_string(),
+                prefix(text).last().to_string(),
+            )
+        };
+        assert_eq!(
+            span("192.0.2.0/24"),
+            ("192.0.2.0".into(), "192.0.2.255".into())
+        );
+        assert_eq!(
+            span("0.0.0.0/0"),
+            ("0.0.0.0".into(), "255.255.255.255".into())
+        );
+        assert_eq!(
+            span("2001:db8::/127"),
+            ("2001:db8::".into(), "2001:db8::1".into())
+        );
     }
 
     fn address() -> impl Strategy<Value = IpAddr> {
@@ -260,10 +319,14 @@ mod tests {
             prop_assert!(network.contains(a) || a.to_canonical().is_ipv4() != network.is_ipv4());
             prop_assert_eq!(network.to_string().parse::<Prefix>(), Ok(network));
             let b = b.to_canonical();
-            let between = b.is_ipv4() == network.is_ipv4() && network.first() <= b && b <= network.last();
+            let between =
+                b.is_ipv4() == network.is_ipv4() && network.first() <= b && b <= network.last();
             prop_assert_eq!(network.contains(b), between);
             let other = Prefix::around(b, len);
-            prop_assert_eq!(network.covers(&other), between && other.len() >= network.len());
+            prop_assert_eq!(
+                network.covers(&other),
+                between && other.len() >= network.len()
+            );
             let last = network.last();
             prop_assert!(network.contains(last) || last.to_canonical() != last);
         }

@@ -1,7 +1,8 @@
 //! Clock readings as values, and the parsing and formatting of durations.
 //!
-//! Code that decides never reads a clock: its callers pass a [`Now`], a reading of both clocks taken together.
-//! Durations are measured on the monotonic clock; the wall clock is for people and for the journal.
+//! Code that decides never reads a clock: its callers pass a [`Now`], a reading of both clocks
+//! taken together. Durations are measured on the monotonic clock; the wall clock is for people and
+//! for the journal.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -48,13 +49,16 @@ pub struct Now {
 impl Now {
     /// This time with both clocks advanced by `span`.
     pub fn after(self, span: Duration) -> Now {
-        Now { mono: self.mono + span, wall: self.wall.saturating_add(span).unwrap_or(Timestamp::MAX) }
+        Now {
+            mono: self.mono + span,
+            wall: self.wall.saturating_add(span).unwrap_or(Timestamp::MAX),
+        }
     }
 }
 
 /// The end of a time-limited order. It is stored as wall-clock time, which survives a restart.
-/// While the process runs, the monotonic clock measures it: a wall clock that is set forward by a day must not end
-/// early what was meant to last two hours.
+/// While the process runs, the monotonic clock measures it: a wall clock that is set forward by a
+/// day must not end early what was meant to last two hours.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 #[serde(from = "Timestamp", into = "Timestamp")]
 pub struct Expiry {
@@ -108,13 +112,18 @@ pub fn parse_span(text: &str) -> Result<Duration, String> {
     static PARSER: SpanParser = SpanParser::new();
     let text = text.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(format!("`{text}` has no unit; write {text}s, {text}m or {text}ms"));
+        return Err(format!(
+            "`{text}` has no unit; write {text}s, {text}m or {text}ms"
+        ));
     }
     let none = || format!("`{text}` is not a duration; write it like 30s, 1m30s or 250ms");
     let (days, rest) = match text.split_once('d') {
         Some((days, rest)) if days.bytes().all(|byte| byte.is_ascii_digit()) => {
             let days: u64 = days.parse().map_err(|_| none())?;
-            (Duration::from_secs(days.checked_mul(24 * 3600).ok_or_else(none)?), rest.trim_start())
+            (
+                Duration::from_secs(days.checked_mul(24 * 3600).ok_or_else(none)?),
+                rest.trim_start(),
+            )
         }
         _ => (Duration::ZERO, text),
     };
@@ -125,10 +134,13 @@ pub fn parse_span(text: &str) -> Result<Duration, String> {
     days.checked_add(rest).ok_or_else(none)
 }
 
-/// Formats a duration in the syntax of [`parse_span`]: `1m30s`, `250ms`, `0s`. Use it for settings, limits and anything
-/// else that a user may type. For measured or computed times, use [`rounded_span`].
+/// Formats a duration in the syntax of [`parse_span`]: `1m30s`, `250ms`, `0s`. Use it for settings,
+/// limits and anything else that a user may type. For measured or computed times, use
+/// [`rounded_span`].
 pub fn show_span(span: Duration) -> String {
-    static PRINTER: SpanPrinter = SpanPrinter::new().designator(Designator::Compact).spacing(Spacing::None);
+    static PRINTER: SpanPrinter = SpanPrinter::new()
+        .designator(Designator::Compact)
+        .spacing(Spacing::None);
     let rounded = match span.as_millis() {
         0..1000 => Duration::from_micros(span.as_micros() as u64),
         millis => Duration::from_millis(millis as u64),
@@ -149,7 +161,9 @@ const TENTH_OF_SECOND: u128 = SECOND.1 / 10;
 
 /// Formats a measured or computed duration for people: `250 ms`, `14.6 s`, `3 min`, `2 h 5 min`.
 pub fn rounded_span(span: Duration) -> String {
-    format_rounded(span, |micros, precision| (micros + precision / 2) / precision)
+    format_rounded(span, |micros, precision| {
+        (micros + precision / 2) / precision
+    })
 }
 
 /// Like [`rounded_span`], but rounds up, so that an upper bound stays true.
@@ -157,10 +171,13 @@ pub fn rounded_up_span(span: Duration) -> String {
     format_rounded(span, u128::div_ceil)
 }
 
-/// Whether a word is one of the units that [`rounded_span`] writes, apart from punctuation after it.
+/// Whether a word is one of the units that [`rounded_span`] writes, apart from punctuation after
+/// it.
 pub fn is_span_unit(word: &str) -> bool {
     let word = word.trim_end_matches(|char: char| char.is_ascii_punctuation());
-    [MICROSECOND, MILLISECOND, SECOND, MINUTE, HOUR, DAY].iter().any(|(symbol, _)| *symbol == word)
+    [MICROSECOND, MILLISECOND, SECOND, MINUTE, HOUR, DAY]
+        .iter()
+        .any(|(symbol, _)| *symbol == word)
 }
 
 fn format_rounded(span: Duration, divide: fn(u128, u128) -> u128) -> String {
@@ -174,17 +191,23 @@ fn format_rounded(span: Duration, divide: fn(u128, u128) -> u128) -> String {
     };
     // The units are chosen after rounding, which can carry: 59.96 s is 1 min.
     let micros = divide(span.as_micros(), precision) * precision;
-    let two_units =
-        |(symbol, length): Unit, (minor_symbol, minor_length): Unit| match micros % length / minor_length {
-            0 => format!("{} {symbol}", micros / length),
-            minor => format!("{} {symbol} {minor} {minor_symbol}", micros / length),
-        };
+    let two_units = |(symbol, length): Unit, (minor_symbol, minor_length): Unit| match micros
+        % length
+        / minor_length
+    {
+        0 => format!("{} {symbol}", micros / length),
+        minor => format!("{} {symbol} {minor} {minor_symbol}", micros / length),
+    };
     match micros {
         _ if micros >= DAY.1 => two_units(DAY, HOUR),
         _ if micros >= HOUR.1 => two_units(HOUR, MINUTE),
         _ if micros >= MINUTE.1 => two_units(MINUTE, SECOND),
         _ if micros.is_multiple_of(SECOND.1) => format!("{} s", micros / SECOND.1),
-        _ if micros > SECOND.1 => format!("{}.{} s", micros / SECOND.1, micros % SECOND.1 / TENTH_OF_SECOND),
+        _ if micros > SECOND.1 => format!(
+            "{}.{} s",
+            micros / SECOND.1,
+            micros % SECOND.1 / TENTH_OF_SECOND
+        ),
         _ if micros >= MILLISECOND.1 => format!("{} ms", micros / MILLISECOND.1),
         _ => format!("{micros} µs"),
     }
@@ -200,8 +223,13 @@ mod tests {
         assert_eq!(parse_span("250ms"), Ok(Duration::from_millis(250)));
         assert_eq!(parse_span("14d"), Ok(Duration::from_secs(14 * 24 * 3600)));
         assert_eq!(parse_span("1d 12h"), Ok(Duration::from_secs(36 * 3600)));
-        assert!(parse_span("d").is_err() && parse_span("1d2").is_err() && parse_span("1d2d").is_err());
-        assert!(parse_span("99999999999999999999d").is_err() && parse_span("999999999999999999d").is_err());
+        assert!(
+            parse_span("d").is_err() && parse_span("1d2").is_err() && parse_span("1d2d").is_err()
+        );
+        assert!(
+            parse_span("99999999999999999999d").is_err()
+                && parse_span("999999999999999999d").is_err()
+        );
         assert!(parse_span("30").unwrap_err().contains("30s"));
         assert!(parse_span("soon").is_err());
         assert!(parse_span("-3s").is_err());
@@ -226,7 +254,10 @@ mod tests {
         ] {
             let span = Duration::from_micros(micros);
             assert_eq!([rounded_span(span), rounded_up_span(span)], [nearest, up]);
-            assert!(nearest.split(' ').skip(1).step_by(2).all(is_span_unit), "{nearest}");
+            assert!(
+                nearest.split(' ').skip(1).step_by(2).all(is_span_unit),
+                "{nearest}"
+            );
         }
         assert!(rounded_up_span(Duration::MAX).contains(" d"));
     }

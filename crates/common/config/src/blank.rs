@@ -20,7 +20,10 @@ impl BlankKey {
         let mut add = |step: &dyn ToString, place: &SourceSpan, node: &Node| {
             let is_written = |text: &str| text == "~" || text.eq_ignore_ascii_case("null");
             let below = if node.value == Value::Null && !is_written(node.place.text()) {
-                vec![Self { path: Vec::new(), place: place.clone() }]
+                vec![Self {
+                    path: Vec::new(),
+                    place: place.clone(),
+                }]
             } else {
                 Self::all(node)
             };
@@ -30,9 +33,14 @@ impl BlankKey {
             }
         };
         match &tree.value {
-            Value::Map(entries) => entries.iter().for_each(|(key, node)| add(&key.text, &key.place, node)),
+            Value::Map(entries) => entries
+                .iter()
+                .for_each(|(key, node)| add(&key.text, &key.place, node)),
             Value::List(items) => {
-                items.iter().enumerate().for_each(|(nth, node)| add(&nth, &node.place, node));
+                items
+                    .iter()
+                    .enumerate()
+                    .for_each(|(nth, node)| add(&nth, &node.place, node));
             }
             _ => {}
         }
@@ -45,7 +53,10 @@ impl BlankKey {
             [sites, _, rest @ ..] if sites == "sites" && !rest.is_empty() => earlier.at(rest),
             _ => None,
         };
-        earlier.at(&self.path).or(overridden).is_some_and(|node| node.value != Value::Null)
+        earlier
+            .at(&self.path)
+            .or(overridden)
+            .is_some_and(|node| node.value != Value::Null)
     }
 
     /// Adds its warning.
@@ -59,7 +70,13 @@ impl BlankKey {
             _ => "it is empty or has its default",
         };
         diagnostics
-            .warn(&self.place, format!("`{}` has no value, so {effect}", self.path.join(".")))
-            .help("if a template wrote this file, a variable may be unset; write a value, or `null` if none is meant");
+            .warn(
+                &self.place,
+                format!("`{}` has no value, so {effect}", self.path.join(".")),
+            )
+            .help(
+                "if a template wrote this file, a variable may be unset; write a value, or `null` \
+                 if none is meant",
+            );
     }
 }

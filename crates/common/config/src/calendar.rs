@@ -28,11 +28,18 @@ impl Calendar {
     /// The first time after a moment; `None` if there is none within years.
     pub fn next(&self, after: Timestamp) -> Option<Timestamp> {
         let first = after.to_zoned(self.zone.clone()).date();
-        let dates = std::iter::successors(Some(first), |date| date.tomorrow().ok()).take(DAYS_AHEAD_MAX);
+        let dates =
+            std::iter::successors(Some(first), |date| date.tomorrow().ok()).take(DAYS_AHEAD_MAX);
         for date in dates.filter(|date| self.has(*date)) {
             let moments = self.at.iter().filter_map(|time| {
-                // At daylight saving changes, a skipped time runs an hour later, and a repeated time runs only once.
-                Some(date.to_datetime(*time).to_zoned(self.zone.clone()).ok()?.timestamp())
+                // At daylight saving changes, a skipped time runs an hour later, and a repeated
+                // time runs only once.
+                Some(
+                    date.to_datetime(*time)
+                        .to_zoned(self.zone.clone())
+                        .ok()?
+                        .timestamp(),
+                )
             });
             if let Some(next) = moments.filter(|moment| *moment > after).min() {
                 return Some(next);
@@ -44,14 +51,24 @@ impl Calendar {
     fn has(&self, date: Date) -> bool {
         (self.weekdays.is_empty() || self.weekdays.contains(&date.weekday()))
             && (self.days.is_empty()
-                || self.days.iter().any(|(from, to)| (*from..=*to).contains(&date.day())))
-            && !self.except.iter().any(|(from, to)| (*from..=*to).contains(&date))
+                || self
+                    .days
+                    .iter()
+                    .any(|(from, to)| (*from..=*to).contains(&date.day())))
+            && !self
+                .except
+                .iter()
+                .any(|(from, to)| (*from..=*to).contains(&date))
     }
 }
 
 impl fmt::Display for Calendar {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let times: Vec<String> = self.at.iter().map(|time| time.strftime("%H:%M").to_string()).collect();
+        let times: Vec<String> = self
+            .at
+            .iter()
+            .map(|time| time.strftime("%H:%M").to_string())
+            .collect();
         let zone = self.zone.iana_name().unwrap_or("UTC");
         write!(f, "{} ({zone})", times.join(", "))
     }
@@ -63,7 +80,9 @@ mod tests {
     use jiff::civil::{date, time};
 
     fn next(calendar: &Calendar, after: &str) -> String {
-        calendar.next(after.parse().unwrap()).map_or("never".to_owned(), |next| next.to_string())
+        calendar
+            .next(after.parse().unwrap())
+            .map_or("never".to_owned(), |next| next.to_string())
     }
 
     #[test]
@@ -75,13 +94,25 @@ mod tests {
             except: Vec::new(),
             zone: TimeZone::get("Europe/Berlin").unwrap(),
         };
-        assert_eq!(next(&calendar, "2026-12-21T00:00:00Z"), "2027-01-04T09:00:00Z");
+        assert_eq!(
+            next(&calendar, "2026-12-21T00:00:00Z"),
+            "2027-01-04T09:00:00Z"
+        );
         // Not the moment itself, which was the last time.
-        assert_eq!(next(&calendar, "2027-01-04T09:00:00Z"), "2027-02-01T09:00:00Z");
+        assert_eq!(
+            next(&calendar, "2027-01-04T09:00:00Z"),
+            "2027-02-01T09:00:00Z"
+        );
         // In summer its clocks are an hour ahead.
-        assert_eq!(next(&calendar, "2027-06-30T00:00:00Z"), "2027-07-05T08:00:00Z");
+        assert_eq!(
+            next(&calendar, "2027-06-30T00:00:00Z"),
+            "2027-07-05T08:00:00Z"
+        );
         calendar.except = vec![(date(2026, 12, 20), date(2027, 1, 4))];
-        assert_eq!(next(&calendar, "2026-12-21T00:00:00Z"), "2027-02-01T09:00:00Z");
+        assert_eq!(
+            next(&calendar, "2026-12-21T00:00:00Z"),
+            "2027-02-01T09:00:00Z"
+        );
     }
 
     #[test]
@@ -93,9 +124,18 @@ mod tests {
             except: Vec::new(),
             zone: TimeZone::UTC,
         };
-        assert_eq!(next(&calendar, "2026-12-21T06:00:00Z"), "2026-12-21T06:30:00Z");
-        assert_eq!(next(&calendar, "2026-12-21T06:30:00Z"), "2026-12-21T18:00:00Z");
-        assert_eq!(next(&calendar, "2026-12-21T18:00:00Z"), "2026-12-22T06:30:00Z");
+        assert_eq!(
+            next(&calendar, "2026-12-21T06:00:00Z"),
+            "2026-12-21T06:30:00Z"
+        );
+        assert_eq!(
+            next(&calendar, "2026-12-21T06:30:00Z"),
+            "2026-12-21T18:00:00Z"
+        );
+        assert_eq!(
+            next(&calendar, "2026-12-21T18:00:00Z"),
+            "2026-12-22T06:30:00Z"
+        );
         calendar.except = vec![(date(2026, 1, 1), date(2099, 1, 1))];
         assert_eq!(next(&calendar, "2026-12-21T18:00:00Z"), "never");
     }

@@ -19,7 +19,9 @@ impl Conninfo {
             let keyword = keyword.trim_end();
             let after = after.trim_start();
             if keyword.is_empty()
-                || !keyword.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+                || !keyword
+                    .chars()
+                    .all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
             {
                 return None;
             }
@@ -48,7 +50,10 @@ impl Conninfo {
 
     /// Removes a keyword, and returns its value.
     pub fn take(&mut self, keyword: &str) -> Option<String> {
-        self.0.extract_if(.., |(known, _)| known == keyword).last().map(|(_, value)| value)
+        self.0
+            .extract_if(.., |(known, _)| known == keyword)
+            .last()
+            .map(|(_, value)| value)
     }
 
     /// Sets a keyword.
@@ -62,8 +67,10 @@ impl Conninfo {
     /// The same settings for another server.
     #[must_use]
     pub fn at(mut self, server: &HostPort) -> Self {
-        self.0.retain(|(keyword, _)| !Self::ADDRESS.contains(&keyword.as_str()));
-        self.with("host", &server.host).with("port", &server.port.to_string())
+        self.0
+            .retain(|(keyword, _)| !Self::ADDRESS.contains(&keyword.as_str()));
+        self.with("host", &server.host)
+            .with("port", &server.port.to_string())
     }
 
     /// The text for libpq, including any password.
@@ -72,7 +79,10 @@ impl Conninfo {
             if value.is_empty()
                 || value.contains(|letter: char| letter.is_whitespace() || "'\\".contains(letter))
             {
-                format!("{keyword}='{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
+                format!(
+                    "{keyword}='{}'",
+                    value.replace('\\', "\\\\").replace('\'', "\\'")
+                )
             } else {
                 format!("{keyword}={value}")
             }
@@ -83,7 +93,9 @@ impl Conninfo {
 
 impl std::fmt::Debug for Conninfo {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_list().entries(self.0.iter().map(|(keyword, _)| keyword)).finish()
+        f.debug_list()
+            .entries(self.0.iter().map(|(keyword, _)| keyword))
+            .finish()
     }
 }
 
@@ -94,15 +106,26 @@ mod tests {
     #[test]
     fn only_the_address_changes() {
         let old = r"user = repl password='it\'s a \\ secret' hostaddr=192.0.2.1 host=a,b port=1,2 options=''";
-        let new = Conninfo::parse(old).unwrap().at(&HostPort { host: "db2 user=x".to_owned(), port: 5433 });
+        let new = Conninfo::parse(old).unwrap().at(&HostPort {
+            host: "db2 user=x".to_owned(),
+            port: 5433,
+        });
         let text = r"user=repl password='it\'s a \\ secret' options='' host='db2 user=x' port=5433";
-        assert_eq!((new.reveal().as_str(), Conninfo::parse(text)), (text, Some(new.clone())));
+        assert_eq!(
+            (new.reveal().as_str(), Conninfo::parse(text)),
+            (text, Some(new.clone()))
+        );
         assert!(!format!("{new:?}").contains("secret"));
     }
 
     #[test]
     fn other_forms_are_refused() {
-        for text in ["postgresql://db1/?sslmode=require", "user", "user='open", "=x"] {
+        for text in [
+            "postgresql://db1/?sslmode=require",
+            "user",
+            "user='open",
+            "=x",
+        ] {
             assert_eq!(Conninfo::parse(text), None, "{text}");
         }
     }

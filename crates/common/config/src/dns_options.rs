@@ -1,11 +1,13 @@
-//! Client-facing DNS options: server identity, cookies and rate limits. A reload can change all of them.
+//! Client-facing DNS options: server identity, cookies and rate limits. A reload can change all of
+//! them.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use pointsman_base::{Prefix, SecretRef, SourceSpan};
 
-/// The longest text, in octets, that a server may give as its identity: every reply has room for it.
+/// The longest text, in octets, that a server may give as its identity: every reply has room for
+/// it.
 pub(crate) const IDENTITY_OCTETS_MAX: usize = 64;
 /// Cookie secrets in use at once: the previous, the current and the next one.
 pub(crate) const COOKIE_SECRETS_MAX: usize = 3;
@@ -15,7 +17,8 @@ pub(crate) const EXEMPT_MAX: usize = 256;
 /// DNS options that concern clients.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DnsOptions {
-    /// The server's identity for queries that ask for it with the NSID option (RFC 5001). Not sent by default.
+    /// The server's identity for queries that ask for it with the NSID option (RFC 5001). Not sent
+    /// by default.
     pub nsid: Option<String>,
     /// The server's identity for queries in the class CHAOS.
     pub chaos: Chaos,
@@ -27,16 +30,19 @@ pub struct DnsOptions {
     /// Response rate limiting. Off by default: the clients of a traffic manager are few large
     /// resolvers, which a limit that fits other servers would hit first.
     pub rate_limit: Option<RateLimit>,
-    /// Signatures that each thread may make in a second for names that do not exist or that wildcards
-    /// stand for. Queries beyond that are sent to TCP. `None`: the online signer's default.
+    /// Signatures that each thread may make in a second for names that do not exist or that
+    /// wildcards stand for. Queries beyond that are sent to TCP. `None`: the online signer's
+    /// default.
     pub signatures_per_second: Option<u32>,
     /// The dnstap receiver.
     pub dnstap: Option<Dnstap>,
     /// Counters of answers by service and region. Off by default.
     pub count_answers: Option<CountAnswers>,
-    /// For how long the daemon keeps answering after SIGTERM, while it reports that it is not ready.
+    /// For how long the daemon keeps answering after SIGTERM, while it reports that it is not
+    /// ready.
     pub shutdown_delay: Duration,
-    /// For how long nothing must be wrong before the site is announced normally, instead of as a last resort.
+    /// For how long nothing must be wrong before the site is announced normally, instead of as a
+    /// last resort.
     pub announce_after: Duration,
 }
 
@@ -69,7 +75,8 @@ pub struct Chaos {
     pub version: Option<String>,
 }
 
-/// DNS cookies (RFC 7873, RFC 9018): a client that returns the server's cookie does not spoof its address.
+/// DNS cookies (RFC 7873, RFC 9018): a client that returns the server's cookie does not spoof its
+/// address.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Cookies {
     /// What they are used for.
@@ -83,13 +90,16 @@ pub struct Cookies {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CookieHandling {
-    /// Clients that send a cookie of their own are given the server's. Those that return it are not rate-limited.
+    /// Clients that send a cookie of their own are given the server's. Those that return it are not
+    /// rate-limited.
     #[default]
     Offer,
-    /// Like `Offer`, but no client is answered over UDP without the server's cookie: those that send one
-    /// of their own get BADCOOKIE, the others a truncated reply that sends them to TCP. For times of attack.
+    /// Like `Offer`, but no client is answered over UDP without the server's cookie: those that
+    /// send one of their own get BADCOOKIE, the others a truncated reply that sends them to TCP.
+    /// For times of attack.
     Require,
-    /// Cookies are ignored: for a site that shares its address with servers that do not have its secret.
+    /// Cookies are ignored: for a site that shares its address with servers that do not have its
+    /// secret.
     Off,
 }
 

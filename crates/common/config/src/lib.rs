@@ -1,10 +1,10 @@
-//! Parses and validates the configuration. The result is a [`Config`], or all errors at once, each with its file, line
-//! and column.
+//! Parses and validates the configuration. The result is a [`Config`], or all errors at once, each
+//! with its file, line and column.
 //!
-//! `yaml` parses the text into a tree of values with their locations, `read` deserialises the tree into the types in
-//! `spec`, and `bind` resolves names and checks limits to build the `model`. In a [`Config`] every ID resolves and
-//! every value is within its limits. The crate opens no file that the configuration names, and keeps only references
-//! to secrets.
+//! `yaml` parses the text into a tree of values with their locations, `read` deserialises the tree
+//! into the types in `spec`, and `bind` resolves names and checks limits to build the `model`. In a
+//! [`Config`] every ID resolves and every value is within its limits. The crate opens no file that
+//! the configuration names, and keeps only references to secrets.
 
 mod bind;
 mod blank;
@@ -23,10 +23,10 @@ mod trouble;
 pub mod yaml;
 
 pub use bind::{
-    CopyMethod, CurrentFiles, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost, PgBouncer,
-    PostgresHost, ReadDirectory, SiteList, StateLocation, control_socket, declared_service, parse, parse_bus,
-    parse_confirmed, parse_database_host, parse_host_port, parse_pgbouncer, parse_status, parse_url,
-    parse_with, readable_part, state_location,
+    CopyMethod, CurrentFiles, DatabaseHost, Environment, HostProduct, InvalidValue, MysqlHost,
+    PgBouncer, PostgresHost, ReadDirectory, SiteList, StateLocation, control_socket,
+    declared_service, parse, parse_bus, parse_confirmed, parse_database_host, parse_host_port,
+    parse_pgbouncer, parse_status, parse_url, parse_with, readable_part, state_location,
 };
 pub use blank::BlankKey;
 pub use calendar::Calendar;

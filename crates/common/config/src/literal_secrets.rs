@@ -1,4 +1,5 @@
-//! Finds the secrets that are written in a configuration or workflow file instead of being referred to.
+//! Finds the secrets that are written in a configuration or workflow file instead of being referred
+//! to.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,28 +26,46 @@ pub struct LiteralSecret {
 pub fn literal_secrets(source: &Arc<SourceText>) -> Vec<LiteralSecret> {
     let text = source.text();
     let in_text = written_secrets(text);
-    let parents = OPEN_MAPS.into_iter().chain(SECRET_VALUES.map(|(parent, _)| parent));
+    let parents = OPEN_MAPS
+        .into_iter()
+        .chain(SECRET_VALUES.map(|(parent, _)| parent));
     // Most files are not worth parsing again.
     let is_suspect = !in_text.is_empty() || parents.into_iter().any(|parent| text.contains(parent));
-    let Some(tree) = is_suspect.then(|| yaml::parse(source).ok()).flatten() else { return Vec::new() };
+    let Some(tree) = is_suspect.then(|| yaml::parse(source).ok()).flatten() else {
+        return Vec::new();
+    };
     let mut scalars = Vec::new();
     visit(&tree, ["", ""], &mut scalars);
     scalars.sort_by_key(|(range, _)| range.start);
     let is_comment = |range: &Range<usize>| {
         let next = scalars.partition_point(|(scalar, _)| scalar.end <= range.start);
-        let is_in_scalar = scalars.get(next).is_some_and(|(scalar, _)| scalar.start < range.end);
+        let is_in_scalar = scalars
+            .get(next)
+            .is_some_and(|(scalar, _)| scalar.start < range.end);
         let line = text[..range.start].rsplit('\n').next().unwrap_or_default();
         !is_in_scalar && (line.starts_with('#') || line.contains(" #"))
     };
-    let comments =
-        in_text.into_iter().filter(is_comment).map(|range| LiteralSecret { range, is_in_comment: true });
+    let comments = in_text
+        .into_iter()
+        .filter(is_comment)
+        .map(|range| LiteralSecret {
+            range,
+            is_in_comment: true,
+        });
     let values = scalars.iter().filter(|(_, is_secret)| *is_secret);
-    let values = values.map(|(range, _)| LiteralSecret { range: range.clone(), is_in_comment: false });
+    let values = values.map(|(range, _)| LiteralSecret {
+        range: range.clone(),
+        is_in_comment: false,
+    });
     let mut secrets: Vec<_> = comments.chain(values).collect();
     secrets.sort_by_key(|secret| secret.range.start);
     secrets.dedup_by(|next, kept| {
         let overlaps = next.range.start < kept.range.end;
-        kept.range.end = if overlaps { kept.range.end.max(next.range.end) } else { kept.range.end };
+        kept.range.end = if overlaps {
+            kept.range.end.max(next.range.end)
+        } else {
+            kept.range.end
+        };
         overlaps
     });
     secrets
@@ -55,15 +74,22 @@ pub fn literal_secrets(source: &Arc<SourceText>) -> Vec<LiteralSecret> {
 /// Lists each text with whether it is a secret. `keys`: the two keys above the node.
 fn visit<'a>(node: &'a Node, keys: [&'a str; 2], scalars: &mut Vec<(Range<usize>, bool)>) {
     let [parent, key] = keys;
-    let has_secret_key = (OPEN_MAPS.contains(&parent) && (may_be_secret_key(key) || key.ends_with("cookie")))
+    let has_secret_key = (OPEN_MAPS.contains(&parent)
+        && (may_be_secret_key(key) || key.ends_with("cookie")))
         || SECRET_VALUES.contains(&(parent, key))
         || key == "slack";
     match &node.value {
-        Value::Text(text) => scalars.push((node.place.span(), has_secret_key || contains_secret(text))),
-        Value::Int(_) | Value::Float(_) if has_secret_key => scalars.push((node.place.span(), true)),
+        Value::Text(text) => {
+            scalars.push((node.place.span(), has_secret_key || contains_secret(text)))
+        }
+        Value::Int(_) | Value::Float(_) if has_secret_key => {
+            scalars.push((node.place.span(), true))
+        }
         Value::List(items) => items.iter().for_each(|item| visit(item, keys, scalars)),
         Value::Map(entries) => {
-            entries.iter().for_each(|(name, value)| visit(value, [key, &name.text], scalars));
+            entries
+                .iter()
+                .for_each(|(name, value)| visit(value, [key, &name.text], scalars));
         }
         _ => {}
     }
@@ -76,7 +102,10 @@ mod tests {
     /// The text with a plain scalar in place of each secret.
     fn cut(text: &str) -> String {
         let mut cut = text.to_owned();
-        for secret in literal_secrets(&SourceText::new("test.yaml", text)).into_iter().rev() {
+        for secret in literal_secrets(&SourceText::new("test.yaml", text))
+            .into_iter()
+            .rev()
+        {
             cut.replace_range(secret.range, "x");
         }
         cut
@@ -94,8 +123,14 @@ mod tests {
             "pagerduty: {key: hunter2}\nother: 1\n",
         ] {
             let cut = cut(text);
-            assert!(!cut.contains("hunter2") && cut.contains("other: 1"), "{cut}");
-            assert!(yaml::parse(&SourceText::new("cut.yaml", &cut)).is_ok(), "{cut}");
+            assert!(
+                !cut.contains("hunter2") && cut.contains("other: 1"),
+                "{cut}"
+            );
+            assert!(
+                yaml::parse(&SourceText::new("cut.yaml", &cut)).is_ok(),
+                "{cut}"
+            );
         }
     }
 

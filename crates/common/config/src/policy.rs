@@ -45,13 +45,18 @@ pub struct Fastest {
 }
 
 impl Fastest {
-    /// Its regions that are in a measured order, in that order. Empty if there is only one: a single time does not
-    /// show that the other regions are slower.
+    /// Its regions that are in a measured order, in that order. Empty if there is only one: a
+    /// single time does not show that the other regions are slower.
     pub fn measured(&self, order: &[impl AsRef<str>]) -> Vec<(RegionId, Location)> {
-        let positions =
-            order.iter().filter_map(|name| self.names.iter().position(|own| own == name.as_ref()));
+        let positions = order
+            .iter()
+            .filter_map(|name| self.names.iter().position(|own| own == name.as_ref()));
         let regions: Vec<_> = positions.map(|position| self.regions[position]).collect();
-        if regions.len() > 1 { regions } else { Vec::new() }
+        if regions.len() > 1 {
+            regions
+        } else {
+            Vec::new()
+        }
     }
 }
 
@@ -125,12 +130,19 @@ impl StickyPrefix {
 
     /// The number of bits that counts for this client's address family.
     pub fn bits(&self, client: &Prefix) -> u8 {
-        if client.is_ipv4() { self.ipv4 } else { self.ipv6 }
+        if client.is_ipv4() {
+            self.ipv4
+        } else {
+            self.ipv6
+        }
     }
 
     /// The longer prefix of both, for each address family.
     pub fn longer(self, other: Self) -> Self {
-        Self { ipv4: self.ipv4.max(other.ipv4), ipv6: self.ipv6.max(other.ipv6) }
+        Self {
+            ipv4: self.ipv4.max(other.ipv4),
+            ipv6: self.ipv6.max(other.ipv6),
+        }
     }
 }
 
@@ -176,7 +188,9 @@ impl Policy {
             Self::Several { of, .. } => Box::new(std::iter::once(&**of)),
             Self::Weighted(parts) => Box::new(parts.iter().map(|(_, part)| part)),
             Self::Sticky(sticky) => Box::new(sticky.among.iter().map(|(_, _, part)| part)),
-            Self::Geo(geo) => Box::new(geo.rules.iter().map(|rule| &rule.to).chain([&*geo.default])),
+            Self::Geo(geo) => {
+                Box::new(geo.rules.iter().map(|rule| &rule.to).chain([&*geo.default]))
+            }
         }
     }
 
@@ -210,7 +224,9 @@ impl Policy {
 
     /// Regions in order of preference, if the policy is nothing but such an order.
     pub fn order(&self) -> Option<Vec<RegionId>> {
-        let Self::Failover(parts) = self else { return None };
+        let Self::Failover(parts) = self else {
+            return None;
+        };
         let region = |part: &Policy| match part {
             Self::Region(region) => Some(*region),
             _ => None,
@@ -242,13 +258,20 @@ impl Policy {
                 let parts = parts.iter().map(|part| part.text(name)).collect();
                 format!("{}: [{}]", self.as_str(), list(parts))
             }
-            Self::Several { count, of } => format!("several: {{count: {count}, of: {}}}", of.text(name)),
+            Self::Several { count, of } => {
+                format!("several: {{count: {count}, of: {}}}", of.text(name))
+            }
             Self::Weighted(parts) => {
-                let parts = parts.iter().map(|(weight, part)| format!("{weight}: {}", part.text(name)));
+                let parts = parts
+                    .iter()
+                    .map(|(weight, part)| format!("{weight}: {}", part.text(name)));
                 format!("weighted: {{{}}}", list(parts.collect()))
             }
             Self::Nearest(regions) | Self::Fastest(Fastest { regions, .. }) => {
-                let parts = regions.iter().map(|(region, _)| name(*region).to_owned()).collect();
+                let parts = regions
+                    .iter()
+                    .map(|(region, _)| name(*region).to_owned())
+                    .collect();
                 format!("{}: [{}]", self.as_str(), list(parts))
             }
             Self::Sticky(sticky) => {
@@ -257,7 +280,10 @@ impl Policy {
                 format!("sticky: {{{}}}", list(parts.collect()))
             }
             Self::Geo(geo) => {
-                let rules = geo.rules.iter().map(|rule| format!("{} → {}", rule.who, rule.to.text(name)));
+                let rules = geo
+                    .rules
+                    .iter()
+                    .map(|rule| format!("{} → {}", rule.who, rule.to.text(name)));
                 let rest = [format!("default → {}", geo.default.text(name))];
                 format!("geo: {{{}}}", list(rules.chain(rest).collect()))
             }
@@ -277,10 +303,17 @@ impl fmt::Display for Who {
         let (key, values): (_, Vec<String>) = match self {
             Self::Networks(labels) => ("networks", labels.clone()),
             Self::Asns(numbers) => ("asns", numbers.iter().map(u32::to_string).collect()),
-            Self::Countries(countries) => ("countries", countries.iter().map(Country::to_string).collect()),
-            Self::Continents(codes) => {
-                ("continents", codes.iter().map(|code| code.escape_ascii().to_string()).collect())
-            }
+            Self::Countries(countries) => (
+                "countries",
+                countries.iter().map(Country::to_string).collect(),
+            ),
+            Self::Continents(codes) => (
+                "continents",
+                codes
+                    .iter()
+                    .map(|code| code.escape_ascii().to_string())
+                    .collect(),
+            ),
         };
         write!(f, "{key} {}", values.join(" "))
     }

@@ -1,8 +1,8 @@
 //! Reads a tree of YAML into a type, or reports every error at once.
 //!
-//! The types derive `Deserialize`. Serde stops at the first invalid value, so the reader works in rounds: it records
-//! the error, removes the value from the tree, and reads the rest again, until what is left is valid. A key that is
-//! missing only because it was removed is not reported again.
+//! The types derive `Deserialize`. Serde stops at the first invalid value, so the reader works in
+//! rounds: it records the error, removes the value from the tree, and reads the rest again, until
+//! what is left is valid. A key that is missing only because it was removed is not reported again.
 
 mod fault;
 mod guesses;
@@ -40,7 +40,9 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
         fault.path.reverse();
         if !reported {
             let (keys, found) = follow(&tree, &fault.path);
-            let help = guesses::help(&keys, found).map(str::to_owned).or(fault.help);
+            let help = guesses::help(&keys, found)
+                .map(str::to_owned)
+                .or(fault.help);
             if guesses::is_secret(&keys, found) {
                 fault.message = "expected a mapping, found a text".to_owned();
                 fault.secret = true;
@@ -53,7 +55,10 @@ pub fn read<T: DeserializeOwned>(node: &Node, diagnostics: &mut Diagnostics) -> 
         let parent = cut_out(tree.to_mut(), &fault.path)?;
         cut.push(parent);
     }
-    diagnostics.error(&node.place, "too many errors; the rest of this part was not read");
+    diagnostics.error(
+        &node.place,
+        "too many errors; the rest of this part was not read",
+    );
     None
 }
 
@@ -62,9 +67,9 @@ fn follow<'a>(mut at: &'a Node, path: &[PathSegment]) -> (Vec<&'a str>, &'a Valu
     let mut keys = Vec::new();
     for segment in path {
         let next = match (segment, &at.value) {
-            (PathSegment::Key(position), Value::Map(entries)) => {
-                entries.get(*position).map(|(key, node)| (Some(key.text.as_str()), node))
-            }
+            (PathSegment::Key(position), Value::Map(entries)) => entries
+                .get(*position)
+                .map(|(key, node)| (Some(key.text.as_str()), node)),
             (PathSegment::Item(position), Value::List(items)) => {
                 items.get(*position).map(|node| (None, node))
             }
@@ -77,7 +82,8 @@ fn follow<'a>(mut at: &'a Node, path: &[PathSegment]) -> (Vec<&'a str>, &'a Valu
     (keys, &at.value)
 }
 
-/// Cuts a value out of the tree and returns the place of the mapping or list that held it. `None` if it is the root.
+/// Cuts a value out of the tree and returns the place of the mapping or list that held it. `None`
+/// if it is the root.
 fn cut_out(tree: &mut Node, path: &[PathSegment]) -> Option<SourceSpan> {
     let (last, way) = path.split_last()?;
     let mut at = tree;
@@ -101,8 +107,8 @@ fn cut_out(tree: &mut Node, path: &[PathSegment]) -> Option<SourceSpan> {
     Some(place)
 }
 
-/// A value together with its place, for errors that only show when several values are compared. In the
-/// file it is written like the value alone.
+/// A value together with its place, for errors that only show when several values are compared. In
+/// the file it is written like the value alone.
 #[derive(Clone, Debug)]
 pub struct Placed<T> {
     /// The value.
@@ -140,8 +146,8 @@ impl<T> Entries<T> {
     }
 }
 
-/// Two types that are read from one mapping: the keys that all things of a kind share, and those of this
-/// one's own. Each type takes the keys that it knows; a key that neither knows is an error.
+/// Two types that are read from one mapping: the keys that all things of a kind share, and those of
+/// this one's own. Each type takes the keys that it knows; a key that neither knows is an error.
 #[derive(Clone, Debug)]
 pub struct Beside<S, T> {
     /// What all things of the kind have.
@@ -163,7 +169,10 @@ impl<'de, T: de::Deserialize<'de>> de::Deserialize<'de> for Placed<T> {
                 deserializer: D,
             ) -> Result<Placed<T>, D::Error> {
                 let place = handed::<D::Error>()?.place;
-                Ok(Placed { value: T::deserialize(deserializer)?, place })
+                Ok(Placed {
+                    value: T::deserialize(deserializer)?,
+                    place,
+                })
             }
         }
         deserializer.deserialize_newtype_struct(PLACED, Inner(std::marker::PhantomData))
@@ -187,7 +196,9 @@ impl<'de> de::Deserialize<'de> for Node {
 }
 
 fn handed<E: de::Error>() -> Result<Node, E> {
-    HANDED.take().ok_or_else(|| E::custom("places are only known to the configuration reader"))
+    HANDED
+        .take()
+        .ok_or_else(|| E::custom("places are only known to the configuration reader"))
 }
 
 impl<'de, T: de::Deserialize<'de>> de::Deserialize<'de> for Entries<T> {
@@ -219,7 +230,8 @@ impl<'de, S: de::Deserialize<'de>, T: de::Deserialize<'de>> de::Deserialize<'de>
                 f.write_str("a mapping")
             }
             fn visit_seq<A: SeqAccess<'de>>(self, mut halves: A) -> Result<Beside<S, T>, A::Error> {
-                let lone = || de::Error::custom("halves are only known to the configuration reader");
+                let lone =
+                    || de::Error::custom("halves are only known to the configuration reader");
                 let shared = halves.next_element()?.ok_or_else(lone)?;
                 let own = halves.next_element()?.ok_or_else(lone)?;
                 Ok(Beside { shared, own })

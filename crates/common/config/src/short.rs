@@ -4,12 +4,25 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::yaml::{Key, Node, Value};
 
-/// The mapping that a single value stands for, if there is one. `shape` names the type that is expected.
+/// The mapping that a single value stands for, if there is one. `shape` names the type that is
+/// expected.
 pub(super) fn mapping(shape: &str, node: &Node) -> Option<Vec<(Key, Node)>> {
-    let entry = |key: &str, node: Node| (Key { place: node.place.clone(), text: key.to_owned() }, node);
+    let entry = |key: &str, node: Node| {
+        (
+            Key {
+                place: node.place.clone(),
+                text: key.to_owned(),
+            },
+            node,
+        )
+    };
     let keys: &[&str] = match (shape, &node.value) {
         ("Records", _) => {
-            return addresses(node).map(|all| all.into_iter().map(|(key, node)| entry(key, node)).collect());
+            return addresses(node).map(|all| {
+                all.into_iter()
+                    .map(|(key, node)| entry(key, node))
+                    .collect()
+            });
         }
         (_, Value::List(_) | Value::Map(_) | Value::Null) => return None,
         ("Ttl", _) => &["min", "max"],
@@ -22,7 +35,8 @@ pub(super) fn mapping(shape: &str, node: &Node) -> Option<Vec<(Key, Node)>> {
     Some(keys.iter().map(|key| entry(key, node.clone())).collect())
 }
 
-/// Sorts the addresses that a region gives for a service into `a` and `aaaa`. `None` if a value is not an address.
+/// Sorts the addresses that a region gives for a service into `a` and `aaaa`. `None` if a value is
+/// not an address.
 fn addresses(node: &Node) -> Option<Vec<(&'static str, Node)>> {
     let items = match &node.value {
         Value::List(items) => items.as_slice(),
@@ -32,7 +46,9 @@ fn addresses(node: &Node) -> Option<Vec<(&'static str, Node)>> {
     let mut a = Vec::new();
     let mut aaaa = Vec::new();
     for item in items {
-        let Value::Text(text) = &item.value else { return None };
+        let Value::Text(text) = &item.value else {
+            return None;
+        };
         if text.parse::<Ipv4Addr>().is_ok() {
             a.push(item.clone());
         } else if text.parse::<Ipv6Addr>().is_ok() {
@@ -41,12 +57,18 @@ fn addresses(node: &Node) -> Option<Vec<(&'static str, Node)>> {
             return None;
         }
     }
-    let list = |items| Node { place: node.place.clone(), value: Value::List(items) };
-    let given = [("a", a), ("aaaa", aaaa)].into_iter().filter(|(_, items)| !items.is_empty());
+    let list = |items| Node {
+        place: node.place.clone(),
+        value: Value::List(items),
+    };
+    let given = [("a", a), ("aaaa", aaaa)]
+        .into_iter()
+        .filter(|(_, items)| !items.is_empty());
     Some(given.map(|(key, items)| (key, list(items))).collect())
 }
 
-/// Whether a value may stand for a list of that value alone. A text with blanks may not: it could be meant as several.
+/// Whether a value may stand for a list of that value alone. A text with blanks may not: it could
+/// be meant as several.
 pub(super) fn is_list_of_one(value: &Value) -> bool {
     match value {
         Value::Text(text) => !text.is_empty() && !text.contains(char::is_whitespace),

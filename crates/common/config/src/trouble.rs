@@ -23,7 +23,10 @@ pub(super) fn begins(text: &str, noticed: usize) -> Option<SyntaxError> {
 /// The fence of a code block in Markdown that was copied together with the YAML.
 fn fence(text: &str) -> Option<SyntaxError> {
     let at = text.len() - text.trim_start().len();
-    let line = text[at..].lines().next().filter(|line| line.starts_with("```"))?;
+    let line = text[at..]
+        .lines()
+        .next()
+        .filter(|line| line.starts_with("```"))?;
     Some(SyntaxError {
         at: at..at + line.len(),
         message: "this line is a Markdown code fence, copied from a page".to_owned(),
@@ -62,7 +65,8 @@ fn tab(text: &str, noticed: usize) -> Option<SyntaxError> {
     None
 }
 
-/// Replaces no-break spaces by ordinary ones where YAML needs those: after `key:`, and before a key.
+/// Replaces no-break spaces by ordinary ones where YAML needs those: after `key:`, and before a
+/// key.
 pub(super) fn with_blanks(text: &str) -> Cow<'_, str> {
     const SPACE: char = '\u{a0}';
     if !text.contains(SPACE) {
@@ -72,7 +76,8 @@ pub(super) fn with_blanks(text: &str) -> Cow<'_, str> {
     let mut before_key = true;
     for character in text.chars() {
         if character == SPACE && (before_key || out.ends_with(':')) {
-            // Two blanks, because a no-break space has two octets: places in the text stay the same.
+            // Two blanks, because a no-break space has two octets: places in the text stay the
+            // same.
             out.push_str("  ");
             continue;
         }
@@ -82,8 +87,8 @@ pub(super) fn with_blanks(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Finds a quote that is not closed on its line, although the next non-comment line is blank or begins with a key, and
-/// so cannot continue the quoted text.
+/// Finds a quote that is not closed on its line, although the next non-comment line is blank or
+/// begins with a key, and so cannot continue the quoted text.
 fn open_quote(text: &str, noticed: usize) -> Option<SyntaxError> {
     let mut at = 0;
     for line in text.split_inclusive('\n') {
@@ -91,7 +96,9 @@ fn open_quote(text: &str, noticed: usize) -> Option<SyntaxError> {
             break;
         }
         let mut after = text[at + line.len()..].lines();
-        let next = after.find(|line| !line.trim_start().starts_with('#')).unwrap_or_default();
+        let next = after
+            .find(|line| !line.trim_start().starts_with('#'))
+            .unwrap_or_default();
         if let Some(quote) = unclosed(line)
             && (key(next).is_some() || next.trim().is_empty())
         {
@@ -106,7 +113,8 @@ fn open_quote(text: &str, noticed: usize) -> Option<SyntaxError> {
     None
 }
 
-/// The offset of a quote that opens on this line and is not closed on it, or only by the opening quote of another text.
+/// The offset of a quote that opens on this line and is not closed on it, or only by the opening
+/// quote of another text.
 fn unclosed(line: &str) -> Option<usize> {
     let mut open: Option<(usize, char)> = None;
     let mut before = ' ';
@@ -116,16 +124,22 @@ fn unclosed(line: &str) -> Option<usize> {
             Some((_, '"')) if character == '\\' => drop(characters.next()),
             // A doubled single quote is one of the text.
             Some((_, '\''))
-                if character == '\'' && characters.next_if(|(_, next)| *next == '\'').is_some() => {}
+                if character == '\'' && characters.next_if(|(_, next)| *next == '\'').is_some() => {
+            }
             Some((start, quote)) if character == quote => {
-                if characters.peek().is_some_and(|(_, next)| next.is_alphanumeric()) {
+                if characters
+                    .peek()
+                    .is_some_and(|(_, next)| next.is_alphanumeric())
+                {
                     return Some(start);
                 }
                 open = None;
             }
             Some(_) => {}
             None if character == '#' && before == ' ' => return None,
-            None if matches!(character, '"' | '\'') && matches!(before, ' ' | '[' | '{' | ',' | '(') => {
+            None if matches!(character, '"' | '\'')
+                && matches!(before, ' ' | '[' | '{' | ',' | '(') =>
+            {
                 open = Some((at, character));
             }
             None => {}
@@ -139,11 +153,15 @@ fn unclosed(line: &str) -> Option<usize> {
 fn key(line: &str) -> Option<&str> {
     let line = line.trim_start().trim_start_matches("- ");
     let (key, rest) = line.split_once(':')?;
-    let is_word = !key.is_empty() && key.chars().all(|c| c.is_alphanumeric() || "-_./".contains(c));
+    let is_word = !key.is_empty()
+        && key
+            .chars()
+            .all(|c| c.is_alphanumeric() || "-_./".contains(c));
     (is_word && (rest.is_empty() || rest.starts_with([' ', '\r']))).then_some(key)
 }
 
-/// A key whose indentation does not fit: it is neither below the key before it, nor in line with an earlier one.
+/// A key whose indentation does not fit: it is neither below the key before it, nor in line with an
+/// earlier one.
 fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
     let mut columns: Vec<usize> = Vec::new();
     let mut at = 0;
@@ -160,14 +178,18 @@ fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
         if content.is_empty() || content.starts_with('#') {
             continue;
         }
-        // Look one line further than the parser got: it notices a value that ends too soon at the value,
-        // and the misplaced key is on the line after it.
+        // Look one line further than the parser got: it notices a value that ends too soon at the
+        // value, and the misplaced key is on the line after it.
         is_last = from > noticed;
         let was_inside = depth > 0;
-        depth +=
-            content.chars().map(|c| i32::from("[{".contains(c)) - i32::from("]}".contains(c))).sum::<i32>();
+        depth += content
+            .chars()
+            .map(|c| i32::from("[{".contains(c)) - i32::from("]}".contains(c)))
+            .sum::<i32>();
         let column = line.len() - line.trim_start().len();
-        let Some(key) = key(line.trim_end()) else { continue };
+        let Some(key) = key(line.trim_end()) else {
+            continue;
+        };
         if was_inside {
             continue;
         }
@@ -181,7 +203,8 @@ fn odd_indent(text: &str, noticed: usize) -> Option<SyntaxError> {
             return Some(SyntaxError {
                 at: start..start + key.len(),
                 message: format!(
-                    "`{key}` is indented by {column} spaces, which matches none of the keys above it"
+                    "`{key}` is indented by {column} spaces, which matches none of the keys above \
+                     it"
                 ),
                 help: "align it with the other keys of its mapping",
             });
@@ -204,20 +227,33 @@ mod tests {
 
     fn found(text: &str) -> Option<(usize, String)> {
         let trouble = begins(text, text.len())?;
-        Some((1 + text[..trouble.at.start].matches('\n').count(), trouble.message))
+        Some((
+            1 + text[..trouble.at.start].matches('\n').count(),
+            trouble.message,
+        ))
     }
 
     #[test]
     fn an_unclosed_quote_is_reported_where_it_opens() {
         let (line, message) = found("a: 1\nb: \"x\nc: 2\n").unwrap();
-        assert!(line == 2 && message.contains("not closed"), "{line} {message}");
-        let (line, message) = found("a: 1\nb: \"x  # a text\n      # of two lines\nc: \"2\"\n").unwrap();
-        assert!(line == 2 && message.contains("not closed"), "{line} {message}");
+        assert!(
+            line == 2 && message.contains("not closed"),
+            "{line} {message}"
+        );
+        let (line, message) =
+            found("a: 1\nb: \"x  # a text\n      # of two lines\nc: \"2\"\n").unwrap();
+        assert!(
+            line == 2 && message.contains("not closed"),
+            "{line} {message}"
+        );
         assert_eq!(found("a: \"x\n  y\"\nb: it's # \"\n"), None);
         assert_eq!(found("a: {b: 'it''s', c: \"d\"}\n"), None);
         // The next text's opening quote closes it.
         let (line, message) = found("a: 1\nb: {c: \"x, d: {e: \"8.\"}}\nf: 2\n").unwrap();
-        assert!(line == 2 && message.contains("not closed"), "{line} {message}");
+        assert!(
+            line == 2 && message.contains("not closed"),
+            "{line} {message}"
+        );
     }
 
     #[test]
@@ -225,7 +261,10 @@ mod tests {
         let (line, message) = found("a:\n  b: 1\n\tc: 2\n").unwrap();
         assert!(line == 3 && message.contains("a tab"), "{line} {message}");
         let (line, message) = found("```yaml\na: 1\n```\n").unwrap();
-        assert!(line == 1 && message.contains("copied from"), "{line} {message}");
+        assert!(
+            line == 1 && message.contains("copied from"),
+            "{line} {message}"
+        );
     }
 
     #[test]
@@ -239,11 +278,17 @@ mod tests {
             let (_, message) = found(text).unwrap();
             assert!(message.starts_with(slipped), "{text}: {message}");
         }
-        assert_eq!(found("a:\n  - b: 1\n    c: 2\n  - b: 3\nd: {e: 1,\n f: 2}\ng: |\n  x: 1\n"), None);
+        assert_eq!(
+            found("a:\n  - b: 1\n    c: 2\n  - b: 3\nd: {e: 1,\n f: 2}\ng: |\n  x: 1\n"),
+            None
+        );
     }
 
     #[test]
     fn no_break_spaces_are_blanks_where_one_must_stand() {
-        assert_eq!(with_blanks("mode:\u{a0}answer\n\u{a0}b: K\u{a0}n\n"), "mode:  answer\n  b: K\u{a0}n\n");
+        assert_eq!(
+            with_blanks("mode:\u{a0}answer\n\u{a0}b: K\u{a0}n\n"),
+            "mode:  answer\n  b: K\u{a0}n\n"
+        );
     }
 }

@@ -22,9 +22,11 @@ use super::{Close, Contact, Failure, Net, TrustFiles, failure};
 const FRAME_BYTES_MAX: usize = 64 * 1024;
 /// Frames read per connection before the server's response counts as invalid.
 const FRAMES_MAX: usize = 64;
-/// How long to wait for the server's `close-ok`. Without an orderly close the server logs a warning.
+/// How long to wait for the server's `close-ok`. Without an orderly close the server logs a
+/// warning.
 const CLEANUP_MAX: Duration = Duration::from_millis(300);
-/// Time to live of the message in milliseconds, so that a queue without a consumer does not grow for ever.
+/// Time to live of the message in milliseconds, so that a queue without a consumer does not grow
+/// for ever.
 const MESSAGE_TTL_MS: &str = "60000";
 
 const METHOD: u8 = 1;
@@ -85,17 +87,26 @@ pub enum Published {
 /// Publishes one message and waits for its confirmation.
 ///
 /// # Errors
-/// The connection or the login fails, the server blocks publishers, or it closes the connection before it
-/// confirms.
-pub async fn publish(contact: &mut Contact, net: &Net, target: Target<'_>) -> Result<Published, Failure> {
-    let stream = contact.connect(net, target.address, Close::Gracefully).await?;
+/// The connection or the login fails, the server blocks publishers, or it closes the connection
+/// before it confirms.
+pub async fn publish(
+    contact: &mut Contact,
+    net: &Net,
+    target: Target<'_>,
+) -> Result<Published, Failure> {
+    let stream = contact
+        .connect(net, target.address, Close::Gracefully)
+        .await?;
     match target.tls {
         None => talk(contact, stream, target).await,
         Some(files) => {
             let trust = net.trust(files, contact.deadline()).await?;
             let host = target.address.host.clone();
             let name = ServerName::try_from(host).map_err(|_| {
-                Failure::unmeasured(format!("{} is not a name that TLS can verify", target.address))
+                Failure::unmeasured(format!(
+                    "{} is not a name that TLS can verify",
+                    target.address
+                ))
             })?;
             let stream = contact.secure(&trust, name, target.address, stream).await?;
             talk(contact, stream, target).await
@@ -108,8 +119,16 @@ where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let deadline = contact.deadline();
-    let mut channel = Channel { stream, peer: target.address, heard: false, left: FRAMES_MAX };
-    deadline.bound(channel.open(target)).await.map_err(|_| contact.silence())??;
+    let mut channel = Channel {
+        stream,
+        peer: target.address,
+        heard: false,
+        left: FRAMES_MAX,
+    };
+    deadline
+        .bound(channel.open(target))
+        .await
+        .map_err(|_| contact.silence())??;
     let outcome = deadline.bound(channel.publish(target.queue)).await;
     let outcome = match outcome {
         Err(_) => Published::Hung,
@@ -133,17 +152,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         self.send(b"AMQP\x00\x00\x09\x01").await?;
         self.expect(START).await?;
         let mut body = Writer::method(START_OK);
-        // Without this capability a wrong password ends in a closed socket and no error message (RabbitMQ,
-        // "Authentication Failure Notification").
-        body.long_bytes(&capabilities(&["authentication_failure_close", "connection.blocked"]));
+        // Without this capability a wrong password ends in a closed socket and no error message
+        // (RabbitMQ, "Authentication Failure Notification").
+        body.long_bytes(&capabilities(&[
+            "authentication_failure_close",
+            "connection.blocked",
+        ]));
         body.short("PLAIN");
         body.long_bytes(format!("\0{}\0{}", target.user, target.password.reveal()).as_bytes());
         body.short("en_US");
         self.frame(METHOD, 0, &body.0).await?;
         let tune = self.expect(TUNE).await?;
         // Accepts the server's limits, and turns heartbeats off: the connection is short-lived.
-        let limits =
-            tune.get(4..10).ok_or_else(|| self.invalid_response("connection.tune is too short"))?.to_vec();
+        let limits = tune
+            .get(4..10)
+            .ok_or_else(|| self.invalid_response("connection.tune is too short"))?
+            .to_vec();
         let mut body = Writer::method(TUNE_OK);
         body.0.extend_from_slice(&limits);
         body.0.extend_from_slice(&0u16.to_be_bytes());
@@ -178,7 +202,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         let mut header = Writer(Vec::new());
         header.0.extend_from_slice(&60u16.to_be_bytes());
         header.0.extend_from_slice(&0u16.to_be_bytes());
-        header.0.extend_from_slice(&(TEXT.len() as u64).to_be_bytes());
+        header
+            .0
+            .extend_from_slice(&(TEXT.len() as u64).to_be_bytes());
         header.0.extend_from_slice(&(1u16 << 8).to_be_bytes());
         header.short(MESSAGE_TTL_MS);
         self.frame(HEADER, 1, &header.0).await?;
@@ -190,7 +216,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
                 (RETURN, _) => return Ok(Published::Unroutable),
                 (BLOCKED, body) => {
                     let why = short_at(&body, 4).unwrap_or_default();
-                    return Err(Failure::denied(format!("{} blocks publishers: {why}", self.peer)));
+                    return Err(Failure::denied(format!(
+                        "{} blocks publishers: {why}",
+                        self.peer
+                    )));
                 }
                 (other, body) => self.refuse(other, &body)?,
             }
@@ -220,13 +249,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
         )))
     }
 
-    /// Turns a close of the connection or the channel into a failure with the server's reason. Ignores other methods.
+    /// Turns a close of the connection or the channel into a failure with the server's reason.
+    /// Ignores other methods.
     fn refuse(&self, method: (u16, u16), body: &[u8]) -> Result<(), Failure> {
         if method != CLOSE && method != CHANNEL_CLOSE {
             return Ok(());
         }
-        let code = body.get(4..6).map_or(0, |bytes| u16::from_be_bytes([bytes[0], bytes[1]]));
-        let description = format!("{} says {code}: {}", self.peer, short_at(body, 6).unwrap_or_default());
+        let code = body
+            .get(4..6)
+            .map_or(0, |bytes| u16::from_be_bytes([bytes[0], bytes[1]]));
+        let description = format!(
+            "{} says {code}: {}",
+            self.peer,
+            short_at(body, 6).unwrap_or_default()
+        );
         Err(match code {
             // CONNECTION_FORCED: an operator is shutting the server down.
             320 => Failure::refused(description),
@@ -239,7 +275,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
     /// The next method. Skips other frames: heartbeats, and the content of a returned message.
     async fn method(&mut self) -> Result<((u16, u16), Vec<u8>), Failure> {
         loop {
-            self.left = self.left.checked_sub(1).ok_or_else(|| self.invalid_response("too many frames"))?;
+            self.left = self
+                .left
+                .checked_sub(1)
+                .ok_or_else(|| self.invalid_response("too many frames"))?;
             let (kind, body) = self.read().await?;
             if kind != METHOD {
                 continue;
@@ -247,7 +286,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             let Some(head) = body.get(..4) else {
                 return Err(self.invalid_response("a method without a number"));
             };
-            let method = (u16::from_be_bytes([head[0], head[1]]), u16::from_be_bytes([head[2], head[3]]));
+            let method = (
+                u16::from_be_bytes([head[0], head[1]]),
+                u16::from_be_bytes([head[2], head[3]]),
+            );
             return Ok((method, body));
         }
     }
@@ -260,7 +302,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             return Err(self.invalid_response("the header of another version"));
         }
         if failure::is_tls(&head) {
-            return Err(Failure::rubbish(format!("{} speaks TLS: add `tls: true`", self.peer)));
+            return Err(Failure::rubbish(format!(
+                "{} speaks TLS: add `tls: true`",
+                self.peer
+            )));
         }
         let size = u32::from_be_bytes([head[3], head[4], head[5], head[6]]) as usize;
         if !matches!(head[0], 1..=3 | 8) || size > FRAME_BYTES_MAX {
@@ -299,7 +344,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Channel<'_, S> {
             self.stream.write_all(bytes).await?;
             self.stream.flush().await
         };
-        sent.await.map_err(|why| Failure::of_talk(&why, self.peer, self.heard))
+        sent.await
+            .map_err(|why| Failure::of_talk(&why, self.peer, self.heard))
     }
 
     fn invalid_response(&self, what: &str) -> Failure {
@@ -347,7 +393,8 @@ impl Writer {
     }
 
     fn long_bytes(&mut self, bytes: &[u8]) {
-        self.0.extend_from_slice(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes());
+        self.0
+            .extend_from_slice(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes());
         self.0.extend_from_slice(bytes);
     }
 }

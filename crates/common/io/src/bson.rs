@@ -1,10 +1,10 @@
-//! BSON (bsonspec.org, version 1.1) as far as MongoDB's commands and replies need it: a writer, and a reader
-//! that is bounded in depth and number of elements.
+//! BSON (bsonspec.org, version 1.1) as far as MongoDB's commands and replies need it: a writer, and
+//! a reader that is bounded in depth and number of elements.
 
 /// Levels of nested documents. `replSetGetConfig` has four.
 const DEPTH_MAX: usize = 16;
-/// Elements of one document and everything nested in it. In memory an element takes many times its size on
-/// the wire.
+/// Elements of one document and everything nested in it. In memory an element takes many times its
+/// size on the wire.
 const ELEMENTS_MAX: usize = 16_384;
 
 /// A BSON value.
@@ -53,7 +53,10 @@ impl Document {
 
     /// Value of the element `name`.
     pub fn get(&self, name: &str) -> Option<&Value> {
-        self.0.iter().find(|(known, _)| known == name).map(|(_, value)| value)
+        self.0
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value)
     }
 
     /// Value of the element `name` if it is a string.
@@ -69,14 +72,17 @@ impl Document {
     pub fn number(&self, name: &str) -> Option<i64> {
         match self.get(name)? {
             Value::Number(number) => Some(*number),
-            Value::Double(number) if number.fract() == 0.0 && number.abs() < 9e15 => Some(*number as i64),
+            Value::Double(number) if number.fract() == 0.0 && number.abs() < 9e15 => {
+                Some(*number as i64)
+            }
             _ => None,
         }
     }
 
     /// Whether the element `name` is true or a number other than 0.
     pub fn is(&self, name: &str) -> bool {
-        matches!(self.get(name), Some(Value::Bool(true))) || self.number(name).is_some_and(|n| n != 0)
+        matches!(self.get(name), Some(Value::Bool(true)))
+            || self.number(name).is_some_and(|n| n != 0)
     }
 
     /// Value of the element `name` if it is a document.
@@ -98,13 +104,20 @@ impl Document {
     /// Encodes the document as BSON.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
-        write(&mut self.0.iter().map(|(name, value)| (name.as_str(), value)), &mut bytes);
+        write(
+            &mut self.0.iter().map(|(name, value)| (name.as_str(), value)),
+            &mut bytes,
+        );
         bytes
     }
 
-    /// Decodes BSON that holds exactly one document. `None` if it does not, or if it exceeds a limit.
+    /// Decodes BSON that holds exactly one document. `None` if it does not, or if it exceeds a
+    /// limit.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut reader = Reader { rest: bytes, elements: 0 };
+        let mut reader = Reader {
+            rest: bytes,
+            elements: 0,
+        };
         let document = reader.document(DEPTH_MAX)?;
         reader.rest.is_empty().then_some(Self(document))
     }
@@ -139,7 +152,13 @@ fn write<'a>(elements: &mut dyn Iterator<Item = (&'a str, &'a Value)>, out: &mut
                 out.push(0);
             }
             Value::Document(document) => {
-                write(&mut document.0.iter().map(|(name, value)| (name.as_str(), value)), out);
+                write(
+                    &mut document
+                        .0
+                        .iter()
+                        .map(|(name, value)| (name.as_str(), value)),
+                    out,
+                );
             }
             Value::Array(values) => {
                 let names: Vec<String> = (0..values.len()).map(|n| n.to_string()).collect();
@@ -214,7 +233,10 @@ impl<'a> Reader<'a> {
     fn document(&mut self, depth: usize) -> Option<Vec<(String, Value)>> {
         let depth = depth.checked_sub(1)?;
         let inside = self.length()?.checked_sub(5)?;
-        let mut reader = Reader { rest: self.take(inside)?, elements: self.elements };
+        let mut reader = Reader {
+            rest: self.take(inside)?,
+            elements: self.elements,
+        };
         let mut elements = Vec::new();
         while !reader.rest.is_empty() {
             reader.elements += 1;
@@ -235,7 +257,12 @@ impl<'a> Reader<'a> {
             1 => Value::Double(f64::from_le_bytes(self.array()?)),
             2 | 13 | 14 => Value::Text(self.text()?),
             3 => Value::Document(Document(self.document(depth)?)),
-            4 => Value::Array(self.document(depth)?.into_iter().map(|(_, value)| value).collect()),
+            4 => Value::Array(
+                self.document(depth)?
+                    .into_iter()
+                    .map(|(_, value)| value)
+                    .collect(),
+            ),
             5 => {
                 let length = self.length()?;
                 self.take(1)?;
@@ -298,20 +325,35 @@ mod tests {
             "0000000000000000000000003e30ff6d696e007f6d617800106c617374000900000000",
         ));
         let read = Document::decode(&bytes).unwrap();
-        assert_eq!((read.is("ismaster"), read.is("ok"), read.is("nothing")), (true, true, false));
-        assert_eq!((read.number("t"), read.number("i"), read.number("neg")), (Some(5), Some(7), Some(-2)));
+        assert_eq!(
+            (read.is("ismaster"), read.is("ok"), read.is("nothing")),
+            (true, true, false)
+        );
+        assert_eq!(
+            (read.number("t"), read.number("i"), read.number("neg")),
+            (Some(5), Some(7), Some(-2))
+        );
         assert_eq!(read.number("ok"), Some(1));
         assert_eq!(read.get("ts"), Some(&Value::Timestamp(1_700_000_000, 3)));
-        assert_eq!(read.get("id"), Some(&Value::Id([0x7f, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 5])));
+        assert_eq!(
+            read.get("id"),
+            Some(&Value::Id([0x7f, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 5]))
+        );
         assert_eq!(read.text("s"), Some("räksmörgås"));
         let inner = Value::Document(Document::default().with("b", Value::Bool(false)));
-        assert_eq!(read.array("a"), [Value::Text("x".to_owned()), Value::Null, inner]);
+        assert_eq!(
+            read.array("a"),
+            [Value::Text("x".to_owned()), Value::Null, inner]
+        );
         assert_eq!(read.get("bin"), Some(&Value::Bytes(vec![0, 1])));
         assert_eq!(read.get("sub"), Some(&Value::Bytes(vec![255; 2])));
         for skipped in ["when", "re", "code", "dec"] {
             assert_eq!(read.get(skipped), Some(&Value::Other), "{skipped}");
         }
-        assert_eq!((read.get("min"), read.number("last")), (Some(&Value::Null), Some(9)));
+        assert_eq!(
+            (read.get("min"), read.number("last")),
+            (Some(&Value::Null), Some(9))
+        );
     }
 
     #[test]
@@ -320,13 +362,24 @@ mod tests {
             .with("hello", Value::Number(1))
             .with("big", Value::Number(1 << 40))
             .with("payload", Value::Bytes(b"n,,n=u".to_vec()))
-            .with("in", Value::Document(Document::default().with("yes", Value::Bool(true))))
-            .with("list", Value::Array(vec![Value::Text("a".into()), Value::Null, Value::Double(1.5)]))
+            .with(
+                "in",
+                Value::Document(Document::default().with("yes", Value::Bool(true))),
+            )
+            .with(
+                "list",
+                Value::Array(vec![
+                    Value::Text("a".into()),
+                    Value::Null,
+                    Value::Double(1.5),
+                ]),
+            )
             .with("at", Value::Timestamp(1_700_000_000, 7))
             .with("id", Value::Id([7; 12]));
         let bytes = document.encode();
         assert_eq!(Document::decode(&bytes), Some(document));
-        // A truncated or altered document is refused or read as another one, and never causes a panic.
+        // A truncated or altered document is refused or read as another one, and never causes a
+        // panic.
         for n in 0..bytes.len() {
             assert_eq!(Document::decode(&bytes[..n]), None);
             for wrong in [0, 1, 0x7f, 0xff] {
@@ -340,8 +393,9 @@ mod tests {
     #[test]
     fn neither_deeper_nor_more_than_the_limits() {
         let nested = |depth: usize| {
-            (1..depth)
-                .fold(Document::default(), |inner, _| Document::default().with("d", Value::Document(inner)))
+            (1..depth).fold(Document::default(), |inner, _| {
+                Document::default().with("d", Value::Document(inner))
+            })
         };
         assert!(Document::decode(&nested(DEPTH_MAX).encode()).is_some());
         assert!(Document::decode(&nested(DEPTH_MAX + 1).encode()).is_none());

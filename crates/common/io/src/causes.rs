@@ -10,9 +10,11 @@ pub(super) fn find<'a, E: Error + 'static>(error: &'a (dyn Error + 'static)) -> 
         if let Some(found) = error.downcast_ref::<E>() {
             return Some(found);
         }
-        // An `io::Error` that wraps another error returns that error's cause as its source, and skips the
-        // error itself.
-        if let Some(wrapped) = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref)
+        // An `io::Error` that wraps another error returns that error's cause as its source, and
+        // skips the error itself.
+        if let Some(wrapped) = error
+            .downcast_ref::<io::Error>()
+            .and_then(io::Error::get_ref)
             && let Some(found) = find::<E>(wrapped)
         {
             return Some(found);

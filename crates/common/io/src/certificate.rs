@@ -1,7 +1,8 @@
 //! The certificate and key that the daemon shows to clients, reloaded when their files change.
 //!
-//! Certificates are renewed every few weeks by other programs, which do not notify the daemon. So it checks the
-//! files regularly. A valid pair replaces the one in use from the next handshake on, an invalid one never does:
+//! Certificates are renewed every few weeks by other programs, which do not notify the daemon. So
+//! it checks the files regularly. A valid pair replaces the one in use from the next handshake on,
+//! an invalid one never does:
 //!
 //! ```text
 //!            files changed, pair valid
@@ -38,7 +39,10 @@ pub struct PemFiles {
 
 impl From<&CertificateFiles> for PemFiles {
     fn from(files: &CertificateFiles) -> Self {
-        Self { certificate: files.certificate.clone(), key: files.key.clone() }
+        Self {
+            certificate: files.certificate.clone(),
+            key: files.key.clone(),
+        }
     }
 }
 
@@ -67,9 +71,15 @@ impl TlsIdentity {
     /// Names the file at fault, with the reason.
     pub fn read(files: &PemFiles) -> Result<Self, Unusable> {
         let chain = certificates(&files.certificate).map_err(Unusable::Certificate)?;
-        let ends = chain.first().and_then(|own| not_after(own)).ok_or_else(|| {
-            Unusable::Certificate(format!("{}: the expiry date cannot be read", files.certificate.display()))
-        })?;
+        let ends = chain
+            .first()
+            .and_then(|own| not_after(own))
+            .ok_or_else(|| {
+                Unusable::Certificate(format!(
+                    "{}: the expiry date cannot be read",
+                    files.certificate.display()
+                ))
+            })?;
         let key = private_key(&files.key).map_err(Unusable::Key)?;
         let key = certified(chain, key).map_err(|why| match why {
             rustls::Error::InconsistentKeys(_) => Unusable::Key(format!(
@@ -77,15 +87,22 @@ impl TlsIdentity {
                 files.key.display(),
                 files.certificate.display()
             )),
-            // PEM decoding succeeded before, so this is a certificate that rustls cannot parse. Any other
-            // error means a key that it cannot use.
+            // PEM decoding succeeded before, so this is a certificate that rustls cannot parse. Any
+            // other error means a key that it cannot use.
             rustls::Error::InvalidCertificate(_) => {
                 let why = tls_errors::describe(&why);
                 Unusable::Certificate(format!("{}: {why}", files.certificate.display()))
             }
-            why => Unusable::Key(format!("{}: {}", files.key.display(), tls_errors::describe(&why))),
+            why => Unusable::Key(format!(
+                "{}: {}",
+                files.key.display(),
+                tls_errors::describe(&why)
+            )),
         })?;
-        Ok(Self { key: Arc::new(key), ends })
+        Ok(Self {
+            key: Arc::new(key),
+            ends,
+        })
     }
 
     /// When the certificate expires.
@@ -110,8 +127,8 @@ pub struct Certificate {
 
 struct Watched {
     files: PemFiles,
-    /// State of both files when they were last read, whether or not the pair was valid; `None` if one of them
-    /// was missing.
+    /// State of both files when they were last read, whether or not the pair was valid; `None` if
+    /// one of them was missing.
     stamps: Option<[Stamp; 2]>,
 }
 
@@ -130,10 +147,14 @@ impl Certificate {
         }))
     }
 
-    /// Like [`open`](Self::open), but unusable files are left to a later [`refresh`](Self::refresh).
+    /// Like [`open`](Self::open), but unusable files are left to a later
+    /// [`refresh`](Self::refresh).
     pub fn open_or_await(files: PemFiles) -> Arc<Self> {
         Self::open(files.clone()).unwrap_or_else(|why| {
-            let watched = Mutex::new(Watched { stamps: stamps(&files), files });
+            let watched = Mutex::new(Watched {
+                stamps: stamps(&files),
+                files,
+            });
             Arc::new(Self {
                 current: ArcSwapOption::empty(),
                 fault: ArcSwapOption::from_pointee(why.to_string()),
@@ -147,8 +168,8 @@ impl Certificate {
         self.fault.load().as_deref().cloned()
     }
 
-    /// Loads the pair if its files have changed, and returns when the new certificate expires; `None` if
-    /// nothing changed. Blocks on file access: do not call it from an async task.
+    /// Loads the pair if its files have changed, and returns when the new certificate expires;
+    /// `None` if nothing changed. Blocks on file access: do not call it from an async task.
     ///
     /// # Errors
     /// The changed pair cannot be used. Reported once for each change; the pair in use stays.
@@ -163,7 +184,11 @@ impl Certificate {
         }
         let loaded = self.load(&watched.files, now);
         self.fault.store(loaded.clone().err().map(Arc::new));
-        if has_changed { loaded.map(Some) } else { Ok(loaded.ok()) }
+        if has_changed {
+            loaded.map(Some)
+        } else {
+            Ok(loaded.ok())
+        }
     }
 
     fn load(&self, files: &PemFiles, now: Timestamp) -> Result<Timestamp, String> {
@@ -171,7 +196,9 @@ impl Certificate {
         let ends = new.ends;
         if let Some(in_use) = self.ends().filter(|in_use| ends <= now && *in_use > now) {
             let path = files.certificate.display();
-            return Err(format!("{path}: expired at {ends}; the one in use lasts until {in_use}"));
+            return Err(format!(
+                "{path}: expired at {ends}; the one in use lasts until {in_use}"
+            ));
         }
         self.current.store(Some(Arc::new(new)));
         Ok(ends)
@@ -181,7 +208,10 @@ impl Certificate {
     pub fn follow(&self, files: PemFiles) {
         let mut watched = self.watched.lock().unwrap_or_else(PoisonError::into_inner);
         if watched.files != files {
-            *watched = Watched { files, stamps: None };
+            *watched = Watched {
+                files,
+                stamps: None,
+            };
         }
     }
 
@@ -200,7 +230,9 @@ impl ResolvesServerCert for Certificate {
 
 impl fmt::Debug for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Certificate").field("ends", &self.ends()).finish_non_exhaustive()
+        f.debug_struct("Certificate")
+            .field("ends", &self.ends())
+            .finish_non_exhaustive()
     }
 }
 
@@ -218,13 +250,17 @@ mod tests {
 
     impl Directory {
         fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("pointsman-{name}-{}", std::process::id()));
+            let path =
+                std::env::temp_dir().join(format!("pointsman-{name}-{}", std::process::id()));
             std::fs::create_dir_all(&path).unwrap();
             Self(path)
         }
 
         fn files(&self) -> PemFiles {
-            PemFiles { certificate: self.0.join("server.pem"), key: self.0.join("server.key") }
+            PemFiles {
+                certificate: self.0.join("server.pem"),
+                key: self.0.join("server.key"),
+            }
         }
 
         /// Replaces a file as certbot and cert-manager do: written elsewhere, then renamed.
@@ -270,7 +306,9 @@ mod tests {
         directory.put("server.key", "rubbish");
         assert!(matches!(read(), Err(Unusable::Key(why)) if why.contains("server.key")));
         directory.put("server.pem", &pair(2031).1);
-        assert!(matches!(read(), Err(Unusable::Certificate(why)) if why.contains("no certificate")));
+        assert!(
+            matches!(read(), Err(Unusable::Certificate(why)) if why.contains("no certificate"))
+        );
     }
 
     #[test]
@@ -284,14 +322,28 @@ mod tests {
         // Renewed one file after the other: in between, certificate and key do not match.
         let (chain, key) = pair(2032);
         directory.put("server.pem", &chain);
-        assert!(certificate.refresh(now).unwrap_err().contains("is not the key of"));
-        assert_eq!(certificate.refresh(now), Ok(None), "a fault is reported once");
+        assert!(
+            certificate
+                .refresh(now)
+                .unwrap_err()
+                .contains("is not the key of")
+        );
+        assert_eq!(
+            certificate.refresh(now),
+            Ok(None),
+            "a fault is reported once"
+        );
         assert_eq!(certificate.ends(), Some(year(2031)));
         directory.put("server.key", &key);
         assert_eq!(certificate.refresh(now), Ok(Some(year(2032))));
 
         directory.put_pair(2020);
-        assert!(certificate.refresh(now).unwrap_err().contains("expired at 2020"));
+        assert!(
+            certificate
+                .refresh(now)
+                .unwrap_err()
+                .contains("expired at 2020")
+        );
         std::fs::remove_file(directory.files().key).unwrap();
         assert!(certificate.refresh(now).unwrap_err().contains("server.key"));
         assert_eq!(certificate.ends(), Some(year(2032)));

@@ -1,7 +1,9 @@
-//! Client certificates: the TLS configuration of a server that asks for them, and their verification.
+//! Client certificates: the TLS configuration of a server that asks for them, and their
+//! verification.
 //!
-//! The handshake only proves that the client has the key of its certificate. The chain is verified for each request, so
-//! that an expired certificate or a replaced CA also ends the access of connections that are open.
+//! The handshake only proves that the client has the key of its certificate. The chain is verified
+//! for each request, so that an expired certificate or a replaced CA also ends the access of
+//! connections that are open.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +15,9 @@ use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig, SignatureScheme};
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig, SignatureScheme,
+};
 use x509_parser::extensions::GeneralName;
 
 use super::certificate::Certificate;
@@ -34,42 +38,63 @@ impl ClientCa {
         let fail = |why: String| format!("{}: {why}", path.display());
         let mut roots = RootCertStore::empty();
         for certificate in certificates(path)? {
-            roots.add(certificate).map_err(|why| fail(tls_errors::describe(&why)))?;
+            roots
+                .add(certificate)
+                .map_err(|why| fail(tls_errors::describe(&why)))?;
         }
         let provider = Arc::new(ring::default_provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
         verifier.map(Self).map_err(|why| fail(why.to_string()))
     }
 
-    /// The names that a valid chain certifies: its DNS, email and URI names, or its common name if it has no subject
-    /// alternative names.
+    /// The names that a valid chain certifies: its DNS, email and URI names, or its common name if
+    /// it has no subject alternative names.
     ///
     /// # Errors
     /// Why the chain is not valid now.
-    pub fn names(&self, chain: &[CertificateDer<'_>], now: Timestamp) -> Result<Vec<String>, String> {
+    pub fn names(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: Timestamp,
+    ) -> Result<Vec<String>, String> {
         let (leaf, intermediates) = chain.split_first().ok_or("the chain is empty")?;
-        let now =
-            UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(now.as_second()).unwrap_or(0)));
-        self.0.verify_client_cert(leaf, intermediates, now).map_err(|why| tls_errors::describe(&why))?;
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(
+            u64::try_from(now.as_second()).unwrap_or(0),
+        ));
+        self.0
+            .verify_client_cert(leaf, intermediates, now)
+            .map_err(|why| tls_errors::describe(&why))?;
         let leaf = parse(leaf).map_err(|_| "the certificate cannot be parsed")?;
-        let alternatives = leaf.subject_alternative_name().map_err(|why| why.to_string())?;
+        let alternatives = leaf
+            .subject_alternative_name()
+            .map_err(|why| why.to_string())?;
         let Some(alternatives) = alternatives else {
             let common = leaf.subject().iter_common_name();
-            return Ok(common.filter_map(|name| name.as_str().ok().map(str::to_owned)).collect());
+            return Ok(common
+                .filter_map(|name| name.as_str().ok().map(str::to_owned))
+                .collect());
         };
-        let names = alternatives.value.general_names.iter().filter_map(|name| match name {
-            GeneralName::DNSName(name) | GeneralName::RFC822Name(name) | GeneralName::URI(name) => {
-                Some((*name).to_owned())
-            }
-            _ => None,
-        });
+        let names = alternatives
+            .value
+            .general_names
+            .iter()
+            .filter_map(|name| match name {
+                GeneralName::DNSName(name)
+                | GeneralName::RFC822Name(name)
+                | GeneralName::URI(name) => Some((*name).to_owned()),
+                _ => None,
+            });
         Ok(names.collect())
     }
 }
 
-/// The configuration of an HTTP/1.1 server. With a CA it asks for a client certificate, and accepts any or none: only
-/// [`ClientCa::names`] tells whether the certificate is valid.
-pub fn https_config(certificate: Arc<Certificate>, clients: Option<&ClientCa>) -> Arc<ServerConfig> {
+/// The configuration of an HTTP/1.1 server. With a CA it asks for a client certificate, and accepts
+/// any or none: only [`ClientCa::names`] tells whether the certificate is valid.
+pub fn https_config(
+    certificate: Arc<Certificate>,
+    clients: Option<&ClientCa>,
+) -> Arc<ServerConfig> {
     let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions");
@@ -110,7 +135,8 @@ impl ClientCertVerifier for KeyHolder {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
+        self.0
+            .verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -119,7 +145,8 @@ impl ClientCertVerifier for KeyHolder {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
+        self.0
+            .verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,4 +1,5 @@
-//! The only place that reads clocks. All other code is given a [`Now`], or waits for a [`Deadline`].
+//! The only place that reads clocks. All other code is given a [`Now`], or waits for a
+//! [`Deadline`].
 
 use std::future::Future;
 use std::sync::LazyLock;
@@ -6,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use pointsman_base::{Mono, Now, Timestamp, rounded_span};
 
-/// Zero point of this process's monotonic readings. There is one for all, so that readings taken by different
-/// parts of the program can be compared.
+/// Zero point of this process's monotonic readings. There is one for all, so that readings taken by
+/// different parts of the program can be compared.
 static ORIGIN: LazyLock<Instant> = LazyLock::new(read_monotonic);
 
 /// The clocks of this machine. All instances give the same readings.
@@ -17,13 +18,16 @@ pub struct Clock;
 impl Clock {
     /// Both clocks, read together.
     pub fn now(self) -> Now {
-        Now { mono: self.mono(), wall: read_wall() }
+        Now {
+            mono: self.mono(),
+            wall: read_wall(),
+        }
     }
 
     /// The monotonic clock alone. It stands still while the machine sleeps.
     pub fn mono(self) -> Mono {
-        // The origin is set at its first use, so it must be read before the clock; otherwise it could lie
-        // after the reading.
+        // The origin is set at its first use, so it must be read before the clock; otherwise it
+        // could lie after the reading.
         let origin = *ORIGIN;
         Mono(read_monotonic().saturating_duration_since(origin))
     }
@@ -97,12 +101,14 @@ impl Deadline {
     /// # Errors
     /// The deadline passed first; `work` was dropped unfinished.
     pub async fn bound<T>(self, work: impl Future<Output = T>) -> Result<T, Late> {
-        // `timeout` polls the work before the clock. A loop over work that is always ready, such as reading
-        // from a target that never stops sending, would never time out without this check.
+        // `timeout` polls the work before the clock. A loop over work that is always ready, such as
+        // reading from a target that never stops sending, would never time out without this check.
         if self.over() {
             return Err(Late);
         }
-        tokio::time::timeout(self.left(), work).await.map_err(|_| Late)
+        tokio::time::timeout(self.left(), work)
+            .await
+            .map_err(|_| Late)
     }
 
     /// Waits for `span`, but not past the deadline.
@@ -145,7 +151,10 @@ mod tests {
     #[tokio::test]
     async fn a_deadline_cuts_off() {
         let deadline = Clock.deadline(Duration::from_millis(20));
-        assert_eq!(deadline.bound(std::future::pending::<()>()).await, Err(Late));
+        assert_eq!(
+            deadline.bound(std::future::pending::<()>()).await,
+            Err(Late)
+        );
         assert!(deadline.over());
         assert!(deadline.within(Duration::from_secs(9)) == deadline);
         let far = Clock.deadline(Duration::from_secs(60));

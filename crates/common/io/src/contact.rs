@@ -1,7 +1,7 @@
 //! One contact with a target: its time budget, and the phases that it completed.
 //!
-//! One deadline bounds all phases (resolve, connect, TLS handshake, answer), so that a target that is slow in each
-//! of them takes no longer than one that hangs in the first.
+//! One deadline bounds all phases (resolve, connect, TLS handshake, answer), so that a target that
+//! is slow in each of them takes no longer than one that hangs in the first.
 
 use std::fmt;
 use std::future::Future;
@@ -45,8 +45,8 @@ impl Phases {
 }
 
 impl Phases {
-    /// Time taken by each phase, such as "connect 2ms, TLS 11ms, first byte 3ms". A name resolution of less
-    /// than 1 ms is left out: the name needed no lookup.
+    /// Time taken by each phase, such as "connect 2ms, TLS 11ms, first byte 3ms". A name resolution
+    /// of less than 1 ms is left out: the name needed no lookup.
     pub fn describe(&self) -> String {
         let mut description: Vec<String> = Vec::new();
         let mut before = self.begun;
@@ -83,8 +83,8 @@ pub struct ContactNote {
 pub enum Close {
     /// With FIN, as usual.
     Gracefully,
-    /// With RST. This leaves no TIME_WAIT behind: with 30 000 checks every ten seconds these would use up all
-    /// ports. HAProxy ends its checks the same way.
+    /// With RST. This leaves no TIME_WAIT behind: with 30 000 checks every ten seconds these would
+    /// use up all ports. HAProxy ends its checks the same way.
     Abruptly,
 }
 
@@ -113,12 +113,14 @@ pub struct Contact {
 const NOTES_MAX: usize = 200;
 
 impl Contact {
-    /// A contact that needs many round trips. The first connection gets half of the budget, but at least 2 s, so that a
-    /// budget for a distant server does not delay the detection of a dead one.
+    /// A contact that needs many round trips. The first connection gets half of the budget, but at
+    /// least 2 s, so that a budget for a distant server does not delay the detection of a dead one.
     pub fn for_login(budget: Duration) -> Self {
         let contact = Self::new(budget);
         Self {
-            connect_deadline: contact.deadline.within((budget / 2).max(Duration::from_secs(2))),
+            connect_deadline: contact
+                .deadline
+                .within((budget / 2).max(Duration::from_secs(2))),
             ..contact
         }
     }
@@ -143,7 +145,10 @@ impl Contact {
 
     /// Starts a contact that keeps notes.
     pub fn noting(budget: Duration) -> Self {
-        Self { notes: Some(Vec::new()), ..Self::new(budget) }
+        Self {
+            notes: Some(Vec::new()),
+            ..Self::new(budget)
+        }
     }
 
     /// Records an event. The closure is called only if this contact keeps notes.
@@ -151,7 +156,11 @@ impl Contact {
         let at = self.took();
         if let Some(notes) = self.notes.as_mut().filter(|notes| notes.len() < NOTES_MAX) {
             let detail = legible_lines(&detail()).into_owned();
-            notes.push(ContactNote { at, phase, description: detail });
+            notes.push(ContactNote {
+                at,
+                phase,
+                description: detail,
+            });
         }
     }
 
@@ -185,28 +194,47 @@ impl Contact {
         let budget = show_span(self.budget);
         Failure::silent(match self.phases {
             _ if self.budget.is_zero() => "no time was left to ask".to_owned(),
-            Phases { heard: Some(after), .. } => {
-                format!("no complete answer within {budget} (first byte after {})", show(after))
+            Phases {
+                heard: Some(after), ..
+            } => {
+                format!(
+                    "no complete answer within {budget} (first byte after {})",
+                    show(after)
+                )
             }
-            Phases { secured: Some(after), .. } => {
-                format!("no answer within {budget} (TLS established after {})", show(after))
+            Phases {
+                secured: Some(after),
+                ..
+            } => {
+                format!(
+                    "no answer within {budget} (TLS established after {})",
+                    show(after)
+                )
             }
-            Phases { connected: Some(after), .. } => {
-                format!("no answer within {budget} (connected after {})", show(after))
+            Phases {
+                connected: Some(after),
+                ..
+            } => {
+                format!(
+                    "no answer within {budget} (connected after {})",
+                    show(after)
+                )
             }
             _ => format!("no connection within {budget}"),
         })
     }
 
-    /// Recognises the rejection of an expired client certificate by a server that completes the handshake, and then
-    /// answers with an HTTP status. nginx sends 400, or its own codes 495 and 496.
+    /// Recognises the rejection of an expired client certificate by a server that completes the
+    /// handshake, and then answers with an HTTP status. nginx sends 400, or its own codes 495 and
+    /// 496.
     ///
     /// # Errors
     /// The status is such a rejection.
     pub fn check_identity(&self, status: u16) -> Result<(), Failure> {
         match (status, self.identity_expired) {
             (400 | 401 | 403 | 495 | 496, Some(at)) => Err(Failure::denied(format!(
-                "status {status}, and our client certificate expired at {at}: renew the file in `cert`"
+                "status {status}, and our client certificate expired at {at}: renew the file in \
+                 `cert`"
             ))),
             _ => Ok(()),
         }
@@ -224,27 +252,50 @@ impl Contact {
     ///
     /// # Errors
     /// The name cannot be resolved in time.
-    pub async fn resolve(&mut self, net: &Net, host: &str, port: u16) -> Result<Addresses, Failure> {
+    pub async fn resolve(
+        &mut self,
+        net: &Net,
+        host: &str,
+        port: u16,
+    ) -> Result<Addresses, Failure> {
         let addresses = net.resolve(host, port, self.deadline).await?;
         self.phases.resolved = Some(self.took());
         if host.parse::<IpAddr>().is_err() {
             self.note("resolve", || {
-                let shown: Vec<String> = addresses.iter().map(|address| address.ip().to_string()).collect();
+                let shown: Vec<String> = addresses
+                    .iter()
+                    .map(|address| address.ip().to_string())
+                    .collect();
                 format!("{host} → {}", shown.join(", "))
             });
         }
-        Ok(Addresses { untried: addresses.into_iter(), failures: Vec::new() })
+        Ok(Addresses {
+            untried: addresses.into_iter(),
+            failures: Vec::new(),
+        })
     }
 
     /// Resolves a name and connects to the first of its addresses that accepts.
     ///
     /// # Errors
     /// No address accepts a connection in time.
-    pub async fn connect(&mut self, net: &Net, to: &HostPort, close: Close) -> Result<TcpStream, Failure> {
+    pub async fn connect(
+        &mut self,
+        net: &Net,
+        to: &HostPort,
+        close: Close,
+    ) -> Result<TcpStream, Failure> {
         let mut addresses = self.resolve(net, &to.host, to.port).await?;
-        let until = if self.phases.connected.is_some() { self.deadline } else { self.connect_deadline };
+        let until = if self.phases.connected.is_some() {
+            self.deadline
+        } else {
+            self.connect_deadline
+        };
         while let Some((address, share)) = addresses.next(until) {
-            match self.connect_to(net.source().towards(address.ip()), address, share, close).await {
+            match self
+                .connect_to(net.source().towards(address.ip()), address, share, close)
+                .await
+            {
                 Ok(stream) => {
                     self.phases.connected = Some(self.took());
                     self.peer = Some(address);
@@ -276,23 +327,33 @@ impl Contact {
     ) -> Result<TcpStream, Failure> {
         let connect = async {
             let of_connect = |error: std::io::Error| Failure::of_connect(&error, peer);
-            let socket = if peer.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+            let socket = if peer.is_ipv4() {
+                TcpSocket::new_v4()
+            } else {
+                TcpSocket::new_v6()
+            };
             let socket = socket.map_err(of_connect)?;
             if close == Close::Abruptly {
                 socket.set_zero_linger().map_err(of_connect)?;
             }
             if let Some(source) = source {
-                socket.bind((source, 0).into()).map_err(|error| Failure::of_source(&error, source))?;
+                socket
+                    .bind((source, 0).into())
+                    .map_err(|error| Failure::of_source(&error, source))?;
             }
             let stream = socket.connect(peer).await.map_err(of_connect)?;
-            // Requests are small and written whole, so they must not wait for an ACK (Nagle's algorithm).
+            // Requests are small and written whole, so they must not wait for an ACK (Nagle's
+            // algorithm).
             stream.set_nodelay(true).map_err(of_connect)?;
             Ok(stream)
         };
         match self.deadline.within(share).bound(pin!(connect)).await {
             Ok(connected) => connected,
             Err(_) if self.deadline.over() => Err(self.silence()),
-            Err(_) => Err(Failure::silent(format!("no connection to {peer} within {}", show(share)))),
+            Err(_) => Err(Failure::silent(format!(
+                "no connection to {peer} within {}",
+                show(share)
+            ))),
         }
     }
 
@@ -310,7 +371,8 @@ impl Contact {
         self.secure_for(trust, name, peer, stream, &[]).await
     }
 
-    /// Like [`secure`](Self::secure), and offers these protocols, the preferred one first (ALPN, RFC 7301).
+    /// Like [`secure`](Self::secure), and offers these protocols, the preferred one first (ALPN,
+    /// RFC 7301).
     ///
     /// # Errors
     /// As for [`secure`](Self::secure).
@@ -352,8 +414,8 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    /// The next address to try, and how long to wait for it. Each gets an equal share of the time left, so
-    /// that a silent address does not keep a working one from being tried.
+    /// The next address to try, and how long to wait for it. Each gets an equal share of the time
+    /// left, so that a silent address does not keep a working one from being tried.
     pub fn next(&mut self, deadline: Deadline) -> Option<(SocketAddr, Duration)> {
         let share = deadline.left() / u32::try_from(self.untried.len()).unwrap_or(u32::MAX).max(1);
         Some((self.untried.next()?, share))
@@ -368,8 +430,13 @@ impl Addresses {
     pub fn failure(self) -> Failure {
         // A failure of the target is more informative than a local one, such as missing IPv6.
         let concerns_target = |failure: &Failure| failure.class != FailureClass::Unmeasured;
-        let more_informative =
-            |chosen, next| if !concerns_target(&chosen) && concerns_target(&next) { next } else { chosen };
+        let more_informative = |chosen, next| {
+            if !concerns_target(&chosen) && concerns_target(&next) {
+                next
+            } else {
+                chosen
+            }
+        };
         let chosen = self.failures.into_iter().reduce(more_informative);
         chosen.unwrap_or_else(|| Failure::unmeasured("the name has no address"))
     }
@@ -377,12 +444,24 @@ impl Addresses {
 
 /// What the TLS session negotiated, and when the server's certificate expires.
 fn describe_session(session: &ClientConnection) -> String {
-    let version = session.protocol_version().and_then(|version| Some(version.as_str()?.replace('_', ".")));
-    let suite = session.negotiated_cipher_suite().and_then(|suite| suite.suite().as_str().map(str::to_owned));
-    let protocol = session.alpn_protocol().map(|name| String::from_utf8_lossy(name).into_owned());
-    let end = session.peer_certificates().and_then(|chain| not_after(chain.first()?));
+    let version = session
+        .protocol_version()
+        .and_then(|version| Some(version.as_str()?.replace('_', ".")));
+    let suite = session
+        .negotiated_cipher_suite()
+        .and_then(|suite| suite.suite().as_str().map(str::to_owned));
+    let protocol = session
+        .alpn_protocol()
+        .map(|name| String::from_utf8_lossy(name).into_owned());
+    let end = session
+        .peer_certificates()
+        .and_then(|chain| not_after(chain.first()?));
     let certificate = end.map(|end| format!("certificate until {end}"));
-    [version, suite, protocol, certificate].into_iter().flatten().collect::<Vec<_>>().join(", ")
+    [version, suite, protocol, certificate]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]
@@ -390,7 +469,10 @@ mod tests {
     use super::*;
 
     fn at(host: &str, port: u16) -> HostPort {
-        HostPort { host: host.to_owned(), port }
+        HostPort {
+            host: host.to_owned(),
+            port,
+        }
     }
 
     #[tokio::test]
@@ -399,17 +481,37 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let mut contact = Contact::new(Duration::from_millis(100));
-        let stream = contact.connect(&net, &at("127.0.0.1", port), Close::Gracefully).await.unwrap();
-        let failure = contact.bound(std::future::pending::<()>()).await.unwrap_err();
+        let stream = contact
+            .connect(&net, &at("127.0.0.1", port), Close::Gracefully)
+            .await
+            .unwrap();
+        let failure = contact
+            .bound(std::future::pending::<()>())
+            .await
+            .unwrap_err();
         assert_eq!(failure.class, FailureClass::Silent);
-        assert!(failure.description.starts_with("no answer within 100ms (connected after "), "{failure}");
-        assert_eq!(Contact::new(Duration::ZERO).silence().description, "no time was left to ask");
+        assert!(
+            failure
+                .description
+                .starts_with("no answer within 100ms (connected after "),
+            "{failure}"
+        );
+        assert_eq!(
+            Contact::new(Duration::ZERO).silence().description,
+            "no time was left to ask"
+        );
         drop(stream);
 
         drop(listener);
         let mut contact = Contact::new(Duration::from_secs(2));
-        let failure = contact.connect(&net, &at("127.0.0.1", port), Close::Abruptly).await.unwrap_err();
-        assert_eq!(failure, Failure::refused(format!("connection refused by 127.0.0.1:{port}")));
+        let failure = contact
+            .connect(&net, &at("127.0.0.1", port), Close::Abruptly)
+            .await
+            .unwrap_err();
+        assert_eq!(
+            failure,
+            Failure::refused(format!("connection refused by 127.0.0.1:{port}"))
+        );
     }
 
     #[tokio::test]
@@ -418,17 +520,27 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         let net = Net::new();
         let connect = async |addresses: [&str; 2]| {
-            net.resolver().remember("both.example", &addresses.map(|address| address.parse().unwrap()));
+            net.resolver().remember(
+                "both.example",
+                &addresses.map(|address| address.parse().unwrap()),
+            );
             let mut contact = Contact::new(Duration::from_secs(2));
-            contact.connect(&net, &at("both.example", port), Close::Gracefully).await
+            contact
+                .connect(&net, &at("both.example", port), Close::Gracefully)
+                .await
         };
         // One address refuses or has no route from here, and the other answers.
         assert!(connect(["127.0.0.9", "127.0.0.1"]).await.is_ok());
         assert!(connect(["255.255.255.255", "127.0.0.1"]).await.is_ok());
         // No address answers: the target's failure is reported rather than this machine's.
         let failure = connect(["255.255.255.255", "127.0.0.9"]).await.unwrap_err();
-        assert_eq!(failure, Failure::refused(format!("connection refused by 127.0.0.9:{port}")));
-        let failure = connect(["255.255.255.255", "255.255.255.255"]).await.unwrap_err();
+        assert_eq!(
+            failure,
+            Failure::refused(format!("connection refused by 127.0.0.9:{port}"))
+        );
+        let failure = connect(["255.255.255.255", "255.255.255.255"])
+            .await
+            .unwrap_err();
         assert_eq!(failure.class, FailureClass::Unmeasured);
     }
 }

@@ -1,11 +1,11 @@
 //! A minimal client of Cassandra's native protocol: logs in to one node and sends it a few queries.
 //!
-//! It speaks version 4 of the protocol (`doc/native_protocol_v4.spec` of apache/cassandra), which every node
-//! from 2.2 to 5.0 understands; version 5 only adds checksums around the frames. All queries are sent at
-//! once, each in a stream of its own.
+//! It speaks version 4 of the protocol (`doc/native_protocol_v4.spec` of apache/cassandra), which
+//! every node from 2.2 to 5.0 understands; version 5 only adds checksums around the frames. All
+//! queries are sent at once, each in a stream of its own.
 //!
-//! A driver would not do: it learns the ring from one node, connects to all others, balances between them and
-//! retries. Here each node is asked once, and only about what it sees itself.
+//! A driver would not do: it learns the ring from one node, connects to all others, balances
+//! between them and retries. Here each node is asked once, and only about what it sees itself.
 
 use pointsman_base::Secret;
 use pointsman_config::{HostPort, Level};
@@ -13,7 +13,8 @@ use pointsman_config::{HostPort, Level};
 use super::wire::Wire;
 use super::{Contact, Failure, Net, TrustFiles};
 
-/// Bytes read per connection: enough for the tokens of a ring of a few hundred nodes with 256 tokens each.
+/// Bytes read per connection: enough for the tokens of a ring of a few hundred nodes with 256
+/// tokens each.
 const BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most columns of a row; the queries used here have ten at most.
 const COLUMNS_MAX: usize = 64;
@@ -83,8 +84,8 @@ pub struct ServerError {
     pub code: u32,
     /// The node's message.
     pub description: String,
-    /// The number of replicas required, and the number available: for `Unavailable` those that the node's gossip
-    /// shows as alive, for a timeout or a failure those that answered.
+    /// The number of replicas required, and the number available: for `Unavailable` those that the
+    /// node's gossip shows as alive, for a timeout or a failure those that answered.
     pub replicas: Option<(i32, i32)>,
 }
 
@@ -103,10 +104,16 @@ impl ServerError {
 
     /// The error as one line for people.
     pub fn line(&self) -> String {
-        let Self { code, description: detail, replicas } = self;
+        let Self {
+            code,
+            description: detail,
+            replicas,
+        } = self;
         match (*code, replicas) {
             (Self::UNAVAILABLE, Some((required, alive))) => {
-                format!("Unavailable, {alive} of {required} replicas are alive according to its gossip")
+                format!(
+                    "Unavailable, {alive} of {required} replicas are alive according to its gossip"
+                )
             }
             (Self::READ_TIMEOUT, Some((required, heard))) => {
                 format!("Read_timeout, {heard} of {required} replicas have answered it")
@@ -122,8 +129,13 @@ impl ServerError {
 /// Connects and logs in.
 ///
 /// # Errors
-/// The node cannot be reached, refuses the login, speaks another protocol, or does not answer in time.
-pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) -> Result<Login<'a>, Failure> {
+/// The node cannot be reached, refuses the login, speaks another protocol, or does not answer in
+/// time.
+pub async fn log_in<'a>(
+    contact: &mut Contact,
+    net: &Net,
+    target: Target<'a>,
+) -> Result<Login<'a>, Failure> {
     let to = target.address;
     let wire = Wire::open(contact, net, to, target.tls, BYTES_MAX).await?;
     let mut session = Session { wire, to };
@@ -131,24 +143,34 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
     hello.extend_from_slice(&1u16.to_be_bytes());
     string(&mut hello, "CQL_VERSION");
     string(&mut hello, "3.0.0");
-    session.wire.send(contact, &frame(opcode::STARTUP, 0, &hello)).await?;
+    session
+        .wire
+        .send(contact, &frame(opcode::STARTUP, 0, &hello))
+        .await?;
     let Frame { opcode, body, .. } = session.receive(contact).await?;
     match opcode {
         opcode::READY => return Ok(Login::In(session)),
         opcode::AUTHENTICATE => {}
         opcode::ERROR => {
             let description = session.complaint(&body)?.line();
-            return Err(Failure::rubbish(format!("{to} refuses the connection: {description}")));
+            return Err(Failure::rubbish(format!(
+                "{to} refuses the connection: {description}"
+            )));
         }
         _ => return Err(session.invalid_response("its first answer")),
     }
     let Some((user, password)) = target.plain else {
-        return Err(Failure::denied(format!("{to} requires a user and a password")));
+        return Err(Failure::denied(format!(
+            "{to} requires a user and a password"
+        )));
     };
     let token = format!("\0{user}\0{}", password.reveal());
     let mut answer = length(token.len()).to_be_bytes().to_vec();
     answer.extend_from_slice(token.as_bytes());
-    session.wire.send(contact, &frame(opcode::AUTH_RESPONSE, 0, &answer)).await?;
+    session
+        .wire
+        .send(contact, &frame(opcode::AUTH_RESPONSE, 0, &answer))
+        .await?;
     let Frame { opcode, body, .. } = match session.receive(contact).await {
         // The node answered before, so now it is waiting for the replicas of `system_auth`.
         Err(failure) if contact.deadline().over() => return Ok(Login::Lost(failure.description)),
@@ -162,16 +184,20 @@ pub async fn log_in<'a>(contact: &mut Contact, net: &Net, target: Target<'a>) ->
             if is_lost(&complaint) {
                 Ok(Login::Lost(line))
             } else {
-                Err(Failure::denied(format!("{to} refuses the login of `{user}`: {line}")))
+                Err(Failure::denied(format!(
+                    "{to} refuses the login of `{user}`: {line}"
+                )))
             }
         }
-        _ => Err(Failure::denied(format!("{to} requires more than a user and a password"))),
+        _ => Err(Failure::denied(format!(
+            "{to} requires more than a user and a password"
+        ))),
     }
 }
 
-/// Whether a login failed because replicas of `system_auth` did not answer. Cassandra 5.0 reports both
-/// "Unable to perform authentication: Cannot achieve consistency level LOCAL_QUORUM" and "… Operation timed
-/// out - received only 1 responses." as `Bad credentials`.
+/// Whether a login failed because replicas of `system_auth` did not answer. Cassandra 5.0 reports
+/// both "Unable to perform authentication: Cannot achieve consistency level LOCAL_QUORUM" and "…
+/// Operation timed out - received only 1 responses." as `Bad credentials`.
 fn is_lost(complaint: &ServerError) -> bool {
     match complaint.code {
         ServerError::UNAVAILABLE | ServerError::READ_TIMEOUT | ServerError::READ_FAILURE => true,
@@ -185,8 +211,8 @@ fn is_lost(complaint: &ServerError) -> bool {
 }
 
 impl Session<'_> {
-    /// Sends all queries at once, each with its consistency level, and returns their answers in the same
-    /// order.
+    /// Sends all queries at once, each with its consistency level, and returns their answers in the
+    /// same order.
     ///
     /// # Errors
     /// The node does not answer in time, or its answer is invalid.
@@ -207,27 +233,49 @@ impl Session<'_> {
         self.wire.send(contact, &request).await?;
         let mut answers: Vec<Option<Answer>> = vec![None; questions.len()];
         for _ in questions {
-            let Frame { opcode, stream, body } = self.receive(contact).await?;
+            let Frame {
+                opcode,
+                stream,
+                body,
+            } = self.receive(contact).await?;
             let answer = match opcode {
-                opcode::RESULT => Answer::Rows(rows(&body).ok_or_else(|| self.invalid_response("rows"))?),
+                opcode::RESULT => {
+                    Answer::Rows(rows(&body).ok_or_else(|| self.invalid_response("rows"))?)
+                }
                 opcode::ERROR => Answer::Error(self.complaint(&body)?),
                 _ => return Err(self.invalid_response("an answer")),
             };
-            let place = usize::try_from(stream).ok().and_then(|stream| answers.get_mut(stream));
+            let place = usize::try_from(stream)
+                .ok()
+                .and_then(|stream| answers.get_mut(stream));
             *place.ok_or_else(|| self.invalid_response("a stream number"))? = Some(answer);
         }
-        answers.into_iter().collect::<Option<Vec<_>>>().ok_or_else(|| self.invalid_response("an answer"))
+        answers
+            .into_iter()
+            .collect::<Option<Vec<_>>>()
+            .ok_or_else(|| self.invalid_response("an answer"))
     }
 
     async fn receive(&mut self, contact: &mut Contact) -> Result<Frame, Failure> {
-        let header: [u8; 9] =
-            self.wire.take(contact, 9).await?.try_into().expect("as many as were asked for");
+        let header: [u8; 9] = self
+            .wire
+            .take(contact, 9)
+            .await?
+            .try_into()
+            .expect("as many as were asked for");
         let [version, flags, high, low, opcode, size @ ..] = header;
-        let size = usize::try_from(i32::from_be_bytes(size)).ok().filter(|size| *size <= BYTES_MAX);
+        let size = usize::try_from(i32::from_be_bytes(size))
+            .ok()
+            .filter(|size| *size <= BYTES_MAX);
         // A node that does not speak this version answers in its own, with an error.
-        let size =
-            if version & ANSWER != 0 && (version == VERSION | ANSWER || opcode == 0) { size } else { None };
-        let Some(size) = size else { return Err(self.invalid_response("a frame")) };
+        let size = if version & ANSWER != 0 && (version == VERSION | ANSWER || opcode == 0) {
+            size
+        } else {
+            None
+        };
+        let Some(size) = size else {
+            return Err(self.invalid_response("a frame"));
+        };
         let mut body = self.wire.take(contact, size).await?;
         if flags & TRACING != 0 {
             body = body.get(16..).unwrap_or_default();
@@ -243,7 +291,11 @@ impl Session<'_> {
             body = skipped.unwrap_or_default();
         }
         let body = body.to_vec();
-        Ok(Frame { opcode, stream: i16::from_be_bytes([high, low]), body })
+        Ok(Frame {
+            opcode,
+            stream: i16::from_be_bytes([high, low]),
+            body,
+        })
     }
 
     fn complaint(&self, body: &[u8]) -> Result<ServerError, Failure> {
@@ -251,7 +303,10 @@ impl Session<'_> {
     }
 
     fn invalid_response(&self, what: &str) -> Failure {
-        Failure::rubbish(format!("{} does not speak CQL version 4: cannot read {what}", self.to))
+        Failure::rubbish(format!(
+            "{} does not speak CQL version 4: cannot read {what}",
+            self.to
+        ))
     }
 }
 
@@ -293,12 +348,15 @@ fn consistency(level: Level) -> u16 {
     }
 }
 
-/// Decodes an error: `<code><message>`, then for those that report replicas `<cl><required><alive>` or
-/// `<cl><received><blockfor>` (§9).
+/// Decodes an error: `<code><message>`, then for those that report replicas `<cl><required><alive>`
+/// or `<cl><received><blockfor>` (§9).
 fn complaint(body: &[u8]) -> Option<ServerError> {
     let mut reader = Reader(body);
     let code = u32::from_be_bytes(reader.bytes(4)?.try_into().ok()?);
-    let detail: String = String::from_utf8_lossy(reader.string()?).chars().take(MESSAGE_CHARS_MAX).collect();
+    let detail: String = String::from_utf8_lossy(reader.string()?)
+        .chars()
+        .take(MESSAGE_CHARS_MAX)
+        .collect();
     let replicas = match code {
         ServerError::UNAVAILABLE => {
             reader.u16()?;
@@ -311,7 +369,11 @@ fn complaint(body: &[u8]) -> Option<ServerError> {
         }
         _ => None,
     };
-    Some(ServerError { code, description: detail, replicas })
+    Some(ServerError {
+        code,
+        description: detail,
+        replicas,
+    })
 }
 
 /// Decodes a result of the kind `Rows` (§4.2.5.2). Any other kind has no rows.
@@ -325,7 +387,9 @@ fn rows(body: &[u8]) -> Option<Vec<Row>> {
         return Some(Vec::new());
     }
     let flags = reader.i32()?;
-    let columns = usize::try_from(reader.i32()?).ok().filter(|columns| *columns <= COLUMNS_MAX)?;
+    let columns = usize::try_from(reader.i32()?)
+        .ok()
+        .filter(|columns| *columns <= COLUMNS_MAX)?;
     if flags & MORE_PAGES != 0 {
         reader.cell()?;
     }
@@ -348,11 +412,13 @@ fn rows(body: &[u8]) -> Option<Vec<Row>> {
     if columns == 0 || count > reader.0.len() / (4 * columns) {
         return (count == 0).then(Vec::new);
     }
-    (0..count).map(|_| (0..columns).map(|_| reader.cell()).collect()).collect()
+    (0..count)
+        .map(|_| (0..columns).map(|_| reader.cell()).collect())
+        .collect()
 }
 
-/// The elements of a collection in a cell (§6.12, §6.21), `per` values for each: 1 for a set, 2 for a map,
-/// whose keys and values alternate.
+/// The elements of a collection in a cell (§6.12, §6.21), `per` values for each: 1 for a set, 2 for
+/// a map, whose keys and values alternate.
 pub fn elements(cell: &[u8], per: usize) -> Option<Vec<&[u8]>> {
     let mut reader = Reader(cell);
     let count = usize::try_from(reader.i32()?).ok()?.checked_mul(per)?;
@@ -443,12 +509,22 @@ mod tests {
         let unavailable = error(0x1000, "Cannot achieve", &[0, 6, 0, 0, 0, 2, 0, 0, 0, 1]);
         let read = complaint(&unavailable).unwrap();
         assert_eq!(read.replicas, Some((2, 1)));
-        assert_eq!(read.line(), "Unavailable, 1 of 2 replicas are alive according to its gossip");
+        assert_eq!(
+            read.line(),
+            "Unavailable, 1 of 2 replicas are alive according to its gossip"
+        );
         // One of the two replicas needed has answered, and it did not send the data itself.
-        let timeout = error(0x1200, "Operation timed out", &[0, 6, 0, 0, 0, 1, 0, 0, 0, 2, 0]);
+        let timeout = error(
+            0x1200,
+            "Operation timed out",
+            &[0, 6, 0, 0, 0, 1, 0, 0, 0, 2, 0],
+        );
         assert_eq!(complaint(&timeout).unwrap().replicas, Some((2, 1)));
         let denied = error(0x2100, "User pm has no SELECT permission", &[]);
-        assert_eq!(complaint(&denied).unwrap().line(), "User pm has no SELECT permission (0x2100)");
+        assert_eq!(
+            complaint(&denied).unwrap().line(),
+            "User pm has no SELECT permission (0x2100)"
+        );
         for cut in 0..unavailable.len() {
             assert_eq!(complaint(&unavailable[..cut]), None, "{cut}");
         }
@@ -464,7 +540,9 @@ mod tests {
         ] {
             assert!(is_lost(&bad(lost)), "{lost}");
         }
-        assert!(!is_lost(&bad("Provided username pm and/or password are incorrect")));
+        assert!(!is_lost(&bad(
+            "Provided username pm and/or password are incorrect"
+        )));
     }
 
     #[test]

@@ -23,7 +23,8 @@ const RECURSION_DESIRED: u8 = 1;
 const RESPONSE: u16 = 1 << 15;
 const TRUNCATED: u16 = 1 << 9;
 
-/// Asks one server one question: once over UDP, and once over TCP if that brings no complete answer.
+/// Asks one server one question: once over UDP, and once over TCP if that brings no complete
+/// answer.
 ///
 /// # Errors
 /// A description: no valid answer in time.
@@ -41,19 +42,31 @@ pub async fn ask_server(
     }
     let fits = |message: &Message| is_answer(message, id, name, rtype);
     let late = |_| format!("{server} does not answer in time");
-    match deadline.within(DATAGRAM_WAIT).bound(datagram(server, &query, fits)).await {
+    match deadline
+        .within(DATAGRAM_WAIT)
+        .bound(datagram(server, &query, fits))
+        .await
+    {
         Ok(Ok(message)) if message.flags & TRUNCATED == 0 => return Ok(message),
         // Truncated, lost, or blocked by a middlebox: ask over TCP.
         _ => {}
     }
-    let connected = deadline.bound(TcpStream::connect(server)).await.map_err(late)?;
+    let connected = deadline
+        .bound(TcpStream::connect(server))
+        .await
+        .map_err(late)?;
     let connection = connected.map_err(|why| format!("{server}: {why}"))?;
-    let answer = deadline.bound(stream(connection, &query)).await.map_err(late)?;
+    let answer = deadline
+        .bound(stream(connection, &query))
+        .await
+        .map_err(late)?;
     let message = answer.map_err(|why| format!("{server}: {why}"))?;
     if fits(&message) {
         Ok(message)
     } else {
-        Err(format!("{server} sends a response that does not match the query"))
+        Err(format!(
+            "{server} sends a response that does not match the query"
+        ))
     }
 }
 
@@ -76,18 +89,25 @@ pub async fn send_message(
     deadline: Deadline,
 ) -> Result<Vec<u8>, SendError> {
     let before = |why: String| SendError::Before(format!("{server}: {why}"));
-    let length = u16::try_from(message.len()).map_err(|_| before("the message is too long".to_owned()))?;
+    let length =
+        u16::try_from(message.len()).map_err(|_| before("the message is too long".to_owned()))?;
     let connected = deadline.bound(TcpStream::connect(server)).await;
     let connected = connected.map_err(|_| before("no connection in time".to_owned()))?;
     let mut connection = connected.map_err(|why| before(why.to_string()))?;
     let talk = async {
-        connection.write_all(&[&length.to_be_bytes()[..], message].concat()).await?;
+        connection
+            .write_all(&[&length.to_be_bytes()[..], message].concat())
+            .await?;
         let length = connection.read_u16().await?;
         let mut answer = vec![0; usize::from(length)];
         connection.read_exact(&mut answer).await.map(|_| answer)
     };
-    let after = |why: String| SendError::After(format!("{server} accepted the message, and then: {why}"));
-    let answer = deadline.bound(talk).await.map_err(|_| after("no answer in time".to_owned()))?;
+    let after =
+        |why: String| SendError::After(format!("{server} accepted the message, and then: {why}"));
+    let answer = deadline
+        .bound(talk)
+        .await
+        .map_err(|_| after("no answer in time".to_owned()))?;
     answer.map_err(|why| after(why.to_string()))
 }
 
@@ -100,8 +120,9 @@ pub struct Answered {
     pub over_tcp: bool,
 }
 
-/// Asks one server one question for a check: over UDP, and over TCP only if the answer was truncated, as
-/// resolvers do. Since a datagram may be lost, the question is sent up to three times.
+/// Asks one server one question for a check: over UDP, and over TCP only if the answer was
+/// truncated, as resolvers do. Since a datagram may be lost, the question is sent up to three
+/// times.
 ///
 /// # Errors
 /// No answer to the question in time, or the network reports that nothing listens at that address.
@@ -123,7 +144,10 @@ pub async fn query(
         let source = net.source().towards(address.ip());
         match query_over_udp(contact, (source, address), share, &query, question).await {
             Ok(message) if message.flags & TRUNCATED == 0 => {
-                return Ok(Answered { message, over_tcp: false });
+                return Ok(Answered {
+                    message,
+                    over_tcp: false,
+                });
             }
             Ok(_) => {
                 contact.note("hear", || "truncated: retrying over TCP".to_owned());
@@ -150,10 +174,12 @@ async fn query_over_udp(
         SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let of_connect = |why: std::io::Error| Failure::of_connect(&why, address);
-    let socket = UdpSocket::bind((source.unwrap_or(any), 0)).await.map_err(|why| match source {
-        Some(source) => Failure::of_source(&why, source),
-        None => of_connect(why),
-    })?;
+    let socket = UdpSocket::bind((source.unwrap_or(any), 0))
+        .await
+        .map_err(|why| match source {
+            Some(source) => Failure::of_source(&why, source),
+            None => of_connect(why),
+        })?;
     socket.connect(address).await.map_err(of_connect)?;
     let until = contact.deadline().within(share);
     let mut octets = [0; PAYLOAD as usize];
@@ -163,7 +189,11 @@ async fn query_over_udp(
             Ok(from) => format!("{address} from {from} over UDP: {name} {rtype}"),
             Err(_) => format!("{address} over UDP: {name} {rtype}"),
         });
-        let end = if turn == SENDS_MAX { until } else { until.within(share / SENDS_MAX) };
+        let end = if turn == SENDS_MAX {
+            until
+        } else {
+            until.within(share / SENDS_MAX)
+        };
         while let Ok(received) = end.bound(socket.recv(&mut octets)).await {
             let length = received.map_err(of_connect)?;
             match Message::read(&octets[..length]) {
@@ -171,12 +201,17 @@ async fn query_over_udp(
                     contact.heard_at(Clock.mono());
                     return Ok(message);
                 }
-                // Not an answer to this question: a spoofed packet, or a server that does not speak DNS.
-                _ => contact.note("hear", || format!("{length} bytes that do not answer this query")),
+                // Not an answer to this question: a spoofed packet, or a server that does not speak
+                // DNS.
+                _ => contact.note("hear", || {
+                    format!("{length} bytes that do not answer this query")
+                }),
             }
         }
     }
-    Err(Failure::silent(format!("no answer from {address} to {SENDS_MAX} queries over UDP")))
+    Err(Failure::silent(format!(
+        "no answer from {address} to {SENDS_MAX} queries over UDP"
+    )))
 }
 
 async fn query_over_tcp(
@@ -194,12 +229,17 @@ async fn query_over_tcp(
             "{server} sends a response that does not match the query over TCP"
         )));
     }
-    Ok(Answered { message, over_tcp: true })
+    Ok(Answered {
+        message,
+        over_tcp: true,
+    })
 }
 
 fn random_id() -> Result<u16, String> {
     let random = ring::rand::generate::<[u8; 2]>(&ring::rand::SystemRandom::new());
-    Ok(u16::from_ne_bytes(random.map_err(|_| "no random octets".to_owned())?.expose()))
+    Ok(u16::from_ne_bytes(
+        random.map_err(|_| "no random octets".to_owned())?.expose(),
+    ))
 }
 
 fn is_answer(message: &Message, id: u16, name: &Name, rtype: RecordType) -> bool {
@@ -255,9 +295,14 @@ pub fn system_resolvers() -> Vec<SocketAddr> {
 pub fn resolvers(text: &str) -> Vec<SocketAddr> {
     let servers = text.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
-        (words.next() == Some("nameserver")).then(|| words.next()?.parse::<IpAddr>().ok()).flatten()
+        (words.next() == Some("nameserver"))
+            .then(|| words.next()?.parse::<IpAddr>().ok())
+            .flatten()
     });
-    servers.take(RESOLVERS_MAX).map(|address| (address, 53).into()).collect()
+    servers
+        .take(RESOLVERS_MAX)
+        .map(|address| (address, 53).into())
+        .collect()
 }
 
 #[cfg(test)]
@@ -266,8 +311,13 @@ mod tests {
 
     #[test]
     fn reads_the_systems_resolvers() {
-        let text = "# by hand\nsearch example\nnameserver 192.0.2.1\nnameserver  ::1 \nnameserver x\noptions ndots:2\n";
-        assert_eq!(resolvers(text), ["192.0.2.1:53".parse().unwrap(), "[::1]:53".parse().unwrap()]);
+        let text = "# by hand\nsearch example\nnameserver 192.0.2.1\nnameserver  ::1 \n\
+                    nameserver x\n\
+                    options ndots:2\n";
+        assert_eq!(
+            resolvers(text),
+            ["192.0.2.1:53".parse().unwrap(), "[::1]:53".parse().unwrap()]
+        );
         assert!(resolvers("").is_empty());
     }
 
@@ -285,17 +335,29 @@ mod tests {
         });
         let net = Net::new();
         let name = Name::parse("www.example.com").unwrap();
-        let server = HostPort { host: "both.example".to_owned(), port };
+        let server = HostPort {
+            host: "both.example".to_owned(),
+            port,
+        };
         let asked = async |addresses: [&str; 2]| {
-            net.resolver().remember("both.example", &addresses.map(|address| address.parse().unwrap()));
+            net.resolver().remember(
+                "both.example",
+                &addresses.map(|address| address.parse().unwrap()),
+            );
             let mut contact = Contact::new(Duration::from_secs(2));
             query(&mut contact, &net, &server, (&name, RecordType::A), false).await
         };
         // One address is silent or has no route from here, and the other answers.
         for dead in ["127.0.0.9", "255.255.255.255"] {
-            assert!(!asked([dead, "127.0.0.1"]).await.unwrap().over_tcp, "{dead}");
+            assert!(
+                !asked([dead, "127.0.0.1"]).await.unwrap().over_tcp,
+                "{dead}"
+            );
         }
         let failure = asked(["255.255.255.255", "127.0.0.9"]).await.unwrap_err();
-        assert_eq!(failure.description, format!("no answer from 127.0.0.9:{port} to 3 queries over UDP"));
+        assert_eq!(
+            failure.description,
+            format!("no answer from 127.0.0.9:{port} to 3 queries over UDP")
+        );
     }
 }

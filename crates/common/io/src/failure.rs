@@ -1,9 +1,9 @@
 //! Classifies connection and protocol errors, in one place for the whole program.
 //!
-//! The class decides what may be concluded. A refusal or a timeout is evidence against the target. A rejected
-//! credential, a busy target or an unexpected response says nothing about its health. A local failure says nothing
-//! about the target at all: a health checker that blames the target for its own broken uplink takes a whole service
-//! down.
+//! The class decides what may be concluded. A refusal or a timeout is evidence against the target.
+//! A rejected credential, a busy target or an unexpected response says nothing about its health. A
+//! local failure says nothing about the target at all: a health checker that blames the target for
+//! its own broken uplink takes a whole service down.
 
 use std::borrow::Cow;
 use std::error::Error;
@@ -59,8 +59,14 @@ impl Failure {
     fn new(class: FailureClass, detail: impl Into<String>) -> Self {
         let detail = detail.into();
         match legible(&detail) {
-            Cow::Owned(detail) => Self { class, description: detail },
-            Cow::Borrowed(_) => Self { class, description: detail },
+            Cow::Owned(detail) => Self {
+                class,
+                description: detail,
+            },
+            Cow::Borrowed(_) => Self {
+                class,
+                description: detail,
+            },
         }
     }
 
@@ -106,12 +112,16 @@ impl Failure {
         };
         match error.kind() {
             ConnectionRefused => Self::refused(format!("connection refused by {peer}")),
-            ConnectionReset | ConnectionAborted => Self::refused(format!("connection reset by {peer}")),
+            ConnectionReset | ConnectionAborted => {
+                Self::refused(format!("connection reset by {peer}"))
+            }
             TimedOut => Self::silent(format!("no answer from {peer}")),
-            // This is how a host that is switched off appears on its own network: ARP gets no reply, and
-            // after three seconds the kernel reports EHOSTUNREACH. A missing route on this machine is
-            // ENETUNREACH instead.
-            HostUnreachable => Self::silent(format!("nothing answers at {peer} (host unreachable)")),
+            // This is how a host that is switched off appears on its own network: ARP gets no
+            // reply, and after three seconds the kernel reports EHOSTUNREACH. A missing route on
+            // this machine is ENETUNREACH instead.
+            HostUnreachable => {
+                Self::silent(format!("nothing answers at {peer} (host unreachable)"))
+            }
             _ => Self::unmeasured(format!("cannot connect to {peer}: {error}")),
         }
     }
@@ -122,14 +132,19 @@ impl Failure {
             return Self::of_tls(tls, peer);
         }
         let Some(io) = find::<io::Error>(error) else {
-            return Self::rubbish(format!("{peer} sends an invalid response: {}", innermost(error)));
+            return Self::rubbish(format!(
+                "{peer} sends an invalid response: {}",
+                innermost(error)
+            ));
         };
         match io.kind() {
             // This error's own text says only that more bytes were expected.
             io::ErrorKind::UnexpectedEof if heard => {
                 Self::rubbish(format!("{peer} broke off in the middle of its answer"))
             }
-            _ if heard => Self::rubbish(format!("{peer} broke off in the middle of its answer: {io}")),
+            _ if heard => Self::rubbish(format!(
+                "{peer} broke off in the middle of its answer: {io}"
+            )),
             io::ErrorKind::TimedOut => Self::silent(format!("{peer} stopped answering")),
             io::ErrorKind::ConnectionReset
             | io::ErrorKind::ConnectionAborted
@@ -138,7 +153,9 @@ impl Failure {
             | io::ErrorKind::NotConnected => {
                 Self::refused(format!("{peer} closed the connection without an answer"))
             }
-            io::ErrorKind::HostUnreachable => Self::silent(format!("{peer} can no longer be reached")),
+            io::ErrorKind::HostUnreachable => {
+                Self::silent(format!("{peer} can no longer be reached"))
+            }
             // An error without an OS error number comes from the code that parsed the answer.
             _ if io.raw_os_error().is_none() => {
                 Self::rubbish(format!("{peer} sends an invalid response: {io}"))
@@ -151,8 +168,9 @@ impl Failure {
     pub(crate) fn of_tls(error: &rustls::Error, peer: impl fmt::Display) -> Self {
         use AlertDescription as Alert;
         match error {
-            // The peer rejects our client certificate, or requires one (RFC 8446 §6.2). OpenSSL sends
-            // DecryptError if the certificate's CA has the same name as a trusted one and another key.
+            // The peer rejects our client certificate, or requires one (RFC 8446 §6.2). OpenSSL
+            // sends DecryptError if the certificate's CA has the same name as a trusted one and
+            // another key.
             rustls::Error::AlertReceived(
                 alert @ (Alert::BadCertificate
                 | Alert::UnsupportedCertificate
@@ -164,9 +182,10 @@ impl Failure {
                 | Alert::UnknownCA
                 | Alert::DecryptError
                 | Alert::AccessDenied),
-            ) => {
-                Self::denied(format!("{peer} does not accept our certificate ({})", split_identifier(alert)))
-            }
+            ) => Self::denied(format!(
+                "{peer} does not accept our certificate ({})",
+                split_identifier(alert)
+            )),
             rustls::Error::FailedToGetCurrentTime | rustls::Error::FailedToGetRandomBytes => {
                 Self::unmeasured(format!("cannot talk TLS to {peer}: {error}"))
             }
@@ -177,13 +196,18 @@ impl Failure {
             _ if tls_errors::is_version_error(error) => {
                 Self::rubbish(format!("{peer} speaks no TLS 1.2 or later"))
             }
-            rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => {
-                Self::rubbish(format!("{peer} supports none of the protocols that we offer (ALPN)"))
-            }
+            rustls::Error::AlertReceived(Alert::NoApplicationProtocol) => Self::rubbish(format!(
+                "{peer} supports none of the protocols that we offer (ALPN)"
+            )),
             rustls::Error::InvalidMessage(_) | rustls::Error::PeerSentOversizedRecord => {
-                Self::rubbish(format!("{peer} does not speak TLS: is this a clear-text port?"))
+                Self::rubbish(format!(
+                    "{peer} does not speak TLS: is this a clear-text port?"
+                ))
             }
-            _ => Self::rubbish(format!("TLS with {peer} fails: {}", tls_errors::describe(error))),
+            _ => Self::rubbish(format!(
+                "TLS with {peer} fails: {}",
+                tls_errors::describe(error)
+            )),
         }
     }
 }
@@ -199,8 +223,8 @@ pub(super) fn is_date_error(error: &rustls::Error) -> bool {
     )
 }
 
-/// Whether the answer to a clear-text request begins like a TLS alert (RFC 8446 §5.1; the version bytes are
-/// those of SSL 3.0 to TLS 1.3): the server expects TLS.
+/// Whether the answer to a clear-text request begins like a TLS alert (RFC 8446 §5.1; the version
+/// bytes are those of SSL 3.0 to TLS 1.3): the server expects TLS.
 pub(super) fn is_tls(answer: &[u8]) -> bool {
     matches!(answer, [0x15, 3, 0..=4, ..])
 }
@@ -238,18 +262,33 @@ mod tests {
     #[test]
     fn a_certificate_that_is_refused_is_a_credential() {
         let alert = |alert| Failure::of_tls(&rustls::Error::AlertReceived(alert), "x").class;
-        assert_eq!(alert(AlertDescription::CertificateRequired), FailureClass::Denied);
-        assert_eq!(alert(AlertDescription::BadCertificate), FailureClass::Denied);
+        assert_eq!(
+            alert(AlertDescription::CertificateRequired),
+            FailureClass::Denied
+        );
+        assert_eq!(
+            alert(AlertDescription::BadCertificate),
+            FailureClass::Denied
+        );
         assert_eq!(alert(AlertDescription::DecryptError), FailureClass::Denied);
-        assert_eq!(alert(AlertDescription::HandshakeFailure), FailureClass::Rubbish);
+        assert_eq!(
+            alert(AlertDescription::HandshakeFailure),
+            FailureClass::Rubbish
+        );
     }
 
     #[test]
     fn a_certificate_that_we_refuse_says_nothing_of_health_and_what_to_do() {
         let refused = |why| Failure::of_tls(&rustls::Error::InvalidCertificate(why), "x");
         for (why, description) in [
-            (CertificateError::UnknownIssuer, "a CA that is not trusted here"),
-            (CertificateError::BadSignature, "a CA of the same name and another key"),
+            (
+                CertificateError::UnknownIssuer,
+                "a CA that is not trusted here",
+            ),
+            (
+                CertificateError::BadSignature,
+                "a CA of the same name and another key",
+            ),
             (CertificateError::Expired, "is not accepted"),
         ] {
             let failure = refused(why);
@@ -265,9 +304,18 @@ mod tests {
     fn finds_causes_inside_wrapped_errors() {
         let inner = rustls::Error::AlertReceived(AlertDescription::CertificateRequired);
         let error = io::Error::new(io::ErrorKind::InvalidData, inner);
-        assert_eq!(Failure::of_talk(&error, "x", false).class, FailureClass::Denied);
+        assert_eq!(
+            Failure::of_talk(&error, "x", false).class,
+            FailureClass::Denied
+        );
         let eof = io::Error::from(io::ErrorKind::UnexpectedEof);
-        assert_eq!(Failure::of_talk(&eof, "x", false).class, FailureClass::Refused);
-        assert_eq!(Failure::of_talk(&eof, "x", true).class, FailureClass::Rubbish);
+        assert_eq!(
+            Failure::of_talk(&eof, "x", false).class,
+            FailureClass::Refused
+        );
+        assert_eq!(
+            Failure::of_talk(&eof, "x", true).class,
+            FailureClass::Rubbish
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Google access tokens: for a service account's key (RFC 7523, "Using OAuth 2.0 for Server to Server
-//! Applications"), or from the metadata server of a machine in Google's cloud.
+//! Google access tokens: for a service account's key (RFC 7523, "Using OAuth 2.0 for Server to
+//! Server Applications"), or from the metadata server of a machine in Google's cloud.
 
 use std::time::Duration;
 
@@ -50,12 +50,12 @@ pub struct Given {
     pub good_for: Duration,
 }
 
-/// Requests a token with a service account's key, given as the text of its JSON file. The file names the
-/// token endpoint, which must use TLS.
+/// Requests a token with a service account's key, given as the text of its JSON file. The file
+/// names the token endpoint, which must use TLS.
 ///
 /// # Errors
-/// The key is unusable, which counts as a failure on this machine; or the endpoint rejects it or cannot be
-/// reached.
+/// The key is unusable, which counts as a failure on this machine; or the endpoint rejects it or
+/// cannot be reached.
 pub async fn by_key(
     net: &Net,
     contact: &mut Contact,
@@ -63,20 +63,30 @@ pub async fn by_key(
     scope: &str,
     trust: &TrustFiles,
 ) -> Result<Given, Failure> {
-    let invalid_response = |what: &str| Failure::unmeasured(format!("the service account's key {what}"));
+    let invalid_response =
+        |what: &str| Failure::unmeasured(format!("the service account's key {what}"));
     // The parser's own error could quote the key, so it is not shown.
-    let account: Account =
-        serde_json::from_str(key.reveal()).map_err(|_| invalid_response("is not a valid JSON key file"))?;
-    let url: Url = account.token_uri.parse().map_err(|_| invalid_response("names no token endpoint"))?;
+    let account: Account = serde_json::from_str(key.reveal())
+        .map_err(|_| invalid_response("is not a valid JSON key file"))?;
+    let url: Url = account
+        .token_uri
+        .parse()
+        .map_err(|_| invalid_response("names no token endpoint"))?;
     if url.scheme() != "https" {
         return Err(invalid_response("names a token endpoint without TLS"));
     }
     let assertion = assertion(&account, scope, Clock.now().wall)
         .ok_or_else(|| invalid_response("holds no RSA key in PKCS #8"))?;
     let mut headers = HeaderMap::new();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+    headers.insert(
+        CONTENT_TYPE,
+        HeaderValue::from_static("application/x-www-form-urlencoded"),
+    );
     // Form encoding changes nothing in these two values except the colons.
-    let body = format!("grant_type={}&assertion={assertion}", GRANT.replace(':', "%3A"));
+    let body = format!(
+        "grant_type={}&assertion={assertion}",
+        GRANT.replace(':', "%3A")
+    );
     let request = Request {
         headers,
         body: body.into(),
@@ -84,7 +94,14 @@ pub async fn by_key(
         ..Request::new(Method::POST, &url, trust)
     };
     let answer = exchange(contact, net, request).await?;
-    given(&answer, &format!("{} as {}", url.host_str().unwrap_or_default(), account.client_email))
+    given(
+        &answer,
+        &format!(
+            "{} as {}",
+            url.host_str().unwrap_or_default(),
+            account.client_email
+        ),
+    )
 }
 
 /// Requests a token for the machine's own account from the metadata server.
@@ -96,10 +113,16 @@ pub async fn by_machine(net: &Net, contact: &mut Contact, server: &Url) -> Resul
     let mut url = server.clone();
     url.set_path(PATH);
     let mut headers = HeaderMap::new();
-    headers.insert(HeaderName::from_static("metadata-flavor"), HeaderValue::from_static("Google"));
+    headers.insert(
+        HeaderName::from_static("metadata-flavor"),
+        HeaderValue::from_static("Google"),
+    );
     let trust = TrustFiles::default();
-    let request =
-        Request { headers, body_bytes_max: BODY_BYTES_MAX, ..Request::new(Method::GET, &url, &trust) };
+    let request = Request {
+        headers,
+        body_bytes_max: BODY_BYTES_MAX,
+        ..Request::new(Method::GET, &url, &trust)
+    };
     let answer = exchange(contact, net, request).await?;
     given(&answer, "the metadata server")
 }
@@ -123,13 +146,20 @@ fn given(answer: &Answer, who: &str) -> Result<Given, Failure> {
         let span = Duration::from_secs(token.expires_in);
         // A token that lives shorter than twice the reserve is used for half of its lifetime.
         let good_for = span.saturating_sub(RESERVE).max(span / 2);
-        return Ok(Given { token: Secret::new(token.access_token), good_for });
+        return Ok(Given {
+            token: Secret::new(token.access_token),
+            good_for,
+        });
     }
     let status = answer.status.as_u16();
     let refusal: Refusal = serde_json::from_slice(&answer.body).unwrap_or_default();
-    let description = format!("{who}: no token: {status} {} {}", refusal.error, refusal.error_description);
+    let description = format!(
+        "{who}: no token: {status} {} {}",
+        refusal.error, refusal.error_description
+    );
     Err(if answer.status.is_server_error() {
-        // An outage of the token endpoint says nothing about the service for which the token is needed.
+        // An outage of the token endpoint says nothing about the service for which the token is
+        // needed.
         Failure::unmeasured(description)
     } else {
         Failure::denied(description)
@@ -152,7 +182,13 @@ fn assertion(account: &Account, scope: &str, now: Timestamp) -> Option<String> {
     text.push('.');
     text.push_str(&base64url(claims.to_string().as_bytes()));
     let mut signature = vec![0; key.public().modulus_len()];
-    key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), text.as_bytes(), &mut signature).ok()?;
+    key.sign(
+        &RSA_PKCS1_SHA256,
+        &SystemRandom::new(),
+        text.as_bytes(),
+        &mut signature,
+    )
+    .ok()?;
     text.push('.');
     text.push_str(&base64url(&signature));
     Some(text)
@@ -181,19 +217,36 @@ mod tests {
             body: body.to_owned().into(),
             cut: false,
         };
-        let good =
-            given(&answer(200, r#"{"access_token":"t","expires_in":3599,"token_type":"Bearer"}"#), "x");
+        let good = given(
+            &answer(
+                200,
+                r#"{"access_token":"t","expires_in":3599,"token_type":"Bearer"}"#,
+            ),
+            "x",
+        );
         assert_eq!(good.unwrap().good_for, Duration::from_secs(3299));
         let short = given(&answer(200, r#"{"access_token":"t","expires_in":60}"#), "x").unwrap();
-        assert_eq!((short.token.reveal(), short.good_for), ("t", Duration::from_secs(30)));
+        assert_eq!(
+            (short.token.reveal(), short.good_for),
+            ("t", Duration::from_secs(30))
+        );
         let denied = given(
-            &answer(400, r#"{"error":"invalid_grant","error_description":"Invalid JWT Signature."}"#),
+            &answer(
+                400,
+                r#"{"error":"invalid_grant","error_description":"Invalid JWT Signature."}"#,
+            ),
             "oauth2 as x",
         );
         let denied = denied.unwrap_err();
         assert_eq!(denied.class, FailureClass::Denied);
-        assert_eq!(denied.description, "oauth2 as x: no token: 400 invalid_grant Invalid JWT Signature.");
-        assert_eq!(given(&answer(503, ""), "x").unwrap_err().class, FailureClass::Unmeasured);
+        assert_eq!(
+            denied.description,
+            "oauth2 as x: no token: 400 invalid_grant Invalid JWT Signature."
+        );
+        assert_eq!(
+            given(&answer(503, ""), "x").unwrap_err().class,
+            FailureClass::Unmeasured
+        );
         let rubbish = given(&answer(200, r#"{"access_token":"hunter2"}"#), "x").unwrap_err();
         assert!(rubbish.class == FailureClass::Rubbish && !rubbish.description.contains("hunter2"));
     }

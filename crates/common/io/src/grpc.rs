@@ -1,4 +1,5 @@
-//! The gRPC framing of messages ("gRPC over HTTP2"): a length prefix, headers, and a status after the body.
+//! The gRPC framing of messages ("gRPC over HTTP2"): a length prefix, headers, and a status after
+//! the body.
 
 use hyper::Method;
 use hyper::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
@@ -12,7 +13,12 @@ const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
 /// A gRPC call. The URL's path names the method, and `message` is encoded in protobuf.
-pub fn call<'a>(url: &'a Url, trust: &'a TrustFiles, message: &[u8], body_bytes_max: usize) -> Request<'a> {
+pub fn call<'a>(
+    url: &'a Url,
+    trust: &'a TrustFiles,
+    message: &[u8],
+    body_bytes_max: usize,
+) -> Request<'a> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     headers.insert(TE, HeaderValue::from_static("trailers"));
@@ -25,8 +31,8 @@ pub fn call<'a>(url: &'a Url, trust: &'a TrustFiles, message: &[u8], body_bytes_
     }
 }
 
-/// Status code and message of a call. They follow the body as trailers, or are headers if there is no body.
-/// `None` if the server does not speak gRPC.
+/// Status code and message of a call. They follow the body as trailers, or are headers if there is
+/// no body. `None` if the server does not speak gRPC.
 pub fn status(exchange: &Exchange) -> Option<(u16, String)> {
     let of = |headers: &HeaderMap| {
         let status = headers.get(STATUS)?.to_str().ok()?.parse().ok()?;
@@ -35,7 +41,11 @@ pub fn status(exchange: &Exchange) -> Option<(u16, String)> {
             .map(|description| String::from_utf8_lossy(description.as_bytes()).into_owned());
         Some((status, description.unwrap_or_default()))
     };
-    exchange.trailers.as_ref().and_then(of).or_else(|| of(&exchange.answer.headers))
+    exchange
+        .trailers
+        .as_ref()
+        .and_then(of)
+        .or_else(|| of(&exchange.answer.headers))
 }
 
 /// A message with its prefix: a flag (not compressed) and its length.
@@ -76,8 +86,8 @@ pub enum Value<'a> {
     Octets(&'a [u8]),
 }
 
-/// The fields of a message with their numbers, in order; fields of a fixed width are left out. `None` if the
-/// bytes are not protobuf.
+/// The fields of a message with their numbers, in order; fields of a fixed width are left out.
+/// `None` if the bytes are not protobuf.
 pub fn fields(mut message: &[u8]) -> Option<Vec<(u64, Value<'_>)>> {
     let mut fields = Vec::new();
     while !message.is_empty() {
@@ -124,7 +134,13 @@ mod tests {
         assert_eq!(framed(b""), [0, 0, 0, 0, 0]);
         assert_eq!(framed(b"ab"), [0, 0, 0, 0, 2, b'a', b'b']);
         assert_eq!(message(&framed(b"ab")), Some(&b"ab"[..]));
-        for broken in [&b""[..], b"\0\0\0\0", b"\x01\0\0\0\x01a", b"\0\0\0\0\x02a", b"\0\0\0\0\x01ab"] {
+        for broken in [
+            &b""[..],
+            b"\0\0\0\0",
+            b"\x01\0\0\0\x01a",
+            b"\0\0\0\0\x02a",
+            b"\0\0\0\0\x01ab",
+        ] {
             assert_eq!(message(broken), None, "{broken:?}");
         }
     }
@@ -142,13 +158,25 @@ mod tests {
 
     #[test]
     fn fields_are_read_and_rubbish_is_not() {
-        let read = fields(b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x52\x02no\x50\x01").unwrap();
-        let expected = [(1, Value::Number(u64::MAX)), (10, Value::Octets(b"no")), (10, Value::Number(1))];
+        let read =
+            fields(b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x52\x02no\x50\x01").unwrap();
+        let expected = [
+            (1, Value::Number(u64::MAX)),
+            (10, Value::Octets(b"no")),
+            (10, Value::Number(1)),
+        ];
         assert_eq!(read, expected);
-        assert!(fields(b"\x09\0\0\0\0\0\0\0\0\x0d\0\0\0\0").unwrap().is_empty());
-        for rubbish in
-            [&b"\x08"[..], b"\x0a\x05shop", b"\x0b", b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"]
-        {
+        assert!(
+            fields(b"\x09\0\0\0\0\0\0\0\0\x0d\0\0\0\0")
+                .unwrap()
+                .is_empty()
+        );
+        for rubbish in [
+            &b"\x08"[..],
+            b"\x0a\x05shop",
+            b"\x0b",
+            b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
+        ] {
             assert_eq!(fields(rubbish), None, "{rubbish:?}");
         }
     }

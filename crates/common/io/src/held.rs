@@ -50,8 +50,8 @@ impl ConnectionHolder {
         self.offers().newest.take()
     }
 
-    /// Registers a request of the probe, and closes the connection of the previous one: a server with a single worker
-    /// would not answer while that connection is open.
+    /// Registers a request of the probe, and closes the connection of the previous one: a server
+    /// with a single worker would not answer while that connection is open.
     pub(crate) fn request(&self) -> Offer {
         let mut offers = self.offers();
         offers.newest = None;
@@ -69,11 +69,19 @@ impl ConnectionHolder {
 pub(crate) struct Offer(ConnectionHolder);
 
 impl Offer {
-    /// Hands the connection over, unless another request of the probe is still waiting for the server.
-    pub(crate) fn hold(self, peer: Option<SocketAddr>, ended: impl Future<Output = Ending> + Send + 'static) {
+    /// Hands the connection over, unless another request of the probe is still waiting for the
+    /// server.
+    pub(crate) fn hold(
+        self,
+        peer: Option<SocketAddr>,
+        ended: impl Future<Output = Ending> + Send + 'static,
+    ) {
         let mut offers = self.0.offers();
         if offers.requests == 1 {
-            offers.newest = peer.map(|peer| Held { peer, ended: Box::pin(ended) });
+            offers.newest = peer.map(|peer| Held {
+                peer,
+                ended: Box::pin(ended),
+            });
         }
     }
 }
@@ -84,14 +92,16 @@ impl Drop for Offer {
     }
 }
 
-/// Waits until the server closes an idle connection. Anything that it sends unasked is its farewell.
+/// Waits until the server closes an idle connection. Anything that it sends unasked is its
+/// farewell.
 pub(crate) async fn closed(mut stream: impl AsyncRead + Unpin) -> Ending {
     let _ = stream.read_u8().await;
     Ending::Closed
 }
 
-/// A stream that can send its end (TLS's close_notify, then FIN) when it is dropped. A server that waits for the next
-/// request would otherwise log the RST of [`Close::Abruptly`](crate::Close::Abruptly) as an error.
+/// A stream that can send its end (TLS's close_notify, then FIN) when it is dropped. A server that
+/// waits for the next request would otherwise log the RST of
+/// [`Close::Abruptly`](crate::Close::Abruptly) as an error.
 #[derive(Debug)]
 pub(crate) struct Parting<S: AsyncWrite + Unpin> {
     stream: S,
@@ -108,7 +118,8 @@ impl<S: AsyncWrite + Unpin> Drop for Parting<S> {
     fn drop(&mut self) {
         if self.sends_end {
             // One attempt is enough: the send buffer of an idle socket is empty.
-            let _ = Pin::new(&mut self.stream).poll_shutdown(&mut Context::from_waker(Waker::noop()));
+            let _ =
+                Pin::new(&mut self.stream).poll_shutdown(&mut Context::from_waker(Waker::noop()));
         }
     }
 }
@@ -124,7 +135,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Parting<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Parting<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

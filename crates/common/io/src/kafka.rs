@@ -1,9 +1,10 @@
 //! A minimal Kafka client that asks a broker about topics and the metadata quorum.
 //!
-//! A request consists of its size, a header (API key, version, correlation id, client id) and fields. From
-//! some version of each API on ("flexible") lengths have a variable size, and tagged fields may follow. The
-//! versions used here are understood by Kafka 3.3 (KIP-836) and later, including 4.x (KIP-896 keeps those of
-//! 2.1). Schemas: `clients/src/main/resources/common/message` of apache/kafka.
+//! A request consists of its size, a header (API key, version, correlation id, client id) and
+//! fields. From some version of each API on ("flexible") lengths have a variable size, and tagged
+//! fields may follow. The versions used here are understood by Kafka 3.3 (KIP-836) and later,
+//! including 4.x (KIP-896 keeps those of 2.1). Schemas: `clients/src/main/resources/common/message`
+//! of apache/kafka.
 
 use pointsman_base::Secret;
 use pointsman_config::{HostPort, KafkaMechanism};
@@ -109,8 +110,8 @@ pub struct Voter {
     pub id: i32,
     /// End offset of the controller's log, as the leader knows it.
     pub end: i64,
-    /// When the controller last fetched from the leader, in ms since 1970 by the leader's clock; -1 for
-    /// never. For the leader itself this is the current time.
+    /// When the controller last fetched from the leader, in ms since 1970 by the leader's clock; -1
+    /// for never. For the leader itself this is the current time.
     pub fetched_ms: i64,
 }
 
@@ -130,30 +131,45 @@ pub trait Wire: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire for T {}
 
 impl Broker<Box<dyn Wire>> {
-    /// Connects, and logs in if `target` has a login. The other methods have no time limit of their own: the
-    /// caller must bound them by the contact's deadline.
+    /// Connects, and logs in if `target` has a login. The other methods have no time limit of their
+    /// own: the caller must bound them by the contact's deadline.
     ///
     /// # Errors
     /// The connection or the login fails.
-    pub async fn connect(contact: &mut Contact, net: &Net, target: Target<'_>) -> Result<Self, Failure> {
-        let stream = contact.connect(net, target.address, Close::Abruptly).await?;
+    pub async fn connect(
+        contact: &mut Contact,
+        net: &Net,
+        target: Target<'_>,
+    ) -> Result<Self, Failure> {
+        let stream = contact
+            .connect(net, target.address, Close::Abruptly)
+            .await?;
         let stream: Box<dyn Wire> = match target.tls {
             None => Box::new(stream),
             Some(files) => {
                 let trust = net.trust(files, contact.deadline()).await?;
                 let name = ServerName::try_from(target.address.host.clone()).map_err(|_| {
-                    Failure::unmeasured(format!("{} is not a name that TLS can verify", target.address))
+                    Failure::unmeasured(format!(
+                        "{} is not a name that TLS can verify",
+                        target.address
+                    ))
                 })?;
                 Box::new(contact.secure(&trust, name, target.address, stream).await?)
             }
         };
         let anonymous = target.login.is_none();
-        let mut broker = Self { stream, peer: target.address.clone(), number: 0, heard: false, anonymous };
+        let mut broker = Self {
+            stream,
+            peer: target.address.clone(),
+            number: 0,
+            heard: false,
+            anonymous,
+        };
         match target.login {
             Some(login) => broker.log_in(contact, login).await?,
-            // A broker that requires a login closes the connection of a client without one, and sends
-            // nothing, just like a broker that is going down. It answers this request without a login, so
-            // that the two can be told apart.
+            // A broker that requires a login closes the connection of a client without one, and
+            // sends nothing, just like a broker that is going down. It answers this request without
+            // a login, so that the two can be told apart.
             None => drop(contact.bound(broker.ask(API_VERSIONS, &[])).await??),
         }
         Ok(broker)
@@ -163,7 +179,11 @@ impl Broker<Box<dyn Wire>> {
 impl<S: Wire> Broker<S> {
     /// Logs in with SASL inside Kafka's own requests (KIP-152): PLAIN (RFC 4616) or SCRAM.
     async fn log_in(&mut self, contact: &Contact, login: Login<'_>) -> Result<(), Failure> {
-        let Login { mechanism, user, password } = login;
+        let Login {
+            mechanism,
+            user,
+            password,
+        } = login;
         let mut request = Vec::new();
         string(&mut request, mechanism.as_str());
         let answer = contact.bound(self.ask(SASL_HANDSHAKE, &request)).await??;
@@ -174,11 +194,15 @@ impl<S: Wire> Broker<S> {
                 let peer = &self.peer;
                 let wanted = mechanism.as_str();
                 let offered = offered.join(", ");
-                return Err(Failure::denied(format!("{peer} does not offer {wanted}, but {offered}")));
+                return Err(Failure::denied(format!(
+                    "{peer} does not offer {wanted}, but {offered}"
+                )));
             }
             (Some(ILLEGAL_SASL_STATE), _) => {
-                let description =
-                    format!("{} does not support SASL on this port: remove `user` and `password`", self.peer);
+                let description = format!(
+                    "{} does not support SASL on this port: remove `user` and `password`",
+                    self.peer
+                );
                 return Err(Failure::denied(description));
             }
             _ => return Err(self.invalid_response("SASL handshake")),
@@ -186,26 +210,39 @@ impl<S: Wire> Broker<S> {
         let hash = match mechanism {
             KafkaMechanism::Plain => {
                 let token = format!("\0{user}\0{}", password.reveal());
-                return contact.bound(self.token(user, token.as_bytes())).await?.map(drop);
+                return contact
+                    .bound(self.token(user, token.as_bytes()))
+                    .await?
+                    .map(drop);
             }
             KafkaMechanism::ScramSha256 => Hash::Sha256,
             KafkaMechanism::ScramSha512 => Hash::Sha512,
         };
-        let scram =
-            Scram::new(hash, user).ok_or_else(|| Failure::unmeasured("the system has no randomness"))?;
-        let message = contact.bound(self.token(user, scram.first().as_bytes())).await??;
+        let scram = Scram::new(hash, user)
+            .ok_or_else(|| Failure::unmeasured("the system has no randomness"))?;
+        let message = contact
+            .bound(self.token(user, scram.first().as_bytes()))
+            .await??;
         let message = String::from_utf8_lossy(&message).into_owned();
         let password = password.clone();
-        let hashing = tokio::task::spawn_blocking(move || scram.answer(&message, password.reveal()));
-        let proof = contact.bound(hashing).await?.map_err(|why| Failure::unmeasured(why.to_string()))?;
-        let proof = proof
-            .map_err(|why| Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer)))?;
-        let message = contact.bound(self.token(user, proof.last.as_bytes())).await??;
+        let hashing =
+            tokio::task::spawn_blocking(move || scram.answer(&message, password.reveal()));
+        let proof = contact
+            .bound(hashing)
+            .await?
+            .map_err(|why| Failure::unmeasured(why.to_string()))?;
+        let proof = proof.map_err(|why| {
+            Failure::rubbish(format!("{} cannot complete the login: {why}", self.peer))
+        })?;
+        let message = contact
+            .bound(self.token(user, proof.last.as_bytes()))
+            .await??;
         if proof.is_answered_by(&String::from_utf8_lossy(&message)) {
             Ok(())
         } else {
             Err(Failure::denied(format!(
-                "{} accepts `{user}` without proof that it knows the password: it may be another server",
+                "{} accepts `{user}` without proof that it knows the password: it may be another \
+                 server",
                 self.peer
             )))
         }
@@ -218,10 +255,15 @@ impl<S: Wire> Broker<S> {
         let answer = self.ask(SASL_AUTHENTICATE, &request).await?;
         let mut reader = Reader(&answer);
         match (reader.i16(), reader.string()) {
-            (Some(0), _) => reader.bytes().ok_or_else(|| self.invalid_response("SASL message")),
+            (Some(0), _) => reader
+                .bytes()
+                .ok_or_else(|| self.invalid_response("SASL message")),
             (_, why) => {
                 let why = why.unwrap_or_default();
-                Err(Failure::denied(format!("{} refuses the login of `{user}`: {why}", self.peer)))
+                Err(Failure::denied(format!(
+                    "{} refuses the login of `{user}`: {why}",
+                    self.peer
+                )))
             }
         }
     }
@@ -236,7 +278,8 @@ impl<S: Wire> Broker<S> {
         let answer = answer.map_err(|failure| {
             if self.anonymous && failure.class == FailureClass::Rubbish {
                 Failure::denied(format!(
-                    "{} closed the connection without a login: set `user` and `password` if it requires SASL",
+                    "{} closed the connection without a login: set `user` and `password` if it \
+                     requires SASL",
                     self.peer
                 ))
             } else {
@@ -246,8 +289,8 @@ impl<S: Wire> Broker<S> {
         read_metadata(&mut Reader(&answer)).ok_or_else(|| self.invalid_response("metadata"))
     }
 
-    /// `min.insync.replicas` of these topics, in the same order; `None` for a topic that we may not ask
-    /// about.
+    /// `min.insync.replicas` of these topics, in the same order; `None` for a topic that we may not
+    /// ask about.
     ///
     /// # Errors
     /// No answer, or an invalid one.
@@ -262,14 +305,19 @@ impl<S: Wire> Broker<S> {
         // Without synonyms, which are other sources of the same setting.
         request.push(0);
         let answer = self.ask(DESCRIBE_CONFIGS, &request).await?;
-        let found =
-            read_min_isr(&mut Reader(&answer)).ok_or_else(|| self.invalid_response("configurations"))?;
-        let of = |topic: &&str| found.iter().find(|(name, _)| name == topic).and_then(|(_, isr)| *isr);
+        let found = read_min_isr(&mut Reader(&answer))
+            .ok_or_else(|| self.invalid_response("configurations"))?;
+        let of = |topic: &&str| {
+            found
+                .iter()
+                .find(|(name, _)| name == topic)
+                .and_then(|(_, isr)| *isr)
+        };
         Ok(topics.iter().map(of).collect())
     }
 
-    /// State of the controllers' quorum. A broker forwards the question to the leading controller; if it
-    /// finds none, `leader` is -1.
+    /// State of the controllers' quorum. A broker forwards the question to the leading controller;
+    /// if it finds none, `leader` is -1.
     ///
     /// # Errors
     /// No answer, or an invalid one.
@@ -279,15 +327,25 @@ impl<S: Wire> Broker<S> {
         request.extend_from_slice(METADATA_TOPIC.as_bytes());
         request.extend_from_slice(&[2, 0, 0, 0, 0, 0, 0, 0]);
         let answer = self.ask(DESCRIBE_QUORUM, &request).await?;
-        match read_quorum(&mut Reader(&answer)).ok_or_else(|| self.invalid_response("DescribeQuorum"))? {
+        match read_quorum(&mut Reader(&answer))
+            .ok_or_else(|| self.invalid_response("DescribeQuorum"))?
+        {
             Ok(quorum) => Ok(quorum),
             // CLUSTER_AUTHORIZATION_FAILED, TOPIC_AUTHORIZATION_FAILED
-            Err(31 | 29) => Err(Failure::denied(format!("{} denies us DescribeQuorum", self.peer))),
-            // NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT, NOT_CONTROLLER: the broker found no leader.
-            Err(6 | 7 | 41) => Ok(Quorum { leader: -1, ..Quorum::default() }),
-            Err(code) => {
-                Err(Failure::rubbish(format!("{} answers DescribeQuorum with error {code}", self.peer)))
-            }
+            Err(31 | 29) => Err(Failure::denied(format!(
+                "{} denies us DescribeQuorum",
+                self.peer
+            ))),
+            // NOT_LEADER_OR_FOLLOWER, REQUEST_TIMED_OUT, NOT_CONTROLLER: the broker found no
+            // leader.
+            Err(6 | 7 | 41) => Ok(Quorum {
+                leader: -1,
+                ..Quorum::default()
+            }),
+            Err(code) => Err(Failure::rubbish(format!(
+                "{} answers DescribeQuorum with error {code}",
+                self.peer
+            ))),
         }
     }
 
@@ -309,11 +367,15 @@ impl<S: Wire> Broker<S> {
             self.stream.write_all(&frame).await?;
             self.stream.flush().await
         };
-        sent.await.map_err(|why| Failure::of_talk(&why, &self.peer, self.heard))?;
+        sent.await
+            .map_err(|why| Failure::of_talk(&why, &self.peer, self.heard))?;
         let mut size = [0; 4];
         self.read_exact(&mut size).await?;
         if failure::is_tls(&size) {
-            return Err(Failure::rubbish(format!("{} speaks TLS: add `tls`", self.peer)));
+            return Err(Failure::rubbish(format!(
+                "{} speaks TLS: add `tls`",
+                self.peer
+            )));
         }
         let size = u32::from_be_bytes(size) as usize;
         if !(4..=FRAME_BYTES_MAX).contains(&size) {
@@ -331,7 +393,8 @@ impl<S: Wire> Broker<S> {
 
     async fn read_exact(&mut self, into: &mut [u8]) -> Result<(), Failure> {
         let read = self.stream.read_exact(into).await;
-        read.map(drop).map_err(|why| Failure::of_talk(&why, &self.peer, self.heard))
+        read.map(drop)
+            .map_err(|why| Failure::of_talk(&why, &self.peer, self.heard))
     }
 
     fn invalid_response(&self, what: &str) -> Failure {
@@ -370,11 +433,24 @@ fn read_metadata(reader: &mut Reader<'_>) -> Option<Metadata> {
             let replicas = reader.array(Reader::i32)?.len();
             let isr = reader.array(Reader::i32)?;
             let _offline = reader.array(Reader::i32)?;
-            Some(Partition { number, leader, replicas, isr })
+            Some(Partition {
+                number,
+                leader,
+                replicas,
+                isr,
+            })
         })?;
-        Some(Topic { error, name, partitions })
+        Some(Topic {
+            error,
+            name,
+            partitions,
+        })
     })?;
-    Some(Metadata { cluster, brokers, topics })
+    Some(Metadata {
+        cluster,
+        brokers,
+        topics,
+    })
 }
 
 fn read_min_isr(reader: &mut Reader<'_>) -> Option<Vec<(String, Option<usize>)>> {
@@ -395,7 +471,10 @@ fn read_min_isr(reader: &mut Reader<'_>) -> Option<Vec<(String, Option<usize>)>>
             })?;
             Some((name, value))
         })?;
-        let value = values.iter().find(|(name, _)| name == MIN_ISR).and_then(|(_, value)| value.parse().ok());
+        let value = values
+            .iter()
+            .find(|(name, _)| name == MIN_ISR)
+            .and_then(|(_, value)| value.parse().ok());
         Some((name, if error == 0 { value } else { None }))
     })
 }
@@ -415,7 +494,11 @@ fn read_quorum(reader: &mut Reader<'_>) -> Option<Result<Quorum, i16>> {
             let high_watermark = reader.i64()?;
             let replicas = |reader: &mut Reader<'_>| {
                 reader.compact_array(|reader| {
-                    let voter = Voter { id: reader.i32()?, end: reader.i64()?, fetched_ms: reader.i64()? };
+                    let voter = Voter {
+                        id: reader.i32()?,
+                        end: reader.i64()?,
+                        fetched_ms: reader.i64()?,
+                    };
                     let _caught_up = reader.i64()?;
                     reader.tags()?;
                     Some(voter)
@@ -424,7 +507,15 @@ fn read_quorum(reader: &mut Reader<'_>) -> Option<Result<Quorum, i16>> {
             let voters = replicas(reader)?;
             let _observers = replicas(reader)?;
             reader.tags()?;
-            Some((error, Quorum { leader, epoch, high_watermark, voters }))
+            Some((
+                error,
+                Quorum {
+                    leader,
+                    epoch,
+                    high_watermark,
+                    voters,
+                },
+            ))
         })?;
         reader.tags()?;
         Some(partitions)
@@ -515,8 +606,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads `count` items. Every item takes at least one byte, so a count above the remaining bytes is invalid.
-    fn items<T>(&mut self, count: usize, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    /// Reads `count` items. Every item takes at least one byte, so a count above the remaining
+    /// bytes is invalid.
+    fn items<T>(
+        &mut self,
+        count: usize,
+        mut item: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Option<Vec<T>> {
         if count > self.0.len() {
             return None;
         }
@@ -554,8 +650,15 @@ mod tests {
     fn reads_a_quorum() {
         let bytes = a_quorum(0);
         let quorum = read_quorum(&mut Reader(&bytes)).unwrap().unwrap();
-        assert_eq!((quorum.leader, quorum.epoch, quorum.high_watermark), (1, 4, 77));
-        let voters: Vec<_> = quorum.voters.iter().map(|voter| (voter.id, voter.fetched_ms)).collect();
+        assert_eq!(
+            (quorum.leader, quorum.epoch, quorum.high_watermark),
+            (1, 4, 77)
+        );
+        let voters: Vec<_> = quorum
+            .voters
+            .iter()
+            .map(|voter| (voter.id, voter.fetched_ms))
+            .collect();
         assert_eq!(voters, [(1, 5000), (2, -1)]);
         assert_eq!(read_quorum(&mut Reader(&a_quorum(6))), Some(Err(6)));
     }
@@ -570,6 +673,9 @@ mod tests {
         let lie = [0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff, 0, 0];
         assert_eq!(read_metadata(&mut Reader(&lie)), None);
         assert_eq!(read_min_isr(&mut Reader(&lie)), None);
-        assert_eq!(read_quorum(&mut Reader(&[0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 1])), None);
+        assert_eq!(
+            read_quorum(&mut Reader(&[0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 1])),
+            None
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Caches the credentials of Kubernetes clusters.
 //!
-//! One task loads them for all requests to a cluster, because a credential plugin may take longer than a request has.
-//! A token that has not expired stays in use while its renewal runs or fails.
+//! One task loads them for all requests to a cluster, because a credential plugin may take longer
+//! than a request has. A token that has not expired stays in use while its renewal runs or fails.
 
 pub(crate) mod api;
 pub(crate) mod config;
@@ -32,7 +32,12 @@ pub(crate) struct Accesses(Arc<Mutex<BTreeMap<String, Access>>>);
 impl Accesses {
     pub(crate) fn of(&self, cluster: &Kubernetes) -> Access {
         let key = format!("{:?} {:?}", cluster.kubeconfig, cluster.context);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(key).or_default().clone()
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key)
+            .or_default()
+            .clone()
     }
 }
 
@@ -58,7 +63,11 @@ struct Loaded {
 
 impl Loaded {
     fn is_usable(&self, now: Mono) -> bool {
-        now < self.grant.as_ref().and_then(Grant::expires).unwrap_or(self.at + FRESH)
+        now < self
+            .grant
+            .as_ref()
+            .and_then(Grant::expires)
+            .unwrap_or(self.at + FRESH)
     }
 }
 
@@ -89,7 +98,11 @@ impl Access {
         let state = self.lock();
         match &state.failure {
             Some(failure) => Err(failure.clone()),
-            None => state.loaded.as_ref().map(|it| Arc::clone(&it.api)).ok_or_else(late),
+            None => state
+                .loaded
+                .as_ref()
+                .map(|it| Arc::clone(&it.api))
+                .ok_or_else(late),
         }
     }
 
@@ -104,7 +117,11 @@ impl Access {
             Ok(api) => {
                 let renewal = grant.as_ref().and_then(Grant::renewal);
                 state.next_load = renewal.map_or(at + FRESH, |renewal| renewal.min(at + FRESH));
-                state.loaded = Some(Loaded { api: Arc::new(api), grant, at });
+                state.loaded = Some(Loaded {
+                    api: Arc::new(api),
+                    grant,
+                    at,
+                });
                 state.failure = None;
             }
             Err(failure) => {
@@ -114,7 +131,8 @@ impl Access {
         }
     }
 
-    /// Drops credentials that the server has refused. Returns whether the next request may get others.
+    /// Drops credentials that the server has refused. Returns whether the next request may get
+    /// others.
     pub fn refused(&self, api: &Arc<Api>) -> bool {
         let mut state = self.lock();
         let now = Clock.mono();

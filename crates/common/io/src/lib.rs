@@ -1,16 +1,17 @@
-//! Network and system access for probes, agents and stores: clocks, secrets, name resolution, connections, TLS, child
-//! processes, and clients for AMQP, CQL, DNS, etcd, gRPC, HTTP, Kafka, Kubernetes, MongoDB, MySQL, PostgreSQL and
-//! Redis.
+//! Network and system access for probes, agents and stores: clocks, secrets, name resolution,
+//! connections, TLS, child processes, and clients for AMQP, CQL, DNS, etcd, gRPC, HTTP, Kafka,
+//! Kubernetes, MongoDB, MySQL, PostgreSQL and Redis.
 //!
-//! Every operation is bounded in time by a [`Deadline`] and in memory by a named limit. Errors are classified in one
-//! place, as a [`Failure`]. Proxies from the environment are never used, because a check through a proxy would test
-//! the proxy.
+//! Every operation is bounded in time by a [`Deadline`] and in memory by a named limit. Errors are
+//! classified in one place, as a [`Failure`]. Proxies from the environment are never used, because
+//! a check through a proxy would test the proxy.
 
 pub mod amqp;
 mod authority;
 pub mod bson;
 mod causes;
 mod certificate;
+mod cleanups;
 mod client_ca;
 mod clock;
 mod contact;
@@ -18,7 +19,6 @@ pub mod cql;
 pub mod dns;
 pub mod etcd;
 mod failure;
-mod cleanups;
 pub mod google;
 pub mod grpc;
 mod held;
@@ -28,9 +28,9 @@ pub mod kafka;
 mod kube_access;
 pub mod kubernetes;
 mod meter;
+mod missing_names;
 pub mod mongodb;
 pub mod mysql;
-mod missing_names;
 mod name_constraints;
 mod net;
 pub mod postgres;

@@ -65,11 +65,19 @@ impl<S> Metered<S> {
     /// Puts a meter on a stream. `bytes_max`: bytes that the peer may send.
     pub(crate) fn new(stream: S, bytes_max: u64) -> (Self, Meter) {
         let meter = Meter::default();
-        (Self { stream, meter: meter.clone(), bytes_max, close: Close::Gracefully }, meter)
+        (
+            Self {
+                stream,
+                meter: meter.clone(),
+                bytes_max,
+                close: Close::Gracefully,
+            },
+            meter,
+        )
     }
 
-    /// Sets how to close the stream. Before an abrupt close neither a FIN nor TLS's close_notify is sent: it
-    /// would cost another packet, and the RST overtakes it.
+    /// Sets how to close the stream. Before an abrupt close neither a FIN nor TLS's close_notify is
+    /// sent: it would cost another packet, and the RST overtakes it.
     #[must_use]
     pub(crate) fn closing(self, close: Close) -> Self {
         Self { close, ..self }
@@ -95,7 +103,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

@@ -11,13 +11,15 @@ use super::held::{ConnectionHolder, Offer};
 use super::missing_names::RegionNames;
 use super::tls::Trusts;
 use super::{
-    Cleanups, Clock, Deadline, Failure, FailureClass, Resolver, Tokens, Trust, TrustFiles, Verification,
+    Cleanups, Clock, Deadline, Failure, FailureClass, Resolver, Tokens, Trust, TrustFiles,
+    Verification,
 };
 use crate::kube_access::Accesses;
 use crate::kube_access::throttle::Throttle;
 
-/// Name resolution, TLS configurations, login tokens, cleanups and source addresses for outgoing connections.
-/// Cheap to clone; clones share all but the proxy, the source, the region and the holder.
+/// Name resolution, TLS configurations, login tokens, cleanups and source addresses for outgoing
+/// connections. Cheap to clone; clones share all but the proxy, the source, the region and the
+/// holder.
 #[derive(Clone, Default, Debug)]
 pub struct Net {
     resolver: Resolver,
@@ -35,8 +37,8 @@ pub struct Net {
     region: Option<(RegionId, FailureClass)>,
 }
 
-/// Programs that checks may run at the same time. Each is a process: with more of them, a check would measure
-/// how busy this machine is.
+/// Programs that checks may run at the same time. Each is a process: with more of them, a check
+/// would measure how busy this machine is.
 const PROGRAMS_MAX: usize = 32;
 
 #[derive(Clone, Debug)]
@@ -57,29 +59,44 @@ impl Net {
     /// A copy whose connections come from these source addresses.
     #[must_use]
     pub fn from(&self, source: Source) -> Self {
-        Self { source, ..self.clone() }
+        Self {
+            source,
+            ..self.clone()
+        }
     }
 
     /// A copy whose [`web`](crate::web) requests pass this proxy. No other client uses it.
     #[must_use]
     pub fn through(&self, proxy: Option<&Arc<OutboundProxy>>) -> Self {
-        Self { proxy: proxy.cloned(), ..self.clone() }
+        Self {
+            proxy: proxy.cloned(),
+            ..self.clone()
+        }
     }
 
     pub(crate) fn proxy_for(&self, url: &reqwest::Url) -> Option<&OutboundProxy> {
-        self.proxy.as_deref().filter(|proxy| proxy.carries(url.host_str().unwrap_or_default()))
+        self.proxy
+            .as_deref()
+            .filter(|proxy| proxy.carries(url.host_str().unwrap_or_default()))
     }
 
     /// A copy for the probes of one configuration.
     #[must_use]
     pub fn with_missing_name(&self, meaning: MissingName) -> Self {
-        Self { region_names: (meaning == MissingName::Fail).then(Arc::default), ..self.clone() }
+        Self {
+            region_names: (meaning == MissingName::Fail).then(Arc::default),
+            ..self.clone()
+        }
     }
 
-    /// Sets the region that is probed. With [`MissingName::Fail`], a name that is missing only there has this class.
+    /// Sets the region that is probed. With [`MissingName::Fail`], a name that is missing only
+    /// there has this class.
     #[must_use]
     pub fn for_region(self, region: Option<RegionId>, class: FailureClass) -> Self {
-        Self { region: region.map(|region| (region, class)), ..self }
+        Self {
+            region: region.map(|region| (region, class)),
+            ..self
+        }
     }
 
     pub(crate) async fn resolve(
@@ -91,15 +108,23 @@ impl Net {
         let classify = |is_missing| {
             let (names, (region, class)) = self.region_names.as_ref().zip(self.region)?;
             let mut names = names.lock().unwrap_or_else(PoisonError::into_inner);
-            names.record(region, host, is_missing, Clock.mono()).then_some(class)
+            names
+                .record(region, host, is_missing, Clock.mono())
+                .then_some(class)
         };
-        self.resolver.resolve_and_classify(host, port, deadline, classify).await
+        self.resolver
+            .resolve_and_classify(host, port, deadline, classify)
+            .await
     }
 
-    /// A copy for one probe, whose last connection stays open and goes to `holder` if the server agrees.
+    /// A copy for one probe, whose last connection stays open and goes to `holder` if the server
+    /// agrees.
     #[must_use]
     pub fn holding(&self, holder: &ConnectionHolder) -> Self {
-        Self { holder: Some(holder.clone()), ..self.clone() }
+        Self {
+            holder: Some(holder.clone()),
+            ..self.clone()
+        }
     }
 
     /// Begins a request whose connection is to be held; `None` if connections are closed after use.
@@ -133,18 +158,27 @@ impl Net {
         &self.cleanups
     }
 
-    /// A copy without cleanups, for use inside a cleanup. With them it would own the list that holds it, and
-    /// neither would ever be freed.
+    /// A copy without cleanups, for use inside a cleanup. With them it would own the list that
+    /// holds it, and neither would ever be freed.
     #[must_use]
     pub fn without_cleanups(&self) -> Self {
-        Self { cleanups: Cleanups::default(), holder: None, ..self.clone() }
+        Self {
+            cleanups: Cleanups::default(),
+            holder: None,
+            ..self.clone()
+        }
     }
 
-    /// The TLS configuration made from these files. They are read again when one of them has changed.
+    /// The TLS configuration made from these files. They are read again when one of them has
+    /// changed.
     ///
     /// # Errors
     /// A file is missing or unusable, which is always a failure on this machine.
-    pub async fn trust(&self, files: &TrustFiles, deadline: Deadline) -> Result<Arc<Trust>, Failure> {
+    pub async fn trust(
+        &self,
+        files: &TrustFiles,
+        deadline: Deadline,
+    ) -> Result<Arc<Trust>, Failure> {
         self.trust_as(files, Verification::Name, deadline).await
     }
 

@@ -21,13 +21,15 @@ use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect};
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Connection, NoTls, Row, SimpleQueryMessage, SimpleQueryRow, Statement};
+use tokio_postgres::{
+    Client, Connection, NoTls, Row, SimpleQueryMessage, SimpleQueryRow, Statement,
+};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::{
-    Close, Contact, Deadline, Ending, Failure, Metered, Net, TrustFiles, Verification, causes, read_secret,
-    show,
+    Close, Contact, Deadline, Ending, Failure, Metered, Net, TrustFiles, Verification, causes,
+    read_secret, show,
 };
 
 /// Bytes accepted per session. Answers to the queries used here have a few lines.
@@ -35,12 +37,14 @@ const SESSION_BYTES_MAX: u64 = 4 * 1024 * 1024;
 /// How long a dropped session may take to close in an orderly way.
 const CLEANUP_MAX: Duration = Duration::from_millis(500);
 
-const AURORA: &str = ". This is Amazon Aurora, whose replication Pointsman cannot observe: check it with \
-                      `canary_postgres`, and fail it over with an `approval` and an `exec` stage";
+const AURORA: &str = ". This is Amazon Aurora, whose replication Pointsman cannot observe: check \
+     it with `canary_postgres`, and fail it over with an `approval` and an `exec` stage";
 
-/// Statements of one transaction that fail if the disk is full, also on a standby. A small commit fits into pages and log
-/// files that exist already, so these write a temporary file of about 50 kB.
-pub const NEEDS_DISK_SPACE: &str = "SET LOCAL work_mem = '64kB'; SET LOCAL temp_tablespaces = ''; SELECT count(*) FROM generate_series(1, 4000)";
+/// Statements of one transaction that fail if the disk is full, also on a standby. A small commit
+/// fits into pages and log files that exist already, so these write a temporary file of about 50
+/// kB.
+pub const NEEDS_DISK_SPACE: &str = "SET LOCAL work_mem = '64kB'; SET LOCAL temp_tablespaces = ''; \
+                                    SELECT count(*) FROM generate_series(1, 4000)";
 
 /// Quotes a string literal.
 pub fn literal(plain: &str) -> String {
@@ -60,7 +64,8 @@ pub struct Login<'a> {
     pub database: &'a str,
     /// TLS mode, as libpq's `sslmode`.
     pub tls: PostgresTls,
-    /// PEM file of trusted CA certificates. With `None` the verifying modes trust those of the system.
+    /// PEM file of trusted CA certificates. With `None` the verifying modes trust those of the
+    /// system.
     pub ca: Option<&'a Path>,
     /// Client certificate and its key, as PEM files. It is sent if the server asks for one.
     pub identity: Option<&'a (PathBuf, PathBuf)>,
@@ -71,9 +76,17 @@ pub struct Login<'a> {
 }
 
 impl Login<'_> {
-    async fn config(&self, mode: SslMode, deadline: Deadline) -> Result<tokio_postgres::Config, Failure> {
+    async fn config(
+        &self,
+        mode: SslMode,
+        deadline: Deadline,
+    ) -> Result<tokio_postgres::Config, Failure> {
         let mut config = tokio_postgres::Config::new();
-        config.user(self.user).dbname(self.database).application_name(self.application_name).ssl_mode(mode);
+        config
+            .user(self.user)
+            .dbname(self.database)
+            .application_name(self.application_name)
+            .ssl_mode(mode);
         if let Some(place) = self.password {
             config.password(read_secret(place, deadline).await?.reveal());
         }
@@ -88,7 +101,8 @@ pub struct SqlFailure {
     pub failure: Failure,
     /// SQLSTATE, if the server reported the error.
     pub state: Option<SqlState>,
-    /// Routine of the server that raised the error. Unlike the message, its name is never translated.
+    /// Routine of the server that raised the error. Unlike the message, its name is never
+    /// translated.
     pub routine: Option<String>,
 }
 
@@ -102,7 +116,11 @@ impl std::error::Error for SqlFailure {}
 
 impl From<Failure> for SqlFailure {
     fn from(failure: Failure) -> Self {
-        Self { failure, state: None, routine: None }
+        Self {
+            failure,
+            state: None,
+            routine: None,
+        }
     }
 }
 
@@ -112,9 +130,10 @@ impl SqlFailure {
         self.state.as_ref() == Some(state)
     }
 
-    /// Whether the server refused the login because the role lacks the LOGIN privilege, which is the effect of a
-    /// fence. The SQLSTATE is ambiguous, because `pg_hba.conf` causes the same one, so the routine is compared too
-    /// (`InitializeSessionUserId` in miscinit.c raises this error since PostgreSQL 7.3).
+    /// Whether the server refused the login because the role lacks the LOGIN privilege, which is
+    /// the effect of a fence. The SQLSTATE is ambiguous, because `pg_hba.conf` causes the same one,
+    /// so the routine is compared too (`InitializeSessionUserId` in miscinit.c raises this error
+    /// since PostgreSQL 7.3).
     pub fn not_permitted_to_log_in(&self) -> bool {
         self.is(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
             && self.routine.as_deref() == Some("InitializeSessionUserId")
@@ -123,18 +142,23 @@ impl SqlFailure {
     fn of_login(error: &tokio_postgres::Error, login: &Login<'_>, heard: bool) -> Self {
         let peer = login.address;
         if let Some(db) = error.as_db_error() {
-            return Self::of_database(db, |description| classify_login(db.code(), peer, description));
+            return Self::of_database(db, |description| {
+                classify_login(db.code(), peer, description)
+            });
         }
         // The client library exposes these two errors only as text.
         match causes::innermost(error).as_str() {
             "password missing" if login.password.is_none() => {
-                let description =
-                    format!("{peer} requires a password for {}, but none is configured", login.user);
+                let description = format!(
+                    "{peer} requires a password for {}, but none is configured",
+                    login.user
+                );
                 return Failure::denied(description).into();
             }
             "server does not support TLS" => {
                 let description = format!(
-                    "{peer} offers no TLS: turn it on there (`ssl = on`), or set sslmode=disable or prefer here"
+                    "{peer} offers no TLS: turn it on there (`ssl = on`), or set sslmode=disable \
+                     or prefer here"
                 );
                 return Failure::rubbish(description).into();
             }
@@ -145,7 +169,9 @@ impl SqlFailure {
 
     fn of_query(error: &tokio_postgres::Error, peer: &HostPort) -> Self {
         match error.as_db_error() {
-            Some(db) => Self::of_database(db, |description| classify_query(db.code(), peer, description)),
+            Some(db) => Self::of_database(db, |description| {
+                classify_query(db.code(), peer, description)
+            }),
             None => Self::of_talk(error, peer, false),
         }
     }
@@ -180,8 +206,8 @@ fn classify_login(code: &SqlState, peer: &HostPort, description: &str) -> Failur
         "57P01" | "57P02" | "57P03" => Failure::refused(description),
         // The server does not support this protocol version.
         "0A000" => Failure::rubbish(description),
-        // The server rejects the user or the database (class 28, 3D000) or has no resources left (class 53),
-        // or a connection pooler in front of it reports either as 08P01.
+        // The server rejects the user or the database (class 28, 3D000) or has no resources left
+        // (class 53), or a connection pooler in front of it reports either as 08P01.
         _ => Failure::denied(description),
     }
 }
@@ -195,7 +221,8 @@ fn classify_query(code: &SqlState, peer: &HostPort, description: &str) -> Failur
         "42501" => Failure::denied(description),
         // A prepared statement is missing, or one of another client is in its place.
         "26000" | "42P05" => Failure::rubbish(format!(
-            "{description}; is {peer} a connection pooler with pool_mode = transaction? Name the server itself"
+            "{description}; is {peer} a connection pooler with pool_mode = transaction? Name the \
+             server itself"
         )),
         code if code.starts_with("53") => Failure::denied(description),
         _ => Failure::rubbish(description),
@@ -224,7 +251,11 @@ impl Session {
     ///
     /// # Errors
     /// The server cannot be reached, rejects the login, or the contact's budget is used up.
-    pub async fn open(contact: &mut Contact, net: &Net, login: &Login<'_>) -> Result<Self, SqlFailure> {
+    pub async fn open(
+        contact: &mut Contact,
+        net: &Net,
+        login: &Login<'_>,
+    ) -> Result<Self, SqlFailure> {
         let (first, second) = match login.tls {
             PostgresTls::Disable => (SslMode::Disable, None),
             PostgresTls::Allow => (SslMode::Disable, Some(SslMode::Require)),
@@ -235,17 +266,20 @@ impl Session {
             }
         };
         let failed = match (Self::open_by(contact, net, login, first).await, second) {
-            (Err(failed), Some(_)) if contact.phases.connected.is_some() && !contact.deadline().over() => {
+            (Err(failed), Some(_))
+                if contact.phases.connected.is_some() && !contact.deadline().over() =>
+            {
                 failed
             }
             (opened, _) => return opened,
         };
-        // The server refused the login, so the other mode (with or without TLS) is tried, as libpq does.
+        // The server refused the login, so the other mode (with or without TLS) is tried, as libpq
+        // does.
         let again = Self::open_by(contact, net, login, second.unwrap_or(first)).await;
-        // If the first attempt failed only because `pg_hba.conf` does not allow its mode, the second error
-        // says more.
-        let by_way =
-            failed.is(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) && !failed.not_permitted_to_log_in();
+        // If the first attempt failed only because `pg_hba.conf` does not allow its mode, the
+        // second error says more.
+        let by_way = failed.is(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION)
+            && !failed.not_permitted_to_log_in();
         again.map_err(|again| if by_way { again } else { failed })
     }
 
@@ -257,15 +291,21 @@ impl Session {
     ) -> Result<Self, SqlFailure> {
         let config = login.config(mode, contact.deadline()).await?;
         let to = match login.pinned {
-            Some(address) => HostPort { host: address.ip().to_string(), port: address.port() },
+            Some(address) => HostPort {
+                host: address.ip().to_string(),
+                port: address.port(),
+            },
             None => login.address.clone(),
         };
         let stream = contact.connect(net, &to, Close::Gracefully).await?;
-        let peer = stream.peer_addr().map_err(|error| Failure::of_connect(&error, login.address))?;
+        let peer = stream
+            .peer_addr()
+            .map_err(|error| Failure::of_connect(&error, login.address))?;
         Self::log_in(contact, net, login, &config, (stream, peer)).await
     }
 
-    /// Like [`Self::open`], over a Unix socket and without TLS. The session's [peer](Self::peer) is the loopback address.
+    /// Like [`Self::open`], over a Unix socket and without TLS. The session's [peer](Self::peer) is
+    /// the loopback address.
     ///
     /// # Errors
     /// Those of [`Self::open`].
@@ -276,11 +316,17 @@ impl Session {
         socket: &Path,
     ) -> Result<Self, SqlFailure> {
         let config = login.config(SslMode::Disable, contact.deadline()).await?;
-        let stream = UnixStream::connect(socket)
-            .await
-            .map_err(|why| Failure::refused(format!("cannot connect to {}: {why}", socket.display())))?;
-        Self::log_in(contact, net, login, &config, (stream, (Ipv4Addr::LOCALHOST, login.address.port).into()))
-            .await
+        let stream = UnixStream::connect(socket).await.map_err(|why| {
+            Failure::refused(format!("cannot connect to {}: {why}", socket.display()))
+        })?;
+        Self::log_in(
+            contact,
+            net,
+            login,
+            &config,
+            (stream, (Ipv4Addr::LOCALHOST, login.address.port).into()),
+        )
+        .await
     }
 
     async fn log_in(
@@ -288,7 +334,10 @@ impl Session {
         net: &Net,
         login: &Login<'_>,
         config: &tokio_postgres::Config,
-        (stream, peer): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, SocketAddr),
+        (stream, peer): (
+            impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+            SocketAddr,
+        ),
     ) -> Result<Self, SqlFailure> {
         let (stream, meter) = Metered::new(stream, SESSION_BYTES_MAX);
 
@@ -317,9 +366,13 @@ impl Session {
         match opened {
             Err(_) => Err(contact.silence().into()),
             Ok(Err(error)) => Err(SqlFailure::of_login(&error, login, meter.heard())),
-            Ok(Ok(client)) => {
-                Ok(Self { client, statements: Mutex::default(), address: login.address.clone(), peer, alive })
-            }
+            Ok(Ok(client)) => Ok(Self {
+                client,
+                statements: Mutex::default(),
+                address: login.address.clone(),
+                peer,
+                alive,
+            }),
         }
     }
 
@@ -340,12 +393,16 @@ impl Session {
         self.peer
     }
 
-    /// Runs one or more statements without parameters. Returns the rows of the last one that had any, as
-    /// text.
+    /// Runs one or more statements without parameters. Returns the rows of the last one that had
+    /// any, as text.
     ///
     /// # Errors
     /// A statement fails, or there is no answer in time.
-    pub async fn simple(&self, sql: &str, deadline: Deadline) -> Result<Vec<SimpleQueryRow>, SqlFailure> {
+    pub async fn simple(
+        &self,
+        sql: &str,
+        deadline: Deadline,
+    ) -> Result<Vec<SimpleQueryRow>, SqlFailure> {
         let messages = self.wait(self.client.simple_query(sql), deadline).await?;
         let mut rows = Vec::new();
         for message in messages {
@@ -387,15 +444,27 @@ impl Session {
         params: &[&(dyn ToSql + Sync)],
         deadline: Deadline,
     ) -> Result<Row, SqlFailure> {
-        let [row] = self.query(sql, params, deadline).await?.try_into().map_err(|rows: Vec<Row>| {
-            Failure::rubbish(format!("{} answers with {} rows instead of one", self.address, rows.len()))
-        })?;
+        let [row] = self
+            .query(sql, params, deadline)
+            .await?
+            .try_into()
+            .map_err(|rows: Vec<Row>| {
+                Failure::rubbish(format!(
+                    "{} answers with {} rows instead of one",
+                    self.address,
+                    rows.len()
+                ))
+            })?;
         Ok(row)
     }
 
     /// Preparing takes a round trip, and a promotion repeats its queries while clients wait.
     async fn prepared(&self, sql: &str) -> Result<Statement, tokio_postgres::Error> {
-        let cache = || self.statements.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = || {
+            self.statements
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+        };
         if let Some(statement) = cache().get(sql) {
             return Ok(statement.clone());
         }
@@ -406,8 +475,15 @@ impl Session {
 
     async fn is_aurora(&self, deadline: Deadline) -> bool {
         const FUNCTION: &str = "SELECT 1 FROM pg_catalog.pg_proc WHERE proname = 'aurora_version'";
-        let found = deadline.bound(self.client.simple_query(FUNCTION)).await.ok().and_then(Result::ok);
-        found.iter().flatten().any(|message| matches!(message, SimpleQueryMessage::Row(_)))
+        let found = deadline
+            .bound(self.client.simple_query(FUNCTION))
+            .await
+            .ok()
+            .and_then(Result::ok);
+        found
+            .iter()
+            .flatten()
+            .any(|message| matches!(message, SimpleQueryMessage::Row(_)))
     }
 
     async fn wait<T>(
@@ -420,26 +496,33 @@ impl Session {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => {
                 let mut error = SqlFailure::of_query(&error, &self.address);
-                if error.is(&SqlState::FEATURE_NOT_SUPPORTED) && Box::pin(self.is_aurora(deadline)).await {
+                if error.is(&SqlState::FEATURE_NOT_SUPPORTED)
+                    && Box::pin(self.is_aurora(deadline)).await
+                {
                     error.failure.description.push_str(AURORA);
                 }
                 Err(error)
             }
-            Err(_) if given.is_zero() => {
-                Err(Failure::silent(format!("no time was left to send a statement to {}", self.address))
-                    .into())
-            }
+            Err(_) if given.is_zero() => Err(Failure::silent(format!(
+                "no time was left to send a statement to {}",
+                self.address
+            ))
+            .into()),
             Err(_) => {
-                let description =
-                    format!("no answer to a statement from {} within {}", self.address, show(given));
+                let description = format!(
+                    "no answer to a statement from {} within {}",
+                    self.address,
+                    show(given)
+                );
                 Err(Failure::silent(description).into())
             }
         }
     }
 }
 
-/// Starts the task that moves a session's bytes. It ends when the server closes the connection, or soon after
-/// the session is dropped. Without `dropped` it would wait for ever for the answer to an abandoned statement.
+/// Starts the task that moves a session's bytes. It ends when the server closes the connection, or
+/// soon after the session is dropped. Without `dropped` it would wait for ever for the answer to an
+/// abandoned statement.
 fn move_bytes<S, T>(connection: Connection<S, T>, dropped: oneshot::Receiver<()>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -456,20 +539,32 @@ where
 }
 
 async fn tls(contact: &Contact, net: &Net, login: &Login<'_>) -> Result<Tls, Failure> {
-    let files = TrustFiles { identity: login.identity.cloned(), ..TrustFiles::ca(login.ca) };
-    // `ca` applies in every mode: like libpq, this verifies the issuer whenever a file of CA certificates is
-    // configured.
+    let files = TrustFiles {
+        identity: login.identity.cloned(),
+        ..TrustFiles::ca(login.ca)
+    };
+    // `ca` applies in every mode: like libpq, this verifies the issuer whenever a file of CA
+    // certificates is configured.
     let verification = match login.tls {
         PostgresTls::VerifyFull => Verification::Name,
         PostgresTls::VerifyCa => Verification::Issuer,
         _ if login.ca.is_some() => Verification::Issuer,
         _ => Verification::Nothing,
     };
-    let trust = net.trust_as(&files, verification, contact.deadline()).await?;
+    let trust = net
+        .trust_as(&files, verification, contact.deadline())
+        .await?;
     let host = login.address.host.clone();
-    let name = ServerName::try_from(host)
-        .map_err(|_| Failure::unmeasured(format!("{} is not a name that TLS can verify", login.address)))?;
-    Ok(Tls { connector: TlsConnector::from(trust.config()), name })
+    let name = ServerName::try_from(host).map_err(|_| {
+        Failure::unmeasured(format!(
+            "{} is not a name that TLS can verify",
+            login.address
+        ))
+    })?;
+    Ok(Tls {
+        connector: TlsConnector::from(trust.config()),
+        name,
+    })
 }
 
 /// TLS for a PostgreSQL session.
@@ -508,7 +603,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Secured<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Secured<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(cx, bytes)
     }
 

@@ -1,10 +1,11 @@
 //! Runs a program without a shell, in a process group that is killed as a whole at the deadline.
 //!
-//! The program gets a clean environment: the usual variables about the system and the user, and those that
-//! the caller gives. Other variables of the daemon, which may hold credentials, are not passed on.
+//! The program gets a clean environment: the usual variables about the system and the user, and
+//! those that the caller gives. Other variables of the daemon, which may hold credentials, are not
+//! passed on.
 //!
-//! If the daemon itself is killed, systemd ends the program with it (`KillMode=control-group`). Asking the
-//! kernel for that (PR_SET_PDEATHSIG) would need unsafe code after the fork.
+//! If the daemon itself is killed, systemd ends the program with it (`KillMode=control-group`).
+//! Asking the kernel for that (PR_SET_PDEATHSIG) would need unsafe code after the fork.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -22,13 +23,15 @@ use super::{Deadline, show};
 
 /// Bytes kept of standard output and of standard error, from their ends.
 const OUTPUT_BYTES_MAX: usize = 4 * 1024;
-/// How long to wait for the outputs to close after the program has ended: a process that it left running may
-/// still hold them.
+/// How long to wait for the outputs to close after the program has ended: a process that it left
+/// running may still hold them.
 const OUTPUT_LINGERS_MAX: Duration = Duration::from_millis(250);
 /// How long to wait for a killed program to end.
 const DEATH_TIME_MAX: Duration = Duration::from_secs(2);
 /// Variables of the daemon's environment that are passed on, besides `LC_…`.
-const PASSED_ON: [&str; 8] = ["PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "TZ", "TMPDIR"];
+const PASSED_ON: [&str; 8] = [
+    "PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "TZ", "TMPDIR",
+];
 
 /// How a program ended.
 #[derive(Debug)]
@@ -44,10 +47,15 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Describes the result, such as "`promote.sh` exited with 1; stderr: …". `after` is the program's time limit.
+    /// Describes the result, such as "`promote.sh` exited with 1; stderr: …". `after` is the
+    /// program's time limit.
     pub fn describe(&self, after: Duration) -> String {
         let mut description = match self.status.map(|status| (status.code(), status.signal())) {
-            None => format!("`{}` timed out after {} and was killed", self.name, show(after)),
+            None => format!(
+                "`{}` timed out after {} and was killed",
+                self.name,
+                show(after)
+            ),
             Some((Some(code), _)) => format!("`{}` exited with {code}", self.name),
             Some((None, Some(signal))) => format!("`{}` was killed by signal {signal}", self.name),
             Some((None, None)) => format!("`{}` ended", self.name),
@@ -112,19 +120,25 @@ pub async fn run_for(
 
     let status = match deadline.bound(child.wait()).await {
         Ok(status) => {
-            // Processes that the program left running may continue. The group's id may be reused from here
-            // on, so it must not be killed.
+            // Processes that the program left running may continue. The group's id may be reused
+            // from here on, so it must not be killed.
             group.leave();
             Some(status.map_err(NotRun::Wait)?)
         }
         Err(_) => {
-            // Killed before the child is reaped: until then the group's id cannot belong to another group.
+            // Killed before the child is reaped: until then the group's id cannot belong to another
+            // group.
             drop(group);
             let _ = tokio::time::timeout(DEATH_TIME_MAX, child.wait()).await;
             None
         }
     };
-    Ok(Ended { name: program.to_owned(), status, stdout: stdout.text().await, stderr: stderr.text().await })
+    Ok(Ended {
+        name: program.to_owned(),
+        status,
+        stdout: stdout.text().await,
+        stderr: stderr.text().await,
+    })
 }
 
 fn passed_on() -> impl Iterator<Item = (String, String)> {
@@ -183,7 +197,10 @@ impl Tail {
 
     /// The bytes kept, once the output is closed or [`OUTPUT_LINGERS_MAX`] has passed.
     async fn text(mut self) -> String {
-        if tokio::time::timeout(OUTPUT_LINGERS_MAX, &mut self.reading).await.is_err() {
+        if tokio::time::timeout(OUTPUT_LINGERS_MAX, &mut self.reading)
+            .await
+            .is_err()
+        {
             self.reading.abort();
         }
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);

@@ -9,20 +9,34 @@ use crate::{Contact, Deadline, Failure, Net, read_secret};
 
 pub(crate) const LOGIN_REFUSED: &str = "it answers 407: check `username` and `password`";
 
-/// The proxy for reqwest. One client of sign-on reaches several hosts, so each request decides for itself.
-pub(crate) async fn for_client(net: &Net, deadline: Deadline) -> Result<Option<reqwest::Proxy>, Failure> {
-    let Some(proxy) = &net.proxy else { return Ok(None) };
+/// The proxy for reqwest. One client of sign-on reaches several hosts, so each request decides for
+/// itself.
+pub(crate) async fn for_client(
+    net: &Net,
+    deadline: Deadline,
+) -> Result<Option<reqwest::Proxy>, Failure> {
+    let Some(proxy) = &net.proxy else {
+        return Ok(None);
+    };
     let own = net.clone();
-    let custom = reqwest::Proxy::custom(move |url| Some(format!("http://{}", own.proxy_for(url)?.address)));
+    let custom =
+        reqwest::Proxy::custom(move |url| Some(format!("http://{}", own.proxy_for(url)?.address)));
     let login = authorization(proxy, deadline).await?;
     Ok(Some(match login {
-        Some(login) => custom.custom_http_auth(HeaderValue::from_str(&login).expect("base64 is printable")),
+        Some(login) => {
+            custom.custom_http_auth(HeaderValue::from_str(&login).expect("base64 is printable"))
+        }
         None => custom,
     }))
 }
 
-async fn authorization(proxy: &OutboundProxy, deadline: Deadline) -> Result<Option<String>, Failure> {
-    let Some((user, password)) = &proxy.login else { return Ok(None) };
+async fn authorization(
+    proxy: &OutboundProxy,
+    deadline: Deadline,
+) -> Result<Option<String>, Failure> {
+    let Some((user, password)) = &proxy.login else {
+        return Ok(None);
+    };
     let login = format!("{user}:{}", read_secret(password, deadline).await?.reveal());
     Ok(Some(format!("Basic {}", base64(login.as_bytes()))))
 }
@@ -35,9 +49,21 @@ pub(crate) async fn tunnel(
     to: &HostPort,
 ) -> Result<(), Failure> {
     let login = authorization(proxy, contact.deadline()).await?;
-    let login = login.map(|it| format!("Proxy-Authorization: {it}\r\n")).unwrap_or_default();
-    wire.send(contact, format!("CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n{login}\r\n").as_bytes()).await?;
-    match wire.line(contact).await?.split(' ').nth(1).and_then(|status| status.parse::<u16>().ok()) {
+    let login = login
+        .map(|it| format!("Proxy-Authorization: {it}\r\n"))
+        .unwrap_or_default();
+    wire.send(
+        contact,
+        format!("CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n{login}\r\n").as_bytes(),
+    )
+    .await?;
+    match wire
+        .line(contact)
+        .await?
+        .split(' ')
+        .nth(1)
+        .and_then(|status| status.parse::<u16>().ok())
+    {
         Some(200) => {}
         Some(407) => return Err(Failure::denied(LOGIN_REFUSED)),
         Some(status) => return Err(Failure::denied(format!("it answers {status} for {to}"))),
@@ -54,7 +80,10 @@ pub(crate) fn mention(proxy: Option<&OutboundProxy>, mut failure: Failure) -> Fa
             // The HTTP client names the target, but has only tried to connect to the proxy.
             format!("connection refused by `outbound_proxy` {address}")
         } else {
-            format!("through `outbound_proxy` {address}: {}", failure.description)
+            format!(
+                "through `outbound_proxy` {address}: {}",
+                failure.description
+            )
         };
     }
     failure

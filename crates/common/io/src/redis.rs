@@ -1,5 +1,5 @@
-//! A minimal client for Redis and Sentinel: sends a few commands over one connection, bounded in time and
-//! memory (RESP2, redis.io "Redis serialization protocol specification").
+//! A minimal client for Redis and Sentinel: sends a few commands over one connection, bounded in
+//! time and memory (RESP2, redis.io "Redis serialization protocol specification").
 
 mod server;
 mod session;
@@ -23,7 +23,10 @@ const LINE_BYTES_MAX: usize = 4096;
 /// Most elements of an array.
 const ARRAY_MAX: usize = 1024;
 /// The limits of a reply to [`ask`].
-const LIMITS: Limits = Limits { bulk_bytes: 256 * 1024, depth: 4 };
+const LIMITS: Limits = Limits {
+    bulk_bytes: 256 * 1024,
+    depth: 4,
+};
 
 /// The limits of one reply.
 #[derive(Clone, Copy)]
@@ -43,7 +46,8 @@ pub struct Login<'a> {
     pub user: Option<&'a str>,
     /// Place of the password; `None` to connect without a login.
     pub password: Option<&'a SecretRef>,
-    /// CA certificates to trust; `None` for a connection without TLS. The server's name is verified.
+    /// CA certificates to trust; `None` for a connection without TLS. The server's name is
+    /// verified.
     pub tls: Option<&'a TrustFiles>,
 }
 
@@ -65,8 +69,9 @@ pub enum Reply {
 /// Sends all commands at once, and returns a reply to each.
 ///
 /// # Errors
-/// The server cannot be reached, rejects the login, denies permission for a command, speaks another protocol, or does
-/// not answer in time. Any other error in reply to a command is returned as [`Reply::Error`].
+/// The server cannot be reached, rejects the login, denies permission for a command, speaks another
+/// protocol, or does not answer in time. Any other error in reply to a command is returned as
+/// [`Reply::Error`].
 pub async fn ask(
     contact: &mut Contact,
     net: &Net,
@@ -86,7 +91,9 @@ pub async fn ask(
         auth.push(password.reveal());
         write(&mut request, &auth);
     }
-    commands.iter().for_each(|command| write(&mut request, command));
+    commands
+        .iter()
+        .for_each(|command| write(&mut request, command));
     let exchange = async {
         let failed = |error: std::io::Error| talk(&error, peer, meter.heard());
         wire.write_all(&request).await.map_err(failed)?;
@@ -143,8 +150,8 @@ async fn connect(
     Ok((wire, meter))
 }
 
-/// The server's error message, unless it holds the password: a server that does not know `AUTH` (a Sentinel
-/// before 5.0.1, `rename-command`) quotes the unknown command with its arguments.
+/// The server's error message, unless it holds the password: a server that does not know `AUTH` (a
+/// Sentinel before 5.0.1, `rename-command`) quotes the unknown command with its arguments.
 fn redact_password(description: &str, password: &Secret) -> String {
     if description.contains(password.reveal()) {
         "it does not know AUTH, or not with this many arguments".to_owned()
@@ -153,9 +160,16 @@ fn redact_password(description: &str, password: &Secret) -> String {
     }
 }
 
-/// Whether an error means that the login failed, a permission is missing, or the server has too many clients.
+/// Whether an error means that the login failed, a permission is missing, or the server has too
+/// many clients.
 fn is_denial(description: &str) -> bool {
-    const DENIALS: [&str; 5] = ["NOAUTH", "NOPERM", "WRONGPASS", "DENIED", "ERR max number of clients"];
+    const DENIALS: [&str; 5] = [
+        "NOAUTH",
+        "NOPERM",
+        "WRONGPASS",
+        "DENIED",
+        "ERR max number of clients",
+    ];
     DENIALS.iter().any(|denial| description.starts_with(denial))
 }
 
@@ -176,11 +190,18 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits)
     Box::pin(async move {
         let mut line = Vec::new();
         let mut limited = (&mut *reader).take(LINE_BYTES_MAX as u64);
-        let length = limited.read_until(b'\n', &mut line).await.map_err(|error| talk(&error, peer, false))?;
+        let length = limited
+            .read_until(b'\n', &mut line)
+            .await
+            .map_err(|error| talk(&error, peer, false))?;
         if length == 0 {
-            return Err(Failure::refused(format!("{peer} closed the connection without an answer")));
+            return Err(Failure::refused(format!(
+                "{peer} closed the connection without an answer"
+            )));
         }
-        let line = line.strip_suffix(b"\r\n").ok_or_else(|| invalid_response(peer))?;
+        let line = line
+            .strip_suffix(b"\r\n")
+            .ok_or_else(|| invalid_response(peer))?;
         let (kind, rest) = line.split_first().ok_or_else(|| invalid_response(peer))?;
         let text = String::from_utf8_lossy(rest).into_owned();
         let number = || text.parse::<i64>().map_err(|_| invalid_response(peer));
@@ -196,8 +217,13 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits)
                     return Err(invalid_response(peer));
                 }
                 let mut bytes = vec![0; length + 2];
-                reader.read_exact(&mut bytes).await.map_err(|error| talk(&error, peer, true))?;
-                let bytes = bytes.strip_suffix(b"\r\n").ok_or_else(|| invalid_response(peer))?;
+                reader
+                    .read_exact(&mut bytes)
+                    .await
+                    .map_err(|error| talk(&error, peer, true))?;
+                let bytes = bytes
+                    .strip_suffix(b"\r\n")
+                    .ok_or_else(|| invalid_response(peer))?;
                 Ok(Reply::Text(String::from_utf8_lossy(bytes).into_owned()))
             }
             b'*' => {
@@ -207,7 +233,17 @@ fn read<'a>(reader: &'a mut BufReader<Wire>, peer: &'a HostPort, limits: Limits)
                 }
                 let mut replies = Vec::with_capacity(length);
                 for _ in 0..length {
-                    replies.push(read(reader, peer, Limits { depth: limits.depth - 1, ..limits }).await?);
+                    replies.push(
+                        read(
+                            reader,
+                            peer,
+                            Limits {
+                                depth: limits.depth - 1,
+                                ..limits
+                            },
+                        )
+                        .await?,
+                    );
                 }
                 Ok(Reply::Array(replies))
             }
@@ -224,7 +260,10 @@ mod tests {
         let (mut ours, theirs) = tokio::io::duplex(4096);
         ours.write_all(bytes).await.unwrap();
         drop(ours);
-        let peer = HostPort { host: "r".to_owned(), port: 6379 };
+        let peer = HostPort {
+            host: "r".to_owned(),
+            port: 6379,
+        };
         let mut reader = BufReader::new(Box::new(theirs) as Wire);
         read(&mut reader, &peer, LIMITS).await
     }
@@ -233,11 +272,23 @@ mod tests {
     async fn reads_replies_and_nothing_else() {
         let text = |text: &str| Reply::Text(text.to_owned());
         assert_eq!(parse(b"+PONG\r\n").await.unwrap(), text("PONG"));
-        assert_eq!(parse(b"-ERR x\r\n").await.unwrap(), Reply::Error("ERR x".to_owned()));
+        assert_eq!(
+            parse(b"-ERR x\r\n").await.unwrap(),
+            Reply::Error("ERR x".to_owned())
+        );
         assert_eq!(parse(b"$5\r\na\r\nbc\r\n").await.unwrap(), text("a\r\nbc"));
         assert_eq!(parse(b"$-1\r\n").await.unwrap(), Reply::Nil);
-        let role = parse(b"*3\r\n$6\r\nmaster\r\n:1508\r\n*0\r\n").await.unwrap();
-        assert_eq!(role, Reply::Array(vec![text("master"), Reply::Number(1508), Reply::Array(Vec::new())]));
+        let role = parse(b"*3\r\n$6\r\nmaster\r\n:1508\r\n*0\r\n")
+            .await
+            .unwrap();
+        assert_eq!(
+            role,
+            Reply::Array(vec![
+                text("master"),
+                Reply::Number(1508),
+                Reply::Array(Vec::new())
+            ])
+        );
         let rubbish: [&'static [u8]; 6] = [
             b"HTTP/1.1 400 Bad Request\r\n",
             b"+no end",
@@ -248,7 +299,11 @@ mod tests {
         ];
         for bytes in rubbish {
             let failure = parse(bytes).await.unwrap_err();
-            assert_ne!(failure.class, super::super::FailureClass::Silent, "{failure}");
+            assert_ne!(
+                failure.class,
+                super::super::FailureClass::Silent,
+                "{failure}"
+            );
         }
         assert!(parse(b"").await.unwrap_err().description.contains("closed"));
     }
@@ -257,6 +312,9 @@ mod tests {
     fn writes_commands() {
         let mut request = Vec::new();
         write(&mut request, &["SENTINEL", "CKQUORUM", "shop"]);
-        assert_eq!(request, b"*3\r\n$8\r\nSENTINEL\r\n$8\r\nCKQUORUM\r\n$4\r\nshop\r\n");
+        assert_eq!(
+            request,
+            b"*3\r\n$8\r\nSENTINEL\r\n$8\r\nCKQUORUM\r\n$4\r\nshop\r\n"
+        );
     }
 }

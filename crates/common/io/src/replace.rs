@@ -5,10 +5,11 @@ use std::io::{self, BufWriter};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{self, Path};
 
-/// Fills `draft`, which gets the permissions `mode`, and renames it to `path`. The file is on disk when this returns.
-/// After an error or a crash it is either complete or unchanged.
+/// Fills `draft`, which gets the permissions `mode`, and renames it to `path`. The file is on disk
+/// when this returns. After an error or a crash it is either complete or unchanged.
 ///
-/// The caller names the draft, because it knows which processes may write at once, and which names backups omit.
+/// The caller names the draft, because it knows which processes may write at once, and which names
+/// backups omit.
 ///
 /// # Errors
 /// `fill` or the file system fails.
@@ -20,12 +21,21 @@ pub fn replace_file(
 ) -> io::Result<()> {
     // A draft that a crash has left may have other permissions.
     let _ = fs::remove_file(draft);
-    let mut file = BufWriter::new(File::options().write(true).create_new(true).mode(mode).open(draft)?);
-    let replaced =
-        fill(&mut file).and_then(|()| file.into_inner()?.sync_all()).and_then(|()| fs::rename(draft, path));
+    let mut file = BufWriter::new(
+        File::options()
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(draft)?,
+    );
+    let replaced = fill(&mut file)
+        .and_then(|()| file.into_inner()?.sync_all())
+        .and_then(|()| fs::rename(draft, path));
     // On a full disk the draft would take space from others.
     replaced.inspect_err(|_| drop(fs::remove_file(draft)))?;
-    path::absolute(path)?.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
+    path::absolute(path)?
+        .parent()
+        .map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
 #[cfg(test)]
@@ -45,7 +55,10 @@ mod tests {
             write!(file, "two").and(Err(io::ErrorKind::StorageFull.into()))
         })
         .unwrap_err();
-        assert_eq!((fs::read(&path).unwrap(), draft.exists()), (b"one".to_vec(), false));
+        assert_eq!(
+            (fs::read(&path).unwrap(), draft.exists()),
+            (b"one".to_vec(), false)
+        );
         assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
         fs::remove_file(path).unwrap();
     }

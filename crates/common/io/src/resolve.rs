@@ -1,11 +1,11 @@
 //! Name resolution by the system's own rules (`/etc/hosts`, nsswitch, resolv.conf).
 //!
-//! `getaddrinfo` blocks a thread for as long as the name servers take. So callers that need the same name
-//! share one lookup, the number of concurrent lookups is limited, and results are cached briefly, so that a
-//! thousand checks of one host do not cause a thousand queries.
+//! `getaddrinfo` blocks a thread for as long as the name servers take. So callers that need the
+//! same name share one lookup, the number of concurrent lookups is limited, and results are cached
+//! briefly, so that a thousand checks of one host do not cause a thousand queries.
 //!
-//! While the resolver fails, the last addresses stay in use. It often fails together with a region, and would otherwise
-//! hide that outage.
+//! While the resolver fails, the last addresses stay in use. It often fails together with a region,
+//! and would otherwise hide that outage.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +26,8 @@ const NAMES_MAX: usize = 65_536;
 pub const ADDRESSES_MAX: usize = 8;
 /// How long a result is used without another lookup. Shorter than any sensible TTL.
 pub(crate) const FRESH: Duration = Duration::from_secs(5);
-/// A name that was not looked up for longer may have moved unnoticed, so its callers wait even for a slow resolver.
+/// A name that was not looked up for longer may have moved unnoticed, so its callers wait even for
+/// a slow resolver.
 const RECENT: Duration = Duration::from_secs(120);
 /// How long a caller waits for a lookup, if there are recent addresses.
 const REFRESH_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -72,7 +73,11 @@ impl State {
                     self.found.retain(|_, cached| now.since(cached.at) < FRESH);
                 }
                 if self.found.len() < NAMES_MAX {
-                    let cached = Cached { at: now, addresses: Arc::clone(addresses), failed_at: None };
+                    let cached = Cached {
+                        at: now,
+                        addresses: Arc::clone(addresses),
+                        failed_at: None,
+                    };
                     self.found.insert(host.to_owned(), cached);
                 }
             }
@@ -93,13 +98,17 @@ impl State {
 
 impl Default for Resolver {
     fn default() -> Self {
-        Self { state: Arc::default(), lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)), ask_system }
+        Self {
+            state: Arc::default(),
+            lookups: Arc::new(Semaphore::new(LOOKUPS_MAX)),
+            ask_system,
+        }
     }
 }
 
 impl Resolver {
-    /// The addresses of a host in the system's order of preference, at least one. An IP address is returned
-    /// as it is.
+    /// The addresses of a host in the system's order of preference, at least one. An IP address is
+    /// returned as it is.
     ///
     /// # Errors
     /// The name cannot be resolved in time, which always counts as a failure on this machine.
@@ -109,10 +118,12 @@ impl Resolver {
         port: u16,
         deadline: Deadline,
     ) -> Result<Vec<SocketAddr>, Failure> {
-        self.resolve_and_classify(host, port, deadline, |_| None).await
+        self.resolve_and_classify(host, port, deadline, |_| None)
+            .await
     }
 
-    /// `classify` gets whether the resolver has answered that there is no address, and may blame the target for that.
+    /// `classify` gets whether the resolver has answered that there is no address, and may blame
+    /// the target for that.
     pub(crate) async fn resolve_and_classify(
         &self,
         host: &str,
@@ -127,7 +138,13 @@ impl Resolver {
         let class = match &found {
             Err(Unresolved::Gone) => classify(true),
             // The addresses that outlast a failing resolver are no answer.
-            Ok(_) if self.lock().found.get(host).is_some_and(|it| Clock.mono().since(it.at) < FRESH) => {
+            Ok(_)
+                if self
+                    .lock()
+                    .found
+                    .get(host)
+                    .is_some_and(|it| Clock.mono().since(it.at) < FRESH) =>
+            {
                 classify(false)
             }
             _ => None,
@@ -136,7 +153,10 @@ impl Resolver {
             class: class.unwrap_or(FailureClass::Unmeasured),
             ..Failure::unmeasured(format!("cannot resolve {host}: {why}"))
         })?;
-        Ok(found.iter().map(|address| SocketAddr::new(*address, port)).collect())
+        Ok(found
+            .iter()
+            .map(|address| SocketAddr::new(*address, port))
+            .collect())
     }
 
     async fn addresses(&self, host: &str, deadline: Deadline) -> Found {
@@ -154,7 +174,10 @@ impl Resolver {
             Some(_) => REFRESH_WAIT_MAX.min(deadline.left() / 10),
         };
         let mut answer = self.look_up(host);
-        let arrived = deadline.within(wait).bound(answer.wait_for(Option::is_some)).await;
+        let arrived = deadline
+            .within(wait)
+            .bound(answer.wait_for(Option::is_some))
+            .await;
         match (arrived.ok().and_then(|it| it.ok()?.clone()), cached) {
             (None | Some(Err(Unresolved::Failed(_))), Some(cached)) => Ok(cached.addresses),
             (Some(found), _) => found,
@@ -164,7 +187,8 @@ impl Resolver {
 
     /// Puts addresses into the cache as if they had just been found.
     pub fn remember(&self, host: &str, addresses: &[IpAddr]) {
-        self.lock().record(host, &Ok(addresses.into()), Clock.mono());
+        self.lock()
+            .record(host, &Ok(addresses.into()), Clock.mono());
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -181,7 +205,8 @@ impl Resolver {
         state.under_way.insert(host.to_owned(), answer.clone());
         drop(state);
 
-        // The lookup continues even if its caller has given up: the next caller may need the answer.
+        // The lookup continues even if its caller has given up: the next caller may need the
+        // answer.
         let this = self.clone();
         let host = host.to_owned();
         tokio::spawn(async move {
@@ -196,10 +221,16 @@ impl Resolver {
     }
 
     async fn ask(&self, host: String) -> Found {
-        let _permit = self.lookups.acquire().await.map_err(|why| Unresolved::Failed(why.to_string()))?;
+        let _permit = self
+            .lookups
+            .acquire()
+            .await
+            .map_err(|why| Unresolved::Failed(why.to_string()))?;
         let ask_system = self.ask_system;
         let lookup = tokio::task::spawn_blocking(move || ask_system(&host));
-        lookup.await.unwrap_or_else(|why| Err(Unresolved::Failed(why.to_string())))
+        lookup
+            .await
+            .unwrap_or_else(|why| Err(Unresolved::Failed(why.to_string())))
     }
 }
 
@@ -214,7 +245,11 @@ fn ask_system(host: &str) -> Found {
             addresses.push(address);
         }
     }
-    if addresses.is_empty() { Err(Unresolved::Gone) } else { Ok(addresses.into()) }
+    if addresses.is_empty() {
+        Err(Unresolved::Gone)
+    } else {
+        Ok(addresses.into())
+    }
 }
 
 #[cfg(test)]
@@ -229,7 +264,10 @@ mod tests {
     async fn digits_need_no_lookup() {
         let resolver = Resolver::default();
         let over = Clock.deadline(Duration::ZERO);
-        assert_eq!(resolver.resolve("::1", 53, over).await.unwrap(), ["[::1]:53".parse().unwrap()]);
+        assert_eq!(
+            resolver.resolve("::1", 53, over).await.unwrap(),
+            ["[::1]:53".parse().unwrap()]
+        );
         assert!(resolver.state.lock().unwrap().found.is_empty());
     }
 
@@ -240,7 +278,12 @@ mod tests {
         let second = resolver.look_up("localhost");
         assert!(first.same_channel(&second));
         let found = resolver.resolve("localhost", 80, soon()).await.unwrap();
-        assert!(found.iter().all(|address| address.ip().is_loopback() && address.port() == 80), "{found:?}");
+        assert!(
+            found
+                .iter()
+                .all(|address| address.ip().is_loopback() && address.port() == 80),
+            "{found:?}"
+        );
         assert!(resolver.lock().found.contains_key("localhost"));
         assert!(resolver.state.lock().unwrap().under_way.is_empty());
     }
@@ -258,13 +301,27 @@ mod tests {
             }
             _ => ask_system("no-such-host..invalid"),
         };
-        let resolver = Resolver { ask_system, ..Resolver::default() };
-        let cases = [("moved", Some(NEW)), ("refused", Some(OLD)), ("late", Some(OLD)), ("gone", None)];
-        cases.iter().for_each(|(host, _)| resolver.remember(host, &[OLD.into()]));
+        let resolver = Resolver {
+            ask_system,
+            ..Resolver::default()
+        };
+        let cases = [
+            ("moved", Some(NEW)),
+            ("refused", Some(OLD)),
+            ("late", Some(OLD)),
+            ("gone", None),
+        ];
+        cases
+            .iter()
+            .for_each(|(host, _)| resolver.remember(host, &[OLD.into()]));
         tokio::time::sleep(FRESH).await;
         for (host, expected) in cases {
             let found = resolver.resolve(host, 80, soon()).await;
-            assert_eq!(found.ok().map(|all| all[0].ip()), expected.map(IpAddr::from), "{host}");
+            assert_eq!(
+                found.ok().map(|all| all[0].ip()),
+                expected.map(IpAddr::from),
+                "{host}"
+            );
         }
     }
 
@@ -272,8 +329,14 @@ mod tests {
     async fn a_name_that_does_not_resolve_is_unmeasured() {
         // The C library rejects the empty label without asking a name server.
         let resolver = Resolver::default();
-        let failure = resolver.resolve("no-such-host..invalid", 80, soon()).await.unwrap_err();
+        let failure = resolver
+            .resolve("no-such-host..invalid", 80, soon())
+            .await
+            .unwrap_err();
         assert_eq!(failure.class, FailureClass::Unmeasured);
-        assert!(failure.description.contains("no-such-host..invalid"), "{failure}");
+        assert!(
+            failure.description.contains("no-such-host..invalid"),
+            "{failure}"
+        );
     }
 }

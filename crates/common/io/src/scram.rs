@@ -1,5 +1,5 @@
-//! The client's side of SCRAM (RFC 5802; with SHA-256, RFC 7677), without channel binding. Client and server
-//! prove to each other that they know the password, without sending it.
+//! The client's side of SCRAM (RFC 5802; with SHA-256, RFC 7677), without channel binding. Client
+//! and server prove to each other that they know the password, without sending it.
 //!
 //! ```text
 //! client: n,,n=USER,r=NONCE
@@ -16,14 +16,15 @@ use pointsman_base::{base64, from_base64};
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::{digest, hmac, pbkdf2};
 
-/// Fewest hashing rounds accepted from a server. Fewer would mean a weak server, or an attacker in between
-/// who wants to guess the password from the proof (MongoDB's "Driver Authentication" requires 4096 too).
+/// Fewest hashing rounds accepted from a server. Fewer would mean a weak server, or an attacker in
+/// between who wants to guess the password from the proof (MongoDB's "Driver Authentication"
+/// requires 4096 too).
 const ROUNDS_MIN: u32 = 4096;
-/// Most rounds accepted: more would let a server keep this machine busy. MongoDB asks for 15 000; this many
-/// take about 0.1 s.
+/// Most rounds accepted: more would let a server keep this machine busy. MongoDB asks for 15 000;
+/// this many take about 0.1 s.
 const ROUNDS_MAX: u32 = 200_000;
-/// Salted passwords kept in memory. Every server has its own salt, and computing a salted password takes
-/// about 10 ms, which would be spent for every member in every round of checks.
+/// Salted passwords kept in memory. Every server has its own salt, and computing a salted password
+/// takes about 10 ms, which would be spent for every member in every round of checks.
 const KEPT_MAX: usize = 256;
 
 /// Hash function of the mechanism.
@@ -89,7 +90,11 @@ impl Scram {
     fn with_nonce(hash: Hash, user: &str, nonce: String) -> Self {
         // RFC 5802 §5.1: `=` and `,` in user names are escaped.
         let user = user.replace('=', "=3D").replace(',', "=2C");
-        Self { hash, first_bare: format!("n={user},r={nonce}"), nonce }
+        Self {
+            hash,
+            first_bare: format!("n={user},r={nonce}"),
+            nonce,
+        }
     }
 
     /// The client's first message.
@@ -97,7 +102,8 @@ impl Scram {
         format!("n,,{}", self.first_bare)
     }
 
-    /// Answers the server's first message. Hashing takes a while: do not call this on an async thread.
+    /// Answers the server's first message. Hashing takes a while: do not call this on an async
+    /// thread.
     ///
     /// # Errors
     /// The message is not SCRAM, or requires something unsupported.
@@ -110,7 +116,9 @@ impl Scram {
                 Some(("r", text)) => nonce = Some(text),
                 Some(("s", text)) => salt = from_base64(text),
                 Some(("i", text)) => rounds = text.parse::<u32>().ok(),
-                Some(("m", _)) => return Err("it requires a SCRAM extension that is not supported"),
+                Some(("m", _)) => {
+                    return Err("it requires a SCRAM extension that is not supported");
+                }
                 _ => {}
             }
         }
@@ -132,19 +140,34 @@ impl Scram {
         let exchange = format!("{},{server_first},{unproven}", self.first_bare);
         let stored_key = hmac::Key::new(self.hash.hmac(), stored_key.as_ref());
         let signature = hmac::sign(&stored_key, exchange.as_bytes());
-        let proof: Vec<u8> =
-            client_key.as_ref().iter().zip(signature.as_ref()).map(|(key, mask)| key ^ mask).collect();
-        let server_key = hmac::Key::new(self.hash.hmac(), hmac::sign(&salted, b"Server Key").as_ref());
-        Ok(Proof { last: format!("{unproven},p={}", base64(&proof)), server_key, exchange })
+        let proof: Vec<u8> = client_key
+            .as_ref()
+            .iter()
+            .zip(signature.as_ref())
+            .map(|(key, mask)| key ^ mask)
+            .collect();
+        let server_key = hmac::Key::new(
+            self.hash.hmac(),
+            hmac::sign(&salted, b"Server Key").as_ref(),
+        );
+        Ok(Proof {
+            last: format!("{unproven},p={}", base64(&proof)),
+            server_key,
+            exchange,
+        })
     }
 }
 
 impl Proof {
     /// Whether the server's final message proves that it knows the password too.
     pub(super) fn is_answered_by(&self, server_last: &str) -> bool {
-        let message = server_last.split(',').find_map(|field| field.strip_prefix("v=")).and_then(from_base64);
-        message
-            .is_some_and(|message| hmac::verify(&self.server_key, self.exchange.as_bytes(), &message).is_ok())
+        let message = server_last
+            .split(',')
+            .find_map(|field| field.strip_prefix("v="))
+            .and_then(from_base64);
+        message.is_some_and(|message| {
+            hmac::verify(&self.server_key, self.exchange.as_bytes(), &message).is_ok()
+        })
     }
 }
 
@@ -154,7 +177,12 @@ static KEPT: Mutex<VecDeque<([u8; 32], Vec<u8>)>> = Mutex::new(VecDeque::new());
 /// `Hi` of RFC 5802 §2.2: the salted password.
 fn salted(hash: Hash, password: &str, salt: &[u8], rounds: NonZeroU32) -> Vec<u8> {
     let mut made_of = digest::Context::new(&digest::SHA256);
-    for part in [&[hash as u8], &rounds.get().to_le_bytes()[..], &(salt.len() as u64).to_le_bytes(), salt] {
+    for part in [
+        &[hash as u8],
+        &rounds.get().to_le_bytes()[..],
+        &(salt.len() as u64).to_le_bytes(),
+        salt,
+    ] {
         made_of.update(part);
     }
     made_of.update(password.as_bytes());
@@ -164,7 +192,13 @@ fn salted(hash: Hash, password: &str, salt: &[u8], rounds: NonZeroU32) -> Vec<u8
         return salted.clone();
     }
     let mut salted = vec![0; hash.digest().output_len()];
-    pbkdf2::derive(hash.pbkdf2(), rounds, salt, password.as_bytes(), &mut salted);
+    pbkdf2::derive(
+        hash.pbkdf2(),
+        rounds,
+        salt,
+        password.as_bytes(),
+        &mut salted,
+    );
     let mut kept = kept();
     if kept.len() >= KEPT_MAX {
         kept.pop_front();
@@ -213,8 +247,16 @@ mod tests {
         let scram = Scram::with_nonce(Hash::Sha1, "user", "fyko+d2lbbFgONRv9qkxdawL".to_owned());
         let nonce = "fyko+d2lbbFgONRv9qkxdawLHo+Vgk7qvUOKUwuWLIWg4l/9SraGMHEE";
         let first = format!("r={nonce},s=rQ9ZY3MntBeuP3E1TDVC4w==,i=10000");
-        let proof = scram.answer(&first, &super::super::mongodb::password_of_sha1("user", "pencil")).unwrap();
-        assert_eq!(proof.last, format!("c=biws,r={nonce},p=MC2T8BvbmWRckDw8oWl5IVghwCY="));
+        let proof = scram
+            .answer(
+                &first,
+                &super::super::mongodb::password_of_sha1("user", "pencil"),
+            )
+            .unwrap();
+        assert_eq!(
+            proof.last,
+            format!("c=biws,r={nonce},p=MC2T8BvbmWRckDw8oWl5IVghwCY=")
+        );
         assert!(proof.is_answered_by("v=UMWeI25JD1yNYZRMpZ4VHvhZ9e0="));
     }
 
@@ -232,7 +274,10 @@ mod tests {
             "r=ours+theirs,s=not base 64,i=4096",
             "m=more,r=ours+theirs,s=AAAA,i=4096",
         ] {
-            assert!(scram.answer(invalid_response, "p").is_err(), "{invalid_response}");
+            assert!(
+                scram.answer(invalid_response, "p").is_err(),
+                "{invalid_response}"
+            );
         }
         assert!(scram.answer("r=ours+theirs,s=AAAA,i=4096", "p").is_ok());
     }

@@ -1,5 +1,5 @@
-//! Reads secrets each time they are used, so that rotation needs no restart. Errors name the place of a
-//! secret, never its value.
+//! Reads secrets each time they are used, so that rotation needs no restart. Errors name the place
+//! of a secret, never its value.
 
 use std::fs::File;
 use std::io::Read;
@@ -15,24 +15,36 @@ const SECRET_BYTES_MAX: u64 = 64 * 1024;
 /// Reads a secret, waiting no longer than the deadline.
 ///
 /// # Errors
-/// The secret is missing or cannot be read in time, which always counts as a failure on this machine.
+/// The secret is missing or cannot be read in time, which always counts as a failure on this
+/// machine.
 pub async fn read_secret(place: &SecretRef, deadline: Deadline) -> Result<Secret, Failure> {
     // On a blocking thread: the file may lie on a mount that hangs.
     let owned = place.clone();
-    match deadline.bound(tokio::task::spawn_blocking(move || read_secret_now(&owned))).await {
+    match deadline
+        .bound(tokio::task::spawn_blocking(move || read_secret_now(&owned)))
+        .await
+    {
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(Failure::unmeasured(format!("cannot read the secret in {place}"))),
-        Err(_) => Err(Failure::unmeasured(format!("cannot read the secret in {place}: it takes too long"))),
+        Ok(Err(_)) => Err(Failure::unmeasured(format!(
+            "cannot read the secret in {place}"
+        ))),
+        Err(_) => Err(Failure::unmeasured(format!(
+            "cannot read the secret in {place}: it takes too long"
+        ))),
     }
 }
 
-/// Reads a secret and blocks for as long as that takes: for callers without anything else to do, such as the
-/// configuration's reader.
+/// Reads a secret and blocks for as long as that takes: for callers without anything else to do,
+/// such as the configuration's reader.
 ///
 /// # Errors
 /// The secret is missing, empty or unreadable.
 pub fn read_secret_now(place: &SecretRef) -> Result<Secret, Failure> {
-    let fail = |why: String| Err(Failure::unmeasured(format!("cannot read the secret in {place}: {why}")));
+    let fail = |why: String| {
+        Err(Failure::unmeasured(format!(
+            "cannot read the secret in {place}: {why}"
+        )))
+    };
     let read = match place {
         SecretRef::Env(name) => match std::env::var(name) {
             Ok(value) => Ok(value),
@@ -56,7 +68,9 @@ fn credential(name: &str) -> Result<PathBuf, String> {
     }
     match std::env::var_os("CREDENTIALS_DIRECTORY") {
         Some(directory) => Ok(Path::new(&directory).join(name)),
-        None => Err("$CREDENTIALS_DIRECTORY is not set; add LoadCredential= to the unit".to_owned()),
+        None => {
+            Err("$CREDENTIALS_DIRECTORY is not set; add LoadCredential= to the unit".to_owned())
+        }
     }
 }
 
@@ -70,7 +84,9 @@ fn read_file(path: &Path) -> Result<String, String> {
     let file = File::open(path).map_err(|why| why.to_string())?;
     let mut text = String::new();
     match file.take(SECRET_BYTES_MAX + 1).read_to_string(&mut text) {
-        Err(why) if why.kind() == std::io::ErrorKind::InvalidData => Err("it is not UTF-8".to_owned()),
+        Err(why) if why.kind() == std::io::ErrorKind::InvalidData => {
+            Err("it is not UTF-8".to_owned())
+        }
         Err(why) => Err(why.to_string()),
         Ok(read) if read as u64 > SECRET_BYTES_MAX => {
             Err(format!("it is larger than {SECRET_BYTES_MAX} bytes"))
@@ -99,7 +115,8 @@ mod tests {
     }
 
     fn scratch(name: &str) -> PathBuf {
-        let directory = std::env::temp_dir().join(format!("pointsman-secret-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-secret-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         directory.join(name)
     }
@@ -108,9 +125,12 @@ mod tests {
     async fn strips_one_line_break_and_rereads_each_time() {
         let path = scratch("password");
         let place = SecretRef::File(path.clone());
-        for (written, read_back) in
-            [("one\n", "one"), ("two\r\n", "two"), ("three\n\n", "three\n"), ("four", "four")]
-        {
+        for (written, read_back) in [
+            ("one\n", "one"),
+            ("two\r\n", "two"),
+            ("three\n\n", "three\n"),
+            ("four", "four"),
+        ] {
             std::fs::write(&path, written).unwrap();
             assert_eq!(read(&place).await.unwrap().reveal(), read_back);
         }
@@ -123,14 +143,35 @@ mod tests {
         std::fs::write(&path, b"hunter2\xff").unwrap();
         let failure = read(&SecretRef::File(path.clone())).await.unwrap_err();
         assert_eq!(failure.class, FailureClass::Unmeasured);
-        assert!(failure.description.contains("odd") && !failure.description.contains("hunter2"), "{failure}");
+        assert!(
+            failure.description.contains("odd") && !failure.description.contains("hunter2"),
+            "{failure}"
+        );
 
         std::fs::write(&path, "x".repeat(SECRET_BYTES_MAX as usize + 1)).unwrap();
-        assert!(read(&SecretRef::File(path.clone())).await.unwrap_err().description.contains("larger"));
+        assert!(
+            read(&SecretRef::File(path.clone()))
+                .await
+                .unwrap_err()
+                .description
+                .contains("larger")
+        );
         std::fs::write(&path, "\n").unwrap();
-        assert!(read(&SecretRef::File(path.clone())).await.unwrap_err().description.contains("empty"));
+        assert!(
+            read(&SecretRef::File(path.clone()))
+                .await
+                .unwrap_err()
+                .description
+                .contains("empty")
+        );
         std::fs::remove_file(&path).unwrap();
-        assert!(read(&SecretRef::File(path)).await.unwrap_err().description.contains("No such file"));
+        assert!(
+            read(&SecretRef::File(path))
+                .await
+                .unwrap_err()
+                .description
+                .contains("No such file")
+        );
 
         let variable = SecretRef::Env("POINTSMAN_NO_SUCH_VARIABLE".to_owned());
         assert!(
@@ -140,15 +181,26 @@ mod tests {
                 .description
                 .contains("POINTSMAN_NO_SUCH_VARIABLE: it is not set")
         );
-        assert!(read(&SecretRef::Credential("../passwd".to_owned())).await.is_err());
         assert!(
-            read(&SecretRef::File("/dev/zero".into())).await.unwrap_err().description.contains("regular")
+            read(&SecretRef::Credential("../passwd".to_owned()))
+                .await
+                .is_err()
+        );
+        assert!(
+            read(&SecretRef::File("/dev/zero".into()))
+                .await
+                .unwrap_err()
+                .description
+                .contains("regular")
         );
     }
 
     #[tokio::test]
     async fn reads_the_environment() {
         let place = SecretRef::Env("CARGO_MANIFEST_DIR".to_owned());
-        assert_eq!(read(&place).await.unwrap().reveal(), env!("CARGO_MANIFEST_DIR"));
+        assert_eq!(
+            read(&place).await.unwrap().reveal(),
+            env!("CARGO_MANIFEST_DIR")
+        );
     }
 }

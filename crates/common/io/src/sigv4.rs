@@ -1,7 +1,7 @@
 //! Signatures of AWS requests, version 4 (AWS, "Signature Version 4 signing process").
 //!
-//! The libraries for this bring some twenty packages each, or look for credentials on their own, even at the metadata
-//! service.
+//! The libraries for this bring some twenty packages each, or look for credentials on their own,
+//! even at the metadata service.
 
 use pointsman_base::{Secret, hex};
 use ring::{digest, hmac};
@@ -45,7 +45,10 @@ impl Signer<'_> {
         }
         let names: Vec<&str> = request.headers.iter().map(|(name, _)| *name).collect();
         let names = names.join(";");
-        canonical += &format!("\n{names}\n{}", hex(digest::digest(&digest::SHA256, request.body).as_ref()));
+        canonical += &format!(
+            "\n{names}\n{}",
+            hex(digest::digest(&digest::SHA256, request.body).as_ref())
+        );
         let day = request.date.get(..8).unwrap_or_default();
         let scope = format!("{day}/{}/{}/aws4_request", self.region, self.service);
         let text = format!(
@@ -70,7 +73,9 @@ impl Signer<'_> {
 }
 
 fn mac(key: &[u8], text: &[u8]) -> Vec<u8> {
-    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text).as_ref().to_vec()
+    hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text)
+        .as_ref()
+        .to_vec()
 }
 
 #[cfg(test)]
@@ -81,7 +86,12 @@ mod tests {
     #[test]
     fn the_documented_example() {
         let secret = Secret::new("wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY");
-        let signer = Signer { key_id: "AKIDEXAMPLE", secret: &secret, region: "us-east-1", service: "iam" };
+        let signer = Signer {
+            key_id: "AKIDEXAMPLE",
+            secret: &secret,
+            region: "us-east-1",
+            service: "iam",
+        };
         assert_eq!(
             hex(&signer.key("20150830")),
             "c4afb1cc5771d871763a393e44b703571b55cc28424d1a5e86da6ed3c154a4b9"
@@ -91,7 +101,10 @@ mod tests {
             path: "/",
             query: "Action=ListUsers&Version=2010-05-08",
             headers: &[
-                ("content-type", "application/x-www-form-urlencoded; charset=utf-8"),
+                (
+                    "content-type",
+                    "application/x-www-form-urlencoded; charset=utf-8",
+                ),
                 ("host", "iam.amazonaws.com"),
                 ("x-amz-date", "20150830T123600Z"),
             ],

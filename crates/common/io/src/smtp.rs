@@ -1,5 +1,5 @@
-//! Opens a connection to a mail server. lettre would verify certificates by rules of its own, so it gets the connection
-//! after TLS has begun.
+//! Opens a connection to a mail server. lettre would verify certificates by rules of its own, so it
+//! gets the connection after TLS has begun.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -29,7 +29,10 @@ pub async fn connect(
     let at_once = (tls == MailTls::Always).then_some(trust);
     let mut wire = Wire::open(contact, net, server, at_once, CLEAR_BYTES_MAX).await?;
     if tls != MailTls::Starttls {
-        return Ok(Box::new(Connection { greeting: b"", stream: wire.into_stream() }));
+        return Ok(Box::new(Connection {
+            greeting: b"",
+            stream: wire.into_stream(),
+        }));
     }
     for command in ["", &format!("EHLO {own_name}\r\n"), "STARTTLS\r\n"] {
         wire.send(contact, command.as_bytes()).await?;
@@ -83,7 +86,11 @@ impl AsyncRead for Connection {
 }
 
 impl AsyncWrite for Connection {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
 

@@ -1,5 +1,5 @@
-//! One stream type for connections in clear text and over TLS, for the database clients. It limits the bytes
-//! that a server may send.
+//! One stream type for connections in clear text and over TLS, for the database clients. It limits
+//! the bytes that a server may send.
 
 use std::fmt;
 
@@ -34,7 +34,10 @@ pub(super) async fn secured(
     let name = ServerName::try_from(peer.host.clone())
         .map_err(|_| Failure::unmeasured(format!("{peer} is not a name that TLS can verify")))?;
     let connecting = TlsConnector::from(trust.config()).connect(name, wire);
-    let stream = contact.bound(connecting).await?.map_err(|error| talk(&error, peer, false))?;
+    let stream = contact
+        .bound(connecting)
+        .await?
+        .map_err(|error| talk(&error, peer, false))?;
     contact.phases.secured = Some(contact.took());
     Ok(Box::new(stream))
 }

@@ -1,5 +1,5 @@
-//! TLS client configurations (trusted CA certificates and client certificates), cached until their files
-//! change.
+//! TLS client configurations (trusted CA certificates and client certificates), cached until their
+//! files change.
 
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;
@@ -22,7 +22,8 @@ use crate::verifier::{Verification, Verifier, key_of_first_version};
 
 /// Most certificates in one PEM file.
 const CERTIFICATES_MAX: usize = 2048;
-/// Most configurations cached. Each belongs to files that the configuration names, so there are few.
+/// Most configurations cached. Each belongs to files that the configuration names, so there are
+/// few.
 const KEPT_MAX: usize = 256;
 /// How long the system's CA certificates are used before they are read again.
 const SYSTEM_ROOTS_FRESH: Duration = Duration::from_secs(3600);
@@ -39,11 +40,17 @@ pub struct TrustFiles {
 impl TrustFiles {
     /// A CA file, or the system's CA certificates for `None`; no client certificate.
     pub fn ca(ca: Option<&Path>) -> Self {
-        Self { ca: ca.map(Path::to_owned), identity: None }
+        Self {
+            ca: ca.map(Path::to_owned),
+            identity: None,
+        }
     }
 
     fn paths(&self) -> impl Iterator<Item = &Path> {
-        let identity = self.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
+        let identity = self
+            .identity
+            .iter()
+            .flat_map(|(certificate, key)| [certificate, key]);
         self.ca.iter().chain(identity).map(PathBuf::as_path)
     }
 }
@@ -83,7 +90,10 @@ impl Trust {
         };
         let since_epoch = Duration::from_secs(u64::try_from(moment.as_second()).unwrap_or(0));
         let moment = UnixTime::since_unix_epoch(since_epoch);
-        match self.verifier.verify_server_cert(leaf, intermediates, name, &[], moment) {
+        match self
+            .verifier
+            .verify_server_cert(leaf, intermediates, name, &[], moment)
+        {
             Ok(_) => Ok(()),
             Err(rustls::Error::InvalidCertificate(why)) => Err(why),
             Err(_) => Err(CertificateError::BadEncoding),
@@ -96,15 +106,24 @@ impl Trust {
     }
 
     fn new(files: &TrustFiles, verification: Verification) -> Result<Self, String> {
-        let ca = if verification == Verification::Nothing { None } else { files.ca.as_ref() };
+        let ca = if verification == Verification::Nothing {
+            None
+        } else {
+            files.ca.as_ref()
+        };
         let trusted = ca.map(|ca| certificates(ca)).transpose()?;
         let identity = match &files.identity {
             None => None,
             Some((certificate, key)) => {
-                let own = certified(certificates(certificate)?, private_key(key)?).map_err(|why| {
-                    let why = tls_errors::describe(&why);
-                    format!("{} does not fit {}: {why}", key.display(), certificate.display())
-                })?;
+                let own =
+                    certified(certificates(certificate)?, private_key(key)?).map_err(|why| {
+                        let why = tls_errors::describe(&why);
+                        format!(
+                            "{} does not fit {}: {why}",
+                            key.display(),
+                            certificate.display()
+                        )
+                    })?;
                 Some(own)
             }
         };
@@ -114,8 +133,8 @@ impl Trust {
         })
     }
 
-    /// A configuration from PEM texts: the trusted CA certificates (`None`: those of the system), and a client
-    /// certificate with its key.
+    /// A configuration from PEM texts: the trusted CA certificates (`None`: those of the system),
+    /// and a client certificate with its key.
     ///
     /// # Errors
     /// One of them cannot be read, or the key does not fit the certificate.
@@ -129,11 +148,16 @@ impl Trust {
                 .collect::<Result<Vec<_>, _>>()
                 .map_err(|why| describe_pem_error(&why))
         };
-        let trusted = if verification == Verification::Nothing { None } else { ca.map(all).transpose()? };
+        let trusted = if verification == Verification::Nothing {
+            None
+        } else {
+            ca.map(all).transpose()?
+        };
         let identity = match identity {
             None => None,
             Some((certificate, key)) => {
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(|why| describe_pem_error(&why))?;
+                let key =
+                    PrivateKeyDer::from_pem_slice(key).map_err(|why| describe_pem_error(&why))?;
                 Some(certified(all(certificate)?, key).map_err(|why| tls_errors::describe(&why))?)
             }
         };
@@ -149,7 +173,9 @@ impl Trust {
         let provider = Arc::new(ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let verifier = match trusted {
-            _ if verification == Verification::Nothing => Verifier::new(Vec::new(), algorithms, verification),
+            _ if verification == Verification::Nothing => {
+                Verifier::new(Vec::new(), algorithms, verification)
+            }
             Some(trusted) => Verifier::new(trusted, algorithms, verification),
             None => Verifier::new(system_roots()?, algorithms, Verification::Name),
         };
@@ -159,14 +185,23 @@ impl Trust {
             .map_err(|why| why.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&verifier) as Arc<dyn ServerCertVerifier>);
-        let identity_ends = identity.iter().flat_map(|own| &own.cert).filter_map(|it| not_after(it)).min();
+        let identity_ends = identity
+            .iter()
+            .flat_map(|own| &own.cert)
+            .filter_map(|it| not_after(it))
+            .min();
         let mut config = match identity {
             None => builder.with_no_client_auth(),
             Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own))),
         };
-        // A resumed session shows no certificate, but every check must see the one currently in use.
+        // A resumed session shows no certificate, but every check must see the one currently in
+        // use.
         config.resumption = Resumption::disabled();
-        Ok(Self { config: Arc::new(config), verifier, identity_ends })
+        Ok(Self {
+            config: Arc::new(config),
+            verifier,
+            identity_ends,
+        })
     }
 }
 
@@ -185,13 +220,19 @@ fn system_roots() -> Result<Vec<CertificateDer<'static>>, String> {
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let fail = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
     let mut found = Vec::new();
-    for certificate in CertificateDer::pem_file_iter(path).map_err(|why| fail(&describe_pem_error(&why)))? {
+    for certificate in
+        CertificateDer::pem_file_iter(path).map_err(|why| fail(&describe_pem_error(&why)))?
+    {
         found.push(certificate.map_err(|why| fail(&describe_pem_error(&why)))?);
         if found.len() > CERTIFICATES_MAX {
             return Err(fail(&format!("more than {CERTIFICATES_MAX} certificates")));
         }
     }
-    if found.is_empty() { Err(fail(&"no certificate in it")) } else { Ok(found) }
+    if found.is_empty() {
+        Err(fail(&"no certificate in it"))
+    } else {
+        Ok(found)
+    }
 }
 
 pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
@@ -210,22 +251,28 @@ fn describe_pem_error(why: &pem::Error) -> String {
         pem::Error::MissingSectionEnd { .. } => {
             "it is cut short: a line `-----END …-----` is missing".to_owned()
         }
-        pem::Error::IllegalSectionStart { .. } => "a line `-----BEGIN …-----` is damaged".to_owned(),
+        pem::Error::IllegalSectionStart { .. } => {
+            "a line `-----BEGIN …-----` is damaged".to_owned()
+        }
         pem::Error::Base64Decode(_) => "the text between BEGIN and END is damaged".to_owned(),
         pem::Error::Io(why) => why.to_string(),
         other => other.to_string(),
     }
 }
 
-/// Combines a certificate chain with its key, and checks that they belong together. The library's own check
-/// cannot read certificates of X.509 version 1, so these are compared here.
+/// Combines a certificate chain with its key, and checks that they belong together. The library's
+/// own check cannot read certificates of X.509 version 1, so these are compared here.
 pub(super) fn certified(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, rustls::Error> {
     let provider = ring::default_provider();
-    let first_version = chain.first().and_then(|own| Some(key_of_first_version(own)?.to_vec()));
-    let Some(expected) = first_version else { return CertifiedKey::from_der(chain, key, &provider) };
+    let first_version = chain
+        .first()
+        .and_then(|own| Some(key_of_first_version(own)?.to_vec()));
+    let Some(expected) = first_version else {
+        return CertifiedKey::from_der(chain, key, &provider);
+    };
     let key = provider.key_provider.load_private_key(key)?;
     match key.public_key() {
         Some(public) if *public != *expected => Err(InconsistentKeys::KeyMismatch.into()),
@@ -243,12 +290,13 @@ struct Kept {
     trust: Arc<Trust>,
 }
 
-/// Configurations by the files that they are made from. Each use checks whether a file has changed, so that a
-/// rotated certificate needs no restart.
+/// Configurations by the files that they are made from. Each use checks whether a file has changed,
+/// so that a rotated certificate needs no restart.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Trusts {
     kept: Arc<Mutex<HashMap<(TrustFiles, Verification), Kept>>>,
-    /// Held by whoever reads the system's roots, so that thousands of requests at once read them only once.
+    /// Held by whoever reads the system's roots, so that thousands of requests at once read them
+    /// only once.
     reading_roots: Arc<Mutex<()>>,
 }
 
@@ -263,15 +311,28 @@ impl Trusts {
         let this = self.clone();
         let owned = files.clone();
         let fail = |why: &str| Failure::unmeasured(format!("cannot prepare TLS: {why}"));
-        match deadline.bound(tokio::task::spawn_blocking(move || this.get_now(&owned, verification))).await {
+        match deadline
+            .bound(tokio::task::spawn_blocking(move || {
+                this.get_now(&owned, verification)
+            }))
+            .await
+        {
             Ok(Ok(trust)) => trust.map_err(|why| fail(&why)),
             Ok(Err(why)) => Err(fail(&why.to_string())),
             Err(_) => Err(fail("reading the certificates takes too long")),
         }
     }
 
-    fn get_now(&self, files: &TrustFiles, verification: Verification) -> Result<Arc<Trust>, String> {
-        let roots = files.paths().next().is_none().then(|| self.reading_roots.lock());
+    fn get_now(
+        &self,
+        files: &TrustFiles,
+        verification: Verification,
+    ) -> Result<Arc<Trust>, String> {
+        let roots = files
+            .paths()
+            .next()
+            .is_none()
+            .then(|| self.reading_roots.lock());
         let stamps = files.paths().map(stamp).collect::<Result<Vec<_>, _>>()?;
         let now = Clock.mono();
         let key = (files.clone(), verification);
@@ -287,7 +348,14 @@ impl Trusts {
         if kept.len() >= KEPT_MAX {
             kept.clear();
         }
-        kept.insert(key, Kept { stamps, read_at: now, trust: Arc::clone(&trust) });
+        kept.insert(
+            key,
+            Kept {
+                stamps,
+                read_at: now,
+                trust: Arc::clone(&trust),
+            },
+        );
         drop(roots);
         Ok(trust)
     }
@@ -302,7 +370,12 @@ pub(super) fn stamp(path: &Path) -> Result<Stamp, String> {
     if !metadata.is_file() {
         return Err(format!("{}: not a regular file", path.display()));
     }
-    Ok((metadata.mtime(), metadata.mtime_nsec(), metadata.len(), metadata.ino()))
+    Ok((
+        metadata.mtime(),
+        metadata.mtime_nsec(),
+        metadata.len(),
+        metadata.ino(),
+    ))
 }
 
 /// When a certificate expires (`notAfter`, RFC 5280 §4.1.2.5); `None` if it cannot be parsed.
@@ -355,28 +428,50 @@ mod tests {
         let path = directory.join("ca.pem");
         let files = TrustFiles::ca(Some(&path));
         let trusts = Trusts::default();
-        assert!(trusts.get_now(&files, Verification::Name).unwrap_err().contains("ca.pem"));
+        assert!(
+            trusts
+                .get_now(&files, Verification::Name)
+                .unwrap_err()
+                .contains("ca.pem")
+        );
 
         std::fs::write(&path, certificate((2031, 1, 1)).0.pem()).unwrap();
         let first = trusts.get_now(&files, Verification::Name).unwrap();
-        assert!(Arc::ptr_eq(&first, &trusts.get_now(&files, Verification::Name).unwrap()));
+        assert!(Arc::ptr_eq(
+            &first,
+            &trusts.get_now(&files, Verification::Name).unwrap()
+        ));
         // Renewed by renaming, as cert-manager and certbot do.
         std::fs::write(directory.join("new"), certificate((2032, 1, 1)).0.pem()).unwrap();
         std::fs::rename(directory.join("new"), &path).unwrap();
-        assert!(!Arc::ptr_eq(&first, &trusts.get_now(&files, Verification::Name).unwrap()));
+        assert!(!Arc::ptr_eq(
+            &first,
+            &trusts.get_now(&files, Verification::Name).unwrap()
+        ));
 
         let whole = certificate((2031, 1, 1)).0.pem();
         for (text, description) in [
             (&whole[..whole.len() - 30], "it is cut short"),
-            (&whole.replace('M', "?"), "the text between BEGIN and END is damaged"),
-            (&whole.replace("CERTIFICATE-----", "CERTIFICATE"), "is damaged"),
+            (
+                &whole.replace('M', "?"),
+                "the text between BEGIN and END is damaged",
+            ),
+            (
+                &whole.replace("CERTIFICATE-----", "CERTIFICATE"),
+                "is damaged",
+            ),
         ] {
             std::fs::write(&path, text).unwrap();
             let why = trusts.get_now(&files, Verification::Name).unwrap_err();
             assert!(why.contains(description), "{why}");
         }
         std::fs::write(&path, "nothing").unwrap();
-        assert!(trusts.get_now(&files, Verification::Name).unwrap_err().contains("no certificate"));
+        assert!(
+            trusts
+                .get_now(&files, Verification::Name)
+                .unwrap_err()
+                .contains("no certificate")
+        );
         std::fs::remove_dir_all(&directory).unwrap();
     }
 }

@@ -1,4 +1,5 @@
-//! Describes TLS errors for operators, with hints. The library's own messages are identifiers from its source.
+//! Describes TLS errors for operators, with hints. The library's own messages are identifiers from
+//! its source.
 
 use std::fmt;
 
@@ -13,15 +14,23 @@ pub(super) fn describe(error: &TlsError) -> String {
     match error {
         TlsError::InvalidCertificate(why) => of_certificate(why),
         TlsError::AlertReceived(rustls::AlertDescription::HandshakeFailure) => {
-            "it aborts the handshake: it supports no modern cipher, or requires a client certificate (`cert` and `key`)"
+            "it aborts the handshake: it supports no modern cipher, or requires a client \
+             certificate (`cert` and `key`)"
                 .to_owned()
         }
         TlsError::AlertReceived(rustls::AlertDescription::UnrecognisedName) => {
             "it has no certificate for the name that it was asked for (SNI)".to_owned()
         }
-        TlsError::AlertReceived(alert) => format!("it aborts the connection ({})", split_identifier(alert)),
-        TlsError::PeerIncompatible(why) => format!("it does not support what we need for TLS ({})", split_identifier(why)),
-        TlsError::PeerMisbehaved(why) => format!("it breaks the rules of TLS ({})", split_identifier(why)),
+        TlsError::AlertReceived(alert) => {
+            format!("it aborts the connection ({})", split_identifier(alert))
+        }
+        TlsError::PeerIncompatible(why) => format!(
+            "it does not support what we need for TLS ({})",
+            split_identifier(why)
+        ),
+        TlsError::PeerMisbehaved(why) => {
+            format!("it breaks the rules of TLS ({})", split_identifier(why))
+        }
         TlsError::InappropriateMessage { .. } | TlsError::InappropriateHandshakeMessage { .. } => {
             "it breaks the rules of TLS (a message out of turn)".to_owned()
         }
@@ -51,45 +60,65 @@ fn of_certificate(why: &CertificateError) -> String {
     use CertificateError as Why;
     match why {
         Why::UnknownIssuer => {
-            "it comes from a CA that is not trusted here (`ca` names the file of one that is)".to_owned()
+            "it comes from a CA that is not trusted here (`ca` names the file of one that is)"
+                .to_owned()
         }
         // Happens after a CA was created again under its old name.
         Why::BadSignature => {
-            "it comes from a CA of the same name and another key (`ca` names the file of the right one)"
+            "it comes from a CA of the same name and another key (`ca` names the file of the right \
+             one)"
                 .to_owned()
         }
-        Why::ExpiredContext { not_after, .. } => format!("it expired at {}: renew it", shown(*not_after)),
+        Why::ExpiredContext { not_after, .. } => {
+            format!("it expired at {}: renew it", shown(*not_after))
+        }
         Why::Expired => "it expired: renew it".to_owned(),
         Why::NotValidYetContext { not_before, .. } => {
-            format!("it is not valid before {}; is the clock right, here and there?", shown(*not_before))
+            format!(
+                "it is not valid before {}; is the clock right, here and there?",
+                shown(*not_before)
+            )
         }
-        Why::NotValidForNameContext { expected, presented } => {
+        Why::NotValidForNameContext {
+            expected,
+            presented,
+        } => {
             let name = expected.to_str();
             match presented.split_last() {
                 None => format!(
-                    "it is not valid for name \"{name}\", nor for any other: reissue it with its names"
+                    "it is not valid for name \"{name}\", nor for any other: reissue it with its \
+                     names"
                 ),
                 Some((last, [])) => {
-                    format!("it is not valid for name \"{name}\", but for {last}: ask for it by that name")
+                    format!(
+                        "it is not valid for name \"{name}\", but for {last}: ask for it by that \
+                         name"
+                    )
                 }
                 Some((last, others)) => format!(
-                    "it is not valid for name \"{name}\", but for {} and {last}: ask for it by one of these",
+                    "it is not valid for name \"{name}\", but for {} and {last}: ask for it by one \
+                     of these",
                     others.join(", ")
                 ),
             }
         }
         Why::InvalidPurpose | Why::InvalidPurposeContext { .. } => {
-            "it is not for servers: reissue it with `extendedKeyUsage = serverAuth`, or without that line"
+            "it is not for servers: reissue it with `extendedKeyUsage = serverAuth`, or without \
+             that line"
                 .to_owned()
         }
         Why::UnsupportedSignatureAlgorithmContext { .. }
         | Why::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-            "its signature algorithm is not supported (SHA-1, for example): reissue it with SHA-256"
+            "its signature algorithm is not supported (SHA-1, for example): reissue it with \
+             SHA-256"
                 .to_owned()
         }
         Why::BadEncoding => "it is not well formed".to_owned(),
         Why::Other(other) => match causes::find::<webpki::Error>(other) {
-            Some(why) => format!("it does not meet the requirements of TLS ({})", split_identifier(why)),
+            Some(why) => format!(
+                "it does not meet the requirements of TLS ({})",
+                split_identifier(why)
+            ),
             None => causes::innermost(other),
         },
         other => split_identifier(other),
@@ -97,15 +126,19 @@ fn of_certificate(why: &CertificateError) -> String {
 }
 
 fn shown(moment: UnixTime) -> String {
-    let moment =
-        i64::try_from(moment.as_secs()).ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
+    let moment = i64::try_from(moment.as_secs())
+        .ok()
+        .and_then(|seconds| Timestamp::from_second(seconds).ok());
     moment.map_or_else(|| "an invalid time".to_owned(), |moment| moment.to_string())
 }
 
 /// Splits a name from a library's source into words: `UnknownStatus` becomes "unknown status".
 pub(super) fn split_identifier(thing: &impl fmt::Debug) -> String {
     let name = format!("{thing:?}");
-    let name = name.split(|letter: char| !letter.is_ascii_alphanumeric()).next().unwrap_or_default();
+    let name = name
+        .split(|letter: char| !letter.is_ascii_alphanumeric())
+        .next()
+        .unwrap_or_default();
     let mut description = String::new();
     let mut before = 'A';
     for letter in name.chars() {
@@ -131,7 +164,10 @@ mod tests {
     fn messages_contain_no_raw_identifiers() {
         let other = |why| CertificateError::Other(OtherError(Arc::new(why)));
         for (error, expected) in [
-            (TlsError::AlertReceived(AlertDescription::UnknownCA), "it aborts the connection (unknown ca)"),
+            (
+                TlsError::AlertReceived(AlertDescription::UnknownCA),
+                "it aborts the connection (unknown ca)",
+            ),
             (
                 TlsError::PeerMisbehaved(PeerMisbehaved::IllegalMiddleboxChangeCipherSpec),
                 "it breaks the rules of TLS (illegal middlebox change cipher spec)",
@@ -140,7 +176,10 @@ mod tests {
                 TlsError::InvalidCertificate(other(webpki::Error::NameConstraintViolation)),
                 "it does not meet the requirements of TLS (name constraint violation)",
             ),
-            (TlsError::InvalidCertificate(CertificateError::Revoked), "revoked"),
+            (
+                TlsError::InvalidCertificate(CertificateError::Revoked),
+                "revoked",
+            ),
             (TlsError::BadMaxFragmentSize, "bad max fragment size"),
         ] {
             assert_eq!(describe(&error), expected);

@@ -1,12 +1,12 @@
 //! Verification of TLS server certificates, as curl and psql do it.
 //!
-//! WebPKI is stricter than OpenSSL, and rejects many certificates made with OpenSSL's tools. So these are
-//! accepted as well:
+//! WebPKI is stricter than OpenSSL, and rejects many certificates made with OpenSSL's tools. So
+//! these are accepted as well:
 //!
 //! - a certificate that is itself in the list of trusted ones, no matter who signed it, as
 //!   `openssl req -x509` makes it
-//! - a certificate of X.509 version 1, as `openssl x509 -req` makes it, or one marked as a CA, if a trusted
-//!   certificate signed it
+//! - a certificate of X.509 version 1, as `openssl x509 -req` makes it, or one marked as a CA, if a
+//!   trusted certificate signed it
 //! - a certificate without alternative names, by its common name
 //!
 //! The name, the validity dates and the name constraints of the CAs must match in any case.
@@ -35,8 +35,8 @@ pub(crate) enum Verification {
     /// A trusted CA must have signed it for the server's name.
     #[default]
     Name,
-    /// A trusted CA must have signed it, for any name. Without a configured file of CA certificates the name
-    /// is checked too, because the system's CAs sign for everybody.
+    /// A trusted CA must have signed it, for any name. Without a configured file of CA certificates
+    /// the name is checked too, because the system's CAs sign for everybody.
     Issuer,
     /// No verification: any certificate is accepted.
     Nothing,
@@ -61,20 +61,27 @@ pub(super) struct Verifier {
 }
 
 impl Verifier {
-    /// Trusts those of these certificates that can be parsed, and fails if that leaves none of them.
+    /// Trusts those of these certificates that can be parsed, and fails if that leaves none of
+    /// them.
     pub(super) fn new(
         trusted: Vec<CertificateDer<'static>>,
         algorithms: WebPkiSupportedAlgorithms,
         verification: Verification,
     ) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
-        let mut errors = Vec::from_iter(trusted.iter().filter_map(|it| roots.add(it.clone()).err()));
+        let mut errors =
+            Vec::from_iter(trusted.iter().filter_map(|it| roots.add(it.clone()).err()));
         if let Some(error) = errors.pop()
             && roots.is_empty()
         {
             return Err(error);
         }
-        Ok(Self { trusted, roots, algorithms, verification })
+        Ok(Self {
+            trusted,
+            roots,
+            algorithms,
+            verification,
+        })
     }
 
     fn verify_issuer(
@@ -88,10 +95,18 @@ impl Verifier {
         }
         let chained = ParsedCertificate::try_from(leaf).and_then(|parsed| {
             let algorithms = self.algorithms.all;
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, algorithms)
+            verify_server_cert_signed_by_trust_anchor(
+                &parsed,
+                &self.roots,
+                intermediates,
+                now,
+                algorithms,
+            )
         });
         match parse(leaf) {
-            Ok(parsed) if chained.is_err() && (parsed.version() == X509Version::V1 || parsed.is_ca()) => {
+            Ok(parsed)
+                if chained.is_err() && (parsed.version() == X509Version::V1 || parsed.is_ca()) =>
+            {
                 self.is_signed(&parsed)?;
                 is_valid_at(&parsed, now).map(|()| AcceptedBy::Fallback)
             }
@@ -106,7 +121,11 @@ impl Verifier {
             return Err(CertificateError::InvalidPurpose.into());
         }
         let mut why = CertificateError::UnknownIssuer;
-        for issuer in self.trusted.iter().filter_map(|trusted| parse(trusted).ok()) {
+        for issuer in self
+            .trusted
+            .iter()
+            .filter_map(|trusted| parse(trusted).ok())
+        {
             let may_sign = issuer.version() == X509Version::V1 || issuer.is_ca();
             if !may_sign || issuer.subject().as_raw() != leaf.issuer().as_raw() {
                 continue;
@@ -114,7 +133,8 @@ impl Verifier {
             let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
             let signed = leaf.tbs_certificate.as_ref();
             let signature = &leaf.signature_value.data;
-            let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+            let key =
+                RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
             let fits = |algorithm| key.verify_signature(algorithm, signed, signature).is_ok();
             if self.algorithms.all.iter().any(|algorithm| fits(*algorithm)) {
                 return Ok(());
@@ -138,7 +158,8 @@ impl ServerCertVerifier for Verifier {
             let issuer = self.verify_issuer(leaf, intermediates, now)?;
             let unchecked = match self.verification {
                 Verification::Name => {
-                    let has_fallen_back = [issuer, is_named(leaf, name)?].contains(&AcceptedBy::Fallback);
+                    let has_fallen_back =
+                        [issuer, is_named(leaf, name)?].contains(&AcceptedBy::Fallback);
                     Vec::from_iter(has_fallen_back.then(|| name.to_owned()))
                 }
                 _ => unchecked_names(&parse(leaf)?, issuer),
@@ -162,9 +183,19 @@ impl ServerCertVerifier for Verifier {
             return verify_tls12_signature(message, leaf, signed, &self.algorithms);
         };
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
-        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        let fits = |algorithm| key.verify_signature(algorithm, message, signed.signature()).is_ok();
-        if schemes.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| fits(*algorithm)) {
+        let schemes = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signed.scheme);
+        let fits = |algorithm| {
+            key.verify_signature(algorithm, message, signed.signature())
+                .is_ok()
+        };
+        if schemes
+            .flat_map(|(_, algorithms)| *algorithms)
+            .any(|algorithm| fits(*algorithm))
+        {
             Ok(HandshakeSignatureValid::assertion())
         } else {
             Err(CertificateError::BadSignature.into())
@@ -178,7 +209,9 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match key_of_first_version(leaf) {
-            Some(key) => verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms),
+            Some(key) => {
+                verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+            }
             None => verify_tls13_signature(message, leaf, signed, &self.algorithms),
         }
     }
@@ -189,36 +222,57 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// The public key in a certificate of X.509 version 1, which WebPKI cannot parse.
-pub(super) fn key_of_first_version<'c>(leaf: &'c CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'c>> {
-    let parsed = parse(leaf).ok().filter(|parsed| parsed.version() == X509Version::V1)?;
-    Some(SubjectPublicKeyInfoDer::from(parsed.tbs_certificate.subject_pki.raw))
+pub(super) fn key_of_first_version<'c>(
+    leaf: &'c CertificateDer<'_>,
+) -> Option<SubjectPublicKeyInfoDer<'c>> {
+    let parsed = parse(leaf)
+        .ok()
+        .filter(|parsed| parsed.version() == X509Version::V1)?;
+    Some(SubjectPublicKeyInfoDer::from(
+        parsed.tbs_certificate.subject_pki.raw,
+    ))
 }
 
 fn is_valid_at(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Error> {
     let moment = |seconds: i64| {
-        UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
+        UnixTime::since_unix_epoch(Duration::from_secs(
+            u64::try_from(seconds).unwrap_or_default(),
+        ))
     };
     let validity = certificate.validity();
     let not_before = moment(validity.not_before.timestamp());
     let not_after = moment(validity.not_after.timestamp());
     if now < not_before {
-        return Err(CertificateError::NotValidYetContext { time: now, not_before }.into());
+        return Err(CertificateError::NotValidYetContext {
+            time: now,
+            not_before,
+        }
+        .into());
     }
     if now > not_after {
-        return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
+        return Err(CertificateError::ExpiredContext {
+            time: now,
+            not_after,
+        }
+        .into());
     }
     Ok(())
 }
 
-/// Whether a certificate is for this name: one of its alternative names, or its common name if it has no
-/// alternative names of that kind (PostgreSQL, libpq "SSL Support"; curl falls back in the same way).
+/// Whether a certificate is for this name: one of its alternative names, or its common name if it
+/// has no alternative names of that kind (PostgreSQL, libpq "SSL Support"; curl falls back in the
+/// same way).
 fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<AcceptedBy, Error> {
-    if ParsedCertificate::try_from(leaf).is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok()) {
+    if ParsedCertificate::try_from(leaf)
+        .is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
+    {
         return Ok(AcceptedBy::WebPki);
     }
     let parsed = parse(leaf)?;
     let alternatives = parsed.subject_alternative_name().ok().flatten();
-    let alternatives = alternatives.iter().flat_map(|names| &names.value.general_names);
+    let alternatives = alternatives
+        .iter()
+        .flat_map(|names| &names.value.general_names);
     let mut presented = Vec::new();
     let mut has_alternative_name = false;
     for alternative in alternatives {
@@ -235,7 +289,10 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<Accepted
         }
     }
     if !has_alternative_name {
-        let common = parsed.subject().iter_common_name().filter_map(|common| common.as_str().ok());
+        let common = parsed
+            .subject()
+            .iter_common_name()
+            .filter_map(|common| common.as_str().ok());
         for common in common {
             if common_name_matches(common, name) {
                 return Ok(AcceptedBy::Fallback);
@@ -243,47 +300,68 @@ fn is_named(leaf: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<Accepted
             presented.push(common.to_owned());
         }
     }
-    Err(CertificateError::NotValidForNameContext { expected: name.to_owned(), presented }.into())
+    Err(CertificateError::NotValidForNameContext {
+        expected: name.to_owned(),
+        presented,
+    }
+    .into())
 }
 
-/// The names in a certificate that WebPKI has not compared with the name constraints. As in OpenSSL, a common name without
-/// a dot is not taken for a host.
+/// The names in a certificate that WebPKI has not compared with the name constraints. As in
+/// OpenSSL, a common name without a dot is not taken for a host.
 fn unchecked_names(leaf: &X509Certificate<'_>, issuer: AcceptedBy) -> Vec<ServerName<'static>> {
     // A `ServerName` cannot hold a wildcard, so one of the names that it matches stands for it.
     let host = |name: &str| ServerName::try_from(name.replacen('*', "wildcard", 1)).ok();
     match leaf.subject_alternative_name().ok().flatten() {
         Some(_) if issuer == AcceptedBy::WebPki => Vec::new(),
         Some(alternatives) => {
-            let names = alternatives.value.general_names.iter().filter_map(|name| match name {
-                GeneralName::DNSName(name) => host(name),
-                GeneralName::IPAddress(octets) => address(octets).map(ServerName::from),
-                _ => None,
-            });
+            let names = alternatives
+                .value
+                .general_names
+                .iter()
+                .filter_map(|name| match name {
+                    GeneralName::DNSName(name) => host(name),
+                    GeneralName::IPAddress(octets) => address(octets).map(ServerName::from),
+                    _ => None,
+                });
             names.collect()
         }
         None => {
-            let common = leaf.subject().iter_common_name().filter_map(|name| name.as_str().ok());
-            common.filter(|name| name.contains(['.', ':'])).filter_map(host).collect()
+            let common = leaf
+                .subject()
+                .iter_common_name()
+                .filter_map(|name| name.as_str().ok());
+            common
+                .filter(|name| name.contains(['.', ':']))
+                .filter_map(host)
+                .collect()
         }
     }
 }
 
 fn address(octets: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
-    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from)).ok()
+    v4.or_else(|_| <[u8; 16]>::try_from(octets).map(IpAddr::from))
+        .ok()
 }
 
 /// Whether a common name matches this server. A leading `*` matches exactly one label.
 fn common_name_matches(common: &str, name: &ServerName<'_>) -> bool {
     match name {
-        ServerName::IpAddress(address) => {
-            common.parse::<IpAddr>().is_ok_and(|common| common == IpAddr::from(*address))
-        }
+        ServerName::IpAddress(address) => common
+            .parse::<IpAddr>()
+            .is_ok_and(|common| common == IpAddr::from(*address)),
         ServerName::DnsName(name) => {
             let name = name.as_ref();
-            let below = |whole: &str| whole.split_once('.').map(|(_, rest)| rest.to_ascii_lowercase());
+            let below = |whole: &str| {
+                whole
+                    .split_once('.')
+                    .map(|(_, rest)| rest.to_ascii_lowercase())
+            };
             common.eq_ignore_ascii_case(name)
-                || (common.starts_with("*.") && below(common).is_some() && below(common) == below(name))
+                || (common.starts_with("*.")
+                    && below(common).is_some()
+                    && below(common) == below(name))
         }
         _ => false,
     }
@@ -296,17 +374,27 @@ mod tests {
 
     use super::*;
 
-    /// A self-signed CA certificate with this common name and no alternative names, valid in the year 2030.
+    /// A self-signed CA certificate with this common name and no alternative names, valid in the
+    /// year 2030.
     fn made(common: &str) -> CertificateDer<'static> {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, common);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.not_before = rcgen::date_time_ymd(2030, 1, 1);
         params.not_after = rcgen::date_time_ymd(2031, 1, 1);
-        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+        params
+            .self_signed(&KeyPair::generate().unwrap())
+            .unwrap()
+            .der()
+            .clone()
     }
 
-    fn judge(trusted: &CertificateDer<'static>, shown: &CertificateDer<'_>, name: &str, year: u64) -> String {
+    fn judge(
+        trusted: &CertificateDer<'static>,
+        shown: &CertificateDer<'_>,
+        name: &str,
+        year: u64,
+    ) -> String {
         judge_as(Verification::Name, trusted, shown, name, year)
     }
 
@@ -334,17 +422,28 @@ mod tests {
         assert_eq!(judge(&own, &own, "db1.example", 2030), "trusted");
         assert_eq!(
             judge(&own, &own, "db2.example", 2030),
-            "it is not valid for name \"db2.example\", but for db1.example: ask for it by that name"
+            "it is not valid for name \"db2.example\", but for db1.example: ask for it by that \
+             name"
         );
-        assert_eq!(judge(&own, &own, "db1.example", 2031), "it expired at 2031-01-01T00:00:00Z: renew it");
+        assert_eq!(
+            judge(&own, &own, "db1.example", 2031),
+            "it expired at 2031-01-01T00:00:00Z: renew it"
+        );
         assert!(
-            judge(&own, &own, "db1.example", 2029).starts_with("it is not valid before 2030-01-01T00:00:00Z")
+            judge(&own, &own, "db1.example", 2029)
+                .starts_with("it is not valid before 2030-01-01T00:00:00Z")
         );
         // Another certificate with the same name and a new key.
         let description = judge(&own, &made("db1.example"), "db1.example", 2030);
-        assert!(description.contains("a CA of the same name and another key"), "{description}");
+        assert!(
+            description.contains("a CA of the same name and another key"),
+            "{description}"
+        );
         let description = judge(&own, &made("db2.example"), "db2.example", 2030);
-        assert!(description.contains("a CA that is not trusted here"), "{description}");
+        assert!(
+            description.contains("a CA that is not trusted here"),
+            "{description}"
+        );
     }
 
     #[test]
@@ -361,19 +460,34 @@ mod tests {
         });
         let ca = rcgen::CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap();
         let inside = ["team.test", "db.TEAM.test", "*.db.team.test", "10.1.2.3"];
-        let outside = ["db.other.test", "*.other.test", "steam.test", "db.pay.team.test", "10.2.0.1", "::1"];
+        let outside = [
+            "db.other.test",
+            "*.other.test",
+            "steam.test",
+            "db.pay.team.test",
+            "10.2.0.1",
+            "::1",
+        ];
         for name in inside.into_iter().chain(outside) {
-            for (has_alternative, is_ca) in [(true, false), (true, true), (false, false), (false, true)] {
-                let mut leaf =
-                    CertificateParams::new(Vec::from_iter(has_alternative.then(|| name.to_owned()))).unwrap();
+            for (has_alternative, is_ca) in
+                [(true, false), (true, true), (false, false), (false, true)]
+            {
+                let mut leaf = CertificateParams::new(Vec::from_iter(
+                    has_alternative.then(|| name.to_owned()),
+                ))
+                .unwrap();
                 leaf.distinguished_name.push(DnType::CommonName, name);
-                leaf.is_ca =
-                    if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::ExplicitNoCa };
+                leaf.is_ca = if is_ca {
+                    IsCa::Ca(BasicConstraints::Unconstrained)
+                } else {
+                    IsCa::ExplicitNoCa
+                };
                 let leaf = leaf.signed_by(&KeyPair::generate().unwrap(), &ca).unwrap();
                 let asked = name.replace('*', "db");
-                for (verification, asked) in
-                    [(Verification::Name, &*asked), (Verification::Issuer, "any.example")]
-                {
+                for (verification, asked) in [
+                    (Verification::Name, &*asked),
+                    (Verification::Issuer, "any.example"),
+                ] {
                     let result = judge_as(verification, ca.der(), leaf.der(), asked, 2030);
                     assert_eq!(
                         result == "trusted",
@@ -395,7 +509,10 @@ mod tests {
             (Verification::Nothing, true, true),
         ] {
             let trusts = |shown, name| judge_as(verification, &own, shown, name, 2030) == "trusted";
-            assert_eq!((trusts(&own, "db3.example"), trusts(&other, "db2.example")), (elsewhere, stranger));
+            assert_eq!(
+                (trusts(&own, "db3.example"), trusts(&other, "db2.example")),
+                (elsewhere, stranger)
+            );
         }
     }
 

@@ -1,8 +1,9 @@
 //! HTTP for workflow stages, whose requests have side effects.
 //!
-//! Callers need to know whether a request without a response may have arrived. Nothing is sent until the connection
-//! is ready; after that the request may have arrived, whatever happened to the response. So there is one connection
-//! per request, no automatic retry, and no redirect to another host. A proxy is used only if the [`Net`] has one.
+//! Callers need to know whether a request without a response may have arrived. Nothing is sent
+//! until the connection is ready; after that the request may have arrived, whatever happened to the
+//! response. So there is one connection per request, no automatic retry, and no redirect to another
+//! host. A proxy is used only if the [`Net`] has one.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -85,12 +86,25 @@ pub async fn send_trusting(
     let place = place(&request.url);
     let proxy = net.proxy_for(&request.url);
     // A direct request must not depend on the proxy's password.
-    let through = if proxy.is_some() { net.proxy.as_ref() } else { None };
+    let through = if proxy.is_some() {
+        net.proxy.as_ref()
+    } else {
+        None
+    };
     let net = &net.through(through);
-    let secrets = request.headers.values().filter(|value| value.is_sensitive());
-    let secrets = secrets.map(|value| Secret::new(String::from_utf8_lossy(value.as_bytes()))).collect();
-    let client = client(net, &request.method, &request.url, ca, deadline).await.map_err(NoAnswer::NotSent)?;
-    let mut building = client.request(request.method, request.url).headers(request.headers);
+    let secrets = request
+        .headers
+        .values()
+        .filter(|value| value.is_sensitive());
+    let secrets = secrets
+        .map(|value| Secret::new(String::from_utf8_lossy(value.as_bytes())))
+        .collect();
+    let client = client(net, &request.method, &request.url, ca, deadline)
+        .await
+        .map_err(NoAnswer::NotSent)?;
+    let mut building = client
+        .request(request.method, request.url)
+        .headers(request.headers);
     if let Some(body) = request.body {
         building = building.body(body);
     }
@@ -101,7 +115,10 @@ pub async fn send_trusting(
         NoAnswer::Lost(failure) => NoAnswer::Lost(proxy::mention(proxy, failure)),
     })?;
     if proxy.is_some() && response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
-        return Err(NoAnswer::NotSent(proxy::mention(proxy, Failure::denied(proxy::LOGIN_REFUSED))));
+        return Err(NoAnswer::NotSent(proxy::mention(
+            proxy,
+            Failure::denied(proxy::LOGIN_REFUSED),
+        )));
     }
 
     let deadline = deadline.within(BODY_TIME_MAX);
@@ -125,13 +142,22 @@ pub async fn send_trusting(
     })
 }
 
-/// Connects as a request would, and sends none. Through a proxy, an `http://` URL tests only the proxy.
+/// Connects as a request would, and sends none. Through a proxy, an `http://` URL tests only the
+/// proxy.
 ///
 /// # Errors
-/// The connection, the tunnel or TLS fails. The description omits the URL's path, which may hold a secret.
+/// The connection, the tunnel or TLS fails. The description omits the URL's path, which may hold a
+/// secret.
 pub async fn reach(net: &Net, url: &Url, deadline: Deadline) -> Result<(), Failure> {
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let to = HostPort { host, port: url.port_or_known_default().unwrap_or(80) };
+    let host = url
+        .host_str()
+        .unwrap_or_default()
+        .trim_matches(['[', ']'])
+        .to_owned();
+    let to = HostPort {
+        host,
+        port: url.port_or_known_default().unwrap_or(80),
+    };
     let contact = &mut Contact::new(deadline.left());
     let trust = TrustFiles::default();
     let trust = (url.scheme() == "https").then_some(&trust);
@@ -142,9 +168,14 @@ pub async fn reach(net: &Net, url: &Url, deadline: Deadline) -> Result<(), Failu
         let mut wire = Wire::open(contact, net, &proxy.address, None, BODY_BYTES_MAX).await?;
         let Some(trust) = trust else { return Ok(()) };
         proxy::tunnel(contact, &mut wire, proxy, &to).await?;
-        wire.leading_to(&to).secure(contact, net, trust).await.map(drop)
+        wire.leading_to(&to)
+            .secure(contact, net, trust)
+            .await
+            .map(drop)
     };
-    reached.await.map_err(|failure| proxy::mention(Some(proxy), failure))
+    reached
+        .await
+        .map_err(|failure| proxy::mention(Some(proxy), failure))
 }
 
 /// A client for one request.
@@ -184,12 +215,15 @@ pub async fn client(
         .redirect(Policy::custom(move |attempt| follow(attempt, safe)))
         .referer(false)
         .dns_resolver(Names(net.resolver().clone()))
-        // Half of the time at most, so that a connect timeout cannot be mistaken for that of the whole
-        // request.
+        // Half of the time at most, so that a connect timeout cannot be mistaken for that of the
+        // whole request.
         .connect_timeout(deadline.left() / 2)
         .build()
         .map_err(|error| {
-            Failure::unmeasured(format!("cannot make an HTTP client: {}", causes::innermost(&error)))
+            Failure::unmeasured(format!(
+                "cannot make an HTTP client: {}",
+                causes::innermost(&error)
+            ))
         })
 }
 
@@ -198,23 +232,39 @@ fn bare_tls() -> Result<rustls::ClientConfig, Failure> {
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|why| Failure::unmeasured(format!("cannot prepare TLS: {why}")))?;
-    Ok(builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth())
+    Ok(builder
+        .with_root_certificates(rustls::RootCertStore::empty())
+        .with_no_client_auth())
 }
 
-/// Follows a redirect only on the same host, and only if the method is kept: after 301, 302 and 303 a POST
-/// would become a GET, whose answer says nothing about the POST (RFC 9110 §15.4).
+/// Follows a redirect only on the same host, and only if the method is kept: after 301, 302 and 303
+/// a POST would become a GET, whose answer says nothing about the POST (RFC 9110 §15.4).
 fn follow(attempt: Attempt<'_>, safe: bool) -> reqwest::redirect::Action {
-    let origin =
-        |url: &Url| (url.scheme().to_owned(), url.host_str().map(str::to_owned), url.port_or_known_default());
-    let same = attempt.previous().first().is_some_and(|first| origin(first) == origin(attempt.url()));
+    let origin = |url: &Url| {
+        (
+            url.scheme().to_owned(),
+            url.host_str().map(str::to_owned),
+            url.port_or_known_default(),
+        )
+    };
+    let same = attempt
+        .previous()
+        .first()
+        .is_some_and(|first| origin(first) == origin(attempt.url()));
     let kept = safe || matches!(attempt.status().as_u16(), 307 | 308);
-    if same && kept && attempt.previous().len() <= REDIRECTS_MAX { attempt.follow() } else { attempt.stop() }
+    if same && kept && attempt.previous().len() <= REDIRECTS_MAX {
+        attempt.follow()
+    } else {
+        attempt.stop()
+    }
 }
 
 fn no_answer(error: &reqwest::Error, place: &str) -> NoAnswer {
     if error.is_builder() {
         let why = causes::innermost(error);
-        return NoAnswer::NotSent(Failure::unmeasured(format!("cannot make a request for {place}: {why}")));
+        return NoAnswer::NotSent(Failure::unmeasured(format!(
+            "cannot make a request for {place}: {why}"
+        )));
     }
     if error.is_connect() {
         return NoAnswer::NotSent(connect_failure(error, place));
@@ -243,11 +293,15 @@ fn connect_failure(error: &reqwest::Error, place: &str) -> Failure {
     }
     match causes::find::<std::io::Error>(error) {
         Some(io) => Failure::of_connect(io, place),
-        None => Failure::unmeasured(format!("cannot connect to {place}: {}", causes::innermost(error))),
+        None => Failure::unmeasured(format!(
+            "cannot connect to {place}: {}",
+            causes::innermost(error)
+        )),
     }
 }
 
-/// Scheme, host and port of a URL, for messages. Path and query are left out, since they may hold secrets.
+/// Scheme, host and port of a URL, for messages. Path and query are left out, since they may hold
+/// secrets.
 pub fn place(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
     match url.port() {
@@ -265,7 +319,9 @@ impl Resolve for Names {
         const LONG: Duration = Duration::from_secs(600);
         let resolver = self.0.clone();
         Box::pin(async move {
-            let found = resolver.resolve(name.as_str(), 0, Clock.deadline(LONG)).await?;
+            let found = resolver
+                .resolve(name.as_str(), 0, Clock.deadline(LONG))
+                .await?;
             Ok(Box::new(found.into_iter()) as Box<dyn Iterator<Item = SocketAddr> + Send> as Addrs)
         })
     }

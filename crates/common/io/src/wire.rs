@@ -18,8 +18,8 @@ pub struct Wire<'a> {
 }
 
 impl<'a> Wire<'a> {
-    /// Connects, with TLS from the first byte if `trust` is given. The server may send `bytes_max` bytes in
-    /// all.
+    /// Connects, with TLS from the first byte if `trust` is given. The server may send `bytes_max`
+    /// bytes in all.
     ///
     /// # Errors
     /// The connection is refused, TLS fails, or the budget is used up.
@@ -36,12 +36,19 @@ impl<'a> Wire<'a> {
             None => Box::new(stream),
             Some(trust) => {
                 let trust = net.trust(trust, contact.deadline()).await?;
-                let name = ServerName::try_from(to.host.clone())
-                    .map_err(|_| Failure::unmeasured(format!("{to} is not a name that TLS can verify")))?;
+                let name = ServerName::try_from(to.host.clone()).map_err(|_| {
+                    Failure::unmeasured(format!("{to} is not a name that TLS can verify"))
+                })?;
                 Box::new(contact.secure(&trust, name, to, stream).await?)
             }
         };
-        Ok(Self { stream, to, heard: Vec::new(), taken: 0, bytes_max })
+        Ok(Self {
+            stream,
+            to,
+            heard: Vec::new(),
+            taken: 0,
+            bytes_max,
+        })
     }
 
     /// Switches to TLS (STARTTLS) after an exchange in clear text, and verifies the server's name.
@@ -54,8 +61,8 @@ impl<'a> Wire<'a> {
         net: &Net,
         trust: &TrustFiles,
     ) -> Result<Self, Failure> {
-        // An attacker can append bytes to the last clear-text answer. They must not be taken for bytes that
-        // came over TLS (CVE-2011-0411 and similar).
+        // An attacker can append bytes to the last clear-text answer. They must not be taken for
+        // bytes that came over TLS (CVE-2011-0411 and similar).
         if self.taken < self.heard.len() {
             return Err(Failure::rubbish(format!(
                 "{} sends more clear text where TLS should begin",
@@ -112,7 +119,9 @@ impl<'a> Wire<'a> {
         loop {
             let rest = &self.heard[self.taken..];
             if let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-                let line = String::from_utf8_lossy(&rest[..end]).trim_end_matches('\r').to_owned();
+                let line = String::from_utf8_lossy(&rest[..end])
+                    .trim_end_matches('\r')
+                    .to_owned();
                 self.taken += end + 1;
                 return Ok(line);
             }
@@ -123,7 +132,8 @@ impl<'a> Wire<'a> {
     /// Everything that the server sends until it closes the connection.
     ///
     /// # Errors
-    /// The server closes without sending anything, sends more than the limit, or the budget is used up.
+    /// The server closes without sending anything, sends more than the limit, or the budget is used
+    /// up.
     pub async fn rest(&mut self, contact: &mut Contact) -> Result<&[u8], Failure> {
         loop {
             match self.receive(contact).await {
@@ -161,6 +171,9 @@ impl<'a> Wire<'a> {
     }
 
     fn too_much(&self) -> Failure {
-        Failure::rubbish(format!("{} answers with more than {} bytes", self.to, self.bytes_max))
+        Failure::rubbish(format!(
+            "{} answers with more than {} bytes",
+            self.to, self.bytes_max
+        ))
     }
 }

@@ -1,9 +1,10 @@
 //! The logging macros: those of `tracing`, with the target that operators filter by.
 //!
-//! `tracing` would use the module path as the target, such as `pointsman_probe::schedule`. Targets appear in JSON logs,
-//! in the journal and in `POINTSMAN_LOG` filters, so they must not depend on how the code is divided into crates. These
-//! macros use `pointsman::probe::schedule` instead. An event that moves to another module keeps its target by naming
-//! it: `info!(target: LOG_TARGET, …)`.
+//! `tracing` would use the module path as the target, such as `pointsman_probe::schedule`. Targets
+//! appear in JSON logs, in the journal and in `POINTSMAN_LOG` filters, so they must not depend on
+//! how the code is divided into crates. These macros use `pointsman::probe::schedule` instead. An
+//! event that moves to another module keeps its target by naming it:
+//! `info!(target: LOG_TARGET, …)`.
 
 #[doc(hidden)]
 pub use tracing;
@@ -26,8 +27,14 @@ pub const fn target<const LEN: usize>(module: &str) -> [u8; LEN] {
     let mut target = [b':'; LEN];
     let (program, rest) = module.as_bytes().split_at(PROGRAM.len());
     let rest = rest.split_at(is_library(module) as usize).1;
-    target.split_at_mut(program.len()).0.copy_from_slice(program);
-    target.split_at_mut(LEN - rest.len()).1.copy_from_slice(rest);
+    target
+        .split_at_mut(program.len())
+        .0
+        .copy_from_slice(program);
+    target
+        .split_at_mut(LEN - rest.len())
+        .1
+        .copy_from_slice(rest);
     target
 }
 
@@ -94,7 +101,13 @@ mod tests {
 
     #[test]
     fn modules_of_the_program_keep_their_path() {
-        assert_eq!(&target::<{ target_len("pointsman::cli") }>("pointsman::cli"), b"pointsman::cli");
-        assert_eq!(&target::<{ target_len("pointsman") }>("pointsman"), b"pointsman");
+        assert_eq!(
+            &target::<{ target_len("pointsman::cli") }>("pointsman::cli"),
+            b"pointsman::cli"
+        );
+        assert_eq!(
+            &target::<{ target_len("pointsman") }>("pointsman"),
+            b"pointsman"
+        );
     }
 }

@@ -21,11 +21,14 @@ pub(super) struct Activity {
 
 impl Activity {
     pub(super) fn new() -> Self {
-        Self { moved: AtomicU64::new(now()), open: AtomicUsize::new(0) }
+        Self {
+            moved: AtomicU64::new(now()),
+            open: AtomicUsize::new(0),
+        }
     }
 
-    /// How long the connection has been idle. A client that waits for an answer is not idle; one that does
-    /// not read its answer is.
+    /// How long the connection has been idle. A client that waits for an answer is not idle; one
+    /// that does not read its answer is.
     pub(super) fn idle(&self) -> Duration {
         match self.open.load(Ordering::Relaxed) {
             0 => Duration::from_millis(now().saturating_sub(self.moved.load(Ordering::Relaxed))),
@@ -58,8 +61,8 @@ fn now() -> u64 {
     Clock.mono().0.as_millis() as u64
 }
 
-/// A connection that records when bytes are sent. Received bytes do not count, so that a client cannot keep its place
-/// by sending a header slowly.
+/// A connection that records when bytes are sent. Received bytes do not count, so that a client
+/// cannot keep its place by sending a header slowly.
 pub(super) struct Watched<I> {
     pub(super) io: I,
     pub(super) activity: Arc<Activity>,

@@ -49,7 +49,10 @@ pub fn serve_agent(
         .route("/v1/pooler", post(pooler))
         .route("/v1/ready", post(ready))
         .with_state(Shared { worker, token });
-    let limits = Limits { age_max: AGE_MAX, ..Limits::of(CONNECTIONS_MAX) };
+    let limits = Limits {
+        age_max: AGE_MAX,
+        ..Limits::of(CONNECTIONS_MAX)
+    };
     match tls {
         None => Box::pin(limit::serve(listener, limits, move |_| router.clone())),
         Some(tls) => {

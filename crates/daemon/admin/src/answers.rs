@@ -42,18 +42,32 @@ fn as_text<S: Serializer>(name: &Arc<str>, serializer: S) -> Result<S::Ok, S::Er
 impl Counted {
     /// `only`: the one region to keep.
     fn of(answers: ServiceAnswers, only: Option<&str>) -> Self {
-        let ServiceAnswers { service, window, all, regions } = answers;
+        let ServiceAnswers {
+            service,
+            window,
+            all,
+            regions,
+        } = answers;
         let window_seconds = window.as_secs_f64();
         let rate = |count: AnswerCount| count.recent as f64 / window_seconds;
-        let regions = regions.into_iter().filter(|(region, _)| only.is_none_or(|only| *only == **region));
+        let regions = regions
+            .into_iter()
+            .filter(|(region, _)| only.is_none_or(|only| *only == **region));
         let regions = regions.map(|(region, count)| OfRegion {
             region,
             total: count.total,
             per_second: rate(count),
-            // The counters are not read at one instant, so a region can be an answer ahead of its service.
+            // The counters are not read at one instant, so a region can be an answer ahead of its
+            // service.
             share: (all.recent > 0).then(|| (count.recent as f64 / all.recent as f64).min(1.0)),
         });
-        Self { service, window_seconds, total: all.total, per_second: rate(all), regions: regions.collect() }
+        Self {
+            service,
+            window_seconds,
+            total: all.total,
+            per_second: rate(all),
+            regions: regions.collect(),
+        }
     }
 }
 
@@ -70,23 +84,32 @@ pub(super) async fn read(handle: &Handle, selected: Selected) -> Result<Vec<Coun
         let service = selected.service.as_deref();
         let region = selected.region.as_deref();
         let answers = meter.read(|ledger, now| ledger.answers(service, region, now));
-        answers.into_iter().map(|answers| Counted::of(answers, region)).collect()
+        answers
+            .into_iter()
+            .map(|answers| Counted::of(answers, region))
+            .collect()
     })
     .await
 }
 
 /// The counts in Prometheus's text format.
 pub(super) async fn metrics(handle: &Handle) -> Result<String, Problem> {
-    with_meter(handle, |meter| meter.read(|ledger, _| telemetry::render_answers(ledger))).await
+    with_meter(handle, |meter| {
+        meter.read(|ledger, _| telemetry::render_answers(ledger))
+    })
+    .await
 }
 
-/// Runs `read` on a thread of its own, because the control loop shares its threads with the handlers.
+/// Runs `read` on a thread of its own, because the control loop shares its threads with the
+/// handlers.
 async fn with_meter<T: Send + 'static>(
     handle: &Handle,
     read: impl FnOnce(&AnswerMeter) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let meter = within(handle.query(|_, running| running.answers.clone())).await?;
-    spawn_blocking(move || read(&meter)).await.map_err(|why| Problem::Broken(why.to_string()))
+    spawn_blocking(move || read(&meter))
+        .await
+        .map_err(|why| Problem::Broken(why.to_string()))
 }
 
 pub(super) async fn list(
@@ -95,12 +118,22 @@ pub(super) async fn list(
 ) -> Result<Json<Value>, Problem> {
     let Query(selected) = selected.map_err(|why| Problem::Bad(why.body_text()))?;
     let config = handle.config();
-    if let Some(name) = selected.service.as_ref().filter(|name| config.services.id(name).is_none()) {
+    if let Some(name) = selected
+        .service
+        .as_ref()
+        .filter(|name| config.services.id(name).is_none())
+    {
         return Err(Problem::NotFound(format!("there is no service `{name}`")));
     }
-    if let Some(name) = selected.region.as_ref().filter(|name| config.regions.id(name).is_none()) {
+    if let Some(name) = selected
+        .region
+        .as_ref()
+        .filter(|name| config.regions.id(name).is_none())
+    {
         return Err(Problem::NotFound(format!("there is no region `{name}`")));
     }
     let enabled = config.dns_options.count_answers.is_some();
-    Ok(Json(json!({"enabled": enabled, "services": read(&handle, selected).await?})))
+    Ok(Json(
+        json!({"enabled": enabled, "services": read(&handle, selected).await?}),
+    ))
 }

@@ -1,7 +1,8 @@
 //! Logs who has asked for a change, and what came of it.
 //!
-//! The route table puts [`record`] around every handler that changes something. It describes an order from its JSON, so a
-//! new kind of order is logged without a change here, and so is one that is malformed.
+//! The route table puts [`record`] around every handler that changes something. It describes an
+//! order from its JSON, so a new kind of order is logged without a change here, and so is one that
+//! is malformed.
 
 use std::net::IpAddr;
 
@@ -43,15 +44,23 @@ impl Change {
     }
 
     pub(crate) fn of_order(order: &Value) -> Self {
-        // Unknown fields are dropped, because they could push the real ones out of the shortened text.
+        // Unknown fields are dropped, because they could push the real ones out of the shortened
+        // text.
         let what = &OrderKind::deserialize(&order["what"])
             .map_or_else(|_| order["what"].clone(), |what| json!(what));
-        let tag = what.as_object().and_then(|kinds| kinds.keys().next()).map(String::as_str);
+        let tag = what
+            .as_object()
+            .and_then(|kinds| kinds.keys().next())
+            .map(String::as_str);
         let action = [&what["steer"]["word"], &what["override"]["kind"], what]
             .into_iter()
             .find_map(Value::as_str)
             .or(tag);
-        Self::new(action.unwrap_or("unknown"), what, order["reason"].as_str().unwrap_or_default())
+        Self::new(
+            action.unwrap_or("unknown"),
+            what,
+            order["reason"].as_str().unwrap_or_default(),
+        )
     }
 }
 
@@ -82,24 +91,52 @@ impl Actor {
 
     /// `method`: `token`, `certificate`, or the issuer.
     pub(crate) fn signed_in(&self, method: &str) {
-        let Self { owner, person, credential, site, client } = self;
-        info!(event = "audit.sign_in", person, credential, site, client, method, "{owner} has signed in");
+        let Self {
+            owner,
+            person,
+            credential,
+            site,
+            client,
+        } = self;
+        info!(
+            event = "audit.sign_in",
+            person, credential, site, client, method, "{owner} has signed in"
+        );
     }
 
     pub(crate) fn signed_out(&self) {
-        let Self { owner, person, credential, site, client } = self;
-        info!(event = "audit.sign_out", person, credential, site, client, "{owner} has signed out");
+        let Self {
+            owner,
+            person,
+            credential,
+            site,
+            client,
+        } = self;
+        info!(
+            event = "audit.sign_out",
+            person, credential, site, client, "{owner} has signed out"
+        );
     }
 
-    /// Logs a request before it is carried out, so that a crash cannot hide it, and then its result. A client that
-    /// disconnects prevents neither.
+    /// Logs a request before it is carried out, so that a crash cannot hide it, and then its
+    /// result. A client that disconnects prevents neither.
     pub(crate) async fn record(
         self,
         change: Change,
         work: impl Future<Output = Response> + Send + 'static,
     ) -> Response {
-        let Self { owner, person, credential, site, client } = self;
-        let Change { action, what, reason } = change;
+        let Self {
+            owner,
+            person,
+            credential,
+            site,
+            client,
+        } = self;
+        let Change {
+            action,
+            what,
+            reason,
+        } = change;
         info!(
             event = "audit.request",
             person, credential, site, client, action, what, reason, "{owner} requests `{action}`"
@@ -108,7 +145,10 @@ impl Actor {
             let (head, content) = in_documented_form(work.await).await.into_parts();
             let content = to_bytes(content, usize::MAX).await.unwrap_or_default();
             let answer: Value = serde_json::from_slice(&content).unwrap_or_default();
-            let text = answer["said"].as_str().or(answer["detail"].as_str()).unwrap_or("done");
+            let text = answer["said"]
+                .as_str()
+                .or(answer["detail"].as_str())
+                .unwrap_or("done");
             let result = legible(text).into_owned();
             let status = head.status.as_u16();
             let kind = answer["kind"].as_str();
@@ -142,6 +182,7 @@ impl Actor {
             }
             Response::from_parts(head, Body::from(content))
         });
-        task.await.unwrap_or_else(|why| Problem::Broken(why.to_string()).into_response())
+        task.await
+            .unwrap_or_else(|why| Problem::Broken(why.to_string()).into_response())
     }
 }

@@ -31,18 +31,35 @@ pub(crate) async fn record(
             (Change::of_order(&order), order)
         }
         route => {
-            let query =
-                json!(Query::<BTreeMap<String, String>>::try_from_uri(&head.uri).unwrap_or_default().0);
-            (Change::new(route, &query, query["reason"].as_str().unwrap_or_default()), query)
+            let query = json!(
+                Query::<BTreeMap<String, String>>::try_from_uri(&head.uri)
+                    .unwrap_or_default()
+                    .0
+            );
+            (
+                Change::new(route, &query, query["reason"].as_str().unwrap_or_default()),
+                query,
+            )
         }
     };
-    let owner = caller.owner(fields["owner"].as_str()).or_else(|_| caller.owner(None))?;
-    let actor = Actor::new(&handle, &owner, head.extensions.get::<Connection>().map(|it| it.address));
-    Ok(actor.record(change, next.run(Request::from_parts(head, Body::from(content)))).await)
+    let owner = caller
+        .owner(fields["owner"].as_str())
+        .or_else(|_| caller.owner(None))?;
+    let actor = Actor::new(
+        &handle,
+        &owner,
+        head.extensions.get::<Connection>().map(|it| it.address),
+    );
+    Ok(actor
+        .record(
+            change,
+            next.run(Request::from_parts(head, Body::from(content))),
+        )
+        .await)
 }
 
-/// The client of an audited request. Its handler outlives the connection, so a handler that a disconnect must cancel
-/// has to wait for that itself.
+/// The client of an audited request. Its handler outlives the connection, so a handler that a
+/// disconnect must cancel has to wait for that itself.
 #[derive(Clone)]
 pub(crate) struct Client(watch::Receiver<()>);
 

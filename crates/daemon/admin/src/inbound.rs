@@ -1,7 +1,7 @@
 //! Receives reports that targets send about themselves, and notifications from Alertmanager.
 //!
-//! The token is checked before any of the body is read, and compared in constant time. An unknown name and a
-//! wrong token get the same answer.
+//! The token is checked before any of the body is read, and compared in constant time. An unknown
+//! name and a wrong token get the same answer.
 
 use std::time::Duration;
 
@@ -39,7 +39,11 @@ pub(super) struct Refused {
 
 impl Refused {
     pub fn new(status: StatusCode, label: &'static str, message: impl Into<String>) -> Self {
-        Self { status, label, message: message.into() }
+        Self {
+            status,
+            label,
+            message: message.into(),
+        }
     }
 }
 
@@ -62,7 +66,10 @@ impl IntoResponse for Refused {
         match self.status {
             // RFC 6750 §3.
             StatusCode::UNAUTHORIZED => {
-                headers.insert(header::WWW_AUTHENTICATE, header::HeaderValue::from_static("Bearer"));
+                headers.insert(
+                    header::WWW_AUTHENTICATE,
+                    header::HeaderValue::from_static("Bearer"),
+                );
             }
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
                 headers.insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
@@ -83,7 +90,8 @@ pub(super) async fn push(
     match receive_report(inbox, &name, request).await {
         Ok(()) => Json(json!({"said": format!("{name}: the report was accepted")})).into_response(),
         Err(refused) => {
-            counter!("pointsman_push_refused_total", "to" => "push", "why" => refused.label).increment(1);
+            counter!("pointsman_push_refused_total", "to" => "push", "why" => refused.label)
+                .increment(1);
             inbox.refused(&name, &refused.message, Clock.mono());
             refused.into_response()
         }
@@ -95,8 +103,8 @@ async fn receive_report(inbox: &Inbox, name: &str, request: Request<Body>) -> Re
     authorize(request.headers(), place.as_ref()).await?;
     let place = place.ok_or(InboxRefusal::Unexpected)?;
     let body = body(request, REPORT_BYTES_MAX).await?;
-    let message =
-        PushReport::read(&body).map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
+    let message = PushReport::read(&body)
+        .map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
     Ok(inbox.report(name, &place, message, Clock.mono())?)
 }
 
@@ -115,7 +123,8 @@ pub(super) async fn alertmanager(
             Err(refused) => (refused, true),
         },
     };
-    counter!("pointsman_push_refused_total", "to" => "alertmanager", "why" => refused.label).increment(1);
+    counter!("pointsman_push_refused_total", "to" => "alertmanager", "why" => refused.label)
+        .increment(1);
     inbox.not_notified(&name, &refused.message, missed, Clock.mono());
     refused.into_response()
 }
@@ -128,20 +137,25 @@ async fn receive_notification(
 ) -> Result<(), Refused> {
     let place = place.ok_or(InboxRefusal::Unexpected)?;
     let body = body(request, NOTIFICATION_BYTES_MAX).await?;
-    let notification =
-        Notification::read(&body).map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
+    let notification = Notification::read(&body)
+        .map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
     Ok(inbox.notify(name, &place, notification, Clock.mono())?)
 }
 
-/// Checks the request's token against the one stored at `place`. `None` stands for an unknown name, for which
-/// no token is right.
-pub(super) async fn authorize(headers: &HeaderMap, place: Option<&SecretRef>) -> Result<(), Refused> {
+/// Checks the request's token against the one stored at `place`. `None` stands for an unknown name,
+/// for which no token is right.
+pub(super) async fn authorize(
+    headers: &HeaderMap,
+    place: Option<&SecretRef>,
+) -> Result<(), Refused> {
     let denied = |message: &str| Err(Refused::new(StatusCode::UNAUTHORIZED, "denied", message));
     let Some(shown) = bearer(headers) else {
         return denied("no token: send it as `Authorization: Bearer TOKEN`");
     };
     let wrong = "unknown name or wrong token";
-    let Some(place) = place else { return denied(wrong) };
+    let Some(place) = place else {
+        return denied(wrong);
+    };
     let kept = read_secret(place, Clock.deadline(SECRET_WAIT)).await;
     let kept = kept.map_err(|why| {
         pointsman_log::error!(
@@ -154,17 +168,28 @@ pub(super) async fn authorize(headers: &HeaderMap, place: Option<&SecretRef>) ->
             "the daemon cannot read the token to compare with; its log says why",
         )
     })?;
-    if is_same(shown.as_bytes(), kept.reveal().as_bytes()) { Ok(()) } else { denied(wrong) }
+    if is_same(shown.as_bytes(), kept.reveal().as_bytes()) {
+        Ok(())
+    } else {
+        denied(wrong)
+    }
 }
 
 /// The token of a request (RFC 6750 §2.1). The scheme is not case-sensitive (RFC 9110 §11.1).
 pub(super) fn bearer(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim()).filter(|token| !token.is_empty())
+    let (scheme, token) = headers
+        .get(header::AUTHORIZATION)?
+        .to_str()
+        .ok()?
+        .split_once(' ')?;
+    scheme
+        .eq_ignore_ascii_case("bearer")
+        .then(|| token.trim())
+        .filter(|token| !token.is_empty())
 }
 
-/// Compares two texts by their MACs under a random key, so that the time taken reveals neither where they
-/// differ nor whether their lengths do.
+/// Compares two texts by their MACs under a random key, so that the time taken reveals neither
+/// where they differ nor whether their lengths do.
 fn is_same(one: &[u8], other: &[u8]) -> bool {
     let Ok(key) = hmac::Key::generate(hmac::HMAC_SHA256, &ring::rand::SystemRandom::new()) else {
         return false;
@@ -173,7 +198,13 @@ fn is_same(one: &[u8], other: &[u8]) -> bool {
 }
 
 pub(super) async fn body(request: Request<Body>, bytes_max: usize) -> Result<Bytes, Refused> {
-    let late = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "late", "timed out reading the request body");
+    let late = |_| {
+        Refused::new(
+            StatusCode::REQUEST_TIMEOUT,
+            "late",
+            "timed out reading the request body",
+        )
+    };
     let too_large = || {
         let message = format!("the body is cut off, or larger than {bytes_max} bytes");
         Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", message)
@@ -193,7 +224,11 @@ mod tests {
     #[test]
     fn tokens_are_the_same_or_not() {
         assert!(is_same(b"hunter2", b"hunter2"));
-        assert!(!is_same(b"hunter2", b"hunter3") && !is_same(b"hunter2", b"hunter") && !is_same(b"", b"x"));
+        assert!(
+            !is_same(b"hunter2", b"hunter3")
+                && !is_same(b"hunter2", b"hunter")
+                && !is_same(b"", b"x")
+        );
     }
 
     #[test]

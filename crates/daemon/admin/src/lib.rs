@@ -1,10 +1,11 @@
-//! The daemon's HTTP interfaces: the HTTP port, the API listener, the control socket, and the listener of a remote
-//! agent. `routes` lists every route with its permission, and `access` checks it. `serving` has the public listeners
-//! for proxies and health checkers.
+//! The daemon's HTTP interfaces: the HTTP port, the API listener, the control socket, and the
+//! listener of a remote agent. `routes` lists every route with its permission, and `access` checks
+//! it. `serving` has the public listeners for proxies and health checkers.
 //!
-//! Handlers own no state: they query the control loop by message and answer from copies. The HTTP port changes nothing
-//! without a token, which is checked before the body is read. All other orders need a credential on the API listener,
-//! or access to the control socket's file. Every listener limits its connections, and idle clients cannot block others.
+//! Handlers own no state: they query the control loop by message and answer from copies. The HTTP
+//! port changes nothing without a token, which is checked before the body is read. All other orders
+//! need a credential on the API listener, or access to the control socket's file. Every listener
+//! limits its connections, and idle clients cannot block others.
 
 mod access;
 mod activity;
@@ -25,13 +26,13 @@ mod page;
 mod ports;
 mod preview;
 mod problem;
-mod shared;
 mod reload;
 mod reporting;
 mod route;
 mod routes;
 mod secured;
 mod serving;
+mod shared;
 mod socket;
 mod start;
 mod tls;

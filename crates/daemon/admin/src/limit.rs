@@ -20,21 +20,21 @@ use tokio::time::{sleep, timeout};
 pub(super) struct Limits {
     /// Concurrent connections; further ones wait in the kernel's backlog.
     pub(super) connections_max: usize,
-    /// How long to wait for the header of a request, including the next one on a connection that is kept
-    /// open.
+    /// How long to wait for the header of a request, including the next one on a connection that is
+    /// kept open.
     pub(super) header_wait: Duration,
     /// Largest header of a request, in bytes; `None`: the default of hyper, about 400 KiB.
     pub(super) header_bytes_max: Option<usize>,
-    /// Age from which a connection takes no further requests. This also ends connections whose clients do not
-    /// read their answers.
+    /// Age from which a connection takes no further requests. This also ends connections whose
+    /// clients do not read their answers.
     pub(super) age_max: Duration,
     /// How long a request that is in progress then may take to end.
     pub(super) shutdown_wait: Duration,
 }
 
 impl Limits {
-    /// The usual limits. `header_wait` is longer than the interval at which monitoring usually asks, so that
-    /// it can keep its connection.
+    /// The usual limits. `header_wait` is longer than the interval at which monitoring usually
+    /// asks, so that it can keep its connection.
     pub(super) const fn of(connections_max: usize) -> Self {
         Self {
             connections_max,
@@ -49,9 +49,13 @@ impl Limits {
 /// A connection that has been idle this long may be closed to make room for another one.
 const IDLE: Duration = Duration::from_secs(1);
 
-/// Serves until the daemon ends. `router` makes the routes for one connection, which may depend on its
-/// client.
-pub(super) async fn serve<L: Listener>(mut listener: L, limits: Limits, router: impl Fn(&L::Io) -> Router) {
+/// Serves until the daemon ends. `router` makes the routes for one connection, which may depend on
+/// its client.
+pub(super) async fn serve<L: Listener>(
+    mut listener: L,
+    limits: Limits,
+    router: impl Fn(&L::Io) -> Router,
+) {
     let permits = Arc::new(Semaphore::new(limits.connections_max));
     let mut connections: Vec<(Arc<Activity>, AbortHandle)> = Vec::new();
     loop {
@@ -60,9 +64,12 @@ pub(super) async fn serve<L: Listener>(mut listener: L, limits: Limits, router: 
         let permit = loop {
             connections.retain(|(_, task)| !task.is_finished());
             if permits.available_permits() == 0 {
-                let idlest = connections.iter().map(|(activity, task)| (activity.idle(), task));
-                if let Some((_, task)) =
-                    idlest.filter(|(idle, _)| *idle >= IDLE).max_by_key(|(idle, _)| *idle)
+                let idlest = connections
+                    .iter()
+                    .map(|(activity, task)| (activity.idle(), task));
+                if let Some((_, task)) = idlest
+                    .filter(|(idle, _)| *idle >= IDLE)
+                    .max_by_key(|(idle, _)| *idle)
                 {
                     task.abort();
                 }
@@ -82,7 +89,10 @@ pub(super) async fn serve<L: Listener>(mut listener: L, limits: Limits, router: 
                 answer.await
             }
         });
-        let io = Watched { io, activity: Arc::clone(&activity) };
+        let io = Watched {
+            io,
+            activity: Arc::clone(&activity),
+        };
         let task = tokio::spawn(async move {
             let _permit = permit;
             let mut builder = http1::Builder::new();
@@ -116,7 +126,8 @@ mod tests {
 
     use super::*;
 
-    /// The first clients send nothing, send one byte at a time, or never read; the next one is still served.
+    /// The first clients send nothing, send one byte at a time, or never read; the next one is
+    /// still served.
     #[tokio::test]
     async fn slow_clients_do_not_block_others() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -129,12 +140,16 @@ mod tests {
             shutdown_wait: Duration::from_millis(600),
         };
         let large = || async { Body::from(vec![b'x'; 64 << 20]) };
-        let router = Router::new().route("/", get(|| async { "here" })).route("/large", get(large));
+        let router = Router::new()
+            .route("/", get(|| async { "here" }))
+            .route("/large", get(large));
         tokio::spawn(serve(listener, limits, move |_| router.clone()));
         let _silent = TcpStream::connect(address).await.unwrap();
         let mut trickles = TcpStream::connect(address).await.unwrap();
         let mut deaf = TcpStream::connect(address).await.unwrap();
-        deaf.write_all(b"GET /large HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
+        deaf.write_all(b"GET /large HTTP/1.1\r\nhost: a\r\n\r\n")
+            .await
+            .unwrap();
         tokio::spawn(async move {
             for octet in b"GET / HTTP/1.1\r\nhost: a\r\n".iter().cycle() {
                 if trickles.write_all(&[*octet]).await.is_err() {
@@ -146,15 +161,24 @@ mod tests {
         // All three are connected, and no slot is free.
         sleep(Duration::from_millis(50)).await;
         let all = async { [ask(address).await, ask(address).await, ask(address).await] };
-        for message in timeout(Duration::from_secs(20), all).await.expect("room was made") {
-            assert!(message.starts_with("HTTP/1.1 200") && message.ends_with("here"), "{message}");
+        for message in timeout(Duration::from_secs(20), all)
+            .await
+            .expect("room was made")
+        {
+            assert!(
+                message.starts_with("HTTP/1.1 200") && message.ends_with("here"),
+                "{message}"
+            );
         }
         // The client that does not read has been disconnected too: three others are served at once.
         sleep(Duration::from_millis(1500)).await;
         let mut kept = Vec::new();
         for _ in 0..3 {
             let mut stream = TcpStream::connect(address).await.unwrap();
-            stream.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
+            stream
+                .write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n")
+                .await
+                .unwrap();
             let mut head = [0; 12];
             let read = timeout(Duration::from_millis(200), stream.read_exact(&mut head)).await;
             assert!(read.is_ok_and(|read| read.is_ok()) && &head == b"HTTP/1.1 200");
@@ -162,7 +186,8 @@ mod tests {
         }
     }
 
-    /// The first clients stay idle for as long as they may; one is disconnected when another client connects.
+    /// The first clients stay idle for as long as they may; one is disconnected when another client
+    /// connects.
     #[tokio::test]
     async fn idle_connections_are_closed_first() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -171,14 +196,23 @@ mod tests {
             sleep(IDLE * 3).await;
             "slow"
         };
-        let router = Router::new().route("/", get(|| async { "here" })).route("/slow", get(slow));
+        let router = Router::new()
+            .route("/", get(|| async { "here" }))
+            .route("/slow", get(slow));
         tokio::spawn(serve(listener, Limits::of(3), move |_| router.clone()));
         let mut asks = TcpStream::connect(address).await.unwrap();
-        asks.write_all(b"GET /slow HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await.unwrap();
-        let _silent =
-            [TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap()];
+        asks.write_all(b"GET /slow HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n")
+            .await
+            .unwrap();
+        let _silent = [
+            TcpStream::connect(address).await.unwrap(),
+            TcpStream::connect(address).await.unwrap(),
+        ];
         let all = async { [ask(address).await, ask(address).await] };
-        for message in timeout(Duration::from_secs(10), all).await.expect("room was made") {
+        for message in timeout(Duration::from_secs(10), all)
+            .await
+            .expect("room was made")
+        {
             assert!(message.ends_with("here"), "{message}");
         }
         // A client that waits for its answer is not disconnected.
@@ -200,14 +234,19 @@ mod tests {
                 sleep(IDLE / 10).await;
             }
         });
-        let message = timeout(Duration::from_secs(20), ask(address)).await.expect("room was made");
+        let message = timeout(Duration::from_secs(20), ask(address))
+            .await
+            .expect("room was made");
         assert!(message.ends_with("here"), "{message}");
     }
 
     async fn ask(address: std::net::SocketAddr) -> String {
         let mut message = String::new();
         let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n").await.unwrap();
+        stream
+            .write_all(b"GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n")
+            .await
+            .unwrap();
         stream.read_to_string(&mut message).await.unwrap();
         message
     }

@@ -26,7 +26,10 @@ pub(super) async fn show(
         let id = daemon.setup().config.regions.id(&region);
         let id = id.ok_or_else(|| format!("there is no region `{region}`"))?;
         let missing = || format!("region `{region}` has no `load` in the configuration");
-        daemon.situation().load_view(daemon.drains(), id, running.now.mono).ok_or_else(missing)
+        daemon
+            .situation()
+            .load_view(daemon.drains(), id, running.now.mono)
+            .ok_or_else(missing)
     });
     within(view).await?.map(Json).map_err(Problem::NotFound)
 }
@@ -41,7 +44,8 @@ pub(super) async fn push(
     match receive(inbox, &region, request).await {
         Ok(()) => Json(json!({"said": format!("{region}: the load was accepted")})).into_response(),
         Err(refused) => {
-            counter!("pointsman_push_refused_total", "to" => "load", "why" => refused.label).increment(1);
+            counter!("pointsman_push_refused_total", "to" => "load", "why" => refused.label)
+                .increment(1);
             inbox.load_refused(&region, &refused.message, Clock.mono());
             refused.into_response()
         }
@@ -53,7 +57,7 @@ async fn receive(inbox: &Inbox, region: &str, request: Request<Body>) -> Result<
     authorize(request.headers(), token.as_ref()).await?;
     let token = token.ok_or(InboxRefusal::Unexpected)?;
     let body = body(request, REPORT_BYTES_MAX).await?;
-    let report =
-        LoadReport::read(&body).map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
+    let report = LoadReport::read(&body)
+        .map_err(|why| Refused::new(StatusCode::BAD_REQUEST, "rubbish", why))?;
     Ok(inbox.report_load(region, &token, report, Clock.mono())?)
 }

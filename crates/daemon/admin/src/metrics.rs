@@ -6,8 +6,9 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use metrics_util::MetricKindMask;
 use pointsman_control::telemetry::DURATION_BUCKETS;
 
-/// How long a gauge is kept after it was last set. Every scrape sets the gauges of all that exists, so an
-/// older one belongs to something that is gone, such as a region taken out of the configuration.
+/// How long a gauge is kept after it was last set. Every scrape sets the gauges of all that exists,
+/// so an older one belongs to something that is gone, such as a region taken out of the
+/// configuration.
 const GONE_AFTER: Duration = Duration::from_secs(600);
 
 /// The metrics recorded by this process.

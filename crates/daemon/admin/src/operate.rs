@@ -28,17 +28,23 @@ pub(super) struct AskedZone {
     name: String,
 }
 
-/// All records of a zone. The HTTP port does not offer them, because the configuration restricts who may fetch a zone.
+/// All records of a zone. The HTTP port does not offer them, because the configuration restricts
+/// who may fetch a zone.
 pub(super) async fn zone(
     State(handle): State<Handle>,
     Query(AskedZone { name }): Query<AskedZone>,
 ) -> Result<impl IntoResponse, Problem> {
-    let table = within(handle.query(|daemon, _| daemon.table().cloned())).await?.ok_or(Problem::Stuck)?;
+    let table = within(handle.query(|daemon, _| daemon.table().cloned()))
+        .await?
+        .ok_or(Problem::Stuck)?;
     let text = tokio::task::spawn_blocking(move || decide::zone_text(&table, &name)).await;
-    text.map_err(|_| Problem::Stuck)?.map(Json).map_err(Problem::NotFound)
+    text.map_err(|_| Problem::Stuck)?
+        .map(Json)
+        .map_err(Problem::NotFound)
 }
 
-/// The stored updates of all zones, as keys and values of the state. `check` compares them with other files.
+/// The stored updates of all zones, as keys and values of the state. `check` compares them with
+/// other files.
 pub(super) async fn updates(State(handle): State<Handle>) -> Result<impl IntoResponse, Problem> {
     let updates = within(handle.query(|daemon, _| daemon.stored_updates().clone())).await?;
     tokio::task::spawn_blocking(move || Json(decide::write_updates(&updates)))
@@ -51,7 +57,10 @@ pub(super) async fn backup(
     State(reloader): State<Arc<Reloader>>,
 ) -> Result<Vec<u8>, Problem> {
     until_journaled(&handle).await?;
-    reloader.backup().await.map_err(|why| Problem::Broken(format!("no backup was made: {why}")))
+    reloader
+        .backup()
+        .await
+        .map_err(|why| Problem::Broken(format!("no backup was made: {why}")))
 }
 
 /// The workflow to test, or all if there is none.
@@ -60,19 +69,25 @@ pub(super) struct Test {
     workflow: Option<String>,
 }
 
-/// Tests readiness now, and answers whether the test has ended in time. A test logs in to databases, so the HTTP port,
-/// which has no authentication, does not offer it.
+/// Tests readiness now, and answers whether the test has ended in time. A test logs in to
+/// databases, so the HTTP port, which has no authentication, does not offer it.
 pub(super) async fn test_readiness(
     State(handle): State<Handle>,
     Extension(caller): Extension<Caller>,
     Query(test): Query<Test>,
 ) -> Response {
-    let reach = test.workflow.as_deref().map_or(RequestReach::EVERYTHING, RequestReach::of_workflow);
+    let reach = test
+        .workflow
+        .as_deref()
+        .map_or(RequestReach::EVERYTHING, RequestReach::of_workflow);
     if let Err(denied) = caller.may(Action::TestReadiness, &reach) {
         return denied.into_response();
     }
     match tokio::time::timeout(TEST_WAIT, handle.test_readiness(test.workflow)).await {
-        Ok(tested) => tested.map(|()| Json(true)).map_err(|_| Problem::Gone).into_response(),
+        Ok(tested) => tested
+            .map(|()| Json(true))
+            .map_err(|_| Problem::Gone)
+            .into_response(),
         Err(_) => Json(false).into_response(),
     }
 }
@@ -89,11 +104,25 @@ pub(super) async fn test_channels(
     Query(AskedChannel { channel }): Query<AskedChannel>,
 ) -> Result<impl IntoResponse, Problem> {
     let config = handle.config();
-    if let Some(name) = channel.as_ref().filter(|name| !config.channels.contains_key(*name)) {
-        return Err(Problem::NotFound(no_such("channel", name, &Vec::from_iter(config.channels.keys()))));
+    if let Some(name) = channel
+        .as_ref()
+        .filter(|name| !config.channels.contains_key(*name))
+    {
+        return Err(Problem::NotFound(no_such(
+            "channel",
+            name,
+            &Vec::from_iter(config.channels.keys()),
+        )));
     }
-    let results = handle.test_channels(channel.as_deref()).await.map_err(|_| Problem::Gone)?;
-    Ok(Json(BTreeMap::from_iter(results.into_iter().map(|(channel, result)| (channel, result.err())))))
+    let results = handle
+        .test_channels(channel.as_deref())
+        .await
+        .map_err(|_| Problem::Gone)?;
+    Ok(Json(BTreeMap::from_iter(
+        results
+            .into_iter()
+            .map(|(channel, result)| (channel, result.err())),
+    )))
 }
 
 #[derive(Deserialize)]
@@ -102,7 +131,9 @@ pub(super) struct Upgrade {
     wait: Option<u64>,
 }
 
-pub(super) async fn upgrade_obstacle(State(handle): State<Handle>) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn upgrade_obstacle(
+    State(handle): State<Handle>,
+) -> Result<impl IntoResponse, Problem> {
     within(handle.upgrade_obstacle()).await.map(Json)
 }
 
@@ -114,11 +145,19 @@ pub(super) async fn upgrade(
     let outcome = tokio::select! {
         outcome = reloader.upgrade(asked.wait.map_or(UPGRADE_WAIT_DEFAULT, Duration::from_secs)) => outcome,
         () = client.disconnected() => {
-            Ok(Err("the client has disconnected, which cancels an upgrade that is still waiting".to_owned()))
+            Ok(Err(
+                "the client has disconnected, which cancels an upgrade that is still waiting"
+                    .to_owned(),
+            ))
         }
     };
     match outcome {
-        Ok(Ok(message)) => Json(OrderAnswer { message, kind: None, repeated: false }).into_response(),
+        Ok(Ok(message)) => Json(OrderAnswer {
+            message,
+            kind: None,
+            repeated: false,
+        })
+        .into_response(),
         Ok(Err(why)) => problem(StatusCode::CONFLICT, &why),
         Err(gone) => problem(StatusCode::SERVICE_UNAVAILABLE, &gone.to_string()),
     }

@@ -49,25 +49,49 @@ impl Ports {
     ///
     /// # Errors
     /// The message names the listener that cannot be served.
-    pub fn serve(self, handle: Handle, reloader: Arc<Reloader>, metrics: Metrics) -> Result<(), String> {
+    pub fn serve(
+        self,
+        handle: Handle,
+        reloader: Arc<Reloader>,
+        metrics: Metrics,
+    ) -> Result<(), String> {
         let serving = self.serving.serve(handle.feed());
-        serving
-            .map_err(|why| format!("`listen.serving` and `listen.agent_check` cannot be served: {why}"))?;
-        let tls = self.certificate.map(|certificate| ApiTls::start(handle.clone(), certificate));
+        serving.map_err(|why| {
+            format!("`listen.serving` and `listen.agent_check` cannot be served: {why}")
+        })?;
+        let tls = self
+            .certificate
+            .map(|certificate| ApiTls::start(handle.clone(), certificate));
         let http_has_tls = handle.config().api.http_has_tls;
-        let shared = Shared { handle, reloader, metrics };
+        let shared = Shared {
+            handle,
+            reloader,
+            metrics,
+        };
         for (key, socket, listener, has_tls, limits) in [
-            ("http", self.http, Listener::Http, http_has_tls, Limits::of(CONNECTIONS_MAX)),
+            (
+                "http",
+                self.http,
+                Listener::Http,
+                http_has_tls,
+                Limits::of(CONNECTIONS_MAX),
+            ),
             ("api", self.api, Listener::Api, true, API_LIMITS),
         ] {
             let Some(socket) = socket else { continue };
             let fail = |why: &str| format!("`listen: {key}:` cannot be served: {why}");
             let socket = TcpListener::from_std(socket).map_err(|why| fail(&why.to_string()))?;
             let socket = UntilReplaced::new(socket, shared.handle.feed());
-            let tls =
-                has_tls.then(|| tls.clone().ok_or_else(|| fail("it has no certificate"))).transpose()?;
+            let tls = has_tls
+                .then(|| tls.clone().ok_or_else(|| fail("it has no certificate")))
+                .transpose()?;
             let gate = Gate::new(listener, shared.handle.clone(), tls.clone());
-            spawn(socket, limits, tls, routes::behind(&Arc::new(gate), shared.clone()));
+            spawn(
+                socket,
+                limits,
+                tls,
+                routes::behind(&Arc::new(gate), shared.clone()),
+            );
         }
         Ok(())
     }
@@ -75,11 +99,18 @@ impl Ports {
 
 fn spawn(socket: UntilReplaced, limits: Limits, tls: Option<Arc<ApiTls>>, router: axum::Router) {
     let for_client = move |stream: &TcpStream, certificates: &[CertificateDer<'static>]| {
-        let address = stream.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
-        router.clone().layer(Extension(Connection { address, certificates: certificates.into() }))
+        let address = stream
+            .peer_addr()
+            .map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
+        router.clone().layer(Extension(Connection {
+            address,
+            certificates: certificates.into(),
+        }))
     };
     let Some(tls) = tls else {
-        tokio::spawn(limit::serve(socket, limits, move |stream| for_client(stream, &[])));
+        tokio::spawn(limit::serve(socket, limits, move |stream| {
+            for_client(stream, &[])
+        }));
         return;
     };
     let secured = Secured::new(

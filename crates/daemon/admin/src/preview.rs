@@ -18,16 +18,21 @@ pub(super) async fn preview(
         "…".clone_into(&mut request.order.reason);
     }
     let forecast =
-        within(handle.query(move |daemon, running| daemon.forecast_order(&request, running.now))).await?;
-    let forecast = forecast.ok_or_else(|| Problem::Bad("this kind of order has no preview".to_owned()))?;
+        within(handle.query(move |daemon, running| daemon.forecast_order(&request, running.now)))
+            .await?;
+    let forecast =
+        forecast.ok_or_else(|| Problem::Bad("this kind of order has no preview".to_owned()))?;
     // With many services the comparison would delay the control loop.
-    tokio::task::spawn_blocking(|| Json(forecast.into())).await.map_err(|_| Problem::Stuck)
+    tokio::task::spawn_blocking(|| Json(forecast.into()))
+        .await
+        .map_err(|_| Problem::Stuck)
 }
 
 /// Earlier releases ignore fields of an order that they do not know, and do not have this route.
 pub(super) async fn features(State(handle): State<Handle>) -> Result<Json<Value>, Problem> {
     let mut features = vec!["idempotency_key", "question", "preview", "site_drain"];
-    let obstacle = within(handle.query(|daemon, _| daemon.situation().obstacle_to_evacuations())).await?;
+    let obstacle =
+        within(handle.query(|daemon, _| daemon.situation().obstacle_to_evacuations())).await?;
     features.extend(obstacle.is_none().then_some("evacuation"));
     Ok(Json(json!({"features": features})))
 }

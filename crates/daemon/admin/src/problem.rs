@@ -9,7 +9,8 @@ use pointsman_decide::Refused;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-/// How long to wait for the control loop, which normally answers much faster. After that it counts as stuck.
+/// How long to wait for the control loop, which normally answers much faster. After that it counts
+/// as stuck.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
 
 /// Why a request could not be answered.
@@ -31,10 +32,14 @@ pub(super) enum Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let (status, detail) = match self {
-            Self::Gone => (StatusCode::SERVICE_UNAVAILABLE, "the daemon is stopping".to_owned()),
-            Self::Stuck => {
-                (StatusCode::SERVICE_UNAVAILABLE, "the daemon's control loop does not respond".to_owned())
-            }
+            Self::Gone => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the daemon is stopping".to_owned(),
+            ),
+            Self::Stuck => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the daemon's control loop does not respond".to_owned(),
+            ),
             Self::Busy => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "other requests are reading the journal: try again".to_owned(),
@@ -53,7 +58,14 @@ pub(super) fn problem(status: StatusCode, detail: &str) -> Response {
 }
 
 /// The response to a reload that was refused, with the locations of the causes.
-pub(super) fn refused_reload(ReloadRefused { message, diagnostics, review, .. }: &ReloadRefused) -> Response {
+pub(super) fn refused_reload(
+    ReloadRefused {
+        message,
+        diagnostics,
+        review,
+        ..
+    }: &ReloadRefused,
+) -> Response {
     let mut extensions = json!(review);
     if !diagnostics.is_empty() {
         extensions["diagnostics"] = json!(diagnostics.located());
@@ -78,14 +90,18 @@ pub(super) fn unknown_route(status: StatusCode) -> Response {
 /// Turns an error that a library has written as plain text into an error response.
 pub(super) async fn in_documented_form(response: Response) -> Response {
     let status = response.status();
-    let is_json =
-        response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().ends_with(b"json"));
+    let is_json = response
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().ends_with(b"json"));
     // `/readyz` answers 503 in plain text, which is a result.
     if is_json || status.as_u16() < 400 || status == StatusCode::SERVICE_UNAVAILABLE {
         return response;
     }
     let (mut head, body) = response.into_parts();
-    let text = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+    let text = axum::body::to_bytes(body, usize::MAX)
+        .await
+        .unwrap_or_default();
     let (own, body) = problem(status, &String::from_utf8_lossy(&text)).into_parts();
     head.headers.remove(header::CONTENT_LENGTH);
     head.headers.extend(own.headers);
@@ -96,10 +112,17 @@ fn problem_with(status: StatusCode, detail: &str, mut body: Value) -> Response {
     body["title"] = json!(status.canonical_reason().unwrap_or("error"));
     body["status"] = json!(status.as_u16());
     body["detail"] = json!(detail);
-    (status, [(header::CONTENT_TYPE, "application/problem+json")], body.to_string()).into_response()
+    (
+        status,
+        [(header::CONTENT_TYPE, "application/problem+json")],
+        body.to_string(),
+    )
+        .into_response()
 }
 
-pub(super) async fn within<T>(asked: impl Future<Output = Result<T, DaemonStopped>>) -> Result<T, Problem> {
+pub(super) async fn within<T>(
+    asked: impl Future<Output = Result<T, DaemonStopped>>,
+) -> Result<T, Problem> {
     match timeout(ANSWER_WAIT, asked).await {
         Ok(Ok(answer)) => Ok(answer),
         Ok(Err(DaemonStopped)) => Err(Problem::Gone),

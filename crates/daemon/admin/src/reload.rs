@@ -38,7 +38,9 @@ impl Parameters {
         Ok(ReloadRequest {
             zone: self.zone,
             accepted: self.accept.split(',').map(str::to_owned).collect(),
-            confirm_within: self.seconds.map(|seconds| Duration::from_secs(seconds).min(TRIAL_MAX)),
+            confirm_within: self
+                .seconds
+                .map(|seconds| Duration::from_secs(seconds).min(TRIAL_MAX)),
             by: By {
                 who: legible(&caller.owner(self.owner.as_deref())?).into(),
                 why: self.reason.unwrap_or_default(),
@@ -71,7 +73,11 @@ pub(super) async fn preview(
     Ok(respond(async move { reloader.preview(request).await }).await)
 }
 
-pub(super) async fn trial(reloader: Daemon, caller: Extension<Caller>, asked: Query<Parameters>) -> Response {
+pub(super) async fn trial(
+    reloader: Daemon,
+    caller: Extension<Caller>,
+    asked: Query<Parameters>,
+) -> Response {
     match asked.seconds {
         Some(seconds) if (1..=TRIAL_MAX.as_secs()).contains(&seconds) => {
             reload(reloader, caller, asked).await.into_response()
@@ -90,8 +96,13 @@ pub(super) async fn confirm(
 ) -> Result<Response, Denied> {
     let request = asked.request(&caller)?;
     let confirmed = async move { reloader.confirm(request.by).await };
-    Ok(respond(async { confirmed.await.map(|message| Reloaded { message, review: Default::default() }) })
-        .await)
+    Ok(respond(async {
+        confirmed.await.map(|message| Reloaded {
+            message,
+            review: Default::default(),
+        })
+    })
+    .await)
 }
 
 pub(super) async fn roll_back(

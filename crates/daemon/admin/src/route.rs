@@ -50,7 +50,10 @@ pub(crate) fn post<T: 'static>(
     summary: &'static str,
 ) -> Route {
     let is_audited = matches!(permission, Permission::Action(_) | Permission::OfOrder);
-    Route { is_audited, ..Route::new("post", path, permission, routing::post(handler), summary) }
+    Route {
+        is_audited,
+        ..Route::new("post", path, permission, routing::post(handler), summary)
+    }
 }
 
 impl Route {
@@ -76,19 +79,31 @@ impl Route {
 
     /// Names the struct that the query is read into.
     pub(crate) fn query<T: DeserializeOwned>(self) -> Self {
-        Self { query: Some(|| shape_of::<T>(|_, _| None)), ..self }
+        Self {
+            query: Some(|| shape_of::<T>(|_, _| None)),
+            ..self
+        }
     }
 
     /// For a POST that changes nothing, or that logs itself.
     pub(crate) fn unaudited(self) -> Self {
-        Self { is_audited: false, ..self }
+        Self {
+            is_audited: false,
+            ..self
+        }
     }
 
     pub(crate) fn takes(self, content: Content) -> Self {
-        Self { takes: Some(content), ..self }
+        Self {
+            takes: Some(content),
+            ..self
+        }
     }
 
     pub(crate) fn returns(self, content: Content) -> Self {
-        Self { returns: content, ..self }
+        Self {
+            returns: content,
+            ..self
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! The table of all routes. The routers of all listeners and the OpenAPI document are built from it, so no TCP
-//! listener has a route without a permission.
+//! The table of all routes. The routers of all listeners and the OpenAPI document are built from
+//! it, so no TCP listener has a route without a permission.
 
 use std::sync::Arc;
 
@@ -15,7 +15,9 @@ use super::access::{self, Gate, Listener, sign_in};
 use super::problem::{in_documented_form, unknown_route};
 use super::route::{Content, Route, get, post};
 use super::shared::Shared;
-use super::{answers, api, history, inbound, load, openapi, operate, order, page, preview, reload, start};
+use super::{
+    answers, api, history, inbound, load, openapi, operate, order, page, preview, reload, start,
+};
 use crate::audit_layer;
 
 /// Routes with this permission are also on `listen.http`, by default without a login.
@@ -114,19 +116,32 @@ pub(super) fn behind(gate: &Arc<Gate>, shared: Shared) -> Router {
 
 /// The routes of the control socket, whose file permissions take the place of the gate.
 pub(super) fn unchecked(shared: Shared) -> Router {
-    let router = table()
-        .into_iter()
-        .fold(Router::new(), |router, route| router.route(route.path, handler(route, &shared)));
+    let router = table().into_iter().fold(Router::new(), |router, route| {
+        router.route(route.path, handler(route, &shared))
+    });
     // A backup has private keys, so no permission grants it.
-    finish(router.route("/v1/backup", audited(axum::routing::get(operate::backup), &shared)), shared)
+    finish(
+        router.route(
+            "/v1/backup",
+            audited(axum::routing::get(operate::backup), &shared),
+        ),
+        shared,
+    )
 }
 
 fn handler(route: Route, shared: &Shared) -> MethodRouter<Shared> {
-    if route.is_audited { audited(route.handler, shared) } else { route.handler }
+    if route.is_audited {
+        audited(route.handler, shared)
+    } else {
+        route.handler
+    }
 }
 
 fn audited(handler: MethodRouter<Shared>, shared: &Shared) -> MethodRouter<Shared> {
-    handler.route_layer(from_fn_with_state(shared.handle.clone(), audit_layer::record))
+    handler.route_layer(from_fn_with_state(
+        shared.handle.clone(),
+        audit_layer::record,
+    ))
 }
 
 fn finish(router: Router<Shared>, shared: Shared) -> Router {

@@ -33,7 +33,9 @@ impl Secured {
         configure: Configure,
     ) -> Self {
         let (send, streams) = mpsc::channel(1);
-        let address = listener.local_addr().unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
+        let address = listener
+            .local_addr()
+            .unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
         tokio::spawn(async move {
             let mut pending: Vec<(IpAddr, AbortHandle)> = Vec::new();
             while !send.is_closed() {
@@ -67,7 +69,10 @@ fn make_room(pending: &mut Vec<(IpAddr, AbortHandle)>) {
         *counts.entry(*address).or_default() += 1;
     }
     let most = counts.values().max();
-    if let Some(oldest) = pending.iter().position(|(address, _)| counts.get(address) == most) {
+    if let Some(oldest) = pending
+        .iter()
+        .position(|(address, _)| counts.get(address) == most)
+    {
         pending.remove(oldest).1.abort();
     }
 }

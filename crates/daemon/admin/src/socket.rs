@@ -1,7 +1,7 @@
 //! The control socket: all routes, without credentials.
 //!
-//! A user who can open the socket may give orders; its mode and its directory decide that. The uid of the
-//! client is recorded together with the owner that the order names.
+//! A user who can open the socket may give orders; its mode and its directory decide that. The uid
+//! of the client is recorded together with the owner that the order names.
 
 use std::io;
 use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
@@ -33,7 +33,8 @@ fn open(path: &Path) -> io::Result<UnixListener> {
     }
     if let Ok(there) = std::fs::symlink_metadata(path) {
         if !there.file_type().is_socket() {
-            let why = "the file exists and is not a socket: name another path as `listen: control:`";
+            let why =
+                "the file exists and is not a socket: name another path as `listen: control:`";
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, why));
         }
         // A socket that nobody listens on was left behind by a process that was killed.
@@ -48,7 +49,8 @@ fn open(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Replaces the socket of a running daemon in one step, so that every client reaches one of the two daemons.
+/// Replaces the socket of a running daemon in one step, so that every client reaches one of the two
+/// daemons.
 fn replace(path: &Path) -> io::Result<UnixListener> {
     let temporary = path.with_extension("next");
     let _ = std::fs::remove_file(&temporary);
@@ -57,8 +59,8 @@ fn replace(path: &Path) -> io::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Opens the control socket and serves it in a task of its own. `succeeds`: this process takes over from
-/// another daemon, and replaces its socket.
+/// Opens the control socket and serves it in a task of its own. `succeeds`: this process takes over
+/// from another daemon, and replaces its socket.
 ///
 /// # Errors
 /// The message names the path, and what is wrong with it.
@@ -71,12 +73,22 @@ pub fn serve(
 ) -> Result<(), String> {
     let listener = if succeeds { replace(path) } else { open(path) };
     let listener = listener.map_err(|why| format!("control socket {}: {why}", path.display()))?;
-    let router = routes::unchecked(Shared { handle, reloader, metrics });
+    let router = routes::unchecked(Shared {
+        handle,
+        reloader,
+        metrics,
+    });
     let for_peer = move |stream: &UnixStream| {
-        let peer = Caller::Local { uid: stream.peer_cred().ok().map(|user| user.uid()) };
+        let peer = Caller::Local {
+            uid: stream.peer_cred().ok().map(|user| user.uid()),
+        };
         router.clone().layer(Extension(peer))
     };
-    tokio::spawn(limit::serve(listener, Limits::of(CONNECTIONS_MAX), for_peer));
+    tokio::spawn(limit::serve(
+        listener,
+        Limits::of(CONNECTIONS_MAX),
+        for_peer,
+    ));
     Ok(())
 }
 
@@ -86,7 +98,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_stale_socket_is_replaced() {
-        let directory = std::env::temp_dir().join(format!("pointsman-control-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-control-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         let file = directory.join("pointsman.yaml");
         let socket = directory.join("control.sock");

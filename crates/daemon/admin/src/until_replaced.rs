@@ -1,7 +1,7 @@
 //! A TCP listener that leaves new connections to the successor after an upgrade.
 //!
-//! Both processes have the socket. A connection that the old one accepts may be cut off when it exits, and would be
-//! answered from outdated orders and revocations.
+//! Both processes have the socket. A connection that the old one accepts may be cut off when it
+//! exits, and would be answered from outdated orders and revocations.
 
 use std::io;
 use std::net::SocketAddr;
@@ -57,7 +57,14 @@ mod tests {
 
         feed.send_modify(|state| state.is_replaced = true);
         let after = TcpStream::connect(address).await.unwrap();
-        assert!(timeout(Duration::from_millis(200), old.accept()).await.is_err());
-        assert_eq!(old.listener.accept().await.unwrap().1, after.local_addr().unwrap());
+        assert!(
+            timeout(Duration::from_millis(200), old.accept())
+                .await
+                .is_err()
+        );
+        assert_eq!(
+            old.listener.accept().await.unwrap().1,
+            after.local_addr().unwrap()
+        );
     }
 }

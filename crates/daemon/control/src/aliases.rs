@@ -1,5 +1,5 @@
-//! Asks resolvers, and Kubernetes (`exposed`), for the addresses of alias targets, ahead of time and outside the
-//! control loop.
+//! Asks resolvers, and Kubernetes (`exposed`), for the addresses of alias targets, ahead of time
+//! and outside the control loop.
 //!
 //! `decide::aliases` says when each is due, and decides what an answer means.
 
@@ -32,9 +32,14 @@ pub(super) async fn run(handle: Handle) {
     loop {
         let Some(handle) = weak.upgrade() else { return };
         let query = handle.query(|daemon, running| {
-            (daemon.aliases().due_aliases(running.now.mono), Arc::clone(&daemon.setup().config))
+            (
+                daemon.aliases().due_aliases(running.now.mono),
+                Arc::clone(&daemon.setup().config),
+            )
         });
-        let Ok(((due, next), config)) = query.await else { return };
+        let Ok(((due, next), config)) = query.await else {
+            return;
+        };
         // Release the handle while resolvers are slow, or it would keep the channel open.
         drop(handle);
         in_flight.begin(&mut due.into_iter(), &config);
@@ -51,8 +56,13 @@ pub(super) async fn run(handle: Handle) {
     }
 }
 
-/// Looks up these names, and adds each lookup to `found` when it has ended. The configuration names the resolvers.
-pub async fn resolve(names: impl IntoIterator<Item = Name>, config: &Arc<Config>, found: &mut Vec<Lookup>) {
+/// Looks up these names, and adds each lookup to `found` when it has ended. The configuration names
+/// the resolvers.
+pub async fn resolve(
+    names: impl IntoIterator<Item = Name>,
+    config: &Arc<Config>,
+    found: &mut Vec<Lookup>,
+) {
     let mut names = names.into_iter();
     let mut in_flight = Lookups::default();
     in_flight.begin(&mut names, config);
@@ -71,11 +81,15 @@ struct Lookups {
 }
 
 impl Lookups {
-    /// Looks up these names, unless that is under way. Consumes only as many names as [`LOOKUPS_MAX`] allows.
+    /// Looks up these names, unless that is under way. Consumes only as many names as
+    /// [`LOOKUPS_MAX`] allows.
     fn begin(&mut self, names: &mut dyn Iterator<Item = Name>, config: &Arc<Config>) {
         let free = LOOKUPS_MAX.saturating_sub(self.lookups.len());
         let mut servers = config.resolvers.clone();
-        for name in names.filter(|name| self.names.insert(name.clone())).take(free) {
+        for name in names
+            .filter(|name| self.names.insert(name.clone()))
+            .take(free)
+        {
             if servers.is_empty() {
                 servers = dns::system_resolvers();
             }
@@ -91,7 +105,8 @@ impl Lookups {
         }
     }
 
-    /// Waits until a lookup has ended, and returns all that have. `None`: none is under way. Cancel-safe.
+    /// Waits until a lookup has ended, and returns all that have. `None`: none is under way.
+    /// Cancel-safe.
     async fn ended(&mut self) -> Option<Vec<Lookup>> {
         let first = self.lookups.join_next().await?;
         let more = std::iter::from_fn(|| self.lookups.try_join_next());
@@ -108,8 +123,14 @@ impl Lookups {
 }
 
 async fn look_up(target: Name, resolvers: &[SocketAddr]) -> Lookup {
-    let ((v4, via), (v6, more)) =
-        tokio::join!(ask(&target, RecordType::A, resolvers), ask(&target, RecordType::AAAA, resolvers));
+    let ((v4, via), (v6, more)) = tokio::join!(
+        ask(&target, RecordType::A, resolvers),
+        ask(&target, RecordType::AAAA, resolvers)
+    );
     let via = if via.len() > more.len() { via } else { more };
-    Lookup { target, families: [v4, v6], via }
+    Lookup {
+        target,
+        families: [v4, v6],
+        via,
+    }
 }

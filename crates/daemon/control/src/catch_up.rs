@@ -30,7 +30,10 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// Retries a store that could not be opened, first after [`EVERY`].
     pub(super) fn from(now: Mono) -> Self {
-        Self { at: Some(now + EVERY), trying: JoinSet::new() }
+        Self {
+            at: Some(now + EVERY),
+            trying: JoinSet::new(),
+        }
     }
 
     /// Starts an attempt to write the missing values, if one is due and none is running.
@@ -41,11 +44,12 @@ impl CatchUp {
         self.at = Some(now + EVERY);
         let directory = directory.to_owned();
         let owed = owed();
-        self.trying.spawn_blocking(move || write(&directory, &owed).then_some(owed));
+        self.trying
+            .spawn_blocking(move || write(&directory, &owed).then_some(owed));
     }
 
-    /// Waits for the running attempt to end and returns what it wrote, or `Some(None)` if it failed. `None`
-    /// if no attempt is running.
+    /// Waits for the running attempt to end and returns what it wrote, or `Some(None)` if it
+    /// failed. `None` if no attempt is running.
     pub(super) async fn ended(&mut self) -> Option<Option<Owed>> {
         Some(self.trying.join_next().await?.ok().flatten())
     }
@@ -61,7 +65,9 @@ fn write(directory: &Path, owed: &Owed) -> bool {
         }
     };
     let mut batch = Batch::default();
-    let puts = owed.iter().map(|(key, value)| (key.clone(), value.as_ref().map(Value::to_string)));
+    let puts = owed
+        .iter()
+        .map(|(key, value)| (key.clone(), value.as_ref().map(Value::to_string)));
     batch.puts.extend(puts);
     if store.append(batch).is_err() {
         return false;

@@ -11,8 +11,15 @@ pub(super) fn refusal(daemon: &Daemon, new: &Setup) -> Option<String> {
 /// Names, kinds and build dates of the geo databases, for log and journal.
 pub(super) fn databases(setup: &Setup) -> String {
     let each = setup.world.databases().iter().map(|database| {
-        let built = database.built.map(|built| format!(" built {}", built.strftime("%Y-%m-%d")));
-        format!("{} ({}{})", database.file, database.kind, built.unwrap_or_default())
+        let built = database
+            .built
+            .map(|built| format!(" built {}", built.strftime("%Y-%m-%d")));
+        format!(
+            "{} ({}{})",
+            database.file,
+            database.kind,
+            built.unwrap_or_default()
+        )
     });
     each.collect::<Vec<_>>().join(", ")
 }

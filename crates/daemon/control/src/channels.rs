@@ -34,7 +34,13 @@ pub(super) async fn connect(agents: &Agents, config: &Config) -> ChannelResults 
         for (name, channel) in config.channels.iter() {
             each.push(async move {
                 let found = agents.ready(&message(name, channel, String::new())).await;
-                (name.clone(), found.into_iter().next().map_or(Ok(()), |finding| Err(finding.what)))
+                (
+                    name.clone(),
+                    found
+                        .into_iter()
+                        .next()
+                        .map_or(Ok(()), |finding| Err(finding.what)),
+                )
             });
         }
     }
@@ -54,11 +60,16 @@ impl Handle {
             config.site.name
         );
         let mut each = Vec::new();
-        for (name, channel) in
-            config.channels.iter().filter(|(name, _)| only.is_none_or(|only| only == *name))
+        for (name, channel) in config
+            .channels
+            .iter()
+            .filter(|(name, _)| only.is_none_or(|only| only == *name))
         {
             let call = Call {
-                execution: ExecutionId(format!("channel-test-{}", Clock.now().wall.as_millisecond())),
+                execution: ExecutionId(format!(
+                    "channel-test-{}",
+                    Clock.now().wall.as_millisecond()
+                )),
                 stage: "test".to_owned(),
                 attempt: 1,
                 act: Act::Apply,
@@ -78,7 +89,8 @@ impl Handle {
             });
         }
         let results: ChannelResults = join_all(each).await.into_iter().collect();
-        self.channels_tested(ChannelTest::Message, results.clone()).await?;
+        self.channels_tested(ChannelTest::Message, results.clone())
+            .await?;
         Ok(results)
     }
 
@@ -87,6 +99,9 @@ impl Handle {
         test: ChannelTest,
         results: ChannelResults,
     ) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Channels(test, results)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Channels(test, results))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 }

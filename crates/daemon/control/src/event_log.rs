@@ -13,60 +13,182 @@ const NAMED_MAX: usize = 10;
 pub(super) fn log(event: &Event) {
     let kind = event.kind();
     match event {
-        Event::Started { version, epoch: Some(epoch) } => {
+        Event::Started {
+            version,
+            epoch: Some(epoch),
+        } => {
             info!(target: LOG_TARGET, event = kind, %version, epoch, "pointsman starts");
         }
-        Event::Started { version, epoch: None } => {
-            warn!(target: LOG_TARGET, event = kind, %version, "pointsman starts without a store: workflows are paused");
+        Event::Started {
+            version,
+            epoch: None,
+        } => {
+            warn!(
+                target: LOG_TARGET,
+                event = kind,
+                %version,
+                "pointsman starts without a store: workflows are paused"
+            );
         }
         Event::Relocated { description } => {
             info!(target: LOG_TARGET, event = kind, "new geo databases loaded: {description}");
         }
-        Event::Reloaded { description, owner, reason, .. } => {
+        Event::Reloaded {
+            description,
+            owner,
+            reason,
+            ..
+        } => {
             let owner = owner.as_deref();
             let reason = reason.as_deref();
-            info!(target: LOG_TARGET, event = kind, owner, reason, "configuration applied: {description}");
-        }
-        Event::Verdict { check, from, to, reason } => {
-            info!(target: LOG_TARGET, event = kind, %check, from = from.as_str(), to = to.as_str(), "{check}: {}: {reason}", to.as_str());
-        }
-        Event::Standing { group, to, reason, evidence, .. } => {
-            info!(target: LOG_TARGET, event = kind, %group, to = to.as_str(), margin = evidence.margin, "{group}: {}: {reason}", to.as_str());
-        }
-        Event::Flip { region, from, to, generation, why } => {
-            let description = format!("{region}: {from} -> {to}: {why}");
-            if to.is_bad() {
-                warn!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}");
-            } else {
-                info!(target: LOG_TARGET, event = kind, %region, %from, %to, generation, "{description}");
-            }
-        }
-        Event::Blind { blind: true, description } => {
-            error!(
-                target: LOG_TARGET, event = kind,
-                "this site is blind (it assumes that its own network has failed): {description}; it holds its answers and starts no workflow"
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                owner,
+                reason,
+                "configuration applied: {description}"
             );
         }
-        Event::Blind { blind: false, description } => {
+        Event::Verdict {
+            check,
+            from,
+            to,
+            reason,
+        } => {
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %check,
+                from = from.as_str(),
+                to = to.as_str(),
+                "{check}: {}: {reason}",
+                to.as_str()
+            );
+        }
+        Event::Standing {
+            group,
+            to,
+            reason,
+            evidence,
+            ..
+        } => {
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %group,
+                to = to.as_str(),
+                margin = evidence.margin,
+                "{group}: {}: {reason}",
+                to.as_str()
+            );
+        }
+        Event::Flip {
+            region,
+            from,
+            to,
+            generation,
+            why,
+        } => {
+            let description = format!("{region}: {from} -> {to}: {why}");
+            if to.is_bad() {
+                warn!(
+                    target: LOG_TARGET,
+                    event = kind,
+                    %region,
+                    %from,
+                    %to,
+                    generation,
+                    "{description}"
+                );
+            } else {
+                info!(
+                    target: LOG_TARGET,
+                    event = kind,
+                    %region,
+                    %from,
+                    %to,
+                    generation,
+                    "{description}"
+                );
+            }
+        }
+        Event::Blind {
+            blind: true,
+            description,
+        } => {
+            error!(
+                target: LOG_TARGET, event = kind,
+                "this site is blind (it assumes that its own network has failed): {description}; \
+                 it holds its answers and starts no workflow"
+            );
+        }
+        Event::Blind {
+            blind: false,
+            description,
+        } => {
             info!(target: LOG_TARGET, event = kind, "this site is no longer blind: {description}");
         }
-        Event::Place { service, region, from, to, why } => {
+        Event::Place {
+            service,
+            region,
+            from,
+            to,
+            why,
+        } => {
             let description = format!("{service} in {region}: {from} -> {to}: {why}");
             if to.is_bad() {
-                warn!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}");
+                warn!(
+                    target: LOG_TARGET,
+                    event = kind,
+                    %service,
+                    %region,
+                    %from,
+                    %to,
+                    "{description}"
+                );
             } else {
-                info!(target: LOG_TARGET, event = kind, %service, %region, %from, %to, "{description}");
+                info!(
+                    target: LOG_TARGET,
+                    event = kind,
+                    %service,
+                    %region,
+                    %from,
+                    %to,
+                    "{description}"
+                );
             }
         }
         Event::Duty { region, from, to } => {
-            info!(target: LOG_TARGET, event = kind, %region, from = from.as_str(), to = to.as_str(), "{region} is {}", to.as_str());
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %region,
+                from = from.as_str(),
+                to = to.as_str(),
+                "{region} is {}",
+                to.as_str()
+            );
         }
         Event::Answers { table, services } => {
             for answer in services.iter().take(NAMED_MAX) {
-                let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
+                let regions: Vec<_> = answer
+                    .regions
+                    .iter()
+                    .map(|(region, _)| region.as_str())
+                    .collect();
                 let service = &answer.service;
                 let regions = regions.join("+");
-                info!(target: LOG_TARGET, event = kind, table = table.0, %service, %regions, ttl = answer.ttl, "{service} answers {regions} with TTL {} s: {}", answer.ttl, answer.rule);
+                info!(
+                    target: LOG_TARGET,
+                    event = kind,
+                    table = table.0,
+                    %service,
+                    %regions,
+                    ttl = answer.ttl,
+                    "{service} answers {regions} with TTL {} s: {}",
+                    answer.ttl,
+                    answer.rule
+                );
             }
             if services.len() > NAMED_MAX {
                 info!(
@@ -79,25 +201,70 @@ pub(super) fn log(event: &Event) {
             }
         }
         Event::Spill { region, keep, why } => {
-            info!(target: LOG_TARGET, event = kind, %region, keep = keep.fraction(), "{region} keeps {keep} of its clients: {why}");
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %region,
+                keep = keep.fraction(),
+                "{region} keeps {keep} of its clients: {why}"
+            );
         }
-        Event::Alias { target, state, addresses, reason, .. } => {
+        Event::Alias {
+            target,
+            state,
+            addresses,
+            reason,
+            ..
+        } => {
             let addresses: Vec<_> = addresses.iter().map(ToString::to_string).collect();
             let state = state.as_str();
             let addresses = addresses.join(" ");
             match state {
                 "current" => {
-                    info!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{target} has {addresses}");
+                    info!(
+                        target: LOG_TARGET,
+                        event = kind,
+                        alias_target = %target,
+                        state,
+                        %addresses,
+                        "{target} has {addresses}"
+                    );
                 }
                 _ => {
-                    warn!(target: LOG_TARGET, event = kind, alias_target = %target, state, %addresses, "{}", describe_alias(target, state, &addresses, reason));
+                    warn!(
+                        target: LOG_TARGET,
+                        event = kind,
+                        alias_target = %target,
+                        state,
+                        %addresses,
+                        "{}",
+                        describe_alias(target, state, &addresses, reason)
+                    );
                 }
             }
         }
-        Event::Zone { zone, serial, problem: Some(problem), .. } => {
-            warn!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} has changed, and {problem}");
+        Event::Zone {
+            zone,
+            serial,
+            problem: Some(problem),
+            ..
+        } => {
+            warn!(
+                target: LOG_TARGET,
+                event = kind,
+                %zone,
+                serial,
+                "{zone} has changed, and {problem}"
+            );
         }
-        Event::Zone { zone, from, serial, records, problem: None, .. } => {
+        Event::Zone {
+            zone,
+            from,
+            serial,
+            records,
+            problem: None,
+            ..
+        } => {
             let change = match (from, records) {
                 (None, _) => String::new(),
                 (Some(from), None) => format!(", it was {from}"),
@@ -105,84 +272,272 @@ pub(super) fn log(event: &Event) {
                     format!(", it was {from}: {gone} records removed, {come} added")
                 }
             };
-            info!(target: LOG_TARGET, event = kind, %zone, serial, "{zone} is version {serial}{change}");
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %zone,
+                serial,
+                "{zone} is version {serial}{change}"
+            );
         }
         Event::UpdateConflicts { conflicts } => {
-            conflicts.iter().for_each(|line| error!(target: LOG_TARGET, event = kind, "{line}"));
+            conflicts
+                .iter()
+                .for_each(|line| error!(target: LOG_TARGET, event = kind, "{line}"));
         }
-        Event::WildcardHidden { name, parent, wildcard } => warn!(
+        Event::WildcardHidden {
+            name,
+            parent,
+            wildcard,
+        } => warn!(
             target: LOG_TARGET, event = kind, %name,
-            "{parent} has no address while {name} exists, because {wildcard} matches only names that do not exist; \
-             add {parent} to the `names` of that service"
+            "{parent} has no address while {name} exists, because {wildcard} matches only names \
+             that do not exist; add {parent} to the `names` of that service"
         ),
-        Event::ZoneUpdated { zone, by, serial, sets } if sets.is_empty() => {
-            info!(target: LOG_TARGET, event = kind, %zone, %by, serial, "{zone} has records of its file again: {by}");
+        Event::ZoneUpdated {
+            zone,
+            by,
+            serial,
+            sets,
+        } if sets.is_empty() => {
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %zone,
+                %by,
+                serial,
+                "{zone} has records of its file again: {by}"
+            );
         }
-        Event::ZoneUpdated { zone, by, serial, sets } => {
+        Event::ZoneUpdated {
+            zone,
+            by,
+            serial,
+            sets,
+        } => {
             let shown: Vec<_> = sets.iter().take(NAMED_MAX).map(String::as_str).collect();
             let more = sets.len() - shown.len();
-            info!(target: LOG_TARGET, event = kind, %zone, %by, serial, more, "{by} has updated {}", shown.join(", "));
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %zone,
+                %by,
+                serial,
+                more,
+                "{by} has updated {}",
+                shown.join(", ")
+            );
         }
-        Event::Dialled { service, shares, by, reason } => {
-            let shares: Vec<_> = shares.iter().map(|(region, share)| format!("{region}={share}")).collect();
-            info!(target: LOG_TARGET, event = kind, %service, shares = %shares.join(","), %by, "{service} dialled to {}: {reason}", shares.join(", "));
+        Event::Dialled {
+            service,
+            shares,
+            by,
+            reason,
+        } => {
+            let shares: Vec<_> = shares
+                .iter()
+                .map(|(region, share)| format!("{region}={share}"))
+                .collect();
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %service,
+                shares = %shares.join(","),
+                %by,
+                "{service} dialled to {}: {reason}",
+                shares.join(", ")
+            );
         }
-        Event::DialReleased { service, by, reason } => {
+        Event::DialReleased {
+            service,
+            by,
+            reason,
+        } => {
             let by = by.as_deref().unwrap_or("time");
-            info!(target: LOG_TARGET, event = kind, %service, %by, "the policy of {service} decides again: {reason}");
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %service,
+                %by,
+                "the policy of {service} decides again: {reason}"
+            );
         }
-        Event::Overridden { region, kind: override_kind, owner, reason, expires } => {
-            warn!(target: LOG_TARGET, event = kind, %region, word = %override_kind, %owner, %expires, "{region}: {override_kind} by {owner} until {expires}: {reason}");
+        Event::Overridden {
+            region,
+            kind: override_kind,
+            owner,
+            reason,
+            expires,
+        } => {
+            warn!(
+                target: LOG_TARGET,
+                event = kind,
+                %region,
+                word = %override_kind,
+                %owner,
+                %expires,
+                "{region}: {override_kind} by {owner} until {expires}: {reason}"
+            );
         }
-        Event::PartDrained { target, owner, reason, expires } => {
-            warn!(target: LOG_TARGET, event = kind, part = target.as_str(), %owner, %expires, "{target}: drained by {owner} until {expires}: {reason}");
+        Event::PartDrained {
+            target,
+            owner,
+            reason,
+            expires,
+        } => {
+            warn!(
+                target: LOG_TARGET,
+                event = kind,
+                part = target.as_str(),
+                %owner,
+                %expires,
+                "{target}: drained by {owner} until {expires}: {reason}"
+            );
         }
-        Event::PartReleased { target, owner, reason } => {
-            info!(target: LOG_TARGET, event = kind, part = target.as_str(), owner, "{target}: released: {reason}");
+        Event::PartReleased {
+            target,
+            owner,
+            reason,
+        } => {
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                part = target.as_str(),
+                owner,
+                "{target}: released: {reason}"
+            );
         }
         Event::Pool { pool, description } => {
             warn!(target: LOG_TARGET, event = kind, %pool, "pool {pool}: {description}");
         }
-        Event::Released { region, kind: override_kind, owner, reason } => {
+        Event::Released {
+            region,
+            kind: override_kind,
+            owner,
+            reason,
+        } => {
             let owner = owner.as_deref().unwrap_or("time");
             let override_kind = override_kind.as_deref().unwrap_or("held places");
-            info!(target: LOG_TARGET, event = kind, %region, %owner, "{region}: {override_kind} released by {owner}: {reason}");
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %region,
+                %owner,
+                "{region}: {override_kind} released by {owner}: {reason}"
+            );
         }
-        Event::Automation { enabled, owner, reason } => {
+        Event::Automation {
+            enabled,
+            owner,
+            reason,
+        } => {
             let owner = owner.as_deref().unwrap_or("time");
             let state = if *enabled { "on" } else { "off" };
-            warn!(target: LOG_TARGET, event = kind, enabled, %owner, "automation switched {state} by {owner}: {reason}");
+            warn!(
+                target: LOG_TARGET,
+                event = kind,
+                enabled,
+                %owner,
+                "automation switched {state} by {owner}: {reason}"
+            );
         }
-        Event::Adopted { epoch, owner, reason, description } => {
-            warn!(target: LOG_TARGET, event = kind, epoch, %owner, %reason, "state is adopted by order of {owner}: {description}");
+        Event::Adopted {
+            epoch,
+            owner,
+            reason,
+            description,
+        } => {
+            warn!(
+                target: LOG_TARGET,
+                event = kind,
+                epoch,
+                %owner,
+                %reason,
+                "state is adopted by order of {owner}: {description}"
+            );
         }
-        Event::Database { cluster, what, description } => {
+        Event::Database {
+            cluster,
+            what,
+            description,
+        } => {
             let description = description.replace('\n', " ");
             match what {
                 DatabaseEvent::Alert(alert) => {
-                    error!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}");
+                    error!(
+                        target: LOG_TARGET,
+                        event = kind,
+                        %cluster,
+                        alert = alert.as_str(),
+                        "{description}"
+                    );
                 }
                 DatabaseEvent::Resolved(alert) => {
-                    info!(target: LOG_TARGET, event = kind, %cluster, alert = alert.as_str(), "{description}");
+                    info!(
+                        target: LOG_TARGET,
+                        event = kind,
+                        %cluster,
+                        alert = alert.as_str(),
+                        "{description}"
+                    );
                 }
                 DatabaseEvent::FenceUndone | DatabaseEvent::Superseded | DatabaseEvent::Loss => {
                     warn!(target: LOG_TARGET, event = kind, %cluster, "{description}");
                 }
             }
         }
-        Event::Trigger { workflow, state, description } => match state.as_str() {
+        Event::Trigger {
+            workflow,
+            state,
+            description,
+        } => match state.as_str() {
             "blocked" => {
-                warn!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow} must not start: {description}");
+                warn!(
+                    target: LOG_TARGET,
+                    event = kind,
+                    %workflow,
+                    %state,
+                    "{workflow} must not start: {description}"
+                );
             }
             _ => {
-                info!(target: LOG_TARGET, event = kind, %workflow, %state, "{workflow}: {state}: {description}");
+                info!(
+                    target: LOG_TARGET,
+                    event = kind,
+                    %workflow,
+                    %state,
+                    "{workflow}: {state}: {description}"
+                );
             }
         },
-        Event::Leader { leads: true, site, epoch, .. } => {
-            info!(target: LOG_TARGET, event = kind, %site, epoch, "{site} leads: it runs the workflows of all sites");
+        Event::Leader {
+            leads: true,
+            site,
+            epoch,
+            ..
+        } => {
+            info!(
+                target: LOG_TARGET,
+                event = kind,
+                %site,
+                epoch,
+                "{site} leads: it runs the workflows of all sites"
+            );
         }
-        Event::Leader { leads: false, site, epoch, reason } => {
-            warn!(target: LOG_TARGET, event = kind, %site, epoch, %reason, "{site} is no longer the leader site: {reason}");
+        Event::Leader {
+            leads: false,
+            site,
+            epoch,
+            reason,
+        } => {
+            warn!(
+                target: LOG_TARGET,
+                event = kind,
+                %site,
+                epoch,
+                %reason,
+                "{site} is no longer the leader site: {reason}"
+            );
         }
         Event::OrderDropped { reason } => {
             warn!(target: LOG_TARGET, event = kind, %reason, "an order is dropped: {reason}");
@@ -193,8 +548,16 @@ pub(super) fn log(event: &Event) {
         Event::Store { healthy: true, .. } => {
             info!(target: LOG_TARGET, event = kind, "the store accepts writes again");
         }
-        Event::Store { healthy: false, reason } => {
-            error!(target: LOG_TARGET, event = kind, %reason, "the store accepts no writes; workflows are paused, DNS is still served: {reason}");
+        Event::Store {
+            healthy: false,
+            reason,
+        } => {
+            error!(
+                target: LOG_TARGET,
+                event = kind,
+                %reason,
+                "the store accepts no writes; workflows are paused, DNS is still served: {reason}"
+            );
         }
     }
 }
@@ -204,12 +567,14 @@ fn describe_alias(target: &str, state: &str, addresses: &str, reason: &str) -> S
     match (state, addresses) {
         ("stale", _) => {
             format!(
-                "{target} cannot be resolved, so its last known addresses are answered: {addresses}: {reason}"
+                "{target} cannot be resolved, so its last known addresses are answered: \
+                 {addresses}: {reason}"
             )
         }
         ("gone", "") => format!("{target} has no address: {reason}"),
         ("gone", _) => format!(
-            "{target} has no address any more; {addresses} is answered only where nothing else is left: {reason}"
+            "{target} has no address any more; {addresses} is answered only where nothing else is \
+             left: {reason}"
         ),
         _ => format!("{target} is {state}: {reason}"),
     }

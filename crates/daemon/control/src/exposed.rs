@@ -1,7 +1,8 @@
 //! Asks a region's Kubernetes cluster for the addresses of a service, an ingress or a gateway.
 //!
-//! Some load balancers have addresses, others a name, whose addresses a resolver is then asked for. An object without
-//! either has not lost its addresses: its controller may be restarting. So that counts as no answer.
+//! Some load balancers have addresses, others a name, whose addresses a resolver is then asked for.
+//! An object without either has not lost its addresses: its controller may be restarting. So that
+//! counts as no answer.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -31,12 +32,21 @@ pub(super) async fn look_up(
         Ok(places) => families(places, resolvers).await,
         Err(message) => ([message.clone(), message], Vec::new()),
     };
-    Lookup { target, families, via }
+    Lookup {
+        target,
+        families,
+        via,
+    }
 }
 
 /// The addresses and names of the object's load balancer, or why there are none.
 async fn places(object: &Exposed, config: &Config, net: &Net) -> Result<Vec<String>, Resolved> {
-    let Exposed { kind, namespace, name, region } = object;
+    let Exposed {
+        kind,
+        namespace,
+        name,
+        region,
+    } = object;
     let unknown = |why: String| Resolved::Unknown(why);
     let Some(cluster) = &config.regions[*region].kubernetes else {
         return Err(unknown("its region has no Kubernetes cluster".to_owned()));
@@ -50,10 +60,17 @@ async fn places(object: &Exposed, config: &Config, net: &Net) -> Result<Vec<Stri
     match kubernetes::read(net, cluster, &path, &mut Contact::new(WAIT)).await {
         Ok(object) => {
             let places = places_of(&object["status"]);
-            let none = || unknown("it has no address yet, or its controller has withdrawn it".to_owned());
-            if places.is_empty() { Err(none()) } else { Ok(places) }
+            let none =
+                || unknown("it has no address yet, or its controller has withdrawn it".to_owned());
+            if places.is_empty() {
+                Err(none())
+            } else {
+                Ok(places)
+            }
         }
-        Err(trouble) if trouble.is(StatusCode::NOT_FOUND) => Err(Resolved::Nothing(trouble.to_string())),
+        Err(trouble) if trouble.is(StatusCode::NOT_FOUND) => {
+            Err(Resolved::Nothing(trouble.to_string()))
+        }
         Err(trouble) => Err(unknown(trouble.to_string())),
     }
 }
@@ -62,10 +79,20 @@ async fn places(object: &Exposed, config: &Config, net: &Net) -> Result<Vec<Stri
 fn places_of(status: &Value) -> Vec<String> {
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
     let balancers = list(&status["loadBalancer"]["ingress"]).into_iter();
-    let balancers =
-        balancers.map(|one| if one["ip"].is_string() { one["ip"].clone() } else { one["hostname"].clone() });
-    let gateways = list(&status["addresses"]).into_iter().map(|one| one["value"].clone());
-    balancers.chain(gateways).filter_map(|place| place.as_str().map(str::to_owned)).collect()
+    let balancers = balancers.map(|one| {
+        if one["ip"].is_string() {
+            one["ip"].clone()
+        } else {
+            one["hostname"].clone()
+        }
+    });
+    let gateways = list(&status["addresses"])
+        .into_iter()
+        .map(|one| one["value"].clone());
+    balancers
+        .chain(gateways)
+        .filter_map(|place| place.as_str().map(str::to_owned))
+        .collect()
 }
 
 /// All addresses at these places, by family, and the names among them.
@@ -78,7 +105,9 @@ async fn families(places: Vec<String>, resolvers: &[SocketAddr]) -> ([Resolved; 
         match place.parse::<IpAddr>() {
             Ok(address) => families[usize::from(address.is_ipv6())].push(address),
             Err(_) => {
-                let Ok(name) = Name::parse(&place) else { continue };
+                let Ok(name) = Name::parse(&place) else {
+                    continue;
+                };
                 for (family, rtype) in families.iter_mut().zip([RecordType::A, RecordType::AAAA]) {
                     match ask(&name, rtype, resolvers).await.0 {
                         Resolved::Addresses(addresses, valid) => {
@@ -109,13 +138,17 @@ mod tests {
 
     #[tokio::test]
     async fn reads_what_load_balancers_and_gateways_say() {
-        let balancer = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"hostname": "lb.test"}]}});
+        let balancer =
+            json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}, {"hostname": "lb.test"}]}});
         assert_eq!(places_of(&balancer), ["192.0.2.1", "lb.test"]);
         let gateway = json!({"addresses": [{"type": "IPAddress", "value": "2001:db8::1"}]});
         let places = places_of(&gateway);
         assert!(places_of(&json!({"loadBalancer": {}})).is_empty());
         let ([v4, v6], via) = families(places, &[]).await;
         assert!(matches!(v4, Resolved::Nothing(_)) && via.is_empty());
-        assert_eq!(v6, Resolved::Addresses(vec!["2001:db8::1".parse().unwrap()], TTL));
+        assert_eq!(
+            v6,
+            Resolved::Addresses(vec!["2001:db8::1".parse().unwrap()], TTL)
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Hands snapshots to the serving listeners and revocations to the API, so that neither waits for the control loop.
+//! Hands snapshots to the serving listeners and revocations to the API, so that neither waits for
+//! the control loop.
 
 use std::sync::Arc;
 
@@ -29,10 +30,16 @@ impl Feed {
 
     pub(super) fn publish(&self, daemon: &Daemon) {
         let listen = &daemon.setup().config.listen;
-        let is_current = self.state.borrow().snapshot.as_ref().is_some_and(|last| last.is_current(daemon));
+        let is_current = self
+            .state
+            .borrow()
+            .snapshot
+            .as_ref()
+            .is_some_and(|last| last.is_current(daemon));
         if !is_current && listen.serving.or(listen.agent_check).is_some() {
             let snapshot = Arc::new(ServingState::of(daemon));
-            self.state.send_modify(|state| state.snapshot = Some(snapshot));
+            self.state
+                .send_modify(|state| state.snapshot = Some(snapshot));
         }
     }
 
@@ -41,7 +48,8 @@ impl Feed {
     }
 
     pub(super) fn publish_revocations(&self, daemon: &Daemon) {
-        self.revocations.send_replace(Arc::clone(daemon.storage().revocations()));
+        self.revocations
+            .send_replace(Arc::clone(daemon.storage().revocations()));
     }
 
     pub(super) fn report_replaced(&self) {

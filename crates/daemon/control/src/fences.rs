@@ -1,7 +1,7 @@
 //! Reads the fencing state that databases keep, without blocking the control loop.
 //!
-//! The result arms role changes. With a shared store, the bars (etcd keys that forbid a guarded server to be the
-//! writer) are rebuilt first, because the store may have lost them.
+//! The result arms role changes. With a shared store, the bars (etcd keys that forbid a guarded
+//! server to be the writer) are rebuilt first, because the store may have lost them.
 
 use std::time::Duration;
 
@@ -44,10 +44,16 @@ struct Round {
 
 impl Fences {
     pub(super) fn new(agents: Agents) -> Self {
-        Self { agents, tasks: JoinSet::new(), last: None, term: 0 }
+        Self {
+            agents,
+            tasks: JoinSet::new(),
+            last: None,
+            term: 0,
+        }
     }
 
-    /// Asks every node of every database that a workflow may move, and rebuilds the bars if role changes are not armed.
+    /// Asks every node of every database that a workflow may move, and rebuilds the bars if role
+    /// changes are not armed.
     pub(super) fn start_round(&mut self, daemon: &Daemon, asked: Option<Asked>) {
         let now = Clock.now();
         let setup = daemon.setup();
@@ -57,12 +63,24 @@ impl Fences {
             && (daemon.wants_fences() || daemon.arming().disarmed().is_some());
         let mut tasks = JoinSet::new();
         for mut op in databases(&setup.config, &setup.workflows) {
-            op.context.timeout =
-                setup.config.clusters.get(&op.cluster).map(|it| it.schedule.timeout).unwrap_or_default();
+            op.context.timeout = setup
+                .config
+                .clusters
+                .get(&op.cluster)
+                .map(|it| it.schedule.timeout)
+                .unwrap_or_default();
             // No guard runs for a cluster that chooses its writer itself.
-            let history = (rebuilds && op.spanning_patroni().is_none())
-                .then(|| daemon.oversight().writer_history(daemon.situation(), &op.cluster, now));
-            tasks.spawn(read_database(self.agents.clone(), op, history, setup.config.site.name.clone()));
+            let history = (rebuilds && op.spanning_patroni().is_none()).then(|| {
+                daemon
+                    .oversight()
+                    .writer_history(daemon.situation(), &op.cluster, now)
+            });
+            tasks.spawn(read_database(
+                self.agents.clone(),
+                op,
+                history,
+                setup.config.site.name.clone(),
+            ));
         }
         let term = self.term;
         self.tasks.spawn(async move {
@@ -81,26 +99,33 @@ impl Fences {
             found.sort_by(|one: &NodeMemory, other| {
                 (&one.cluster, &one.region).cmp(&(&other.cluster, &other.region))
             });
-            Round { term, found: failure.map_or(Ok(found), Err), asked }
+            Round {
+                term,
+                found: failure.map_or(Ok(found), Err),
+                asked,
+            }
         });
     }
 
     /// Asks again if no round is in flight and the last one began [`AGAIN_AFTER`] ago.
     pub(super) fn start_round_if_due(&mut self, daemon: &Daemon) {
-        let rested = self.last.is_none_or(|last| Clock.mono().since(last) >= AGAIN_AFTER);
+        let rested = self
+            .last
+            .is_none_or(|last| Clock.mono().since(last) >= AGAIN_AFTER);
         if self.tasks.is_empty() && rested {
             self.start_round(daemon, None);
         }
     }
 
-    /// Discards the results of the rounds in flight. The store may lose their bars before this site leads again.
+    /// Discards the results of the rounds in flight. The store may lose their bars before this site
+    /// leads again.
     pub(super) fn leadership_lost(&mut self) {
         self.term += 1;
         self.last = None;
     }
 
-    /// Waits for a round to succeed: what the nodes answered, and the order that wanted it, if any. `None` if no
-    /// round is in flight. Cancel-safe.
+    /// Waits for a round to succeed: what the nodes answered, and the order that wanted it, if any.
+    /// `None` if no round is in flight. Cancel-safe.
     pub(super) async fn found(&mut self) -> Option<(Vec<NodeMemory>, Option<Asked>)> {
         loop {
             let Round { term, found, asked } = self.tasks.join_next().await?.ok()?;
@@ -125,19 +150,34 @@ impl Fences {
     }
 }
 
-/// Asks the nodes of one database. With a `history`, it also rebuilds the bars in the name of the leading `site`.
+/// Asks the nodes of one database. With a `history`, it also rebuilds the bars in the name of the
+/// leading `site`.
 async fn read_database(
     agents: Agents,
     op: DatabaseOp,
     history: Option<WriterHistory>,
     site: String,
 ) -> Result<Vec<NodeMemory>, String> {
-    let Some(history) = history else { return Ok(agents.remembered(&op, ANSWER_WAIT).await) };
-    let failed = |why| format!("the bars of `{}` cannot be rebuilt in etcd: {why}", op.cluster);
-    // Before the servers are asked, so that a bar that is set meanwhile is not judged by an older observation.
-    let bars = agents.guards().bars(&op.cluster, &site).await.map_err(failed)?;
-    let (memories, servers) =
-        tokio::join!(agents.remembered(&op, ANSWER_WAIT), agents.observed(&op, ANSWER_WAIT));
+    let Some(history) = history else {
+        return Ok(agents.remembered(&op, ANSWER_WAIT).await);
+    };
+    let failed = |why| {
+        format!(
+            "the bars of `{}` cannot be rebuilt in etcd: {why}",
+            op.cluster
+        )
+    };
+    // Before the servers are asked, so that a bar that is set meanwhile is not judged by an older
+    // observation.
+    let bars = agents
+        .guards()
+        .bars(&op.cluster, &site)
+        .await
+        .map_err(failed)?;
+    let (memories, servers) = tokio::join!(
+        agents.remembered(&op, ANSWER_WAIT),
+        agents.observed(&op, ANSWER_WAIT)
+    );
     let plan = history.plan_bars(&servers, &memories, op.mysql.is_some());
     bars.rebuild(plan.as_ref()).await.map_err(failed)?;
     Ok(memories)
@@ -157,7 +197,11 @@ mod tests {
             (Err("no space".to_owned()), false, false),
         ] {
             let mut fences = Fences::new(Agents::new(Net::new()));
-            fences.tasks.spawn(std::future::ready(Round { term: fences.term, found, asked: None }));
+            fences.tasks.spawn(std::future::ready(Round {
+                term: fences.term,
+                found,
+                asked: None,
+            }));
             if loses_lead {
                 fences.leadership_lost();
             }

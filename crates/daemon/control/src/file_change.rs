@@ -1,5 +1,5 @@
-//! Decides when files that changed are read. A changed file is read once two polls in a row have found it the same,
-//! because it may still be being written.
+//! Decides when files that changed are read. A changed file is read once two polls in a row have
+//! found it the same, because it may still be being written.
 //!
 //! ```text
 //!                  unchanged
@@ -52,7 +52,11 @@ impl FileChange {
     pub fn poll(&mut self, seen: &Stamps, loaded: &Stamps) -> FileAction {
         if seen == loaded {
             let was = std::mem::take(self);
-            return if matches!(was, Self::Refused(_)) { FileAction::Recovered } else { FileAction::Wait };
+            return if matches!(was, Self::Refused(_)) {
+                FileAction::Recovered
+            } else {
+                FileAction::Wait
+            };
         }
         match self {
             Self::Refused(refused) if refused == seen => FileAction::Wait,
@@ -70,14 +74,21 @@ mod tests {
     use super::*;
 
     fn stamps(size: u64) -> Stamps {
-        vec![Some(FileStamp { size, ..FileStamp::default() }), None]
+        vec![
+            Some(FileStamp {
+                size,
+                ..FileStamp::default()
+            }),
+            None,
+        ]
     }
 
     #[test]
     fn a_change_is_read_when_it_was_seen_twice() {
         let loaded = stamps(1);
         let mut state = FileChange::default();
-        let mut poll = |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
+        let mut poll =
+            |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
         poll(1, FileAction::Wait);
         poll(2, FileAction::Wait);
         poll(3, FileAction::Wait);
@@ -92,7 +103,8 @@ mod tests {
     fn invalid_files_are_read_once() {
         let loaded = stamps(1);
         let mut state = FileChange::Refused(stamps(2));
-        let mut poll = |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
+        let mut poll =
+            |size, expected| assert_eq!(state.poll(&stamps(size), &loaded), expected, "{size}");
         poll(2, FileAction::Wait);
         poll(2, FileAction::Wait);
         poll(3, FileAction::Wait);

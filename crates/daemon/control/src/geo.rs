@@ -25,16 +25,26 @@ impl Reloader {
 
     async fn poll_geo(&self, state: &mut FileChange) -> Result<(), DaemonStopped> {
         let began = Clock.mono();
-        let left = || self.handle.config().geo.check_every.checked_sub(Clock.mono().since(began));
+        let left = || {
+            self.handle
+                .config()
+                .geo
+                .check_every
+                .checked_sub(Clock.mono().since(began))
+        };
         while let Some(left) = left() {
             sleep(left.min(INTERVAL_READ_EVERY)).await;
         }
         // A reload reads the same files: wait until it is done.
         let _turn = self.turn.lock().await;
-        let base = self.handle.query(|daemon, _| Arc::clone(daemon.setup())).await?;
+        let base = self
+            .handle
+            .query(|daemon, _| Arc::clone(daemon.setup()))
+            .await?;
         let config = Arc::clone(&base.config);
         // The files may be on a slow network mount.
-        let Ok(seen) = tokio::task::spawn_blocking(move || sys::geo_stamps(&config.geo)).await else {
+        let Ok(seen) = tokio::task::spawn_blocking(move || sys::geo_stamps(&config.geo)).await
+        else {
             return Ok(());
         };
         match state.poll(&seen, &base.world.stamps()) {
@@ -62,7 +72,8 @@ impl Reloader {
 async fn read(base: &Arc<Setup>) -> Result<Arc<Setup>, String> {
     let base = Arc::clone(base);
     let read = tokio::task::spawn_blocking(move || {
-        let (setup, warnings) = sys::reload_world(&base).map_err(|diagnostics| diagnostics.brief())?;
+        let (setup, warnings) =
+            sys::reload_world(&base).map_err(|diagnostics| diagnostics.brief())?;
         for warning in warnings.iter() {
             warn!("{warning}");
         }

@@ -43,16 +43,22 @@ pub(super) enum ControlMessage {
     Query(StateQuery),
     /// An operator's order.
     Order(OrderRequest, ReplySender),
-    /// Swaps the geo databases. The first setup is the one that the second was made from: if another one runs
-    /// by now, the message is ignored and answered `false`.
+    /// Swaps the geo databases. The first setup is the one that the second was made from: if
+    /// another one runs by now, the message is ignored and answered `false`.
     Relocate(Arc<Setup>, Arc<Setup>, oneshot::Sender<bool>),
     /// Why newer geo databases cannot be loaded; `None` clears the error.
     GeoTrouble(Option<String>),
     ListenerFaults(Vec<ListenerFault>),
-    /// Another configuration, read and validated, with its zones updated and signed, its summary, and who applies it.
-    /// The reply lists what the operator must know.
-    Reconfigure(Arc<Setup>, Compiled, (String, By), oneshot::Sender<Result<Vec<String>, String>>),
-    /// A setup that differs only in the services of Kubernetes objects, with its zones updated and signed.
+    /// Another configuration, read and validated, with its zones updated and signed, its summary,
+    /// and who applies it. The reply lists what the operator must know.
+    Reconfigure(
+        Arc<Setup>,
+        Compiled,
+        (String, By),
+        oneshot::Sender<Result<Vec<String>, String>>,
+    ),
+    /// A setup that differs only in the services of Kubernetes objects, with its zones updated and
+    /// signed.
     Redeclare(Arc<Setup>, Compiled, oneshot::Sender<bool>),
     /// The newest readiness of those objects.
     Ledger(Arc<AcceptedObjects>),
@@ -66,9 +72,14 @@ pub(super) enum ControlMessage {
     Confirmed(By),
     /// What this process serves differently from the last one.
     ChangedAtStart(String, By),
-    /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no change). Valid
-    /// only for this setup.
-    Keys(Arc<Setup>, Vec<ZoneKeysView>, ServedKeys, Option<Vec<Arc<ZoneKeys>>>),
+    /// State of the keys of signed zones, and the keys to sign with from now on (`None`: no
+    /// change). Valid only for this setup.
+    Keys(
+        Arc<Setup>,
+        Vec<ZoneKeysView>,
+        ServedKeys,
+        Option<Vec<Arc<ZoneKeys>>>,
+    ),
     /// The results of resolving alias targets.
     Resolved(Vec<Lookup>),
     /// Result of testing whether workflows could be carried out now.
@@ -78,7 +89,8 @@ pub(super) enum ControlMessage {
     Channels(ChannelTest, ChannelResults),
     /// Result of a reload, of one zone (`Some`) or of everything (`None`).
     Reloaded(Option<Name>, Result<(), ReloadRefused>, Option<By>),
-    /// Hands over to a new process that runs the program on disk, after waiting at most this long for running stages.
+    /// Hands over to a new process that runs the program on disk, after waiting at most this long
+    /// for running stages.
     Upgrade(Duration, oneshot::Sender<Result<String, String>>),
     /// Asks what the requested upgrade waits for.
     UpgradeObstacle(oneshot::Sender<Option<UpgradeObstacle>>),
@@ -112,17 +124,30 @@ pub struct ReloadRefused {
 
 impl ReloadRefused {
     pub(crate) fn in_files(message: String, diagnostics: Diagnostics) -> Self {
-        Self { message, brief: diagnostics.brief(), diagnostics, review: Box::default() }
+        Self {
+            message,
+            brief: diagnostics.brief(),
+            diagnostics,
+            review: Box::default(),
+        }
     }
 
     pub(crate) fn with_review(self, review: Review) -> Self {
-        Self { review: Box::new(review), ..self }
+        Self {
+            review: Box::new(review),
+            ..self
+        }
     }
 }
 
 impl From<String> for ReloadRefused {
     fn from(message: String) -> Self {
-        Self { brief: message.clone(), message, diagnostics: Diagnostics::default(), review: Box::default() }
+        Self {
+            brief: message.clone(),
+            message,
+            diagnostics: Diagnostics::default(),
+            review: Box::default(),
+        }
     }
 }
 
@@ -204,18 +229,24 @@ pub struct Handle {
 }
 
 impl Handle {
-    /// Runs `look` on the state inside the control loop and returns its result, which must own all its data.
+    /// Runs `look` on the state inside the control loop and returns its result, which must own all
+    /// its data.
     pub async fn query<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Daemon, &Running) -> T + Send + 'static,
     ) -> Result<T, DaemonStopped> {
         let (reply, seen) = oneshot::channel();
-        let look = move |daemon: &Daemon, running: &Running| drop(reply.send(look(daemon, running)));
-        self.messages.send(ControlMessage::Query(Box::new(look))).await.map_err(|_| DaemonStopped)?;
+        let look =
+            move |daemon: &Daemon, running: &Running| drop(reply.send(look(daemon, running)));
+        self.messages
+            .send(ControlMessage::Query(Box::new(look)))
+            .await
+            .map_err(|_| DaemonStopped)?;
         seen.await.map_err(|_| DaemonStopped)
     }
 
-    /// The configuration in force. It is read without a message, so that failed logins cannot keep the loop busy.
+    /// The configuration in force. It is read without a message, so that failed logins cannot keep
+    /// the loop busy.
     pub fn config(&self) -> Arc<Config> {
         Arc::clone(&self.config.borrow())
     }
@@ -225,7 +256,8 @@ impl Handle {
         self.feed.revocations()
     }
 
-    /// The advice for a BGP speaker. It is read without a message, so that a busy loop cannot withdraw the site.
+    /// The advice for a BGP speaker. It is read without a message, so that a busy loop cannot
+    /// withdraw the site.
     pub fn announcement(&self) -> Announcement {
         self.beacon.announcement()
     }
@@ -245,7 +277,8 @@ impl Handle {
         self.beacon.is_stopping()
     }
 
-    /// Reports at once that the daemon is not ready and should be withdrawn. It works as before until [`Self::stop`].
+    /// Reports at once that the daemon is not ready and should be withdrawn. It works as before
+    /// until [`Self::stop`].
     pub fn report_stopping(&self) {
         self.beacon.report_stopping();
     }
@@ -258,11 +291,15 @@ impl Handle {
     /// Gives an operator's order. Returns its result once the order is written to the store.
     pub async fn order(&self, order: impl Into<OrderRequest>) -> Result<Reply, DaemonStopped> {
         let (reply, message) = oneshot::channel();
-        self.messages.send(ControlMessage::Order(order.into(), reply)).await.map_err(|_| DaemonStopped)?;
+        self.messages
+            .send(ControlMessage::Order(order.into(), reply))
+            .await
+            .map_err(|_| DaemonStopped)?;
         message.await.map_err(|_| DaemonStopped)
     }
 
-    /// Applies a new configuration, with its zones updated and signed. [`Self::saved`] has to follow.
+    /// Applies a new configuration, with its zones updated and signed. [`Self::saved`] has to
+    /// follow.
     pub(super) async fn reconfigure(
         &self,
         setup: Arc<Setup>,
@@ -282,7 +319,8 @@ impl Handle {
         Ok(message)
     }
 
-    /// Applies other services of Kubernetes objects. Returns `false` if the caller must try again later.
+    /// Applies other services of Kubernetes objects. Returns `false` if the caller must try again
+    /// later.
     pub(super) async fn redeclare(
         &self,
         setup: Arc<Setup>,
@@ -302,36 +340,65 @@ impl Handle {
     }
 
     /// Applies the readiness of Kubernetes objects.
-    pub(super) async fn set_ledger(&self, ledger: Arc<AcceptedObjects>) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Ledger(ledger)).await.map_err(|_| DaemonStopped)
+    pub(super) async fn set_ledger(
+        &self,
+        ledger: Arc<AcceptedObjects>,
+    ) -> Result<(), DaemonStopped> {
+        self.messages
+            .send(ControlMessage::Ledger(ledger))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
     /// Shows the state of the watches of Kubernetes clusters.
     pub(super) async fn show_declared(&self, view: DeclaredView) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Declared(view)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Declared(view))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
     /// Shows the reload that is rolled back unless it is confirmed.
-    pub(super) async fn unconfirmed(&self, reload: Option<Unconfirmed>) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Unconfirmed(reload)).await.map_err(|_| DaemonStopped)
+    pub(super) async fn unconfirmed(
+        &self,
+        reload: Option<Unconfirmed>,
+    ) -> Result<(), DaemonStopped> {
+        self.messages
+            .send(ControlMessage::Unconfirmed(reload))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
     /// Lets an upgrade continue after [`Self::reconfigure`].
     pub(super) async fn saved(&self) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Saved).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Saved)
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
     /// Journals the confirmation of a reload.
     pub(super) async fn confirmed(&self, by: By) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Confirmed(by)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Confirmed(by))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
     /// Journals what this process serves differently from the last one.
-    pub(super) async fn changed_at_start(&self, change: String, by: By) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::ChangedAtStart(change, by)).await.map_err(|_| DaemonStopped)
+    pub(super) async fn changed_at_start(
+        &self,
+        change: String,
+        by: By,
+    ) -> Result<(), DaemonStopped> {
+        self.messages
+            .send(ControlMessage::ChangedAtStart(change, by))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
-    /// Reports the state of the zones' keys; `keys` are the new keys to sign with, `None` if they have not changed.
+    /// Reports the state of the zones' keys; `keys` are the new keys to sign with, `None` if they
+    /// have not changed.
     pub(super) async fn keys(
         &self,
         setup: Arc<Setup>,
@@ -339,38 +406,60 @@ impl Handle {
         served: ServedKeys,
         keys: Option<Vec<Arc<ZoneKeys>>>,
     ) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Keys(setup, zones, served, keys)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Keys(setup, zones, served, keys))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
     /// Reports the results of resolving alias targets.
     pub(super) async fn resolved(&self, lookups: Vec<Lookup>) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Resolved(lookups)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Resolved(lookups))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
-    /// Tests now whether a workflow, or with `None` every workflow, could be carried out. Returns once the status has
-    /// the result.
+    /// Tests now whether a workflow, or with `None` every workflow, could be carried out. Returns
+    /// once the status has the result.
     pub async fn test_readiness(&self, workflow: Option<String>) -> Result<(), DaemonStopped> {
         let (done, tested) = oneshot::channel();
-        self.tests.send(TestRequest { workflow, done }).await.map_err(|_| DaemonStopped)?;
+        self.tests
+            .send(TestRequest { workflow, done })
+            .await
+            .map_err(|_| DaemonStopped)?;
         tested.await.map_err(|_| DaemonStopped)
     }
 
     /// Reports whether workflows could be carried out now.
     pub(super) async fn ready(&self, readiness: Vec<Readiness>) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Ready(readiness)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Ready(readiness))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
-    /// Swaps the geo databases of the running configuration. Returns `false` if another configuration runs by
-    /// now than the one (`base`) that they were read for.
-    pub(super) async fn relocate(&self, base: Arc<Setup>, setup: Arc<Setup>) -> Result<bool, DaemonStopped> {
+    /// Swaps the geo databases of the running configuration. Returns `false` if another
+    /// configuration runs by now than the one (`base`) that they were read for.
+    pub(super) async fn relocate(
+        &self,
+        base: Arc<Setup>,
+        setup: Arc<Setup>,
+    ) -> Result<bool, DaemonStopped> {
         let (reply, message) = oneshot::channel();
-        self.messages.send(ControlMessage::Relocate(base, setup, reply)).await.map_err(|_| DaemonStopped)?;
+        self.messages
+            .send(ControlMessage::Relocate(base, setup, reply))
+            .await
+            .map_err(|_| DaemonStopped)?;
         message.await.map_err(|_| DaemonStopped)
     }
 
     /// Records why newer geo databases cannot be loaded; `None` clears the error.
     pub(super) async fn geo_trouble(&self, why: Option<String>) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::GeoTrouble(why)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::GeoTrouble(why))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
     /// Records the result of a reload, of one zone or (`zone` is `None`) of everything.
@@ -380,26 +469,43 @@ impl Handle {
         taken: Result<(), ReloadRefused>,
         by: Option<By>,
     ) -> Result<(), DaemonStopped> {
-        self.messages.send(ControlMessage::Reloaded(zone, taken, by)).await.map_err(|_| DaemonStopped)
+        self.messages
+            .send(ControlMessage::Reloaded(zone, taken, by))
+            .await
+            .map_err(|_| DaemonStopped)
     }
 
-    /// Hands over to a new process. Returns when that process serves, or when the upgrade has failed.
-    pub(super) async fn upgrade(&self, wait: Duration) -> Result<Result<String, String>, DaemonStopped> {
+    /// Hands over to a new process. Returns when that process serves, or when the upgrade has
+    /// failed.
+    pub(super) async fn upgrade(
+        &self,
+        wait: Duration,
+    ) -> Result<Result<String, String>, DaemonStopped> {
         let (reply, message) = oneshot::channel();
-        self.messages.send(ControlMessage::Upgrade(wait, reply)).await.map_err(|_| DaemonStopped)?;
+        self.messages
+            .send(ControlMessage::Upgrade(wait, reply))
+            .await
+            .map_err(|_| DaemonStopped)?;
         message.await.map_err(|_| DaemonStopped)
     }
 
     /// What the requested upgrade waits for; `None` if no upgrade waits.
     pub async fn upgrade_obstacle(&self) -> Result<Option<UpgradeObstacle>, DaemonStopped> {
         let (reply, obstacle) = oneshot::channel();
-        self.messages.send(ControlMessage::UpgradeObstacle(reply)).await.map_err(|_| DaemonStopped)?;
+        self.messages
+            .send(ControlMessage::UpgradeObstacle(reply))
+            .await
+            .map_err(|_| DaemonStopped)?;
         obstacle.await.map_err(|_| DaemonStopped)
     }
 
     /// Waits until DNS is served.
     pub async fn serving(&mut self) -> Result<(), DaemonStopped> {
-        self.serving.wait_for(|serving| *serving).await.map(drop).map_err(|_| DaemonStopped)
+        self.serving
+            .wait_for(|serving| *serving)
+            .await
+            .map(drop)
+            .map_err(|_| DaemonStopped)
     }
 
     /// Says that the predecessor of this process has ended and will not take the store back.
@@ -430,8 +536,24 @@ pub(super) struct WeakHandle {
 impl WeakHandle {
     /// Keeps only a weak sender, so that the channel closes when the last real handle is dropped.
     pub(super) fn of(handle: Handle) -> Self {
-        let Handle { messages, inbox, serving, tests, config, beacon, feed } = handle;
-        Self { messages: messages.downgrade(), inbox, serving, tests, config, beacon, feed }
+        let Handle {
+            messages,
+            inbox,
+            serving,
+            tests,
+            config,
+            beacon,
+            feed,
+        } = handle;
+        Self {
+            messages: messages.downgrade(),
+            inbox,
+            serving,
+            tests,
+            config,
+            beacon,
+            feed,
+        }
     }
 
     pub(super) fn upgrade(&self) -> Option<Handle> {

@@ -1,5 +1,5 @@
-//! Reads the history and the recorded answers from the store. The control loop only hands out a [`HistorySource`]; the
-//! reading blocks, and runs on another thread.
+//! Reads the history and the recorded answers from the store. The control loop only hands out a
+//! [`HistorySource`]; the reading blocks, and runs on another thread.
 
 use std::sync::Arc;
 
@@ -32,14 +32,19 @@ impl HistorySource {
         let journal = running.journal.clone().ok_or_else(|| {
             format!(
                 "the daemon has no store: {}",
-                daemon.storage().store_trouble().unwrap_or("it is being upgraded")
+                daemon
+                    .storage()
+                    .store_trouble()
+                    .unwrap_or("it is being upgraded")
             )
         })?;
-        let trouble =
-            daemon.storage().store_trouble().map(|why| format!("the newest entries may be missing: {why}"));
+        let trouble = daemon
+            .storage()
+            .store_trouble()
+            .map(|why| format!("the newest entries may be missing: {why}"));
         let lost = Some(daemon.storage().facts_given_up()).filter(|count| *count > 0);
-        let lost =
-            lost.map(|count| format!("{count} records were dropped before the store could write them"));
+        let lost = lost
+            .map(|count| format!("{count} records were dropped before the store could write them"));
         Ok(Self {
             setup: Arc::clone(daemon.setup()),
             journal,
@@ -62,9 +67,9 @@ impl HistorySource {
         history.warnings.append(&mut self.warnings);
         if self.entries.unreadable > 0 {
             let count = self.entries.unreadable;
-            history
-                .warnings
-                .push(format!("{count} records cannot be read; a later release may have written them"));
+            history.warnings.push(format!(
+                "{count} records cannot be read; a later release may have written them"
+            ));
         }
         Ok(history)
     }
@@ -74,24 +79,48 @@ impl HistorySource {
     /// # Errors
     /// Why the store cannot be read.
     pub fn explain(mut self, question: &Question, at: Timestamp) -> Result<PastView, String> {
-        let is_stored =
-            self.unrecorded_since.is_none_or(|since| at.as_millisecond() < since.as_millisecond());
+        let is_stored = self
+            .unrecorded_since
+            .is_none_or(|since| at.as_millisecond() < since.as_millisecond());
         let found = self.journal.frames(|heads, epoch| {
             let located = locate(heads, at, epoch, self.is_recording && is_stored);
             (located.frames.clone(), located)
         });
         let (frames, located) = found.map_err(|why| why.to_string())?;
-        let has_stopped = located.gap.as_ref().is_some_and(|gap| gap.kind == GapKind::NotRunning);
-        let mut answer = if has_stopped { None } else { replay(&frames, question, &self.setup)? };
+        let has_stopped = located
+            .gap
+            .as_ref()
+            .is_some_and(|gap| gap.kind == GapKind::NotRunning);
+        let mut answer = if has_stopped {
+            None
+        } else {
+            replay(&frames, question, &self.setup)?
+        };
         if let Some(answer) = &mut answer {
-            let mut causes = Causes::new(answer, located.gap.as_ref().and_then(|gap| gap.from).unwrap_or(at));
+            let mut causes = Causes::new(
+                answer,
+                located.gap.as_ref().and_then(|gap| gap.from).unwrap_or(at),
+            );
             self.scan(|entry| causes.offer(entry))?;
             answer.causes = causes.finish();
-            answer.caveats.extend(located.is_repeated.then_some(Caveat::TimeRepeated));
+            answer
+                .caveats
+                .extend(located.is_repeated.then_some(Caveat::TimeRepeated));
         }
-        let (answer, last_known) = if located.gap.is_none() { (answer, None) } else { (None, answer) };
+        let (answer, last_known) = if located.gap.is_none() {
+            (answer, None)
+        } else {
+            (None, answer)
+        };
         let site = self.setup.config.site.name.clone();
-        Ok(PastView { site, at, recorded_from: located.recorded_from, gap: located.gap, answer, last_known })
+        Ok(PastView {
+            site,
+            at,
+            recorded_from: located.recorded_from,
+            gap: located.gap,
+            answer,
+            last_known,
+        })
     }
 
     /// The last hours of a region or a service.
@@ -99,9 +128,16 @@ impl HistorySource {
     /// # Errors
     /// Why the store cannot be read.
     pub fn strip(self, of: &StripOf, now: Timestamp) -> Result<Strip, String> {
-        let (frames, ()) =
-            self.journal.frames(|heads, _| (Strip::frames(heads, now), ())).map_err(|why| why.to_string())?;
-        Strip::read(&frames, of, self.is_recording, self.unrecorded_since.unwrap_or(now))
+        let (frames, ()) = self
+            .journal
+            .frames(|heads, _| (Strip::frames(heads, now), ()))
+            .map_err(|why| why.to_string())?;
+        Strip::read(
+            &frames,
+            of,
+            self.is_recording,
+            self.unrecorded_since.unwrap_or(now),
+        )
     }
 
     fn scan(&mut self, mut take: impl FnMut(Entry)) -> Result<JournalReach, String> {

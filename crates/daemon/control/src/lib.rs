@@ -1,9 +1,10 @@
-//! The control loop, and the background tasks that feed it. The loop handles messages, lets `pointsman_decide` decide,
-//! publishes at most one new table per turn, starts agent calls, and writes the journal.
+//! The control loop, and the background tasks that feed it. The loop handles messages, lets
+//! `pointsman_decide` decide, publishes at most one new table per turn, starts agent calls, and
+//! writes the journal.
 //!
-//! The loop is the only owner of the daemon's state; other tasks reach it by message only. It never waits for a disk, a
-//! target or a client. A table is published only if it is newer than the served one, and an invalid configuration
-//! never replaces a valid one.
+//! The loop is the only owner of the daemon's state; other tasks reach it by message only. It never
+//! waits for a disk, a target or a client. A table is published only if it is newer than the served
+//! one, and an invalid configuration never replaces a valid one.
 //!
 //! - `run`: the loop itself
 //! - `handle`: how other tasks send it messages
@@ -13,7 +14,8 @@
 //! - `notices`: messages to notification channels in flight
 //! - `restore`: reads back what an earlier process stored
 //! - `catch_up`: retries a store that could not be opened for writing
-//! - `reload`, `change`, `geo`, `zone_files`: apply a new configuration, zone, geo database or Kubernetes object
+//! - `reload`, `change`, `geo`, `zone_files`: apply a new configuration, zone, geo database or
+//!   Kubernetes object
 //! - `file_change`: decides when files that changed are read
 //! - `aliases`, `resolver`, `exposed`: resolve alias targets
 //! - `keys`, `parent`: roll the keys of signed zones and check the DS records at their parents
@@ -36,7 +38,6 @@ mod event_log;
 mod exposed;
 mod feed;
 mod fences;
-mod promotions;
 mod file_change;
 mod geo;
 mod handle;
@@ -47,6 +48,7 @@ mod notices;
 mod parent;
 mod pending_upgrade;
 mod permanent;
+mod promotions;
 mod ready;
 mod rehearsals;
 mod reload;
@@ -58,10 +60,10 @@ mod schedules;
 mod shared_keys;
 mod signatures;
 mod stale_load;
+pub mod telemetry;
 mod unmeasured;
 mod updates;
 mod zone_files;
-pub mod telemetry;
 
 pub use aliases::resolve;
 pub use feed::FeedState;

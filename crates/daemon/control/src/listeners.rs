@@ -23,17 +23,27 @@ pub struct Listeners {
 
 impl Listeners {
     /// `dns` and `api`: the certificates of `tls` and `api.tls`.
-    pub fn new(config: &Config, dns: Option<Arc<Certificate>>, api: Option<Arc<Certificate>>) -> Self {
+    pub fn new(
+        config: &Config,
+        dns: Option<Arc<Certificate>>,
+        api: Option<Arc<Certificate>>,
+    ) -> Self {
         let listen = &config.listen;
         let mut addresses: Vec<_> = listen.http.into_iter().chain(listen.api).collect();
         if config.mode != Mode::Observe {
             addresses.extend(
-                plain(config).chain(encrypted(config)).chain(listen.serving).chain(listen.agent_check),
+                plain(config)
+                    .chain(encrypted(config))
+                    .chain(listen.serving)
+                    .chain(listen.agent_check),
             );
         }
         addresses.sort();
         addresses.dedup();
-        Self { addresses, certificates: [("tls", dns), ("api.tls", api)] }
+        Self {
+            addresses,
+            certificates: [("tls", dns), ("api.tls", api)],
+        }
     }
 
     /// Whether the site should serve DNS, and has no listener that does.
@@ -47,11 +57,15 @@ impl Listeners {
 
     /// The faults of addresses.
     pub fn missing_addresses(&self) -> impl Iterator<Item = ListenerFault> {
-        self.addresses.iter().filter(|it| is_missing_address(**it)).map(|address| ListenerFault {
-            listener: address.to_string(),
-            is_down: true,
-            why: "no interface has this address; add it, or correct `listen` and restart".to_owned(),
-        })
+        self.addresses
+            .iter()
+            .filter(|it| is_missing_address(**it))
+            .map(|address| ListenerFault {
+                listener: address.to_string(),
+                is_down: true,
+                why: "no interface has this address; add it, or correct `listen` and restart"
+                    .to_owned(),
+            })
     }
 
     /// The faults of certificates.
@@ -68,8 +82,15 @@ impl Listeners {
 
     /// Tells the daemon the current faults, and returns them; `None` if it has stopped.
     pub async fn report(&self, handle: &Handle) -> Option<Vec<ListenerFault>> {
-        let faults: Vec<_> = self.missing_addresses().chain(self.unusable_certificates()).collect();
-        handle.messages.send(ControlMessage::ListenerFaults(faults.clone())).await.ok()?;
+        let faults: Vec<_> = self
+            .missing_addresses()
+            .chain(self.unusable_certificates())
+            .collect();
+        handle
+            .messages
+            .send(ControlMessage::ListenerFaults(faults.clone()))
+            .await
+            .ok()?;
         Some(faults)
     }
 
@@ -78,12 +99,20 @@ impl Listeners {
         let mut logged = Vec::new();
         while let Some(mut down) = self.report(&handle).await {
             down.retain(|it| it.is_down);
-            for ListenerFault { listener, why, .. } in down.iter().filter(|it| !logged.contains(*it)) {
-                error!(event = "listener.down", listener, "`{listener}` serves no clients: {why}");
+            for ListenerFault { listener, why, .. } in
+                down.iter().filter(|it| !logged.contains(*it))
+            {
+                error!(
+                    event = "listener.down",
+                    listener, "`{listener}` serves no clients: {why}"
+                );
             }
             for ListenerFault { listener, .. } in logged {
                 if down.iter().all(|it| it.listener != listener) {
-                    info!(event = "listener.up", listener, "`{listener}` serves clients");
+                    info!(
+                        event = "listener.up",
+                        listener, "`{listener}` serves clients"
+                    );
                 }
             }
             logged = down;
@@ -93,15 +122,29 @@ impl Listeners {
 }
 
 fn plain(config: &Config) -> impl Iterator<Item = SocketAddr> {
-    let proxied = config.listen.proxy.iter().filter(|it| it.carries == Carries::Dns).map(|it| it.address);
+    let proxied = config
+        .listen
+        .proxy
+        .iter()
+        .filter(|it| it.carries == Carries::Dns)
+        .map(|it| it.address);
     config.listen.dns.iter().copied().chain(proxied)
 }
 
 fn encrypted(config: &Config) -> impl Iterator<Item = SocketAddr> {
-    let proxied = config.listen.proxy.iter().filter(|it| it.carries != Carries::Dns).map(|it| it.address);
-    [&config.listen.tls, &config.listen.https, &config.listen.quic]
-        .into_iter()
-        .flatten()
-        .copied()
-        .chain(proxied)
+    let proxied = config
+        .listen
+        .proxy
+        .iter()
+        .filter(|it| it.carries != Carries::Dns)
+        .map(|it| it.address);
+    [
+        &config.listen.tls,
+        &config.listen.https,
+        &config.listen.quic,
+    ]
+    .into_iter()
+    .flatten()
+    .copied()
+    .chain(proxied)
 }

@@ -16,7 +16,10 @@ pub(super) struct Notices {
 
 impl Notices {
     pub(super) fn new(agents: Agents) -> Self {
-        Self { agents, tasks: JoinSet::new() }
+        Self {
+            agents,
+            tasks: JoinSet::new(),
+        }
     }
 
     pub(super) fn send(&mut self, mut call: Call, config: &Config) {
@@ -26,17 +29,25 @@ impl Notices {
         let agents = self.agents.with_proxy_of(config);
         self.tasks.spawn(async move {
             let sent = tokio::time::timeout(call.aborted_after(), agents.perform(&call)).await;
-            let outcome = sent
-                .unwrap_or_else(|_| Outcome::Unknown { reason: "no answer in time".to_owned(), shut: None });
+            let outcome = sent.unwrap_or_else(|_| Outcome::Unknown {
+                reason: "no answer in time".to_owned(),
+                shut: None,
+            });
             (call, outcome)
         });
     }
 
-    /// Waits until a notification has ended, and returns all that have; `None` if none is in flight.
+    /// Waits until a notification has ended, and returns all that have; `None` if none is in
+    /// flight.
     pub(super) async fn ended(&mut self) -> Option<Vec<(Call, Outcome)>> {
         let first = self.tasks.join_next().await?;
         let ended = std::iter::once(first).chain(std::iter::from_fn(|| self.tasks.try_join_next()));
-        Some(ended.flatten().inspect(|(call, outcome)| Self::log(call, outcome)).collect())
+        Some(
+            ended
+                .flatten()
+                .inspect(|(call, outcome)| Self::log(call, outcome))
+                .collect(),
+        )
     }
 
     fn log(call: &Call, outcome: &Outcome) {
@@ -47,15 +58,26 @@ impl Notices {
         match kind {
             "applied" => info!(event = "notice.told", %execution, %about, "{description}"),
             _ => {
-                warn!(event = "notice.failed", %execution, %about, attempt, "a notification was not delivered: {description}");
+                warn!(
+                    event = "notice.failed",
+                    %execution,
+                    %about,
+                    attempt,
+                    "a notification was not delivered: {description}"
+                );
             }
         }
     }
 }
 
-/// The `-c FILE` option that `pointsman` commands in a message need, if the configuration is not at its default path.
+/// The `-c FILE` option that `pointsman` commands in a message need, if the configuration is not at
+/// its default path.
 fn options(config: &Config) -> String {
-    let file = config.regions.values().next().map(|region| region.place.source().name());
+    let file = config
+        .regions
+        .values()
+        .next()
+        .map(|region| region.place.source().name());
     let file = file.map(|name| std::path::absolute(name).unwrap_or_else(|_| name.into()));
     match file {
         Some(file) if file != Path::new("/etc/pointsman/pointsman.yaml") => {

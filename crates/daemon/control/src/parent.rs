@@ -13,18 +13,33 @@ const ANSWER_WAIT: Duration = Duration::from_secs(10);
 /// The AA flag of a DNS message: the server is authoritative (RFC 1035 §4.1.1).
 const AUTHORITATIVE: u16 = 1 << 10;
 
-/// Asks every server of the parent that the configuration lists (the list may be empty). Without a list it
-/// asks `resolvers`, or else those of the system, until one answers; that answer may be as old as the DS set's TTL.
-pub(super) async fn ask_parent(zone: &Name, dnssec: &Dnssec, resolvers: Vec<SocketAddr>) -> ParentDsSets {
+/// Asks every server of the parent that the configuration lists (the list may be empty). Without a
+/// list it asks `resolvers`, or else those of the system, until one answers; that answer may be as
+/// old as the DS set's TTL.
+pub(super) async fn ask_parent(
+    zone: &Name,
+    dnssec: &Dnssec,
+    resolvers: Vec<SocketAddr>,
+) -> ParentDsSets {
     let deadline = Clock.deadline(ANSWER_WAIT);
     let Some(servers) = &dnssec.parent else {
-        for resolver in if resolvers.is_empty() { dns::system_resolvers() } else { resolvers } {
+        for resolver in if resolvers.is_empty() {
+            dns::system_resolvers()
+        } else {
+            resolvers
+        } {
             let answer = dns::ask_server(resolver, zone, RecordType::DS, true, deadline).await;
             if let Some(set) = answer.ok().and_then(|message| ds_set(zone, &message)) {
-                return ParentDsSets { sets: vec![set], all: false };
+                return ParentDsSets {
+                    sets: vec![set],
+                    all: false,
+                };
             }
         }
-        return ParentDsSets { sets: Vec::new(), all: false };
+        return ParentDsSets {
+            sets: Vec::new(),
+            all: false,
+        };
     };
     let mut asked = tokio::task::JoinSet::new();
     for server in servers {
@@ -62,7 +77,8 @@ fn ds_set(zone: &Name, message: &Message) -> Option<Vec<Vec<u8>>> {
         return None;
     }
     let records = message.sections[0].iter();
-    let ours = records
-        .filter(|record| record.rtype == RecordType::DS && record.owner.eq_ignore_ascii_case(zone.as_wire()));
+    let ours = records.filter(|record| {
+        record.rtype == RecordType::DS && record.owner.eq_ignore_ascii_case(zone.as_wire())
+    });
     Some(ours.map(|record| record.rdata.clone()).collect())
 }

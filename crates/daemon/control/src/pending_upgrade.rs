@@ -1,6 +1,7 @@
 //! Decides when a prepared successor may take over, so that an upgrade interrupts no stage.
 //!
-//! The daemon runs as usual while it waits: checks, answers, orders and workflows continue, and new executions start.
+//! The daemon runs as usual while it waits: checks, answers, orders and workflows continue, and new
+//! executions start.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,10 +10,11 @@ use pointsman_base::{Mono, show_span};
 use pointsman_workflow::{Act, Call, ExecutionId, ExecutionView, Op, StageState};
 use serde::{Deserialize, Serialize};
 
-/// How long an upgrade waits for running stages if the request names no limit, as SIGUSR2 and the commands of earlier
-/// releases do. Those commands give up after 180 s.
+/// How long an upgrade waits for running stages if the request names no limit, as SIGUSR2 and the
+/// commands of earlier releases do. Those commands give up after 180 s.
 pub const UPGRADE_WAIT_DEFAULT: Duration = Duration::from_secs(120);
-/// The longest wait. The control socket closes a connection after ten minutes, and the handover needs time too.
+/// The longest wait. The control socket closes a connection after ten minutes, and the handover
+/// needs time too.
 pub const UPGRADE_WAIT_MAX: Duration = Duration::from_secs(420);
 /// How long one successor is kept waiting. The successors of all releases exit after 60 s.
 const SUCCESSOR_AGE_MAX: Duration = Duration::from_secs(45);
@@ -31,11 +33,15 @@ pub struct RunningStage {
 }
 
 impl RunningStage {
-    /// The stage of a call; `None` if the call changes nothing, so that the next process simply repeats it.
+    /// The stage of a call; `None` if the call changes nothing, so that the next process simply
+    /// repeats it.
     pub(crate) fn of_call(call: &Call) -> Option<Self> {
         let is_resumable =
             call.act == Act::Observe || matches!(call.op.inner(), Op::Wait(_) | Op::Approval(_));
-        (!is_resumable).then(|| Self { execution: call.execution.clone(), stage: call.stage.clone() })
+        (!is_resumable).then(|| Self {
+            execution: call.execution.clone(),
+            stage: call.stage.clone(),
+        })
     }
 
     /// The same for a daemon that does not report its calls: the stages that `site` is running.
@@ -43,11 +49,15 @@ impl RunningStage {
         let own = executions
             .iter()
             .filter(|it| !it.state.is_over() && it.owner.as_ref().is_none_or(|it| it == site));
-        let stages = own.flat_map(|execution| execution.stages.iter().map(move |stage| (execution, stage)));
+        let stages =
+            own.flat_map(|execution| execution.stages.iter().map(move |stage| (execution, stage)));
         stages
             .filter(|(_, stage)| stage.state == StageState::Running)
             .filter(|(_, stage)| !matches!(stage.agent.as_str(), "wait" | "approval"))
-            .map(|(execution, stage)| Self { execution: execution.id.clone(), stage: stage.name.clone() })
+            .map(|(execution, stage)| Self {
+                execution: execution.id.clone(),
+                stage: stage.name.clone(),
+            })
             .collect()
     }
 }
@@ -58,8 +68,8 @@ impl RunningStage {
 pub enum UpgradeObstacle {
     /// These stages are running.
     Stages(Vec<RunningStage>),
-    /// The store is writing, perhaps the start or the result of a stage. The next process would have to treat that
-    /// stage as in doubt.
+    /// The store is writing, perhaps the start or the result of a stage. The next process would
+    /// have to treat that stage as in doubt.
     UnfinishedWrite,
 }
 
@@ -76,7 +86,10 @@ impl UpgradeObstacle {
             Self::Stages(_) => "No stage was interrupted. Run `pointsman upgrade` again later",
             Self::UnfinishedWrite => "`pointsman status` shows the state of the store",
         };
-        format!("the upgrade was refused after waiting {} for {self}. {hint}", show_span(waited))
+        format!(
+            "the upgrade was refused after waiting {} for {self}. {hint}",
+            show_span(waited)
+        )
     }
 }
 
@@ -85,8 +98,11 @@ impl fmt::Display for UpgradeObstacle {
         let Self::Stages(stages) = self else {
             return f.write_str("the store to record the progress of open executions");
         };
-        let named: Vec<_> =
-            stages.iter().take(NAMED_MAX).map(|it| format!("{}/{}", it.execution, it.stage)).collect();
+        let named: Vec<_> = stages
+            .iter()
+            .take(NAMED_MAX)
+            .map(|it| format!("{}/{}", it.execution, it.stage))
+            .collect();
         let plural = if stages.len() == 1 { "" } else { "s" };
         write!(f, "the running stage{plural} {}", named.join(", "))?;
         match stages.len() - named.len() {
@@ -103,7 +119,8 @@ pub(super) struct Waiting {
     pub deadline: Mono,
     /// When the successor reported that it is prepared.
     pub prepared_at: Mono,
-    /// The daemon has reloaded files since the successor was started, so the successor may undo that reload.
+    /// The daemon has reloaded files since the successor was started, so the successor may undo
+    /// that reload.
     pub outdated: bool,
 }
 
@@ -123,7 +140,9 @@ impl Waiting {
         let is_over = now >= self.deadline;
         match obstacle {
             Some(UpgradeObstacle::Stages(_)) if is_over => Action::Refuse,
-            Some(UpgradeObstacle::UnfinishedWrite) if is_over && age >= WRITE_WAIT_MIN => Action::Refuse,
+            Some(UpgradeObstacle::UnfinishedWrite) if is_over && age >= WRITE_WAIT_MIN => {
+                Action::Refuse
+            }
             _ if self.outdated || age >= SUCCESSOR_AGE_MAX => Action::Replace,
             Some(_) => Action::Wait,
             None => Action::HandOver,
@@ -136,8 +155,10 @@ mod tests {
     use super::*;
 
     fn stages(count: usize) -> Option<UpgradeObstacle> {
-        let stage =
-            |nth| RunningStage { execution: ExecutionId::new("move", 7, "abcd"), stage: format!("s{nth}") };
+        let stage = |nth| RunningStage {
+            execution: ExecutionId::new("move", 7, "abcd"),
+            stage: format!("s{nth}"),
+        };
         UpgradeObstacle::of_stages((0..count).rev().map(stage).collect())
     }
 
@@ -159,7 +180,11 @@ mod tests {
             (write(), 0, false, 15, Action::Refuse),
         ];
         for (obstacle, deadline, outdated, now, action) in table {
-            let waiting = Waiting { deadline: at(deadline), prepared_at: at(10), outdated };
+            let waiting = Waiting {
+                deadline: at(deadline),
+                prepared_at: at(10),
+                outdated,
+            };
             assert_eq!(
                 waiting.action(obstacle.as_ref(), at(now)),
                 action,
@@ -170,7 +195,15 @@ mod tests {
 
     #[test]
     fn a_message_names_the_first_stages() {
-        assert_eq!(stages(1).unwrap().to_string(), "the running stage move-7-abcd/s0");
-        assert!(stages(5).unwrap().to_string().ends_with("move-7-abcd/s2 and 2 more"));
+        assert_eq!(
+            stages(1).unwrap().to_string(),
+            "the running stage move-7-abcd/s0"
+        );
+        assert!(
+            stages(5)
+                .unwrap()
+                .to_string()
+                .ends_with("move-7-abcd/s2 and 2 more")
+        );
     }
 }

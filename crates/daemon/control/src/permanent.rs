@@ -1,6 +1,7 @@
 //! Restarts the tasks that must run for as long as the daemon does.
 //!
-//! The process does not exit for such a task, because DNS needs none of them, and the fault may recur at once.
+//! The process does not exit for such a task, because DNS needs none of them, and the fault may
+//! recur at once.
 
 use std::time::Duration;
 
@@ -18,8 +19,9 @@ impl Handle {
         F: Future<Output = ()> + Send + 'static,
     {
         let weak = WeakHandle::of(self.clone());
-        let count =
-            move |restarts| counter!("pointsman_task_restarts_total", "task" => task).increment(restarts);
+        let count = move |restarts| {
+            counter!("pointsman_task_restarts_total", "task" => task).increment(restarts)
+        };
         count(0);
         let mut running = tokio::spawn(start(self.clone()));
         tokio::spawn(async move {
@@ -27,8 +29,11 @@ impl Handle {
                 let ended = running.await;
                 tokio::time::sleep(RESTART_AFTER).await;
                 let Some(handle) = weak.upgrade() else { return };
-                let Ok(()) = handle.query(|_, _| ()).await else { return };
-                let why = ended.map_or_else(|why| why.to_string(), |()| "it has returned".to_owned());
+                let Ok(()) = handle.query(|_, _| ()).await else {
+                    return;
+                };
+                let why =
+                    ended.map_or_else(|why| why.to_string(), |()| "it has returned".to_owned());
                 error!(
                     event = "daemon.task_restarted",
                     task, "the task `{task}` is restarted: {why}; please report this bug"

@@ -1,4 +1,5 @@
-//! Reads the fence records of databases at a site that may have missed a promotion. Unlike `fences`, this arms nothing.
+//! Reads the fence records of databases at a site that may have missed a promotion. Unlike
+//! `fences`, this arms nothing.
 
 use std::time::Duration;
 
@@ -18,7 +19,10 @@ pub(super) struct Promotions {
 
 impl Promotions {
     pub(super) fn new(agents: Agents) -> Self {
-        Self { agents, tasks: JoinSet::new() }
+        Self {
+            agents,
+            tasks: JoinSet::new(),
+        }
     }
 
     /// Asks the databases that the daemon doubts, unless earlier questions are open.
@@ -28,7 +32,8 @@ impl Promotions {
         }
         for op in daemon.situation().doubted_databases() {
             let agents = self.agents.clone();
-            self.tasks.spawn(async move { agents.remembered(&op, ANSWER_WAIT).await });
+            self.tasks
+                .spawn(async move { agents.remembered(&op, ANSWER_WAIT).await });
         }
     }
 

@@ -1,5 +1,6 @@
-//! Tests whether workflows could be carried out, outside the control loop: regularly, after changes, and when an
-//! operator asks. One test runs at a time, and `rehearsals` continues from its results.
+//! Tests whether workflows could be carried out, outside the control loop: regularly, after
+//! changes, and when an operator asks. One test runs at a time, and `rehearsals` continues from its
+//! results.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -21,9 +22,11 @@ use super::rehearsals::{self, Tested};
 
 /// Time between two tests while all workflows are ready.
 const EVERY: Duration = Duration::from_secs(60);
-/// Time between two tests while there is an obstacle, so that an operator who removes it soon sees the effect.
+/// Time between two tests while there is an obstacle, so that an operator who removes it soon sees
+/// the effect.
 const SOON: Duration = Duration::from_secs(15);
-/// Least time between a test and one that a change causes. If a test takes longer than this, its duration counts.
+/// Least time between a test and one that a change causes. If a test takes longer than this, its
+/// duration counts.
 const AFTER_CHANGE: Duration = Duration::from_secs(2);
 /// The same for each workflow, so that an evacuation of thousands does not keep the tests running.
 const AFTER_CHANGE_EACH: Duration = Duration::from_millis(25);
@@ -44,9 +47,17 @@ pub(super) async fn run(handle: Handle, requests: Arc<Mutex<mpsc::Receiver<TestR
     let test = async {
         let mut tester = Tester::default();
         while tester.round(&weak, &sender).await.is_some() {
-            let pause = if tester.last.is_none() { FIRST_POLL_EVERY } else { POLL_EVERY };
+            let pause = if tester.last.is_none() {
+                FIRST_POLL_EVERY
+            } else {
+                POLL_EVERY
+            };
             // All requests that arrived during a test share the next one.
-            let _ = tokio::time::timeout(pause, requests.recv_many(&mut tester.requests, REQUESTS_MAX)).await;
+            let _ = tokio::time::timeout(
+                pause,
+                requests.recv_many(&mut tester.requests, REQUESTS_MAX),
+            )
+            .await;
             tester.requests.retain(|request| !request.done.is_closed());
         }
     };
@@ -83,12 +94,18 @@ struct LastTest {
 impl LastTest {
     fn is_outdated(&self, setup: &Arc<Setup>, basis: ReadinessBasis, now: Mono) -> bool {
         self.setup.as_ptr() != Arc::as_ptr(setup)
-            || now >= if basis == self.basis { self.latest } else { self.earliest }
+            || now
+                >= if basis == self.basis {
+                    self.latest
+                } else {
+                    self.earliest
+                }
     }
 }
 
 impl Tester {
-    /// Tests all workflows if that is due, or else those that were asked for. `None` if the daemon has ended.
+    /// Tests all workflows if that is due, or else those that were asked for. `None` if the daemon
+    /// has ended.
     async fn round(&mut self, weak: &WeakHandle, rehearser: &mpsc::Sender<Tested>) -> Option<()> {
         let began = Clock.mono();
         let query = |daemon: &Daemon, _: &_| {
@@ -99,13 +116,21 @@ impl Tester {
             )
         };
         let (setup, basis, has_measured) = weak.upgrade()?.query(query).await.ok()?;
-        let all = self.requests.iter().any(|request| request.workflow.is_none())
-            || self.last.as_ref().is_none_or(|last| last.is_outdated(&setup, basis, began));
+        let all = self
+            .requests
+            .iter()
+            .any(|request| request.workflow.is_none())
+            || self
+                .last
+                .as_ref()
+                .is_none_or(|last| last.is_outdated(&setup, basis, began));
         if !has_measured || (!all && self.requests.is_empty()) {
             return Some(());
         }
         let is_asked = |at: &usize| {
-            self.requests.iter().any(|it| it.workflow.as_ref() == Some(&setup.workflows[*at].name))
+            self.requests
+                .iter()
+                .any(|it| it.workflow.as_ref() == Some(&setup.workflows[*at].name))
         };
         let wanted = Vec::from_iter((0..setup.workflows.len()).filter(|at| all || is_asked(at)));
         let config = Arc::clone(setup.file_config());
@@ -126,17 +151,24 @@ impl Tester {
         }
         let stages = async {
             let readiness = test_workflows(weak, agents, &wanted, &mut self.stages).await?;
-            weak.upgrade()?.ready(readiness.clone()).await.ok().map(|()| readiness)
+            weak.upgrade()?
+                .ready(readiness.clone())
+                .await
+                .ok()
+                .map(|()| readiness)
         };
-        // Kubernetes objects can cause a test every second, which a provider of a channel would take for abuse.
+        // Kubernetes objects can cause a test every second, which a provider of a channel would
+        // take for abuse.
         let is_due = !self.requests.is_empty()
-            || self
-                .connected
-                .as_ref()
-                .is_none_or(|(tested, due)| tested.as_ptr() != Arc::as_ptr(&config) || began >= *due);
+            || self.connected.as_ref().is_none_or(|(tested, due)| {
+                tested.as_ptr() != Arc::as_ptr(&config) || began >= *due
+            });
         let others = async {
             if is_due {
-                Some(tokio::join!(channels::connect(agents, &config), doubt_about_store(&config)))
+                Some(tokio::join!(
+                    channels::connect(agents, &config),
+                    doubt_about_store(&config)
+                ))
             } else {
                 None
             }
@@ -146,15 +178,27 @@ impl Tester {
         if let Some((channels, store_doubt)) = others {
             self.connected = Some((Arc::downgrade(&config), began + EVERY));
             self.store_doubt = store_doubt;
-            weak.upgrade()?.channels_tested(ChannelTest::Connection, channels).await.ok()?;
+            weak.upgrade()?
+                .channels_tested(ChannelTest::Connection, channels)
+                .await
+                .ok()?;
         }
         self.log_changes(&readiness);
         let now = Clock.mono();
         if all {
-            let pause = if readiness.iter().all(Readiness::is_ready) { EVERY } else { SOON };
+            let pause = if readiness.iter().all(Readiness::is_ready) {
+                EVERY
+            } else {
+                SOON
+            };
             let by_size = (AFTER_CHANGE_EACH * wanted.len() as u32).min(pause);
             let earliest = now + now.since(began).clamp(AFTER_CHANGE, SOON).max(by_size);
-            self.last = Some(LastTest { setup, basis, earliest, latest: now + pause });
+            self.last = Some(LastTest {
+                setup,
+                basis,
+                earliest,
+                latest: now + pause,
+            });
         }
         let tested = Tested {
             config: Arc::downgrade(&config),
@@ -172,29 +216,43 @@ impl Tester {
             let before = self.logged.remove(workflow);
             if of.is_ready() {
                 if before.is_some() {
-                    info!(event = "workflow.ready", %workflow, "{workflow} could be carried out now");
+                    info!(
+                        event = "workflow.ready",
+                        %workflow,
+                        "{workflow} could be carried out now"
+                    );
                 }
                 continue;
             }
             let description = of.describe_obstacles();
             if before.as_ref() != Some(&description) {
-                warn!(event = "workflow.not_ready", %workflow, "{workflow} could not be carried out now: {description}");
+                warn!(
+                    event = "workflow.not_ready",
+                    %workflow,
+                    "{workflow} could not be carried out now: {description}"
+                );
             }
             self.logged.insert(workflow.clone(), description);
         }
     }
 }
 
-/// The reason if failed members leave etcd none to spare. The daemon uses one member, and does not notice the others.
+/// The reason if failed members leave etcd none to spare. The daemon uses one member, and does not
+/// notice the others.
 async fn doubt_about_store(config: &Config) -> Option<String> {
-    let store =
-        config.store.etcd.as_ref().filter(|it| it.endpoints.len() > 1 && !config.workflows.is_empty())?;
+    let store = config
+        .store
+        .etcd
+        .as_ref()
+        .filter(|it| it.endpoints.len() > 1 && !config.workflows.is_empty())?;
     let failures = etcd::Client::failed_members(store).await;
     let first = failures.first()?;
     if (2 * (failures.len() + 1) < store.endpoints.len()) {
         return None;
     }
-    Some(format!("etcd has no member to spare, and one may be in that region: {first}"))
+    Some(format!(
+        "etcd has no member to spare, and one may be in that region: {first}"
+    ))
 }
 
 /// Tests the workflows at these positions. `None` if the daemon has ended.
@@ -238,9 +296,9 @@ async fn test_workflow(
             let takeovers = found.iter().find_map(|it| it.takeovers.as_deref());
             let is_ruled = takeovers.is_some();
             takeovers.inspect(|it| tests.add_takeovers(&stage.op, (*it).clone()));
-            let obstacle = found
-                .iter()
-                .find(|it| it.stops && it.to.as_deref().is_none_or(|to| to == plan.writer_target()));
+            let obstacle = found.iter().find(|it| {
+                it.stops && it.to.as_deref().is_none_or(|to| to == plan.writer_target())
+            });
             obstacles.extend(obstacle.map(|it| StageObstacle {
                 from: plan.deactivate.clone(),
                 to: plan.activate.clone(),
@@ -248,20 +306,34 @@ async fn test_workflow(
                 what: it.what.clone(),
                 is_ruled,
             }));
-            for finding in found.iter().filter(|it| it.takeovers.is_none() && position < plans.len()) {
+            for finding in found
+                .iter()
+                .filter(|it| it.takeovers.is_none() && position < plans.len())
+            {
                 // Stages that move the same database share its findings: list each only once.
-                if !findings.iter().any(|known| (&known.what, &known.to) == (&finding.what, &finding.to)) {
-                    findings.push(ReadinessFinding { stage: stage.name.clone(), ..finding.clone() });
+                if !findings
+                    .iter()
+                    .any(|known| (&known.what, &known.to) == (&finding.what, &finding.to))
+                {
+                    findings.push(ReadinessFinding {
+                        stage: stage.name.clone(),
+                        ..finding.clone()
+                    });
                 }
             }
         }
     }
     tests.obstacles.insert(prospect.workflow.clone(), obstacles);
-    Readiness::new(prospect.workflow, Clock.now().wall, findings, &prospect.targets)
+    Readiness::new(
+        prospect.workflow,
+        Clock.now().wall,
+        findings,
+        &prospect.targets,
+    )
 }
 
-/// A key that is equal for stages that need the same things. A database is tested as a whole, whichever way its writer
-/// moves.
+/// A key that is equal for stages that need the same things. A database is tested as a whole,
+/// whichever way its writer moves.
 fn needs(op: &Op) -> String {
     match op {
         Op::Database(op) => format!("database {}", op.cluster),

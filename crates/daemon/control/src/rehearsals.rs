@@ -1,4 +1,5 @@
-//! Rehearses the next outage on a thread of its own, whenever the tests or the daemon's state have changed.
+//! Rehearses the next outage on a thread of its own, whenever the tests or the daemon's state have
+//! changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -20,8 +21,8 @@ use super::handle::{ControlMessage, TestRequest, WeakHandle};
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// A result is renewed at this age, because [`Basis`] leaves out what takes long to compare.
 const AGE_MAX: Duration = Duration::from_secs(55);
-/// After a rehearsal, the next one waits for this multiple of its duration, unless an operator asks for it.
-/// After a change it waits for at most [`AGE_MAX`].
+/// After a rehearsal, the next one waits for this multiple of its duration, unless an operator asks
+/// for it. After a change it waits for at most [`AGE_MAX`].
 const REST_FACTOR: u32 = 20;
 
 /// The results of a readiness test.
@@ -48,7 +49,10 @@ struct Basis {
 impl Basis {
     fn of(daemon: &Daemon, now: Now) -> Self {
         let region = |id| {
-            (daemon.traffic().eligibility_of(id).copied(), daemon.situation().has_cooldown(id, now.wall))
+            (
+                daemon.traffic().eligibility_of(id).copied(),
+                daemon.situation().has_cooldown(id, now.wall),
+            )
         };
         Self {
             roles: daemon.planner().readiness_basis(),
@@ -100,9 +104,16 @@ impl Rehearser {
         let handle = weak.upgrade()?;
         let config = handle.config();
         if config.mode == Mode::Act
-            && config.workflows.iter().flat_map(|it| &it.when).any(Trigger::is_for_loss)
+            && config
+                .workflows
+                .iter()
+                .flat_map(|it| &it.when)
+                .any(Trigger::is_for_loss)
         {
-            let basis = handle.query(|daemon, running| Basis::of(daemon, running.now)).await.ok()?;
+            let basis = handle
+                .query(|daemon, running| Basis::of(daemon, running.now))
+                .await
+                .ok()?;
             drop(handle);
             if self.is_due(&basis, tested) {
                 self.rehearse(weak, basis, tested).await?;
@@ -123,12 +134,25 @@ impl Rehearser {
         let own = self.own.as_ref().map(|it| Arc::clone(&it.rehearsals));
         let doubt = tested.store_doubt.clone();
         let combine = move || {
-            Arc::new(facts.combine(&setup, own.as_deref().cloned().unwrap_or_default(), doubt.as_deref()))
+            Arc::new(facts.combine(
+                &setup,
+                own.as_deref().cloned().unwrap_or_default(),
+                doubt.as_deref(),
+            ))
         };
-        let Some(rehearsed) = in_background(combine).await else { return Some(()) };
-        log_changes(self.reported.as_ref().map(|it| &it.rehearsals), &rehearsed.rehearsals);
+        let Some(rehearsed) = in_background(combine).await else {
+            return Some(());
+        };
+        log_changes(
+            self.reported.as_ref().map(|it| &it.rehearsals),
+            &rehearsed.rehearsals,
+        );
         let handle = weak.upgrade()?;
-        handle.messages.send(ControlMessage::Rehearsed(Arc::clone(&rehearsed))).await.ok()?;
+        handle
+            .messages
+            .send(ControlMessage::Rehearsed(Arc::clone(&rehearsed)))
+            .await
+            .ok()?;
         // Waits until the loop has let go of the previous result.
         handle.query(|_, _| ()).await.ok()?;
         self.reported = Some(rehearsed);
@@ -136,7 +160,11 @@ impl Rehearser {
     }
 
     fn is_due(&self, basis: &Basis, tested: &Tested) -> bool {
-        let Some(own) = self.own.as_ref().filter(|own| own.config.ptr_eq(&tested.config)) else {
+        let Some(own) = self
+            .own
+            .as_ref()
+            .filter(|own| own.config.ptr_eq(&tested.config))
+        else {
             return true;
         };
         let now = Clock.mono();
@@ -164,7 +192,16 @@ impl Rehearser {
         }
         let began = Clock.mono();
         let stages = Arc::clone(&tested.stages);
-        let work = move || rehearse(&setup, Some(Evidence { state: &state, tests: &stages, busy: &busy }));
+        let work = move || {
+            rehearse(
+                &setup,
+                Some(Evidence {
+                    state: &state,
+                    tests: &stages,
+                    busy: &busy,
+                }),
+            )
+        };
         // A missing result counts as unknown.
         let rehearsals = Arc::new(in_background(work).await.unwrap_or_default());
         let ended = Clock.mono();
@@ -187,23 +224,29 @@ fn is_tested(setup: &Setup, tested: &Tested) -> bool {
     tested.config.as_ptr() == Arc::as_ptr(setup.file_config())
 }
 
-/// `None` if the work fails. Unlike a blocking task, the thread does not delay the end of the process.
+/// `None` if the work fails. Unlike a blocking task, the thread does not delay the end of the
+/// process.
 async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
     let (sender, result) = oneshot::channel();
-    let thread = std::thread::Builder::new().name("rehearsal".to_owned()).spawn(move || {
-        let _ = sender.send(work());
-    });
+    let thread = std::thread::Builder::new()
+        .name("rehearsal".to_owned())
+        .spawn(move || {
+            let _ = sender.send(work());
+        });
     thread.ok()?;
     result.await.ok()
 }
 
-/// Logs the results that have changed, equal ones together. Results are unknown during every move, which is no news.
+/// Logs the results that have changed, equal ones together. Results are unknown during every move,
+/// which is no news.
 fn log_changes(before: Option<&Rehearsals>, after: &Rehearsals) {
     let mut alike: BTreeMap<&Rehearsal, BTreeSet<&str>> = BTreeMap::new();
     for (workflow, all) in after {
-        let earlier = before.and_then(|it| Rehearsal::worst(it.get(workflow)?)).map(Rehearsal::label);
-        if let Some(worst) =
-            Rehearsal::worst(all).filter(|it| it.result != Survival::Unknown && earlier != Some(it.label()))
+        let earlier = before
+            .and_then(|it| Rehearsal::worst(it.get(workflow)?))
+            .map(Rehearsal::label);
+        if let Some(worst) = Rehearsal::worst(all)
+            .filter(|it| it.result != Survival::Unknown && earlier != Some(it.label()))
         {
             alike.entry(worst).or_default().insert(workflow);
         }

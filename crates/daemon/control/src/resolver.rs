@@ -15,11 +15,16 @@ const QUESTIONS_MAX: usize = 8;
 /// Most CNAME records in a chain.
 const LINKS_MAX: usize = 16;
 
-/// Asks one resolver after the other until one can say which addresses of this type a name has. Also returns the
-/// names that CNAME records lead to.
-pub(super) async fn ask(name: &Name, rtype: RecordType, resolvers: &[SocketAddr]) -> (Resolved, Vec<Name>) {
-    let mut why = "there is no resolver to ask: neither `dns: {resolvers: …}` nor /etc/resolv.conf names one"
-        .to_owned();
+/// Asks one resolver after the other until one can say which addresses of this type a name has.
+/// Also returns the names that CNAME records lead to.
+pub(super) async fn ask(
+    name: &Name,
+    rtype: RecordType,
+    resolvers: &[SocketAddr],
+) -> (Resolved, Vec<Name>) {
+    let mut why =
+        "there is no resolver to ask: neither `dns: {resolvers: …}` nor /etc/resolv.conf names one"
+            .to_owned();
     for resolver in resolvers {
         match follow(*resolver, name, rtype, Clock.deadline(RESOLVER_WAIT)).await {
             Ok(found) => return found,
@@ -29,15 +34,18 @@ pub(super) async fn ask(name: &Name, rtype: RecordType, resolvers: &[SocketAddr]
     (Resolved::Unknown(why), Vec::new())
 }
 
-/// Asks one resolver for the addresses of a name, and for the end of a chain of CNAME records if the resolver does not
-/// follow it.
+/// Asks one resolver for the addresses of a name, and for the end of a chain of CNAME records if
+/// the resolver does not follow it.
 async fn follow(
     resolver: SocketAddr,
     name: &Name,
     rtype: RecordType,
     deadline: Deadline,
 ) -> Result<(Resolved, Vec<Name>), String> {
-    let mut chain = Chain { names: vec![name.clone()], ttl: u32::MAX };
+    let mut chain = Chain {
+        names: vec![name.clone()],
+        ttl: u32::MAX,
+    };
     for _ in 0..QUESTIONS_MAX {
         let asked = chain.end().clone();
         let message = dns::ask_server(resolver, &asked, rtype, true, deadline).await?;
@@ -58,7 +66,9 @@ async fn follow(
         };
         return Ok((reported, chain.names.split_off(1)));
     }
-    Err(format!("the CNAME chain of {name} is too long at {resolver}"))
+    Err(format!(
+        "the CNAME chain of {name} is too long at {resolver}"
+    ))
 }
 
 /// A name and those that its CNAME records lead to.
@@ -78,10 +88,16 @@ impl Chain {
         let [answer, ..] = &message.sections;
         loop {
             let end = self.end().as_wire();
-            let here = || answer.iter().filter(|record| record.owner.eq_ignore_ascii_case(end));
+            let here = || {
+                answer
+                    .iter()
+                    .filter(|record| record.owner.eq_ignore_ascii_case(end))
+            };
             let addresses = here().filter(|record| record.rtype == rtype);
             let ttl = addresses.clone().map(|record| record.ttl).min();
-            let addresses: Vec<IpAddr> = addresses.filter_map(|record| address(&record.rdata)).collect();
+            let addresses: Vec<IpAddr> = addresses
+                .filter_map(|record| address(&record.rdata))
+                .collect();
             if !addresses.is_empty() {
                 self.ttl = self.ttl.min(ttl.unwrap_or_default());
                 return Ok(addresses);
@@ -115,18 +131,36 @@ mod tests {
             let (rtype, rdata) = match data.parse::<IpAddr>() {
                 Ok(IpAddr::V4(address)) => (RecordType::A, address.octets().to_vec()),
                 Ok(IpAddr::V6(address)) => (RecordType::AAAA, address.octets().to_vec()),
-                Err(_) => (RecordType::CNAME, Name::parse(data).unwrap().as_wire().to_vec()),
+                Err(_) => (
+                    RecordType::CNAME,
+                    Name::parse(data).unwrap().as_wire().to_vec(),
+                ),
             };
             let owner = Name::parse(owner).unwrap().as_wire().to_ascii_uppercase();
-            MessageRecord { owner, rtype, class: Class::IN, ttl: *ttl, rdata }
+            MessageRecord {
+                owner,
+                rtype,
+                class: Class::IN,
+                ttl: *ttl,
+                rdata,
+            }
         };
         let sections = [records.iter().map(record).collect(), Vec::new(), Vec::new()];
-        Message { id: 0, flags: 0, questions: Vec::new(), sections, opt: None }
+        Message {
+            id: 0,
+            flags: 0,
+            questions: Vec::new(),
+            sections,
+            opt: None,
+        }
     }
 
     /// The addresses in an answer about `a.test`, the names on the way, and the TTL.
     fn read(records: &[(&str, u32, &str)]) -> Result<(usize, String, u32), String> {
-        let mut chain = Chain { names: vec![Name::parse("a.test").unwrap()], ttl: u32::MAX };
+        let mut chain = Chain {
+            names: vec![Name::parse("a.test").unwrap()],
+            ttl: u32::MAX,
+        };
         let addresses = chain.read(&answer(records), RecordType::A)?;
         let names: Vec<_> = chain.names.iter().map(ToString::to_string).collect();
         Ok((addresses.len(), names.join(" "), chain.ttl))
@@ -134,23 +168,43 @@ mod tests {
 
     #[test]
     fn a_chain_lasts_as_long_as_its_shortest_link() {
-        let records = [("c.test", 50, "192.0.2.1"), ("b.test", 20, "c.test"), ("a.test", 60, "b.test")];
-        assert_eq!(read(&records), Ok((1, "a.test. b.test. c.test.".to_owned(), 20)));
-        let others = [("a.test", 60, "2001:db8::1"), ("b.test", 5, "192.0.2.1"), ("a.test", 60, "192.0.2.2")];
+        let records = [
+            ("c.test", 50, "192.0.2.1"),
+            ("b.test", 20, "c.test"),
+            ("a.test", 60, "b.test"),
+        ];
+        assert_eq!(
+            read(&records),
+            Ok((1, "a.test. b.test. c.test.".to_owned(), 20))
+        );
+        let others = [
+            ("a.test", 60, "2001:db8::1"),
+            ("b.test", 5, "192.0.2.1"),
+            ("a.test", 60, "192.0.2.2"),
+        ];
         assert_eq!(read(&others), Ok((1, "a.test.".to_owned(), 60)));
     }
 
     #[test]
     fn a_chain_may_be_incomplete_but_not_a_loop() {
-        assert_eq!(read(&[("a.test", 60, "b.example")]), Ok((0, "a.test. b.example.".to_owned(), 60)));
+        assert_eq!(
+            read(&[("a.test", 60, "b.example")]),
+            Ok((0, "a.test. b.example.".to_owned(), 60))
+        );
         let round = read(&[("a.test", 60, "b.test"), ("b.test", 60, "a.test")]);
         assert!(
-            round.as_ref().is_err_and(|why| why.contains("form a loop or too long a chain")),
+            round
+                .as_ref()
+                .is_err_and(|why| why.contains("form a loop or too long a chain")),
             "{round:?}"
         );
         let names: Vec<String> = (0..40).map(|nth| format!("n{nth}.test")).collect();
         let mut long = vec![("a.test", 60, "n0.test")];
-        long.extend(names.windows(2).map(|pair| (pair[0].as_str(), 60, pair[1].as_str())));
+        long.extend(
+            names
+                .windows(2)
+                .map(|pair| (pair[0].as_str(), 60, pair[1].as_str())),
+        );
         assert!(read(&long).is_err());
     }
 }

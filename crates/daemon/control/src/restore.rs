@@ -5,10 +5,13 @@ use std::path::Path;
 
 use pointsman_base::{Now, Timestamp};
 use pointsman_decide::databases::add_stored_losses;
-use pointsman_decide::{Ahead, Conversion, ConversionKind, Restored, SharedJournal, StoreMode, convert};
+use pointsman_decide::{
+    Ahead, Conversion, ConversionKind, Restored, SharedJournal, StoreMode, convert,
+};
 use pointsman_log::{info, warn};
 use pointsman_store::{
-    self as store, Contents, EmbeddedStore, Import, ImportedJournal, Reader, ReplayedRecord, StoreError,
+    self as store, Contents, EmbeddedStore, Import, ImportedJournal, Reader, ReplayedRecord,
+    StoreError,
 };
 use pointsman_workflow::{self as workflow, Engine, ExecutionView, Thread};
 use serde_json::Value;
@@ -36,12 +39,14 @@ pub(super) struct Opened {
     pub(super) is_retryable: bool,
 }
 
-/// Opens the store, takes a new epoch, and reads back the state and the executions that are not over.
+/// Opens the store, takes a new epoch, and reads back the state and the executions that are not
+/// over.
 ///
-/// If the store cannot be written to, DNS is served from what can be read of it: a full disk must not bring
-/// back a region that was dialled away or drained.
+/// If the store cannot be written to, DNS is served from what can be read of it: a full disk must
+/// not bring back a region that was dialled away or drained.
 ///
-/// A site that has stopped sharing an etcd first turns its copy of the shared store into its own state.
+/// A site that has stopped sharing an etcd first turns its copy of the shared store into its own
+/// state.
 ///
 /// # Errors
 /// [`StoreError::InUse`]: another daemon owns the store and knows the dials. A second daemon that does not
@@ -66,15 +71,19 @@ pub(super) fn open(
             }
             let epoch = opened.store.epoch();
             let head = opened.store.reader().head();
-            let kept =
-                head.map(|head| Kept { epoch, next: head.next, replay: opened.replay, state: opened.state });
+            let kept = head.map(|head| Kept {
+                epoch,
+                next: head.next,
+                replay: opened.replay,
+                state: opened.state,
+            });
             (Ok(opened.store), kept.map_err(|why| why.to_string()))
         }
         Err(why @ StoreError::InUse { .. }) => return Err(why),
         Err(why) => {
             let kept = read(directory, mode, &mut converted);
-            // Retry only a store whose state was read: otherwise a daemon that does not know that state would
-            // overwrite it later.
+            // Retry only a store whose state was read: otherwise a daemon that does not know that
+            // state would overwrite it later.
             is_retryable = kept.is_ok() && converted.is_ok();
             (Err(why.to_string()), kept.map_err(|why| why.to_string()))
         }
@@ -91,27 +100,46 @@ pub(super) fn open(
     };
     let (mut restored, alive, validity) = kept.parse(now);
     if let Ok(Some(ConversionKind::Export(journal))) = &converted {
-        // The site's own records now follow the shared ones. A database that remembers a token with one of their
-        // indices got it from a leader after this copy was made, and that must disarm role changes.
+        // The site's own records now follow the shared ones. A database that remembers a token with
+        // one of their indices got it from a leader after this copy was made, and that must disarm
+        // role changes.
         restored.head = journal.next.saturating_sub(1);
     }
     let validity = validity.and(converted.map(drop));
-    let instance = restored.state.get(INSTANCE).and_then(|name| name.as_str()).map(str::to_owned);
-    Ok(Opened { store: validity.and(store), restored, instance, alive, new, is_retryable })
+    let instance = restored
+        .state
+        .get(INSTANCE)
+        .and_then(|name| name.as_str())
+        .map(str::to_owned);
+    Ok(Opened {
+        store: validity.and(store),
+        restored,
+        instance,
+        alive,
+        new,
+        is_retryable,
+    })
 }
 
 /// How the store was converted when it was opened, or why it could not be.
 type Converted = Result<Option<ConversionKind>, String>;
 
-/// The import that a store needs before it is used in this mode. The outcome is noted in `converted`.
-fn plan_import(mode: StoreMode, contents: Contents<'_>, converted: &mut Converted) -> Option<Import> {
+/// The import that a store needs before it is used in this mode. The outcome is noted in
+/// `converted`.
+fn plan_import(
+    mode: StoreMode,
+    contents: Contents<'_>,
+    converted: &mut Converted,
+) -> Option<Import> {
     // An unreadable journal is reported when the engine is restored.
     let records = store::workflow_records(contents.replay).ok()?;
     let conversion = convert(mode, contents.state, &records, contents.epoch);
     let Conversion { state, kind } = match conversion {
         Ok(conversion) => conversion?,
         Err(why) => {
-            *converted = Err(format!("this site's copy of the shared store cannot be converted: {why}"));
+            *converted = Err(format!(
+                "this site's copy of the shared store cannot be converted: {why}"
+            ));
             return None;
         }
     };
@@ -120,19 +148,44 @@ fn plan_import(mode: StoreMode, contents: Contents<'_>, converted: &mut Converte
         ConversionKind::Bookkeeping | ConversionKind::DiscardStale => None,
     };
     *converted = Ok(Some(kind));
-    Some(Import { puts: state, journal })
+    Some(Import {
+        puts: state,
+        journal,
+    })
 }
 
 fn imported(journal: &SharedJournal) -> ImportedJournal {
-    let records = journal.records.iter().map(|workflow::Replayed { stamp, record, open }| {
-        let threads = record.threads().into_iter().filter(|thread| *open || *thread != Thread::Opens);
-        let index = stamp.token.index;
-        let epoch = stamp.token.epoch;
-        let kind = record.kind().to_owned();
-        let body = record.body();
-        (store::StoredRecord { index, epoch, at: stamp.at, kind, body }, threads.collect())
-    });
-    ImportedJournal { records: records.collect(), next: journal.next, epoch: journal.epoch }
+    let records = journal.records.iter().map(
+        |workflow::Replayed {
+             stamp,
+             record,
+             open,
+         }| {
+            let threads = record
+                .threads()
+                .into_iter()
+                .filter(|thread| *open || *thread != Thread::Opens);
+            let index = stamp.token.index;
+            let epoch = stamp.token.epoch;
+            let kind = record.kind().to_owned();
+            let body = record.body();
+            (
+                store::StoredRecord {
+                    index,
+                    epoch,
+                    at: stamp.at,
+                    kind,
+                    body,
+                },
+                threads.collect(),
+            )
+        },
+    );
+    ImportedJournal {
+        records: records.collect(),
+        next: journal.next,
+        epoch: journal.epoch,
+    }
 }
 
 fn log_conversion(kind: &ConversionKind) {
@@ -140,20 +193,32 @@ fn log_conversion(kind: &ConversionKind) {
         ConversionKind::Bookkeeping => {}
         ConversionKind::Export(_) => info!(
             event = "store.converted",
-            "`store.etcd` is no longer configured: this site continues from its copy of the shared store"
+            "`store.etcd` is no longer configured: this site continues from its copy of the shared \
+             store"
         ),
         ConversionKind::DiscardStale => warn!(
             event = "store.copy_discarded",
-            "this site's copy of the shared store was discarded: the site has since run workflows or accepted dynamic \
-             updates without etcd, and continues from that newer state"
+            "this site's copy of the shared store was discarded: the site has since run workflows \
+             or accepted dynamic updates without etcd, and continues from that newer state"
         ),
     }
 }
 
 impl Opened {
     /// A store of which nothing could be read.
-    pub(super) fn nothing(store: Result<EmbeddedStore, String>, new: bool, is_retryable: bool) -> Self {
-        Self { store, restored: Restored::nothing(), instance: None, alive: None, new, is_retryable }
+    pub(super) fn nothing(
+        store: Result<EmbeddedStore, String>,
+        new: bool,
+        is_retryable: bool,
+    ) -> Self {
+        Self {
+            store,
+            restored: Restored::nothing(),
+            instance: None,
+            alive: None,
+            new,
+            is_retryable,
+        }
     }
 }
 
@@ -173,28 +238,63 @@ fn read(directory: &Path, mode: StoreMode, converted: &mut Converted) -> Result<
     let state = reader.state()?;
     *converted = Ok(None);
     // A full disk must not hide the dynamic updates and quarantines that only the copy has.
-    if let Some(import) = plan_import(mode, Contents { epoch, replay: &replay, state: &state }, converted)
-        && let Err(why) = reader.import_in_memory(import)
+    if let Some(import) = plan_import(
+        mode,
+        Contents {
+            epoch,
+            replay: &replay,
+            state: &state,
+        },
+        converted,
+    ) && let Err(why) = reader.import_in_memory(import)
     {
         *converted = Err(why.to_string());
-        return Ok(Kept { epoch, next: reader.head()?.next, replay, state });
+        return Ok(Kept {
+            epoch,
+            next: reader.head()?.next,
+            replay,
+            state,
+        });
     }
     let head = reader.head()?;
-    // Nothing is written under this epoch, so the next process that can write may take the same one.
-    Ok(Kept { epoch: head.epoch + 1, next: head.next, replay: reader.replay()?, state: reader.state()? })
+    // Nothing is written under this epoch, so the next process that can write may take the same
+    // one.
+    Ok(Kept {
+        epoch: head.epoch + 1,
+        next: head.next,
+        replay: reader.replay()?,
+        state: reader.state()?,
+    })
 }
 
 impl Kept {
-    /// Parses the state, the executions and the time of the last sign of life. A journal that cannot be
-    /// parsed leaves the rest of the state intact, but no workflow resumes from it.
+    /// Parses the state, the executions and the time of the last sign of life. A journal that
+    /// cannot be parsed leaves the rest of the state intact, but no workflow resumes from it.
     fn parse(self, now: Now) -> (Restored, Option<Timestamp>, Result<(), String>) {
-        let Self { epoch, next, replay, state } = self;
-        let broken = |index: u64, why: String| format!("record {index} of the journal cannot be read: {why}");
-        let marks = store::marks(state.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let Self {
+            epoch,
+            next,
+            replay,
+            state,
+        } = self;
+        let broken = |index: u64, why: String| {
+            format!("record {index} of the journal cannot be read: {why}")
+        };
+        let marks = store::marks(
+            state
+                .iter()
+                .map(|(key, value)| (key.as_str(), value.as_str())),
+        );
         let state: BTreeMap<String, Value> = state
             .into_iter()
-            // A value that is not JSON stays as text, so that the daemon reports it instead of missing it.
-            .map(|(key, text)| (key, serde_json::from_str(&text).unwrap_or(Value::String(text))))
+            // A value that is not JSON stays as text, so that the daemon reports it instead of
+            // missing it.
+            .map(|(key, text)| {
+                (
+                    key,
+                    serde_json::from_str(&text).unwrap_or(Value::String(text)),
+                )
+            })
             .collect();
         let epoch = epoch + Ahead::read(&state).by;
         let replayed = store::workflow_records(&replay).map_err(|(index, why)| broken(index, why));
@@ -206,9 +306,21 @@ impl Kept {
             Ok(engine) => (engine, Ok(())),
             Err(why) => (Engine::new(epoch), Err(why)),
         };
-        let alive = state.get(ALIVE).and_then(|value| serde_json::from_value(value.clone()).ok());
+        let alive = state
+            .get(ALIVE)
+            .and_then(|value| serde_json::from_value(value.clone()).ok());
         let head = next.saturating_sub(1);
-        (Restored { epoch, head, state, engine, replayed: records }, alive, validity)
+        (
+            Restored {
+                epoch,
+                head,
+                state,
+                engine,
+                replayed: records,
+            },
+            alive,
+            validity,
+        )
     }
 }
 
@@ -220,9 +332,10 @@ pub fn executions_on_disk(directory: &Path, now: Now) -> Result<Vec<ExecutionVie
     let reader = Reader::open(directory).map_err(|why| why.to_string())?;
     let head = reader.head().map_err(|why| why.to_string())?;
     let replay = reader.replay().map_err(|why| why.to_string())?;
-    let records =
-        store::workflow_records(&replay).map_err(|(index, why)| format!("record {index}: {why}"))?;
-    let engine = Engine::restore(head.epoch + 1, [], records, now.mono).map_err(|why| why.to_string())?;
+    let records = store::workflow_records(&replay)
+        .map_err(|(index, why)| format!("record {index}: {why}"))?;
+    let engine =
+        Engine::restore(head.epoch + 1, [], records, now.mono).map_err(|why| why.to_string())?;
     let mut views: Vec<ExecutionView> = engine.settled().cloned().collect();
     views.extend(engine.executions(now));
     let state = reader.state().map_err(|why| why.to_string())?.into_iter();
@@ -240,7 +353,8 @@ mod tests {
     /// A daemon that could not read the dials must not overwrite them once the disk works again.
     #[test]
     fn an_unreadable_store_is_not_retried() {
-        let directory = std::env::temp_dir().join(format!("pointsman-unreadable-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-unreadable-{}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         std::fs::write(directory.join("pointsman.redb"), "no store").unwrap();
         let opened = open(&directory, StoreMode::Single, |_| {}, Clock.now()).unwrap();

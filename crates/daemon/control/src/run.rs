@@ -1,8 +1,9 @@
 //! The control loop.
 //!
-//! Each turn handles the messages that have arrived, makes every decision that follows, publishes the new
-//! table and starts agent calls, and only then logs and journals what happened. Nothing here waits for a
-//! disk, a target or a client: slow work runs in other tasks, which send back its result.
+//! Each turn handles the messages that have arrived, makes every decision that follows, publishes
+//! the new table and starts agent calls, and only then logs and journals what happened. Nothing
+//! here waits for a disk, a target or a client: slow work runs in other tasks, which send back its
+//! result.
 
 mod inputs;
 mod outputs;
@@ -57,8 +58,8 @@ pub struct DaemonOptions {
     pub setup: Arc<Setup>,
     /// The signatures of the zones, if any zone is signed ([`sign`](super::sign)).
     pub signed: Option<Arc<Signed>>,
-    /// The DNS sockets, bound before anything else so that an address in use is found out at once; `None` in
-    /// mode `observe`.
+    /// The DNS sockets, bound before anything else so that an address in use is found out at once;
+    /// `None` in mode `observe`.
     pub sockets: Option<Sockets>,
     /// Receives probe results, events and agent calls; `None` if nothing listens.
     pub listener: Option<mpsc::UnboundedSender<TraceEvent>>,
@@ -66,8 +67,9 @@ pub struct DaemonOptions {
     pub systemd: Systemd,
     /// What is needed to hand over to a new process; `None` if this daemon cannot.
     pub succession: Option<Arc<Succession>>,
-    /// Whether this process takes over from another, which resumes from the store if this one never serves.
-    /// Until [`Handle::established`] it writes nothing that an older version could not read.
+    /// Whether this process takes over from another, which resumes from the store if this one never
+    /// serves. Until [`Handle::established`] it writes nothing that an older version could not
+    /// read.
     pub succeeds: bool,
 }
 
@@ -80,12 +82,13 @@ pub enum DaemonEnd {
     Succeeded,
 }
 
-/// Time that agent calls in flight have to end when the daemon stops. The next start checks what became of
-/// those that are cut off.
+/// Time that agent calls in flight have to end when the daemon stops. The next start checks what
+/// became of those that are cut off.
 pub const STOP_WAIT: Duration = Duration::from_secs(5);
 /// How often the daemon records in the store that it is alive.
 const ALIVE_EVERY: Duration = Duration::from_secs(30);
-/// Log target of this module and its submodules, so that one `POINTSMAN_LOG` filter selects all of them.
+/// Log target of this module and its submodules, so that one `POINTSMAN_LOG` filter selects all of
+/// them.
 const LOG_TARGET: &str = "pointsman::control::run";
 const TICK: Duration = Duration::from_secs(1);
 /// Most probe reports handled before the next decisions.
@@ -93,8 +96,8 @@ const REPORTS_MAX: usize = 1024;
 
 /// Starts the daemon, which runs until it is asked to stop.
 ///
-/// It ends at once, with the reason in its log, if another daemon owns the store. If the store merely cannot
-/// be written to, DNS is still served.
+/// It ends at once, with the reason in its log, if another daemon owns the store. If the store
+/// merely cannot be written to, DNS is still served.
 pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
     let (sender, mut messages) = mpsc::channel(MESSAGES_MAX);
     let (serving, is_serving) = watch::channel(false);
@@ -118,9 +121,13 @@ pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
     let requests = Arc::new(Mutex::new(requests));
     handle.keep_running("aliases", aliases::run);
     handle.keep_running("keys", keys::run);
-    handle.keep_running("readiness", move |handle| ready::run(handle, Arc::clone(&test_requests)));
+    handle.keep_running("readiness", move |handle| {
+        ready::run(handle, Arc::clone(&test_requests))
+    });
     handle.keep_running("schedules", schedules::run);
-    handle.keep_running("updates", move |handle| updates::run(handle, Arc::clone(&requests)));
+    handle.keep_running("updates", move |handle| {
+        updates::run(handle, Arc::clone(&requests))
+    });
     let task = tokio::spawn(async move {
         let mut next = (options, None);
         loop {
@@ -155,8 +162,8 @@ pub fn start(options: DaemonOptions) -> (Handle, JoinHandle<DaemonEnd>) {
 enum Ended {
     /// The daemon ends.
     For(DaemonEnd),
-    /// Start the loop again from the store, because a successor took it and gave it back, or because it can
-    /// be written to at last. The same threads keep answering queries.
+    /// Start the loop again from the store, because a successor took it and gave it back, or
+    /// because it can be written to at last. The same threads keep answering queries.
     Again(Box<DaemonOptions>, Option<Service>),
 }
 
@@ -244,7 +251,11 @@ struct Control {
 }
 
 impl Control {
-    async fn run(mut self, messages: &mut mpsc::Receiver<ControlMessage>, mut inputs: Inputs) -> Ended {
+    async fn run(
+        mut self,
+        messages: &mut mpsc::Receiver<ControlMessage>,
+        mut inputs: Inputs,
+    ) -> Ended {
         let mut tick = interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut reports = Vec::with_capacity(REPORTS_MAX);
@@ -276,21 +287,30 @@ impl Control {
                 Some(event) = inputs.stored.recv() => self.stored(event),
                 Some(event) = next(&mut self.shared) => self.shared(event),
                 Some(ended) = self.calls.ended() => {
-                    ended.into_iter().for_each(|(call, outcome)| self.call_ended(&call, outcome));
+                    ended
+                        .into_iter()
+                        .for_each(|(call, outcome)| self.call_ended(&call, outcome));
                     // Before the next decision, which may start the next stage.
                     self.upgrade_if_due();
                 }
                 Some(ended) = self.notices.ended() => {
-                    ended.iter().for_each(|(call, outcome)| self.daemon.notice_ended(call, outcome, Clock.now()));
+                    ended.iter().for_each(|(call, outcome)| {
+                        self.daemon.notice_ended(call, outcome, Clock.now())
+                    });
                 }
                 Some((found, asked)) = self.fences.found() => self.fences_found(&found, asked),
                 Some(found) = self.promotions.found() => self.daemon.promotions_read(&found),
                 Some(prepared) = self.preparing.join_next() => self.prepared(prepared),
                 Some(written) = self.catch_up.ended() => {
-                    // Resume from the store only if no order was given since this write began; else the next
-                    // write includes it.
-                    if written.is_some_and(|written| written == *self.daemon.storage().owed_state()) && !self.is_stopping() {
-                        info!(event = "store.opened", "the store can be written to: the daemon resumes from it");
+                    // Resume from the store only if no order was given since this write began; else
+                    // the next write includes it.
+                    if written.is_some_and(|written| written == *self.daemon.storage().owed_state())
+                        && !self.is_stopping()
+                    {
+                        info!(
+                            event = "store.opened",
+                            "the store can be written to: the daemon resumes from it"
+                        );
                         self.stop_probes().await;
                         self.leave(false).await;
                         return self.again();
@@ -298,7 +318,8 @@ impl Control {
                 }
                 message = messages.recv() => {
                     let only_reads = matches!(message, Some(ControlMessage::Query(_)));
-                    self.message(message.unwrap_or(ControlMessage::Stop), &mut inputs).await;
+                    self.message(message.unwrap_or(ControlMessage::Stop), &mut inputs)
+                        .await;
                     if only_reads {
                         continue;
                     }
@@ -318,14 +339,18 @@ impl Control {
             self.upgrade_if_due();
             if let Some(stop_at) = self.stop_at {
                 // A handover begins only when the successor can resume all calls that are left.
-                let settled = (self.calls.is_empty() || self.successor.is_some()) && self.daemon.is_settled();
+                let settled =
+                    (self.calls.is_empty() || self.successor.is_some()) && self.daemon.is_settled();
                 if settled || Clock.mono() >= stop_at {
                     break;
                 }
             }
         }
         match self.successor.take() {
-            Some((successor, reply)) => self.hand_over(successor, reply, messages, &mut inputs.reports).await,
+            Some((successor, reply)) => {
+                self.hand_over(successor, reply, messages, &mut inputs.reports)
+                    .await
+            }
             None => {
                 self.end().await;
                 Ended::For(DaemonEnd::Stopped)

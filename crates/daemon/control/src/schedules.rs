@@ -19,7 +19,10 @@ pub(super) async fn run(handle: Handle) {
         tokio::time::sleep(EVERY).await;
         let now = Clock.now().wall;
         let Some(handle) = weak.upgrade() else { return };
-        let Ok(due) = handle.query(move |daemon, _| daemon.planner().due_by_schedule(seen, now)).await else {
+        let Ok(due) = handle
+            .query(move |daemon, _| daemon.planner().due_by_schedule(seen, now))
+            .await
+        else {
             return;
         };
         seen = seen.max(now);

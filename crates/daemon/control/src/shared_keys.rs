@@ -1,8 +1,8 @@
 //! Gives all sites the same keys for signed zones, through the store that they share.
 //!
-//! `pointsman keys` changes the files of the site where it is run, and the site that leads advances rollovers in its
-//! own files. Every site compares its files with the store every few seconds ([`KeySync`]): the newest keys go wherever
-//! they are missing.
+//! `pointsman keys` changes the files of the site where it is run, and the site that leads advances
+//! rollovers in its own files. Every site compares its files with the store every few seconds
+//! ([`KeySync`]): the newest keys go wherever they are missing.
 
 use pointsman_base::SecretRef;
 use pointsman_config::{Config, Dnssec, EtcdStore, Mode};
@@ -45,12 +45,19 @@ impl Sharing {
         let last = directory.mark();
         let digest = ours.as_ref().map(|keys| cipher.digest(keys));
         let shared = self.newest.as_ref();
-        let mut sync = KeySync::of(shared.map(|keys| &keys.mark), digest.as_deref(), last.as_ref());
-        let has_changed = |digest: Option<&String>| digest != last.as_ref().map(|last| &last.digest);
+        let mut sync = KeySync::of(
+            shared.map(|keys| &keys.mark),
+            digest.as_deref(),
+            last.as_ref(),
+        );
+        let has_changed =
+            |digest: Option<&String>| digest != last.as_ref().map(|last| &last.digest);
         if let Some((shared, ours)) = shared.zip(ours.as_ref())
             && sync == KeySync::Offer
             && has_changed(Some(&shared.mark.digest))
-            && cipher.open(zone, shared).is_ok_and(|theirs| ours.ring.is_stand_in_for(&theirs.ring))
+            && cipher
+                .open(zone, shared)
+                .is_ok_and(|theirs| ours.ring.is_stand_in_for(&theirs.ring))
         {
             // The versions of different histories cannot be compared.
             sync = KeySync::Take;
@@ -64,10 +71,19 @@ impl Sharing {
                             return Ok(None);
                         }
                         let aside = directory.copy_aside(Clock.now().wall)?;
-                        warn!(%zone, "the other sites have unrelated keys for {zone}; the previous ones are in {}", aside.display());
+                        warn!(
+                            %zone,
+                            "the other sites have unrelated keys for {zone}; the previous ones are \
+                             in {}",
+                            aside.display()
+                        );
                     }
                     Some(ours) if has_changed(digest.as_ref()) => {
-                        warn!(%zone, "another site has changed the keys of {zone} too; check `pointsman keys status {zone}`");
+                        warn!(
+                            %zone,
+                            "another site has changed the keys of {zone} too; check `pointsman \
+                             keys status {zone}`"
+                        );
                         theirs.repeat_changes_of(ours);
                     }
                     _ => {}
@@ -75,7 +91,9 @@ impl Sharing {
                 take(&directory, zone, &theirs, &shared.mark).map(|()| None)
             }
             (KeySync::Offer, _, Some(ours)) => {
-                let known = shared.map(|keys| keys.mark.version).max(last.map(|last| last.version));
+                let known = shared
+                    .map(|keys| keys.mark.version)
+                    .max(last.map(|last| last.version));
                 let version = known.unwrap_or_default() + 1;
                 let keys = cipher.seal(zone, &ours, version, &SystemRandom::new())?;
                 let before = shared.map(|keys| keys.mark.digest.clone());
@@ -90,13 +108,25 @@ impl Sharing {
 }
 
 fn cipher(secret: &SecretRef) -> Result<KeyCipher, String> {
-    read_secret_now(secret).map(|secret| KeyCipher::new(&secret)).map_err(|why| why.description)
+    read_secret_now(secret)
+        .map(|secret| KeyCipher::new(&secret))
+        .map_err(|why| why.description)
 }
 
-fn take(directory: &KeyDirectory, zone: &Name, keys: &KeyBundle, mark: &KeyMark) -> Result<(), String> {
+fn take(
+    directory: &KeyDirectory,
+    zone: &Name,
+    keys: &KeyBundle,
+    mark: &KeyMark,
+) -> Result<(), String> {
     directory.take(keys)?;
     directory.set_mark(mark)?;
-    info!(event = "dnssec.keys_shared", %zone, version = mark.version, "{zone} has the keys of the other sites now");
+    info!(
+        event = "dnssec.keys_shared",
+        %zone,
+        version = mark.version,
+        "{zone} has the keys of the other sites now"
+    );
     Ok(())
 }
 
@@ -105,25 +135,42 @@ fn take(directory: &KeyDirectory, zone: &Name, keys: &KeyBundle, mark: &KeyMark)
 /// # Errors
 /// The store cannot be reached, or its keys cannot be read.
 pub async fn fetch_keys(config: &Config) -> Result<(), String> {
-    let Some((etcd, secret)) = config.store.etcd.as_ref().and_then(|etcd| Some((etcd, etcd.secret.clone()?)))
+    let Some((etcd, secret)) = config
+        .store
+        .etcd
+        .as_ref()
+        .and_then(|etcd| Some((etcd, etcd.secret.clone()?)))
     else {
         return Ok(());
     };
-    let zones: Vec<_> =
-        sys::signed_zones(config).map(|(zone, dnssec)| (zone.name.clone(), dnssec.clone())).collect();
+    let zones: Vec<_> = sys::signed_zones(config)
+        .map(|(zone, dnssec)| (zone.name.clone(), dnssec.clone()))
+        .collect();
     if zones.is_empty() || config.mode == Mode::Observe {
         return Ok(());
     }
     let found = read_in_time(etcd, config).await;
     let found = found.map_err(|why| format!("the DNSSEC keys in etcd cannot be read: {why}"))?;
     let fetch = move |(zone, dnssec): &(Name, Dnssec)| {
-        let Some(text) = found.get(&zone.to_string()) else { return Ok(()) };
-        let newest =
-            serde_json::from_str(text).map_err(|why| format!("the keys of {zone} in etcd: {why}"))?;
-        Sharing { secret: secret.clone(), newest, is_from_copy: false }.sync(zone, dnssec).map(drop)
+        let Some(text) = found.get(&zone.to_string()) else {
+            return Ok(());
+        };
+        let newest = serde_json::from_str(text)
+            .map_err(|why| format!("the keys of {zone} in etcd: {why}"))?;
+        Sharing {
+            secret: secret.clone(),
+            newest,
+            is_from_copy: false,
+        }
+        .sync(zone, dnssec)
+        .map(drop)
     };
     let taken = spawn_blocking(move || zones.iter().map(fetch).collect::<Vec<_>>());
-    taken.await.map_err(|why| why.to_string())?.into_iter().collect()
+    taken
+        .await
+        .map_err(|why| why.to_string())?
+        .into_iter()
+        .collect()
 }
 
 async fn read_in_time(
@@ -149,14 +196,18 @@ mod tests {
 
     impl Site {
         fn new(name: &str) -> Self {
-            let root = std::env::temp_dir().join(format!("pointsman-keys-{name}-{}", std::process::id()));
+            let root =
+                std::env::temp_dir().join(format!("pointsman-keys-{name}-{}", std::process::id()));
             std::fs::create_dir_all(&root).unwrap();
             let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:0']}\n\
-                        zones: [{name: x.test, file: z, dnssec: {keys: ksk_zsk}}]\n\
-                        store: {etcd: {endpoints: ['http://127.0.0.1:9'], secret: {file: secret}}}\n";
+                 zones: [{name: x.test, file: z, dnssec: {keys: ksk_zsk}}]\n\
+                 store: {etcd: {endpoints: ['http://127.0.0.1:9'], secret: {file: secret}}}\n";
             std::fs::write(root.join("p.yaml"), text).unwrap();
             std::fs::write(root.join("secret"), "shared").unwrap();
-            Self { config: sys::load_config(&root.join("p.yaml")).unwrap().0, root }
+            Self {
+                config: sys::load_config(&root.join("p.yaml")).unwrap().0,
+                root,
+            }
         }
 
         fn dnssec(&self) -> &Dnssec {
@@ -183,8 +234,14 @@ mod tests {
         fn sync(&self, store: &mut Option<SharedKeys>, is_from_copy: bool) {
             for _ in 0..3 {
                 let secret = self.config.store.etcd.clone().unwrap().secret.unwrap();
-                let sharing = Sharing { secret, newest: store.clone(), is_from_copy };
-                let offer = sharing.sync(&self.config.zones[0].name, self.dnssec()).unwrap();
+                let sharing = Sharing {
+                    secret,
+                    newest: store.clone(),
+                    is_from_copy,
+                };
+                let offer = sharing
+                    .sync(&self.config.zones[0].name, self.dnssec())
+                    .unwrap();
                 *store = offer.map(|offer| offer.keys).or(store.take());
             }
         }
@@ -226,8 +283,12 @@ mod tests {
         restored.sync(&mut etcd, false);
         interim.sync(&mut backup, true);
         assert_eq!([restored.ring(), interim.ring()], [real.clone(), real]);
-        let mut entries =
-            std::fs::read_dir(&interim.dnssec().directory).unwrap().map(|entry| entry.unwrap().path());
-        assert_eq!(KeyDirectory::peek(&entries.find(|path| path.is_dir()).unwrap()), Ok(Some(generated)));
+        let mut entries = std::fs::read_dir(&interim.dnssec().directory)
+            .unwrap()
+            .map(|entry| entry.unwrap().path());
+        assert_eq!(
+            KeyDirectory::peek(&entries.find(|path| path.is_dir()).unwrap()),
+            Ok(Some(generated))
+        );
     }
 }

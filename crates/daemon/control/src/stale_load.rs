@@ -15,8 +15,9 @@ impl StaleLoad {
     pub(super) fn log_changes(&mut self, daemon: &Daemon, now: Mono) {
         let regions = &daemon.setup().config.regions;
         let before = std::mem::take(&mut self.0);
-        for (id, load) in
-            regions.ids().filter_map(|id| Some((id, daemon.situation().load_view(daemon.drains(), id, now)?)))
+        for (id, load) in regions
+            .ids()
+            .filter_map(|id| Some((id, daemon.situation().load_view(daemon.drains(), id, now)?)))
         {
             let region: &str = regions.name(id);
             let is_stale = load.state == LoadState::Stale;

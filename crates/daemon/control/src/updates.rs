@@ -1,7 +1,7 @@
 //! Dynamic updates (RFC 2136): checks who sends them, has them carried out, and answers them.
 //!
-//! Updates are handed to the control loop in the order of their arrival, without waiting for the ones before. So those
-//! that arrive during one write are stored together with the next.
+//! Updates are handed to the control loop in the order of their arrival, without waiting for the
+//! ones before. So those that arrive during one write are stored together with the next.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -94,7 +94,12 @@ fn send(request: UpdateRequest, reply: &[u8], why: Option<(Cause, String)>) -> O
     let refused = why.map(|(cause, why)| {
         let zone = ShowName(update_zone(&request.message).unwrap_or(&[0])).to_string();
         let client = request.client.to_string();
-        Refused { cause, text: format!("an update of {zone} by {client} was refused: {why}"), zone, client }
+        Refused {
+            cause,
+            text: format!("an update of {zone} by {client} was refused: {why}"),
+            zone,
+            client,
+        }
     });
     request.answer(reply);
     refused
@@ -108,39 +113,72 @@ pub(super) async fn run(handle: Handle, queue: Arc<Mutex<UpdateQueue>>) {
     let mut requests = Vec::new();
     let mut logged: HashMap<Cause, Instant> = HashMap::new();
     let mut log_refusal = |refused: Option<Refused>| {
-        let Some(Refused { cause, text, zone, client }) = refused else { return };
-        if logged.get(&cause).is_none_or(|logged| logged.elapsed() >= LOG_EVERY) {
+        let Some(Refused {
+            cause,
+            text,
+            zone,
+            client,
+        }) = refused
+        else {
+            return;
+        };
+        if logged
+            .get(&cause)
+            .is_none_or(|logged| logged.elapsed() >= LOG_EVERY)
+        {
             warn!(event = "update.refused", %zone, %client, cause = cause.as_str(), "{text}");
             logged.insert(cause, Instant::now());
         }
     };
     loop {
         tokio::select! {
-                    Some(answered) = pending.join_next() => log_refusal(answered.ok().flatten()),
-                    is_open = queue.take(&mut requests) => {
-                        let Some(handle) = weak.upgrade() else { return };
-        if !is_open { return }
-                        let Ok(setup) = handle.query(|daemon, _| Arc::clone(daemon.setup())).await else { return };
-                        if let dropped @ 1.. = queue.take_dropped() {
-                            let text = format!("overload: {dropped} updates were dropped without an answer");
-                            log_refusal(Some(Refused { cause: Cause::Overload, text, zone: String::new(), client: String::new() }));
-                        }
-                        for request in requests.drain(..) {
-                            match admit(request, &setup, pending.len()) {
-                                Err(refused) => log_refusal(refused),
-                                Ok((admitted, order)) => match submit(&handle, order).await {
-                                    Ok(result) => drop(pending.spawn(finish(admitted, result, time_limit(&setup)))),
-                                    Err(DaemonStopped) => return,
-                                },
-                            }
-                        }
+            Some(answered) = pending.join_next() => log_refusal(answered.ok().flatten()),
+            is_open = queue.take(&mut requests) => {
+                let Some(handle) = weak.upgrade() else { return };
+                if !is_open {
+                    return;
+                }
+                let Ok(setup) = handle.query(|daemon, _| Arc::clone(daemon.setup())).await
+                else {
+                    return;
+                };
+                if let dropped @ 1.. = queue.take_dropped() {
+                    let text = format!(
+                        "overload: {dropped} updates were dropped without an answer"
+                    );
+                    log_refusal(Some(Refused {
+                        cause: Cause::Overload,
+                        text,
+                        zone: String::new(),
+                        client: String::new(),
+                    }));
+                }
+                for request in requests.drain(..) {
+                    match admit(request, &setup, pending.len()) {
+                        Err(refused) => log_refusal(refused),
+                        Ok((admitted, order)) => match submit(&handle, order).await {
+                            Ok(result) => drop(pending.spawn(finish(
+                                admitted,
+                                result,
+                                time_limit(&setup),
+                            ))),
+                            Err(DaemonStopped) => return,
+                        },
                     }
                 }
+            }
+        }
     }
 }
 
 fn time_limit(setup: &Setup) -> Duration {
-    ANSWER_WAIT + setup.config.store.etcd.as_ref().map_or(Duration::ZERO, |etcd| etcd.lease * 2)
+    ANSWER_WAIT
+        + setup
+            .config
+            .store
+            .etcd
+            .as_ref()
+            .map_or(Duration::ZERO, |etcd| etcd.lease * 2)
 }
 
 /// Checks who has sent an update, and makes an order of it. Otherwise the update is answered here.
@@ -161,22 +199,47 @@ fn admit(
                 Some((Cause::Malformed, "its signature cannot be read".to_owned())),
             ));
         }
-        ref bad @ Checked::Bad { error, ref tsig, .. } => {
+        ref bad @ Checked::Bad {
+            error, ref tsig, ..
+        } => {
             let mut reply = update_reply(&request.message, Rcode::NOTAUTH);
             bad.refusal(&mut reply, now);
-            return Err(send(request, &reply, Some(bad_signature(error, tsig, &setup.tsig, now))));
+            return Err(send(
+                request,
+                &reply,
+                Some(bad_signature(error, tsig, &setup.tsig, now)),
+            ));
         }
     };
-    let key = signer.as_ref().and_then(|signer| Name::from_wire(signer.key().name()).ok());
+    let key = signer
+        .as_ref()
+        .and_then(|signer| Name::from_wire(signer.key().name()).ok());
     // The source address of a datagram can be forged, unless the datagram is signed.
-    let address = if key.is_some() || request.is_over_connection() { Some(request.client) } else { None };
+    let address = if key.is_some() || request.is_over_connection() {
+        Some(request.client)
+    } else {
+        None
+    };
     let sender = Sender { key, address };
-    let apex = update_zone(&message).and_then(|zone| Name::from_wire(zone).ok()).unwrap_or_else(Name::root);
-    let zone = setup.image.zone(apex.as_wire()).and_then(|zone| setup.config.zones.get(usize::from(zone)));
-    let reason = format!("a dynamic update from {} at {}", request.client, setup.config.site.name);
+    let apex = update_zone(&message)
+        .and_then(|zone| Name::from_wire(zone).ok())
+        .unwrap_or_else(Name::root);
+    let zone = setup
+        .image
+        .zone(apex.as_wire())
+        .and_then(|zone| setup.config.zones.get(usize::from(zone)));
+    let reason = format!(
+        "a dynamic update from {} at {}",
+        request.client, setup.config.site.name
+    );
     let admitted = Admitted { request, signer };
     let Some(zone) = zone else {
-        let above = setup.config.zones.iter().map(|zone| &zone.name).filter(|zone| apex.is_at_or_under(zone));
+        let above = setup
+            .config
+            .zones
+            .iter()
+            .map(|zone| &zone.name)
+            .filter(|zone| apex.is_at_or_under(zone));
         let hint = above
             .max_by_key(|zone| zone.as_wire().len())
             .map(|zone| format!("; the name is in the zone {zone}"));
@@ -185,7 +248,10 @@ fn admit(
     };
     if zone.updates.is_empty() {
         let why = "the zone has no `updates: {allow: …}`".to_owned();
-        return Err(admitted.answer(Rcode::REFUSED, Some((Cause::Decided(Rcode::REFUSED.0), why))));
+        return Err(admitted.answer(
+            Rcode::REFUSED,
+            Some((Cause::Decided(Rcode::REFUSED.0), why)),
+        ));
     }
     // An order may be written to etcd, which strangers must not be able to cause.
     if sender.key.is_none() && !zone.updates.iter().any(|rule| sender.is_subject_of(rule)) {
@@ -208,14 +274,24 @@ fn admit(
         client: address,
         unsigned: sender.key.is_none(),
     };
-    Ok((admitted, Order { owner: sender.to_string(), reason, what }))
+    Ok((
+        admitted,
+        Order {
+            owner: sender.to_string(),
+            reason,
+            what,
+        },
+    ))
 }
 
 /// What is wrong with a signature.
 fn bad_signature(error: TsigError, tsig: &Tsig, keys: &TsigKeys, now: u64) -> (Cause, String) {
     let key = ShowName(&tsig.key);
     match (error, keys.find(&tsig.key)) {
-        (TsigError::BadKey, None) => (Cause::UnknownKey, format!("the key {key} is not listed under `keys`")),
+        (TsigError::BadKey, None) => (
+            Cause::UnknownKey,
+            format!("the key {key} is not listed under `keys`"),
+        ),
         (TsigError::BadKey, Some(ours)) => {
             let theirs = ShowName(&tsig.algorithm);
             let ours = ShowName(ours.algorithm());
@@ -224,17 +300,24 @@ fn bad_signature(error: TsigError, tsig: &Tsig, keys: &TsigKeys, now: u64) -> (C
                 format!("it is signed with the algorithm {theirs} but the key {key} has {ours}"),
             )
         }
-        (TsigError::BadSig, _) => {
-            (Cause::WrongSecret, format!("the client has another secret for the key {key}"))
-        }
-        (TsigError::BadTrunc, _) => {
-            (Cause::Malformed, format!("its signature with the key {key} is truncated"))
-        }
+        (TsigError::BadSig, _) => (
+            Cause::WrongSecret,
+            format!("the client has another secret for the key {key}"),
+        ),
+        (TsigError::BadTrunc, _) => (
+            Cause::Malformed,
+            format!("its signature with the key {key} is truncated"),
+        ),
         (TsigError::BadTime, _) => {
             let skew = rounded_span(Duration::from_secs(now.abs_diff(tsig.time)));
-            let side = if tsig.time > now { "ahead of" } else { "behind" };
+            let side = if tsig.time > now {
+                "ahead of"
+            } else {
+                "behind"
+            };
             let why = format!(
-                "the client's clock is {skew} {side} this server's; {FUDGE} s is the usual limit (key {key})"
+                "the client's clock is {skew} {side} this server's; {FUDGE} s is the usual limit \
+                 (key {key})"
             );
             (Cause::ClockSkew, why)
         }
@@ -245,7 +328,11 @@ type OrderResult = oneshot::Receiver<Reply>;
 
 async fn submit(handle: &Handle, order: Order) -> Result<OrderResult, DaemonStopped> {
     let (reply, result) = oneshot::channel();
-    handle.messages.send(ControlMessage::Order(order.into(), reply)).await.map_err(|_| DaemonStopped)?;
+    handle
+        .messages
+        .send(ControlMessage::Order(order.into(), reply))
+        .await
+        .map_err(|_| DaemonStopped)?;
     Ok(result)
 }
 
@@ -259,8 +346,10 @@ async fn finish(admitted: Admitted, result: OrderResult, time_limit: Duration) -
         Ok(Ok(Err(refused))) => (Rcode::SERVFAIL, Some(refused.message)),
         Ok(Err(_)) => (Rcode::SERVFAIL, Some(DaemonStopped.to_string())),
         Err(_) => {
-            let why =
-                format!("it was not stored and served within {}, and may still be", show_span(time_limit));
+            let why = format!(
+                "it was not stored and served within {}, and may still be",
+                show_span(time_limit)
+            );
             return admitted.answer(Rcode::SERVFAIL, Some((Cause::Timeout, why)));
         }
     };

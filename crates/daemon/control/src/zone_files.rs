@@ -1,4 +1,5 @@
-//! Reloads the files of zones with `follow: true` when they change, with the same validation as any reload.
+//! Reloads the files of zones with `follow: true` when they change, with the same validation as any
+//! reload.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,8 +19,8 @@ use super::file_change::{FileAction, FileChange, OPEN_MAX, POLL_EVERY, Stamps};
 use super::handle::DaemonStopped;
 use super::reload::Reloader;
 
-/// A file that is at most this old when the daemon begins to follow it is read again, because it may have changed after
-/// it was loaded.
+/// A file that is at most this old when the daemon begins to follow it is read again, because it
+/// may have changed after it was loaded.
 const RECENTLY: Duration = Duration::from_secs(60);
 
 /// The files of one zone.
@@ -40,11 +41,17 @@ impl Followed {
         let loaded = sys::stamps(&files);
         let recently = (Clock.now().wall - RECENTLY).as_nanosecond();
         let is_old = |stamp: &FileStamp| stamp.modified < recently;
-        let is_loaded = loaded.iter().all(|stamp| stamp.as_ref().is_some_and(is_old));
+        let is_loaded = loaded
+            .iter()
+            .all(|stamp| stamp.as_ref().is_some_and(is_old));
         Self {
             named: named(zone),
             files,
-            loaded: if is_loaded { loaded.into_iter().collect() } else { Default::default() },
+            loaded: if is_loaded {
+                loaded.into_iter().collect()
+            } else {
+                Default::default()
+            },
             change: FileChange::default(),
             warn_at: None,
         }
@@ -68,37 +75,58 @@ impl ZoneFiles {
     /// Polls all files. Returns the zones to read, with the stamps of their files.
     fn poll(&mut self, config: &Config) -> Vec<(Name, Stamps)> {
         let zones = || config.zones.iter().filter(|zone| zone.follow);
-        self.zones
-            .retain(|name, followed| zones().any(|zone| zone.name == *name && followed.named == named(zone)));
+        self.zones.retain(|name, followed| {
+            zones().any(|zone| zone.name == *name && followed.named == named(zone))
+        });
         for zone in zones() {
-            self.zones.entry(zone.name.clone()).or_insert_with(|| Followed::new(zone));
+            self.zones
+                .entry(zone.name.clone())
+                .or_insert_with(|| Followed::new(zone));
         }
-        let files: Vec<PathBuf> = self.zones.values().flat_map(|followed| followed.files.clone()).collect();
+        let files: Vec<PathBuf> = self
+            .zones
+            .values()
+            .flat_map(|followed| followed.files.clone())
+            .collect();
         self.open = self.open.take().or_else(|| OpenFiles::new().ok());
-        let open = self.open.as_mut().map(|open| open.among(files.iter())).unwrap_or_default();
+        let open = self
+            .open
+            .as_mut()
+            .map(|open| open.among(files.iter()))
+            .unwrap_or_default();
         let mut due = Vec::new();
         let now = Clock.mono();
         for zone in zones() {
-            let Some(followed) = self.zones.get_mut(&zone.name) else { continue };
+            let Some(followed) = self.zones.get_mut(&zone.name) else {
+                continue;
+            };
             // Half of a zone file can be a valid zone.
-            if let Some(file) = followed.files.iter().find(|file| open.contains(file.as_path())) {
+            if let Some(file) = followed
+                .files
+                .iter()
+                .find(|file| open.contains(file.as_path()))
+            {
                 if now >= *followed.warn_at.get_or_insert(now + OPEN_MAX) {
                     let zone = &zone.name;
                     let file = file.display();
                     let span = show_span(OPEN_MAX);
                     warn!(
                         event = "zone.still_open", %zone,
-                        "{zone} is not reloaded, because a writer has had {file} open for more than {span}; \
-                         `pointsman reload --zone {zone}` loads it as it is"
+                        "{zone} is not reloaded, because a writer has had {file} open for more \
+                         than {span}; `pointsman reload --zone {zone}` loads it as it is"
                     );
                     followed.warn_at = Some(now + OPEN_MAX * 10);
                 }
                 continue;
             }
             followed.warn_at = None;
-            if followed.change.poll(&sys::stamps(&followed.files), &followed.loaded) != FileAction::Wait {
-                // It may include other files now. Their stamps are taken before they are read, so that no later change
-                // is missed.
+            if followed
+                .change
+                .poll(&sys::stamps(&followed.files), &followed.loaded)
+                != FileAction::Wait
+            {
+                // It may include other files now. Their stamps are taken before they are read, so
+                // that no later change is missed.
                 followed.files = sys::files_of(zone);
                 due.push((zone.name.clone(), sys::stamps(&followed.files)));
             }
@@ -108,7 +136,9 @@ impl ZoneFiles {
 
     /// Notes that the files of a zone were read.
     fn read(&mut self, name: &Name, seen: Stamps, is_valid: bool) {
-        let Some(followed) = self.zones.get_mut(name) else { return };
+        let Some(followed) = self.zones.get_mut(name) else {
+            return;
+        };
         if is_valid {
             followed.loaded = seen;
             followed.change = FileChange::Loaded;
@@ -128,7 +158,10 @@ impl Reloader {
     }
 
     async fn poll_zones(&self, files: &mut ZoneFiles) -> Result<(), DaemonStopped> {
-        let config = self.handle.query(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
+        let config = self
+            .handle
+            .query(|daemon, _| Arc::clone(&daemon.setup().config))
+            .await?;
         if !config.zones.iter().any(|zone| zone.follow) {
             return Ok(());
         }
@@ -138,10 +171,14 @@ impl Reloader {
             let due = polling.poll(&config);
             (polling, due)
         });
-        let Ok((polled, due)) = polled.await else { return Ok(()) };
+        let Ok((polled, due)) = polled.await else {
+            return Ok(());
+        };
         *files = polled;
         for (zone, seen) in due {
-            let is_applied = self.reload_unattended(Some(&zone), "the file has changed").await;
+            let is_applied = self
+                .reload_unattended(Some(&zone), "the file has changed")
+                .await;
             files.read(&zone, seen, is_applied);
         }
         Ok(())

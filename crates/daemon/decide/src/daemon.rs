@@ -6,33 +6,43 @@
 //!   outcomes, stored ──► Engine ◄─ triggers ◄────┘
 //!                          └─► calls to agents, records for the journal
 //! ```
-//! A caller repeats three steps. `control/run.rs` does so in the daemon, and `sim` in the simulator:
+//! A caller repeats three steps. `control/run.rs` does so in the daemon, and `sim` in the
+//! simulator:
 //!
 //! 1. It passes **inputs**, as many as there are and in any order. They only change the state:
 //!    - [`Daemon::sample`] and [`Daemon::round`]: what probes of checks and of voters have found;
 //!    - [`Daemon::load`]: the load of a region;
-//!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a channel, has ended;
-//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: the result of the last write;
-//!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::fences_read`]: operators' orders, and the fencing tokens that
-//!      the databases remember;
+//!    - [`Daemon::outcome`] and [`Daemon::notice_ended`]: how a call to an agent, or a message to a
+//!      channel, has ended;
+//!    - [`Daemon::stored`], [`Daemon::store_failed`] and [`Daemon::store_in_trouble`]: the result
+//!      of the last write;
+//!    - [`Daemon::order`], [`Daemon::adopt`] and [`Daemon::fences_read`]: operators' orders, and
+//!      the fencing tokens that the databases remember;
 //!    - [`Daemon::shared`]: events of the shared store;
 //!    - [`Daemon::resolved`]: which addresses alias targets have;
-//!    - [`Daemon::reconfigure`], [`Daemon::relocate`] and [`Daemon::sign`]: a new configuration, new data on where
-//!      clients are, new signatures. A new configuration drops the signatures, so `sign` comes after it;
-//!    - [`Daemon::redeclare`] and [`Daemon::set_ledger`]: the services and the readiness of Kubernetes objects;
-//!    - [`Daemon::succeeds`] and [`Daemon::begin_reading_fences`] at the start, before the first conclusion;
-//!      [`Daemon::established`] once no other process needs the store; and [`Daemon::stop`] at the end.
-//! 2. [`Daemon::conclude`] decides once for all these inputs and compiles at most one table. The caller publishes the
-//!    table, makes the calls and plans the early probes before anything else, because clients wait for the table. It
-//!    must not drop a call: each is handed out only once, and its stage waits until the answer is overdue.
-//!    A caller that serves DNS then calls [`Daemon::record_answers`].
-//! 3. [`Daemon::aftermath`] returns what happened, the next write to the store, replies, and when to conclude again.
+//!    - [`Daemon::reconfigure`], [`Daemon::relocate`] and [`Daemon::sign`]: a new configuration,
+//!      new data on where clients are, new signatures. A new configuration drops the signatures, so
+//!      `sign` comes after it;
+//!    - [`Daemon::redeclare`] and [`Daemon::set_ledger`]: the services and the readiness of
+//!      Kubernetes objects;
+//!    - [`Daemon::succeeds`] and [`Daemon::begin_reading_fences`] at the start, before the first
+//!      conclusion; [`Daemon::established`] once no other process needs the store; and
+//!      [`Daemon::stop`] at the end.
+//! 2. [`Daemon::conclude`] decides once for all these inputs and compiles at most one table. The
+//!    caller publishes the table, makes the calls and plans the early probes before anything else,
+//!    because clients wait for the table. It must not drop a call: each is handed out only once,
+//!    and its stage waits until the answer is overdue. A caller that serves DNS then calls
+//!    [`Daemon::record_answers`].
+//! 3. [`Daemon::aftermath`] returns what happened, the next write to the store, replies, and when
+//!    to conclude again.
 //!
 //! What may be skipped:
-//! - Steps 2 and 3, if only samples and rounds came in and [`Daemon::has_news`] is false. They still run once a second
-//!   and at [`Aftermath::wake`], because holds, expiries and timeouts need no input.
-//! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then waits for the next
-//!   aftermath; until then nothing is written, and no stage of a workflow begins.
+//! - Steps 2 and 3, if only samples and rounds came in and [`Daemon::has_news`] is false. They
+//!   still run once a second and at [`Aftermath::wake`], because holds, expiries and timeouts need
+//!   no input.
+//! - Step 3, by a caller that only wants the table, such as `pointsman query`. What happened then
+//!   waits for the next aftermath; until then nothing is written, and no stage of a workflow
+//!   begins.
 
 #[macro_use]
 mod borrow;
@@ -52,7 +62,8 @@ use pointsman_order::{Off, OrderRequest, Reply};
 use pointsman_policy::{DrainTarget, Duty, Override};
 use pointsman_region::Known;
 use pointsman_routing::{
-    Countdowns, MovedServices, Outside, Refusals, ServiceMemory, Setup, Traffic, TrafficConditions, displaced,
+    Countdowns, MovedServices, Outside, Refusals, ServiceMemory, Setup, Traffic, TrafficConditions,
+    displaced,
 };
 use pointsman_sites::Sites;
 use pointsman_store_protocol::{SharedWork, StateKey, Write};
@@ -120,7 +131,13 @@ pub struct Restored {
 impl Restored {
     /// An empty state: the store is new, or it cannot be read.
     pub fn nothing() -> Self {
-        Self { epoch: 0, head: 0, state: BTreeMap::new(), engine: Engine::new(0), replayed: Vec::new() }
+        Self {
+            epoch: 0,
+            head: 0,
+            state: BTreeMap::new(),
+            engine: Engine::new(0),
+            replayed: Vec::new(),
+        }
     }
 }
 
@@ -196,8 +213,8 @@ pub struct Daemon {
     /// An earlier process has left its Kubernetes objects, so DNS need not wait for the clusters.
     has_inherited_objects: bool,
     duties: Named<RegionId, Duty>,
-    /// Stored state of regions and services that the configuration does not have, by its key. If a reload brings them
-    /// back, they resume from it.
+    /// Stored state of regions and services that the configuration does not have, by its key. If a
+    /// reload brings them back, they resume from it.
     parked: BTreeMap<String, Value>,
     retention: Retention,
     /// What was last handed to the store about each region.
@@ -218,15 +235,19 @@ pub struct Daemon {
     rng: fastrand::Rng,
 }
 
-/// Maximum number of rounds within one conclusion, in which traffic, triggers and the engine react to each other.
+/// Maximum number of rounds within one conclusion, in which traffic, triggers and the engine react
+/// to each other.
 pub(crate) const ROUNDS_MAX: usize = 64;
 
 impl Daemon {
-    /// The override that a request would end earlier than planned. That is a release, only a later one.
+    /// The override that a request would end earlier than planned. That is a release, only a later
+    /// one.
     ///
-    /// The owner does not matter, because an operator could first extend an override, and so become its owner.
+    /// The owner does not matter, because an operator could first extend an override, and so become
+    /// its owner.
     pub fn shortened_override(&self, request: &OrderRequest, now: Now) -> Option<&Override> {
-        self.situation().shortened_override(&self.answers, request, now)
+        self.situation()
+            .shortened_override(&self.answers, request, now)
     }
 
     /// Whether the databases' fencing tokens must be read.
@@ -234,36 +255,64 @@ impl Daemon {
         self.arming.wants_fences(&self.storage)
     }
 
-    /// Resumes from the stored state. `storeless`: why the store cannot be written to. In that case no workflow starts
-    /// or continues, but dials, drains and obligations stay in force.
-    pub fn new(setup: Arc<Setup>, restored: Restored, storeless: Option<String>, rng: fastrand::Rng) -> Self {
+    /// Resumes from the stored state. `storeless`: why the store cannot be written to. In that case
+    /// no workflow starts or continues, but dials, drains and obligations stay in force.
+    pub fn new(
+        setup: Arc<Setup>,
+        restored: Restored,
+        storeless: Option<String>,
+        rng: fastrand::Rng,
+    ) -> Self {
         let config = &setup.config;
-        let Restored { epoch, head, mut state, engine, replayed } = restored;
+        let Restored {
+            epoch,
+            head,
+            mut state,
+            engine,
+            replayed,
+        } = restored;
         let shares = config.store.etcd.is_some();
         let sites = shares.then(|| {
-            Sites::new(&setup, &state, &replayed, head, epoch, |key, text| check_value(key, text, true))
+            Sites::new(&setup, &state, &replayed, head, epoch, |key, text| {
+                check_value(key, text, true)
+            })
         });
         let (updates, unreadable_update) = match &sites {
             Some(sites) => (UpdateLog::of_copy(sites), None),
             None => {
-                let updates = state.iter().filter(|(key, _)| StateKey::parse(key).is_update());
-                UpdateLog::restore(updates.map(|(key, value)| (key.as_str(), value.to_string().into())))
+                let updates = state
+                    .iter()
+                    .filter(|(key, _)| StateKey::parse(key).is_update());
+                UpdateLog::restore(
+                    updates.map(|(key, value)| (key.as_str(), value.to_string().into())),
+                )
             }
         };
         state.retain(|key, _| {
             !StateKey::parse(key).is_update() && !pointsman_store_protocol::is_copy_key(key)
         });
-        let storeless = storeless.or_else(|| unreadable_update.or_else(|| unreadable(&state)).map(with_hint));
+        let storeless = storeless.or_else(|| {
+            unreadable_update
+                .or_else(|| unreadable(&state))
+                .map(with_hint)
+        });
         let mut senses = HealthTracker::new(
             config,
             |region| value(&state, StateKey::Region(region)),
             |group| value(&state, StateKey::Group(group)),
             |place| value(&state, StateKey::Place(place)),
         );
-        let probation = state.get(Probation::KEY).and_then(|it| Probation::deserialize(it).ok());
-        senses.begin_probation(config, &probation.unwrap_or_default(), &setup.changed_checks);
+        let probation = state
+            .get(Probation::KEY)
+            .and_then(|it| Probation::deserialize(it).ok());
+        senses.begin_probation(
+            config,
+            &probation.unwrap_or_default(),
+            &setup.changed_checks,
+        );
         let overrides = config.regions.ids().filter_map(|region| {
-            let region_override: Override = value(&state, StateKey::Override(config.regions.name(region)))?;
+            let region_override: Override =
+                value(&state, StateKey::Override(config.regions.name(region)))?;
             Some((region, region_override))
         });
         let mut traffic = Traffic::new(config, overrides.collect(), |service| {
@@ -303,8 +352,10 @@ impl Daemon {
         let oversight = Oversight::new(&setup, &shared, &state);
         let aliases = Aliases::new(&setup, &publisher.image, &state);
         let storage = Storage::new(sites, storeless, &state, epoch, head);
-        let parked =
-            state.into_iter().filter(|(key, _)| is_unknown_to(config, StateKey::parse(key))).collect();
+        let parked = state
+            .into_iter()
+            .filter(|(key, _)| is_unknown_to(config, StateKey::parse(key)))
+            .collect();
         let mut daemon = Self {
             triggers: Triggers::new(&setup),
             positions,
@@ -315,7 +366,9 @@ impl Daemon {
             refusals: Refusals::default(),
             heartbeats: Vec::new(),
             duties: config.regions.map(|_, _| Duty::Active),
-            kept: config.regions.map(|id, _| senses.regions[id].known().cloned()),
+            kept: config
+                .regions
+                .map(|id, _| senses.regions[id].known().cloned()),
             kept_places: kept_places(&senses),
             senses,
             readings: Readings::default(),
@@ -331,7 +384,10 @@ impl Daemon {
             homes,
             balancer,
             countdowns: Countdowns::default(),
-            outside: Outside { nameless: aliases.gone(), ..Outside::default() },
+            outside: Outside {
+                nameless: aliases.gone(),
+                ..Outside::default()
+            },
             aliases,
             engine,
             storage,
@@ -360,28 +416,40 @@ impl Daemon {
         daemon.events.extend(daemon.publisher.conflicts());
         edit_traffic!(daemon, inherit_dials(&dials));
         apply_readiness(&daemon.setup, &mut daemon.traffic, &daemon.objects);
-        // Until the shared store is reached, its last known content applies: a region may be quarantined.
-        let start = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
-        daemon.events.extend(daemon.storage.follow_engine(&mut daemon.engine, start));
+        // Until the shared store is reached, its last known content applies: a region may be
+        // quarantined.
+        let start = Now {
+            mono: Mono::default(),
+            wall: Timestamp::UNIX_EPOCH,
+        };
+        daemon
+            .events
+            .extend(daemon.storage.follow_engine(&mut daemon.engine, start));
         daemon
     }
 
-    /// Why another configuration must be refused: it would move clients that a dial has placed, for example to the
-    /// first region of a policy, whose database may no longer be the writer.
+    /// Why another configuration must be refused: it would move clients that a dial has placed, for
+    /// example to the first region of a policy, whose database may no longer be the writer.
     pub fn stranded(&self, new: &Setup) -> Option<String> {
-        displaced(&self.setup.config, &new.config, |service| self.traffic.dial(service))
-            .or_else(|| self.traffic.against_voiding_drains(&self.setup.config, &new.config))
-            .or_else(|| self.situation().home_conditions(&self.homes).homeless(new))
+        displaced(&self.setup.config, &new.config, |service| {
+            self.traffic.dial(service)
+        })
+        .or_else(|| {
+            self.traffic
+                .against_voiding_drains(&self.setup.config, &new.config)
+        })
+        .or_else(|| self.situation().home_conditions(&self.homes).homeless(new))
     }
 
-    /// Applies a new configuration. Regions, services, checks and triggers of the same name keep their state.
+    /// Applies a new configuration. Regions, services, checks and triggers of the same name keep
+    /// their state.
     pub fn reconfigure(&mut self, setup: Arc<Setup>, description: String) {
         let image = Arc::clone(&setup.image);
         self.reconfigure_with(setup, &image, description, None);
     }
 
-    /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones are compiled here.
-    /// `by`: who asked for it and why, for the history.
+    /// [`Daemon::reconfigure`], given the setup's zones with recent updates. Only the newer ones
+    /// are compiled here. `by`: who asked for it and why, for the history.
     pub fn reconfigure_with(
         &mut self,
         setup: Arc<Setup>,
@@ -418,17 +486,26 @@ impl Daemon {
         self.outside.promoted.clear();
         self.outside.quarantined_for.clear();
         self.traffic.set_allowances(self.balancer.allowances(&new));
-        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
+        self.parked
+            .retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.triggers.reconfigure(&self.setup, &setup);
         self.writers.reconfigure(&setup);
         self.readings.reconfigure(&new);
         self.duties = new.regions.map(|id, _| {
-            old.regions.id(new.regions.name(id)).map_or(Duty::Active, |before| self.duties[before])
+            old.regions
+                .id(new.regions.name(id))
+                .map_or(Duty::Active, |before| self.duties[before])
         });
-        self.kept = new.regions.map(|id, _| self.senses.regions[id].known().cloned());
+        self.kept = new
+            .regions
+            .map(|id, _| self.senses.regions[id].known().cloned());
         self.kept_places = kept_places(&self.senses);
         self.aliases.reconfigured(&setup, &image);
-        self.events.extend(self.publisher.reconfigured(&setup, image, self.storage.storeless().is_some()));
+        self.events.extend(self.publisher.reconfigured(
+            &setup,
+            image,
+            self.storage.storeless().is_some(),
+        ));
         self.outside.nameless = self.aliases.gone();
         self.oversight.reconfigure(&setup);
         if let Some(sites) = self.storage.sites_mut() {
@@ -441,26 +518,45 @@ impl Daemon {
         self.notices.stale = true;
         let (owner, reason) = owner_and_reason(by);
         let refused_zones = self.setup.refused.keys().map(ToString::to_string).collect();
-        self.events.push(Event::Reloaded { description, owner, reason, refused_zones });
+        self.events.push(Event::Reloaded {
+            description,
+            owner,
+            reason,
+            refused_zones,
+        });
     }
 
-    /// Applies a setup that differs only in the services of Kubernetes objects. Checks, triggers and workflows are left
-    /// alone: objects may change every second, and must not delay a failover.
+    /// Applies a setup that differs only in the services of Kubernetes objects. Checks, triggers
+    /// and workflows are left alone: objects may change every second, and must not delay a
+    /// failover.
     pub fn redeclare(&mut self, setup: Arc<Setup>, image: &Arc<Image>) {
         debug_assert!(Arc::ptr_eq(self.setup.file_config(), setup.file_config()));
         let image = image.with_updates(self.updates.stored());
         let old = Arc::clone(&self.setup.config);
         let new = Arc::clone(&setup.config);
         park(&self.senses, &self.traffic, &mut self.parked, &old, &new);
-        forget_deleted(&self.traffic, &mut self.parked, &mut self.storage, &old, &new);
+        forget_deleted(
+            &self.traffic,
+            &mut self.parked,
+            &mut self.storage,
+            &old,
+            &new,
+        );
         let dials = dials_in_force(&self.setup, &self.traffic, &self.parked);
         let parked = &self.parked;
-        self.traffic.redeclare(&old, &new, |service| value(parked, StateKey::Service(service)));
-        self.parked.retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
+        self.traffic.redeclare(&old, &new, |service| {
+            value(parked, StateKey::Service(service))
+        });
+        self.parked
+            .retain(|key, _| is_unknown_to(&new, StateKey::parse(key)));
         self.aliases.reconfigured(&setup, &image);
         // Otherwise every service with an alias target would be reported as changed.
         self.aliases.take_changed();
-        self.events.extend(self.publisher.reconfigured(&setup, image, self.storage.storeless().is_some()));
+        self.events.extend(self.publisher.reconfigured(
+            &setup,
+            image,
+            self.storage.storeless().is_some(),
+        ));
         self.outside.nameless = self.aliases.gone();
         if let Some(sites) = self.storage.sites_mut() {
             sites.redeclared();
@@ -486,11 +582,15 @@ impl Daemon {
         &self.objects
     }
 
-    /// Whether the names of objects are known as well as they can be. Before that, resolvers would cache NXDOMAIN.
+    /// Whether the names of objects are known as well as they can be. Before that, resolvers would
+    /// cache NXDOMAIN.
     pub fn has_asked_for_objects(&self) -> bool {
         self.setup.config.global_services.is_none()
             || self.has_inherited_objects
-            || self.reported.declared_view(&self.setup).is_some_and(DeclaredView::has_tried_all)
+            || self
+                .reported
+                .declared_view(&self.setup)
+                .is_some_and(DeclaredView::has_tried_all)
     }
 
     /// The setup for a daemon that resumes from the store, with the newest readiness.
@@ -498,9 +598,11 @@ impl Daemon {
         setup_to_resume(&self.setup, &self.objects)
     }
 
-    /// What an order would do at this site now; `None` for the kinds of orders that have no preview.
+    /// What an order would do at this site now; `None` for the kinds of orders that have no
+    /// preview.
     pub fn forecast_order(&self, request: &OrderRequest, now: Now) -> Option<Forecast> {
-        self.planner().forecast_order(&self.answers, &self.evacuations, request, now)
+        self.planner()
+            .forecast_order(&self.answers, &self.evacuations, request, now)
     }
 
     /// The present conditions, for `pointsman diff` and the reload guard.
@@ -562,12 +664,14 @@ impl Daemon {
         settled_max: usize,
         wanted: &dyn Fn(&ExecutionView) -> bool,
     ) -> Vec<ExecutionView> {
-        self.oversight.executions(self.situation(), &self.nodes, now, settled_max, wanted)
+        self.oversight
+            .executions(self.situation(), &self.nodes, now, settled_max, wanted)
     }
 
     /// One execution, by its id or an unambiguous part of it.
     pub fn execution(&self, name: &str, now: Now) -> Option<ExecutionView> {
-        self.oversight.execution(self.situation(), &self.nodes, name, now)
+        self.oversight
+            .execution(self.situation(), &self.nodes, name, now)
     }
 
     /// Whether this site carries out orders itself.
@@ -577,7 +681,9 @@ impl Daemon {
 
     /// Whether the store responds, and this site has not finished loading its content.
     pub fn is_catching_up(&self) -> bool {
-        self.storage.sites().is_some_and(|sites| sites.is_reading() || self.amendment().is_some())
+        self.storage
+            .sites()
+            .is_some_and(|sites| sites.is_reading() || self.amendment().is_some())
     }
 
     /// The state of all sites; empty if they share no store.
@@ -597,12 +703,18 @@ impl Daemon {
 
     /// See [`Status::site_faults`](crate::view::Status::site_faults).
     pub fn site_faults(&self) -> Vec<SiteFault> {
-        let outdated = self.situation().describe_doubted_dials().map(|why| SiteFault {
-            site: self.setup.config.site.name.clone(),
-            channel: None,
-            why,
-        });
-        outdated.into_iter().chain(self.notices.site_faults(&self.setup.config, &self.reported)).collect()
+        let outdated = self
+            .situation()
+            .describe_doubted_dials()
+            .map(|why| SiteFault {
+                site: self.setup.config.site.name.clone(),
+                channel: None,
+                why,
+            });
+        outdated
+            .into_iter()
+            .chain(self.notices.site_faults(&self.setup.config, &self.reported))
+            .collect()
     }
 
     /// The updates that are stored.
@@ -610,10 +722,11 @@ impl Daemon {
         self.updates.stored_updates()
     }
 
-    /// The work that is needed to serve all stored updates; `None` if they are served. A conclusion does small amendments
-    /// itself.
+    /// The work that is needed to serve all stored updates; `None` if they are served. A conclusion
+    /// does small amendments itself.
     pub fn amendment(&self) -> Option<Amendment> {
-        self.updates.amendment(&self.setup, &self.publisher, &self.storage)
+        self.updates
+            .amendment(&self.setup, &self.publisher, &self.storage)
     }
 
     /// The local store, and the state that sites share.
@@ -692,8 +805,23 @@ impl Daemon {
     }
 
     fn updater(&mut self) -> Updater<'_> {
-        let Self { setup, storage, publisher, aliases, traffic, updates, .. } = self;
-        Updater { setup, storage, publisher, aliases, traffic, updates }
+        let Self {
+            setup,
+            storage,
+            publisher,
+            aliases,
+            traffic,
+            updates,
+            ..
+        } = self;
+        Updater {
+            setup,
+            storage,
+            publisher,
+            aliases,
+            traffic,
+            updates,
+        }
     }
 
     /// Queues what a part has returned, for the next aftermath.
@@ -707,21 +835,43 @@ impl Daemon {
     }
 
     fn site_reporter(&self) -> SiteReporter<'_> {
-        let Self { anycast, balancer, oversight, publisher, triggers, .. } = self;
-        SiteReporter { situation: self.situation(), anycast, balancer, oversight, publisher, triggers }
+        let Self {
+            anycast,
+            balancer,
+            oversight,
+            publisher,
+            triggers,
+            ..
+        } = self;
+        SiteReporter {
+            situation: self.situation(),
+            anycast,
+            balancer,
+            oversight,
+            publisher,
+            triggers,
+        }
     }
 }
 
 fn kept_places(senses: &HealthTracker) -> BTreeMap<(ServiceId, RegionId), Option<Known>> {
-    senses.places.iter().map(|(place, state)| (*place, state.known().cloned())).collect()
+    senses
+        .places
+        .iter()
+        .map(|(place, state)| (*place, state.known().cloned()))
+        .collect()
 }
 
 /// Reads a value. [`unreadable`] reports those that cannot be measured again.
-fn value<T: serde::de::DeserializeOwned>(state: &BTreeMap<String, Value>, key: StateKey<'_>) -> Option<T> {
+fn value<T: serde::de::DeserializeOwned>(
+    state: &BTreeMap<String, Value>,
+    key: StateKey<'_>,
+) -> Option<T> {
     T::deserialize(state.get(&key.to_string())?).ok()
 }
 
-/// Why a stored state must not be continued or overwritten; `None` if all of its values can be read.
+/// Why a stored state must not be continued or overwritten; `None` if all of its values can be
+/// read.
 fn unreadable(state: &BTreeMap<String, Value>) -> Option<String> {
     state.iter().find_map(|(key, value)| {
         let why = check_value(StateKey::parse(key), &value.to_string(), false).err()?;

@@ -1,4 +1,5 @@
-//! Everything that the daemon reports as an event: events are logged, counted, journaled and sent to listeners.
+//! Everything that the daemon reports as an event: events are logged, counted, journaled and sent
+//! to listeners.
 
 pub(crate) mod alias_state;
 pub(crate) mod database;
@@ -117,7 +118,8 @@ pub enum Event {
         /// The services and their current answers.
         services: Vec<ServiceAnswer>,
     },
-    /// The portion of its clients that a region keeps in services that spill has changed. This is not journaled.
+    /// The portion of its clients that a region keeps in services that spill has changed. This is
+    /// not journaled.
     Spill {
         /// Name of the region.
         region: String,
@@ -136,7 +138,8 @@ pub enum Event {
         addresses: Vec<IpAddr>,
         /// What was wrong with the resolver's newest answer; empty if nothing was.
         reason: String,
-        /// Only the addresses changed. Some targets change addresses every minute, so this is not journaled.
+        /// Only the addresses changed. Some targets change addresses every minute, so this is not
+        /// journaled.
         #[serde(skip)]
         only_addresses: bool,
     },
@@ -156,12 +159,14 @@ pub enum Event {
         #[serde(skip)]
         by_update: bool,
     },
-    /// Updated record sets conflict with a zone's file or with the configuration. This is not journaled.
+    /// Updated record sets conflict with a zone's file or with the configuration. This is not
+    /// journaled.
     UpdateConflicts {
         /// A line for each of the first sets.
         conflicts: Vec<String>,
     },
-    /// An update has added a name below one that a wildcard service answered for. This is not journaled.
+    /// An update has added a name below one that a wildcard service answered for. This is not
+    /// journaled.
     WildcardHidden {
         /// The new name.
         name: String,
@@ -174,7 +179,8 @@ pub enum Event {
     ZoneUpdated {
         /// Name of the zone.
         zone: String,
-        /// The key that signed the update, or the operator who reset records to those of the zone file.
+        /// The key that signed the update, or the operator who reset records to those of the zone
+        /// file.
         by: String,
         /// The zone's serial now.
         serial: u32,
@@ -263,7 +269,8 @@ pub enum Event {
         /// Reason that the operator gave, or that the order expired.
         reason: String,
     },
-    /// The fencing tokens of the databases were adopted, after the state directory was lost or restored.
+    /// The fencing tokens of the databases were adopted, after the state directory was lost or
+    /// restored.
     Adopted {
         /// The epoch at which fencing tokens continue.
         epoch: u64,
@@ -275,7 +282,8 @@ pub enum Event {
         #[serde(rename = "words")]
         description: String,
     },
-    /// Something has happened to a database that a workflow moves. It is not journaled: release 0.1 does not know it.
+    /// Something has happened to a database that a workflow moves. It is not journaled: release 0.1
+    /// does not know it.
     Database {
         /// Name of the cluster.
         cluster: String,
@@ -314,12 +322,14 @@ pub enum Event {
         /// Why it lost leadership; empty if it is the leader.
         reason: String,
     },
-    /// An order is no longer in force, because one that was given at an isolated site was admitted again.
+    /// An order is no longer in force, because one that was given at an isolated site was admitted
+    /// again.
     OrderDropped {
         /// Which order has lost, and why.
         reason: String,
     },
-    /// Something else has happened between the sites. It is not journaled: release 0.1 does not know it.
+    /// Something else has happened between the sites. It is not journaled: release 0.1 does not
+    /// know it.
     Sites {
         /// What has happened.
         what: SitesEvent,
@@ -367,8 +377,8 @@ pub enum SitesEvent {
 pub struct ServiceAnswer {
     /// Name of the service.
     pub service: String,
-    /// The regions for clients about whom nothing is known, with their shares; without shares, all are answered
-    /// together.
+    /// The regions for clients about whom nothing is known, with their shares; without shares, all
+    /// are answered together.
     pub regions: Vec<(String, Option<u32>)>,
     /// The different answers for other classes of clients.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -391,26 +401,34 @@ impl ServiceAnswer {
     }
 }
 
-/// The approximate size of the answers in one journal record, in octets: a tenth of what the store takes at a time.
+/// The approximate size of the answers in one journal record, in octets: a tenth of what the store
+/// takes at a time.
 const ANSWERS_OCTETS_MAX: usize = 400_000;
 
 impl Event {
-    /// The journal records of this event. Long lists of answers are split. Answers with only a new TTL are left out,
-    /// and so are alias targets with only new addresses.
+    /// The journal records of this event. Long lists of answers are split. Answers with only a new
+    /// TTL are left out, and so are alias targets with only new addresses.
     pub fn records(&self) -> Vec<Self> {
         if matches!(
             self,
-            Self::Alias { only_addresses: true, .. }
-                | Self::Spill { .. }
+            Self::Alias {
+                only_addresses: true,
+                ..
+            } | Self::Spill { .. }
                 | Self::Database { .. }
                 | Self::Sites { .. }
-                | Self::Zone { by_update: true, .. }
+                | Self::Zone {
+                    by_update: true,
+                    ..
+                }
                 | Self::UpdateConflicts { .. }
                 | Self::WildcardHidden { .. }
         ) {
             return Vec::new();
         }
-        let Self::Answers { table, services } = self else { return vec![self.clone()] };
+        let Self::Answers { table, services } = self else {
+            return vec![self.clone()];
+        };
         let mut records: Vec<Vec<ServiceAnswer>> = Vec::new();
         let mut octets = ANSWERS_OCTETS_MAX;
         for answer in services.iter().filter(|answer| !answer.only_ttl) {
@@ -423,7 +441,13 @@ impl Event {
                 }
             }
         }
-        records.into_iter().map(|services| Self::Answers { table: *table, services }).collect()
+        records
+            .into_iter()
+            .map(|services| Self::Answers {
+                table: *table,
+                services,
+            })
+            .collect()
     }
 
     /// Name of the event in the journal and in logs.
@@ -458,16 +482,46 @@ impl Event {
             Self::Blind { .. } => "site.blind",
             Self::Leader { .. } => "site.leader",
             Self::OrderDropped { .. } => "site.order_dropped",
-            Self::Sites { what: SitesEvent::Restored, .. } => "store.restored",
-            Self::Sites { what: SitesEvent::CopyDiscarded, .. } => "store.copy_discarded",
-            Self::Sites { what: SitesEvent::ClockSkew, .. } => "site.clock_skew",
-            Self::Sites { what: SitesEvent::Stalled, .. } => "workflow.stalled",
-            Self::Sites { what: SitesEvent::Waived, .. } => "site.waived",
-            Self::Sites { what: SitesEvent::Evacuation, .. } => "region.evacuation",
-            Self::Sites { what: SitesEvent::Drained, .. } => "site.drained",
-            Self::Sites { what: SitesEvent::Released, .. } => "site.released",
-            Self::Sites { what: SitesEvent::Revoked, .. } => "api.revoked",
-            Self::Sites { what: SitesEvent::Reinstated, .. } => "api.reinstated",
+            Self::Sites {
+                what: SitesEvent::Restored,
+                ..
+            } => "store.restored",
+            Self::Sites {
+                what: SitesEvent::CopyDiscarded,
+                ..
+            } => "store.copy_discarded",
+            Self::Sites {
+                what: SitesEvent::ClockSkew,
+                ..
+            } => "site.clock_skew",
+            Self::Sites {
+                what: SitesEvent::Stalled,
+                ..
+            } => "workflow.stalled",
+            Self::Sites {
+                what: SitesEvent::Waived,
+                ..
+            } => "site.waived",
+            Self::Sites {
+                what: SitesEvent::Evacuation,
+                ..
+            } => "region.evacuation",
+            Self::Sites {
+                what: SitesEvent::Drained,
+                ..
+            } => "site.drained",
+            Self::Sites {
+                what: SitesEvent::Released,
+                ..
+            } => "site.released",
+            Self::Sites {
+                what: SitesEvent::Revoked,
+                ..
+            } => "api.revoked",
+            Self::Sites {
+                what: SitesEvent::Reinstated,
+                ..
+            } => "api.reinstated",
             Self::Store { .. } => "store",
         }
     }
@@ -488,17 +542,32 @@ mod tests {
             ttl: 60,
             only_ttl: nth % 2 == 1,
         };
-        let event = Event::Answers { table: Generation(7), services: (0..10_000).map(answer).collect() };
+        let event = Event::Answers {
+            table: Generation(7),
+            services: (0..10_000).map(answer).collect(),
+        };
         let records = event.records();
-        let texts: Vec<_> = records.iter().map(|record| serde_json::to_string(record).unwrap()).collect();
-        assert!(texts.iter().all(|text| text.len() < 1 << 20) && texts.len() > 5, "{}", texts.len());
+        let texts: Vec<_> = records
+            .iter()
+            .map(|record| serde_json::to_string(record).unwrap())
+            .collect();
+        assert!(
+            texts.iter().all(|text| text.len() < 1 << 20) && texts.len() > 5,
+            "{}",
+            texts.len()
+        );
         let kept: Vec<_> = records
             .iter()
             .flat_map(|record| match record {
-                Event::Answers { services, .. } => services.iter().map(|answer| answer.service.as_str()),
+                Event::Answers { services, .. } => {
+                    services.iter().map(|answer| answer.service.as_str())
+                }
                 _ => panic!("{record:?}"),
             })
             .collect();
-        assert_eq!((kept.len(), kept[0], kept[4999]), (5000, "service-0", "service-9998"));
+        assert_eq!(
+            (kept.len(), kept[0], kept[4999]),
+            (5000, "service-0", "service-9998")
+        );
     }
 }

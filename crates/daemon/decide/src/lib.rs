@@ -1,16 +1,19 @@
-//! Everything that the daemon decides, as a state machine: inputs and the current time go in, and routing tables, calls
-//! to agents and writes to the store come out.
+//! Everything that the daemon decides, as a state machine: inputs and the current time go in, and
+//! routing tables, calls to agents and writes to the store come out.
 //!
 //! Invariants:
-//! - The crate performs no I/O, never waits and reads no clock, so the simulators run the same code as the daemon.
+//! - The crate performs no I/O, never waits and reads no clock, so the simulators run the same code
+//!   as the daemon.
 //! - DNS answers follow health even while the store fails. Workflows act only on what is stored.
-//! - Every start of a workflow that can move something, automatic or manual, passes the same guards (`against_start`). A
-//!   workflow that a return starts (`triggers::returned_writer`) moves nothing.
+//! - Every start of a workflow that can move something, automatic or manual, passes the same guards
+//!   (`against_start`). A workflow that a return starts (`triggers::returned_writer`) moves
+//!   nothing.
 //! - Among sites that share a store, only the leader runs workflows and writes shared state.
 //!
-//! [`Daemon`] owns the parts and sequences them; the module documentation of `daemon` gives the order of its calls. Every
-//! other module is a part, and never sees the daemon. Its methods take what they read and change as arguments.
-//! [`Situation`] and [`Planner`] bundle the arguments that guards and plans read. [`view`] has the types that the API serves.
+//! [`Daemon`] owns the parts and sequences them; the module documentation of `daemon` gives the
+//! order of its calls. Every other module is a part, and never sees the daemon. Its methods take
+//! what they read and change as arguments. [`Situation`] and [`Planner`] bundle the arguments that
+//! guards and plans read. [`view`] has the types that the API serves.
 
 mod daemon;
 pub mod databases;
@@ -43,17 +46,18 @@ pub use pointsman_health_tracker::{
     GroupState, HealthChange, HealthTracker, changed_checks, check_fingerprint,
 };
 pub use pointsman_order::{
-    Accepted, AcceptedKind, AccessKey, AccessRecord, EvacuationVerb, EvenIf, Goal, IdempotencyKey, Order,
-    OrderGuard, OrderKind, OrderRequest, Refused, RefusedKind, Reply, Revocable, Revocations, command,
-    suggested,
+    Accepted, AcceptedKind, AccessKey, AccessRecord, EvacuationVerb, EvenIf, Goal, IdempotencyKey,
+    Order, OrderGuard, OrderKind, OrderRequest, Refused, RefusedKind, Reply, Revocable,
+    Revocations, command, suggested,
 };
 pub use pointsman_routing::{
     Declared, HomeCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition,
-    ServiceCondition, ServiceMemory, Setup, Sources, StoredAbsence, Traffic, TrafficConditions, Unguarded,
-    in_place_of_refused,
+    ServiceCondition, ServiceMemory, Setup, Sources, StoredAbsence, Traffic, TrafficConditions,
+    Unguarded, in_place_of_refused,
 };
 pub use pointsman_sites::{
-    Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert, spare_sites,
+    Conversion, ConversionKind, Gap, Knowledge, ServedKeys, SharedJournal, StoreMode, convert,
+    spare_sites,
 };
 pub use pointsman_store_protocol::{Ahead, Write};
 pub use situation::Situation;
@@ -73,6 +77,6 @@ pub use workflows::routine::WEBHOOK;
 pub use workflows::schedule::other_starts;
 pub use zones::aliases::{AliasView, Lookup, Resolved};
 pub use zones::updates::{
-    Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates, write_updates,
-    zone_text,
+    Amended, Amendment, Compiled, INLINE_NAMES_MAX, conflicts, overridden, read_updates,
+    write_updates, zone_text,
 };

@@ -1,5 +1,5 @@
-//! Sends messages to the notification channels when an operator must decide something, each question once even across
-//! restarts, and a message when the execution is over.
+//! Sends messages to the notification channels when an operator must decide something, each
+//! question once even across restarts, and a message when the execution is over.
 //!
 //! ```text
 //!  a stage begins to wait ─► pending ─► sent ──accepted──► stored: never sent again
@@ -33,7 +33,8 @@ use crate::view::reported::ReportedFacts;
 
 /// Prefix of the state keys that hold which messages were sent; the execution follows.
 const KEY: &str = "told/";
-/// Prefix of the state keys that hold announcements until every channel has accepted them; the incident follows.
+/// Prefix of the state keys that hold announcements until every channel has accepted them; the
+/// incident follows.
 const ANNOUNCED: &str = "announcement/";
 /// Used in place of an execution's id when the state directory itself needs an operator.
 const STATE: &str = "state directory";
@@ -47,8 +48,8 @@ const TRACE: &str = "trace";
 const COLLECTOR: &str = "";
 /// The longest that a channel may take to accept a message.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often a message is sent again, and after how long. A question is sent again for as long as it is open,
-/// whatever `max_attempts` says.
+/// How often a message is sent again, and after how long. A question is sent again for as long as
+/// it is open, whatever `max_attempts` says.
 const RETRY: RetryPolicy = RetryPolicy {
     max_attempts: 20,
     initial_interval: Duration::from_secs(1),
@@ -67,8 +68,8 @@ type Which = (String, String, String);
 pub(crate) struct Notices {
     delivered: BTreeMap<String, SentNotice>,
     pending: BTreeMap<Which, Pending>,
-    /// Messages that are not about an execution, such as a blocked trigger. The key is the subject and its state. The
-    /// value is the text, and whether the incident is resolved.
+    /// Messages that are not about an execution, such as a blocked trigger. The key is the subject
+    /// and its state. The value is the text, and whether the incident is resolved.
     messages: BTreeMap<(String, String), (String, bool)>,
     /// Those of them that are stored.
     announced: BTreeSet<String>,
@@ -98,7 +99,8 @@ struct Pending {
     attempts: u32,
     until: Mono,
     under_way: bool,
-    /// For a success that people need not read in full: its move, by which it is merged with others.
+    /// For a success that people need not read in full: its move, by which it is merged with
+    /// others.
     routine: Option<String>,
     /// The executions whose successes were merged into this attempt.
     merged: Vec<String>,
@@ -108,15 +110,25 @@ impl Notices {
     /// Starts from the messages that an earlier process has sent.
     pub(super) fn new(state: &BTreeMap<String, Value>) -> Self {
         let told = state.iter().filter_map(|(key, value)| {
-            Some((key.strip_prefix(KEY)?.to_owned(), SentNotice::deserialize(value).ok()?))
+            Some((
+                key.strip_prefix(KEY)?.to_owned(),
+                SentNotice::deserialize(value).ok()?,
+            ))
         });
         let reported = state.iter().filter_map(|(key, value)| {
             let incident = key.strip_prefix(ANNOUNCED)?.to_owned();
-            let Announcement { state, message, settled } = Announcement::deserialize(value).ok()?;
+            let Announcement {
+                state,
+                message,
+                settled,
+            } = Announcement::deserialize(value).ok()?;
             Some(((incident, state), (message, settled)))
         });
         let reported: BTreeMap<(String, String), _> = reported.collect();
-        let announced = reported.keys().map(|(incident, _)| incident.clone()).collect();
+        let announced = reported
+            .keys()
+            .map(|(incident, _)| incident.clone())
+            .collect();
         Self {
             delivered: told.collect(),
             pending: BTreeMap::new(),
@@ -132,13 +144,24 @@ impl Notices {
     /// Continues from the last leader's messages. Those that only this site knows of are kept.
     pub(super) fn reread(&mut self, state: &BTreeMap<String, Value>) {
         let before = std::mem::replace(self, Self::new(state));
-        let own = before.messages.into_iter().filter(|((about, _), _)| !before.announced.contains(about));
+        let own = before
+            .messages
+            .into_iter()
+            .filter(|((about, _), _)| !before.announced.contains(about));
         self.messages.extend(own);
         let is_own = |about: &String| {
             self.messages.keys().any(|(of, _)| of == about) && !self.announced.contains(about)
         };
-        let told: Vec<_> = before.delivered.into_iter().filter(|(about, _)| is_own(about)).collect();
-        self.pending = before.pending.into_iter().filter(|((about, ..), _)| is_own(about)).collect();
+        let told: Vec<_> = before
+            .delivered
+            .into_iter()
+            .filter(|(about, _)| is_own(about))
+            .collect();
+        self.pending = before
+            .pending
+            .into_iter()
+            .filter(|((about, ..), _)| is_own(about))
+            .collect();
         self.delivered.extend(told);
         self.channels = before.channels;
         self.audiences = before.audiences;
@@ -150,7 +173,10 @@ impl Notices {
         self.delivered.contains_key(&execution.0) || self.pending_of(&execution.0).next().is_some()
     }
 
-    fn pending_of<'a>(&'a self, execution: &'a str) -> impl Iterator<Item = (&'a Which, &'a Pending)> {
+    fn pending_of<'a>(
+        &'a self,
+        execution: &'a str,
+    ) -> impl Iterator<Item = (&'a Which, &'a Pending)> {
         self.pending
             .range((execution.to_owned(), String::new(), String::new())..)
             .take_while(move |((of, ..), _)| of == execution)
@@ -159,13 +185,24 @@ impl Notices {
     /// Queues a notice for its channels.
     pub(super) fn post(&mut self, setup: &Setup, storage: &mut Storage, notice: Notice) {
         self.direct(setup, &notice);
-        let Notice { incident, state, message, is_settled: settled, is_stored, .. } = notice;
+        let Notice {
+            incident,
+            state,
+            message,
+            is_settled: settled,
+            is_stored,
+            ..
+        } = notice;
         if is_stored {
             if setup.config.channels.is_empty() {
                 return;
             }
             self.announced.insert(incident.clone());
-            let announcement = Announcement { state: state.clone(), message: message.clone(), settled };
+            let announcement = Announcement {
+                state: state.clone(),
+                message: message.clone(),
+                settled,
+            };
             storage.remember(format!("{ANNOUNCED}{incident}"), Some(&announcement));
         }
         self.messages.retain(|(of, _), _| *of != incident);
@@ -176,7 +213,11 @@ impl Notices {
     /// This site's failing channels, and the faults of the other sites.
     pub(super) fn site_faults(&self, config: &Config, reported: &ReportedFacts) -> Vec<SiteFault> {
         let others = reported.rehearsed.iter().flat_map(|it| &it.faults).cloned();
-        self.channels.faults(config).into_iter().chain(others).collect()
+        self.channels
+            .faults(config)
+            .into_iter()
+            .chain(others)
+            .collect()
     }
 
     fn want(
@@ -187,12 +228,18 @@ impl Notices {
         (text, settled): (&str, bool),
         now: Mono,
     ) {
-        let told = self.delivered.get(execution).and_then(|told| told.get(about));
+        let told = self
+            .delivered
+            .get(execution)
+            .and_then(|told| told.get(about));
         if told.is_some_and(|channels| channels.contains(channel)) {
             return;
         }
         let which = (execution.to_owned(), about.to_owned(), channel.to_owned());
-        let fresh = || Pending { until: now, ..Pending::default() };
+        let fresh = || Pending {
+            until: now,
+            ..Pending::default()
+        };
         let pending = self.pending.entry(which).or_insert_with(fresh);
         text.clone_into(&mut pending.text);
         pending.settled = settled;

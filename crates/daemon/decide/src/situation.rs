@@ -70,7 +70,11 @@ impl Situation<'_> {
         if let Some(why) = store_failure {
             return Gate::StoreFailing(why.to_owned());
         }
-        match (self.setup.config.mode, self.senses.self_check.blind(), self.off) {
+        match (
+            self.setup.config.mode,
+            self.senses.self_check.blind(),
+            self.off,
+        ) {
             (Mode::Act, Some(blind), _) => Gate::Blind(blind.description.clone()),
             (Mode::Act, None, Some(off)) => Gate::AutomationOff(By {
                 who: off.owner.clone(),
@@ -83,7 +87,8 @@ impl Situation<'_> {
 
     /// Whether this site, or another one that it can reach, runs workflows.
     pub(super) fn has_leader(&self) -> bool {
-        self.sites.is_none_or(|sites| sites.leads() || sites.leader().is_some())
+        self.sites
+            .is_none_or(|sites| sites.leads() || sites.leader().is_some())
     }
 
     pub(super) fn region(&self, name: &str) -> Result<RegionId, Refused> {
@@ -96,9 +101,9 @@ impl Situation<'_> {
 
     pub(super) fn switched_by(&self, service: &str) -> Result<SwitchedBy, Refused> {
         let services = &self.setup.config.services;
-        let found = services
-            .get(service)
-            .ok_or_else(|| RefusedKind::NotFound.because(format!("there is no service `{service}`")))?;
+        let found = services.get(service).ok_or_else(|| {
+            RefusedKind::NotFound.because(format!("there is no service `{service}`"))
+        })?;
         Ok(found.switched_by)
     }
 
@@ -109,7 +114,10 @@ impl Situation<'_> {
 
     /// Whether every region's health is known, even if only from an earlier process.
     pub fn knows_every_region(&self) -> bool {
-        self.senses.regions.values().all(|region| region.known().is_some())
+        self.senses
+            .regions
+            .values()
+            .all(|region| region.known().is_some())
     }
 
     /// Whether an operator has switched automation off.

@@ -56,8 +56,16 @@ impl Storage {
         head: u64,
     ) -> Self {
         let revocations = Arc::new(revocations::stored_revocations(state));
-        let mut storage = Self { outbox: Outbox::default(), sites, storeless, epoch, head, revocations };
-        // Orders that are given before the store is reached need tokens above those of the stored dials.
+        let mut storage = Self {
+            outbox: Outbox::default(),
+            sites,
+            storeless,
+            epoch,
+            head,
+            revocations,
+        };
+        // Orders that are given before the store is reached need tokens above those of the stored
+        // dials.
         storage.follow_head();
         storage
     }
@@ -107,15 +115,26 @@ impl Storage {
     }
 
     /// The owner and the reason of an order's end that this site knows only from the shared store.
-    pub(crate) fn ended_by(&self, subject: StateKey<'_>, token: Option<Token>) -> (Option<String>, String) {
-        self.sites().map(|sites| sites.ended_by(subject, token)).unwrap_or_default()
+    pub(crate) fn ended_by(
+        &self,
+        subject: StateKey<'_>,
+        token: Option<Token>,
+    ) -> (Option<String>, String) {
+        self.sites()
+            .map(|sites| sites.ended_by(subject, token))
+            .unwrap_or_default()
     }
 
     pub(crate) fn watch_clock(&mut self, now: Now) {
-        self.outbox.extend(self.sites.iter_mut().flat_map(|sites| sites.watch_clock(now)));
+        self.outbox.extend(
+            self.sites
+                .iter_mut()
+                .flat_map(|sites| sites.watch_clock(now)),
+        );
     }
 
-    /// Takes the write to this site's own store that has become durable. Its first record has the index `first`.
+    /// Takes the write to this site's own store that has become durable. Its first record has the
+    /// index `first`.
     pub(crate) fn stored(&mut self, first: u64) -> Option<Written> {
         let written = self.outbox.stored()?;
         if !self.is_shared() {
@@ -124,7 +143,8 @@ impl Storage {
         Some(written)
     }
 
-    /// Queues records of the workflow engine, with values that must be stored only if the records are.
+    /// Queues records of the workflow engine, with values that must be stored only if the records
+    /// are.
     pub(crate) fn append(&mut self, entries: Vec<Entry>, values: Values) {
         match &mut self.sites {
             Some(sites) => sites.append(entries, values),
@@ -149,8 +169,14 @@ impl Storage {
 
     /// Stores the verdicts on a pool's addresses, for the next start.
     pub(crate) fn keep_pool(&mut self, config: &Config, senses: &HealthTracker, pool: &str) {
-        self.outbox
-            .set(StateKey::Pool(pool), config.pools.get(pool).map(|it| senses.pool_verdicts(it)).as_ref());
+        self.outbox.set(
+            StateKey::Pool(pool),
+            config
+                .pools
+                .get(pool)
+                .map(|it| senses.pool_verdicts(it))
+                .as_ref(),
+        );
     }
 
     /// Whether the sites share a store.
@@ -160,18 +186,26 @@ impl Storage {
 
     /// The connected sites whose release cannot read the newest format of dynamic updates.
     pub fn outdated_sites(&self) -> Vec<&str> {
-        self.sites.as_ref().map(Sites::outdated_sites).unwrap_or_default()
+        self.sites
+            .as_ref()
+            .map(Sites::outdated_sites)
+            .unwrap_or_default()
     }
 
     /// Whether there is a shared store, and this site can use it.
     pub fn is_connected(&self) -> bool {
-        self.sites.as_ref().is_some_and(|sites| sites.cut_off().is_none())
+        self.sites
+            .as_ref()
+            .is_some_and(|sites| sites.cut_off().is_none())
     }
 
-    /// The token of an operator's dial: higher than those of all calls in the journal, and lower than those of all
-    /// calls still to come.
+    /// The token of an operator's dial: higher than those of all calls in the journal, and lower
+    /// than those of all calls still to come.
     pub(super) fn order_token(&self) -> Token {
-        Token { epoch: self.epoch, index: self.head + 1 }
+        Token {
+            epoch: self.epoch,
+            index: self.head + 1,
+        }
     }
 
     /// The keys with which all sites sign a zone, encrypted; `None` if they share none.
@@ -214,11 +248,16 @@ impl Storage {
 
     /// Whether everything before a ticket is in this site's store, or cannot be written now.
     pub fn has_journaled(&self, ticket: u64) -> bool {
-        self.storeless.is_some() || self.outbox.failing().is_some() || self.outbox.has_written(ticket)
+        self.storeless.is_some()
+            || self.outbox.failing().is_some()
+            || self.outbox.has_written(ticket)
     }
 
     pub(crate) fn is_settled(&self, updates: &UpdateLog) -> bool {
-        let shared = self.sites.as_ref().is_none_or(|sites| !sites.leads() || sites.outbox().is_settled());
+        let shared = self
+            .sites
+            .as_ref()
+            .is_none_or(|sites| !sites.leads() || sites.outbox().is_settled());
         shared && self.is_settled_here() && updates.served.commits == updates.accepted()
     }
 
@@ -247,10 +286,22 @@ impl Storage {
 
 fn entry(at: Timestamp, kind: &'static str, body: &impl Serialize) -> Entry {
     let body = serde_json::to_string(body).expect("keys are strings and numbers are finite");
-    Entry { at, kind, body, threads: Vec::new(), mark: None }
+    Entry {
+        at,
+        kind,
+        body,
+        threads: Vec::new(),
+        mark: None,
+    }
 }
 
 /// Returns an event if the journal could not be replayed.
 fn replace_engine(engine: &mut Engine, replayed: Result<Engine, String>) -> Option<Event> {
-    replayed.map(|replayed| *engine = replayed).err().map(|reason| Event::Store { healthy: false, reason })
+    replayed
+        .map(|replayed| *engine = replayed)
+        .err()
+        .map(|reason| Event::Store {
+            healthy: false,
+            reason,
+        })
 }

@@ -1,4 +1,5 @@
-//! Where clients are sent apart from health: overrides, dials, quarantines, steering by load, and anycast.
+//! Where clients are sent apart from health: overrides, dials, quarantines, steering by load, and
+//! anycast.
 
 pub(crate) mod after_lost_state;
 pub mod anycast;

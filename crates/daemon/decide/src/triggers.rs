@@ -1,5 +1,5 @@
-//! Runs the triggers of all workflows: determines which workflows start automatically, and what prevents others from
-//! starting.
+//! Runs the triggers of all workflows: determines which workflows start automatically, and what
+//! prevents others from starting.
 
 mod describe;
 mod evaluate;
@@ -44,14 +44,19 @@ pub struct Triggers {
 
 impl Triggers {
     pub(super) fn new(setup: &Setup) -> Self {
-        Self { watches: Watch::all(setup), ..Self::default() }
+        Self {
+            watches: Watch::all(setup),
+            ..Self::default()
+        }
     }
 
-    /// Applies another configuration. A trigger that waits for other turns, or for another region, starts again.
+    /// Applies another configuration. A trigger that waits for other turns, or for another region,
+    /// starts again.
     pub(super) fn reconfigure(&mut self, old: &Setup, new: &Setup) {
         let before = self.watches.iter().enumerate();
-        let before: BTreeMap<_, _> =
-            before.map(|(position, watch)| (watch.waits_for(old), position)).collect();
+        let before: BTreeMap<_, _> = before
+            .map(|(position, watch)| (watch.waits_for(old), position))
+            .collect();
         let mut moved = BTreeMap::new();
         let mut watches = Watch::all(new);
         for (position, watch) in watches.iter_mut().enumerate() {
@@ -96,16 +101,22 @@ impl Triggers {
     pub(super) fn abandon_starts(&mut self) {
         self.asked.clear();
         self.returns.asked.clear();
-        self.watches.iter_mut().for_each(|watch| watch.starting = None);
+        self.watches
+            .iter_mut()
+            .for_each(|watch| watch.starting = None);
     }
 
     /// Whether the refusal of a repeated order is the first one about this subject.
     pub(super) fn is_new_refusal(&mut self, workflow: &str, about: &str) -> bool {
-        self.notified_refusals.insert(workflow.to_owned(), about.to_owned()).as_deref() != Some(about)
+        self.notified_refusals
+            .insert(workflow.to_owned(), about.to_owned())
+            .as_deref()
+            != Some(about)
     }
 
-    /// Marks the current flip of each region as handled, unless the region has been seen to serve since. Its workflows
-    /// may have run before the state was lost. Returns what was done, for the operator.
+    /// Marks the current flip of each region as handled, unless the region has been seen to serve
+    /// since. Its workflows may have run before the state was lost. Returns what was done, for the
+    /// operator.
     pub(crate) fn skip_old_flips(
         &mut self,
         setup: &Setup,
@@ -130,7 +141,8 @@ impl Triggers {
             let region = setup.config.regions.name(trigger.region);
             self.get_mut(position).skip_turn(setup, engine, storage);
             lines.push(format!(
-                "`{workflow}` will not start for the current health of {region}, because it may have run already. If it has not, start it with `pointsman workflow run`"
+                "`{workflow}` will not start for the current health of {region}, because it may \
+                 have run already. If it has not, start it with `pointsman workflow run`"
             ));
         }
         lines
@@ -158,11 +170,13 @@ pub(super) struct Watch {
     trigger: usize,
     pub(super) state: TriggerState,
     pub(super) starting: Option<Receipt>,
-    /// The turn for which the forecast was last made, when that was, and whether the workflow may start.
+    /// The turn for which the forecast was last made, when that was, and whether the workflow may
+    /// start.
     last_forecast: Option<(u64, Mono, bool)>,
     /// It is blocked only because an operator must decide.
     asks: bool,
-    /// Its hold-down has begun again, because the workflow has just moved things into the failing region.
+    /// Its hold-down has begun again, because the workflow has just moved things into the failing
+    /// region.
     has_arrived: bool,
     /// The workflow that it waits for, as text.
     behind: Option<String>,
@@ -172,25 +186,33 @@ pub(super) struct Watch {
     pub(super) not_before: Option<Timestamp>,
     /// Since when it is blocked; reset once the channels were notified.
     blocked: Option<Mono>,
-    /// The subject under which the channels were notified that it is blocked; `None` if they were not.
+    /// The subject under which the channels were notified that it is blocked; `None` if they were
+    /// not.
     notified_as: Option<String>,
     /// Set while this site sees the trigger's region lost.
     pub(super) outage: Option<Outage>,
 }
 
-/// The channels are notified of a blocked trigger after this long, which matches the alert `PointsmanWorkflowBlocked`.
+/// The channels are notified of a blocked trigger after this long, which matches the alert
+/// `PointsmanWorkflowBlocked`.
 pub(super) const NOTIFY_BLOCKED_AFTER: Duration = Duration::from_secs(60);
 
 impl Watch {
     /// After a restart, only the engine knows that the workflow has run for this turn.
     fn is_unstarted(&self, setup: &Setup, engine: &Engine) -> bool {
-        self.state.turn() > Some(engine.ran(self.names(setup).0, &self.health_key(setup)).unwrap_or_default())
+        self.state.turn()
+            > Some(
+                engine
+                    .ran(self.names(setup).0, &self.health_key(setup))
+                    .unwrap_or_default(),
+            )
     }
 
     /// A watch for each trigger, in the order of the configuration.
     fn all(setup: &Setup) -> Vec<Self> {
         let uses = setup.config.workflows.iter().enumerate();
-        let triggers = uses.flat_map(|(workflow, use_)| (0..use_.when.len()).map(move |at| (workflow, at)));
+        let triggers =
+            uses.flat_map(|(workflow, use_)| (0..use_.when.len()).map(move |at| (workflow, at)));
         let new = |(workflow, trigger)| Self {
             workflow,
             trigger,
@@ -220,37 +242,59 @@ impl Watch {
 
     /// The name of the health that it follows.
     fn health_key(&self, setup: &Setup) -> String {
-        setup.config.health_key(setup.fleet[self.workflow].trigger_scope(), self.trigger(setup).region)
+        setup.config.health_key(
+            setup.fleet[self.workflow].trigger_scope(),
+            self.trigger(setup).region,
+        )
     }
 
     /// Keeps it from starting its workflow for the current turn, also after a restart.
     pub(super) fn skip_turn(&mut self, setup: &Setup, engine: &mut Engine, storage: &mut Storage) {
-        let Some(generation) = self.state.turn().filter(|turn| *turn > 0 && self.state.waits()) else {
+        let Some(generation) = self
+            .state
+            .turn()
+            .filter(|turn| *turn > 0 && self.state.waits())
+        else {
             return;
         };
         storage.set_mark(
             engine,
-            Mark { workflow: self.names(setup).0.to_owned(), region: self.health_key(setup), generation },
+            Mark {
+                workflow: self.names(setup).0.to_owned(),
+                region: self.health_key(setup),
+                generation,
+            },
         );
         self.state.ran(generation);
     }
 
     /// The names of its workflow and of its region.
     pub(super) fn names<'a>(&self, setup: &'a Setup) -> (&'a str, &'a str) {
-        (&setup.workflows[self.workflow].name, setup.config.regions.name(self.trigger(setup).region))
+        (
+            &setup.workflows[self.workflow].name,
+            setup.config.regions.name(self.trigger(setup).region),
+        )
     }
 
     /// Resumes from the state of the equivalent trigger in the previous configuration.
     fn resume(&mut self, before: &Self) {
-        *self = Self { workflow: self.workflow, trigger: self.trigger, ..before.clone() };
+        *self = Self {
+            workflow: self.workflow,
+            trigger: self.trigger,
+            ..before.clone()
+        };
     }
 
-    /// What identifies the trigger over configurations: its workflow, the region's name, and the health that it waits
-    /// for.
+    /// What identifies the trigger over configurations: its workflow, the region's name, and the
+    /// health that it waits for.
     fn waits_for(&self, setup: &Setup) -> (String, String, Vec<Health>) {
         let trigger = self.trigger(setup);
         let region = self.health_key(setup);
-        (setup.workflows[self.workflow].name.clone(), region, trigger.turns.clone())
+        (
+            setup.workflows[self.workflow].name.clone(),
+            region,
+            trigger.turns.clone(),
+        )
     }
 }
 

@@ -49,7 +49,8 @@ pub struct Status {
     /// The sites that operators have drained.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub site_drains: Vec<SiteDrain>,
-    /// Why this site is blind; `None` if it is not. A blind site keeps its answers and starts no workflow.
+    /// Why this site is blind; `None` if it is not. A blind site keeps its answers and starts no
+    /// workflow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blind: Option<String>,
     /// The anchors that show whether this site is cut off.
@@ -57,11 +58,12 @@ pub struct Status {
     pub anchors: Vec<CheckView>,
     /// Whether workflows may start and continue.
     pub automation: Automation,
-    /// Why the state directory prevents role changes, and which command ends that; `None` if it does not.
+    /// Why the state directory prevents role changes, and which command ends that; `None` if it
+    /// does not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disarmed: Option<String>,
-    /// When this process created the state directory; `None` if it was there already. Dials, drains and workflow runs
-    /// before that time are not known.
+    /// When this process created the state directory; `None` if it was there already. Dials, drains
+    /// and workflow runs before that time are not known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_new_since: Option<Timestamp>,
     /// Reloads that were refused. The previous configuration or zone stays in use.
@@ -126,7 +128,8 @@ pub struct Status {
     /// The result of each workflow's last readiness test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub readiness: Vec<Readiness>,
-    /// The channels that fail at any site, and the other faults that the other sites report about themselves.
+    /// The channels that fail at any site, and the other faults that the other sites report about
+    /// themselves.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub site_faults: Vec<SiteFault>,
     /// The last evacuation of each region, without its steps.
@@ -220,7 +223,8 @@ pub struct ServedZone {
     /// Why updates are not served, or not at all sites.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub update_problems: Vec<String>,
-    /// What is wrong with its file or keys, if they were refused. The version before is served, if there is one.
+    /// What is wrong with its file or keys, if they were refused. The version before is served, if
+    /// there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
     /// The zone cannot be served, and queries for it get SERVFAIL.
@@ -286,7 +290,8 @@ pub struct RegionView {
     /// What ramp, floor and spill do to it; `None` if no service uses them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steering: Option<SteeringView>,
-    /// What would happen to its load if it were lost; `None` if it has no `load`, or that would not move.
+    /// What would happen to its load if it were lost; `None` if it has no `load`, or that would not
+    /// move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub forecast: Option<LossForecast>,
     /// Its checks, bottom-up.
@@ -370,7 +375,8 @@ pub struct AddressView {
     pub state: AddressState,
     /// The reason for this state.
     pub why: String,
-    /// Whether the client, or without one any client, may get it now. Set only if a single service was asked for.
+    /// Whether the client, or without one any client, may get it now. Set only if a single service
+    /// was asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answered: Option<bool>,
 }
@@ -504,7 +510,8 @@ pub struct ServiceView {
     /// Its alias targets. Set only if a single service was asked for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<AliasView>,
-    /// Why this site is blind, so that answers stay as they are. Set only if a single service was asked for.
+    /// Why this site is blind, so that answers stay as they are. Set only if a single service was
+    /// asked for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blind: Option<String>,
     /// Who decides on its regions, of several sites. Set only if a single service was asked for.
@@ -521,7 +528,8 @@ pub struct ClientView {
     pub known: String,
     /// How the policy got to its regions, step by step.
     pub branch: Vec<String>,
-    /// The number of address bits that the decision depends on: the ECS scope for resolvers (RFC 7871).
+    /// The number of address bits that the decision depends on: the ECS scope for resolvers (RFC
+    /// 7871).
     pub scope: u8,
 }
 
@@ -541,7 +549,8 @@ pub struct WorkflowView {
     pub name: String,
     /// The flips, schedules and webhook that start it; `None` if only operators do.
     pub trigger: Option<String>,
-    /// State of its most urgent trigger: `idle`, `holding`, `blocked` or `ran`; `manual` if it has none.
+    /// State of its most urgent trigger: `idle`, `holding`, `blocked` or `ran`; `manual` if it has
+    /// none.
     pub state: String,
     /// What it waits for, or what prevents the start.
     #[serde(rename = "words")]
@@ -565,17 +574,28 @@ pub struct SiteFault {
 
 /// The different answers for other classes of clients.
 pub fn elsewhere(config: &Config, choice: Option<&Choice>, class: u16) -> Vec<ElsewhereView> {
-    let Some(choice) = choice else { return Vec::new() };
+    let Some(choice) = choice else {
+        return Vec::new();
+    };
     let here = choice.outcome(class);
-    let others = choice.outcomes.iter().enumerate().filter(|(_, outcome)| Some(*outcome) != here);
+    let others = choice
+        .outcomes
+        .iter()
+        .enumerate()
+        .filter(|(_, outcome)| Some(*outcome) != here);
     let view = |(position, outcome): (usize, &PolicyOutcome)| ElsewhereView {
         answers: shares(config, &outcome.pick),
-        classes: choice.classes.iter().filter(|other| usize::from(**other) == position).count(),
+        classes: choice
+            .classes
+            .iter()
+            .filter(|other| usize::from(**other) == position)
+            .count(),
     };
     others.map(view).collect()
 }
 
-/// The regions that a class of clients gets, with their shares; without shares, all are answered together.
+/// The regions that a class of clients gets, with their shares; without shares, all are answered
+/// together.
 pub fn answers(config: &Config, choice: Option<&Choice>, class: u16) -> Vec<(String, Option<u32>)> {
     let outcome = choice.and_then(|choice| choice.outcome(class));
     outcome.map_or_else(Vec::new, |outcome| shares(config, &outcome.pick))
@@ -584,8 +604,15 @@ pub fn answers(config: &Config, choice: Option<&Choice>, class: u16) -> Vec<(Str
 fn shares(config: &Config, pick: &Pick) -> Vec<(String, Option<u32>)> {
     let name = |region: RegionId| config.regions.name(region).to_string();
     match pick {
-        Pick::One(shares) => shares.iter().map(|(region, share)| (name(*region), Some(*share))).collect(),
-        pick => pick.regions().into_iter().map(|region| (name(region), share(pick, region))).collect(),
+        Pick::One(shares) => shares
+            .iter()
+            .map(|(region, share)| (name(*region), Some(*share)))
+            .collect(),
+        pick => pick
+            .regions()
+            .into_iter()
+            .map(|region| (name(region), share(pick, region)))
+            .collect(),
     }
 }
 
@@ -613,7 +640,8 @@ pub struct Stranded {
     pub services: Vec<String>,
     /// Whether a failover is coming, and when.
     pub outlook: String,
-    /// Commands that move the first of these services; empty if a workflow is under way, or if guards would refuse them.
+    /// Commands that move the first of these services; empty if a workflow is under way, or if
+    /// guards would refuse them.
     pub commands: Vec<String>,
 }
 
@@ -632,12 +660,25 @@ impl Situation<'_> {
     /// Whether workflows may start and continue, and what prevents it.
     pub fn automation(&self) -> Automation {
         if let Some(elsewhere) = self.sites.and_then(|sites| sites.held_by_leader()) {
-            return Automation { enabled: elsewhere.is_empty(), because: elsewhere };
+            return Automation {
+                enabled: elsewhere.is_empty(),
+                because: elsewhere,
+            };
         }
-        let because: Vec<String> =
-            self.gate().reason().into_iter().chain(self.engine.held().map(str::to_owned)).collect();
+        let because: Vec<String> = self
+            .gate()
+            .reason()
+            .into_iter()
+            .chain(self.engine.held().map(str::to_owned))
+            .collect();
         let mut seen = BTreeSet::new();
-        let because: Vec<String> = because.into_iter().filter(|why| seen.insert(why.clone())).collect();
-        Automation { enabled: because.is_empty(), because }
+        let because: Vec<String> = because
+            .into_iter()
+            .filter(|why| seen.insert(why.clone()))
+            .collect();
+        Automation {
+            enabled: because.is_empty(),
+            because,
+        }
     }
 }

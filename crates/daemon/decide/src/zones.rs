@@ -1,4 +1,5 @@
-//! What is served: the compiled table, dynamic updates, alias targets, and the versions that secondary servers fetch.
+//! What is served: the compiled table, dynamic updates, alias targets, and the versions that
+//! secondary servers fetch.
 
 pub(crate) mod aliases;
 pub(crate) mod publisher;

@@ -8,10 +8,12 @@ use crate::{IdempotencyKey, Order, OrderKind, Refused, RefusedKind};
 /// Prefix of the state keys; a hash of the owner and the idempotency key follow.
 pub const CHOSEN_PREFIX: &str = "answered/";
 
-/// The same for generated keys, which must not displace those of clients. A hash of the site follows.
+/// The same for generated keys, which must not displace those of clients. A hash of the site
+/// follows.
 pub const GENERATED_PREFIX: &str = "results/";
 
-/// A command that is run again computes its expiry again, so durations that differ by this much are equal.
+/// A command that is run again computes its expiry again, so durations that differ by this much are
+/// equal.
 const SPAN_TOLERANCE_SECONDS: u64 = 30;
 
 /// An order's claim to an idempotency key.
@@ -38,9 +40,17 @@ pub struct Fingerprint {
 
 impl KeyClaim {
     /// The claim to a key that the client has chosen.
-    pub fn chosen(key: &IdempotencyKey, order: &Order, received: Option<Timestamp>, now: Timestamp) -> Self {
+    pub fn chosen(
+        key: &IdempotencyKey,
+        order: &Order,
+        received: Option<Timestamp>,
+        now: Timestamp,
+    ) -> Self {
         Self::new(
-            format!("{CHOSEN_PREFIX}{:016x}/{key}", stable_hash(order.owner.as_bytes())),
+            format!(
+                "{CHOSEN_PREFIX}{:016x}/{key}",
+                stable_hash(order.owner.as_bytes())
+            ),
             order,
             received,
             now,
@@ -69,28 +79,43 @@ impl KeyClaim {
             | OrderKind::AutomationOff { expires }
             | OrderKind::DrainSite { expires, .. }
             | OrderKind::Drill { expires, .. }
-            | OrderKind::Dial { expires: Some(expires), .. } => Some(std::mem::take(expires)),
+            | OrderKind::Dial {
+                expires: Some(expires),
+                ..
+            } => Some(std::mem::take(expires)),
             _ => None,
         };
         let fingerprint = Fingerprint {
-            digest: format!("{:016x}", stable_hash(serde_json::json!(timeless).to_string().as_bytes())),
+            digest: format!(
+                "{:016x}",
+                stable_hash(serde_json::json!(timeless).to_string().as_bytes())
+            ),
             expires: expires.map(|at| (at, at.duration_since(now).as_secs())),
         };
-        Self { key, fingerprint, received }
+        Self {
+            key,
+            fingerprint,
+            received,
+        }
     }
 
     /// # Errors
     /// The key was used for another order.
     pub fn check_repeats(&self, first: &Fingerprint) -> Result<(), Refused> {
-        let ends_alike = self.fingerprint.expires.zip(first.expires).is_none_or(|(mine, first)| {
-            mine.0 == first.0 || mine.1.abs_diff(first.1) <= SPAN_TOLERANCE_SECONDS
-        });
+        let ends_alike = self
+            .fingerprint
+            .expires
+            .zip(first.expires)
+            .is_none_or(|(mine, first)| {
+                mine.0 == first.0 || mine.1.abs_diff(first.1) <= SPAN_TOLERANCE_SECONDS
+            });
         if self.fingerprint.digest == first.digest && ends_alike {
             return Ok(());
         }
         let key = self.key.rsplit('/').next().unwrap_or_default();
         Err(RefusedKind::KeyReused.because(format!(
-            "the idempotency key `{key}` was used for a different order: use a new key for each order"
+            "the idempotency key `{key}` was used for a different order: use a new key for each \
+             order"
         )))
     }
 }

@@ -11,7 +11,9 @@ mod text;
 
 pub use claim::{CHOSEN_PREFIX, Fingerprint, GENERATED_PREFIX, KeyClaim};
 pub use command::{command, suggested};
-pub use order::{EvacuationVerb, EvenIf, Goal, OVERRIDE_SPAN_MAX, Off, Order, OrderGuard, OrderKind};
+pub use order::{
+    EvacuationVerb, EvenIf, Goal, OVERRIDE_SPAN_MAX, Off, Order, OrderGuard, OrderKind,
+};
 pub use reply::{Accepted, AcceptedKind, Refused, RefusedKind, Reply};
 pub use request::{IdempotencyKey, OrderRequest};
 pub use revocation::{AccessKey, AccessRecord, Revocable, Revocations};

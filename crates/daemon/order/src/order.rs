@@ -1,5 +1,5 @@
-//! The orders that operators can give. Each has an owner and a reason; drains, forces and holds also end at some
-//! time.
+//! The orders that operators can give. Each has an owner and a reason; drains, forces and holds
+//! also end at some time.
 
 use std::collections::BTreeMap;
 
@@ -26,8 +26,9 @@ pub struct Order {
 }
 
 impl Order {
-    /// What the order does, with the flags that its owner need not give. Users of the control socket may override every
-    /// guard, and their scripts from earlier releases lack the flag for a dial that bypasses an approval.
+    /// What the order does, with the flags that its owner need not give. Users of the control
+    /// socket may override every guard, and their scripts from earlier releases lack the flag for a
+    /// dial that bypasses an approval.
     pub fn with_implied_flags(&self) -> OrderKind {
         if Identity::parse(&self.owner).has_credential() {
             self.what.clone()
@@ -149,7 +150,8 @@ pub enum OrderKind {
         goal: Goal,
         /// The most workflows that run at once.
         parallel: u32,
-        /// The API has checked the caller's permissions for the moves with this digest. Other moves are refused.
+        /// The API has checked the caller's permissions for the moves with this digest. Other moves
+        /// are refused.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         authorised: Option<String>,
         /// As for the drain at the end.
@@ -222,7 +224,8 @@ pub enum OrderKind {
     Update {
         /// Name of the zone.
         zone: String,
-        /// The message in base 64, without its signature. The order's owner is the key that signed it.
+        /// The message in base 64, without its signature. The order's owner is the key that signed
+        /// it.
         message: String,
         /// The client's address, if a signature or a connection proves it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -262,7 +265,8 @@ pub enum OrderKind {
         /// Approve, decline, skip and so on.
         #[serde(rename = "word")]
         verb: OrderVerb,
-        /// The question that an approval or a decline answers. The order is refused if another one is asked by now.
+        /// The question that an approval or a decline answers. The order is refused if another one
+        /// is asked by now.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         question: Option<QuestionId>,
         /// Guards that the order overrides.
@@ -275,7 +279,8 @@ pub enum OrderKind {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Goal {
-    /// Everything that a drain would leave behind. The region is then drained for this many seconds.
+    /// Everything that a drain would leave behind. The region is then drained for this many
+    /// seconds.
     DrainFor(u64),
     /// What the last evacuation has moved out, after the region is released.
     Return,
@@ -306,8 +311,8 @@ impl EvacuationVerb {
     }
 }
 
-/// The guards that an order overrides, with one flag for each. Without the flag the order is refused, and the refusal
-/// names it.
+/// The guards that an order overrides, with one flag for each. Without the flag the order is
+/// refused, and the refusal names it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EvenIf {
@@ -317,11 +322,18 @@ pub struct EvenIf {
     /// Accept a region whose database is a standby.
     #[serde(rename = "even_if_standby", skip_serializing_if = "std::ops::Not::not")]
     pub standby: bool,
-    /// Accept that names which are fixed in the workflow's file contradict the direction of the move.
-    #[serde(rename = "even_if_contradictory", skip_serializing_if = "std::ops::Not::not")]
+    /// Accept that names which are fixed in the workflow's file contradict the direction of the
+    /// move.
+    #[serde(
+        rename = "even_if_contradictory",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
     pub contradictory: bool,
     /// Accept that a dial makes a move for which an execution still needs an approval.
-    #[serde(rename = "even_if_unapproved", skip_serializing_if = "std::ops::Not::not")]
+    #[serde(
+        rename = "even_if_unapproved",
+        skip_serializing_if = "std::ops::Not::not"
+    )]
     pub unapproved: bool,
 }
 
@@ -381,7 +393,8 @@ impl OrderKind {
         }
     }
 
-    /// The default of `database move --parallel`. The services that wait for their turn cannot write.
+    /// The default of `database move --parallel`. The services that wait for their turn cannot
+    /// write.
     pub const DATABASE_PARALLEL: u32 = 100;
 
     /// An evacuation that overrides no guard.
@@ -398,15 +411,21 @@ impl OrderKind {
 
     /// The order that moves a database with all its services out of a region.
     pub fn move_database(cluster: &str, from: &str) -> Self {
-        Self::evacuate(from, Goal::Database(cluster.to_owned()), Self::DATABASE_PARALLEL)
+        Self::evacuate(
+            from,
+            Goal::Database(cluster.to_owned()),
+            Self::DATABASE_PARALLEL,
+        )
     }
 
-    /// Whether the order approves or declines without naming the question, and so answers whatever is asked by then.
+    /// Whether the order approves or declines without naming the question, and so answers whatever
+    /// is asked by then.
     pub fn lacks_question(&self) -> bool {
         matches!(self, Self::Steer { verb, question: None, .. } if verb.answers_a_question())
     }
 
-    /// Whether the order revokes or reinstates. Each site carries these out itself, and needs no leader for them.
+    /// Whether the order revokes or reinstates. Each site carries these out itself, and needs no
+    /// leader for them.
     pub fn is_about_access(&self) -> bool {
         matches!(self, Self::Revoke(_) | Self::Reinstate(_))
     }
@@ -442,29 +461,38 @@ impl OrderKind {
             (Self::DrainSite { even_if_last, .. }, OrderGuard::Last) => Some(even_if_last),
             (Self::Dial { even_if, .. }, OrderGuard::Unapproved) => Some(&mut even_if.unapproved),
             (
-                Self::Override { even_if_overloaded, .. }
-                | Self::Drill { even_if_overloaded, .. }
-                | Self::Evacuate { even_if_overloaded, .. },
+                Self::Override {
+                    even_if_overloaded, ..
+                }
+                | Self::Drill {
+                    even_if_overloaded, ..
+                }
+                | Self::Evacuate {
+                    even_if_overloaded, ..
+                },
                 OrderGuard::Overloaded,
             ) => Some(even_if_overloaded),
-            (Self::Dial { even_if, .. } | Self::Run { even_if, .. } | Self::Steer { even_if, .. }, guard) => {
-                match guard {
-                    OrderGuard::Empty
-                    | OrderGuard::Overloaded
-                    | OrderGuard::Last
-                    | OrderGuard::Unapproved => None,
-                    OrderGuard::Unfit => Some(&mut even_if.unfit),
-                    OrderGuard::Standby => Some(&mut even_if.standby),
-                    OrderGuard::Contradictory => Some(&mut even_if.contradictory),
-                }
-            }
+            (
+                Self::Dial { even_if, .. }
+                | Self::Run { even_if, .. }
+                | Self::Steer { even_if, .. },
+                guard,
+            ) => match guard {
+                OrderGuard::Empty
+                | OrderGuard::Overloaded
+                | OrderGuard::Last
+                | OrderGuard::Unapproved => None,
+                OrderGuard::Unfit => Some(&mut even_if.unfit),
+                OrderGuard::Standby => Some(&mut even_if.standby),
+                OrderGuard::Contradictory => Some(&mut even_if.contradictory),
+            },
             _ => None,
         }
     }
 }
 
-/// The longest time for which an operator can drain, force or hold a region, or switch automation off: a forgotten
-/// order must end (AWS ARC's zonal shifts end after three days).
+/// The longest time for which an operator can drain, force or hold a region, or switch automation
+/// off: a forgotten order must end (AWS ARC's zonal shifts end after three days).
 pub const OVERRIDE_SPAN_MAX: std::time::Duration = std::time::Duration::from_secs(72 * 3600);
 
 /// An operator's order that prevents workflows from starting and continuing.
@@ -482,8 +510,8 @@ pub struct Off {
 mod tests {
     use super::*;
 
-    /// The control socket still accepts what it accepted in the first release, and an older daemon accepts an order
-    /// that overrides nothing.
+    /// The control socket still accepts what it accepted in the first release, and an older daemon
+    /// accepts an order that overrides nothing.
     #[test]
     fn orders_without_guards_are_written_as_they_always_were() {
         for json in [
@@ -493,11 +521,19 @@ mod tests {
         ] {
             let what: OrderKind = serde_json::from_str(json).unwrap();
             assert_eq!(serde_json::to_string(&what).unwrap(), json);
-            assert!(OrderGuard::ALL.into_iter().all(|guard| !what.overrides(guard)), "{json}");
+            assert!(
+                OrderGuard::ALL
+                    .into_iter()
+                    .all(|guard| !what.overrides(guard)),
+                "{json}"
+            );
             let overriding = what.overriding(OrderGuard::Unfit);
             let json = serde_json::to_string(&overriding).unwrap();
             assert!(json.contains(r#""even_if_unfit":true"#), "{json}");
-            assert_eq!(serde_json::from_str::<OrderKind>(&json).unwrap(), overriding);
+            assert_eq!(
+                serde_json::from_str::<OrderKind>(&json).unwrap(),
+                overriding
+            );
         }
     }
 }

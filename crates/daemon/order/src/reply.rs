@@ -16,7 +16,8 @@ pub struct Accepted {
     pub kind: AcceptedKind,
     /// The result, for the operator.
     pub message: String,
-    /// Another request has used its idempotency key. Nothing was done, and `message` is the first one's.
+    /// Another request has used its idempotency key. Nothing was done, and `message` is the first
+    /// one's.
     #[serde(skip)]
     pub repeated: bool,
 }
@@ -37,27 +38,43 @@ pub enum AcceptedKind {
 impl Accepted {
     /// An order that is in the store.
     pub fn stored(message: impl Into<String>) -> Self {
-        Self { kind: AcceptedKind::Stored, message: message.into(), repeated: false }
+        Self {
+            kind: AcceptedKind::Stored,
+            message: message.into(),
+            repeated: false,
+        }
     }
 
     /// Adds that the order applies only at one site.
     pub fn only_at(mut self, site: &str, why: &str) -> Self {
-        self.message.push_str(&format!("\nthe order applies only at {site}: {why}"));
-        Self { kind: AcceptedKind::Local, ..self }
+        self.message
+            .push_str(&format!("\nthe order applies only at {site}: {why}"));
+        Self {
+            kind: AcceptedKind::Local,
+            ..self
+        }
     }
 
     /// Adds that the order could not be stored.
     pub fn not_stored(mut self, why: &str) -> Self {
         let end_of_line = self.message.find('\n').unwrap_or(self.message.len());
-        self.message.insert_str(end_of_line, &format!("; not stored: a restart forgets it ({why})"));
-        Self { kind: AcceptedKind::NotStored, ..self }
+        self.message.insert_str(
+            end_of_line,
+            &format!("; not stored: a restart forgets it ({why})"),
+        );
+        Self {
+            kind: AcceptedKind::NotStored,
+            ..self
+        }
     }
 
-    /// The reply to a dynamic update. Sites of all releases exchange its response code as the first word.
+    /// The reply to a dynamic update. Sites of all releases exchange its response code as the first
+    /// word.
     pub fn of_update(result: Result<(), (Rcode, String)>) -> Self {
-        Self::stored(
-            result.map_or_else(|(rcode, why)| format!("{rcode} {why}"), |()| Rcode::NOERROR.to_string()),
-        )
+        Self::stored(result.map_or_else(
+            |(rcode, why)| format!("{rcode} {why}"),
+            |()| Rcode::NOERROR.to_string(),
+        ))
     }
 
     /// The result of a dynamic update.
@@ -117,7 +134,10 @@ pub enum RefusedKind {
 impl RefusedKind {
     /// A refusal of this kind.
     pub fn because(self, message: impl Into<String>) -> Refused {
-        Refused { kind: self, message: message.into() }
+        Refused {
+            kind: self,
+            message: message.into(),
+        }
     }
 }
 
@@ -130,7 +150,8 @@ impl Refused {
     /// The reply to an order that may have taken effect.
     pub fn outcome_unknown(why: &str) -> Self {
         RefusedKind::OutcomeUnknown.because(format!(
-            "{why}, so the order may or may not have been carried out: check with `pointsman status` before you repeat it"
+            "{why}, so the order may or may not have been carried out: check with `pointsman \
+             status` before you repeat it"
         ))
     }
 }

@@ -17,16 +17,19 @@ pub struct OrderRequest {
     /// The order.
     #[serde(flatten)]
     pub order: Order,
-    /// If the owner has given the order with this key before, the first answer is returned and nothing is done.
+    /// If the owner has given the order with this key before, the first answer is returned and
+    /// nothing is done.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idempotency_key: Option<IdempotencyKey>,
-    /// When this site has received the request. It tells the request that has used a key from its repetitions.
+    /// When this site has received the request. It tells the request that has used a key from its
+    /// repetitions.
     #[serde(skip)]
     pub received: Option<Timestamp>,
 }
 
 impl OrderRequest {
-    /// The request with an owner and a reason that are safe to show in terminals, logs and notifications.
+    /// The request with an owner and a reason that are safe to show in terminals, logs and
+    /// notifications.
     pub fn legible(&self) -> Self {
         let mut request = self.clone();
         request.order.owner = legible_in_full(&self.order.owner).into();
@@ -37,7 +40,11 @@ impl OrderRequest {
 
 impl From<Order> for OrderRequest {
     fn from(order: Order) -> Self {
-        Self { order, idempotency_key: None, received: None }
+        Self {
+            order,
+            idempotency_key: None,
+            received: None,
+        }
     }
 }
 
@@ -50,12 +57,15 @@ impl TryFrom<String> for IdempotencyKey {
     type Error = String;
 
     fn try_from(key: String) -> Result<Self, String> {
-        let is_plain = key.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
+        let is_plain = key
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
         if is_plain && (1..=KEY_LENGTH_MAX).contains(&key.len()) {
             return Ok(Self(key));
         }
         Err(format!(
-            "an idempotency key has 1 to {KEY_LENGTH_MAX} characters: letters, digits, `-`, `_`, `.` and `:`"
+            "an idempotency key has 1 to {KEY_LENGTH_MAX} characters: letters, digits, `-`, `_`, \
+             `.` and `:`"
         ))
     }
 }
@@ -75,8 +85,8 @@ impl fmt::Display for IdempotencyKey {
 }
 
 impl OrderKind {
-    /// Whether the order can have an idempotency key. The others are refused with one, because their effect cannot be
-    /// stored in the same write as the key.
+    /// Whether the order can have an idempotency key. The others are refused with one, because
+    /// their effect cannot be stored in the same write as the key.
     pub fn takes_idempotency_key(&self) -> bool {
         match self {
             Self::Adopt

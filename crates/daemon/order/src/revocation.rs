@@ -1,7 +1,8 @@
 //! Revoked credentials and persons.
 //!
-//! The state is a set of records that never change, so sites merge it by union, in any order and without clocks or a
-//! leader. A reinstatement names the revocations that it lifts. It therefore cannot lift one that its site had not seen.
+//! The state is a set of records that never change, so sites merge it by union, in any order and
+//! without clocks or a leader. A reinstatement names the revocations that it lifts. It therefore
+//! cannot lift one that its site had not seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,7 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Refused, RefusedKind};
 
-/// Records are kept for ever, because a site that was away could otherwise bring a lifted revocation back.
+/// Records are kept for ever, because a site that was away could otherwise bring a lifted
+/// revocation back.
 const RECORDS_MAX: usize = 10_000;
 /// A subject has up to 255 characters, and each can take three in the name of its credential.
 const NAME_BYTES_MAX: usize = 800;
@@ -47,7 +49,10 @@ impl Revocable {
         match self {
             // The subject may be written as the provider shows it, or as the journal does.
             Self::Credential(name) => {
-                match name.strip_prefix("sso:").filter(|subject| !subject.contains('%')) {
+                match name
+                    .strip_prefix("sso:")
+                    .filter(|subject| !subject.contains('%'))
+                {
                     Some(subject) => AccessKey::Credential(Identity::sso_credential(subject)),
                     None => AccessKey::Credential(name.clone()),
                 }
@@ -91,17 +96,29 @@ impl AccessKey {
             ApiProof::Token(hash) => Self::Token(hash.clone()),
             ApiProof::Certificate(name) => Self::Certificate(name.clone()),
         };
-        [Self::Credential(name.to_owned()), Self::person(&credential.holder), proof]
+        [
+            Self::Credential(name.to_owned()),
+            Self::person(&credential.holder),
+            proof,
+        ]
     }
 }
 
 /// The keys of each credential and each linked subject, as in [`AccessKey::of_credential`].
 fn holders(api: &Api) -> Vec<[AccessKey; 3]> {
-    let linked = api.oidc.iter().flat_map(|oidc| &oidc.persons).map(|(subject, person)| {
-        let credential = AccessKey::Credential(Identity::sso_credential(subject));
-        [credential.clone(), AccessKey::person(person), credential]
-    });
-    api.credentials.iter().map(|(name, it)| AccessKey::of_credential(name, it)).chain(linked).collect()
+    let linked = api
+        .oidc
+        .iter()
+        .flat_map(|oidc| &oidc.persons)
+        .map(|(subject, person)| {
+            let credential = AccessKey::Credential(Identity::sso_credential(subject));
+            [credential.clone(), AccessKey::person(person), credential]
+        });
+    api.credentials
+        .iter()
+        .map(|(name, it)| AccessKey::of_credential(name, it))
+        .chain(linked)
+        .collect()
 }
 
 /// A revocation or a reinstatement, as it is stored.
@@ -115,7 +132,8 @@ pub struct AccessRecord {
     pub reason: String,
     /// When, by the clock of its site. No decision reads it.
     pub at: Timestamp,
-    /// The target and its proofs, so that renaming an entry or removing a link does not restore access.
+    /// The target and its proofs, so that renaming an entry or removing a link does not restore
+    /// access.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     bars: BTreeSet<AccessKey>,
     /// The IDs of the revocations that it lifts.
@@ -143,7 +161,16 @@ impl AccessRecord {
 
 impl fmt::Display for AccessRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is {}", self.target, if self.revokes() { "revoked" } else { "reinstated" })
+        write!(
+            f,
+            "{} is {}",
+            self.target,
+            if self.revokes() {
+                "revoked"
+            } else {
+                "reinstated"
+            }
+        )
     }
 }
 
@@ -170,22 +197,36 @@ impl Revocations {
         let mut caveats = Vec::new();
         match (holders.iter().find(|keys| keys.contains(&key)), &key) {
             (None, AccessKey::Credential(name)) if name.starts_with("sso:") => caveats.push(
-                "no person is linked to that subject: compare it with the event `audit.sign_in`".to_owned(),
+                "no person is linked to that subject: compare it with the event `audit.sign_in`"
+                    .to_owned(),
             ),
-            (None, _) => caveats
-                .push("this site's configuration does not have that name: check its spelling".to_owned()),
+            (None, _) => caveats.push(
+                "this site's configuration does not have that name: check its spelling".to_owned(),
+            ),
             (Some([_, person @ AccessKey::Person(name), _]), _)
-                if holders.iter().any(|keys| keys.contains(person) && self.barring(keys).is_none()) =>
+                if holders
+                    .iter()
+                    .any(|keys| keys.contains(person) && self.barring(keys).is_none()) =>
             {
                 caveats.push(format!(
-                    "{name} keeps other credentials or single sign-on: `--person {name}` revokes all"
+                    "{name} keeps other credentials or single sign-on: `--person {name}` revokes \
+                     all"
                 ));
             }
             _ => {}
         }
-        let is_unlinked = |oidc: &Oidc| !oidc.persons.values().any(|person| AccessKey::person(person) == key);
+        let is_unlinked = |oidc: &Oidc| {
+            !oidc
+                .persons
+                .values()
+                .any(|person| AccessKey::person(person) == key)
+        };
         if matches!(key, AccessKey::Person(_)) && api.oidc.as_ref().is_some_and(is_unlinked) {
-            caveats.push("the person is not linked, and may still use single sign-on: also revoke `--credential sso:SUBJECT`".to_owned());
+            caveats.push(
+                "the person is not linked, and may still use single sign-on: also revoke \
+                 `--credential sso:SUBJECT`"
+                    .to_owned(),
+            );
         }
         caveats
     }
@@ -216,7 +257,9 @@ impl Revocations {
 
     /// The revocations that are not lifted, by ID.
     pub fn in_force(&self) -> impl Iterator<Item = (&String, &AccessRecord)> {
-        self.records.iter().filter(|(id, record)| record.revokes() && !self.lifted.contains(*id))
+        self.records
+            .iter()
+            .filter(|(id, record)| record.revokes() && !self.lifted.contains(*id))
     }
 
     /// A revocation in force for a caller with these keys.
@@ -226,23 +269,30 @@ impl Revocations {
             .find(|record| keys.iter().any(|key| record.bars.contains(key)))
     }
 
-    /// A revocation in force for the owner of an order or an approval. The control socket is never affected.
+    /// A revocation in force for the owner of an order or an approval. The control socket is never
+    /// affected.
     pub fn barring_owner(&self, owner: &str) -> Option<&AccessRecord> {
         match Identity::parse(owner) {
             Identity::Person { name, credential } | Identity::Program { name, credential } => {
                 self.barring(&[AccessKey::person(&name), AccessKey::Credential(credential)])
             }
-            Identity::Unlinked { credential, .. } => self.barring(&[AccessKey::Credential(credential)]),
+            Identity::Unlinked { credential, .. } => {
+                self.barring(&[AccessKey::Credential(credential)])
+            }
             Identity::Local { .. } | Identity::Named(_) => None,
         }
     }
 
     /// How often such a caller has been revoked. A reinstatement does not lower it.
     pub fn times_barred(&self, keys: &[AccessKey]) -> usize {
-        self.records.values().filter(|record| keys.iter().any(|key| record.bars.contains(key))).count()
+        self.records
+            .values()
+            .filter(|record| keys.iter().any(|key| record.bars.contains(key)))
+            .count()
     }
 
-    /// The record that revokes a target. An unknown name is accepted, because another site may still have it.
+    /// The record that revokes a target. An unknown name is accepted, because another site may
+    /// still have it.
     ///
     /// # Errors
     /// The name cannot be valid, or there are too many records.
@@ -255,18 +305,26 @@ impl Revocations {
         at: Timestamp,
     ) -> Result<AccessRecord, Refused> {
         if !(1..=NAME_BYTES_MAX).contains(&target.name().len()) {
-            return Err(RefusedKind::Invalid.because(format!("a name has 1 to {NAME_BYTES_MAX} characters")));
+            return Err(RefusedKind::Invalid
+                .because(format!("a name has 1 to {NAME_BYTES_MAX} characters")));
         }
         if self.records.len() >= RECORDS_MAX {
             return Err(Refused::conflict(format!(
-                "{RECORDS_MAX} revocations are stored: remove {target} from the configuration instead"
+                "{RECORDS_MAX} revocations are stored: remove {target} from the configuration \
+                 instead"
             )));
         }
         let key = target.key();
-        let mut bars: BTreeSet<_> =
-            holders(api).into_iter().filter(|keys| keys.contains(&key)).map(|[.., proof]| proof).collect();
+        let mut bars: BTreeSet<_> = holders(api)
+            .into_iter()
+            .filter(|keys| keys.contains(&key))
+            .map(|[.., proof]| proof)
+            .collect();
         bars.insert(key);
-        Ok(AccessRecord { bars, ..AccessRecord::new(target, owner, reason, at) })
+        Ok(AccessRecord {
+            bars,
+            ..AccessRecord::new(target, owner, reason, at)
+        })
     }
 
     /// The record that lifts the known revocations of a target.
@@ -286,10 +344,14 @@ impl Revocations {
             .map(|(id, _)| id.clone())
             .collect();
         if lifts.is_empty() {
-            return Err(RefusedKind::NotFound
-                .because(format!("{target} is not revoked; `pointsman api revoked` lists what is")));
+            return Err(RefusedKind::NotFound.because(format!(
+                "{target} is not revoked; `pointsman api revoked` lists what is"
+            )));
         }
-        Ok(AccessRecord { lifts, ..AccessRecord::new(target, owner, reason, at) })
+        Ok(AccessRecord {
+            lifts,
+            ..AccessRecord::new(target, owner, reason, at)
+        })
     }
 }
 
@@ -297,8 +359,8 @@ impl Revocations {
 mod tests {
     use super::*;
 
-    /// Three sites give orders and exchange single records at random. A revocation must hold at the end exactly if no
-    /// operator has reinstated its person at a site that knew it.
+    /// Three sites give orders and exchange single records at random. A revocation must hold at the
+    /// end exactly if no operator has reinstated its person at a site that knew it.
     #[test]
     fn sites_converge_and_no_unseen_revocation_is_lifted() {
         for seed in 0..500 {
@@ -309,18 +371,25 @@ mod tests {
             for step in 0..30 {
                 let site = &mut sites[rng.usize(..3)];
                 let person = ["alice", "bob"][rng.usize(..2)];
-                let target =
-                    Revocable::Person(if rng.bool() { person.to_uppercase() } else { person.to_owned() });
+                let target = Revocable::Person(if rng.bool() {
+                    person.to_uppercase()
+                } else {
+                    person.to_owned()
+                });
                 let at = Timestamp::from_second(rng.i64(0..100)).unwrap();
                 let id = step.to_string();
                 let record = match rng.u8(..6) {
                     0 => {
                         standing.push((id.clone(), person));
-                        site.revoke(&Api::default(), &target, "o", "r", at).ok().map(|it| (id, it))
+                        site.revoke(&Api::default(), &target, "o", "r", at)
+                            .ok()
+                            .map(|it| (id, it))
                     }
                     1 | 2 => {
                         standing.retain(|(id, of)| *of != person || !site.has(id));
-                        site.reinstate(&target, "o", "r", at).ok().map(|it| (id, it))
+                        site.reinstate(&target, "o", "r", at)
+                            .ok()
+                            .map(|it| (id, it))
                     }
                     _ => rng.choice(&log).cloned(),
                 };
@@ -331,7 +400,8 @@ mod tests {
             }
             for site in &mut sites {
                 rng.shuffle(&mut log);
-                log.iter().for_each(|(id, record)| site.insert(id, record.clone()));
+                log.iter()
+                    .for_each(|(id, record)| site.insert(id, record.clone()));
                 for person in ["alice", "bob"] {
                     assert_eq!(
                         site.barring(&[AccessKey::person(person)]).is_some(),

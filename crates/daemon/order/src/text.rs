@@ -11,6 +11,9 @@ pub fn moment(at: Timestamp) -> String {
 
 /// The shares of a dial, such as `eu 90, us 10`.
 pub fn describe_shares(shares: &BTreeMap<String, u32>) -> String {
-    let parts: Vec<_> = shares.iter().map(|(region, share)| format!("{region} {share}")).collect();
+    let parts: Vec<_> = shares
+        .iter()
+        .map(|(region, share)| format!("{region} {share}"))
+        .collect();
     parts.join(", ")
 }

@@ -1,5 +1,5 @@
-//! Builds the report on an execution from the journal: when the failure began, when it was detected, what was done and
-//! why, and what was lost.
+//! Builds the report on an execution from the journal: when the failure began, when it was
+//! detected, what was done and why, and what was lost.
 
 pub(crate) mod objectives;
 
@@ -35,7 +35,8 @@ pub struct Report {
     /// When the region's health changed; `None` if there was no outage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<Timestamp>,
-    /// When the last of its services was sent to the region that is moved to; `None` while one is not.
+    /// When the last of its services was sent to the region that is moved to; `None` while one is
+    /// not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved: Option<Timestamp>,
     /// For how many seconds at most resolvers may have kept the old answer after that.
@@ -73,13 +74,22 @@ pub type JournalLine<'a> = (Timestamp, &'a str, &'a str);
 
 /// The time from which journal records belong to the report on an execution.
 pub fn report_begins(execution: &ExecutionView) -> Timestamp {
-    execution.started.checked_sub(BEFORE).unwrap_or(Timestamp::MIN)
+    execution
+        .started
+        .checked_sub(BEFORE)
+        .unwrap_or(Timestamp::MIN)
 }
 
 /// Builds the report on an execution. `records`: the journal records around it, in order.
-pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = JournalLine<'a>>) -> Report {
+pub fn report<'a>(
+    execution: ExecutionView,
+    records: impl Iterator<Item = JournalLine<'a>>,
+) -> Report {
     let from = report_begins(&execution);
-    let to = execution.ended.and_then(|ended| ended.checked_add(AFTER).ok()).unwrap_or(Timestamp::MAX);
+    let to = execution
+        .ended
+        .and_then(|ended| ended.checked_add(AFTER).ok())
+        .unwrap_or(Timestamp::MAX);
     let mut timeline = Timeline::new(&execution);
     for (at, kind, body) in records.filter(|(at, ..)| (from..=to).contains(at)) {
         match Record::read(kind, body) {
@@ -105,19 +115,35 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Journa
         timeline.stages();
     }
     for loss in &execution.losses {
-        timeline.add_entry(loss.at, &loss.cluster, format!("{}: {}", loss.summary(), loss.detail));
+        timeline.add_entry(
+            loss.at,
+            &loss.cluster,
+            format!("{}: {}", loss.summary(), loss.detail),
+        );
     }
-    let Timeline { broke, known, ttl, mut steps, .. } = timeline;
+    let Timeline {
+        broke,
+        known,
+        ttl,
+        mut steps,
+        ..
+    } = timeline;
     let incident = execution.incident.clone().unwrap_or_default();
     let broke = broke.into_iter().chain(incident.broke).min();
     let known = known.or(incident.known);
     let ttl = ttl.or(incident.ttl);
-    let moves = execution.moves.iter().filter(|moved| matches!(moved.what, Moved::Service(_)));
-    let moved =
-        moves.map(|moved| moved.done).collect::<Option<Vec<_>>>().and_then(|done| done.into_iter().max());
+    let moves = execution
+        .moves
+        .iter()
+        .filter(|moved| matches!(moved.what, Moved::Service(_)));
+    let moved = moves
+        .map(|moved| moved.done)
+        .collect::<Option<Vec<_>>>()
+        .and_then(|done| done.into_iter().max());
     let ttl = if moved.is_some() { ttl } else { None };
     steps.sort_by_key(|step| step.at);
-    // The timeline begins with the first failure that persisted. Earlier, transient failures are left out.
+    // The timeline begins with the first failure that persisted. Earlier, transient failures are
+    // left out.
     let begins = broke.map_or(execution.started, |broke| broke.min(execution.started));
     steps.retain(|step| step.at >= begins);
     steps.truncate(ENTRIES_MAX);
@@ -129,14 +155,29 @@ pub fn report<'a>(execution: ExecutionView, records: impl Iterator<Item = Journa
     ];
     let outputs = execution.stages.iter().flat_map(|stage| &stage.outputs);
     let measured = outputs.filter(|(key, _)| figures.contains(&key.as_str()));
-    let mut measured: BTreeMap<_, _> = measured.map(|(key, value)| (key.clone(), value.clone())).collect();
+    let mut measured: BTreeMap<_, _> = measured
+        .map(|(key, value)| (key.clone(), value.clone()))
+        .collect();
     // Replaced servers may have the same transactions, so their counts cannot be added up.
     let counted = execution.losses.iter().map(|loss| loss.transactions).max();
-    let counted = counted.filter(|count| *count > 0 || execution.losses.iter().all(|loss| !loss.at_least));
+    let counted =
+        counted.filter(|count| *count > 0 || execution.losses.iter().all(|loss| !loss.at_least));
     measured.extend(counted.map(|count| (LOST_TRANSACTIONS.to_owned(), count.to_string())));
-    let report =
-        Report { execution, broke, known, moved, ttl, measured, drain: None, verdicts: Vec::new(), steps };
-    Report { verdicts: objectives::judge(&report), ..report }
+    let report = Report {
+        execution,
+        broke,
+        known,
+        moved,
+        ttl,
+        measured,
+        drain: None,
+        verdicts: Vec::new(),
+        steps,
+    };
+    Report {
+        verdicts: objectives::judge(&report),
+        ..report
+    }
 }
 
 struct Timeline<'e> {
@@ -189,13 +230,18 @@ impl<'e> Timeline<'e> {
     fn stages(&mut self) {
         let execution = self.execution;
         let incident = execution.incident.clone().unwrap_or_default();
-        for (at, what) in [(incident.broke, "is first seen to fail"), (incident.known, "counts as lost")] {
+        for (at, what) in [
+            (incident.broke, "is first seen to fail"),
+            (incident.known, "counts as lost"),
+        ] {
             at.inspect(|at| self.add_entry(*at, &execution.deactivate, what.to_owned()));
         }
         for turn in &execution.turns {
             let about = turn.stage.as_ref().unwrap_or(&execution.id.0);
             match &turn.order {
-                Some((verb, who)) => self.order(turn.at, who, format!("{verb} {about}: {}", turn.what)),
+                Some((verb, who)) => {
+                    self.order(turn.at, who, format!("{verb} {about}: {}", turn.what))
+                }
                 None => self.add_entry(turn.at, about, turn.what.clone()),
             }
         }
@@ -214,17 +260,29 @@ impl<'e> Timeline<'e> {
     }
 
     fn add_entry(&mut self, at: Timestamp, about: &str, what: String) {
-        self.steps.push(TimelineEntry { at, about: about.to_owned(), what, by_person: false });
+        self.steps.push(TimelineEntry {
+            at,
+            about: about.to_owned(),
+            what,
+            by_person: false,
+        });
     }
 
     fn order(&mut self, at: Timestamp, about: &str, what: String) {
-        self.steps.push(TimelineEntry { at, about: about.to_owned(), what, by_person: true });
+        self.steps.push(TimelineEntry {
+            at,
+            about: about.to_owned(),
+            what,
+            by_person: true,
+        });
     }
 
     /// The region whose loss has started the execution, and the number of that flip.
     fn reason(&self) -> Option<(&'e str, u64)> {
         match &self.execution.cause {
-            Cause::Flip { region, generation, .. } => Some((region, *generation)),
+            Cause::Flip {
+                region, generation, ..
+            } => Some((region, *generation)),
             Cause::Person(_) => None,
         }
     }
@@ -238,25 +296,48 @@ impl<'e> Timeline<'e> {
     }
 
     fn event(&mut self, at: Timestamp, event: &Event) {
-        let ours = [self.execution.activate.as_str(), self.execution.deactivate.as_str()];
-        let region_of = |name: &str| name.split('/').find(|part| ours.contains(part)).map(str::to_owned);
+        let ours = [
+            self.execution.activate.as_str(),
+            self.execution.deactivate.as_str(),
+        ];
+        let region_of = |name: &str| {
+            name.split('/')
+                .find(|part| ours.contains(part))
+                .map(str::to_owned)
+        };
         match event {
-            Event::Verdict { check, to, reason, .. } => {
-                let Some(region) = region_of(check) else { return };
+            Event::Verdict {
+                check, to, reason, ..
+            } => {
+                let Some(region) = region_of(check) else {
+                    return;
+                };
                 if self.reason().is_some_and(|(lost, _)| lost == region) {
                     self.fails(at, check, *to == Verdict::Fail);
                 }
                 self.add_entry(at, check, format!("{}: {reason}", to.as_str()));
             }
-            Event::Standing { group, to, reason, .. } => {
+            Event::Standing {
+                group, to, reason, ..
+            } => {
                 let cluster = group.split('/').next().unwrap_or_default();
                 if region_of(group).is_none() && !self.clusters.contains(cluster) {
                     return;
                 }
-                self.fails(at, group, !matches!(to.as_str(), "quorum" | "degraded" | "unknown"));
+                self.fails(
+                    at,
+                    group,
+                    !matches!(to.as_str(), "quorum" | "degraded" | "unknown"),
+                );
                 self.add_entry(at, group, format!("{}: {reason}", to.as_str()));
             }
-            Event::Flip { region, from, to, generation, why } if ours.contains(&region.as_str()) => {
+            Event::Flip {
+                region,
+                from,
+                to,
+                generation,
+                why,
+            } if ours.contains(&region.as_str()) => {
                 if self.reason() == Some((region.as_str(), *generation)) {
                     self.known = Some(at);
                     self.broke = self.failing.values().min().copied().or(Some(at));
@@ -266,22 +347,44 @@ impl<'e> Timeline<'e> {
                     self.failing.clear();
                 }
             }
-            Event::Trigger { workflow, state, description } if *workflow == self.execution.workflow => {
-                let entry =
-                    if description.is_empty() { state.clone() } else { format!("{state}: {description}") };
+            Event::Trigger {
+                workflow,
+                state,
+                description,
+            } if *workflow == self.execution.workflow => {
+                let entry = if description.is_empty() {
+                    state.clone()
+                } else {
+                    format!("{state}: {description}")
+                };
                 self.add_entry(at, workflow, entry);
             }
-            Event::Dialled { service, shares, by, reason }
-                if by.starts_with(&format!("{}/", self.execution.id)) =>
-            {
-                let shares: Vec<_> =
-                    shares.iter().map(|(region, share)| format!("{region} {share} %")).collect();
-                self.add_entry(at, service, format!("clients are sent to {}: {reason}", shares.join(", ")));
+            Event::Dialled {
+                service,
+                shares,
+                by,
+                reason,
+            } if by.starts_with(&format!("{}/", self.execution.id)) => {
+                let shares: Vec<_> = shares
+                    .iter()
+                    .map(|(region, share)| format!("{region} {share} %"))
+                    .collect();
+                self.add_entry(
+                    at,
+                    service,
+                    format!("clients are sent to {}: {reason}", shares.join(", ")),
+                );
             }
             Event::Answers { services, .. } => {
-                for answer in services.iter().filter(|answer| self.services.contains(answer.service.as_str()))
+                for answer in services
+                    .iter()
+                    .filter(|answer| self.services.contains(answer.service.as_str()))
                 {
-                    let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
+                    let regions: Vec<_> = answer
+                        .regions
+                        .iter()
+                        .map(|(region, _)| region.as_str())
+                        .collect();
                     if regions == [self.execution.activate.as_str()] {
                         self.ttl = self.ttl.max(Some(answer.ttl));
                     }
@@ -289,20 +392,38 @@ impl<'e> Timeline<'e> {
                     self.steps.push(TimelineEntry {
                         at,
                         about: answer.service.clone(),
-                        what: format!("answers {} with TTL {} s: {rule}", regions.join(" + "), answer.ttl),
+                        what: format!(
+                            "answers {} with TTL {} s: {rule}",
+                            regions.join(" + "),
+                            answer.ttl
+                        ),
                         by_person: false,
                     });
                 }
             }
-            Event::Overridden { region, kind, owner, reason, .. } if ours.contains(&region.as_str()) => {
+            Event::Overridden {
+                region,
+                kind,
+                owner,
+                reason,
+                ..
+            } if ours.contains(&region.as_str()) => {
                 self.order(at, owner, format!("{kind} {region}: {reason}"));
             }
-            Event::Automation { enabled, owner: Some(owner), reason } => {
+            Event::Automation {
+                enabled,
+                owner: Some(owner),
+                reason,
+            } => {
                 let state = if *enabled { "on" } else { "off" };
                 self.order(at, owner, format!("automation {state}: {reason}"));
             }
-            Event::Blind { description, .. } => self.add_entry(at, "this site", description.clone()),
-            Event::Leader { leads: true, site, .. } => {
+            Event::Blind { description, .. } => {
+                self.add_entry(at, "this site", description.clone())
+            }
+            Event::Leader {
+                leads: true, site, ..
+            } => {
                 self.add_entry(at, site, "becomes the leader site".to_owned());
             }
             _ => {}
@@ -312,12 +433,16 @@ impl<'e> Timeline<'e> {
     fn record(&mut self, at: Timestamp, record: &Record) {
         let stage = |of: &Subject| match of {
             Subject::Execution(id) if *id == self.execution.id => Some(id.0.clone()),
-            Subject::Stage { execution, stage } if *execution == self.execution.id => Some(stage.clone()),
+            Subject::Stage { execution, stage } if *execution == self.execution.id => {
+                Some(stage.clone())
+            }
             _ => None,
         };
         match record {
             Record::Intent(intent) => {
-                let Some(stage) = stage(&intent.of) else { return };
+                let Some(stage) = stage(&intent.of) else {
+                    return;
+                };
                 self.has_stages = true;
                 let what = match intent.act {
                     Act::Apply => format!("attempt {} begins", intent.attempt),
@@ -326,7 +451,9 @@ impl<'e> Timeline<'e> {
                 self.add_entry(at, &stage, what);
             }
             Record::Answer(answer) => {
-                let Some(stage) = stage(&answer.of) else { return };
+                let Some(stage) = stage(&answer.of) else {
+                    return;
+                };
                 let (kind, description) = answer.outcome.kind_and_text();
                 let then = match &answer.then {
                     Then::Done | Then::Ask => String::new(),
@@ -336,18 +463,27 @@ impl<'e> Timeline<'e> {
                     Then::Fail { .. } => "; it will not be retried".to_owned(),
                     Then::Defer(_) => "; it becomes an obligation".to_owned(),
                 };
-                self.add_entry(at, &stage, format!("{}: {description}{then}", kind.replace('_', " ")));
+                self.add_entry(
+                    at,
+                    &stage,
+                    format!("{}: {description}{then}", kind.replace('_', " ")),
+                );
             }
             Record::Order(ExecutionOrder { of, what, by }) => {
                 let Some(stage) = stage(of) else { return };
                 self.order(at, &by.who, format!("{what} {stage}: {}", by.why));
             }
             Record::Expired(expired) => {
-                let Some(stage) = stage(&expired.of) else { return };
+                let Some(stage) = stage(&expired.of) else {
+                    return;
+                };
                 self.add_entry(at, &stage, "has timed out".to_owned());
             }
             Record::Settled(view) if view.id == self.execution.id => {
-                let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+                let why = view
+                    .why
+                    .as_ref()
+                    .map_or_else(String::new, |why| format!(": {why}"));
                 self.add_entry(
                     at,
                     &self.execution.id.0,
@@ -369,7 +505,10 @@ mod tests {
     #[test]
     fn a_report_begins_with_the_first_failure_and_lists_each_decision() {
         let at = |seconds: i64| Timestamp::from_second(1_800_000_000 + seconds).unwrap();
-        let why = |description: &str| Why { description: description.to_owned(), ..Why::default() };
+        let why = |description: &str| Why {
+            description: description.to_owned(),
+            ..Why::default()
+        };
         let verdict = |to: Verdict| Event::Verdict {
             check: "eu/reach/tcp".to_owned(),
             from: Verdict::Unknown,
@@ -422,9 +561,15 @@ mod tests {
                 .into(),
         };
         let order = Record::Order(ExecutionOrder {
-            of: Subject::Stage { execution: execution.id.clone(), stage: "ask".to_owned() },
+            of: Subject::Stage {
+                execution: execution.id.clone(),
+                stage: "ask".to_owned(),
+            },
             what: OrderVerb::Approve,
-            by: By { who: "alice".to_owned(), why: "eu is gone".to_owned() },
+            by: By {
+                who: "alice".to_owned(),
+                why: "eu is gone".to_owned(),
+            },
         });
         let events = [
             // A transient failure, which the report leaves out.
@@ -438,11 +583,16 @@ mod tests {
             .map(|(at, event)| (*at, event.kind(), serde_json::to_string(event).unwrap()))
             .collect();
         records.push((at(40), order.kind(), order.body()));
-        let records = records.iter().map(|(at, kind, body)| (*at, *kind, body.as_str()));
+        let records = records
+            .iter()
+            .map(|(at, kind, body)| (*at, *kind, body.as_str()));
         let report = report(execution, records);
         assert_eq!((report.broke, report.known), (Some(at(20)), Some(at(24))));
-        let steps: Vec<_> =
-            report.steps.iter().map(|step| format!("{}: {}", step.about, step.what)).collect();
+        let steps: Vec<_> = report
+            .steps
+            .iter()
+            .map(|step| format!("{}: {}", step.about, step.what))
+            .collect();
         assert_eq!(
             steps,
             [

@@ -1,5 +1,5 @@
-//! Presents the daemon's state and its history. The crate reads views, journal records and `&Daemon`, so it can change
-//! nothing, and no decision depends on it.
+//! Presents the daemon's state and its history. The crate reads views, journal records and
+//! `&Daemon`, so it can change nothing, and no decision depends on it.
 //!
 //! - [`problems`]: what operators should know about a status
 //! - [`console`]: the rows and buttons of the status page
@@ -8,17 +8,17 @@
 //! - [`serving`]: which regions serve a service, for proxies and other DNS providers
 //! - [`report`]: the timeline and figures of one execution
 
+pub mod console;
 mod execution;
+pub mod history;
 mod live_state;
+pub mod past;
 mod pools;
+pub mod problems;
+pub mod serving;
 mod status;
 mod stranded;
 mod views;
-pub mod history;
-pub mod past;
-pub mod problems;
-pub mod console;
-pub mod serving;
 
 pub use execution::objectives::ObjectiveVerdict;
 pub use execution::{JournalLine, Report, TimelineEntry, report, report_begins};

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 
 use pointsman_base::{Now, RegionId, ServiceId};
 use pointsman_config::{Config, Pool, PoolMember};
-use pointsman_decide::view::{AddressState, AddressView, PartDrainView, PartView, PoolView, ServiceView};
+use pointsman_decide::view::{
+    AddressState, AddressView, PartDrainView, PartView, PoolView, ServiceView,
+};
 use pointsman_decide::{Daemon, Traffic};
 use pointsman_policy::{DrainTarget, Override, PoolVerdict};
 
@@ -13,32 +15,55 @@ use pointsman_policy::{DrainTarget, Override, PoolVerdict};
 pub fn pools(daemon: &Daemon, now: Now) -> Vec<PoolView> {
     let builder = Builder::new(daemon, now);
     let pools = daemon.setup().config.pools.values();
-    pools.map(|pool| builder.pool(pool, |state| state != AddressState::Healthy)).collect()
+    pools
+        .map(|pool| builder.pool(pool, |state| state != AddressState::Healthy))
+        .collect()
 }
 
-/// The pools of a service with all their addresses, for the client of `view`, or else for all clients together.
-pub(crate) fn of_service(daemon: &Daemon, id: ServiceId, view: &ServiceView, now: Now) -> Vec<PoolView> {
+/// The pools of a service with all their addresses, for the client of `view`, or else for all
+/// clients together.
+pub(crate) fn of_service(
+    daemon: &Daemon,
+    id: ServiceId,
+    view: &ServiceView,
+    now: Now,
+) -> Vec<PoolView> {
     let builder = Builder::new(daemon, now);
-    let pools = daemon.setup().config.services[id].pools.values().map(|pool| {
-        let mut shown = builder.pool(pool, |_| true);
-        let is_for_client =
-            view.client.is_none() || view.answers.iter().any(|(region, _)| *region == shown.region);
-        let choice = daemon.traffic().choice(id).filter(|choice| is_for_client && choice.has(pool.region));
-        let members = choice.into_iter().flat_map(|choice| choice.addresses.members(pool));
-        let answered: BTreeSet<_> = members.map(|member| member.address).collect();
-        for address in &mut shown.addresses {
-            let is_answered = answered.contains(&address.address);
-            address.answered = Some(is_answered);
-            match (address.state, is_answered) {
-                (AddressState::Failed | AddressState::Drained, true) => {
-                    address.why.push_str("; answered because too few others are left");
+    let pools = daemon.setup().config.services[id]
+        .pools
+        .values()
+        .map(|pool| {
+            let mut shown = builder.pool(pool, |_| true);
+            let is_for_client = view.client.is_none()
+                || view
+                    .answers
+                    .iter()
+                    .any(|(region, _)| *region == shown.region);
+            let choice = daemon
+                .traffic()
+                .choice(id)
+                .filter(|choice| is_for_client && choice.has(pool.region));
+            let members = choice
+                .into_iter()
+                .flat_map(|choice| choice.addresses.members(pool));
+            let answered: BTreeSet<_> = members.map(|member| member.address).collect();
+            for address in &mut shown.addresses {
+                let is_answered = answered.contains(&address.address);
+                address.answered = Some(is_answered);
+                match (address.state, is_answered) {
+                    (AddressState::Failed | AddressState::Drained, true) => {
+                        address
+                            .why
+                            .push_str("; answered because too few others are left");
+                    }
+                    (AddressState::Healthy, false) => {
+                        address.why = format!("{} is not answered", shown.region)
+                    }
+                    _ => {}
                 }
-                (AddressState::Healthy, false) => address.why = format!("{} is not answered", shown.region),
-                _ => {}
             }
-        }
-        shown
-    });
+            shown
+        });
     pools.collect()
 }
 
@@ -51,7 +76,9 @@ pub(crate) fn parts(config: &Config, traffic: &Traffic, id: ServiceId) -> Vec<Pa
         (drained || pool.is_some()).then(|| PartView {
             region: config.regions.name(*region).to_string(),
             pool: pool.map(|pool| config.pools.name(pool.id).to_string()),
-            below_minimum: pool.and_then(|pool| traffic.pool(pool.id)).is_some_and(PoolVerdict::is_short),
+            below_minimum: pool
+                .and_then(|pool| traffic.pool(pool.id))
+                .is_some_and(PoolVerdict::is_short),
             drained,
         })
     });
@@ -63,7 +90,9 @@ pub(crate) fn part_drains(config: &Config, traffic: &Traffic) -> Vec<PartDrainVi
         let regions = drained_regions(config, traffic, target).into_iter();
         PartDrainView {
             target: target.clone(),
-            regions: regions.map(|region| config.regions.name(region).to_string()).collect(),
+            regions: regions
+                .map(|region| config.regions.name(region).to_string())
+                .collect(),
             owner: order.owner.clone(),
             reason: order.reason.clone(),
             since: order.since,
@@ -75,13 +104,19 @@ pub(crate) fn part_drains(config: &Config, traffic: &Traffic) -> Vec<PartDrainVi
 
 fn drained_regions(config: &Config, traffic: &Traffic, target: &DrainTarget) -> BTreeSet<RegionId> {
     if let Some(address) = target.address() {
-        return config.pools.values().filter(|pool| pool.has(address)).map(|pool| pool.region).collect();
+        return config
+            .pools
+            .values()
+            .filter(|pool| pool.has(address))
+            .map(|pool| pool.region)
+            .collect();
     }
     let place = target
         .place()
         .and_then(|(service, region)| config.services.id(service).zip(config.regions.id(region)));
     let place = place.filter(|(id, region)| {
-        config.services[*id].regions.contains(region) && traffic.service_drain(config, *id, *region).is_some()
+        config.services[*id].regions.contains(region)
+            && traffic.service_drain(config, *id, *region).is_some()
     });
     place.into_iter().map(|(_, region)| region).collect()
 }
@@ -95,19 +130,31 @@ struct Builder<'a> {
 impl<'a> Builder<'a> {
     fn new(daemon: &'a Daemon, now: Now) -> Self {
         let drains = daemon.traffic().drains().iter();
-        let drains = drains.filter_map(|(target, order)| Some((target.address()?, order))).collect();
-        Self { daemon, drains, now }
+        let drains = drains
+            .filter_map(|(target, order)| Some((target.address()?, order)))
+            .collect();
+        Self {
+            daemon,
+            drains,
+            now,
+        }
     }
 
     fn pool(&self, pool: &Pool, is_listed: impl Fn(AddressState) -> bool) -> PoolView {
         let config = &self.daemon.setup().config;
         let mut addresses = Vec::new();
         let mut usable = 0;
-        for member @ &PoolMember { address, weight, .. } in &pool.members {
+        for member @ &PoolMember {
+            address, weight, ..
+        } in &pool.members
+        {
             let state = self.state(pool, member);
-            let is_tested = !self.daemon.senses().pools[pool.id].untested.contains(&address);
-            usable +=
-                usize::from(is_tested && matches!(state, AddressState::Healthy | AddressState::Unknown));
+            let is_tested = !self.daemon.senses().pools[pool.id]
+                .untested
+                .contains(&address);
+            usable += usize::from(
+                is_tested && matches!(state, AddressState::Healthy | AddressState::Unknown),
+            );
             if is_listed(state) {
                 addresses.push(AddressView {
                     address,
@@ -124,7 +171,11 @@ impl<'a> Builder<'a> {
             total: pool.members.len(),
             usable,
             at_least: pool.at_least.to_string(),
-            below_minimum: self.daemon.traffic().pool(pool.id).is_some_and(PoolVerdict::is_short),
+            below_minimum: self
+                .daemon
+                .traffic()
+                .pool(pool.id)
+                .is_some_and(PoolVerdict::is_short),
             answer_at_most: pool.answer_at_most,
             addresses,
         }
@@ -144,7 +195,10 @@ impl<'a> Builder<'a> {
     }
 
     fn is_unmeasurable(&self, member: &PoolMember) -> bool {
-        self.daemon.senses().checks[member.check].window().unknown_for(self.now.mono).is_some()
+        self.daemon.senses().checks[member.check]
+            .window()
+            .unknown_for(self.now.mono)
+            .is_some()
     }
 
     fn why(&self, pool: &Pool, member: &PoolMember) -> String {

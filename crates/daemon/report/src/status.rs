@@ -16,9 +16,17 @@ use crate::{pools, views};
 
 /// The whole state of the daemon at this moment.
 pub fn status(daemon: &Daemon, serving: bool, now: Now) -> view::Status {
-    let services =
-        daemon.setup().config.services.ids().map(|id| service_view(daemon, id, None, now)).collect();
-    view::Status { services, ..status_without_services(daemon, serving, now) }
+    let services = daemon
+        .setup()
+        .config
+        .services
+        .ids()
+        .map(|id| service_view(daemon, id, None, now))
+        .collect();
+    view::Status {
+        services,
+        ..status_without_services(daemon, serving, now)
+    }
 }
 
 /// The status without its services, which take most of the time if there are thousands.
@@ -26,21 +34,35 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
     let config: &Config = &daemon.setup().config;
     let owed: Vec<ObligationView> = daemon.situation().obligations(now);
     let obligations = |region: &str| -> Vec<String> {
-        let here = owed.iter().filter(|obligation| obligation.place() == region);
-        here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id)).collect()
+        let here = owed
+            .iter()
+            .filter(|obligation| obligation.place() == region);
+        here.map(|obligation| format!("{} (obligation {})", obligation.what, obligation.id))
+            .collect()
     };
     let mut regions = views::regions(config, daemon.senses(), daemon.traffic(), obligations, now);
-    let mut steering = daemon.balancer().steering_views(daemon.setup(), daemon.traffic()).into_iter();
-    let mut forecasts = daemon.balancer().loss_forecasts(daemon.situation(), now.mono);
+    let mut steering = daemon
+        .balancer()
+        .steering_views(daemon.setup(), daemon.traffic())
+        .into_iter();
+    let mut forecasts = daemon
+        .balancer()
+        .loss_forecasts(daemon.situation(), now.mono);
     for (id, region) in config.regions.ids().zip(&mut regions) {
         region.steering = steering.next();
-        region.forecast = forecasts.extract_if(.., |it| it.lost == [region.name.as_str()]).next();
+        region.forecast = forecasts
+            .extract_if(.., |it| it.lost == [region.name.as_str()])
+            .next();
         region.load = daemon.situation().load_view(daemon.drains(), id, now.mono);
         region.together = (config.sites.len() > 1 && daemon.storage().is_connected()).then(|| {
             let together = daemon.situation().agreed(id);
             format!("{}: {}", together.last_health(), together.why())
         });
-        let stays = if region.duty == Duty::Drained { daemon.situation().stays_in(id) } else { Vec::new() };
+        let stays = if region.duty == Duty::Drained {
+            daemon.situation().stays_in(id)
+        } else {
+            Vec::new()
+        };
         if !stays.is_empty() {
             let reason = region.duty_why.take().unwrap_or_default();
             region.duty_why = Some(format!("{reason}; still there: {}", listed(&stays)));
@@ -48,7 +70,11 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
     }
     let situation = daemon.situation();
     let drilled = situation.drilled(now.wall);
-    let disk_trouble = if daemon.storage().is_shared() { daemon.storage().disk_trouble() } else { None };
+    let disk_trouble = if daemon.storage().is_shared() {
+        daemon.storage().disk_trouble()
+    } else {
+        None
+    };
     view::Status {
         site: config.site.name.clone(),
         sites: daemon.site_views(),
@@ -57,7 +83,11 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
         mode: config.mode,
         generation: daemon.generation(),
         serving,
-        blind: daemon.senses().self_check.blind().map(|blind| blind.description.clone()),
+        blind: daemon
+            .senses()
+            .self_check
+            .blind()
+            .map(|blind| blind.description.clone()),
         anycast: Some(daemon.anycast().announcement().clone()),
         site_drains: daemon.anycast().site_drains(),
         anchors: views::anchors(config, daemon.senses(), now),
@@ -91,15 +121,19 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
             .enumerate()
             .map(|(position, workflow)| {
                 let (state, mut description) =
-                    daemon.triggers().describe_triggers(daemon.situation(), position, now.mono);
+                    daemon
+                        .triggers()
+                        .describe_triggers(daemon.situation(), position, now.mono);
                 if let Some((region, until)) = drilled.get(&*workflow.name) {
                     let other = if state == "manual" || description.is_empty() {
                         String::new()
                     } else {
                         format!("; {description}")
                     };
-                    description =
-                        format!("a drill has moved everything to {region}, until {}{other}", moment(*until));
+                    description = format!(
+                        "a drill has moved everything to {region}, until {}{other}",
+                        moment(*until)
+                    );
                 }
                 let use_ = &config.workflows[position];
                 let triggers = use_.when.iter().map(|trigger| {
@@ -118,10 +152,17 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
                 let triggers = triggers.chain(situation.awaited_returns(position));
                 let triggers: Vec<_> = triggers.chain(other_starts(use_, now.wall)).collect();
                 let trigger = (!triggers.is_empty()).then(|| triggers.join("; "));
-                let rehearsal =
-                    pointsman_workflow::Rehearsal::worst(daemon.reported().rehearsals(&workflow.name))
-                        .cloned();
-                view::WorkflowView { name: workflow.name.clone(), trigger, state, description, rehearsal }
+                let rehearsal = pointsman_workflow::Rehearsal::worst(
+                    daemon.reported().rehearsals(&workflow.name),
+                )
+                .cloned();
+                view::WorkflowView {
+                    name: workflow.name.clone(),
+                    trigger,
+                    state,
+                    description,
+                    rehearsal,
+                }
             })
             .collect(),
         readiness: daemon.situation().readiness(daemon.reported()).collect(),
@@ -130,7 +171,10 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
             .evacuations()
             .views(daemon.planner())
             .into_iter()
-            .map(|it| EvacuationView { steps: Vec::new(), ..it })
+            .map(|it| EvacuationView {
+                steps: Vec::new(),
+                ..it
+            })
             .collect(),
         teams: teams(daemon.setup()),
         zones: zones(daemon),
@@ -139,26 +183,69 @@ pub(crate) fn status_without_services(daemon: &Daemon, serving: bool, now: Now) 
     }
 }
 
-fn teams(Setup { config, workflows, fleet, .. }: &Setup) -> BTreeMap<String, view::TeamView> {
+fn teams(
+    Setup {
+        config,
+        workflows,
+        fleet,
+        ..
+    }: &Setup,
+) -> BTreeMap<String, view::TeamView> {
     let mut teams: BTreeMap<String, view::TeamView> = BTreeMap::new();
-    for (id, team) in config.services.iter().filter_map(|(id, it)| Some((id, config.team_of(&it.place)?))) {
-        teams.entry(team.to_owned()).or_default().services.insert(config.services.name(id).to_string());
+    for (id, team) in config
+        .services
+        .iter()
+        .filter_map(|(id, it)| Some((id, config.team_of(&it.place)?)))
+    {
+        teams
+            .entry(team.to_owned())
+            .or_default()
+            .services
+            .insert(config.services.name(id).to_string());
     }
-    for (id, team) in config.clusters.iter().filter_map(|(id, it)| Some((id, config.team_of(&it.place)?))) {
-        teams.entry(team.to_owned()).or_default().clusters.insert(config.clusters.name(id).to_string());
+    for (id, team) in config
+        .clusters
+        .iter()
+        .filter_map(|(id, it)| Some((id, config.team_of(&it.place)?)))
+    {
+        teams
+            .entry(team.to_owned())
+            .or_default()
+            .clusters
+            .insert(config.clusters.name(id).to_string());
     }
-    for (at, team) in
-        config.workflows.iter().enumerate().filter_map(|(at, it)| Some((at, config.team_of(&it.place)?)))
+    for (at, team) in config
+        .workflows
+        .iter()
+        .enumerate()
+        .filter_map(|(at, it)| Some((at, config.team_of(&it.place)?)))
     {
         let team = teams.entry(team.to_owned()).or_default();
         team.workflows.insert(workflows[at].name.clone());
-        team.clusters.extend(fleet[at].promoted.iter().map(|id| config.clusters.name(*id).to_string()));
+        team.clusters.extend(
+            fleet[at]
+                .promoted
+                .iter()
+                .map(|id| config.clusters.name(*id).to_string()),
+        );
     }
     teams
 }
 
-fn service_view(daemon: &Daemon, id: ServiceId, client: Option<&Prefix>, now: Now) -> view::ServiceView {
-    let mut view = views::service(daemon.setup(), daemon.senses(), daemon.traffic(), id, client, now);
+fn service_view(
+    daemon: &Daemon,
+    id: ServiceId,
+    client: Option<&Prefix>,
+    now: Now,
+) -> view::ServiceView {
+    let mut view = views::service(
+        daemon.setup(),
+        daemon.senses(),
+        daemon.traffic(),
+        id,
+        client,
+        now,
+    );
     daemon.balancer().explain_steering(
         daemon.setup(),
         daemon.readings(),
@@ -173,24 +260,42 @@ fn service_view(daemon: &Daemon, id: ServiceId, client: Option<&Prefix>, now: No
         shown.branch.push(rank);
         shown.scope = shown.scope.max(StickyPrefix::default().bits(client));
     }
-    view::ServiceView { ttl: daemon.aliases().answer_ttl(daemon.setup(), daemon.traffic(), id), ..view }
+    view::ServiceView {
+        ttl: daemon
+            .aliases()
+            .answer_ttl(daemon.setup(), daemon.traffic(), id),
+        ..view
+    }
 }
 
 /// Zones as secondary servers see them.
 pub fn zones(daemon: &Daemon) -> Vec<view::ServedZone> {
-    let Some(table) = daemon.table() else { return Vec::new() };
+    let Some(table) = daemon.table() else {
+        return Vec::new();
+    };
     let image = table.image();
     let views = table.zones().iter().map(|zone| view::ServedZone {
         name: zone.name.to_string(),
         serial: zone.serial.0,
-        records: image.zone(zone.name.as_wire()).map_or(0, |number| image.records(number)),
+        records: image
+            .zone(zone.name.as_wire())
+            .map_or(0, |number| image.records(number)),
         steps: zone.history.len(),
         transfers: !zone.rules.allow.is_empty(),
         withheld: zone.withheld.clone(),
-        updated: image.updates().get(zone.name.as_wire()).map_or(0, |updates| updates.size().sets),
-        conflicts: image.zone(zone.name.as_wire()).map_or(0, |number| image.names_in_conflict(number)),
+        updated: image
+            .updates()
+            .get(zone.name.as_wire())
+            .map_or(0, |updates| updates.size().sets),
+        conflicts: image
+            .zone(zone.name.as_wire())
+            .map_or(0, |number| image.names_in_conflict(number)),
         update_problems: update_problems(daemon, image, &zone.name),
-        refused: daemon.setup().refused.get(&zone.name).map(Diagnostics::brief),
+        refused: daemon
+            .setup()
+            .refused
+            .get(&zone.name)
+            .map(Diagnostics::brief),
         vacant: image.is_vacant(zone.name.as_wire()),
     });
     views.collect()
@@ -198,7 +303,10 @@ pub fn zones(daemon: &Daemon) -> Vec<view::ServedZone> {
 
 fn geo(daemon: &Daemon) -> Option<view::GeoView> {
     let databases = daemon.setup().world.databases().to_vec();
-    let trouble = daemon.reported().geo_trouble(daemon.setup()).map(str::to_owned);
+    let trouble = daemon
+        .reported()
+        .geo_trouble(daemon.setup())
+        .map(str::to_owned);
     (!databases.is_empty() || trouble.is_some()).then_some(view::GeoView { databases, trouble })
 }
 
@@ -208,27 +316,46 @@ fn decided_by(daemon: &Daemon, id: ServiceId) -> Option<String> {
     if config.sites.len() < 2 {
         return None;
     }
-    let dial = daemon.traffic().dial(id).filter(|dial| !dial.shares.is_empty());
-    let reach = if daemon.storage().is_shared() { "all sites" } else { "this site only" };
+    let dial = daemon
+        .traffic()
+        .dial(id)
+        .filter(|dial| !dial.shares.is_empty());
+    let reach = if daemon.storage().is_shared() {
+        "all sites"
+    } else {
+        "this site only"
+    };
     Some(match (dial, config.services[id].switched_by) {
         (Some(dial), _) => format!("{}, for {reach}: {}", dial.by, dial.reason),
         (None, SwitchedBy::Workflow) => format!("workflows and operators, for {reach}"),
         (None, SwitchedBy::Health) => {
-            format!("{}, by its own checks: other sites may answer differently", config.site.name)
+            format!(
+                "{}, by its own checks: other sites may answer differently",
+                config.site.name
+            )
         }
     })
 }
 
-/// The current state of one service for a client. `name`: a DNS name of the service, its own name, or a name with
-/// an ALIAS record.
-pub fn explain(daemon: &Daemon, name: &str, client: Option<&Prefix>, now: Now) -> Option<view::ServiceView> {
+/// The current state of one service for a client. `name`: a DNS name of the service, its own name,
+/// or a name with an ALIAS record.
+pub fn explain(
+    daemon: &Daemon,
+    name: &str,
+    client: Option<&Prefix>,
+    now: Now,
+) -> Option<view::ServiceView> {
     let parsed = Name::parse(name).ok();
-    if let Some(view) =
-        parsed.as_ref().zip(client).and_then(|(name, client)| explain_view(daemon, name, client))
+    if let Some(view) = parsed
+        .as_ref()
+        .zip(client)
+        .and_then(|(name, client)| explain_view(daemon, name, client))
     {
         return Some(view);
     }
-    let by_name = parsed.as_ref().and_then(|name| daemon.setup().service_of(name));
+    let by_name = parsed
+        .as_ref()
+        .and_then(|name| daemon.setup().service_of(name));
     let Some(id) = by_name.or_else(|| daemon.setup().config.services.id(name)) else {
         return explain_alias(daemon, &parsed?);
     };
@@ -241,11 +368,21 @@ pub(crate) fn explain_service(
     client: Option<&Prefix>,
     now: Now,
 ) -> view::ServiceView {
-    let blind = daemon.senses().self_check.blind().map(|blind| blind.description.clone());
+    let blind = daemon
+        .senses()
+        .self_check
+        .blind()
+        .map(|blind| blind.description.clone());
     let aliases = daemon.aliases().views(daemon.setup(), Some(id));
     let decided_by = decided_by(daemon, id);
     let view = service_view(daemon, id, client, now);
-    view::ServiceView { blind, aliases, decided_by, pools: pools::of_service(daemon, id, &view, now), ..view }
+    view::ServiceView {
+        blind,
+        aliases,
+        decided_by,
+        pools: pools::of_service(daemon, id, &view, now),
+        ..view
+    }
 }
 
 /// Explains the answer for a name with an ALIAS record, which has no regions.
@@ -254,11 +391,18 @@ fn explain_alias(daemon: &Daemon, name: &Name) -> Option<view::ServiceView> {
     let aliases = daemon.aliases().views(daemon.setup(), Some(id));
     let target = &aliases.first()?.target;
     let rule = format!("its ALIAS record leads to {target}");
-    let ttl = daemon.table().and_then(|table| table.answers(id)).map_or(0, Answers::ttl);
-    Some(view::ServiceView { aliases, ..without_regions(name, rule, ttl) })
+    let ttl = daemon
+        .table()
+        .and_then(|table| table.answers(id))
+        .map_or(0, Answers::ttl);
+    Some(view::ServiceView {
+        aliases,
+        ..without_regions(name, rule, ttl)
+    })
 }
 
-/// What is answered to a client whose view has its own records for a name, or for the target of its ALIAS record.
+/// What is answered to a client whose view has its own records for a name, or for the target of its
+/// ALIAS record.
 fn explain_view(daemon: &Daemon, name: &Name, client: &Prefix) -> Option<view::ServiceView> {
     let image = daemon.publisher().image();
     let labels = daemon.table()?.labels(client.first());
@@ -266,28 +410,43 @@ fn explain_view(daemon: &Daemon, name: &Name, client: &Prefix) -> Option<view::S
         Found::Node(node) => Some(node),
         _ => None,
     };
-    let ttl = |node: Node<'_>| node.sets().next().map_or(0, |set| u32::from_be_bytes(set.ttl()));
+    let ttl = |node: Node<'_>| {
+        node.sets()
+            .next()
+            .map_or(0, |set| u32::from_be_bytes(set.ttl()))
+    };
     if let Some(view) = image.answering_view(labels, name.as_wire()) {
         let rule = format!("the view `{view}` answers this client with its own records");
         return Some(without_regions(name, rule, node.map_or(0, ttl)));
     }
     let target = image.alias_target_in_view(labels, &node?)?;
-    let rule =
-        format!("its ALIAS record leads to {}, as defined in this client's view", ShowName(target.name()));
+    let rule = format!(
+        "its ALIAS record leads to {}, as defined in this client's view",
+        ShowName(target.name())
+    );
     Some(without_regions(name, rule, ttl(target)))
 }
 
 /// Why updates of a zone are not served, or not at all sites.
 fn update_problems(daemon: &Daemon, image: &Image, apex: &Name) -> Vec<String> {
-    let zone = image.zone(apex.as_wire()).filter(|zone| image.names_in_conflict(*zone) > 0);
-    let mut problems = zone.map(|zone| pointsman_decide::conflicts(image, zone)).unwrap_or_default();
-    let is_split = image.updates().get(apex.as_wire()).is_some_and(|zone| zone.format == Format::KeyPerSet);
-    let outdated = if is_split { daemon.storage().outdated_sites() } else { Default::default() };
-    problems.extend(
-        outdated
-            .into_iter()
-            .map(|site| format!("the release at {site} cannot read the updates of {apex}: upgrade it")),
-    );
+    let zone = image
+        .zone(apex.as_wire())
+        .filter(|zone| image.names_in_conflict(*zone) > 0);
+    let mut problems = zone
+        .map(|zone| pointsman_decide::conflicts(image, zone))
+        .unwrap_or_default();
+    let is_split = image
+        .updates()
+        .get(apex.as_wire())
+        .is_some_and(|zone| zone.format == Format::KeyPerSet);
+    let outdated = if is_split {
+        daemon.storage().outdated_sites()
+    } else {
+        Default::default()
+    };
+    problems.extend(outdated.into_iter().map(|site| {
+        format!("the release at {site} cannot read the updates of {apex}: upgrade it")
+    }));
     problems
 }
 

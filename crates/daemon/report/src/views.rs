@@ -1,10 +1,13 @@
 //! Builds the views of regions, checks, clusters and services.
 
-use pointsman_base::{CheckId, Health, Index as _, Now, Prefix, RegionId, ServiceId, legible, listed};
+use pointsman_base::{
+    CheckId, Health, Index as _, Now, Prefix, RegionId, ServiceId, legible, listed,
+};
 use pointsman_cluster::{Linearizable, LinearizableResult};
 use pointsman_config::{Config, Layers};
 use pointsman_decide::view::{
-    CheckView, ClientView, GroupView, PlaceView, ProofView, RegionView, ServiceView, answers, elsewhere,
+    CheckView, ClientView, GroupView, PlaceView, ProofView, RegionView, ServiceView, answers,
+    elsewhere,
 };
 use pointsman_decide::{HealthTracker, Setup, Traffic};
 use pointsman_policy::{Duty, UNKNOWN, branch, explain_fastest};
@@ -26,7 +29,11 @@ pub(crate) fn regions(
         let obligations = obligations(name);
         let held = || {
             let services = traffic.held_services(region);
-            listed(&services.map(|id| config.services.name(id).to_string()).collect::<Vec<_>>())
+            listed(
+                &services
+                    .map(|id| config.services.name(id).to_string())
+                    .collect::<Vec<_>>(),
+            )
         };
         let duty_why = match duty {
             Duty::Active => traffic.override_of(region).map(ToString::to_string),
@@ -40,7 +47,9 @@ pub(crate) fn regions(
             name: name.to_string(),
             location: config.regions[region].location,
             health,
-            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
+            last_known: (health == Health::Unknown)
+                .then(|| state.known_health())
+                .flatten(),
             since: unknown_since.or_else(|| known.map(|known| known.since)),
             why: state.why().to_string(),
             duty,
@@ -67,7 +76,9 @@ fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> V
         Some(PlaceView {
             region: config.regions.name(*region).to_string(),
             health,
-            last_known: (health == Health::Unknown).then(|| state.known_health()).flatten(),
+            last_known: (health == Health::Unknown)
+                .then(|| state.known_health())
+                .flatten(),
             why: state.why().to_string(),
             checks: check_views(config, senses, layers, now),
         })
@@ -76,15 +87,24 @@ fn places(config: &Config, senses: &HealthTracker, id: ServiceId, now: Now) -> V
 }
 
 /// The state of the checks of these layers, bottom-up.
-fn check_views(config: &Config, senses: &HealthTracker, layers: &Layers, now: Now) -> Vec<CheckView> {
+fn check_views(
+    config: &Config,
+    senses: &HealthTracker,
+    layers: &Layers,
+    now: Now,
+) -> Vec<CheckView> {
     let checks = layers.values().flat_map(|layer| &layer.checks);
-    checks.map(|check| check_view(config, senses, *check, now)).collect()
+    checks
+        .map(|check| check_view(config, senses, *check, now))
+        .collect()
 }
 
 /// The state of this site's anchors.
 pub(crate) fn anchors(config: &Config, senses: &HealthTracker, now: Now) -> Vec<CheckView> {
     let anchors = config.self_check.iter().flat_map(|own| &own.anchors);
-    anchors.map(|check| check_view(config, senses, *check, now)).collect()
+    anchors
+        .map(|check| check_view(config, senses, *check, now))
+        .collect()
 }
 
 fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now) -> CheckView {
@@ -105,12 +125,21 @@ fn check_view(config: &Config, senses: &HealthTracker, check: CheckId, now: Now)
 /// The state of all groups of voters.
 pub(crate) fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<GroupView> {
     let view = |(id, group): (_, &pointsman_config::Group)| {
-        let judgement = senses.groups[id].judgement.as_ref().map(|(judgement, _)| judgement);
+        let judgement = senses.groups[id]
+            .judgement
+            .as_ref()
+            .map(|(judgement, _)| judgement);
         let regions = judgement.map(|judgement| {
-            let differing =
-                judgement.regions.iter().filter(|(_, (standing, _))| *standing != judgement.verdict);
+            let differing = judgement
+                .regions
+                .iter()
+                .filter(|(_, (standing, _))| *standing != judgement.verdict);
             let description = differing.map(|(region, (standing, reason))| {
-                (config.regions.name(*region).to_string(), *standing, reason.clone())
+                (
+                    config.regions.name(*region).to_string(),
+                    *standing,
+                    reason.clone(),
+                )
             });
             description.collect()
         });
@@ -118,9 +147,14 @@ pub(crate) fn groups(config: &Config, senses: &HealthTracker, now: Now) -> Vec<G
             name: config.groups.name(id).to_string(),
             kind: config.clusters[group.cluster].kind.as_str().to_owned(),
             standing: judgement.map(|judgement| judgement.verdict),
-            reason: judgement.map_or("not asked yet".to_owned(), |judgement| judgement.reason.clone()),
+            reason: judgement.map_or("not asked yet".to_owned(), |judgement| {
+                judgement.reason.clone()
+            }),
             evidence: senses.evidence(config, id),
-            proof: senses.groups[id].proof.as_ref().map(|proof| proof_view(proof, now)),
+            proof: senses.groups[id]
+                .proof
+                .as_ref()
+                .map(|proof| proof_view(proof, now)),
             regions: regions.unwrap_or_default(),
         }
     };
@@ -140,12 +174,18 @@ pub(crate) fn service(
     let service = &config.services[id];
     let audience = &setup.audiences[id.position()];
     let class = client.map_or(UNKNOWN, |client| audience.class_of(client).number);
-    let (rule, regions) = traffic.explain(config, senses, id, audience, class, now.mono).unwrap_or_default();
+    let (rule, regions) = traffic
+        .explain(config, senses, id, audience, class, now.mono)
+        .unwrap_or_default();
     let choice = traffic.choice(id);
     let name = |region: RegionId| &**config.regions.name(region);
     ServiceView {
         name: config.services.name(id).to_string(),
-        names: service.names.iter().map(|(name, _)| name.to_string()).collect(),
+        names: service
+            .names
+            .iter()
+            .map(|(name, _)| name.to_string())
+            .collect(),
         switched_by: service.switched_by,
         answers: answers(config, choice, class),
         rule,
@@ -163,7 +203,11 @@ pub(crate) fn service(
                     explain_fastest(&service.policy, &setup.world, client.first()),
                 ]
                 .concat(),
-                scope: if narrows { audience.class_of(client).scope } else { 0 },
+                scope: if narrows {
+                    audience.class_of(client).scope
+                } else {
+                    0
+                },
             }
         }),
         blind: None,
@@ -185,5 +229,9 @@ fn proof_view(proof: &Linearizable, now: Now) -> ProofView {
     };
     let result = result.to_owned();
     let reason = legible(reason).into_owned();
-    ProofView { result, reason, age: now.mono.since(proof.at).as_secs_f64() }
+    ProofView {
+        result,
+        reason,
+        age: now.mono.since(proof.at).as_secs_f64(),
+    }
 }

@@ -62,19 +62,22 @@ impl AdviceCause {
     pub fn advice(self) -> Advice {
         match self {
             Self::Serving => Advice::Announce,
-            Self::Settling | Self::Blind | Self::Alone | Self::NoSharedState | Self::DrainSuspended => {
-                Advice::LastResort
-            }
+            Self::Settling
+            | Self::Blind
+            | Self::Alone
+            | Self::NoSharedState
+            | Self::DrainSuspended => Advice::LastResort,
             Self::Drained | Self::SocketFails | Self::Stopping | Self::NotServing | Self::Other => {
                 Advice::Withdraw
             }
         }
     }
 
-    /// Whether a drained site can rely on a site in this state. Two drained sites must not rely on each other, or both
-    /// would come and go together.
+    /// Whether a drained site can rely on a site in this state. Two drained sites must not rely on
+    /// each other, or both would come and go together.
     pub fn takes_queries(self) -> bool {
-        self.advice() != Advice::Withdraw && !matches!(self, Self::DrainSuspended | Self::NoSharedState)
+        self.advice() != Advice::Withdraw
+            && !matches!(self, Self::DrainSuspended | Self::NoSharedState)
     }
 
     /// The state, as words that follow a site's name.
@@ -96,6 +99,9 @@ impl AdviceCause {
 
     /// Whether operators should see this state, and no other field of a site's status shows it.
     pub fn is_notable(self) -> bool {
-        matches!(self, Self::DrainSuspended | Self::Drained | Self::SocketFails | Self::Stopping)
+        matches!(
+            self,
+            Self::DrainSuspended | Self::Drained | Self::SocketFails | Self::Stopping
+        )
     }
 }

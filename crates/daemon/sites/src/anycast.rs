@@ -16,6 +16,9 @@ impl Sites {
 
     /// The leader site, if its release cannot drain sites.
     pub(super) fn leader_without_site_drains(&self) -> Option<String> {
-        self.leader().filter(|leader| self.report_of(leader).is_some_and(|report| report.anycast.is_none()))
+        self.leader().filter(|leader| {
+            self.report_of(leader)
+                .is_some_and(|report| report.anycast.is_none())
+        })
     }
 }

@@ -19,7 +19,8 @@ pub(super) fn local_write(key: impl ToString, value: Option<&impl Serialize>) ->
 pub enum SitesChange {
     /// Write this to the site's own store.
     Store(LocalWrite),
-    /// The shared journal has an order to an execution, given at this time, which belongs into this site's history.
+    /// The shared journal has an order to an execution, given at this time, which belongs into this
+    /// site's history.
     Steered(Timestamp, ExecutionOrder),
     /// Another site has just lost the named region, so it should be probed now.
     RegionSuspected(String),
@@ -27,7 +28,8 @@ pub enum SitesChange {
     ClockSkew(String),
     /// The order that waits under this key has its reply.
     Reply(String, Reply),
-    /// The leader has taken an order that this site had applied alone, or has refused it for this reason.
+    /// The leader has taken an order that this site had applied alone, or has refused it for this
+    /// reason.
     OwedOrderSettled(OrderKind, Option<String>),
     /// Notify the channels.
     Notice {
@@ -44,7 +46,8 @@ pub enum SitesChange {
     Restored {
         /// The text for the log.
         description: String,
-        /// The owner and the reason of the order that chose the copy; `None` if it was chosen automatically.
+        /// The owner and the reason of the order that chose the copy; `None` if it was chosen
+        /// automatically.
         chosen_by: Option<(String, String)>,
     },
     /// This site's copy had changes that the chosen one lacks, as the text describes.

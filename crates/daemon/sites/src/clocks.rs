@@ -1,7 +1,8 @@
 //! Measures how far the wall clocks of the other sites are from this site's.
 //!
-//! Each site publishes its time when it joins, when its clock is stepped, when another site asks, and once an hour.
-//! A reading is too early by its delivery time, so small offsets are treated as none.
+//! Each site publishes its time when it joins, when its clock is stepped, when another site asks,
+//! and once an hour. A reading is too early by its delivery time, so small offsets are treated as
+//! none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use serde::{Deserialize, Serialize};
 pub(super) const UNCERTAINTY: SignedDuration = SignedDuration::from_secs(1);
 /// Offsets up to this are neither reported nor corrected.
 const TOLERATED: SignedDuration = SignedDuration::from_secs(2);
-/// Least and most time between two readings of one site. Each is a write that etcd keeps in its history.
+/// Least and most time between two readings of one site. Each is a write that etcd keeps in its
+/// history.
 const EVERY: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(3600)];
 /// How long the other sites may take to answer a request for their time.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(3);
@@ -44,9 +46,13 @@ pub(super) struct Clocks {
 }
 
 impl Clocks {
-    /// Continues with the measurements of an earlier process: a site that is away cannot be measured again.
+    /// Continues with the measurements of an earlier process: a site that is away cannot be
+    /// measured again.
     pub(super) fn new(offsets: Offsets) -> Self {
-        Self { offsets, ..Self::default() }
+        Self {
+            offsets,
+            ..Self::default()
+        }
     }
 
     /// Starts a new round of measurements, because this site has joined the store.
@@ -64,9 +70,13 @@ impl Clocks {
     /// Notices a step of this site's wall clock, and returns it.
     pub(super) fn step(&mut self, now: Now) -> Option<SignedDuration> {
         let anchor = *self.anchor.get_or_insert(now);
-        let step = now.wall.duration_since(anchor.wall + now.mono.since(anchor.mono));
+        let step = now
+            .wall
+            .duration_since(anchor.wall + now.mono.since(anchor.mono));
         (step.abs() > UNCERTAINTY).then(|| {
-            self.offsets.values_mut().for_each(|offset| *offset -= millis(step));
+            self.offsets
+                .values_mut()
+                .for_each(|offset| *offset -= millis(step));
             self.anchor = Some(now);
             self.changed = true;
             self.asks = true;
@@ -74,7 +84,8 @@ impl Clocks {
         })
     }
 
-    /// Processes a reading that another site has just published. Returns whether it shows a new skew.
+    /// Processes a reading that another site has just published. Returns whether it shows a new
+    /// skew.
     pub(super) fn hear(&mut self, site: &str, reading: Reading, now: Now) -> bool {
         let offset = reading.at.duration_since(now.wall);
         let before = self.offset(site);
@@ -91,11 +102,16 @@ impl Clocks {
     /// The reading to publish now, if one is due.
     pub(super) fn publish(&mut self, now: Now) -> Option<Reading> {
         let pause = EVERY[usize::from(!(self.asks || self.is_asked))];
-        self.published.is_none_or(|at| now.mono.since(at) >= pause).then(|| {
-            self.published = Some(now.mono);
-            self.is_asked = false;
-            Reading { at: now.wall, asks: std::mem::take(&mut self.asks) }
-        })
+        self.published
+            .is_none_or(|at| now.mono.since(at) >= pause)
+            .then(|| {
+                self.published = Some(now.mono);
+                self.is_asked = false;
+                Reading {
+                    at: now.wall,
+                    asks: std::mem::take(&mut self.asks),
+                }
+            })
     }
 
     /// The offsets, if they must be stored again.
@@ -105,7 +121,9 @@ impl Clocks {
 
     /// How far a site's clock is ahead of this site's; `None` if that was never measured.
     pub(super) fn offset(&self, site: &str) -> Option<SignedDuration> {
-        self.offsets.get(site).map(|offset| SignedDuration::from_millis(*offset))
+        self.offsets
+            .get(site)
+            .map(|offset| SignedDuration::from_millis(*offset))
     }
 
     /// The offset of a site's clock, if it is too large to be a measurement error.
@@ -113,15 +131,22 @@ impl Clocks {
         self.offset(site).filter(|offset| offset.abs() > TOLERATED)
     }
 
-    /// The current time by another site's clock. For a site that was never measured the slowest clock counts, so that
-    /// nothing ends early.
+    /// The current time by another site's clock. For a site that was never measured the slowest
+    /// clock counts, so that nothing ends early.
     pub(super) fn now_at(&self, site: &str, now: Now) -> Now {
         let skew = if self.offsets.contains_key(site) {
             self.skew(site)
         } else {
-            self.offsets.keys().filter_map(|site| self.skew(site)).filter(SignedDuration::is_negative).min()
+            self.offsets
+                .keys()
+                .filter_map(|site| self.skew(site))
+                .filter(SignedDuration::is_negative)
+                .min()
         };
-        Now { wall: shifted(now.wall, skew.unwrap_or_default()), ..now }
+        Now {
+            wall: shifted(now.wall, skew.unwrap_or_default()),
+            ..now
+        }
     }
 
     /// Forgets the sites that are not configured any more.
@@ -143,18 +168,34 @@ mod tests {
     use super::*;
 
     fn at(mono: u64, wall: i64) -> Now {
-        Now { mono: Mono(Duration::from_secs(mono)), wall: Timestamp::from_second(wall).unwrap() }
+        Now {
+            mono: Mono(Duration::from_secs(mono)),
+            wall: Timestamp::from_second(wall).unwrap(),
+        }
     }
 
     #[test]
     fn another_sites_time_survives_a_step_of_this_sites_clock() {
         let mut clocks = Clocks::default();
         assert_eq!(clocks.step(at(0, 7200)), None);
-        assert!(clocks.hear("a", Reading { at: at(0, 0).wall, asks: false }, at(0, 7200)));
+        assert!(clocks.hear(
+            "a",
+            Reading {
+                at: at(0, 0).wall,
+                asks: false
+            },
+            at(0, 7200)
+        ));
         assert_eq!(clocks.now_at("a", at(10, 7210)), at(10, 10));
         assert_eq!(clocks.now_at("unmeasured", at(10, 7210)), at(10, 10));
-        assert_eq!(clocks.step(at(20, 20)), Some(SignedDuration::from_secs(-7200)));
-        assert_eq!((clocks.skew("a"), clocks.now_at("a", at(20, 20))), (None, at(20, 20)));
+        assert_eq!(
+            clocks.step(at(20, 20)),
+            Some(SignedDuration::from_secs(-7200))
+        );
+        assert_eq!(
+            (clocks.skew("a"), clocks.now_at("a", at(20, 20))),
+            (None, at(20, 20))
+        );
     }
 
     #[test]
@@ -166,8 +207,16 @@ mod tests {
         for second in 0..3000 {
             let here = at(second, second.cast_signed());
             let there = at(second, 500 + second.cast_signed());
-            readings += one.publish(here).map(|reading| other.hear("one", reading, there)).iter().count();
-            readings += other.publish(there).map(|reading| one.hear("other", reading, here)).iter().count();
+            readings += one
+                .publish(here)
+                .map(|reading| other.hear("one", reading, there))
+                .iter()
+                .count();
+            readings += other
+                .publish(there)
+                .map(|reading| one.hear("other", reading, here))
+                .iter()
+                .count();
         }
         assert_eq!(one.skew("other"), Some(SignedDuration::from_secs(500)));
         assert!(readings <= 6, "{readings}");

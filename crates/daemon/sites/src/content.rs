@@ -26,7 +26,10 @@ struct StoredHead {
 
 /// The change of `head` that belongs to each write of a leader.
 pub(super) fn head_change(head: Head, at: Timestamp) -> (String, Option<String>) {
-    (Key::HEAD.to_owned(), Some(text(&StoredHead { head, at: Some(at) })))
+    (
+        Key::HEAD.to_owned(),
+        Some(text(&StoredHead { head, at: Some(at) })),
+    )
 }
 
 /// What leaders have written: the head, the state and the journal.
@@ -36,16 +39,28 @@ pub(super) struct Content(BTreeMap<String, String>);
 impl Content {
     /// The durable ones of these keys.
     pub(super) fn of(pairs: impl IntoIterator<Item = (String, String)>) -> Self {
-        Self(pairs.into_iter().filter(|(key, _)| Key::parse(key).is_durable()).collect())
+        Self(
+            pairs
+                .into_iter()
+                .filter(|(key, _)| Key::parse(key).is_durable())
+                .collect(),
+        )
     }
 
-    /// What the embedded store of a site that has never shared one becomes in a shared store. It has no head.
-    pub(super) fn from_embedded(state: &BTreeMap<String, Value>, replayed: &[Replayed], head: Head) -> Self {
+    /// What the embedded store of a site that has never shared one becomes in a shared store. It
+    /// has no head.
+    pub(super) fn from_embedded(
+        state: &BTreeMap<String, Value>,
+        replayed: &[Replayed],
+        head: Head,
+    ) -> Self {
         let mut content = Self::default();
         for (key, value) in state {
             let key = match StateKey::parse(key) {
                 StateKey::Region(region) => StateKey::Health(region),
-                StateKey::Service(service) if value.get("dial").is_some() => StateKey::Dial(service),
+                StateKey::Service(service) if value.get("dial").is_some() => {
+                    StateKey::Dial(service)
+                }
                 key @ (StateKey::Override(_)
                 | StateKey::Drain(_)
                 | StateKey::Automation
@@ -74,25 +89,37 @@ impl Content {
 
     /// The keys that begin with a prefix, with their values.
     pub(super) fn below(&self, prefix: String) -> impl Iterator<Item = (&String, &String)> {
-        self.0.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&prefix))
+        self.0
+            .range(prefix.clone()..)
+            .take_while(move |(key, _)| key.starts_with(&prefix))
     }
 
-    /// The keys of the state with their values, apart from updated record sets: there can be very many of those.
+    /// The keys of the state with their values, apart from updated record sets: there can be very
+    /// many of those.
     pub(super) fn states(&self) -> impl Iterator<Item = (StateKey<'_>, &str)> {
         let sets = StateKey::Records("").shared();
         let after = format!("{sets}{}", char::MAX);
-        let states = self.0.range(STATE.to_owned()..sets).chain(self.0.range(after..));
-        states.map_while(|(key, text)| Some((StateKey::parse(key.strip_prefix(STATE)?), text.as_str())))
+        let states = self
+            .0
+            .range(STATE.to_owned()..sets)
+            .chain(self.0.range(after..));
+        states.map_while(|(key, text)| {
+            Some((StateKey::parse(key.strip_prefix(STATE)?), text.as_str()))
+        })
     }
 
     /// The state, with its keys as in the embedded store.
     pub(super) fn state(&self) -> BTreeMap<String, Value> {
-        self.states().filter_map(|(key, text)| Some((key.to_string(), read(text)?))).collect()
+        self.states()
+            .filter_map(|(key, text)| Some((key.to_string(), read(text)?)))
+            .collect()
     }
 
     /// Whether no service was ever dialled, and no zone was updated.
     pub(super) fn is_unused(&self) -> bool {
-        !self.states().any(|(key, _)| matches!(key, StateKey::Dial(_) | StateKey::Update(_)))
+        !self
+            .states()
+            .any(|(key, _)| matches!(key, StateKey::Dial(_) | StateKey::Update(_)))
     }
 
     pub(super) fn has(&self, key: &str) -> bool {
@@ -116,7 +143,10 @@ impl Content {
             match text {
                 Some(text) => drop(self.0.insert(key.clone(), text.clone())),
                 None if key.ends_with('/') => {
-                    let gone: Vec<String> = self.below(key.clone()).map(|(key, _)| key.clone()).collect();
+                    let gone: Vec<String> = self
+                        .below(key.clone())
+                        .map(|(key, _)| key.clone())
+                        .collect();
                     gone.iter().for_each(|key| drop(self.0.remove(key)));
                 }
                 None => drop(self.0.remove(key)),
@@ -126,9 +156,17 @@ impl Content {
 
     /// The changes that turn this content into `other`.
     pub(super) fn changes_to(&self, other: &Self) -> Changes {
-        let gone = self.0.keys().filter(|key| !other.0.contains_key(*key)).map(|key| (key.clone(), None));
-        let new = other.0.iter().filter(|(key, text)| self.0.get(*key) != Some(text));
-        gone.chain(new.map(|(key, text)| (key.clone(), Some(text.clone())))).collect()
+        let gone = self
+            .0
+            .keys()
+            .filter(|key| !other.0.contains_key(*key))
+            .map(|key| (key.clone(), None));
+        let new = other
+            .0
+            .iter()
+            .filter(|(key, text)| self.0.get(*key) != Some(text));
+        gone.chain(new.map(|(key, text)| (key.clone(), Some(text.clone()))))
+            .collect()
     }
 
     /// The newest write; `None` if no leader has written this.
@@ -147,7 +185,10 @@ impl Content {
         if self.text(StateKey::Filling).is_some() {
             return None;
         }
-        Some(Version { head, lineage: self.get(StateKey::Lineage) })
+        Some(Version {
+            head,
+            lineage: self.get(StateKey::Lineage),
+        })
     }
 
     /// The workflow engine that the journal describes.
@@ -166,7 +207,8 @@ impl Content {
     }
 }
 
-/// Parses a value. Callers that would lose state with an unreadable one use [`StateKey::check`] first.
+/// Parses a value. Callers that would lose state with an unreadable one use [`StateKey::check`]
+/// first.
 pub(super) fn read<T: DeserializeOwned>(text: &str) -> Option<T> {
     serde_json::from_str(text).ok()
 }

@@ -57,7 +57,8 @@ impl Counters {
         Self(numbers.collect())
     }
 
-    /// Raises the numbers in `content` to these. A serial goes above them, because its content may differ.
+    /// Raises the numbers in `content` to these. A serial goes above them, because its content may
+    /// differ.
     pub(super) fn raise(&self, content: &mut Content) {
         for (key, floor) in &self.0 {
             let key = StateKey::parse(key);
@@ -66,7 +67,8 @@ impl Counters {
                 StateKey::Zone(_) => Some(json!({"digest": 0})),
                 _ => None,
             };
-            let Some((field, mut value)) = Self::field(key).zip(content.get::<Value>(key).or_else(empty))
+            let Some((field, mut value)) =
+                Self::field(key).zip(content.get::<Value>(key).or_else(empty))
             else {
                 continue;
             };

@@ -18,9 +18,12 @@ impl Sites {
         self.usage
     }
 
-    /// Whether the shared store is behind some site's copy, so that the sites wait for one to be written back.
+    /// Whether the shared store is behind some site's copy, so that the sites wait for one to be
+    /// written back.
     pub fn is_recovering(&self) -> bool {
-        self.recovery.as_ref().is_some_and(|it| it.alarm().is_some())
+        self.recovery
+            .as_ref()
+            .is_some_and(|it| it.alarm().is_some())
     }
 
     /// What the shared store has while the sites are recovering.
@@ -32,10 +35,18 @@ impl Sites {
         Some(summary(&recovery.store, now))
     }
 
-    /// The state of a workflow's triggers, as the leader reports it; `None` if this site leads, or none does.
+    /// The state of a workflow's triggers, as the leader reports it; `None` if this site leads, or
+    /// none does.
     pub fn trigger_elsewhere(&self, workflow: &str) -> Option<(String, String)> {
         let idle = || ("idle".to_owned(), String::new());
-        Some(self.other_leader()?.1.triggers.get(workflow).cloned().unwrap_or_else(idle))
+        Some(
+            self.other_leader()?
+                .1
+                .triggers
+                .get(workflow)
+                .cloned()
+                .unwrap_or_else(idle),
+        )
     }
 
     /// Why the leader holds workflows; `None` if this site leads, or none does.
@@ -53,7 +64,12 @@ impl Sites {
     /// Whether another site leads and cannot run this workflow or trigger.
     pub fn leader_lacks(&self, name: &str) -> bool {
         self.other_leader().is_some_and(|(leader, report)| {
-            report.mode != Mode::Act || self.peers.offers.get(leader).is_some_and(|offers| !offers.has(name))
+            report.mode != Mode::Act
+                || self
+                    .peers
+                    .offers
+                    .get(leader)
+                    .is_some_and(|offers| !offers.has(name))
         })
     }
 
@@ -75,7 +91,10 @@ impl Sites {
         // Leaders of release 0.1 do not say what they can run.
         let is_idle = report.config != self.digest && !report.triggers.contains_key(workflow);
         (is_idle || self.leader_lacks(&trigger_name(workflow, name))).then(|| {
-            format!("{leader} is the leader, and its configuration does not start {workflow} for {name}: reload or stop that site")
+            format!(
+                "{leader} is the leader, and its configuration does not start {workflow} for \
+                 {name}: reload or stop that site"
+            )
         })
     }
 
@@ -88,18 +107,26 @@ impl Sites {
 
     /// The other sites that serve DNS, and are known not to be connected to the store.
     pub fn disconnected<'a>(&self, config: &'a Config) -> Vec<&'a String> {
-        let others =
-            config.sites.iter().filter(|site| **site != self.name && !config.observers.contains(site));
-        others.filter(|site| self.cut_off().is_none() && !self.peers.reports.contains_key(*site)).collect()
+        let others = config
+            .sites
+            .iter()
+            .filter(|site| **site != self.name && !config.observers.contains(site));
+        others
+            .filter(|site| self.cut_off().is_none() && !self.peers.reports.contains_key(*site))
+            .collect()
     }
 
-    /// Why the sites that are connected now could not agree on the loss of a region; `None` if they could.
+    /// Why the sites that are connected now could not agree on the loss of a region; `None` if they
+    /// could.
     pub fn lacks_voters(&self, config: &Config, region: RegionId) -> Option<String> {
         let spare = spare_sites(config, region)?;
         if self.cut_off().is_some() {
             return None;
         }
-        let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
+        let outside = config
+            .sites
+            .iter()
+            .filter(|site| config.site_regions.get(*site) != Some(&region));
         let is_absent = |site: &&String| match self.peers.reports.get(*site) {
             Some(report) => report.blind.is_some() || self.reaches_only(config, report, region),
             None => **site != self.name,
@@ -109,14 +136,15 @@ impl Sites {
             let name = config.regions.name(region);
             let needed = config.evidence;
             format!(
-                "the loss of {name} would start nothing: {needed} sites outside it must agree, and too few are left (disconnected, blind, or cut off from the other regions: {})",
+                "the loss of {name} would start nothing: {needed} sites outside it must agree, and \
+                 too few are left (disconnected, blind, or cut off from the other regions: {})",
                 listed(&absent)
             )
         })
     }
 
-    /// Whether a site is cut off from all regions but this one. Without anchors, it could not tell the loss of this
-    /// region from that of its own uplink, and would abstain.
+    /// Whether a site is cut off from all regions but this one. Without anchors, it could not tell
+    /// the loss of this region from that of its own uplink, and would abstain.
     fn reaches_only(&self, config: &Config, report: &SiteReport, region: RegionId) -> bool {
         let others = || config.regions.ids().filter(|other| *other != region);
         config.self_check.is_none()
@@ -129,8 +157,16 @@ impl Sites {
     pub(super) fn skew_text(&self, site: &str) -> Option<String> {
         let skew = self.clocks.skew(site)?;
         let span = std::time::Duration::from_secs(skew.unsigned_abs().as_secs_f64().round() as u64);
-        let direction = if skew.is_negative() { "behind" } else { "ahead of" };
-        Some(format!("its clock is {} {direction} that of {}", rounded_span(span), self.name))
+        let direction = if skew.is_negative() {
+            "behind"
+        } else {
+            "ahead of"
+        };
+        Some(format!(
+            "its clock is {} {direction} that of {}",
+            rounded_span(span),
+            self.name
+        ))
     }
 
     /// The state of all sites. `own`: the current report of this one.
@@ -138,28 +174,50 @@ impl Sites {
         let leader = self.leader();
         let view = |name: &String| {
             let here = *name == self.name;
-            let report = if here { Some(own) } else { self.peers.reports.get(name) };
-            let region = config.site_regions.get(name).map(|region| config.regions.name(*region).to_string());
+            let report = if here {
+                Some(own)
+            } else {
+                self.peers.reports.get(name)
+            };
+            let region = config
+                .site_regions
+                .get(name)
+                .map(|region| config.regions.name(*region).to_string());
             let same_config = report.is_none_or(|report| report.config == own.config);
             let mut differs = Vec::from_iter(self.skew_text(name));
             if !same_config {
                 differs.push("it has a different configuration".to_owned());
             }
             for (service, regions) in report.iter().flat_map(|report| &report.unable) {
-                differs.push(format!("it cannot follow the dial of {service} to {}", listed(regions)));
+                differs.push(format!(
+                    "it cannot follow the dial of {service} to {}",
+                    listed(regions)
+                ));
             }
-            if report.is_some_and(|it| !it.reads_part_drains) && self.stored_drains().next().is_some() {
-                differs.push("its release ignores the drains of addresses and single services".to_owned());
+            if report.is_some_and(|it| !it.reads_part_drains)
+                && self.stored_drains().next().is_some()
+            {
+                differs.push(
+                    "its release ignores the drains of addresses and single services".to_owned(),
+                );
             }
             if !here && let Some(report) = report {
                 for (service, answers) in &report.answers {
                     if own.answers.get(service).is_some_and(|here| here != answers) {
-                        let answers = if answers.is_empty() { "no region" } else { answers };
+                        let answers = if answers.is_empty() {
+                            "no region"
+                        } else {
+                            answers
+                        };
                         differs.push(format!("it answers {service} with {answers}"));
                     }
                 }
                 for (region, Sighting { health, .. }) in &report.regions {
-                    if own.regions.get(region).is_some_and(|here| here.health != *health) {
+                    if own
+                        .regions
+                        .get(region)
+                        .is_some_and(|here| here.health != *health)
+                    {
                         differs.push(format!("it sees {region} {health}"));
                     }
                 }
@@ -170,7 +228,11 @@ impl Sites {
                 leads: leader.as_ref() == Some(name),
                 region,
                 connected: report.is_some() && (!here || self.alone().is_none()),
-                away_since: if here { None } else { self.peers.away.get(name).copied() },
+                away_since: if here {
+                    None
+                } else {
+                    self.peers.away.get(name).copied()
+                },
                 serving: report.is_some_and(|report| report.serving),
                 is_witness: config.observers.contains(name),
                 anycast: report.and_then(|report| report.anycast),

@@ -1,10 +1,11 @@
 //! Which site should lead.
 //!
-//! A site yields to one with a smaller [`Handicap`]. No handicap rules a site out, so some site always leads.
+//! A site yields to one with a smaller [`Handicap`]. No handicap rules a site out, so some site
+//! always leads.
 //!
-//! Among equals, a site yields to one that can run strictly more workflows. That is a partial order, so leadership does
-//! not oscillate. If each can run something that the other cannot, a site yields only while the other has a failover to
-//! start and it has none itself.
+//! Among equals, a site yields to one that can run strictly more workflows. That is a partial
+//! order, so leadership does not oscillate. If each can run something that the other cannot, a site
+//! yields only while the other has a failover to start and it has none itself.
 
 use std::collections::BTreeSet;
 
@@ -22,15 +23,24 @@ impl Offers {
         if config.mode != Mode::Act {
             return Self::default();
         }
-        let workflows = setup.workflows.iter().zip(&config.workflows).flat_map(|(workflow, use_)| {
-            let regions = use_.when.iter().map(|when| when.region);
-            let regions = regions.chain(use_.returns.iter().map(|when| when.region));
-            let triggers = regions.map(|region| trigger_name(&workflow.name, config.regions.name(region)));
-            // A site whose configuration lacks the scope would miss its failures, and so must yield.
-            let scope = (use_.scope == ScopeKind::Own).then(|| trigger_name(&workflow.name, "own scope"));
-            triggers.chain([workflow.name.clone()]).chain(scope)
-        });
-        // The empty name stands for executions that are open, which continue even without their file.
+        let workflows =
+            setup
+                .workflows
+                .iter()
+                .zip(&config.workflows)
+                .flat_map(|(workflow, use_)| {
+                    let regions = use_.when.iter().map(|when| when.region);
+                    let regions = regions.chain(use_.returns.iter().map(|when| when.region));
+                    let triggers = regions
+                        .map(|region| trigger_name(&workflow.name, config.regions.name(region)));
+                    // A site whose configuration lacks the scope would miss its failures, and so
+                    // must yield.
+                    let scope = (use_.scope == ScopeKind::Own)
+                        .then(|| trigger_name(&workflow.name, "own scope"));
+                    triggers.chain([workflow.name.clone()]).chain(scope)
+                });
+        // The empty name stands for executions that are open, which continue even without their
+        // file.
         Self(workflows.chain([String::new()]).collect())
     }
 
@@ -73,9 +83,10 @@ pub(super) struct Candidate<'a> {
 
 impl Candidate<'_> {
     pub(super) fn yields_to(self, other: Self) -> bool {
-        let runs_more =
-            other.offers.0.len() > self.offers.0.len() && other.offers.0.is_superset(&self.offers.0);
-        runs_more || (self.due.is_empty() && other.due.iter().any(|trigger| !self.offers.has(trigger)))
+        let runs_more = other.offers.0.len() > self.offers.0.len()
+            && other.offers.0.is_superset(&self.offers.0);
+        runs_more
+            || (self.due.is_empty() && other.due.iter().any(|trigger| !self.offers.has(trigger)))
     }
 }
 
@@ -86,18 +97,33 @@ mod tests {
     /// Every combination of three sites and three triggers, of which any are due.
     #[test]
     fn some_site_always_stands_and_one_that_can_start_a_failover_is_preferred() {
-        let names = |bits: u32| (0..3).filter(move |bit| bits >> bit & 1 == 1).map(|bit| bit.to_string());
+        let names = |bits: u32| {
+            (0..3)
+                .filter(move |bit| bits >> bit & 1 == 1)
+                .map(|bit| bit.to_string())
+        };
         for case in 0..1 << 12 {
             let bits = [case & 7, case >> 3 & 7, case >> 6 & 7];
             let contested = (case >> 9) & !(bits[0] & bits[1] & bits[2]);
-            let sites =
-                bits.map(|bits| (Offers(names(bits).collect()), Vec::from_iter(names(bits & contested))));
-            let sites = sites.each_ref().map(|(offers, due)| Candidate { offers, due });
-            let standing: Vec<_> =
-                sites.iter().filter(|site| !sites.iter().any(|other| site.yields_to(*other))).collect();
+            let sites = bits.map(|bits| {
+                (
+                    Offers(names(bits).collect()),
+                    Vec::from_iter(names(bits & contested)),
+                )
+            });
+            let sites = sites
+                .each_ref()
+                .map(|(offers, due)| Candidate { offers, due });
+            let standing: Vec<_> = sites
+                .iter()
+                .filter(|site| !sites.iter().any(|other| site.yields_to(*other)))
+                .collect();
             assert!(!standing.is_empty(), "{sites:?}");
             let is_due = sites.iter().any(|site| !site.due.is_empty());
-            assert!(standing.iter().all(|site| site.due.is_empty() != is_due), "{sites:?}");
+            assert!(
+                standing.iter().all(|site| site.due.is_empty() != is_due),
+                "{sites:?}"
+            );
         }
     }
 }

@@ -1,11 +1,12 @@
 //! Going back to a single site: converts the site's copy of the shared store into embedded state.
 //!
-//! Overrides, dials and the automation switch are already in the embedded state, including orders that the leader never
-//! received. Everything else exists only in the copy.
+//! Overrides, dials and the automation switch are already in the embedded state, including orders
+//! that the leader never received. Everything else exists only in the copy.
 //!
-//! The first release left the copy in place, so a site may have run alone next to a copy that is now stale. Only a single
-//! site writes workflow records and dynamic updates to its embedded store. If it has done so since it began to share a
-//! store, the embedded state is newer, and the copy is discarded.
+//! The first release left the copy in place, so a site may have run alone next to a copy that is
+//! now stale. Only a single site writes workflow records and dynamic updates to its embedded store.
+//! If it has done so since it began to share a store, the embedded state is newer, and the copy is
+//! discarded.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +39,8 @@ pub enum StoreMode {
     Shared,
 }
 
-/// A change of the embedded store, to be applied in one transaction before the daemon reads the store.
+/// A change of the embedded store, to be applied in one transaction before the daemon reads the
+/// store.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Conversion {
     /// State keys with their new values, as JSON; `None` removes a key.
@@ -80,8 +82,8 @@ struct Offset {
     adopted: u64,
 }
 
-/// Decides how an embedded store must change before it is used in this mode; `None` if it need not. `records` and
-/// `epoch` are those of the embedded store.
+/// Decides how an embedded store must change before it is used in this mode; `None` if it need not.
+/// `records` and `epoch` are those of the embedded store.
 ///
 /// # Errors
 /// A value or a record that cannot be read.
@@ -91,9 +93,12 @@ pub fn convert(
     records: &[Replayed],
     epoch: u64,
 ) -> Result<Option<Conversion>, String> {
-    let has_copy = state.iter().any(|(key, _)| key.strip_prefix(COPY) == Some(Key::HEAD));
-    let is_shared =
-        |key: &str| key.starts_with(COPY) || [OWED, CLOCKS, SHARED_AFTER, START, UNRECORDED].contains(&key);
+    let has_copy = state
+        .iter()
+        .any(|(key, _)| key.strip_prefix(COPY) == Some(Key::HEAD));
+    let is_shared = |key: &str| {
+        key.starts_with(COPY) || [OWED, CLOCKS, SHARED_AFTER, START, UNRECORDED].contains(&key)
+    };
     let needs_nothing = match mode {
         StoreMode::Shared => has_copy,
         StoreMode::Single => !state.iter().any(|(key, _)| is_shared(key)),
@@ -107,11 +112,17 @@ pub fn convert(
         let value = json!(last_write).to_string();
         let is_new = local.get(SHARED_AFTER) != Some(&value);
         let state = vec![(SHARED_AFTER.to_owned(), Some(value))];
-        return Ok(is_new.then_some(Conversion { state, kind: ConversionKind::Bookkeeping }));
+        return Ok(is_new.then_some(Conversion {
+            state,
+            kind: ConversionKind::Bookkeeping,
+        }));
     }
 
-    let mut changes: Changes =
-        local.keys().filter(|key| is_shared(key)).map(|key| (key.clone(), None)).collect();
+    let mut changes: Changes = local
+        .keys()
+        .filter(|key| is_shared(key))
+        .map(|key| (key.clone(), None))
+        .collect();
     // Without a head no leader has written, so the site has kept using its embedded state.
     let mut kind = ConversionKind::Bookkeeping;
     if has_copy {
@@ -127,15 +138,22 @@ pub fn convert(
             ConversionKind::Export(copy.export(&local, epoch, &mut changes)?)
         };
     }
-    Ok(Some(Conversion { state: changes.into_iter().collect(), kind }))
+    Ok(Some(Conversion {
+        state: changes.into_iter().collect(),
+        kind,
+    }))
 }
 
 /// The time of the newest workflow record or dynamic update.
 fn last_single_write(state: &Values, records: &[Replayed]) -> Option<Timestamp> {
-    let zones = state.iter().filter(|(key, _)| matches!(StateKey::parse(key), StateKey::Update(_)));
+    let zones = state
+        .iter()
+        .filter(|(key, _)| matches!(StateKey::parse(key), StateKey::Update(_)));
     let zones = zones.filter_map(|(key, text)| parse::<ZoneHead>(key, text).ok());
     let updates = zones.filter_map(|zone| zone.last_update());
-    updates.chain(records.iter().map(|record| record.stamp.at)).max()
+    updates
+        .chain(records.iter().map(|record| record.stamp.at))
+        .max()
 }
 
 /// A site's copy of the shared store.
@@ -156,37 +174,59 @@ impl SharedCopy {
         }
         let head = get(&content, Key::HEAD)?.unwrap_or_default();
         let records = replay(&content, BTreeMap::new())?;
-        let state =
-            content.into_iter().filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), text)));
-        Ok(Self { head, state: state.collect(), records })
+        let state = content
+            .into_iter()
+            .filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), text)));
+        Ok(Self {
+            head,
+            state: state.collect(),
+            records,
+        })
     }
 
     /// The newest time at which the copy is known to have been in use.
     fn last_write(&self) -> Option<Timestamp> {
         let flips = below::<Known>(&self.state, "health/").map(|known| known.since);
         let dials = below::<StoredDial>(&self.state, "dial/").filter_map(|dial| dial.at);
-        flips.chain(dials).chain(last_single_write(&self.state, &self.records)).max()
+        flips
+            .chain(dials)
+            .chain(last_single_write(&self.state, &self.records))
+            .max()
     }
 
-    fn export(self, local: &Values, epoch: u64, changes: &mut Changes) -> Result<SharedJournal, String> {
-        // These date from before the site shared a store. Marks count flips in a numbering that is replaced below.
+    fn export(
+        self,
+        local: &Values,
+        epoch: u64,
+        changes: &mut Changes,
+    ) -> Result<SharedJournal, String> {
+        // These date from before the site shared a store. Marks count flips in a numbering that is
+        // replaced below.
         let outdated = local.keys().filter(|key| {
             key.starts_with(Mark::PREFIX)
-                || matches!(StateKey::parse(key), StateKey::Disarmed | StateKey::Records(_))
+                || matches!(
+                    StateKey::parse(key),
+                    StateKey::Disarmed | StateKey::Records(_)
+                )
         });
         changes.extend(outdated.map(|key| (key.clone(), None)));
         for (key, text) in &self.state {
-            changes.extend(embedded_value(key, text, local)?.map(|(key, value)| (key, Some(value))));
+            changes
+                .extend(embedded_value(key, text, local)?.map(|(key, value)| (key, Some(value))));
         }
 
-        // The embedded store's own epoch is raised, because no record may have a higher one. That replaces the offset.
+        // The embedded store's own epoch is raised, because no record may have a higher one. That
+        // replaces the offset.
         let own: Offset = get(local, &StateKey::Ahead.to_string())?.unwrap_or_default();
         let shared: Offset = get(&self.state, &StateKey::Ahead.to_string())?.unwrap_or_default();
         let ahead = json!({ "by": 0, "adopted": own.adopted.max(shared.adopted) });
         changes.insert(StateKey::Ahead.to_string(), Some(ahead.to_string()));
-        // A leader that was stopped before its first write has used an epoch that the head does not show.
+        // A leader that was stopped before its first write has used an epoch that the head does not
+        // show.
         let dials = below::<ServiceMemory>(local, "service/").filter_map(|service| service.dial);
-        let used = dials.map(|dial| dial.token.epoch).fold(self.head.epoch, u64::max);
+        let used = dials
+            .map(|dial| dial.token.epoch)
+            .fold(self.head.epoch, u64::max);
         Ok(SharedJournal {
             records: self.records,
             next: self.head.next,
@@ -195,8 +235,13 @@ impl SharedCopy {
     }
 }
 
-/// The embedded key and value for one value of the shared state; `None` if the embedded state needs no change.
-fn embedded_value(key: &str, text: &str, local: &Values) -> Result<Option<(String, String)>, String> {
+/// The embedded key and value for one value of the shared state; `None` if the embedded state needs
+/// no change.
+fn embedded_value(
+    key: &str,
+    text: &str,
+    local: &Values,
+) -> Result<Option<(String, String)>, String> {
     let verbatim = || (key.to_owned(), text.to_owned());
     Ok(match StateKey::parse(key) {
         StateKey::Health(region) => {
@@ -206,21 +251,32 @@ fn embedded_value(key: &str, text: &str, local: &Values) -> Result<Option<(Strin
         }
         // A site applies orders only to regions and services that its configuration has.
         StateKey::Override(region) => {
-            let is_known =
-                local.contains_key(key) || local.contains_key(&StateKey::Region(region).to_string());
+            let is_known = local.contains_key(key)
+                || local.contains_key(&StateKey::Region(region).to_string());
             (!is_known).then(verbatim)
         }
         StateKey::Dial(service) => {
             let local_key = StateKey::Service(service).to_string();
             let own: ServiceMemory = get(local, &local_key)?.unwrap_or_default();
-            let StoredDial { dial, left, names, .. } = parse(key, text)?;
-            own.dial
-                .is_none()
-                .then(|| (local_key, json!(ServiceMemory { dial, left, names, ..own }).to_string()))
+            let StoredDial {
+                dial, left, names, ..
+            } = parse(key, text)?;
+            own.dial.is_none().then(|| {
+                (
+                    local_key,
+                    json!(ServiceMemory {
+                        dial,
+                        left,
+                        names,
+                        ..own
+                    })
+                    .to_string(),
+                )
+            })
         }
         StateKey::Zone(_) => serial_above(key, text, local)?.map(|value| (key.to_owned(), value)),
-        // The automation switch, drains and homes are in the embedded state, and DNSSEC keys are in files. The rest
-        // coordinates sites.
+        // The automation switch, drains and homes are in the embedded state, and DNSSEC keys are in
+        // files. The rest coordinates sites.
         StateKey::Automation
         | StateKey::Home(_)
         | StateKey::Drain(_)
@@ -236,8 +292,9 @@ fn embedded_value(key: &str, text: &str, local: &Values) -> Result<Option<(Strin
     })
 }
 
-/// This site's view of a region, with flips numbered as the sites have numbered them together: the marks of handled
-/// flips refer to those numbers. If this site disagrees with the others, its view counts as one more flip.
+/// This site's view of a region, with flips numbered as the sites have numbered them together: the
+/// marks of handled flips refer to those numbers. If this site disagrees with the others, its view
+/// counts as one more flip.
 fn renumbered(shared: Known, own: Option<Known>) -> Known {
     let Some(own) = own else { return shared };
     let armed = shared.armed || own.armed;
@@ -250,11 +307,16 @@ fn renumbered(shared: Known, own: Option<Known>) -> Known {
         (true, false) => Some(generation),
         (false, false) => shared.episode,
     };
-    Known { generation, episode, armed, ..own }
+    Known {
+        generation,
+        episode,
+        armed,
+        ..own
+    }
 }
 
-/// The stored versions of a zone, raised to a serial that other sites have published; `None` if this site has reserved
-/// that serial already.
+/// The stored versions of a zone, raised to a serial that other sites have published; `None` if
+/// this site has reserved that serial already.
 fn serial_above(key: &str, text: &str, local: &Values) -> Result<Option<String>, String> {
     #[derive(Deserialize)]
     struct Published {
@@ -281,7 +343,9 @@ fn get<T: DeserializeOwned>(values: &Values, key: &str) -> Result<Option<T>, Str
 
 /// The readable values below a prefix.
 fn below<T: DeserializeOwned>(values: &Values, prefix: &'static str) -> impl Iterator<Item = T> {
-    let values = values.iter().filter(move |(key, _)| key.starts_with(prefix));
+    let values = values
+        .iter()
+        .filter(move |(key, _)| key.starts_with(prefix));
     values.filter_map(|(_, text)| serde_json::from_str(text).ok())
 }
 
@@ -300,8 +364,7 @@ mod tests {
     }
 
     fn update(second: i64) -> Value {
-        let set =
-            json!({"name": "a.test", "type": "A", "ttl": 1, "records": [], "by": "k", "at": at(second)});
+        let set = json!({"name": "a.test", "type": "A", "ttl": 1, "records": [], "by": "k", "at": at(second)});
         json!({"serial": second, "sets": [set]})
     }
 
@@ -317,16 +380,32 @@ mod tests {
 
     /// An embedded state with these values, and a copy of a shared state with those.
     fn site(local: &[(&str, Value)], shared: &[(&str, Value)]) -> State {
-        let head = ("shared/head".to_owned(), json!({"epoch": 70, "write": 3, "next": 9}));
-        let copy = shared.iter().map(|(key, value)| (format!("shared/state/{key}"), value.clone()));
-        let copy = copy.chain([head]).map(|(key, value)| (key, value.to_string().into()));
-        local.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).chain(copy).collect()
+        let head = (
+            "shared/head".to_owned(),
+            json!({"epoch": 70, "write": 3, "next": 9}),
+        );
+        let copy = shared
+            .iter()
+            .map(|(key, value)| (format!("shared/state/{key}"), value.clone()));
+        let copy = copy
+            .chain([head])
+            .map(|(key, value)| (key, value.to_string().into()));
+        local
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), value.clone()))
+            .chain(copy)
+            .collect()
     }
 
     /// Converts the state of a store with epoch 5 in place.
     fn start(mode: StoreMode, state: &mut State) -> Result<Option<ConversionKind>, String> {
-        let stored: Vec<_> = state.iter().map(|(key, value)| (key.clone(), value.to_string())).collect();
-        let Some(conversion) = convert(mode, &stored, &[], 5)? else { return Ok(None) };
+        let stored: Vec<_> = state
+            .iter()
+            .map(|(key, value)| (key.clone(), value.to_string()))
+            .collect();
+        let Some(conversion) = convert(mode, &stored, &[], 5)? else {
+            return Ok(None);
+        };
         for (key, value) in conversion.state {
             match value {
                 Some(value) => state.insert(key, serde_json::from_str(&value).unwrap()),
@@ -338,8 +417,14 @@ mod tests {
 
     fn exported(mut state: State) -> (State, SharedJournal) {
         let kind = start(StoreMode::Single, &mut state);
-        let Ok(Some(ConversionKind::Export(journal))) = kind else { panic!("{kind:?}") };
-        assert_eq!(start(StoreMode::Single, &mut state), Ok(None), "the conversion happens once");
+        let Ok(Some(ConversionKind::Export(journal))) = kind else {
+            panic!("{kind:?}")
+        };
+        assert_eq!(
+            start(StoreMode::Single, &mut state),
+            Ok(None),
+            "the conversion happens once"
+        );
         (state, journal)
     }
 
@@ -347,25 +432,59 @@ mod tests {
     fn shared_values_become_embedded_and_the_copy_is_removed() {
         let promotion = format!("{}db", pointsman_store_protocol::PROMOTIONS);
         let loss = format!("{}db", pointsman_store_protocol::LOSSES);
-        let kept =
-            ["update/test.", "workflow.ran/move/eu", &promotion, &loss, DISARMED, "announcement/a", "told/7"];
-        let dropped =
-            ["store/lineage", "store/filling", "store/unverified", "ordered/a", "release/eu", "keys/test."];
-        let shared: Vec<_> = kept.iter().chain(&dropped).map(|key| (*key, json!(key))).collect();
-        let (mut state, _) = exported(site(&[(OWED, json!([])), (DISARMED, json!("old"))], &shared));
+        let kept = [
+            "update/test.",
+            "workflow.ran/move/eu",
+            &promotion,
+            &loss,
+            DISARMED,
+            "announcement/a",
+            "told/7",
+        ];
+        let dropped = [
+            "store/lineage",
+            "store/filling",
+            "store/unverified",
+            "ordered/a",
+            "release/eu",
+            "keys/test.",
+        ];
+        let shared: Vec<_> = kept
+            .iter()
+            .chain(&dropped)
+            .map(|key| (*key, json!(key)))
+            .collect();
+        let (mut state, _) = exported(site(
+            &[(OWED, json!([])), (DISARMED, json!("old"))],
+            &shared,
+        ));
         state.remove(&StateKey::Ahead.to_string());
-        assert_eq!(state, kept.iter().map(|key| ((*key).to_owned(), json!(key))).collect());
+        assert_eq!(
+            state,
+            kept.iter()
+                .map(|key| ((*key).to_owned(), json!(key)))
+                .collect()
+        );
     }
 
     #[test]
     fn marks_and_the_disarmed_state_from_before_sharing_do_not_return() {
-        let (state, _) = exported(site(&[("workflow.ran/move/eu", json!(9)), (DISARMED, json!({}))], &[]));
-        assert_eq!(state.keys().collect::<Vec<_>>(), [&StateKey::Ahead.to_string()]);
+        let (state, _) = exported(site(
+            &[("workflow.ran/move/eu", json!(9)), (DISARMED, json!({}))],
+            &[],
+        ));
+        assert_eq!(
+            state.keys().collect::<Vec<_>>(),
+            [&StateKey::Ahead.to_string()]
+        );
     }
 
     #[test]
     fn local_orders_win_and_orders_for_unknown_names_are_kept() {
-        let local = [("service/shop", dial("eu", 70)), ("region/eu", health("healthy", 0, None))];
+        let local = [
+            ("service/shop", dial("eu", 70)),
+            ("region/eu", health("healthy", 0, None)),
+        ];
         let shared = [
             ("dial/shop", dial("us", 70)),
             ("dial/new", dial("us", 70)),
@@ -374,7 +493,10 @@ mod tests {
             ("automation", json!("switched on at this site")),
         ];
         let (state, _) = exported(site(&local, &shared));
-        assert_eq!((&state["service/shop"], &state["service/new"]), (&dial("eu", 70), &dial("us", 70)));
+        assert_eq!(
+            (&state["service/shop"], &state["service/new"]),
+            (&dial("eu", 70), &dial("us", 70))
+        );
         assert_eq!(
             ["override/eu", "override/ap", "automation"].map(|key| state.contains_key(key)),
             [false, true, false]
@@ -394,7 +516,11 @@ mod tests {
                 health("no_quorum", 1, Some(1)),
                 health("no_quorum", 4, Some(3)),
             ),
-            (health("unreachable", 3, Some(3)), health("healthy", 0, None), health("healthy", 4, None)),
+            (
+                health("unreachable", 3, Some(3)),
+                health("healthy", 0, None),
+                health("healthy", 4, None),
+            ),
             (
                 health("healthy", 4, None),
                 health("unreachable", 1, Some(1)),
@@ -421,20 +547,45 @@ mod tests {
         let epoch = |local: &[(&str, Value)]| exported(site(local, &[])).1.epoch;
         assert_eq!(epoch(&[]), 71);
         assert_eq!(epoch(&[("service/shop", dial("eu", 80))]), 81);
-        assert_eq!(epoch(&[(&StateKey::Ahead.to_string(), json!({"by": 100, "adopted": 0}))]), 105);
-        let (state, _) =
-            exported(site(&[], &[(&StateKey::Ahead.to_string(), json!({"by": 30, "adopted": 60}))]));
-        assert_eq!(state[&StateKey::Ahead.to_string()], json!({"by": 0, "adopted": 60}));
+        assert_eq!(
+            epoch(&[(
+                &StateKey::Ahead.to_string(),
+                json!({"by": 100, "adopted": 0})
+            )]),
+            105
+        );
+        let (state, _) = exported(site(
+            &[],
+            &[(
+                &StateKey::Ahead.to_string(),
+                json!({"by": 30, "adopted": 60}),
+            )],
+        ));
+        assert_eq!(
+            state[&StateKey::Ahead.to_string()],
+            json!({"by": 0, "adopted": 60})
+        );
     }
 
     #[test]
     fn a_copy_of_the_first_release_is_stale_if_the_site_has_written_later() {
-        let with_update = |second| site(&[("update/test.", update(second))], &[("update/test.", update(20))]);
+        let with_update = |second| {
+            site(
+                &[("update/test.", update(second))],
+                &[("update/test.", update(20))],
+            )
+        };
         assert_eq!(exported(with_update(10)).0["update/test."], update(20));
         assert_eq!(exported(with_update(20)).0["update/test."], update(20));
         let mut state = with_update(30);
-        assert_eq!(start(StoreMode::Single, &mut state), Ok(Some(ConversionKind::DiscardStale)));
-        assert_eq!(state, State::from([("update/test.".to_owned(), update(30))]));
+        assert_eq!(
+            start(StoreMode::Single, &mut state),
+            Ok(Some(ConversionKind::DiscardStale))
+        );
+        assert_eq!(
+            state,
+            State::from([("update/test.".to_owned(), update(30))])
+        );
     }
 
     #[test]
@@ -445,24 +596,39 @@ mod tests {
             state.extend(site(&[], &[("update/test.", update(shared))]));
             state
         };
-        assert_eq!(exported(joined(20)).0["update/test."], update(20), "it has joined sites that were idle");
-        // The leader's clock was ahead. Then the first release ran alone, and an attempt to share a store again failed.
+        assert_eq!(
+            exported(joined(20)).0["update/test."],
+            update(20),
+            "it has joined sites that were idle"
+        );
+        // The leader's clock was ahead. Then the first release ran alone, and an attempt to share a
+        // store again failed.
         let mut state = joined(7200);
         state.insert("update/test.".to_owned(), update(40));
         assert_eq!(start(StoreMode::Shared, &mut state), Ok(None));
-        assert_eq!(start(StoreMode::Single, &mut state), Ok(Some(ConversionKind::DiscardStale)));
+        assert_eq!(
+            start(StoreMode::Single, &mut state),
+            Ok(Some(ConversionKind::DiscardStale))
+        );
     }
 
     #[test]
     fn a_copy_without_a_head_does_not_replace_the_journal() {
         let mut state = State::from([("shared/names/a".to_owned(), json!("1f"))]);
-        assert_eq!(start(StoreMode::Single, &mut state), Ok(Some(ConversionKind::Bookkeeping)));
+        assert_eq!(
+            start(StoreMode::Single, &mut state),
+            Ok(Some(ConversionKind::Bookkeeping))
+        );
         assert_eq!(state, State::new());
     }
 
     #[test]
     fn an_unreadable_copy_is_an_error() {
-        let why = start(StoreMode::Single, &mut site(&[], &[("health/eu", json!(7))])).unwrap_err();
+        let why = start(
+            StoreMode::Single,
+            &mut site(&[], &[("health/eu", json!(7))]),
+        )
+        .unwrap_err();
         assert!(why.contains("health/eu"), "{why}");
     }
 }

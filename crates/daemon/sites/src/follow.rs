@@ -18,13 +18,25 @@ use crate::change::{SitesChange, local_write};
 use crate::isolated_orders::OrderStamp;
 
 impl Sites {
-    /// The owner and the reason of an order's end that this site knows only from the store. `token`: that of a dial.
-    pub fn ended_by(&self, subject: StateKey<'_>, token: Option<Token>) -> (Option<String>, String) {
+    /// The owner and the reason of an order's end that this site knows only from the store.
+    /// `token`: that of a dial.
+    pub fn ended_by(
+        &self,
+        subject: StateKey<'_>,
+        token: Option<Token>,
+    ) -> (Option<String>, String) {
         let key = subject.to_string();
         let stamp = self.value::<OrderStamp>(StateKey::Ordered(&key));
         match stamp.filter(|stamp| stamp.token == token) {
-            Some(OrderStamp { owner, ended_because: Some(reason), .. }) => (Some(owner), reason),
-            _ => (Some("another site".to_owned()), "released at that site, or expired".to_owned()),
+            Some(OrderStamp {
+                owner,
+                ended_because: Some(reason),
+                ..
+            }) => (Some(owner), reason),
+            _ => (
+                Some("another site".to_owned()),
+                "released at that site, or expired".to_owned(),
+            ),
         }
     }
 
@@ -41,13 +53,22 @@ impl Sites {
         self.copy.engine(u64::MAX, BTreeMap::new(), now)
     }
 
-    /// Like [`Self::followed_engine`], but reuses the ended executions of the engine from before these changes.
+    /// Like [`Self::followed_engine`], but reuses the ended executions of the engine from before
+    /// these changes.
     ///
     /// # Errors
     /// The journal cannot be read.
-    pub fn engine_after(&self, changes: &Changes, before: &mut Engine, now: Now) -> Result<Engine, String> {
+    pub fn engine_after(
+        &self,
+        changes: &Changes,
+        before: &mut Engine,
+        now: Now,
+    ) -> Result<Engine, String> {
         let mut parsed = before.take_ended();
-        for (_, index) in changes.iter().filter_map(|(key, _)| crate::journal::place(key)) {
+        for (_, index) in changes
+            .iter()
+            .filter_map(|(key, _)| crate::journal::place(key))
+        {
             parsed.remove(&index);
         }
         self.copy.engine(u64::MAX, parsed, now)
@@ -70,11 +91,14 @@ impl Sites {
             Key::Outcome => self.outcomes.note_stored(key.to_owned(), text),
             Key::Offers(site) => update(&mut self.peers.offers, site, text),
             Key::Tests(site) => self.note_tests(site, text),
-            Key::Clock(site) if site != self.name => return Vec::from_iter(self.hear_clock(site, text, now)),
+            Key::Clock(site) if site != self.name => {
+                return Vec::from_iter(self.hear_clock(site, text, now));
+            }
             Key::Answer(site) if site == self.name => return self.take_leader_reply(key, text),
             Key::Order(_) | Key::Answer(_) => {
                 let epoch = self.head().map_or(0, |head| head.epoch);
-                self.orders.note_mail(key.to_owned(), text.map(str::to_owned), epoch);
+                self.orders
+                    .note_mail(key.to_owned(), text.map(str::to_owned), epoch);
             }
             _ => {}
         }
@@ -85,7 +109,10 @@ impl Sites {
     pub fn update_copy(&mut self, changes: &Changes) -> Vec<SitesChange> {
         let mut local = Vec::with_capacity(changes.len());
         for (key, text) in changes {
-            local.push(SitesChange::Store(local_write(format!("{COPY}{key}"), text.as_ref())));
+            local.push(SitesChange::Store(local_write(
+                format!("{COPY}{key}"),
+                text.as_ref(),
+            )));
             if let Some((at, order)) = text.as_deref().and_then(|text| order_in(key, text))
                 && !self.copy.has(key)
             {
@@ -110,7 +137,9 @@ impl Sites {
     /// Takes the health of a region from the copy.
     pub fn follow_health(&mut self, config: &Config, name: &str) {
         match config.read_health_key(name) {
-            Some((Some(scope), region)) => self.scopes.set(scope, region, region_in(&self.copy, name)),
+            Some((Some(scope), region)) => {
+                self.scopes.set(scope, region, region_in(&self.copy, name))
+            }
             Some((None, region)) => self.regions[region] = region_in(&self.copy, name),
             None => {}
         }
@@ -118,7 +147,11 @@ impl Sites {
 
     /// The services that the dial with this name applies to.
     pub fn services_of_dial(&self, setup: &Setup, dial: &str) -> BTreeSet<ServiceId> {
-        let names = self.dials.get(dial).into_iter().flat_map(|stored| &stored.names);
+        let names = self
+            .dials
+            .get(dial)
+            .into_iter()
+            .flat_map(|stored| &stored.names);
         let by_name = names.filter_map(|name| setup.service_of(&Name::parse(name).ok()?));
         by_name.chain(setup.config.services.id(dial)).collect()
     }
@@ -129,14 +162,25 @@ impl Sites {
         if self.holds_back(StateKey::Dial(name)) {
             return None;
         }
-        let stored = self.dials.applying_to(config, id).cloned().unwrap_or_default();
-        let missing = stored.dial.as_ref().map(|dial| missing_regions(config, id, dial));
+        let stored = self
+            .dials
+            .applying_to(config, id)
+            .cloned()
+            .unwrap_or_default();
+        let missing = stored
+            .dial
+            .as_ref()
+            .map(|dial| missing_regions(config, id, dial));
         match missing.filter(|missing| !missing.is_empty()) {
             Some(missing) => self.unable.insert(name.to_string(), missing),
             None => self.unable.remove(&**name),
         };
         // Without any usable share the service would return to the first region of its policy.
-        stored.dial.as_ref().is_none_or(|dial| !is_unusable(config, id, dial)).then_some(stored)
+        stored
+            .dial
+            .as_ref()
+            .is_none_or(|dial| !is_unusable(config, id, dial))
+            .then_some(stored)
     }
 
     /// The addresses and services that the shared state drains.
@@ -151,14 +195,18 @@ impl Sites {
     pub(super) fn keep(&mut self, changes: &Changes) {
         self.copy.apply(changes);
         for (full, text) in changes {
-            let Key::State(key) = Key::parse(full) else { continue };
+            let Key::State(key) = Key::parse(full) else {
+                continue;
+            };
             if let StateKey::Access(_) = key {
                 self.unshared_access = None;
             }
             if let Some(Err(why)) = text.as_deref().map(|text| (self.check_value)(key, text)) {
                 let fix = "upgrade this site, or correct or delete that key in etcd";
-                self.unreadable
-                    .insert(full.clone(), format!("the value of `{full}` cannot be read ({why}): {fix}"));
+                self.unreadable.insert(
+                    full.clone(),
+                    format!("the value of `{full}` cannot be read ({why}): {fix}"),
+                );
                 continue;
             }
             self.unreadable.remove(full);
@@ -175,7 +223,8 @@ impl Sites {
 
     /// Whether a stored value must not replace the one that is in force here.
     pub fn holds_back(&self, key: StateKey<'_>) -> bool {
-        self.orders.owes(key) || (!self.unreadable.is_empty() && self.unreadable.contains_key(&key.shared()))
+        self.orders.owes(key)
+            || (!self.unreadable.is_empty() && self.unreadable.contains_key(&key.shared()))
     }
 
     /// Drops the dials that this site has set as the leader and not written.
@@ -188,15 +237,22 @@ impl Sites {
         }
     }
 
-    /// Records the report of a site, or its absence. Returns the regions that another site has just lost.
+    /// Records the report of a site, or its absence. Returns the regions that another site has just
+    /// lost.
     fn reported(&mut self, site: &str, text: Option<&str>, now: Timestamp) -> Vec<String> {
         let Some(report) = text.and_then(read::<SiteReport>) else {
             self.peers.reports.remove(site);
             self.peers.away.entry(site.to_owned()).or_insert(now);
             return Vec::new();
         };
-        let before = if site == self.name { None } else { self.peers.reports.get(site) };
-        let lost = before.map(|before| report.lost_since(before)).unwrap_or_default();
+        let before = if site == self.name {
+            None
+        } else {
+            self.peers.reports.get(site)
+        };
+        let lost = before
+            .map(|before| report.lost_since(before))
+            .unwrap_or_default();
         self.peers.tables.insert(site.to_owned(), report.table);
         self.peers.reports.insert(site.to_owned(), report);
         self.peers.away.remove(site);
@@ -224,7 +280,12 @@ impl Sites {
     }
 
     /// Begins again with the store's whole content. Returns the keys that are bound to leases.
-    pub fn join(&mut self, config: &Config, content: BTreeMap<String, String>, now: Now) -> Changes {
+    pub fn join(
+        &mut self,
+        config: &Config,
+        content: BTreeMap<String, String>,
+        now: Now,
+    ) -> Changes {
         self.link = Link::Follows;
         self.leader = None;
         self.last_report = None;
@@ -237,14 +298,20 @@ impl Sites {
         self.orders.forget_mail();
         self.clocks.measure(now.mono);
         let known = self.peers.reports.keys().chain(&config.sites);
-        let gone: Vec<String> =
-            known.filter(|site| !content.contains_key(&format!("sites/{site}"))).cloned().collect();
-        gone.iter().for_each(|site| drop(self.reported(site, None, now.wall)));
-        let (durable, rest): (Vec<_>, Vec<_>) =
-            content.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
+        let gone: Vec<String> = known
+            .filter(|site| !content.contains_key(&format!("sites/{site}")))
+            .cloned()
+            .collect();
+        gone.iter()
+            .for_each(|site| drop(self.reported(site, None, now.wall)));
+        let (durable, rest): (Vec<_>, Vec<_>) = content
+            .into_iter()
+            .partition(|(key, _)| Key::parse(key).is_durable());
         self.compare_with(Content::of(durable), now.mono);
         // Readings of clocks that were in the store already are of unknown age.
-        let rest = rest.into_iter().filter(|(key, _)| !matches!(Key::parse(key), Key::Clock(_)));
+        let rest = rest
+            .into_iter()
+            .filter(|(key, _)| !matches!(Key::parse(key), Key::Clock(_)));
         rest.map(|(key, text)| (key, Some(text))).collect()
     }
 
@@ -255,8 +322,9 @@ impl Sites {
 
     /// Returns the changes for this site's copy, and those of keys that are bound to leases.
     pub fn sort_changes(&mut self, changes: Changes, now: Now) -> (Changes, Changes) {
-        let (durable, rest): (Changes, Changes) =
-            changes.into_iter().partition(|(key, _)| Key::parse(key).is_durable());
+        let (durable, rest): (Changes, Changes) = changes
+            .into_iter()
+            .partition(|(key, _)| Key::parse(key).is_durable());
         let is_filling = |(key, _): &(String, _)| Key::parse(key) == Key::State(StateKey::Filling);
         if self.recovery.is_none() && durable.iter().any(is_filling) {
             self.compare_with(self.copy.clone(), now.mono);
@@ -269,7 +337,11 @@ impl Sites {
     }
 }
 
-fn update<T: serde::de::DeserializeOwned>(values: &mut BTreeMap<String, T>, site: &str, text: Option<&str>) {
+fn update<T: serde::de::DeserializeOwned>(
+    values: &mut BTreeMap<String, T>,
+    site: &str,
+    text: Option<&str>,
+) {
     match text.and_then(read) {
         Some(value) => values.insert(site.to_owned(), value),
         None => values.remove(site),

@@ -1,7 +1,8 @@
 //! Keeps the outcomes of hooks until a leader has journaled them.
 //!
-//! A hook can end while its site cannot write, and nothing else may be able to tell whether it took effect. So the site
-//! publishes the outcome once it is connected again. The leader's engine takes it only if it still awaits that attempt.
+//! A hook can end while its site cannot write, and nothing else may be able to tell whether it took
+//! effect. So the site publishes the outcome once it is connected again. The leader's engine takes
+//! it only if it still awaits that attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +28,11 @@ pub(super) struct Outcomes {
 
 impl Outcomes {
     pub(super) fn restored(own: Vec<LateOutcome>) -> Self {
-        Self { has_rejoined: !own.is_empty(), own, ..Self::default() }
+        Self {
+            has_rejoined: !own.is_empty(),
+            own,
+            ..Self::default()
+        }
     }
 
     pub(super) fn keep(&mut self, outcome: LateOutcome) {
@@ -59,14 +64,27 @@ impl Outcomes {
     pub(super) fn settle(&mut self, site: &str, engine: &Engine, leads: bool) -> Option<Changes> {
         self.own.retain(|outcome| engine.awaits(outcome));
 
-        let keyed = self.own.iter().map(|outcome| (format!("outcomes/{site}/{}", outcome.token()), outcome));
-        let wanted: BTreeMap<_, _> =
-            keyed.filter(|(key, _)| !leads || self.published.contains(key)).collect();
+        let keyed = self
+            .own
+            .iter()
+            .map(|outcome| (format!("outcomes/{site}/{}", outcome.token()), outcome));
+        let wanted: BTreeMap<_, _> = keyed
+            .filter(|(key, _)| !leads || self.published.contains(key))
+            .collect();
         if !std::mem::take(&mut self.has_rejoined) && wanted.keys().eq(&self.published) {
             return None;
         }
         let before = std::mem::replace(&mut self.published, wanted.keys().cloned().collect());
-        let gone = before.difference(&self.published).map(|key| (key.clone(), None));
-        Some(gone.chain(wanted.into_iter().map(|(key, outcome)| (key, Some(text(outcome))))).collect())
+        let gone = before
+            .difference(&self.published)
+            .map(|key| (key.clone(), None));
+        Some(
+            gone.chain(
+                wanted
+                    .into_iter()
+                    .map(|(key, outcome)| (key, Some(text(outcome)))),
+            )
+            .collect(),
+        )
     }
 }

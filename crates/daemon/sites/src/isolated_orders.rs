@@ -1,7 +1,8 @@
 //! Decides whether an order that was given at an isolated site may replace what the store has.
 //!
-//! The order carries the revision of its subject that the site knew. If that is still the stored one, nothing
-//! conflicts and no clock is needed. Otherwise the later of two operators' orders wins.
+//! The order carries the revision of its subject that the site knew. If that is still the stored
+//! one, nothing conflicts and no clock is needed. Otherwise the later of two operators' orders
+//! wins.
 
 use std::fmt;
 
@@ -25,7 +26,9 @@ pub fn subject(what: &OrderKind) -> Option<StateKey<'_>> {
         OrderKind::DrainPart { target, .. } | OrderKind::ReleasePart { target } => {
             Some(StateKey::Drain(target.as_str()))
         }
-        OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => Some(StateKey::Dial(service)),
+        OrderKind::Dial { service, .. } | OrderKind::ReleaseDial { service } => {
+            Some(StateKey::Dial(service))
+        }
         OrderKind::AutomationOff { .. } | OrderKind::AutomationOn => Some(StateKey::Automation),
         OrderKind::Run { .. }
         | OrderKind::Drill { .. }
@@ -60,15 +63,18 @@ pub struct OrderStamp {
     /// The token that the order gave to a dial.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) token: Option<Token>,
-    /// The reason of an order that ends another one. Nothing else in the store tells it to the other sites.
+    /// The reason of an order that ends another one. Nothing else in the store tells it to the
+    /// other sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) ended_because: Option<String>,
 }
 
-/// Without the reason, because sites of earlier releases drop it from the stamps that they send back.
+/// Without the reason, because sites of earlier releases drop it from the stamps that they send
+/// back.
 impl PartialEq for OrderStamp {
     fn eq(&self, other: &Self) -> bool {
-        (&self.owner, &self.site, self.at, self.token) == (&other.owner, &other.site, other.at, other.token)
+        (&self.owner, &self.site, self.at, self.token)
+            == (&other.owner, &other.site, other.at, other.token)
     }
 }
 
@@ -88,13 +94,24 @@ impl Revision {
         match subject {
             StateKey::Override(region) => {
                 let since = state.get::<Override>(subject).map(|stored| stored.since);
-                Self { stamp, changed: since.max(state.get(StateKey::Release(region))), token: None }
+                Self {
+                    stamp,
+                    changed: since.max(state.get(StateKey::Release(region))),
+                    token: None,
+                }
             }
             StateKey::Dial(_) => {
                 let StoredDial { dial, at, .. } = state.get(subject).unwrap_or_default();
-                Self { stamp, changed: at, token: dial.map(|dial| dial.token) }
+                Self {
+                    stamp,
+                    changed: at,
+                    token: dial.map(|dial| dial.token),
+                }
             }
-            _ => Self { stamp, ..Self::default() },
+            _ => Self {
+                stamp,
+                ..Self::default()
+            },
         }
     }
 }
@@ -128,42 +145,65 @@ impl fmt::Display for Defeat {
             None => "another order".to_owned(),
         };
         match self {
-            Self::Workflow => write!(f, "a workflow has dialled the service meanwhile, or is about to"),
+            Self::Workflow => write!(
+                f,
+                "a workflow has dialled the service meanwhile, or is about to"
+            ),
             Self::Later(stamp) => write!(f, "{} was given later", other(stamp)),
             Self::Uncertain(stamp) => {
-                write!(f, "the clocks cannot tell whether {} was given later", other(stamp))
+                write!(
+                    f,
+                    "the clocks cannot tell whether {} was given later",
+                    other(stamp)
+                )
             }
         }
     }
 }
 
-/// Compares a late order with the stored value. `base`: what the order's site knew; release 0.1 does not say.
-/// `offset`: how far a site's clock is ahead of this site's.
+/// Compares a late order with the stored value. `base`: what the order's site knew; release 0.1
+/// does not say. `offset`: how far a site's clock is ahead of this site's.
 pub(super) fn precedence(
     late: &OrderStamp,
     base: Option<&Revision>,
     stored: &Revision,
     offset: impl Fn(&str) -> Option<SignedDuration>,
 ) -> Precedence {
-    if stored.stamp.as_ref().is_some_and(|stamp| (&stamp.site, stamp.at) == (&late.site, late.at)) {
+    if stored
+        .stamp
+        .as_ref()
+        .is_some_and(|stamp| (&stamp.site, stamp.at) == (&late.site, late.at))
+    {
         return Precedence::Repeated;
     }
-    let is_operators = stored.stamp.as_ref().is_some_and(|stamp| stamp.token == stored.token);
+    let is_operators = stored
+        .stamp
+        .as_ref()
+        .is_some_and(|stamp| stamp.token == stored.token);
     if base.is_some_and(|base| stored.token > base.token) && !is_operators {
         return Precedence::Loses(Defeat::Workflow);
     }
-    let rival =
-        stored.stamp.clone().filter(|stamp| base.is_none_or(|base| base.stamp.as_ref() != Some(stamp)));
-    let changed = stored.changed.filter(|changed| base.is_none_or(|base| Some(*changed) > base.changed));
+    let rival = stored
+        .stamp
+        .clone()
+        .filter(|stamp| base.is_none_or(|base| base.stamp.as_ref() != Some(stamp)));
+    let changed = stored
+        .changed
+        .filter(|changed| base.is_none_or(|base| Some(*changed) > base.changed));
     let here = |stamp: &OrderStamp| {
         let offset = offset(&stamp.site).or(base.is_none().then_some(SignedDuration::ZERO))?;
         Some(shifted(stamp.at, -offset))
     };
     let (times, margin) = match (&rival, changed) {
         (None, None) => return Precedence::Wins(None),
-        (Some(rival), _) if rival.site == late.site => (Some((late.at, rival.at)), SignedDuration::ZERO),
+        (Some(rival), _) if rival.site == late.site => {
+            (Some((late.at, rival.at)), SignedDuration::ZERO)
+        }
         (Some(rival), _) if base.is_some() => (here(late).zip(here(rival)), UNCERTAINTY),
-        (rival, changed) => (here(late).zip(rival.as_ref().and_then(here).max(changed)), UNCERTAINTY),
+        (rival, changed) => (
+            here(late).zip(rival.as_ref().and_then(here).max(changed)),
+            UNCERTAINTY,
+        ),
     };
     match times.map(|(late, stored)| late.duration_since(stored)) {
         Some(lead) if lead > margin => {
@@ -181,11 +221,21 @@ mod tests {
     fn stamp(site: &str, second: i64, index: u64) -> OrderStamp {
         let at = Timestamp::from_second(second).unwrap();
         let token = Some(Token { epoch: 1, index });
-        OrderStamp { owner: "ada".to_owned(), site: site.to_owned(), at, token, ended_because: None }
+        OrderStamp {
+            owner: "ada".to_owned(),
+            site: site.to_owned(),
+            at,
+            token,
+            ended_because: None,
+        }
     }
 
     fn stored(stamp: &OrderStamp) -> Revision {
-        Revision { stamp: Some(stamp.clone()), changed: Some(stamp.at), token: stamp.token }
+        Revision {
+            stamp: Some(stamp.clone()),
+            changed: Some(stamp.at),
+            token: stamp.token,
+        }
     }
 
     /// The clock of `fast` is two hours ahead, and that of `new` was never measured.
@@ -197,28 +247,56 @@ mod tests {
     fn the_later_order_wins_by_corrected_time() {
         let base = stored(&stamp("a", 0, 1));
         let rival = stamp("a", 100, 2);
-        let of = |site, second| precedence(&stamp(site, second, 0), Some(&base), &stored(&rival), offset);
+        let of = |site, second| {
+            precedence(
+                &stamp(site, second, 0),
+                Some(&base),
+                &stored(&rival),
+                offset,
+            )
+        };
         let other = || Some(rival.clone());
         assert_eq!(of("b", 102), Precedence::Wins(other()));
         assert_eq!(of("b", 98), Precedence::Loses(Defeat::Later(other())));
         assert_eq!(of("b", 101), Precedence::Loses(Defeat::Uncertain(other())));
-        assert_eq!(of("fast", 7200 + 98), Precedence::Loses(Defeat::Later(other())));
-        assert_eq!(of("new", 500), Precedence::Loses(Defeat::Uncertain(other())));
-        assert_eq!((of("a", 101), of("a", 100)), (Precedence::Wins(None), Precedence::Repeated));
+        assert_eq!(
+            of("fast", 7200 + 98),
+            Precedence::Loses(Defeat::Later(other()))
+        );
+        assert_eq!(
+            of("new", 500),
+            Precedence::Loses(Defeat::Uncertain(other()))
+        );
+        assert_eq!(
+            (of("a", 101), of("a", 100)),
+            (Precedence::Wins(None), Precedence::Repeated)
+        );
     }
 
     #[test]
     fn without_a_conflict_no_clock_is_needed() {
         let base = stored(&stamp("fast", 7200, 1));
-        assert_eq!(precedence(&stamp("new", 5, 0), Some(&base), &base, offset), Precedence::Wins(None));
+        assert_eq!(
+            precedence(&stamp("new", 5, 0), Some(&base), &base, offset),
+            Precedence::Wins(None)
+        );
     }
 
     #[test]
     fn a_workflows_dial_stays_unless_the_operator_knew_it() {
         let base = stored(&stamp("a", 0, 1));
-        let dialled = Revision { token: Some(Token { epoch: 1, index: 9 }), ..base.clone() };
+        let dialled = Revision {
+            token: Some(Token { epoch: 1, index: 9 }),
+            ..base.clone()
+        };
         let late = stamp("b", 500, 0);
-        assert_eq!(precedence(&late, Some(&base), &dialled, offset), Precedence::Loses(Defeat::Workflow));
-        assert_eq!(precedence(&late, Some(&dialled), &dialled, offset), Precedence::Wins(None));
+        assert_eq!(
+            precedence(&late, Some(&base), &dialled, offset),
+            Precedence::Loses(Defeat::Workflow)
+        );
+        assert_eq!(
+            precedence(&late, Some(&dialled), &dialled, offset),
+            Precedence::Wins(None)
+        );
     }
 }

@@ -27,7 +27,8 @@ impl Sites {
         self.start_write()
     }
 
-    /// `served`: the newest write whose dynamic updates are served. `keyless`: the zones whose keys are not loaded.
+    /// `served`: the newest write whose dynamic updates are served. `keyless`: the zones whose keys
+    /// are not loaded.
     #[must_use]
     pub fn assess_knowledge<'a>(
         &mut self,

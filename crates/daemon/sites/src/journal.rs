@@ -4,8 +4,9 @@
 //!  journal/THREAD/INDEX → record   records of threads that are open
 //!  ended/INDEX          → record   the last record of each thread that was closed
 //! ```
-//! The threads have the same meaning as in the embedded store (`store/tables.rs`); a record that belongs to two threads
-//! is kept below both. So the keys are exactly what the next leader must read back.
+//! The threads have the same meaning as in the embedded store (`store/tables.rs`); a record that
+//! belongs to two threads is kept below both. So the keys are exactly what the next leader must
+//! read back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,10 +39,15 @@ pub(super) struct Journal {
 impl Journal {
     /// Reads which records there are.
     pub fn of<'a>(keys: impl Iterator<Item = &'a String>, next: u64) -> Self {
-        let mut journal = Self { next, ..Self::default() };
+        let mut journal = Self {
+            next,
+            ..Self::default()
+        };
         for key in keys {
             match place(key) {
-                Some((Some(thread), index)) => drop(journal.threads.entry(thread).or_default().insert(index)),
+                Some((Some(thread), index)) => {
+                    drop(journal.threads.entry(thread).or_default().insert(index))
+                }
                 Some((None, index)) => drop(journal.ended.insert(index)),
                 None => {}
             }
@@ -52,7 +58,12 @@ impl Journal {
     /// Adds records; returns what changes in the store.
     pub fn append(&mut self, epoch: u64, entries: &[Entry]) -> Changes {
         let rows = entries.iter().map(|entry| {
-            let row = Row { epoch, at: entry.at, kind: entry.kind.to_owned(), body: entry.body.clone() };
+            let row = Row {
+                epoch,
+                at: entry.at,
+                kind: entry.kind.to_owned(),
+                body: entry.body.clone(),
+            };
             (row, entry.threads.as_slice())
         });
         self.add(rows)
@@ -62,12 +73,26 @@ impl Journal {
     pub fn import(replayed: &[Replayed], next: u64) -> Changes {
         let mut journal = Self::default();
         let mut changes = Changes::new();
-        for Replayed { stamp, record, open } in replayed {
-            let threads = record.threads().into_iter().filter(|thread| *open || *thread != Thread::Opens);
+        for Replayed {
+            stamp,
+            record,
+            open,
+        } in replayed
+        {
+            let threads = record
+                .threads()
+                .into_iter()
+                .filter(|thread| *open || *thread != Thread::Opens);
             let threads: Vec<Thread> = threads.collect();
             let Token { epoch, index } = stamp.token;
-            let row = Row { epoch, at: stamp.at, kind: record.kind().to_owned(), body: record.body() };
-            // The first records of a thread that was closed are not read back, only the one that closed it.
+            let row = Row {
+                epoch,
+                at: stamp.at,
+                kind: record.kind().to_owned(),
+                body: record.body(),
+            };
+            // The first records of a thread that was closed are not read back, only the one that
+            // closed it.
             for thread in &threads {
                 if let Thread::Closes(thread) = thread {
                     journal.threads.entry(*thread).or_default().insert(*thread);
@@ -86,7 +111,8 @@ impl Journal {
         for (row, threads) in rows {
             let index = self.next;
             self.next += 1;
-            let text = serde_json::to_string(&row).expect("a record consists of strings and numbers");
+            let text =
+                serde_json::to_string(&row).expect("a record consists of strings and numbers");
             for thread in threads {
                 match *thread {
                     Thread::Opens => self.keep(index, index, &text, &mut changes),
@@ -94,8 +120,14 @@ impl Journal {
                         self.keep(thread, index, &text, &mut changes);
                     }
                     Thread::Replaces(thread) if self.is_open(thread) => {
-                        let later = self.threads.entry(thread).or_default().split_off(&(thread + 1));
-                        later.into_iter().for_each(|index| forget(thread, index, first, &mut changes));
+                        let later = self
+                            .threads
+                            .entry(thread)
+                            .or_default()
+                            .split_off(&(thread + 1));
+                        later
+                            .into_iter()
+                            .for_each(|index| forget(thread, index, first, &mut changes));
                         self.keep(thread, index, &text, &mut changes);
                     }
                     Thread::Closes(thread) if self.is_open(thread) => {
@@ -103,13 +135,20 @@ impl Journal {
                         changes.insert(format!("{ENDED}{index:020}"), Some(text.clone()));
                         self.ended.insert(index);
                     }
-                    Thread::Ends(thread) if self.is_open(thread) => self.close(thread, &mut changes),
-                    Thread::Continues(_) | Thread::Replaces(_) | Thread::Closes(_) | Thread::Ends(_) => {}
+                    Thread::Ends(thread) if self.is_open(thread) => {
+                        self.close(thread, &mut changes)
+                    }
+                    Thread::Continues(_)
+                    | Thread::Replaces(_)
+                    | Thread::Closes(_)
+                    | Thread::Ends(_) => {}
                 }
             }
         }
         while self.ended.len() > ENDED_MAX {
-            let Some(oldest) = self.ended.pop_first() else { break };
+            let Some(oldest) = self.ended.pop_first() else {
+                break;
+            };
             changes.insert(format!("{ENDED}{oldest:020}"), None);
         }
         changes.into_iter().collect()
@@ -119,7 +158,13 @@ impl Journal {
         self.threads.contains_key(&thread)
     }
 
-    fn keep(&mut self, thread: u64, index: u64, text: &str, changes: &mut BTreeMap<String, Option<String>>) {
+    fn keep(
+        &mut self,
+        thread: u64,
+        index: u64,
+        text: &str,
+        changes: &mut BTreeMap<String, Option<String>>,
+    ) {
         self.threads.entry(thread).or_default().insert(index);
         changes.insert(key(thread, index), Some(text.to_owned()));
     }
@@ -146,7 +191,8 @@ fn key(thread: u64, index: u64) -> String {
     format!("{OPEN}{thread:020}/{index:020}")
 }
 
-/// The thread (`None` if it is closed) and the index of the record below a key; `None` for any other key.
+/// The thread (`None` if it is closed) and the index of the record below a key; `None` for any
+/// other key.
 pub(super) fn place(key: &str) -> Option<(Option<u64>, u64)> {
     if let Some(index) = key.strip_prefix(ENDED) {
         return Some((None, index.parse().ok()?));
@@ -157,7 +203,9 @@ pub(super) fn place(key: &str) -> Option<(Option<u64>, u64)> {
 
 /// The order to an execution that a key holds, and its time; `None` for any other key.
 pub(super) fn order_in(key: &str, text: &str) -> Option<(Timestamp, ExecutionOrder)> {
-    let row: Row = key.starts_with(OPEN).then(|| serde_json::from_str(text).ok())??;
+    let row: Row = key
+        .starts_with(OPEN)
+        .then(|| serde_json::from_str(text).ok())??;
     match (row.kind == "workflow.order").then(|| Record::read(&row.kind, &row.body))?? {
         Ok(Record::Order(order)) => Some((row.at, order)),
         _ => None,
@@ -176,7 +224,9 @@ pub(super) fn replay(
     let mut rows: BTreeMap<u64, (&String, bool)> = BTreeMap::new();
     // The state sorts after the journal, and can have very many keys.
     for (key, text) in content.range(..STATE.to_owned()) {
-        let Some((thread, index)) = place(key) else { continue };
+        let Some((thread, index)) = place(key) else {
+            continue;
+        };
         rows.entry(index).or_insert((text, false)).1 |= thread == Some(index);
     }
     let mut replayed = Vec::with_capacity(rows.len());
@@ -185,12 +235,23 @@ pub(super) fn replay(
             replayed.push(Replayed { open, ..known });
             continue;
         }
-        let broken = |why: String| format!("record {index} of the shared journal cannot be read: {why}");
+        let broken =
+            |why: String| format!("record {index} of the shared journal cannot be read: {why}");
         let row: Row = serde_json::from_str(text).map_err(|why| broken(why.to_string()))?;
         let record = Record::read(&row.kind, &row.body)
             .ok_or_else(|| broken(format!("its kind `{}` is unknown", row.kind)))?;
-        let stamp = Stamp { token: Token { epoch: row.epoch, index }, at: row.at };
-        replayed.push(Replayed { stamp, record: record.map_err(broken)?, open });
+        let stamp = Stamp {
+            token: Token {
+                epoch: row.epoch,
+                index,
+            },
+            at: row.at,
+        };
+        replayed.push(Replayed {
+            stamp,
+            record: record.map_err(broken)?,
+            open,
+        });
     }
     Ok(replayed)
 }
@@ -201,7 +262,13 @@ mod tests {
 
     fn entry(threads: &[Thread]) -> Entry {
         let at = Timestamp::UNIX_EPOCH;
-        Entry { at, kind: "workflow.x", body: "{}".to_owned(), threads: threads.to_vec(), mark: None }
+        Entry {
+            at,
+            kind: "workflow.x",
+            body: "{}".to_owned(),
+            threads: threads.to_vec(),
+            mark: None,
+        }
     }
 
     /// A store that takes changes as etcd does: no key may be touched twice in one transaction.
@@ -221,14 +288,17 @@ mod tests {
         }
     }
 
-    /// Whatever is written, and however it is cut into writes, the store has exactly what a reader of the whole journal
-    /// would keep, and a new leader continues from the same state.
+    /// Whatever is written, and however it is cut into writes, the store has exactly what a reader
+    /// of the whole journal would keep, and a new leader continues from the same state.
     #[test]
     fn keeps_what_a_restart_needs() {
         let mut rng = fastrand::Rng::with_seed(7);
         for _ in 0..300 {
             let mut content = BTreeMap::new();
-            let mut journal = Journal { next: 1, ..Journal::default() };
+            let mut journal = Journal {
+                next: 1,
+                ..Journal::default()
+            };
             let mut whole: BTreeMap<u64, BTreeSet<u64>> = BTreeMap::new();
             let mut closed = BTreeSet::new();
             for _ in 0..rng.usize(1..20) {

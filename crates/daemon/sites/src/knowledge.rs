@@ -1,4 +1,5 @@
-//! Decides how much of the shared state this site has. Answers, readiness, anycast and `status` all follow from that.
+//! Decides how much of the shared state this site has. Answers, readiness, anycast and `status` all
+//! follow from that.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +12,8 @@ use serde_json::Value;
 
 use super::content::Content;
 
-/// Local state key of [`Start`]. It tells an emptied site from one that has run without etcd, also after a restart.
+/// Local state key of [`Start`]. It tells an emptied site from one that has run without etcd, also
+/// after a restart.
 pub(super) const START: &str = "shared-start";
 
 /// How much of the shared state a site has.
@@ -41,7 +43,11 @@ impl Knowledge {
 
     /// What the site lacks.
     pub fn gap(&self) -> Option<&Gap> {
-        if let Self::None(gap) = self { Some(gap) } else { None }
+        if let Self::None(gap) = self {
+            Some(gap)
+        } else {
+            None
+        }
     }
 
     /// Whether dials and dynamic updates are unknown.
@@ -73,7 +79,9 @@ impl Gap {
     pub fn remedy(&self) -> Option<OrderKind> {
         match self {
             Self::NoCopy => Some(OrderKind::StartEmpty),
-            Self::CopyElsewhere => Some(OrderKind::AdoptCopy { site: "SITE".to_owned() }),
+            Self::CopyElsewhere => Some(OrderKind::AdoptCopy {
+                site: "SITE".to_owned(),
+            }),
             Self::Promoted => Some(OrderKind::Adopt),
             Self::Unverified | Self::Loading | Self::Keys(_) => None,
         }
@@ -84,12 +92,15 @@ impl fmt::Display for Gap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NoCopy => {
-                "its state directory is new or unreadable, and it has not received the state from etcd"
+                "its state directory is new or unreadable, and it has not received the state from \
+                 etcd"
             }
             Self::CopyElsewhere => {
                 "etcd has lost the state, and another site has not written its copy back yet"
             }
-            Self::Unverified => "etcd was empty, and the databases have not been checked for promotions yet",
+            Self::Unverified => {
+                "etcd was empty, and the databases have not been checked for promotions yet"
+            }
             Self::Promoted => "etcd was empty, but a database records an earlier promotion",
             Self::Loading => "it is still loading the dynamic updates",
             Self::Keys(zone) => return write!(f, "it has not loaded the DNSSEC keys of {zone}"),
@@ -133,8 +144,14 @@ pub(super) struct Assessment {
 
 impl Assessment {
     pub(super) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let start = state.get(START).and_then(|value| Start::deserialize(value).ok());
-        Self { start, knowledge: Knowledge::Older(String::new()), awaited: None }
+        let start = state
+            .get(START)
+            .and_then(|value| Start::deserialize(value).ok());
+        Self {
+            start,
+            knowledge: Knowledge::Older(String::new()),
+            awaited: None,
+        }
     }
 
     pub(super) fn knowledge(&self) -> &Knowledge {
@@ -160,7 +177,9 @@ impl Assessment {
                 self.start = Some(Start::EmptyOnPurpose);
                 return Ok(());
             }
-            Some(gap) => format!("this site cannot start empty: {gap}; `pointsman status` shows what to do"),
+            Some(gap) => {
+                format!("this site cannot start empty: {gap}; `pointsman status` shows what to do")
+            }
             None => "nothing was done: this site has a state to answer from".to_owned(),
         };
         Err(RefusedKind::Conflict.because(why))
@@ -171,8 +190,13 @@ impl Assessment {
         self.start.take_if(|_| head.is_some());
         let gap = self.gap_in_copy(&facts);
         let was_lacking = self.knowledge.lacks_orders() && gap.is_none();
-        self.awaited = self.awaited.or(head).filter(|head| was_lacking && facts.served < Some(*head));
-        let gap = gap.or(self.awaited.map(|_| Gap::Loading)).or(facts.keyless.map(Gap::Keys));
+        self.awaited = self
+            .awaited
+            .or(head)
+            .filter(|head| was_lacking && facts.served < Some(*head));
+        let gap = gap
+            .or(self.awaited.map(|_| Gap::Loading))
+            .or(facts.keyless.map(Gap::Keys));
         self.knowledge = match (gap, facts.cut_off) {
             (Some(gap), _) => Knowledge::None(gap),
             (None, Some(why)) => Knowledge::Older(why.to_owned()),
@@ -183,17 +207,25 @@ impl Assessment {
     fn gap_in_copy(&self, facts: &Facts<'_>) -> Option<Gap> {
         let copy = facts.copy;
         // The other site's copy still exists after that site has disconnected.
-        let is_elsewhere = facts.has_foreign_copy || self.knowledge.gap() == Some(&Gap::CopyElsewhere);
+        let is_elsewhere =
+            facts.has_foreign_copy || self.knowledge.gap() == Some(&Gap::CopyElsewhere);
         match self.start {
             Some(_) if facts.is_recovering => Some(Gap::CopyElsewhere),
             Some(Start::Empty) => Some(Gap::NoCopy),
             Some(Start::EmptyOnPurpose) => None,
-            // An emptied site has taken an empty store for a first installation, before the others returned.
-            None if facts.is_recovering && is_elsewhere && copy.is_unused() => Some(Gap::CopyElsewhere),
-            None if copy.get(StateKey::Disarmed).is_some_and(|it: Disarmed| it.began_empty) => {
+            // An emptied site has taken an empty store for a first installation, before the others
+            // returned.
+            None if facts.is_recovering && is_elsewhere && copy.is_unused() => {
+                Some(Gap::CopyElsewhere)
+            }
+            None if copy
+                .get(StateKey::Disarmed)
+                .is_some_and(|it: Disarmed| it.began_empty) =>
+            {
                 Some(Gap::Promoted)
             }
-            None => (copy.get(StateKey::Unverified) == Some(Unverified::Empty)).then_some(Gap::Unverified),
+            None => (copy.get(StateKey::Unverified) == Some(Unverified::Empty))
+                .then_some(Gap::Unverified),
         }
     }
 }

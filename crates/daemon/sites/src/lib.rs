@@ -1,7 +1,7 @@
 //! Sites that share a configuration and agree through one store.
 //!
-//! [`Sites`] is a state machine with private fields. It takes the store's events and this site's facts, and returns
-//! writes and [`SitesChange`]s. It changes no other part of the daemon.
+//! [`Sites`] is a state machine with private fields. It takes the store's events and this site's
+//! facts, and returns writes and [`SitesChange`]s. It changes no other part of the daemon.
 //!
 //! ```text
 //!   this site ── report, orders ──► store ──► every site      traffic: each site answers by what it sees itself
@@ -28,19 +28,21 @@
 //! | `journal/…`, `ended/…` | the leader | the records of the workflow engine (`journal`) |
 //! | `head` | the leader, in each of its writes | [`Head`] |
 //!
-//! Only the leader writes the last three kinds, so nothing has to be merged. Every site keeps a copy of them on its
-//! disk. A site that cannot reach the store continues to answer, changes no role, and applies orders on traffic locally
-//! until it can hand them to the leader. It does the same while the store is behind its copy (`recovery`).
-//! Without a copy it answers only what its files say (`knowledge`).
+//! Only the leader writes the last three kinds, so nothing has to be merged. Every site keeps a
+//! copy of them on its disk. A site that cannot reach the store continues to answer, changes no
+//! role, and applies orders on traffic locally until it can hand them to the leader. It does the
+//! same while the store is behind its copy (`recovery`). Without a copy it answers only what its
+//! files say (`knowledge`).
 
 mod announcement;
-mod candidacy;
 mod anycast;
+mod candidacy;
 mod change;
 mod clocks;
 mod content;
 mod copy_report;
 mod databases;
+mod describe;
 mod election;
 mod export;
 mod follow;
@@ -58,7 +60,6 @@ mod recovery;
 mod region_votes;
 mod report;
 mod revocations;
-mod describe;
 mod scopes;
 mod seed_store;
 mod signing;
@@ -112,7 +113,8 @@ pub use region_votes::{Consensus, spare_sites};
 pub use site_report::ScopeSightings;
 pub use site_report::{DatabaseRoles, RegionRoles};
 
-/// Checks that this release can read a value of the shared state. The types of many values belong to the caller.
+/// Checks that this release can read a value of the shared state. The types of many values belong
+/// to the caller.
 pub type ValueCheck = fn(StateKey<'_>, &str) -> Result<(), serde_json::Error>;
 
 /// Local state key of the orders that the leader does not have yet.
@@ -148,7 +150,8 @@ pub struct Sites {
     assessment: Assessment,
     outcomes: Outcomes,
     served_keys: ServedKeys,
-    /// This site's copy of the shared state. Before it has shared any, what its embedded store would become.
+    /// This site's copy of the shared state. Before it has shared any, what its embedded store
+    /// would become.
     copy: Content,
     /// Where the embedded journal has ended, for a site that fills an empty store.
     embedded: Head,
@@ -166,14 +169,16 @@ pub struct Sites {
     ballots: Option<scopes::Ballots>,
     /// Set while the store's content is not this site's copy.
     recovery: Option<Recovery>,
-    /// The revision at which this process took the key `leader`; `None` if it does not hold the key.
+    /// The revision at which this process took the key `leader`; `None` if it does not hold the
+    /// key.
     term: Option<u64>,
     /// The site that holds the key `leader`.
     leader: Option<String>,
     journal: Journal,
     /// What the leader has to write.
     outbox: Outbox,
-    /// At the leader: the state that it compares new values with, including what is not written yet.
+    /// At the leader: the state that it compares new values with, including what is not written
+    /// yet.
     sent: Content,
     /// The head of the leader's write that is under way.
     writing: Option<Head>,
@@ -198,7 +203,8 @@ pub struct Sites {
     /// Keys of this site's own that are to be written.
     own: Changes,
     usage: Option<StoreUsage>,
-    /// The revocations and reinstatements that this site knows and the store lacks; `None`: they must be compared again.
+    /// The revocations and reinstatements that this site knows and the store lacks; `None`: they
+    /// must be compared again.
     unshared_access: Option<BTreeMap<String, AccessRecord>>,
     check_value: ValueCheck,
 }
@@ -212,15 +218,16 @@ struct Peers {
     offers: BTreeMap<String, Offers>,
     tests: BTreeMap<String, std::sync::Arc<str>>,
     served_keys: BTreeMap<String, ServedKeys>,
-    /// The table of each site's last report. Unlike the reports, it is kept while the store cannot be reached.
+    /// The table of each site's last report. Unlike the reports, it is kept while the store cannot
+    /// be reached.
     tables: BTreeMap<String, Generation>,
     /// Sites without a report, and since when.
     away: BTreeMap<String, Timestamp>,
 }
 
 impl Sites {
-    /// Starts from this site's copy. `replayed`, `head`, `epoch`: the embedded journal, which is used if there is no
-    /// copy.
+    /// Starts from this site's copy. `replayed`, `head`, `epoch`: the embedded journal, which is
+    /// used if there is no copy.
     pub fn new(
         setup: &Setup,
         state: &BTreeMap<String, Value>,
@@ -230,17 +237,26 @@ impl Sites {
         check_value: ValueCheck,
     ) -> Self {
         let copy = state.iter().filter_map(|(key, value)| {
-            Some((key.strip_prefix(COPY)?.to_owned(), value.as_str()?.to_owned()))
+            Some((
+                key.strip_prefix(COPY)?.to_owned(),
+                value.as_str()?.to_owned(),
+            ))
         });
         let mut copy = Content::of(copy);
-        let embedded = Head { epoch, write: 0, next: head + 1 };
+        let embedded = Head {
+            epoch,
+            write: 0,
+            next: head + 1,
+        };
         if copy.head().is_none() {
             copy = Content::from_embedded(state, replayed, embedded);
         }
         let local = |key: &str| state.get(key).map(Value::to_string).unwrap_or_default();
         let mut sites = Self {
             name: setup.config.site.name.clone(),
-            link: Link::Alone { why: NOT_YET.to_owned() },
+            link: Link::Alone {
+                why: NOT_YET.to_owned(),
+            },
             is_reading: false,
             was_away: false,
             assessment: Assessment::restored(state),
@@ -289,7 +305,11 @@ impl Sites {
 
     /// The leader site; `None` if none does, or if this site cannot use the store.
     pub fn leader(&self) -> Option<String> {
-        if self.cut_off().is_none() { self.leader.clone() } else { None }
+        if self.cut_off().is_none() {
+            self.leader.clone()
+        } else {
+            None
+        }
     }
 
     /// Why this site runs no workflows; `None` if it does.
@@ -311,19 +331,24 @@ impl Sites {
         }
     }
 
-    /// Why this site cannot use the store: it cannot be reached, has lost content, or has a value that cannot be read.
+    /// Why this site cannot use the store: it cannot be reached, has lost content, or has a value
+    /// that cannot be read.
     pub fn cut_off(&self) -> Option<&str> {
         let unreadable = || self.unreadable.values().next().map(String::as_str);
-        self.alone().or_else(|| self.recovery.as_ref()?.alarm()).or_else(unreadable)
+        self.alone()
+            .or_else(|| self.recovery.as_ref()?.alarm())
+            .or_else(unreadable)
     }
 
     /// Why nothing can be written to the store, for operators.
     pub fn trouble(&self) -> Option<&str> {
-        self.cut_off().filter(|why| *why != NOT_YET).or(self.outbox.failing())
+        self.cut_off()
+            .filter(|why| *why != NOT_YET)
+            .or(self.outbox.failing())
     }
 
-    /// Whether this site ends orders that have expired. A leader first waits for the other sites' clocks: its own may
-    /// be wrong after a reboot.
+    /// Whether this site ends orders that have expired. A leader first waits for the other sites'
+    /// clocks: its own may be wrong after a reboot.
     pub fn may_expire(&self, now: Mono) -> bool {
         let is_measuring = self.clocks.is_measuring(now) && self.peers.reports.len() > 1;
         self.cut_off().is_some() || (self.leads() && !is_measuring)
@@ -331,7 +356,9 @@ impl Sites {
 
     /// A region's health as enough sites agree on it.
     pub fn agreed(&self, scope: Option<ScopeId>, region: RegionId) -> Agreed<'_> {
-        Agreed::by_vote(scope.map_or(&self.regions[region], |scope| self.scopes.get(scope, region)))
+        Agreed::by_vote(scope.map_or(&self.regions[region], |scope| {
+            self.scopes.get(scope, region)
+        }))
     }
 
     /// The newest write in this site's copy; `None` if the site has never shared a store.
@@ -341,7 +368,10 @@ impl Sites {
 
     /// The versions that secondary servers get of zones, by their state key.
     pub fn versions<T: DeserializeOwned>(&self) -> impl Iterator<Item = (String, Option<T>)> {
-        let versions = self.copy.states().filter(|(key, _)| matches!(key, StateKey::Zone(_)));
+        let versions = self
+            .copy
+            .states()
+            .filter(|(key, _)| matches!(key, StateKey::Zone(_)));
         versions.map(|(key, text)| (key.to_string(), read(text)))
     }
 
@@ -354,16 +384,24 @@ impl Sites {
     ///
     /// # Errors
     /// They were changed at another site meanwhile.
-    pub fn share_keys(&mut self, zone: &str, before: Option<&str>, keys: &SharedKeys) -> Result<(), String> {
+    pub fn share_keys(
+        &mut self,
+        zone: &str,
+        before: Option<&str>,
+        keys: &SharedKeys,
+    ) -> Result<(), String> {
         let known: Option<SharedKeys> = self.sent.get(StateKey::Keys(zone));
         if known.as_ref().map(|known| known.mark.digest.as_str()) != before {
-            return Err(format!("the keys of {zone} were changed at another site meanwhile"));
+            return Err(format!(
+                "the keys of {zone} were changed at another site meanwhile"
+            ));
         }
         self.share(StateKey::Keys(zone), Some(keys));
         Ok(())
     }
 
-    /// The keys in the store that only record ended dials of removed services, or ended drains within a region.
+    /// The keys in the store that only record ended dials of removed services, or ended drains
+    /// within a region.
     pub fn unused_keys(&self, config: &Config, now: Timestamp) -> Vec<String> {
         let is_unused = |key: StateKey<'_>| match key {
             StateKey::Dial(service) => {
@@ -373,12 +411,19 @@ impl Sites {
             _ => false,
         };
         let keys = self.current().states().map(|(key, _)| key);
-        keys.filter(|key| is_unused(if let StateKey::Ordered(of) = key { StateKey::parse(of) } else { *key }))
-            .map(StateKey::shared)
-            .collect()
+        keys.filter(|key| {
+            is_unused(if let StateKey::Ordered(of) = key {
+                StateKey::parse(of)
+            } else {
+                *key
+            })
+        })
+        .map(StateKey::shared)
+        .collect()
     }
 
-    /// At the leader, removes such a key. A site that is away may have an older order that must be compared with it.
+    /// At the leader, removes such a key. A site that is away may have an older order that must be
+    /// compared with it.
     pub fn forget(&mut self, key: StateKey<'_>) {
         if self.leads() && self.peers.away.is_empty() {
             self.share(key, None::<&()>);
@@ -420,13 +465,17 @@ impl Sites {
 
     /// All values that the store is known to have, by their state key.
     pub fn written_texts(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.copy.iter().filter_map(|(key, text)| Some((key.strip_prefix(STATE)?, text.as_str())))
+        self.copy
+            .iter()
+            .filter_map(|(key, text)| Some((key.strip_prefix(STATE)?, text.as_str())))
     }
 
     /// The values whose state keys begin with a prefix.
     pub fn values_below<T: DeserializeOwned>(&self, prefix: &str) -> BTreeMap<String, T> {
         let stored = self.current().below(StateKey::Other(prefix).shared());
-        stored.filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), read(text)?))).collect()
+        stored
+            .filter_map(|(key, text)| Some((key.strip_prefix(STATE)?.to_owned(), read(text)?)))
+            .collect()
     }
 
     /// What the leader has to write.
@@ -437,14 +486,24 @@ impl Sites {
     /// Applies a new configuration.
     pub fn reconfigured(&mut self, setup: &Setup) {
         let config = &setup.config;
-        let hashes: String = setup.workflows.iter().map(|workflow| workflow.hash.as_str()).collect();
+        let hashes: String = setup
+            .workflows
+            .iter()
+            .map(|workflow| workflow.hash.as_str())
+            .collect();
         let digest = stable_hash(format!("{:016x}{hashes}", config.digest).as_bytes());
         self.digest = format!("{:08x}", digest >> 32);
         let state = if self.leads() { &self.sent } else { &self.copy };
-        self.regions = config.regions.map(|id, _| region_in(state, config.regions.name(id)));
+        self.regions = config
+            .regions
+            .map(|id, _| region_in(state, config.regions.name(id)));
         self.reread_scopes(config);
-        self.peers.away.retain(|site, _| config.sites.contains(site));
-        self.peers.reports.retain(|site, _| config.sites.contains(site));
+        self.peers
+            .away
+            .retain(|site, _| config.sites.contains(site));
+        self.peers
+            .reports
+            .retain(|site, _| config.sites.contains(site));
         self.clocks.retain(&config.sites);
         self.unable.clear();
         self.offers = Offers::of(setup);
@@ -461,7 +520,9 @@ impl Sites {
 
 /// What the shared state says of a region's health.
 fn region_in(state: &Content, region: &str) -> RegionState {
-    state.get(StateKey::Health(region)).map_or_else(RegionState::default, RegionState::restored)
+    state
+        .get(StateKey::Health(region))
+        .map_or_else(RegionState::default, RegionState::restored)
 }
 
 /// A write of the leader that has stored updates.

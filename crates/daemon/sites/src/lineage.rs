@@ -1,12 +1,14 @@
 //! Determines whether one version of the shared state includes another.
 //!
-//! A [`Head`] orders the writes of one history. After a restore there can be two histories, in which the same heads
-//! stand for different content. So each leader records which head it has continued from.
+//! A [`Head`] orders the writes of one history. After a restore there can be two histories, in
+//! which the same heads stand for different content. So each leader records which head it has
+//! continued from.
 
 use pointsman_store_protocol::Head;
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of terms that are recorded. A copy that is older than all of them counts as included.
+/// Maximum number of terms that are recorded. A copy that is older than all of them counts as
+/// included.
 const TERMS_MAX: usize = 32;
 
 /// The history of leaders that a version of the shared state comes from.
@@ -43,12 +45,19 @@ pub(super) struct Version {
 impl Version {
     /// Whether every write of `other` has led to this version.
     pub(super) fn includes(&self, other: &Self) -> bool {
-        let Some(own) = &self.lineage else { return other.lineage.is_none() && other.head <= self.head };
+        let Some(own) = &self.lineage else {
+            return other.lineage.is_none() && other.head <= self.head;
+        };
         let skips = |term: &Term| term.from < other.head && other.head.epoch < term.epoch;
         let is_related = other.lineage.as_ref().is_none_or(|other| {
-            let clashes =
-                |term: &Term| own.terms.iter().any(|own| own.epoch == term.epoch && own.id != term.id);
-            other.origin == own.origin && other.restores <= own.restores && !other.terms.iter().any(clashes)
+            let clashes = |term: &Term| {
+                own.terms
+                    .iter()
+                    .any(|own| own.epoch == term.epoch && own.id != term.id)
+            };
+            other.origin == own.origin
+                && other.restores <= own.restores
+                && !other.terms.iter().any(clashes)
         });
         other.head <= self.head && is_related && !own.terms.iter().any(skips)
     }
@@ -59,10 +68,12 @@ impl Version {
         origin(self) != origin(other) && !self.includes(other) && !self.supersedes(other)
     }
 
-    /// Whether a copy was written back after `other` was current. That decision is final: either all sites were
-    /// present, or an operator made it.
+    /// Whether a copy was written back after `other` was current. That decision is final: either
+    /// all sites were present, or an operator made it.
     pub(super) fn supersedes(&self, other: &Self) -> bool {
-        let Some(own) = &self.lineage else { return false };
+        let Some(own) = &self.lineage else {
+            return false;
+        };
         match &other.lineage {
             Some(other) => {
                 own.restores > other.restores
@@ -74,10 +85,21 @@ impl Version {
 
     /// The lineage of a leader that continues from this version. `id`: a random number.
     pub(super) fn continued(&self, epoch: u64, id: u64) -> Lineage {
-        let new = || Lineage { origin: id, restores: 0, replaced: Vec::new(), terms: Vec::new() };
+        let new = || Lineage {
+            origin: id,
+            restores: 0,
+            replaced: Vec::new(),
+            terms: Vec::new(),
+        };
         let mut lineage = self.lineage.clone().unwrap_or_else(new);
-        lineage.terms.push(Term { from: self.head, epoch, id });
-        lineage.terms.drain(..lineage.terms.len().saturating_sub(TERMS_MAX));
+        lineage.terms.push(Term {
+            from: self.head,
+            epoch,
+            id,
+        });
+        lineage
+            .terms
+            .drain(..lineage.terms.len().saturating_sub(TERMS_MAX));
         lineage
     }
 
@@ -101,7 +123,8 @@ mod tests {
 
     use super::*;
 
-    /// Grows a random tree of histories, as restores do, and compares each pair of versions with the writes in them.
+    /// Grows a random tree of histories, as restores do, and compares each pair of versions with
+    /// the writes in them.
     #[test]
     fn a_version_includes_exactly_its_ancestors() {
         for seed in 0..300 {
@@ -109,7 +132,11 @@ mod tests {
             // Each version, the writes that led to it, and whether its leader can write again.
             let mut all = vec![(Version::default(), BTreeSet::new(), false)];
             for write in 0..20 {
-                let parent = if rng.bool() { all.len() - 1 } else { rng.usize(..all.len()) };
+                let parent = if rng.bool() {
+                    all.len() - 1
+                } else {
+                    rng.usize(..all.len())
+                };
                 let (mut version, mut writes, leads) = all[parent].clone();
                 if leads && rng.bool() {
                     all[parent].2 = false;
@@ -117,7 +144,11 @@ mod tests {
                 } else {
                     let epoch = version.head.epoch + rng.u64(1..3);
                     version.lineage = Some(version.continued(epoch, rng.u64(..)));
-                    version.head = Head { epoch, write: 1, next: 1 };
+                    version.head = Head {
+                        epoch,
+                        write: 1,
+                        next: 1,
+                    };
                 }
                 writes.insert(write);
                 all.push((version, writes, true));
@@ -137,15 +168,28 @@ mod tests {
     #[test]
     fn a_restore_supersedes_only_the_histories_that_were_known() {
         let begun = |id| Version {
-            head: Head { epoch: 5, write: 1, next: 1 },
+            head: Head {
+                epoch: 5,
+                write: 1,
+                next: 1,
+            },
             lineage: Some(Version::default().continued(5, id)),
         };
         let chosen = begun(1);
         let rejected = begun(2);
         let foreign = begun(3);
         let lineage = Some(chosen.restored(&[&rejected], 6, 4));
-        let store = Version { head: Head { epoch: 6, write: 2, next: 1 }, lineage };
+        let store = Version {
+            head: Head {
+                epoch: 6,
+                write: 2,
+                next: 1,
+            },
+            lineage,
+        };
         assert!(store.supersedes(&chosen) && store.supersedes(&rejected));
-        assert!(!store.supersedes(&foreign) && !store.supersedes(&store) && !chosen.supersedes(&store));
+        assert!(
+            !store.supersedes(&foreign) && !store.supersedes(&store) && !chosen.supersedes(&store)
+        );
     }
 }

@@ -17,9 +17,14 @@ impl Sites {
 
     /// The leader, if its release ignores idempotency keys, questions and credentials.
     pub fn outdated_leader(&self) -> Option<String> {
-        let is_outdated =
-            |site: &String| self.peers.reports.get(site).is_some_and(|it| !it.reads_strict_orders);
-        self.leader().filter(|site| *site != self.name && is_outdated(site))
+        let is_outdated = |site: &String| {
+            self.peers
+                .reports
+                .get(site)
+                .is_some_and(|it| !it.reads_strict_orders)
+        };
+        self.leader()
+            .filter(|site| *site != self.name && is_outdated(site))
     }
 }
 
@@ -65,9 +70,14 @@ impl Sites {
     /// Makes the leader write an answer together with what its order has changed.
     pub fn tie_to_effect(&mut self, key: &str, subject: StateKey<'_>) {
         let name = subject.to_string();
-        let release =
-            if let StateKey::Override(region) = subject { Some(StateKey::Release(region)) } else { None };
-        let keys = [StateKey::Other(key), subject, StateKey::Ordered(&name)].into_iter().chain(release);
+        let release = if let StateKey::Override(region) = subject {
+            Some(StateKey::Release(region))
+        } else {
+            None
+        };
+        let keys = [StateKey::Other(key), subject, StateKey::Ordered(&name)]
+            .into_iter()
+            .chain(release);
         self.outbox.tie(keys.map(StateKey::shared));
     }
 }

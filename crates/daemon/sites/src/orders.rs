@@ -1,13 +1,14 @@
 //! Forwards an order from the site where it is given to the leader, and returns the reply.
 //!
-//! An order on traffic that cannot reach the leader is applied locally and *owed*: it is stored, and handed over as a
-//! late order (`isolated_orders`) once there is a leader.
+//! An order on traffic that cannot reach the leader is applied locally and *owed*: it is stored,
+//! and handed over as a late order (`isolated_orders`) once there is a leader.
 //!
-//! A leader may have stored an order that it has not answered. So an order keeps its claim and its time on every way:
-//! the claim finds the stored result, and the time keeps the order from replacing a later one.
+//! A leader may have stored an order that it has not answered. So an order keeps its claim and its
+//! time on every way: the claim finds the stored result, and the time keeps the order from
+//! replacing a later one.
 
-mod origin;
 mod leader;
+mod origin;
 
 use std::collections::BTreeMap;
 
@@ -27,7 +28,8 @@ pub use origin::{LEADER_WAIT, UNCONFIRMED, clock_of};
 /// Identifies the write that will hold an order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ticket {
-    /// The epoch of the leader that writes it to the shared store; `None`: it goes to the embedded store.
+    /// The epoch of the leader that writes it to the shared store; `None`: it goes to the embedded
+    /// store.
     epoch: Option<u64>,
     round: u64,
     /// The next leader gets the order if this one cannot write it.
@@ -39,13 +41,20 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// The ticket of an order that is queued in `outbox` now. `epoch`: that of the leader whose outbox it is.
+    /// The ticket of an order that is queued in `outbox` now. `epoch`: that of the leader whose
+    /// outbox it is.
     pub fn new(what: &OrderKind, outbox: &Outbox, epoch: Option<u64>) -> Self {
         let service = match what {
             OrderKind::Dial { service, .. } => Some(stable_hash(service.as_bytes())),
             _ => None,
         };
-        Self { epoch, round: outbox.ticket(), is_owed: may_be_owed(what), service, commits: None }
+        Self {
+            epoch,
+            round: outbox.ticket(),
+            is_owed: may_be_owed(what),
+            service,
+            commits: None,
+        }
     }
 
     /// The epoch of the leader that writes the order; `None` if it goes to the embedded store.
@@ -60,7 +69,10 @@ impl Ticket {
 
     /// The ticket of a dynamic update, which is answered once this many commits are served.
     pub fn after_commits(self, commits: u64) -> Self {
-        Self { commits: Some(commits), ..self }
+        Self {
+            commits: Some(commits),
+            ..self
+        }
     }
 
     /// Whether this many commits include the order.
@@ -70,7 +82,10 @@ impl Ticket {
 
     /// The ticket of an order that repeats another one, and so leaves nothing for the next leader.
     pub fn of_repetition(self) -> Self {
-        Self { is_owed: false, ..self }
+        Self {
+            is_owed: false,
+            ..self
+        }
     }
 }
 
@@ -113,7 +128,8 @@ impl From<Answer> for Reply {
     }
 }
 
-/// Wraps an order so that earlier releases cannot read it. They would ignore the fields that restrict it.
+/// Wraps an order so that earlier releases cannot read it. They would ignore the fields that
+/// restrict it.
 #[derive(Serialize, Deserialize)]
 struct Strict {
     strict: Handed,
@@ -140,7 +156,9 @@ impl Handed {
     fn text(&self) -> String {
         // A late order is in force at its site already, so every leader must be able to read it.
         if self.alone_since.is_none() && restriction(&self.order, self.claim.as_ref()).is_some() {
-            text(&Strict { strict: self.clone() })
+            text(&Strict {
+                strict: self.clone(),
+            })
         } else {
             text(self)
         }
@@ -152,17 +170,23 @@ impl Handed {
     }
 }
 
-/// What a leader of an earlier release would ignore in an order, and what the operator can do instead.
+/// What a leader of an earlier release would ignore in an order, and what the operator can do
+/// instead.
 fn restriction(order: &Order, claim: Option<&KeyClaim>) -> Option<(&'static str, &'static str)> {
     match &order.what {
-        OrderKind::Steer { verb: OrderVerb::Approve, .. }
-            if Identity::parse(&order.owner).has_credential() =>
-        {
-            Some(("the credentials of approvers", "approve on a control socket"))
-        }
-        OrderKind::Steer { question: Some(_), .. } => {
-            Some(("which question is answered", "give the order on a control socket without `--question`"))
-        }
+        OrderKind::Steer {
+            verb: OrderVerb::Approve,
+            ..
+        } if Identity::parse(&order.owner).has_credential() => Some((
+            "the credentials of approvers",
+            "approve on a control socket",
+        )),
+        OrderKind::Steer {
+            question: Some(_), ..
+        } => Some((
+            "which question is answered",
+            "give the order on a control socket without `--question`",
+        )),
         _ => claim
             .filter(|claim| claim.is_chosen())
             .map(|_| ("idempotency keys", "give the order without a key")),
@@ -178,14 +202,17 @@ pub(super) struct Orders {
     asked: u64,
     /// Orders that were handed to a leader, by their key, and when.
     asking: BTreeMap<String, (Handed, Mono)>,
-    /// Those of them that a leader has taken from the store, and its epoch. No other leader will answer them.
+    /// Those of them that a leader has taken from the store, and its epoch. No other leader will
+    /// answer them.
     taken: BTreeMap<String, u64>,
     owed: Vec<Handed>,
-    /// This site's orders that it has carried out as the leader and may not have written yet, with their round.
+    /// This site's orders that it has carried out as the leader and may not have written yet, with
+    /// their round.
     unwritten: Vec<(u64, Handed)>,
     /// The stored list of owed orders must be written again once `unwritten` is empty.
     is_list_stale: bool,
-    /// For rounds that are written: the number of the write, and until when their answers wait for other sites.
+    /// For rounds that are written: the number of the write, and until when their answers wait for
+    /// other sites.
     patience: BTreeMap<u64, (u64, Mono)>,
     /// The last term of this process: its epoch, what it had written, and why it ended.
     ended: Option<(u64, Outbox, String)>,
@@ -193,12 +220,17 @@ pub(super) struct Orders {
 
 impl Orders {
     pub(super) fn new(owed: Vec<Handed>) -> Self {
-        Self { owed, ..Self::default() }
+        Self {
+            owed,
+            ..Self::default()
+        }
     }
 
     /// Whether an owed order concerns this key.
     pub(super) fn owes(&self, key: StateKey<'_>) -> bool {
-        self.owed.iter().any(|owed| subject(&owed.order.what) == Some(key))
+        self.owed
+            .iter()
+            .any(|owed| subject(&owed.order.what) == Some(key))
     }
 
     pub(super) fn owed_claims(&self) -> impl Iterator<Item = &KeyClaim> {
@@ -207,13 +239,17 @@ impl Orders {
 
     /// Keeps an order for the next leader, in place of an older one with the same subject.
     fn owe(&mut self, handed: Handed) {
-        self.owed.retain(|owed| subject(&owed.order.what) != subject(&handed.order.what));
+        self.owed
+            .retain(|owed| subject(&owed.order.what) != subject(&handed.order.what));
         self.owed.push(handed);
     }
 
-    /// Takes the owed orders, because this site is about to lead, and withdraws them from the store.
+    /// Takes the owed orders, because this site is about to lead, and withdraws them from the
+    /// store.
     pub(super) fn take_owed(&mut self, own: &mut Changes) -> Vec<Handed> {
-        for (key, _) in take_where(&mut self.asking, |_, (handed, _)| handed.alone_since.is_some()) {
+        for (key, _) in take_where(&mut self.asking, |_, (handed, _)| {
+            handed.alone_since.is_some()
+        }) {
             self.mail.remove(&key);
             own.push((key, None));
         }
@@ -224,7 +260,9 @@ impl Orders {
     /// Ends a term of this process. What its outbox has not written is owed.
     pub(super) fn end_term(&mut self, epoch: u64, outbox: Outbox, why: &str) {
         let unwritten = std::mem::take(&mut self.unwritten).into_iter();
-        unwritten.filter(|(round, _)| !outbox.has_written(*round)).for_each(|(_, handed)| self.owe(handed));
+        unwritten
+            .filter(|(round, _)| !outbox.has_written(*round))
+            .for_each(|(_, handed)| self.owe(handed));
         self.patience.clear();
         self.ended = Some((epoch, outbox, why.to_owned()));
     }
@@ -242,7 +280,8 @@ impl Orders {
         !self.owed.is_empty()
     }
 
-    /// Processes a change of an order or an answer in the store. `epoch`: that of the newest write of a leader.
+    /// Processes a change of an order or an answer in the store. `epoch`: that of the newest write
+    /// of a leader.
     pub(super) fn note_mail(&mut self, key: String, text: Option<String>, epoch: u64) {
         if text.is_none() && self.asking.contains_key(&key) {
             self.taken.insert(key.clone(), epoch);
@@ -264,10 +303,18 @@ impl Orders {
 }
 
 /// Removes the entries for which `is_taken` is true, and returns them.
-fn take_where<V>(map: &mut BTreeMap<String, V>, is_taken: impl Fn(&str, &V) -> bool) -> BTreeMap<String, V> {
-    let keys: Vec<String> =
-        map.iter().filter(|(key, value)| is_taken(key, value)).map(|(key, _)| key.clone()).collect();
-    keys.iter().filter_map(|key| map.remove_entry(key)).collect()
+fn take_where<V>(
+    map: &mut BTreeMap<String, V>,
+    is_taken: impl Fn(&str, &V) -> bool,
+) -> BTreeMap<String, V> {
+    let keys: Vec<String> = map
+        .iter()
+        .filter(|(key, value)| is_taken(key, value))
+        .map(|(key, _)| key.clone())
+        .collect();
+    keys.iter()
+        .filter_map(|key| map.remove_entry(key))
+        .collect()
 }
 
 /// The expiry of an order on traffic.

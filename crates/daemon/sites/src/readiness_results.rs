@@ -1,5 +1,5 @@
-//! Passes the results of tests between the sites. They grow with the number of workflows, so they stay text here, and
-//! are read outside the control loop.
+//! Passes the results of tests between the sites. They grow with the number of workflows, so they
+//! stay text here, and are read outside the control loop.
 
 use std::sync::Arc;
 
@@ -28,7 +28,11 @@ impl Sites {
 
     /// The results of the other connected sites.
     pub fn peer_tests(&self) -> Vec<PeerTests> {
-        let others = self.peers.reports.iter().filter(|(site, _)| **site != self.name);
+        let others = self
+            .peers
+            .reports
+            .iter()
+            .filter(|(site, _)| **site != self.name);
         let each = others.map(|(site, report)| PeerTests {
             site: site.clone(),
             acts: report.mode == Mode::Act,

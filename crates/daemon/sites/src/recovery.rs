@@ -5,10 +5,12 @@
 //!                                              ├─► recovering ────┤                                            ├─► fill
 //!  another site reports that of its copy ──────┘                  └─ `store adopt --from SITE` ────────────────┘
 //! ```
-//! A recovering site answers from its copy, runs no workflow, and describes the copy in its report. It continues to do
-//! so if the site with the newer copy leaves. Recovery ends when some site has written its copy back (`seed_store`).
+//! A recovering site answers from its copy, runs no workflow, and describes the copy in its report.
+//! It continues to do so if the site with the newer copy leaves. Recovery ends when some site has
+//! written its copy back (`seed_store`).
 //!
-//! A site that has never shared a store passes through the same state, without an alarm, to seed an empty one.
+//! A site that has never shared a store passes through the same state, without an alarm, to seed an
+//! empty one.
 
 mod steps;
 
@@ -61,7 +63,8 @@ enum Verdict<'a> {
     Diverged,
 }
 
-/// Decides whose copy is written back. `copies`: those of the configured `sites` that have reported one.
+/// Decides whose copy is written back. `copies`: those of the configured `sites` that have reported
+/// one.
 fn verdict<'a>(
     sites: &'a [String],
     copies: &BTreeMap<&'a str, &'a CopyReport>,
@@ -70,15 +73,29 @@ fn verdict<'a>(
     if let Some(choice) = copies.values().find_map(|copy| copy.choice.as_ref()) {
         return Verdict::From(&choice.site);
     }
-    let missing: Vec<&str> =
-        sites.iter().map(String::as_str).filter(|site| !copies.contains_key(site)).collect();
+    let missing: Vec<&str> = sites
+        .iter()
+        .map(String::as_str)
+        .filter(|site| !copies.contains_key(site))
+        .collect();
     if !missing.is_empty() {
         return Verdict::Missing(missing);
     }
-    let versions = || copies.values().filter_map(|copy| copy.version.as_ref()).chain(store);
-    let is_newest =
-        |copy: &CopyReport| copy.version.as_ref().is_some_and(|own| versions().all(|it| own.includes(it)));
-    copies.iter().find(|(_, copy)| is_newest(copy)).map_or(Verdict::Diverged, |(site, _)| Verdict::From(site))
+    let versions = || {
+        copies
+            .values()
+            .filter_map(|copy| copy.version.as_ref())
+            .chain(store)
+    };
+    let is_newest = |copy: &CopyReport| {
+        copy.version
+            .as_ref()
+            .is_some_and(|own| versions().all(|it| own.includes(it)))
+    };
+    copies
+        .iter()
+        .find(|(_, copy)| is_newest(copy))
+        .map_or(Verdict::Diverged, |(site, _)| Verdict::From(site))
 }
 
 #[cfg(test)]
@@ -88,7 +105,14 @@ mod tests {
     use pointsman_store_protocol::Head;
 
     fn after(before: &Version, epoch: u64) -> Version {
-        Version { head: Head { epoch, write: 1, next: 1 }, lineage: Some(before.continued(epoch, epoch)) }
+        Version {
+            head: Head {
+                epoch,
+                write: 1,
+                next: 1,
+            },
+            lineage: Some(before.continued(epoch, epoch)),
+        }
     }
 
     fn copy(version: Option<&Version>) -> CopyReport {
@@ -114,11 +138,25 @@ mod tests {
         let both = |a, b, store| verdict(&sites, &BTreeMap::from([("a", a), ("b", b)]), store);
         assert_eq!(both(&old, &new, Some(&first)), Verdict::From("b"));
         assert_eq!(both(&none, &old, None), Verdict::From("b"));
-        assert_eq!(both(&other, &new, None), Verdict::Diverged, "a higher head is not enough");
+        assert_eq!(
+            both(&other, &new, None),
+            Verdict::Diverged,
+            "a higher head is not enough"
+        );
         assert_eq!(both(&new, &new, Some(&rival)), Verdict::Diverged);
-        assert_eq!(verdict(&sites, &BTreeMap::from([("b", &new)]), None), Verdict::Missing(vec!["a"]));
-        let choice = Some(Choice { site: "a".to_owned(), owner: String::new(), reason: String::new() });
-        let chose = CopyReport { choice, ..new.clone() };
+        assert_eq!(
+            verdict(&sites, &BTreeMap::from([("b", &new)]), None),
+            Verdict::Missing(vec!["a"])
+        );
+        let choice = Some(Choice {
+            site: "a".to_owned(),
+            owner: String::new(),
+            reason: String::new(),
+        });
+        let chose = CopyReport {
+            choice,
+            ..new.clone()
+        };
         assert_eq!(both(&old, &chose, None), Verdict::From("a"));
     }
 }

@@ -19,7 +19,8 @@ use crate::{AdviceCause, PoolReport, ScopeSightings};
 
 /// Maximum number of services, and of triggers, that a report lists.
 pub const LISTED_MAX: usize = 100;
-/// How often a report is sent that differs only in the number of the table or in the text of a reason.
+/// How often a report is sent that differs only in the number of the table or in the text of a
+/// reason.
 const DETAILS_EVERY: Duration = Duration::from_secs(10);
 
 /// What the rest of the daemon knows about this site.
@@ -67,7 +68,11 @@ impl Sites {
     /// What this site says about itself.
     pub fn report(&self, config: &Config, facts: LocalFacts) -> SiteReport {
         let unable = self.unable.iter().take(LISTED_MAX);
-        let handicap = if self.is_retiring(config, &facts) { None } else { self.handicap(config, &facts) };
+        let handicap = if self.is_retiring(config, &facts) {
+            None
+        } else {
+            self.handicap(config, &facts)
+        };
         SiteReport {
             handicap,
             eligible: handicap.is_some_and(|it| !it.is_impaired()),
@@ -97,9 +102,14 @@ impl Sites {
             unshared_access: self.unshared_access.clone().unwrap_or_default(),
             anycast: Some(facts.anycast),
             stalled: facts.stalled,
-            unable: unable.map(|(service, regions)| (service.clone(), regions.clone())).collect(),
+            unable: unable
+                .map(|(service, regions)| (service.clone(), regions.clone()))
+                .collect(),
             spill: facts.spill,
-            copy: self.recovery.as_ref().and_then(|recovery| recovery.report().cloned()),
+            copy: self
+                .recovery
+                .as_ref()
+                .and_then(|recovery| recovery.report().cloned()),
         }
     }
 
@@ -107,59 +117,84 @@ impl Sites {
     #[must_use]
     pub fn watch_clock(&mut self, now: Now) -> Vec<LocalWrite> {
         let step = self.clocks.step(now);
-        let mut writes =
-            Vec::from_iter(self.clocks.take_changed().map(|offsets| local_write(CLOCKS, Some(offsets))));
+        let mut writes = Vec::from_iter(
+            self.clocks
+                .take_changed()
+                .map(|offsets| local_write(CLOCKS, Some(offsets))),
+        );
         if step.is_some_and(|step| self.orders.shift(step)) {
             writes.push(self.keep_owed());
         }
         writes
     }
 
-    pub(super) fn hear_clock(&mut self, site: &str, reading: Option<&str>, now: Now) -> Option<SitesChange> {
+    pub(super) fn hear_clock(
+        &mut self,
+        site: &str,
+        reading: Option<&str>,
+        now: Now,
+    ) -> Option<SitesChange> {
         let is_new_skew = self.clocks.hear(site, read(reading?)?, now);
         let skew = self.skew_text(site)?;
         if !is_new_skew {
             return None;
         }
-        Some(SitesChange::ClockSkew(format!("{site}: {skew}; check the time synchronisation of both sites")))
+        Some(SitesChange::ClockSkew(format!(
+            "{site}: {skew}; check the time synchronisation of both sites"
+        )))
     }
 
     /// The spill of the other connected sites; `None` if this site cannot use the store.
     pub fn peer_pools(&self) -> Option<Vec<(&str, &PoolReport)>> {
-        let others = self.peers.reports.iter().filter(|(site, _)| **site != self.name);
-        let pools =
-            others.flat_map(|(site, report)| report.spill.iter().map(move |pool| (site.as_str(), pool)));
+        let others = self
+            .peers
+            .reports
+            .iter()
+            .filter(|(site, _)| **site != self.name);
+        let pools = others
+            .flat_map(|(site, report)| report.spill.iter().map(move |pool| (site.as_str(), pool)));
         self.cut_off().is_none().then(|| pools.collect())
     }
 
-    /// A restored store has old reports, whose keeps must not be copied. `tables`: of the reports seen before.
+    /// A restored store has old reports, whose keeps must not be copied. `tables`: of the reports
+    /// seen before.
     pub fn drop_outdated_spill(&mut self, tables: BTreeMap<String, Generation>) {
         for (site, table) in tables {
-            if let Some(report) = self.peers.reports.get_mut(&site).filter(|report| report.table < table) {
+            if let Some(report) = self
+                .peers
+                .reports
+                .get_mut(&site)
+                .filter(|report| report.table < table)
+            {
                 report.spill.clear();
                 self.peers.tables.insert(site, table);
             }
         }
     }
 
-    /// The keys of this site's own that must be written now. `served`: the newest write whose updates are served.
+    /// The keys of this site's own that must be written now. `served`: the newest write whose
+    /// updates are served.
     pub fn take_own(&mut self, report: SiteReport, served: Option<Head>, now: Now) -> Changes {
         if self.alone().is_some() {
             return Changes::new();
         }
         let mut own = std::mem::take(&mut self.own);
-        let mut put = |kind: &str, value: String| own.push((format!("{kind}/{}", self.name), Some(value)));
+        let mut put =
+            |kind: &str, value: String| own.push((format!("{kind}/{}", self.name), Some(value)));
         if self.last_report.is_none() {
             put("offers", text(&self.offers));
             put("signing", text(&self.served_keys));
         }
-        if let Some(tests) = self
-            .tests
-            .as_ref()
-            .filter(|own| self.peers.tests.get(&self.name).is_none_or(|sent| !Arc::ptr_eq(sent, own)))
-        {
+        if let Some(tests) = self.tests.as_ref().filter(|own| {
+            self.peers
+                .tests
+                .get(&self.name)
+                .is_none_or(|sent| !Arc::ptr_eq(sent, own))
+        }) {
             put("tests", tests.to_string());
-            self.peers.tests.insert(self.name.clone(), Arc::clone(tests));
+            self.peers
+                .tests
+                .insert(self.name.clone(), Arc::clone(tests));
         }
         if let Some(reading) = self.clocks.publish(now) {
             put("clocks", text(&reading));
@@ -186,7 +221,10 @@ impl Sites {
 impl SiteReport {
     /// The report without details that change with each probe.
     fn facts(&self) -> Self {
-        let mut facts = Self { table: Generation(0), ..self.clone() };
+        let mut facts = Self {
+            table: Generation(0),
+            ..self.clone()
+        };
         for sighting in facts.regions.values_mut() {
             sighting.why.description.clear();
         }

@@ -1,7 +1,8 @@
 //! The sites' agreement on the health of scopes.
 //!
-//! A site lists only the scopes that it sees differently from their region, grouped by that difference. Its report
-//! therefore stays small with thousands of scopes, both while all is well and when a whole region is lost.
+//! A site lists only the scopes that it sees differently from their region, grouped by that
+//! difference. Its report therefore stays small with thousands of scopes, both while all is well
+//! and when a whole region is lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,16 +24,25 @@ type Vote = Option<(Health, [bool; 4])>;
 pub(super) type Ballots = BTreeMap<String, (Vec<Vote>, ScopeSightings)>;
 
 fn vote(health: Health, why: &Why) -> Vote {
-    Some((health, [why.cluster_loss, why.presumed, why.unproven, why.replies]))
+    Some((
+        health,
+        [why.cluster_loss, why.presumed, why.unproven, why.replies],
+    ))
 }
 
 fn vote_of(sighting: Option<&Sighting>) -> Vote {
-    sighting.filter(|it| it.counts()).and_then(|it| vote(it.health, &it.why))
+    sighting
+        .filter(|it| it.counts())
+        .and_then(|it| vote(it.health, &it.why))
 }
 
 impl ScopeSightings {
     /// `regions`: this site's sightings of the regions.
-    pub fn of(config: &Config, senses: &HealthTracker, regions: &BTreeMap<String, Sighting>) -> Self {
+    pub fn of(
+        config: &Config,
+        senses: &HealthTracker,
+        regions: &BTreeMap<String, Sighting>,
+    ) -> Self {
         let mut all = BTreeMap::new();
         if !config.scopes.all.is_empty() {
             for region in config.regions.ids() {
@@ -51,10 +61,13 @@ impl ScopeSightings {
                     let own = known.and_then(|it| vote(it.health, &it.why));
                     if own != usual {
                         let group = groups.entry(own).or_insert_with(|| Deviation {
-                            sighting: known.map(|it| Sighting::new(it, true, Vec::new()).of_group()),
+                            sighting: known
+                                .map(|it| Sighting::new(it, true, Vec::new()).of_group()),
                             scopes: BTreeSet::new(),
                         });
-                        group.scopes.insert(config.scopes.all.name(scope).to_string());
+                        group
+                            .scopes
+                            .insert(config.scopes.all.name(scope).to_string());
                     }
                 }
                 if !groups.is_empty() {
@@ -89,19 +102,30 @@ impl SiteReport {
         let region = &**config.regions.name(region);
         let deviation = || {
             let scope = &**config.scopes.all.name(scope?);
-            self.scopes.0.get(region)?.iter().find(|it| it.scopes.contains(scope))
+            self.scopes
+                .0
+                .get(region)?
+                .iter()
+                .find(|it| it.scopes.contains(scope))
         };
         deviation().map_or_else(|| self.regions.get(region), |it| it.sighting.as_ref())
     }
 }
 
 impl Sites {
-    /// At the leader: processes what enough sites agree on about each scope, if any vote has changed.
+    /// At the leader: processes what enough sites agree on about each scope, if any vote has
+    /// changed.
     pub fn judge_scopes(&mut self, config: &Config, senses: &HealthTracker, now: Now) {
-        let voters =
-            self.peers.reports.iter().filter(|(_, it)| it.blind.is_none() && !config.scopes.all.is_empty());
+        let voters = self
+            .peers
+            .reports
+            .iter()
+            .filter(|(_, it)| it.blind.is_none() && !config.scopes.all.is_empty());
         let ballots = Ballots::from_iter(voters.map(|(site, report)| {
-            let votes = config.regions.names().map(|name| vote_of(report.regions.get(name)));
+            let votes = config
+                .regions
+                .names()
+                .map(|name| vote_of(report.regions.get(name)));
             (site.clone(), (votes.collect(), report.scopes.clone()))
         }));
         if self.ballots.as_ref() == Some(&ballots) {
@@ -111,13 +135,23 @@ impl Sites {
         for scope in config.scopes.all.ids() {
             for region in config.regions.ids() {
                 let mut agreed = assess(config, Some(scope), region, &self.peers.reports);
-                let own = senses.scopes.get(scope, region).known().filter(|it| it.health == agreed.health);
-                if let Some(own) = own.filter(|it| agreed.why.check.is_none() && it.why.check.is_some()) {
-                    agreed.why.description = format!("{}, {}", own.why.description, agreed.why.description);
+                let own = senses
+                    .scopes
+                    .get(scope, region)
+                    .known()
+                    .filter(|it| it.health == agreed.health);
+                if let Some(own) =
+                    own.filter(|it| agreed.why.check.is_none() && it.why.check.is_some())
+                {
+                    agreed.why.description =
+                        format!("{}, {}", own.why.description, agreed.why.description);
                     agreed.why.check.clone_from(&own.why.check);
                 }
                 if let Some(known) = self.scopes.take(scope, region, agreed, now) {
-                    self.share(StateKey::Health(&config.health_key(Some(scope), region)), Some(&known));
+                    self.share(
+                        StateKey::Health(&config.health_key(Some(scope), region)),
+                        Some(&known),
+                    );
                 }
             }
         }
@@ -125,8 +159,9 @@ impl Sites {
 
     /// Continues from the stored health of all scopes.
     pub fn reread_scopes(&mut self, config: &Config) {
-        self.scopes =
-            pointsman_health_tracker::ScopeStates::new(config, |key| crate::region_in(self.current(), key));
+        self.scopes = pointsman_health_tracker::ScopeStates::new(config, |key| {
+            crate::region_in(self.current(), key)
+        });
         self.ballots = None;
     }
 
@@ -141,7 +176,11 @@ impl Sites {
     }
 
     fn site_without(&self, has: fn(&crate::site_report::SiteReport) -> bool) -> Option<&str> {
-        let older = self.peers.reports.iter().find(|(site, it)| **site != self.name && !has(it));
+        let older = self
+            .peers
+            .reports
+            .iter()
+            .find(|(site, it)| **site != self.name && !has(it));
         older.map(|(site, _)| site.as_str())
     }
 }

@@ -1,5 +1,5 @@
-//! Which sites serve the newest DNSSEC keys. The waits of a rollover begin only when all of them do, because a resolver
-//! validates the answers of one site with the keys from another.
+//! Which sites serve the newest DNSSEC keys. The waits of a rollover begin only when all of them
+//! do, because a resolver validates the answers of one site with the keys from another.
 
 use pointsman_config::Mode;
 use pointsman_order::{Refused, RefusedKind};
@@ -26,7 +26,8 @@ impl Sites {
     /// Publishes which keys this site serves.
     pub fn serves_keys(&mut self, keys: ServedKeys) {
         if self.served_keys != keys {
-            self.own.push((format!("signing/{}", self.name), Some(text(&keys))));
+            self.own
+                .push((format!("signing/{}", self.name), Some(text(&keys))));
             self.served_keys = keys;
         }
     }
@@ -38,7 +39,10 @@ impl Sites {
             self.exemption(site).is_some()
                 || (config.observers.contains(site) && !self.peers.reports.contains_key(site))
         };
-        let lagging = config.sites.iter().filter(|site| !self.serves(site, zone, digest) && !is_exempt(site));
+        let lagging = config
+            .sites
+            .iter()
+            .filter(|site| !self.serves(site, zone, digest) && !is_exempt(site));
         lagging.cloned().collect()
     }
 
@@ -48,8 +52,9 @@ impl Sites {
     /// No rollover waits for it.
     pub fn roll_without(&mut self, site: &str) -> Result<(), Refused> {
         if self.has_caught_up(site) {
-            return Err(RefusedKind::Conflict
-                .because(format!("no rollover waits for {site}: it has the newest keys")));
+            return Err(RefusedKind::Conflict.because(format!(
+                "no rollover waits for {site}: it has the newest keys"
+            )));
         }
         self.share(StateKey::Exempt(site), Some(&Exemption::Ordered));
         Ok(())
@@ -60,7 +65,12 @@ impl Sites {
     }
 
     fn serves(&self, site: &str, zone: &Name, digest: u64) -> bool {
-        let served = || self.peers.served_keys.get(site).and_then(|zones| zones.get(zone));
+        let served = || {
+            self.peers
+                .served_keys
+                .get(site)
+                .and_then(|zones| zones.get(zone))
+        };
         match self.peers.reports.get(site) {
             _ if site == self.name => true,
             // An earlier release loads the keys within seconds, and does not report them.
@@ -71,7 +81,10 @@ impl Sites {
 
     fn has_caught_up(&self, site: &str) -> bool {
         self.peers.reports.contains_key(site)
-            && self.served_keys.iter().all(|(zone, digest)| self.serves(site, zone, *digest))
+            && self
+                .served_keys
+                .iter()
+                .all(|(zone, digest)| self.serves(site, zone, *digest))
     }
 
     /// At the leader: keeps the exemptions of the connected sites current.
@@ -85,7 +98,9 @@ impl Sites {
             }
             let exemption = match report.mode {
                 Mode::Observe => Some(Exemption::Observes),
-                _ => self.exemption(site).filter(|it| *it == Exemption::Ordered && !self.has_caught_up(site)),
+                _ => self
+                    .exemption(site)
+                    .filter(|it| *it == Exemption::Ordered && !self.has_caught_up(site)),
             };
             self.share(StateKey::Exempt(site), exemption.as_ref());
         }

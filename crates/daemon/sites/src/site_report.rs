@@ -54,10 +54,12 @@ pub struct SiteReport {
     /// Whether its release reads updated record sets from keys of their own.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_set_keys: bool,
-    /// Whether its release reads a journal in which one workflow runs for the returns of several regions.
+    /// Whether its release reads a journal in which one workflow runs for the returns of several
+    /// regions.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_parallel_returns: bool,
-    /// Whether its release honours idempotency keys, questions and credentials in the orders of other sites.
+    /// Whether its release honours idempotency keys, questions and credentials in the orders of
+    /// other sites.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) reads_strict_orders: bool,
     /// Whether its release reports the DNSSEC keys that it serves.
@@ -75,19 +77,23 @@ pub struct SiteReport {
     /// Whether its release completes a promotion that a cloud provider was asked for.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) knows_cloud_services: bool,
-    /// The cause of its advice to BGP speakers; `None` if its release gives none, and cannot drain sites.
+    /// The cause of its advice to BGP speakers; `None` if its release gives none, and cannot drain
+    /// sites.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anycast: Option<AdviceCause>,
-    /// The digest of its revocations; `None` if its release knows neither revocations nor single sign-on.
+    /// The digest of its revocations; `None` if its release knows neither revocations nor single
+    /// sign-on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_digest: Option<u64>,
     /// The first revocations and reinstatements that it knows and the store lacks, by ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) unshared_access: BTreeMap<String, AccessRecord>,
-    /// What makes it a worse leader than others; `None` if it cannot lead, or its release does not say.
+    /// What makes it a worse leader than others; `None` if it cannot lead, or its release does not
+    /// say.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) handicap: Option<Handicap>,
-    /// Whether it is fit to lead. Earlier releases yield to such a site, so it must not yield to them in turn.
+    /// Whether it is fit to lead. Earlier releases yield to such a site, so it must not yield to
+    /// them in turn.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) eligible: bool,
     /// Its triggers that wait to start and that another site lacks.
@@ -108,17 +114,27 @@ pub struct SiteReport {
 }
 
 impl SiteReport {
-    /// Whether the region is unreachable for this site, and neither its application nor a database replies.
+    /// Whether the region is unreachable for this site, and neither its application nor a database
+    /// replies.
     pub(super) fn hears_nothing_from(&self, region: &str) -> bool {
-        let mut roles = self.databases.values().filter_map(|roles| roles.get(region));
-        self.regions.get(region).is_some_and(|it| it.health == Health::Unreachable && !it.why.replies)
+        let mut roles = self
+            .databases
+            .values()
+            .filter_map(|roles| roles.get(region));
+        self.regions
+            .get(region)
+            .is_some_and(|it| it.health == Health::Unreachable && !it.why.replies)
             && roles.all(|role| *role == NodeRole::Silent)
     }
 
     /// The regions that have failed in this report, and had not in an earlier one.
     pub(super) fn lost_since(&self, earlier: &Self) -> Vec<String> {
-        let has_failed =
-            |report: &Self, name| report.regions.get(name).is_some_and(|seen| seen.health.is_bad());
+        let has_failed = |report: &Self, name| {
+            report
+                .regions
+                .get(name)
+                .is_some_and(|seen| seen.health.is_bad())
+        };
         self.regions
             .keys()
             .filter(|name| has_failed(self, *name) && !has_failed(earlier, *name))
@@ -138,7 +154,8 @@ pub struct Sighting {
     pub(super) why: Why,
     /// The site measures it now, and its newest results do not contradict it.
     sure: bool,
-    /// Replaces `sure` for a presumed loss. A leader of an earlier release would fail over without asking.
+    /// Replaces `sure` for a presumed loss. A leader of an earlier release would fail over without
+    /// asking.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     presumes: bool,
     /// The databases whose lost writer explains the failure.
@@ -147,7 +164,8 @@ pub struct Sighting {
 }
 
 impl Sighting {
-    /// `is_sure`: the site measures the region now, and its newest results do not contradict the known health.
+    /// `is_sure`: the site measures the region now, and its newest results do not contradict the
+    /// known health.
     pub fn new(known: &Known, is_sure: bool, lacked_writers: Vec<String>) -> Self {
         Self {
             health: known.health,
@@ -167,7 +185,8 @@ impl Sighting {
 /// The role of a database in each of its regions, as one site sees it.
 pub type RegionRoles = BTreeMap<String, NodeRole>;
 
-/// The same for each database. It is shared, so that an unchanged report costs nothing to make and to compare.
+/// The same for each database. It is shared, so that an unchanged report costs nothing to make and
+/// to compare.
 pub type DatabaseRoles = Arc<BTreeMap<String, RegionRoles>>;
 
 /// The scopes that one site sees differently from their region, by region.

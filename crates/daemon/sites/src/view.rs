@@ -44,7 +44,8 @@ pub struct SiteView {
     /// Why it is blind; `None` if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub blind: Option<String>,
-    /// How many milliseconds its clock is ahead of the answering site's; `None` if that was not measured.
+    /// How many milliseconds its clock is ahead of the answering site's; `None` if that was not
+    /// measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub clock_offset_ms: Option<i64>,
     /// What its copy of the shared state has, while the store is behind a site's copy.

@@ -1,8 +1,9 @@
-//! The decisions of a connection to the shared store: where its watch continues, whether this site is the leader, and
-//! which write is outstanding. `pointsman_store` and the simulation both drive it.
+//! The decisions of a connection to the shared store: where its watch continues, whether this site
+//! is the leader, and which write is outstanding. `pointsman_store` and the simulation both drive
+//! it.
 //!
-//! The watch is the only source of truth. Leadership begins and a write is complete when the watch reports it, so a
-//! site never acts on a write that its own copy lacks.
+//! The watch is the only source of truth. Leadership begins and a write is complete when the watch
+//! reports it, so a site never acts on a write that its own copy lacks.
 
 use super::Changes;
 use super::key::Key;
@@ -44,8 +45,8 @@ pub enum Campaign {
     Resign(u64),
 }
 
-/// A transaction of the leader. It is conditional on the revisions of the keys `leader` and `head`, so the store
-/// refuses a replaced leader and applies a repeated request once.
+/// A transaction of the leader. It is conditional on the revisions of the keys `leader` and `head`,
+/// so the store refuses a replaced leader and applies a repeated request once.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Attempt {
     /// The expected revision of `leader`.
@@ -86,7 +87,8 @@ pub struct Feed {
     /// The key `leader`, with its value.
     leader: Option<(KeyChange, Leader)>,
     lead: Option<Lead>,
-    /// This process is taking over leadership from an earlier process with the same state directory.
+    /// This process is taking over leadership from an earlier process with the same state
+    /// directory.
     resumes: bool,
     /// The revision and lease of this process's claim to the site's name.
     claim: (u64, i64),
@@ -124,17 +126,24 @@ impl Feed {
         self.lead.is_some()
     }
 
-    /// Whether this process may take the site's name from a process with the same instance. It may not after it has
-    /// lost the name itself, because the other process is alive and the two would keep displacing each other.
+    /// Whether this process may take the site's name from a process with the same instance. It may
+    /// not after it has lost the name itself, because the other process is alive and the two would
+    /// keep displacing each other.
     pub fn may_replace_namesake(&self) -> bool {
         !self.displaced
     }
 
-    /// Keys that the store must have had at [`Self::position`], each with its value then. A restored or replaced store
-    /// uses the same revisions for other changes, so a new connection compares these before its watch continues.
+    /// Keys that the store must have had at [`Self::position`], each with its value then. A
+    /// restored or replaced store uses the same revisions for other changes, so a new connection
+    /// compares these before its watch continues.
     pub fn witnesses(&self) -> Vec<(&str, Option<&KeyChange>)> {
-        let newest = self.newest.iter().map(|newest| (newest.key.as_str(), Some(newest)));
-        std::iter::once((Key::HEAD, self.head.as_ref())).chain(newest).collect()
+        let newest = self
+            .newest
+            .iter()
+            .map(|newest| (newest.key.as_str(), Some(newest)));
+        std::iter::once((Key::HEAD, self.head.as_ref()))
+            .chain(newest)
+            .collect()
     }
 
     /// Records that this process holds the site's name on a new connection.
@@ -162,8 +171,14 @@ impl Feed {
         self.reset();
         self.position = Some(revision);
         content.iter().for_each(|change| self.note(change));
-        let shown = content.into_iter().filter(|change| Key::parse(&change.key) != Key::Other);
-        SharedEvent::Joined(shown.filter_map(|change| Some((change.key, change.text?))).collect())
+        let shown = content
+            .into_iter()
+            .filter(|change| Key::parse(&change.key) != Key::Other);
+        SharedEvent::Joined(
+            shown
+                .filter_map(|change| Some((change.key, change.text?)))
+                .collect(),
+        )
     }
 
     /// Processes whole revisions from the watch, and adds what follows from them to `events`.
@@ -186,7 +201,8 @@ impl Feed {
             }
             for change in revision {
                 self.note(change);
-                // The header of a watch response names the store's newest revision, which it may not have delivered.
+                // The header of a watch response names the store's newest revision, which it may
+                // not have delivered.
                 self.position = Some(change.revision);
                 match Key::parse(&change.key) {
                     Key::Other => continue,
@@ -199,7 +215,9 @@ impl Feed {
         self.displaced |= result == Err(Interruption::Displaced);
         if before.is_some() && term != before {
             self.lead = None;
-            events.push(SharedEvent::Deposed("this site's lease has ended, or it has resigned".to_owned()));
+            events.push(SharedEvent::Deposed(
+                "this site's lease has ended, or it has resigned".to_owned(),
+            ));
         }
         if !shown.is_empty() {
             events.push(SharedEvent::Changed(shown));
@@ -208,15 +226,27 @@ impl Feed {
             && result.is_ok()
             && let Some(term) = term
         {
-            self.lead = Some(Lead { term, writing: None, accepted: false });
-            events.push(SharedEvent::Elected { epoch: term, resumed: std::mem::take(&mut self.resumes) });
+            self.lead = Some(Lead {
+                term,
+                writing: None,
+                accepted: false,
+            });
+            events.push(SharedEvent::Elected {
+                epoch: term,
+                resumed: std::mem::take(&mut self.resumes),
+            });
         }
         result
     }
 
     fn check(&self, change: &KeyChange) -> Result<(), Interruption> {
         let head = |change: &KeyChange| serde_json::from_str::<Head>(change.text.as_ref()?).ok();
-        if change.key == Key::HEAD && self.head.as_ref().is_some_and(|known| head(change) < head(known)) {
+        if change.key == Key::HEAD
+            && self
+                .head
+                .as_ref()
+                .is_some_and(|known| head(change) < head(known))
+        {
             return Err(Interruption::Rewound);
         }
         let (claimed, lease) = self.claim;
@@ -232,66 +262,97 @@ impl Feed {
         let present = change.text.as_ref().map(|_| change);
         match Key::parse(&change.key) {
             Key::Leader => {
-                let leader = change.text.as_ref().and_then(|text| serde_json::from_str(text).ok());
+                let leader = change
+                    .text
+                    .as_ref()
+                    .and_then(|text| serde_json::from_str(text).ok());
                 self.leader = leader.map(|leader| (change.clone(), leader));
             }
             Key::Head => {
                 self.head = present.cloned();
                 if let Some(lead) = &mut self.lead {
-                    lead.writing.take_if(|attempt| attempt.new_head() == change.text.as_deref());
+                    lead.writing
+                        .take_if(|attempt| attempt.new_head() == change.text.as_deref());
                 }
             }
             _ => {}
         }
-        let is_newer = self.newest.as_ref().is_none_or(|newest| newest.revision < change.revision);
+        let is_newer = self
+            .newest
+            .as_ref()
+            .is_none_or(|newest| newest.revision < change.revision);
         if (is_newer && present.is_some())
-            || self.newest.as_ref().is_some_and(|newest| newest.key == change.key)
+            || self
+                .newest
+                .as_ref()
+                .is_some_and(|newest| newest.key == change.key)
         {
             self.newest = present.cloned();
         }
     }
 
     fn is_own_key(&self) -> bool {
-        self.leader.as_ref().is_some_and(|(_, leader)| leader.instance == self.own.instance)
+        self.leader
+            .as_ref()
+            .is_some_and(|(_, leader)| leader.instance == self.own.instance)
     }
 
     /// What to do about the key `leader`. `stands`: this site wants to lead.
     pub fn campaign(&mut self, stands: bool) -> Option<Campaign> {
         // This process holds the site's name, so a key with that name is one of an earlier process.
-        let is_vacant = self.leader.as_ref().is_none_or(|(_, leader)| leader.site == self.own.site);
+        let is_vacant = self
+            .leader
+            .as_ref()
+            .is_none_or(|(_, leader)| leader.site == self.own.site);
         let before = self.leader.as_ref().map_or(0, |(key, _)| key.revision);
-        let is_held = self.leader.as_ref().is_some_and(|(key, _)| key.lease == self.claim.1);
+        let is_held = self
+            .leader
+            .as_ref()
+            .is_some_and(|(key, _)| key.lease == self.claim.1);
         match &self.lead {
             None if stands && is_vacant => {
                 self.resumes = self.is_own_key();
                 let value = serde_json::to_string(&self.own).expect("it consists of strings");
                 Some(Campaign::Stand { before, value })
             }
-            // A key that outlives leadership, for example after the store was read again, would block all other sites.
+            // A key that outlives leadership, for example after the store was read again, would
+            // block all other sites.
             None if !stands && is_held => Some(Campaign::Resign(before)),
             Some(lead) if !stands => Some(Campaign::Resign(lead.term)),
             _ => None,
         }
     }
 
-    /// Queues the leader's next write. One of an earlier term is dropped: its end was reported already.
+    /// Queues the leader's next write. One of an earlier term is dropped: its end was reported
+    /// already.
     pub fn queue(&mut self, LeaderWrite { term, changes }: LeaderWrite) {
         let head = self.head.as_ref().map_or(0, |head| head.revision);
         if let Some(lead) = self.lead.as_mut().filter(|lead| lead.term == term) {
-            lead.writing = Some(Attempt { term, head, changes });
+            lead.writing = Some(Attempt {
+                term,
+                head,
+                changes,
+            });
             lead.accepted = false;
         }
     }
 
     /// The write that must be sent, for the first time or again.
     pub fn unsent(&self) -> Option<&Attempt> {
-        self.lead.as_ref().filter(|lead| !lead.accepted)?.writing.as_ref()
+        self.lead
+            .as_ref()
+            .filter(|lead| !lead.accepted)?
+            .writing
+            .as_ref()
     }
 
-    /// Processes the store's answer to a write: the value of `head` afterwards. Returns the event, if leadership is
-    /// lost.
+    /// Processes the store's answer to a write: the value of `head` afterwards. Returns the event,
+    /// if leadership is lost.
     pub fn answered(&mut self, attempt: &Attempt, head: Option<&str>) -> Option<SharedEvent> {
-        let lead = self.lead.as_mut().filter(|lead| lead.writing.as_ref() == Some(attempt))?;
+        let lead = self
+            .lead
+            .as_mut()
+            .filter(|lead| lead.writing.as_ref() == Some(attempt))?;
         // An earlier attempt may have succeeded although its answer was lost.
         lead.accepted = head == attempt.new_head();
         self.lead
@@ -307,11 +368,19 @@ mod tests {
     const OWN: &str = r#"{"site":"a","instance":"one"}"#;
 
     fn put(revision: u64, key: &str, text: &str) -> KeyChange {
-        KeyChange { key: key.to_owned(), text: Some(text.to_owned()), revision, lease: 7 }
+        KeyChange {
+            key: key.to_owned(),
+            text: Some(text.to_owned()),
+            revision,
+            lease: 7,
+        }
     }
 
     fn delete(revision: u64, key: &str) -> KeyChange {
-        KeyChange { text: None, ..put(revision, key, "") }
+        KeyChange {
+            text: None,
+            ..put(revision, key, "")
+        }
     }
 
     fn head(write: u64) -> String {
@@ -322,7 +391,11 @@ mod tests {
         let mut feed = Feed::new(serde_json::from_str(OWN).unwrap());
         feed.join(4, vec![put(3, "head", &head(2)), put(4, "sites/b", "{}")]);
         feed.claimed(5, 7);
-        feed.advance(&[put(5, "names/a", "one"), put(6, "leader", OWN)], &mut Vec::new()).unwrap();
+        feed.advance(
+            &[put(5, "names/a", "one"), put(6, "leader", OWN)],
+            &mut Vec::new(),
+        )
+        .unwrap();
         assert!(feed.leads());
         feed
     }
@@ -331,10 +404,26 @@ mod tests {
     fn a_deleted_prefix_is_not_reported_as_changes() {
         let mut feed = leading();
         let mut events = Vec::new();
-        let changes = [put(7, "state/x", "1"), delete(8, "head"), delete(8, "state/x")];
-        assert_eq!(feed.advance(&changes, &mut events), Err(Interruption::Rewound));
-        assert_eq!(events, [SharedEvent::Changed(vec![("state/x".to_owned(), Some("1".to_owned()))])]);
-        assert_eq!(leading().advance(&[put(7, "head", &head(1))], &mut events), Err(Interruption::Rewound));
+        let changes = [
+            put(7, "state/x", "1"),
+            delete(8, "head"),
+            delete(8, "state/x"),
+        ];
+        assert_eq!(
+            feed.advance(&changes, &mut events),
+            Err(Interruption::Rewound)
+        );
+        assert_eq!(
+            events,
+            [SharedEvent::Changed(vec![(
+                "state/x".to_owned(),
+                Some("1".to_owned())
+            )])]
+        );
+        assert_eq!(
+            leading().advance(&[put(7, "head", &head(1))], &mut events),
+            Err(Interruption::Rewound)
+        );
     }
 
     #[test]
@@ -346,8 +435,17 @@ mod tests {
             Ok(()),
             "its own claim, delivered late"
         );
-        let clone = [KeyChange { lease: 8, ..put(8, "names/a", "one") }, put(9, "leader", OWN)];
-        assert_eq!(feed.advance(&clone, &mut events), Err(Interruption::Displaced));
+        let clone = [
+            KeyChange {
+                lease: 8,
+                ..put(8, "names/a", "one")
+            },
+            put(9, "leader", OWN),
+        ];
+        assert_eq!(
+            feed.advance(&clone, &mut events),
+            Err(Interruption::Displaced)
+        );
         assert!(events.is_empty() && !feed.may_replace_namesake());
     }
 
@@ -355,16 +453,31 @@ mod tests {
     fn a_write_is_outstanding_until_the_watch_reports_it() {
         let mut feed = leading();
         let changes = vec![("head".to_owned(), Some(head(3)))];
-        feed.queue(LeaderWrite { term: 2, changes: changes.clone() });
+        feed.queue(LeaderWrite {
+            term: 2,
+            changes: changes.clone(),
+        });
         assert_eq!(feed.unsent(), None, "it was decided in another term");
         feed.queue(LeaderWrite { term: 6, changes });
         let attempt = feed.unsent().unwrap().clone();
-        assert_eq!((attempt.head, feed.answered(&attempt, Some(&head(3)))), (3, None));
+        assert_eq!(
+            (attempt.head, feed.answered(&attempt, Some(&head(3)))),
+            (3, None)
+        );
         assert_eq!(feed.unsent(), None);
         feed.claimed(8, 7);
-        assert_eq!(feed.unsent(), Some(&attempt), "a new connection may reach a restored store");
-        feed.advance(&[put(7, "head", &head(3))], &mut Vec::new()).unwrap();
+        assert_eq!(
+            feed.unsent(),
+            Some(&attempt),
+            "a new connection may reach a restored store"
+        );
+        feed.advance(&[put(7, "head", &head(3))], &mut Vec::new())
+            .unwrap();
         assert_eq!((feed.unsent(), feed.position()), (None, Some(7)));
-        assert_eq!(feed.answered(&attempt, None), None, "a late answer changes nothing");
+        assert_eq!(
+            feed.answered(&attempt, None),
+            None,
+            "a late answer changes nothing"
+        );
     }
 }

@@ -13,17 +13,19 @@ use crate::StateKey;
 pub struct Disarmed {
     /// When role changes were disarmed.
     pub since: Timestamp,
-    /// `true`: a database has a token that this state does not know. `false`: the state is new, and some databases have
-    /// not answered yet.
+    /// `true`: a database has a token that this state does not know. `false`: the state is new, and
+    /// some databases have not answered yet.
     pub behind: bool,
     /// Reason for operators.
     pub why: String,
-    /// The shared state began as [`Unverified::Empty`], so it also lacks the dials of that promotion.
+    /// The shared state began as [`Unverified::Empty`], so it also lacks the dials of that
+    /// promotion.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub began_empty: bool,
 }
 
-/// What the shared state was written from; see [`StateKey::Unverified`]. Earlier releases ignore the value.
+/// What the shared state was written from; see [`StateKey::Unverified`]. Earlier releases ignore
+/// the value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unverified {
@@ -51,14 +53,22 @@ impl Ahead {
         kept.unwrap_or_default()
     }
 
-    /// For a store that continues from an embedded one with this epoch, whose tokens the targets have seen.
+    /// For a store that continues from an embedded one with this epoch, whose tokens the targets
+    /// have seen.
     pub fn past(epoch: u64) -> Self {
-        Self { by: epoch, adopted: epoch }
+        Self {
+            by: epoch,
+            adopted: epoch,
+        }
     }
 
-    /// Raises the offset if necessary, so that a process with this store epoch issues tokens above the epoch `earlier`.
+    /// Raises the offset if necessary, so that a process with this store epoch issues tokens above
+    /// the epoch `earlier`.
     #[must_use]
     pub fn above(self, epoch: u64, earlier: u64) -> Self {
-        Self { by: self.by.max((earlier + 1).saturating_sub(epoch)), ..self }
+        Self {
+            by: self.by.max((earlier + 1).saturating_sub(epoch)),
+            ..self
+        }
     }
 }

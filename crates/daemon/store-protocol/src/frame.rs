@@ -41,8 +41,14 @@ pub enum FrameKind {
 }
 
 impl FrameKind {
-    const ALL: [Self; 6] =
-        [Self::Start, Self::Snapshot, Self::Change, Self::Alive, Self::Stop, Self::Handover];
+    const ALL: [Self; 6] = [
+        Self::Start,
+        Self::Snapshot,
+        Self::Change,
+        Self::Alive,
+        Self::Stop,
+        Self::Handover,
+    ];
 
     /// The kind as it is stored.
     pub fn as_str(self) -> &'static str {
@@ -80,8 +86,9 @@ pub struct FrameHead {
     pub kind: FrameKind,
 }
 
-/// The content of a frame. Services have numbers, which are valid until the next whole frame. Services with the same
-/// value share one entry, so that a flip of thousands of similar services takes a few hundred bytes.
+/// The content of a frame. Services have numbers, which are valid until the next whole frame.
+/// Services with the same value share one entry, so that a flip of thousands of similar services
+/// takes a few hundred bytes.
 #[derive(PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Body {
@@ -114,7 +121,9 @@ impl Numbers {
     }
 
     pub fn contains(&self, number: u32) -> bool {
-        self.0.iter().any(|(first, last)| (*first..=*last).contains(&number))
+        self.0
+            .iter()
+            .any(|(first, last)| (*first..=*last).contains(&number))
     }
 }
 
@@ -217,17 +226,26 @@ pub enum Pick {
 
 impl Pick {
     pub fn of(pick: &policy::Pick, service_salt: u64) -> Self {
-        let all = |regions: &[RegionId]| Self::All(regions.iter().map(|id| id.position()).collect());
+        let all =
+            |regions: &[RegionId]| Self::All(regions.iter().map(|id| id.position()).collect());
         let inner = |pick| Self::of(pick, service_salt);
         match pick {
             policy::Pick::One(shares) => match shares.as_slice() {
                 [(only, _)] => all(&[*only]),
-                shares => Self::Weighted(shares.iter().map(|(id, share)| (all(&[*id]), *share)).collect()),
+                shares => Self::Weighted(
+                    shares
+                        .iter()
+                        .map(|(id, share)| (all(&[*id]), *share))
+                        .collect(),
+                ),
             },
             policy::Pick::All(regions) => all(regions),
-            policy::Pick::Weighted(parts) => {
-                Self::Weighted(parts.iter().map(|(pick, share)| (inner(pick), *share)).collect())
-            }
+            policy::Pick::Weighted(parts) => Self::Weighted(
+                parts
+                    .iter()
+                    .map(|(pick, share)| (inner(pick), *share))
+                    .collect(),
+            ),
             policy::Pick::Sticky(sticky) => Self::Sticky {
                 among: sticky
                     .among
@@ -237,9 +255,12 @@ impl Pick {
                 prefix: (sticky.prefix.ipv4, sticky.prefix.ipv6),
                 salt: Some(sticky.salt).filter(|salt| *salt != service_salt),
             },
-            policy::Pick::Ranked(parts) => {
-                Self::Ranked(parts.iter().map(|(end, pick)| (*end, inner(pick))).collect())
-            }
+            policy::Pick::Ranked(parts) => Self::Ranked(
+                parts
+                    .iter()
+                    .map(|(end, pick)| (*end, inner(pick)))
+                    .collect(),
+            ),
             policy::Pick::Nodata => Self::Nodata,
             policy::Pick::Servfail => Self::Servfail,
         }
@@ -249,20 +270,40 @@ impl Pick {
     pub fn read(&self, service_salt: u64) -> policy::Pick {
         let inner = |pick: &Self| pick.read(service_salt);
         match self {
-            Self::All(regions) => {
-                policy::Pick::All(regions.iter().copied().map(RegionId::from_position).collect())
-            }
-            Self::Weighted(parts) => {
-                policy::Pick::Weighted(parts.iter().map(|(pick, share)| (inner(pick), *share)).collect())
-            }
-            Self::Sticky { among, prefix: (ipv4, ipv6), salt } => policy::Pick::Sticky(policy::StickyPick {
-                among: among.iter().map(|(name, weight, pick)| (*name, *weight, inner(pick))).collect(),
-                prefix: StickyPrefix { ipv4: *ipv4, ipv6: *ipv6 },
+            Self::All(regions) => policy::Pick::All(
+                regions
+                    .iter()
+                    .copied()
+                    .map(RegionId::from_position)
+                    .collect(),
+            ),
+            Self::Weighted(parts) => policy::Pick::Weighted(
+                parts
+                    .iter()
+                    .map(|(pick, share)| (inner(pick), *share))
+                    .collect(),
+            ),
+            Self::Sticky {
+                among,
+                prefix: (ipv4, ipv6),
+                salt,
+            } => policy::Pick::Sticky(policy::StickyPick {
+                among: among
+                    .iter()
+                    .map(|(name, weight, pick)| (*name, *weight, inner(pick)))
+                    .collect(),
+                prefix: StickyPrefix {
+                    ipv4: *ipv4,
+                    ipv6: *ipv6,
+                },
                 salt: salt.unwrap_or(service_salt),
             }),
-            Self::Ranked(parts) => {
-                policy::Pick::Ranked(parts.iter().map(|(end, pick)| (*end, inner(pick))).collect())
-            }
+            Self::Ranked(parts) => policy::Pick::Ranked(
+                parts
+                    .iter()
+                    .map(|(end, pick)| (*end, inner(pick)))
+                    .collect(),
+            ),
             Self::Nodata => policy::Pick::Nodata,
             Self::Servfail => policy::Pick::Servfail,
         }

@@ -1,5 +1,6 @@
-//! What the daemon exchanges with its stores: the keys of the state, the queue of writes, the protocol with etcd, and
-//! the frames of recorded answers. Both sides depend on this crate, so that neither depends on the other.
+//! What the daemon exchanges with its stores: the keys of the state, the queue of writes, the
+//! protocol with etcd, and the frames of recorded answers. Both sides depend on this crate, so that
+//! neither depends on the other.
 //!
 //! Keys and serialised values are released formats (`tests/released`).
 

@@ -1,8 +1,9 @@
-//! Queues what must be written to the store, in order: events ("facts") for the journal, and values for the state.
+//! Queues what must be written to the store, in order: events ("facts") for the journal, and values
+//! for the state.
 //!
-//! One write is under way at a time. While the store fails, facts and values wait here, and nothing that moves
-//! traffic waits for them. If the store fails for too long, the oldest facts are dropped and counted. Values are
-//! never dropped, because a newer one replaces the older.
+//! One write is under way at a time. While the store fails, facts and values wait here, and nothing
+//! that moves traffic waits for them. If the store fails for too long, the oldest facts are dropped
+//! and counted. Values are never dropped, because a newer one replaces the older.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -26,7 +27,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const HANGS_AFTER: Duration = Duration::from_secs(15);
 const HANGS: &str = "a write to the state directory hangs; check its disk";
 
-/// Whether a state key holds the highest table generation or zone serial that may have been published.
+/// Whether a state key holds the highest table generation or zone serial that may have been
+/// published.
 fn is_bound(key: &str) -> bool {
     key == CEILING || key.starts_with(ZONES)
 }
@@ -70,7 +72,8 @@ pub struct Outbox {
     engine_round: u64,
     /// All rounds before this one are durable.
     durable: u64,
-    /// Only reserved numbers are written, because another process may still have to resume from the store.
+    /// Only reserved numbers are written, because another process may still have to resume from the
+    /// store.
     held: bool,
     limit: Option<Limit>,
 }
@@ -114,11 +117,15 @@ pub struct Written {
 impl Outbox {
     /// An outbox that splits what waits into writes of limited size, oldest first.
     pub fn limited(limit: Limit) -> Self {
-        Self { limit: Some(limit), ..Self::default() }
+        Self {
+            limit: Some(limit),
+            ..Self::default()
+        }
     }
 
-    /// Writes only reserved numbers from now on, so that none is published twice. The previous process may still have
-    /// to resume from the store, and its older version may not understand anything else.
+    /// Writes only reserved numbers from now on, so that none is published twice. The previous
+    /// process may still have to resume from the store, and its older version may not understand
+    /// anything else.
     pub fn hold(&mut self) {
         self.held = true;
     }
@@ -148,16 +155,21 @@ impl Outbox {
         self.frames.push(frame);
     }
 
-    /// Drops the waiting frames if the store has failed for too long. Returns whether it did: the next frame must then
-    /// start a new recording.
+    /// Drops the waiting frames if the store has failed for too long. Returns whether it did: the
+    /// next frame must then start a new recording.
     pub fn drop_excess_frames(&mut self) -> bool {
         if self.frames_octets <= FRAMES_OCTETS_MAX {
             return false;
         }
         // The oldest frame stays, because it shows since when nothing is stored.
-        let kept = self.under_way.as_ref().map_or(0, |write| write.frames).max(1);
+        let kept = self
+            .under_way
+            .as_ref()
+            .map_or(0, |write| write.frames)
+            .max(1);
         let waiting = self.frames[kept..].iter().map(octets);
-        // The frame that starts the new recording may be of any size, and must not be dropped at once.
+        // The frame that starts the new recording may be of any size, and must not be dropped at
+        // once.
         let all = waiting.clone().sum::<usize>();
         let largest = waiting.max().unwrap_or(0);
         let is_excess = all - largest > FRAMES_OCTETS_MAX;
@@ -194,7 +206,9 @@ impl Outbox {
 
     /// Queues values and removals.
     pub fn extend(&mut self, values: impl IntoIterator<Item = (String, Option<Value>)>) {
-        values.into_iter().for_each(|(key, value)| self.queue(key, value));
+        values
+            .into_iter()
+            .for_each(|(key, value)| self.queue(key, value));
     }
 
     fn queue(&mut self, key: String, value: Option<Value>) {
@@ -204,12 +218,14 @@ impl Outbox {
         self.state.insert(key, value);
     }
 
-    /// Ends the current round, so that everything queued so far is written no later than what follows.
+    /// Ends the current round, so that everything queued so far is written no later than what
+    /// follows.
     pub fn end_round(&mut self) {
         self.round += 1;
     }
 
-    /// Queues the engine's records for the next write, with values that must be stored only if the records are.
+    /// Queues the engine's records for the next write, with values that must be stored only if the
+    /// records are.
     pub fn engine(&mut self, entries: Vec<Entry>, values: Values) {
         self.engine = Some(entries);
         self.engine_values = values;
@@ -219,7 +235,10 @@ impl Outbox {
     /// Keeps those of these keys that wait in one write, even if that exceeds the limit.
     pub fn tie(&mut self, keys: impl Iterator<Item = String>) {
         let mut tie: BTreeSet<String> = keys.filter(|key| self.rounds.contains_key(key)).collect();
-        let joined: Vec<_> = self.ties.extract_if(.., |other| !other.is_disjoint(&tie)).collect();
+        let joined: Vec<_> = self
+            .ties
+            .extract_if(.., |other| !other.is_disjoint(&tie))
+            .collect();
         tie.extend(joined.into_iter().flatten());
         self.ties.extend(Some(tie).filter(|tie| tie.len() > 1));
     }
@@ -232,10 +251,18 @@ impl Outbox {
     /// Takes the values of the next write, and the engine's records if they belong to it.
     fn take_batch(&mut self) -> (Values, Option<Vec<Entry>>) {
         let Some(limit) = self.limit else {
-            return (std::mem::take(&mut self.state).into_iter().collect(), self.engine.take());
+            return (
+                std::mem::take(&mut self.state).into_iter().collect(),
+                self.engine.take(),
+            );
         };
-        // A record can say that a dial was set, so it must not be written before the dial. Later values wait for it.
-        let last = if self.engine.is_some() { self.engine_round } else { u64::MAX };
+        // A record can say that a dial was set, so it must not be written before the dial. Later
+        // values wait for it.
+        let last = if self.engine.is_some() {
+            self.engine_round
+        } else {
+            u64::MAX
+        };
         let due = self.rounds.iter().filter(|(_, round)| **round <= last);
         let mut due: Vec<(u64, String)> = due.map(|(key, round)| (*round, key.clone())).collect();
         due.sort_unstable();
@@ -246,13 +273,20 @@ impl Outbox {
                 continue;
             }
             let tie = self.ties.iter().position(|tie| tie.contains(key));
-            let keys: Vec<String> =
-                tie.map_or_else(|| vec![key.clone()], |at| self.ties[at].iter().cloned().collect());
+            let keys: Vec<String> = tie.map_or_else(
+                || vec![key.clone()],
+                |at| self.ties[at].iter().cloned().collect(),
+            );
             let size = |key: &String| {
-                key.len() + self.state[key].as_ref().map_or(0, |value| value.to_string().len())
+                key.len()
+                    + self.state[key]
+                        .as_ref()
+                        .map_or(0, |value| value.to_string().len())
             };
             octets += keys.iter().map(size).sum::<usize>();
-            if (octets > limit.octets || values.len() + keys.len() > limit.values) && !values.is_empty() {
+            if (octets > limit.octets || values.len() + keys.len() > limit.values)
+                && !values.is_empty()
+            {
                 return (values, None);
             }
             if let Some(at) = tie {
@@ -267,12 +301,14 @@ impl Outbox {
         (values, self.engine.take_if(|_| has_room))
     }
 
-    /// The next write; `None` if there is nothing to write, one is under way, or the store has just failed. Later
-    /// after a failure there is always a write, even an empty one, to find out whether the store works again.
-    /// `has_more`: the caller has values to add, so it needs a write even if nothing waits here.
+    /// The next write; `None` if there is nothing to write, one is under way, or the store has just
+    /// failed. Later after a failure there is always a write, even an empty one, to find out
+    /// whether the store works again. `has_more`: the caller has values to add, so it needs a write
+    /// even if nothing waits here.
     pub fn next(&mut self, now: Mono, has_more: bool) -> Option<Write> {
         self.end_round();
-        if self.under_way.is_some() || self.failing.as_ref().is_some_and(|(_, until)| now < *until) {
+        if self.under_way.is_some() || self.failing.as_ref().is_some_and(|(_, until)| now < *until)
+        {
             return None;
         }
         if self.held {
@@ -284,14 +320,21 @@ impl Outbox {
         let (mut state, engine) = self.take_batch();
         let facts: Vec<_> = self.facts.drain(..).collect();
         let mut entries = engine.clone().unwrap_or_default();
-        let ended = entries.iter().filter(|entry| entry.kind == "workflow.settled");
-        let settled = ended.filter_map(|entry| match Record::read(entry.kind, &entry.body)?.ok()? {
-            Record::Settled(view) => Some(*view),
-            _ => None,
-        });
+        let ended = entries
+            .iter()
+            .filter(|entry| entry.kind == "workflow.settled");
+        let settled =
+            ended.filter_map(|entry| match Record::read(entry.kind, &entry.body)?.ok()? {
+                Record::Settled(view) => Some(*view),
+                _ => None,
+            });
         let settled = settled.collect();
         entries.extend(facts.iter().cloned());
-        let waiting = self.rounds.values().copied().chain(self.engine.as_ref().map(|_| self.engine_round));
+        let waiting = self
+            .rounds
+            .values()
+            .copied()
+            .chain(self.engine.as_ref().map(|_| self.engine_round));
         self.under_way = Some(UnderWay {
             facts,
             frames: self.frames.len(),
@@ -306,33 +349,54 @@ impl Outbox {
         if engine.is_some() {
             state.append(&mut self.engine_values);
         }
-        Some(Write { entries, state, frames: self.frames.clone() })
+        Some(Write {
+            entries,
+            state,
+            frames: self.frames.clone(),
+        })
     }
 
     /// The next write of reserved numbers, while everything else is held back.
     fn next_bounds(&mut self, now: Mono) -> Option<Write> {
-        let (bounds, rest) = std::mem::take(&mut self.state).into_iter().partition(|(key, _)| is_bound(key));
+        let (bounds, rest) = std::mem::take(&mut self.state)
+            .into_iter()
+            .partition(|(key, _)| is_bound(key));
         self.state = rest;
         let state: Vec<_> = BTreeMap::into_iter(bounds).collect();
         if state.is_empty() && self.failing.is_none() {
             return None;
         }
         // It completes no round, because it holds none of the orders that wait for a write.
-        self.under_way = Some(UnderWay { state: state.clone(), began: now, ..UnderWay::default() });
-        Some(Write { state, ..Write::default() })
+        self.under_way = Some(UnderWay {
+            state: state.clone(),
+            began: now,
+            ..UnderWay::default()
+        });
+        Some(Write {
+            state,
+            ..Write::default()
+        })
     }
 
     /// The write under way is durable. Returns `None` if none was.
     pub fn stored(&mut self) -> Option<Written> {
         self.failing = None;
         let done = self.under_way.take()?;
-        self.frames_octets -= self.frames.drain(..done.frames).map(|frame| octets(&frame)).sum::<usize>();
+        self.frames_octets -= self
+            .frames
+            .drain(..done.frames)
+            .map(|frame| octets(&frame))
+            .sum::<usize>();
         self.durable = self.durable.max(done.until);
-        Some(Written { engine: done.engine, entries: done.entries, settled: done.settled })
+        Some(Written {
+            engine: done.engine,
+            entries: done.entries,
+            settled: done.settled,
+        })
     }
 
-    /// The write under way has failed. Its content is queued again, apart from the engine's records, which the engine
-    /// computes again.
+    /// The write under way has failed. Its content is queued again, apart from the engine's
+    /// records, which the engine computes again.
     pub fn failed(&mut self, why: &str, now: Mono) -> Option<Written> {
         self.failing = Some((why.to_owned(), now + RETRY_AFTER));
         let lost = self.under_way.take()?;
@@ -348,7 +412,11 @@ impl Outbox {
             self.facts.pop_front();
             self.given_up += 1;
         }
-        Some(Written { engine: lost.engine, entries: lost.entries, settled: Vec::new() })
+        Some(Written {
+            engine: lost.engine,
+            entries: lost.entries,
+            settled: Vec::new(),
+        })
     }
 
     /// Why it is unknown whether the write under way is durable; `None` clears the error.
@@ -365,8 +433,15 @@ impl Outbox {
 
     /// Why the store fails; `None` if it works.
     pub fn failing(&self) -> Option<&str> {
-        let hang = self.under_way.as_ref().filter(|write| write.hangs).map(|_| HANGS);
-        self.trouble.as_deref().or(self.failing.as_ref().map(|(why, _)| why.as_str())).or(hang)
+        let hang = self
+            .under_way
+            .as_ref()
+            .filter(|write| write.hangs)
+            .map(|_| HANGS);
+        self.trouble
+            .as_deref()
+            .or(self.failing.as_ref().map(|(why, _)| why.as_str()))
+            .or(hang)
     }
 
     /// When the store is tried again after a failure.
@@ -443,13 +518,20 @@ mod tests {
     #[test]
     fn frames_survive_a_failed_write_until_there_are_too_many() {
         let kind = crate::frame::FrameKind::Change;
-        let frame = Frame { at: Timestamp::UNIX_EPOCH, kind, body: "x".repeat(1 << 20) };
+        let frame = Frame {
+            at: Timestamp::UNIX_EPOCH,
+            kind,
+            body: "x".repeat(1 << 20),
+        };
         let mut outbox = Outbox::default();
         outbox.frame(frame.clone());
         outbox.next(NOW, false).unwrap();
         outbox.frame(frame.clone());
         outbox.failed("disk full", NOW);
-        assert_eq!(outbox.next(NOW + RETRY_AFTER, false).unwrap().frames.len(), 2);
+        assert_eq!(
+            outbox.next(NOW + RETRY_AFTER, false).unwrap().frames.len(),
+            2
+        );
         assert!(!outbox.drop_excess_frames());
         (0..40).for_each(|_| outbox.frame(frame.clone()));
         assert!(outbox.drop_excess_frames());
@@ -468,7 +550,10 @@ mod tests {
         let bounds = outbox.next(NOW, false).unwrap();
         assert_eq!(bounds.state, [(CEILING.to_owned(), Some(2.into()))]);
         outbox.stored();
-        assert!(!outbox.has_written(ticket), "an order is not written by that");
+        assert!(
+            !outbox.has_written(ticket),
+            "an order is not written by that"
+        );
         assert_eq!(outbox.next(NOW, false), None);
         outbox.release();
         let rest = outbox.next(NOW, false).unwrap();
@@ -477,23 +562,30 @@ mod tests {
         assert!(outbox.has_written(ticket));
     }
 
-    /// Whatever is queued meanwhile, writes keep their limit, and a ticket is written only with all of its values.
+    /// Whatever is queued meanwhile, writes keep their limit, and a ticket is written only with all
+    /// of its values.
     #[test]
     fn limited_writes_complete_rounds_in_order() {
-        let limit = Limit { values: 3, octets: 100 };
+        let limit = Limit {
+            values: 3,
+            octets: 100,
+        };
         for seed in 0..200 {
             let mut rng = fastrand::Rng::with_seed(seed);
             let mut outbox = Outbox::limited(limit);
             let mut tickets = Vec::new();
             let mut stored = Vec::new();
             for round in 0..40 {
-                let keys: Vec<String> =
-                    (0..rng.usize(..5)).map(|_| format!("{}-{round}", rng.u64(..))).collect();
-                keys.iter().for_each(|key| outbox.put(key, &"x".repeat(rng.usize(..120))));
+                let keys: Vec<String> = (0..rng.usize(..5))
+                    .map(|_| format!("{}-{round}", rng.u64(..)))
+                    .collect();
+                keys.iter()
+                    .for_each(|key| outbox.put(key, &"x".repeat(rng.usize(..120))));
                 tickets.push((outbox.ticket(), keys));
                 if let Some(Write { state, .. }) = outbox.next(NOW, false) {
-                    let octets =
-                        state.iter().map(|(key, value)| key.len() + value.clone().unwrap().to_string().len());
+                    let octets = state
+                        .iter()
+                        .map(|(key, value)| key.len() + value.clone().unwrap().to_string().len());
                     assert!(
                         state.len() == 1 || (state.len() <= 3 && octets.sum::<usize>() <= 100),
                         "{state:?}"
@@ -501,8 +593,14 @@ mod tests {
                     stored.extend(state.into_iter().map(|(key, _)| key));
                     outbox.stored();
                 }
-                for (ticket, keys) in tickets.iter().filter(|(ticket, _)| outbox.has_written(*ticket)) {
-                    assert!(keys.iter().all(|key| stored.contains(key)), "seed {seed}, ticket {ticket}");
+                for (ticket, keys) in tickets
+                    .iter()
+                    .filter(|(ticket, _)| outbox.has_written(*ticket))
+                {
+                    assert!(
+                        keys.iter().all(|key| stored.contains(key)),
+                        "seed {seed}, ticket {ticket}"
+                    );
                 }
             }
             assert!(outbox.has_written(tickets[0].0));
@@ -511,11 +609,21 @@ mod tests {
 
     #[test]
     fn the_engines_records_wait_for_the_values_before_them() {
-        let mut outbox = Outbox::limited(Limit { values: 1, octets: 100 });
+        let mut outbox = Outbox::limited(Limit {
+            values: 1,
+            octets: 100,
+        });
         outbox.engine(Vec::new(), Vec::new());
-        ["dial/a", "dial/b"].into_iter().for_each(|key| outbox.put(key, &1));
-        let with_engine =
-            |outbox: &mut Outbox| outbox.next(NOW, false).and_then(|_| outbox.stored()).unwrap().engine;
+        ["dial/a", "dial/b"]
+            .into_iter()
+            .for_each(|key| outbox.put(key, &1));
+        let with_engine = |outbox: &mut Outbox| {
+            outbox
+                .next(NOW, false)
+                .and_then(|_| outbox.stored())
+                .unwrap()
+                .engine
+        };
         assert!(!with_engine(&mut outbox));
         outbox.put("a later one", &1);
         assert!(with_engine(&mut outbox));

@@ -64,7 +64,8 @@ pub struct LeaderWrite {
 /// What the connection to the store must do.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct SharedWork {
-    /// The leader's next write. It ends with [`SharedEvent::Deposed`], or with [`SharedEvent::Changed`] for its head.
+    /// The leader's next write. It ends with [`SharedEvent::Deposed`], or with
+    /// [`SharedEvent::Changed`] for its head.
     pub write: Option<LeaderWrite>,
     /// Keys of this site's own.
     pub own: Changes,

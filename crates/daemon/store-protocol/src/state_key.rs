@@ -1,4 +1,5 @@
-//! The keys of the stored state. The embedded store uses them as they are; the shared store puts `state/` in front.
+//! The keys of the stored state. The embedded store uses them as they are; the shared store puts
+//! `state/` in front.
 
 use std::fmt;
 
@@ -68,7 +69,8 @@ pub enum StateKey<'a> {
     Lineage,
     /// The shared state is incomplete, because the named site is writing its copy.
     Filling,
-    /// The shared state was written from a copy, and has not been compared with the databases since.
+    /// The shared state was written from a copy, and has not been compared with the databases
+    /// since.
     Unverified,
     /// A key that another module defines.
     Other(&'a str),
@@ -167,10 +169,11 @@ mod tests {
     /// These texts are in the stores of earlier releases.
     #[test]
     fn keys_are_written_as_they_are_read() {
-        let keys = "region/eu place/shop/eu group/db health/eu override/eu release/eu service/shop dial/shop automation \
-                    ordered/dial/shop writer/db update/example.com. zone/example.com. keys/example.com. store/disarmed \
-                    records/example.com./a.example.com./A store/ahead store/lineage store/filling store/unverified \
-                    site-drain/fra1 home/shop.example.com.";
+        let keys = "region/eu place/shop/eu group/db health/eu override/eu release/eu service/shop \
+             dial/shop automation ordered/dial/shop writer/db update/example.com. \
+             zone/example.com. keys/example.com. store/disarmed \
+             records/example.com./a.example.com./A store/ahead store/lineage store/filling \
+             store/unverified site-drain/fra1 home/shop.example.com.";
         for text in keys.split_whitespace() {
             let key = StateKey::parse(text);
             assert!(!matches!(key, StateKey::Other(_)), "{text}");

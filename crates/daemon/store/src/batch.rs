@@ -25,12 +25,21 @@ impl Batch {
         body: &impl serde::Serialize,
     ) -> &mut Self {
         let body = serde_json::to_string(body).expect("journal records have string keys");
-        self.entries.push(NewRecord { at, kind: kind.into(), body, threads: Vec::new() });
+        self.entries.push(NewRecord {
+            at,
+            kind: kind.into(),
+            body,
+            threads: Vec::new(),
+        });
         self
     }
 
     /// Sets a key of the state.
-    pub(crate) fn put(&mut self, key: impl Into<String>, value: &impl serde::Serialize) -> &mut Self {
+    pub(crate) fn put(
+        &mut self,
+        key: impl Into<String>,
+        value: &impl serde::Serialize,
+    ) -> &mut Self {
         let value = serde_json::to_string(value).expect("stored values have string keys");
         self.puts.push((key.into(), Some(value)));
         self
@@ -51,7 +60,12 @@ impl Batch {
             let at = entry.at;
             let body = entry.body;
             let threads = entry.threads;
-            self.entries.push(NewRecord { at, kind: entry.kind.to_owned(), body, threads });
+            self.entries.push(NewRecord {
+                at,
+                kind: entry.kind.to_owned(),
+                body,
+                threads,
+            });
         }
         self
     }
@@ -99,26 +113,44 @@ pub struct ReplayedRecord {
 ///
 /// # Errors
 /// The index of a record that this program cannot read, and why.
-pub fn workflow_records(replayed: &[ReplayedRecord]) -> Result<Vec<workflow::Replayed>, (u64, String)> {
+pub fn workflow_records(
+    replayed: &[ReplayedRecord],
+) -> Result<Vec<workflow::Replayed>, (u64, String)> {
     let mut records = Vec::new();
     for ReplayedRecord { record, open } in replayed {
-        let Some(read) = workflow::Record::read(&record.kind, &record.body) else { continue };
+        let Some(read) = workflow::Record::read(&record.kind, &record.body) else {
+            continue;
+        };
         let read = read.map_err(|why| (record.index, why))?;
-        let stamp = Stamp { token: Token { epoch: record.epoch, index: record.index }, at: record.at };
-        records.push(workflow::Replayed { stamp, record: read, open: *open });
+        let stamp = Stamp {
+            token: Token {
+                epoch: record.epoch,
+                index: record.index,
+            },
+            at: record.at,
+        };
+        records.push(workflow::Replayed {
+            stamp,
+            record: read,
+            open: *open,
+        });
     }
     Ok(records)
 }
 
 /// The workflow engine's marks in the state, for [`workflow::Engine::restore`].
 pub fn marks<'a>(state: impl IntoIterator<Item = (&'a str, &'a str)>) -> Vec<Mark> {
-    state.into_iter().filter_map(|(key, value)| Mark::read(key, value.parse().ok()?)).collect()
+    state
+        .into_iter()
+        .filter_map(|(key, value)| Mark::read(key, value.parse().ok()?))
+        .collect()
 }
 
 /// The records of another journal that a restart needs.
 ///
-/// They keep their indices and epochs, because execution IDs and fencing tokens consist of those. The store's own records
-/// may have the same indices, so they are renumbered to follow the imported ones, and remain as history only.
+/// They keep their indices and epochs, because execution IDs and fencing tokens consist of those.
+/// The store's own records may have the same indices, so they are renumbered to follow the imported
+/// ones, and remain as history only.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImportedJournal {
     /// The records with their threads, ordered by index.

@@ -1,9 +1,10 @@
 //! Repairs the file after a failed sync, when its content can no longer be trusted.
 //!
-//! When writeback fails, Linux reports it once and marks the pages clean: they still read as they were written, the
-//! next sync succeeds, and their content is lost with the next power cut. (PostgreSQL found this in 2018, "fsyncgate";
-//! it now crashes and writes everything again from its log.) This store keeps everything written since the last
-//! successful sync in memory, and rewrites it before the file is used again.
+//! When writeback fails, Linux reports it once and marks the pages clean: they still read as they
+//! were written, the next sync succeeds, and their content is lost with the next power cut.
+//! (PostgreSQL found this in 2018, "fsyncgate"; it now crashes and writes everything again from its
+//! log.) This store keeps everything written since the last successful sync in memory, and rewrites
+//! it before the file is used again.
 //!
 //! A failed write needs no repair: the database aborts its transaction, so whatever part of it
 //! reached the file does not matter.
@@ -37,7 +38,10 @@ enum Change {
 
 impl RecoverableFile {
     pub fn new(inner: impl StorageBackend) -> Self {
-        Self { inner: Arc::new(inner), unsynced: Arc::default() }
+        Self {
+            inner: Arc::new(inner),
+            unsynced: Arc::default(),
+        }
     }
 
     /// If a sync has failed, writes everything since the last successful one again, and syncs.
@@ -67,7 +71,9 @@ impl RecoverableFile {
     fn record_error<T>(&self, done: io::Result<T>) -> io::Result<T> {
         done.inspect_err(|why| {
             let copy = || io::Error::new(why.kind(), why.to_string());
-            let why = why.raw_os_error().map_or_else(copy, io::Error::from_raw_os_error);
+            let why = why
+                .raw_os_error()
+                .map_or_else(copy, io::Error::from_raw_os_error);
             self.lock().refusal = Some(why);
         })
     }
@@ -112,7 +118,9 @@ impl StorageBackend for RecoverableFile {
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.record_error(self.inner.write(offset, data))?;
-        self.lock().changes.push(Change::Write(offset, data.to_vec()));
+        self.lock()
+            .changes
+            .push(Change::Write(offset, data.to_vec()));
         Ok(())
     }
 }

@@ -67,15 +67,31 @@ mod tests {
 
     #[test]
     fn every_part_counts() {
-        let base = Link { previous: &ROOT, index: 1, epoch: 2, at: 3, kind: "ab", body: "c" };
+        let base = Link {
+            previous: &ROOT,
+            index: 1,
+            epoch: 2,
+            at: 3,
+            kind: "ab",
+            body: "c",
+        };
         let other = [7; 32];
         let all = [
             base.hash(),
-            Link { previous: &other, ..base }.hash(),
+            Link {
+                previous: &other,
+                ..base
+            }
+            .hash(),
             Link { index: 2, ..base }.hash(),
             Link { epoch: 3, ..base }.hash(),
             Link { at: -3, ..base }.hash(),
-            Link { kind: "a", body: "bc", ..base }.hash(),
+            Link {
+                kind: "a",
+                body: "bc",
+                ..base
+            }
+            .hash(),
             Link { body: "d", ..base }.hash(),
         ];
         for (n, hash) in all.iter().enumerate() {

@@ -11,9 +11,9 @@ pub(super) const CACHE_BYTES: usize = 4 << 20;
 
 /// A database whose panics are caught.
 ///
-/// Damaged pages on disk can make redb panic when it reads them. The daemon must still answer DNS, so panics are caught
-/// here. After a panic the database is not even closed: closing reads pages as well, and may wait for a lock that the
-/// panic has left behind.
+/// Damaged pages on disk can make redb panic when it reads them. The daemon must still answer DNS,
+/// so panics are caught here. After a panic the database is not even closed: closing reads pages as
+/// well, and may wait for a lock that the panic has left behind.
 pub(super) struct Base {
     database: Option<Database>,
     panicked: AtomicBool,
@@ -22,8 +22,14 @@ pub(super) struct Base {
 impl Base {
     /// Runs `work` on the database. Fails if it panics, or if an earlier call has panicked.
     pub fn with<T>(&self, work: impl FnOnce(&Database) -> T) -> Result<T, String> {
-        let database = if self.panicked() { None } else { self.database.as_ref() };
-        let Some(database) = database else { return Err(DAMAGED.to_owned()) };
+        let database = if self.panicked() {
+            None
+        } else {
+            self.database.as_ref()
+        };
+        let Some(database) = database else {
+            return Err(DAMAGED.to_owned());
+        };
         guarded(|| work(database)).inspect_err(|_| self.panicked.store(true, Ordering::Release))
     }
 
@@ -52,7 +58,10 @@ pub(super) fn database(backend: impl StorageBackend) -> Result<Base, String> {
         builder.create_with_backend(backend)
     })?;
     let database = opened.map_err(|why| why.to_string())?;
-    Ok(Base { database: Some(database), panicked: AtomicBool::new(false) })
+    Ok(Base {
+        database: Some(database),
+        panicked: AtomicBool::new(false),
+    })
 }
 
 const DAMAGED: &str = "its pages are damaged";

@@ -6,7 +6,11 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// Another process has the store open.
-    #[error("{} is in use by another process{}; only one daemon may own it", file.display(), named(.holder.as_deref()))]
+    #[error(
+        "{} is in use by another process{}; only one daemon may own it",
+        file.display(),
+        named(.holder.as_deref())
+    )]
     InUse {
         /// The store's file.
         file: PathBuf,
@@ -27,7 +31,11 @@ pub enum StoreError {
         why: std::io::Error,
     },
     /// The file is not a store, has another version, or is damaged beyond reading.
-    #[error("{} cannot be read as a store: {why}; move it away and restore a copy, or start with an empty one", file.display())]
+    #[error(
+        "{} cannot be read as a store: {why}; move it away and restore a copy, or start with an \
+         empty one",
+        file.display()
+    )]
     Unreadable {
         /// The store's file.
         file: PathBuf,
@@ -35,7 +43,8 @@ pub enum StoreError {
         why: String,
     },
     /// A record of the journal is missing, or is not what was written.
-    #[error("record {index} of the journal in {} is broken: {why}; nothing from there on can be trusted", file.display())]
+    #[error("record {index} of the journal in {} is broken: {why}; nothing from there on can be \
+             trusted", file.display())]
     Broken {
         /// The store's file.
         file: PathBuf,
@@ -53,5 +62,7 @@ pub enum StoreError {
 }
 
 fn named(holder: Option<&str>) -> String {
-    holder.map(|holder| format!(" (most likely {holder})")).unwrap_or_default()
+    holder
+        .map(|holder| format!(" (most likely {holder})"))
+        .unwrap_or_default()
 }

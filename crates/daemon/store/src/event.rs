@@ -15,16 +15,17 @@ pub enum WriterEvent {
         first: u64,
     },
     /// Nothing of a batch is durable, nor will be. All further batches fail too, until
-    /// [`resume`](crate::EmbeddedStore::resume) is called, so that no batch gets ahead of an earlier one. If the file's
-    /// pages are damaged, everything fails until another process opens the store.
+    /// [`resume`](crate::EmbeddedStore::resume) is called, so that no batch gets ahead of an
+    /// earlier one. If the file's pages are damaged, everything fails until another process opens
+    /// the store.
     Failed {
         /// Ticket of the batch.
         ticket: BatchTicket,
         /// Reason shown to operators.
         why: String,
     },
-    /// The file cannot be reopened to find out whether a batch was stored. The writer keeps trying; until it succeeds
-    /// there is no answer.
+    /// The file cannot be reopened to find out whether a batch was stored. The writer keeps trying;
+    /// until it succeeds there is no answer.
     Trouble {
         /// Reason shown to operators.
         why: String,

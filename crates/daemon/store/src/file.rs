@@ -18,7 +18,8 @@ const NEW: &str = "pointsman.redb.new";
 const LOCK_TRIES: u32 = 20;
 /// Pause between two attempts to take the lock.
 const LOCK_PAUSE: Duration = Duration::from_millis(10);
-/// How many times an owner starts over while only readers hold the lock, which comes to about half a minute.
+/// How many times an owner starts over while only readers hold the lock, which comes to about half
+/// a minute.
 const READER_WAITS: u32 = 150;
 /// The process that has locked this file owns the store. The file contains that process's number.
 const LOCK: &str = "pointsman.lock";
@@ -45,8 +46,8 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Opens the store's file for writing. If there is none, `make` fills a new one, which gets its final name only
-    /// when it is complete.
+    /// Opens the store's file for writing. If there is none, `make` fills a new one, which gets its
+    /// final name only when it is complete.
     pub fn own(
         directory: &Path,
         make: impl FnOnce(Self) -> Result<(), StoreError>,
@@ -60,22 +61,35 @@ impl Disk {
         let mut lock = writable(&lock_path)?;
         own(&lock, after_readers(&lock), directory)?;
         // Only a hint for operators, so a failure does not matter.
-        let _ = lock.set_len(0).and_then(|()| write!(lock, "process {}", std::process::id()));
+        let _ = lock
+            .set_len(0)
+            .and_then(|()| write!(lock, "process {}", std::process::id()));
         let path = path(directory);
         if !path.try_exists().map_err(io("look for", &path))? {
             let new = directory.join(NEW);
             match std::fs::remove_file(&new) {
-                Err(why) if why.kind() != ErrorKind::NotFound => return Err(io("remove", &new)(why)),
+                Err(why) if why.kind() != ErrorKind::NotFound => {
+                    return Err(io("remove", &new)(why));
+                }
                 _ => {}
             }
-            make(Self { file: writable(&new)?, path: new.clone() })?;
+            make(Self {
+                file: writable(&new)?,
+                path: new.clone(),
+            })?;
             std::fs::rename(&new, &path).map_err(io("rename", &new))?;
             // The new name must survive a power cut as well.
             File::open(directory)
                 .and_then(|directory| directory.sync_all())
                 .map_err(io("sync", directory))?;
         }
-        Ok((Self { file: writable(&path)?, path }, Lock(lock)))
+        Ok((
+            Self {
+                file: writable(&path)?,
+                path,
+            },
+            Lock(lock),
+        ))
     }
 
     /// Opens the store's file for reading, while no daemon owns it.
@@ -94,8 +108,8 @@ impl Disk {
         Ok((Self { file, path }, lock.map(Lock)))
     }
 
-    /// Fails if the file was deleted or replaced. This process would then keep writing to a file that no other process
-    /// can find, and those writes would be lost.
+    /// Fails if the file was deleted or replaced. This process would then keep writing to a file
+    /// that no other process can find, and those writes would be lost.
     fn still_there(&self) -> io::Result<()> {
         let ours = self.file.metadata()?;
         let named = std::fs::metadata(&self.path);
@@ -105,7 +119,8 @@ impl Disk {
             Err(io::Error::new(
                 ErrorKind::NotFound,
                 format!(
-                    "{} was deleted or replaced while it was in use: put it back, or restart the daemon",
+                    "{} was deleted or replaced while it was in use: put it back, or restart the \
+                     daemon",
                     self.path.display()
                 ),
             ))
@@ -120,12 +135,18 @@ fn io(doing: &'static str, file: &Path) -> impl FnOnce(io::Error) -> StoreError 
 
 fn writable(path: &Path) -> Result<File, StoreError> {
     let mut options = OpenOptions::new();
-    options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
+    options
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(FILE_MODE);
     options.open(path).map_err(io("open", path))
 }
 
-/// Tries for a moment. A lock that was released can still be held by a program that this process has just started:
-/// until that program has replaced its process image, it has a copy of every open file.
+/// Tries for a moment. A lock that was released can still be held by a program that this process
+/// has just started: until that program has replaced its process image, it has a copy of every open
+/// file.
 fn retry_lock(mut lock: impl FnMut() -> Result<(), TryLockError>) -> Result<(), TryLockError> {
     for _ in 1..LOCK_TRIES {
         match lock() {
@@ -136,8 +157,8 @@ fn retry_lock(mut lock: impl FnMut() -> Result<(), TryLockError>) -> Result<(), 
     lock()
 }
 
-/// Takes the lock as the owner. Readers such as `pointsman check` finish within seconds, and must not make the start of
-/// a daemon fail, so they are waited for. Another owner is not.
+/// Takes the lock as the owner. Readers such as `pointsman check` finish within seconds, and must
+/// not make the start of a daemon fail, so they are waited for. Another owner is not.
 fn after_readers(lock: &File) -> Result<(), TryLockError> {
     for _ in 1..READER_WAITS {
         match retry_lock(|| lock.try_lock()) {
@@ -157,10 +178,17 @@ fn own(lock: &File, locked: Result<(), TryLockError>, directory: &Path) -> Resul
         TryLockError::WouldBlock => {
             let mut note = String::new();
             let read = (&*lock).take(HOLDER_MAX).read_to_string(&mut note);
-            let holder = read.is_ok().then(|| note.trim().to_owned()).filter(|note| !note.is_empty());
+            let holder = read
+                .is_ok()
+                .then(|| note.trim().to_owned())
+                .filter(|note| !note.is_empty());
             StoreError::InUse { file, holder }
         }
-        TryLockError::Error(why) => StoreError::Io { doing: "lock", file, why },
+        TryLockError::Error(why) => StoreError::Io {
+            doing: "lock",
+            file,
+            why,
+        },
     })
 }
 

@@ -1,4 +1,5 @@
-//! A change that is applied in one transaction while the store is opened, before its owner reads anything.
+//! A change that is applied in one transaction while the store is opened, before its owner reads
+//! anything.
 
 use redb::{Database, Durability};
 
@@ -35,7 +36,10 @@ pub(super) fn apply(database: &Database, limits: Limits, import: Import) -> Resu
         if let Some(journal) = &import.journal {
             tables.import(journal)?;
         }
-        tables.batch(&Batch { puts: import.puts, ..Batch::default() })?;
+        tables.batch(&Batch {
+            puts: import.puts,
+            ..Batch::default()
+        })?;
         tables.finish(0)?;
     }
     Ok(transaction.commit()?)

@@ -1,5 +1,5 @@
-//! Persistence. The embedded store keeps the journal and the daemon's state in one file. The shared store (`etcd`) holds
-//! what several sites share.
+//! Persistence. The embedded store keeps the journal and the daemon's state in one file. The shared
+//! store (`etcd`) holds what several sites share.
 //!
 //! ```text
 //!   owner ── append(batch) ──► queue ──► writer thread ──► one transaction, one sync ──► file
@@ -35,7 +35,9 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use batch::{Batch, ImportedJournal, NewRecord, ReplayedRecord, StoredRecord, marks, workflow_records};
+pub use batch::{
+    Batch, ImportedJournal, NewRecord, ReplayedRecord, StoredRecord, marks, workflow_records,
+};
 pub use error::StoreError;
 pub use etcd::{ProcessIdentity, SharedStore, read_shared};
 pub use event::{BatchTicket, WriterEvent};

@@ -36,7 +36,8 @@ pub struct Opened {
     pub state: Vec<(String, String)>,
 }
 
-/// The store, owned by this process alone. Dropping it writes everything that was submitted, then closes the file.
+/// The store, owned by this process alone. Dropping it writes everything that was submitted, then
+/// closes the file.
 #[derive(Debug)]
 pub struct EmbeddedStore {
     jobs: Option<SyncSender<Job>>,
@@ -51,7 +52,8 @@ pub struct EmbeddedStore {
 
 impl EmbeddedStore {
     /// Opens a directory's store for writing, creates it if there is none, and takes a new epoch,
-    /// which is durable when this returns. `notify` is called from the writer's thread and must not block.
+    /// which is durable when this returns. `notify` is called from the writer's thread and must not
+    /// block.
     ///
     /// # Errors
     /// [`StoreError::InUse`] if another process has it open; otherwise why it cannot be used. The
@@ -63,10 +65,12 @@ impl EmbeddedStore {
         Self::open_with(directory, notify, |_| None)
     }
 
-    /// Like [`EmbeddedStore::open`], but first applies the import that `plan` derives from the store's contents.
+    /// Like [`EmbeddedStore::open`], but first applies the import that `plan` derives from the
+    /// store's contents.
     ///
     /// # Errors
-    /// As for [`EmbeddedStore::open`]. After an error the file holds either all of the import or nothing of it.
+    /// As for [`EmbeddedStore::open`]. After an error the file holds either all of the import or
+    /// nothing of it.
     pub fn open_with(
         directory: &Path,
         notify: impl FnMut(WriterEvent) + Send + 'static,
@@ -86,23 +90,37 @@ impl EmbeddedStore {
         plan: impl FnOnce(Contents<'_>) -> Option<Import>,
     ) -> Result<Opened, StoreError> {
         let limits = limits.into();
-        let unreadable = |why: String| StoreError::Unreadable { file: path.to_owned(), why };
-        // The database would fill an empty file as a new one, and the store would seem to have no history.
+        let unreadable = |why: String| StoreError::Unreadable {
+            file: path.to_owned(),
+            why,
+        };
+        // The database would fill an empty file as a new one, and the store would seem to have no
+        // history.
         if medium.len().is_ok_and(|len| len == 0) {
             return Err(unreadable("it is empty".to_owned()));
         }
-        let reader = Reader { shared: Arc::default(), path: path.to_owned(), _lock: None };
+        let reader = Reader {
+            shared: Arc::default(),
+            path: path.to_owned(),
+            _lock: None,
+        };
         let closing = Arc::new(AtomicBool::new(false));
         let medium = RecoverableFile::new(medium);
         let refused = |error| unwritten(&medium, path).unwrap_or(error);
-        let mut writer = Writer::new(reader.shared.clone(), medium.clone(), limits, notify, closing.clone());
+        let mut writer = Writer::new(
+            reader.shared.clone(),
+            medium.clone(),
+            limits,
+            notify,
+            closing.clone(),
+        );
         let mut tries = 0;
         let mut epoch = loop {
             tries += 1;
             match writer.reopen_now().and_then(|_| writer.take_epoch()) {
                 Ok(Ok(epoch)) => break epoch,
-                // One failure of a disk should not cost a restart. Also, lost writes can be repeated only while this
-                // process has them in memory.
+                // One failure of a disk should not cost a restart. Also, lost writes can be
+                // repeated only while this process has them in memory.
                 _ if tries < OPEN_TRIES => {}
                 Ok(Err(fault)) => return Err(refused(reader.error(fault))),
                 Err(why) => return Err(refused(unreadable(why))),
@@ -110,25 +128,43 @@ impl EmbeddedStore {
         };
         let mut replay = reader.replay()?;
         let mut state = reader.state()?;
-        if let Some(import) = plan(Contents { epoch, replay: &replay, state: &state }) {
+        if let Some(import) = plan(Contents {
+            epoch,
+            replay: &replay,
+            state: &state,
+        }) {
             reader.import(limits, import).map_err(refused)?;
             epoch = reader.head()?.epoch;
             replay = reader.replay()?;
             state = reader.state()?;
         }
         let (jobs, queue) = mpsc::sync_channel(QUEUE_MAX);
-        let thread =
-            std::thread::Builder::new()
-                .name("store".to_owned())
-                .spawn(move || writer.run(&queue))
-                .map_err(|why| StoreError::Io { doing: "start a thread for", file: path.to_owned(), why })?;
-        let store =
-            Self { jobs: Some(jobs), thread: Some(thread), closing, reader, epoch, tickets: 0, _lock: lock };
-        Ok(Opened { store, replay, state })
+        let thread = std::thread::Builder::new()
+            .name("store".to_owned())
+            .spawn(move || writer.run(&queue))
+            .map_err(|why| StoreError::Io {
+                doing: "start a thread for",
+                file: path.to_owned(),
+                why,
+            })?;
+        let store = Self {
+            jobs: Some(jobs),
+            thread: Some(thread),
+            closing,
+            reader,
+            epoch,
+            tickets: 0,
+            _lock: lock,
+        };
+        Ok(Opened {
+            store,
+            replay,
+            state,
+        })
     }
 
-    /// Submits a batch. Its answer comes as an [`WriterEvent`] with this ticket. An empty batch tests whether the store can
-    /// be written to.
+    /// Submits a batch. Its answer comes as an [`WriterEvent`] with this ticket. An empty batch
+    /// tests whether the store can be written to.
     ///
     /// # Errors
     /// [`StoreError::Full`] or [`StoreError::Closed`]: it was not taken.
@@ -186,14 +222,23 @@ pub(super) fn make(medium: impl StorageBackend, path: &Path) -> Result<(), Store
         Ok(transaction.commit()?)
     };
     let medium = RecoverableFile::new(medium);
-    let made = database(medium.clone()).and_then(|base| base.with(fill)?.map_err(|fault| fault.to_string()));
+    let made = database(medium.clone())
+        .and_then(|base| base.with(fill)?.map_err(|fault| fault.to_string()));
     made.map_err(|why| {
-        unwritten(&medium, path).unwrap_or_else(|| StoreError::Unreadable { file: path.to_owned(), why })
+        unwritten(&medium, path).unwrap_or_else(|| StoreError::Unreadable {
+            file: path.to_owned(),
+            why,
+        })
     })
 }
 
-/// The system's error, if there was one. It takes precedence, so that a full disk is not reported as a damaged store.
+/// The system's error, if there was one. It takes precedence, so that a full disk is not reported
+/// as a damaged store.
 fn unwritten(medium: &RecoverableFile, path: &Path) -> Option<StoreError> {
     let why = medium.take_refusal()?;
-    Some(StoreError::Io { doing: "write to", file: path.to_owned(), why })
+    Some(StoreError::Io {
+        doing: "write to",
+        file: path.to_owned(),
+        why,
+    })
 }

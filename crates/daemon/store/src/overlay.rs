@@ -1,7 +1,8 @@
 //! A file that is only read: whatever the database wants to write stays in memory.
 //!
-//! The file of a process that was killed must be repaired before it can be read, and a repair writes. Somebody who only
-//! wants to read must not change the file: it may be evidence, or is on a disk that is full or read-only.
+//! The file of a process that was killed must be repaired before it can be read, and a repair
+//! writes. Somebody who only wants to read must not change the file: it may be evidence, or is on a
+//! disk that is full or read-only.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,8 +31,15 @@ struct Above {
 impl<B: StorageBackend> Overlay<B> {
     pub fn new(below: B) -> io::Result<Self> {
         let len = below.len()?;
-        let above = Above { len, below_len: len, chunks: BTreeMap::new() };
-        Ok(Self { below, above: Mutex::new(above) })
+        let above = Above {
+            len,
+            below_len: len,
+            chunks: BTreeMap::new(),
+        };
+        Ok(Self {
+            below,
+            above: Mutex::new(above),
+        })
     }
 
     fn chunk(&self, above: &Above, number: u64) -> io::Result<Box<[u8]>> {
@@ -70,7 +78,10 @@ impl<B: StorageBackend> StorageBackend for Overlay<B> {
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let above = self.lock();
-        if offset.checked_add(out.len() as u64).is_none_or(|end| end > above.len) {
+        if offset
+            .checked_add(out.len() as u64)
+            .is_none_or(|end| end > above.len)
+        {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         for (number, inside, at, len) in parts(offset, out.len()) {

@@ -60,22 +60,33 @@ pub struct Verified {
 }
 
 impl Reader {
-    /// Reads a store that no daemon owns now, without changing it. This also works if the daemon was killed: the repair
-    /// that the database then needs stays in memory.
+    /// Reads a store that no daemon owns now, without changing it. This also works if the daemon
+    /// was killed: the repair that the database then needs stays in memory.
     ///
     /// # Errors
-    /// [`StoreError::Missing`], [`StoreError::InUse`] (ask the daemon instead), or why it cannot be read.
+    /// [`StoreError::Missing`], [`StoreError::InUse`] (ask the daemon instead), or why it cannot be
+    /// read.
     pub fn open(directory: &Path) -> Result<Self, StoreError> {
         let (disk, lock) = Disk::open_read_only(directory)?;
         let path = file::path(directory);
-        let unreadable = |why: String| StoreError::Unreadable { file: path.clone(), why };
-        let overlay =
-            Overlay::new(disk).map_err(|why| StoreError::Io { doing: "read", file: path.clone(), why })?;
+        let unreadable = |why: String| StoreError::Unreadable {
+            file: path.clone(),
+            why,
+        };
+        let overlay = Overlay::new(disk).map_err(|why| StoreError::Io {
+            doing: "read",
+            file: path.clone(),
+            why,
+        })?;
         if redb::StorageBackend::len(&overlay).unwrap_or_default() == 0 {
             return Err(unreadable("it is empty".to_owned()));
         }
         let database = database::database(overlay).map_err(&unreadable)?;
-        Ok(Self { shared: Arc::new(RwLock::new(Some(database))), path, _lock: lock.map(Arc::new) })
+        Ok(Self {
+            shared: Arc::new(RwLock::new(Some(database))),
+            path,
+            _lock: lock.map(Arc::new),
+        })
     }
 
     /// Where the journal begins and ends.
@@ -105,13 +116,19 @@ impl Reader {
     ) -> Result<JournalReach, StoreError> {
         self.view(|view| {
             view.scan(is_wanted, visit)?;
-            let from = view.records(view.meta.pruned, 1)?.first().map(|record| record.at);
-            Ok(JournalReach { from, pruned: view.meta.pruned > 0 })
+            let from = view
+                .records(view.meta.pruned, 1)?
+                .first()
+                .map(|record| record.at);
+            Ok(JournalReach {
+                from,
+                pruned: view.meta.pruned > 0,
+            })
         })
     }
 
-    /// Reads recorded answers. `select` gets all frames without their content, and the store's epoch. It returns the
-    /// positions of the frames to read, and a result that is passed on.
+    /// Reads recorded answers. `select` gets all frames without their content, and the store's
+    /// epoch. It returns the positions of the frames to read, and a result that is passed on.
     ///
     /// # Errors
     /// Why they cannot be read.
@@ -121,12 +138,15 @@ impl Reader {
     ) -> Result<(Vec<Frame>, T), StoreError> {
         self.view(|view| {
             let (positions, result) = select(&frames::heads(&view.transaction)?, view.meta.epoch);
-            let frames = positions.map(|positions| frames::read(&view.transaction, positions)).transpose()?;
+            let frames = positions
+                .map(|positions| frames::read(&view.transaction, positions))
+                .transpose()?;
             Ok((frames.unwrap_or_default(), result))
         })
     }
 
-    /// What is read back at a restart: all records of open threads, and the last record of each closed one.
+    /// What is read back at a restart: all records of open threads, and the last record of each
+    /// closed one.
     ///
     /// # Errors
     /// The first record that is broken, or why it cannot be read.
@@ -147,7 +167,12 @@ impl Reader {
     /// # Errors
     /// The first record that is broken, or why it cannot be read.
     pub fn verify(&self) -> Result<Verified, StoreError> {
-        self.view(|view| Ok(Verified { records: view.verify()?, head: head(view) }))
+        self.view(|view| {
+            Ok(Verified {
+                records: view.verify()?,
+                head: head(view),
+            })
+        })
     }
 
     /// Writes a consistent copy of the store into an empty file. The writer continues meanwhile.
@@ -155,14 +180,18 @@ impl Reader {
     /// # Errors
     /// Why the store cannot be read, or the file cannot be written.
     pub fn copy_to(&self, file: &File) -> Result<(), StoreError> {
-        let failed = |why| StoreError::Io { doing: "copy", file: self.path.clone(), why };
+        let failed = |why| StoreError::Io {
+            doing: "copy",
+            file: self.path.clone(),
+            why,
+        };
         let file = file.try_clone().map_err(failed)?;
         let copied = self.view(|view| Ok(snapshot::write(&view.transaction, file)))?;
         copied.map_err(|fault| failed(std::io::Error::other(fault.to_string())))
     }
 
-    /// Shows the store as it would be after an import. Only for a reader from [`Reader::open`], which never changes the
-    /// file.
+    /// Shows the store as it would be after an import. Only for a reader from [`Reader::open`],
+    /// which never changes the file.
     ///
     /// # Errors
     /// The first record that is broken, or why the store cannot be read.
@@ -192,22 +221,35 @@ impl Reader {
 
     pub(super) fn error(&self, fault: Fault) -> StoreError {
         match fault {
-            Fault::Broken { index, why } => StoreError::Broken { file: self.path.clone(), index, why },
+            Fault::Broken { index, why } => StoreError::Broken {
+                file: self.path.clone(),
+                index,
+                why,
+            },
             fault => self.unreadable(fault.to_string()),
         }
     }
 
     fn unreadable(&self, why: String) -> StoreError {
-        StoreError::Unreadable { file: self.path.clone(), why }
+        StoreError::Unreadable {
+            file: self.path.clone(),
+            why,
+        }
     }
 }
 
 fn head(view: &View) -> JournalBounds {
-    JournalBounds { epoch: view.meta.epoch, next: view.meta.next, pruned: view.meta.pruned }
+    JournalBounds {
+        epoch: view.meta.epoch,
+        next: view.meta.next,
+        pruned: view.meta.pruned,
+    }
 }
 
 impl std::fmt::Debug for Reader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Reader").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("Reader")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
     }
 }

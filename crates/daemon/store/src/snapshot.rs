@@ -3,7 +3,8 @@
 use std::fs::File;
 
 use redb::{
-    Database, Key, ReadTransaction, ReadableTable, TableDefinition, TableError, Value, WriteTransaction,
+    Database, Key, ReadTransaction, ReadableTable, TableDefinition, TableError, Value,
+    WriteTransaction,
 };
 
 use super::database::CACHE_BYTES;
@@ -13,8 +14,11 @@ use super::tables::{CLOSED, HELD, JOURNAL, META, STATE, THREADS};
 
 /// Writes a store with the same content into an empty file.
 pub(super) fn write(source: &ReadTransaction, file: File) -> Result<(), Fault> {
-    let created = Database::builder().set_cache_size(CACHE_BYTES).create_file(file);
-    let database = created.map_err(|why| Fault::Unreadable(format!("its copy cannot be created: {why}")))?;
+    let created = Database::builder()
+        .set_cache_size(CACHE_BYTES)
+        .create_file(file);
+    let database =
+        created.map_err(|why| Fault::Unreadable(format!("its copy cannot be created: {why}")))?;
     let target = database.begin_write()?;
     copy(source, &target, META)?;
     copy(source, &target, STATE)?;

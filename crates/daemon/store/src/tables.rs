@@ -8,8 +8,9 @@
 //!  state     key              → JSON, hash
 //!  meta      "meta"           → where the journal begins and ends, the epoch; with its hash
 //! ```
-//! The journal keeps the newest [`RECORDS_MAX`] records, or fewer if they take more than [`OCTETS_MAX`], and older ones
-//! as long as a restart needs them. Each transaction prunes a few records.
+//! The journal keeps the newest [`RECORDS_MAX`] records, or fewer if they take more than
+//! [`OCTETS_MAX`], and older ones as long as a restart needs them. Each transaction prunes a few
+//! records.
 
 use pointsman_base::Timestamp;
 use pointsman_workflow::{SETTLED_MAX, Thread};
@@ -25,8 +26,8 @@ pub const RECORDS_MAX: u64 = 200_000;
 const OCTETS_MAX: u64 = 256 << 20;
 /// Maximum number of bytes of one record's JSON, and of one value of the state.
 pub(super) const RECORD_BYTES_MAX: usize = 4 << 20;
-/// How many more records one transaction may prune than it adds: so a lowered limit is reached in time, and no single
-/// transaction takes long.
+/// How many more records one transaction may prune than it adds: so a lowered limit is reached in
+/// time, and no single transaction takes long.
 const PRUNE_EXTRA: u64 = 64;
 
 /// How much of the journal is kept.
@@ -40,7 +41,10 @@ pub(super) struct Limits {
 
 impl From<u64> for Limits {
     fn from(records: u64) -> Self {
-        Self { records, octets: OCTETS_MAX }
+        Self {
+            records,
+            octets: OCTETS_MAX,
+        }
     }
 }
 
@@ -53,8 +57,8 @@ pub(super) const HELD: TableDefinition<u64, u32> = TableDefinition::new("held");
 pub(super) const STATE: TableDefinition<&str, (&str, &Hash)> = TableDefinition::new("state");
 pub(super) const META: TableDefinition<&str, (&[u8], &Hash)> = TableDefinition::new("meta");
 const META_KEY: &str = "meta";
-/// A second key of the same table: how many bytes the unpruned records take, and the journal's next index when they
-/// were counted. An older program leaves it unchanged.
+/// A second key of the same table: how many bytes the unpruned records take, and the journal's next
+/// index when they were counted. An older program leaves it unchanged.
 const SIZE_KEY: &str = "size";
 /// How many records are sampled to estimate that size if it is not known.
 const SAMPLES: u64 = 200;
@@ -77,12 +81,20 @@ pub(super) struct Meta {
     pub pruned: u64,
     /// The hash of the last record below `pruned`.
     pub anchor: Hash,
-    /// Number of transactions so far. After a failure it tells the writer whether its own transaction was committed.
+    /// Number of transactions so far. After a failure it tells the writer whether its own
+    /// transaction was committed.
     pub commits: u64,
 }
 
 impl Meta {
-    pub const NEW: Self = Self { epoch: 0, next: 0, head: ROOT, pruned: 0, anchor: ROOT, commits: 0 };
+    pub const NEW: Self = Self {
+        epoch: 0,
+        next: 0,
+        head: ROOT,
+        pruned: 0,
+        anchor: ROOT,
+        commits: 0,
+    };
 
     fn bytes(&self) -> Vec<u8> {
         let numbers = [FORMAT, self.epoch, self.next, self.pruned, self.commits];
@@ -96,13 +108,18 @@ impl Meta {
             return Err(wrong("its metadata is damaged"));
         }
         let number = |n: usize| -> Option<u64> {
-            Some(u64::from_be_bytes(bytes.get(n * 8..n * 8 + 8)?.try_into().ok()?))
+            Some(u64::from_be_bytes(
+                bytes.get(n * 8..n * 8 + 8)?.try_into().ok()?,
+            ))
         };
-        let hash = |n: usize| -> Option<Hash> { bytes.get(40 + n * 32..72 + n * 32)?.try_into().ok() };
+        let hash =
+            |n: usize| -> Option<Hash> { bytes.get(40 + n * 32..72 + n * 32)?.try_into().ok() };
         match number(0) {
             Some(FORMAT) => {}
             Some(format) => {
-                return Err(wrong(&format!("it has format {format}, and this program reads {FORMAT}")));
+                return Err(wrong(&format!(
+                    "it has format {format}, and this program reads {FORMAT}"
+                )));
             }
             None => return Err(wrong("its metadata is too short")),
         }
@@ -111,7 +128,14 @@ impl Meta {
             let next = number(2)?;
             let pruned = number(3)?;
             let commits = number(4)?;
-            Some(Self { epoch, next, pruned, commits, head: hash(0)?, anchor: hash(1)? })
+            Some(Self {
+                epoch,
+                next,
+                pruned,
+                commits,
+                head: hash(0)?,
+                anchor: hash(1)?,
+            })
         })();
         meta.ok_or_else(|| wrong("its metadata is too short"))
     }
@@ -153,7 +177,10 @@ impl<'t> Tables<'t> {
             None => return Err(Fault::Unreadable(NOT_OURS.to_owned())),
         };
         let journal = transaction.open_table(JOURNAL)?;
-        let octets = match heading.get(SIZE_KEY)?.and_then(|row| read_size(row.value(), meta.next)) {
+        let octets = match heading
+            .get(SIZE_KEY)?
+            .and_then(|row| read_size(row.value(), meta.next))
+        {
             Some(octets) => octets,
             None => estimate(&journal, &meta)?,
         };
@@ -195,8 +222,17 @@ impl<'t> Tables<'t> {
         let kind = entry.kind.as_str();
         let body = entry.body.as_str();
         let previous = self.meta.head;
-        let hash = Link { previous: &previous, index, epoch: self.meta.epoch, at, kind, body }.hash();
-        self.journal.insert(index, (self.meta.epoch, at, kind, body, &previous, &hash))?;
+        let hash = Link {
+            previous: &previous,
+            index,
+            epoch: self.meta.epoch,
+            at,
+            kind,
+            body,
+        }
+        .hash();
+        self.journal
+            .insert(index, (self.meta.epoch, at, kind, body, &previous, &hash))?;
         self.meta.next = index + 1;
         self.meta.head = hash;
         self.octets += row_octets(kind, body);
@@ -218,9 +254,14 @@ impl<'t> Tables<'t> {
                     self.closed.insert(index, *thread)?;
                     self.hold(index)?;
                 }
-                Thread::Ends(thread) if self.is_open(*thread)? => self.drop_from(*thread, *thread)?,
+                Thread::Ends(thread) if self.is_open(*thread)? => {
+                    self.drop_from(*thread, *thread)?
+                }
                 // No record of a closed thread is read back any more.
-                Thread::Continues(_) | Thread::Replaces(_) | Thread::Closes(_) | Thread::Ends(_) => {}
+                Thread::Continues(_)
+                | Thread::Replaces(_)
+                | Thread::Closes(_)
+                | Thread::Ends(_) => {}
             }
         }
         Ok(())
@@ -228,28 +269,46 @@ impl<'t> Tables<'t> {
 
     /// Replaces all threads by those of another journal.
     ///
-    /// The imported records have gaps between them, so they go below `pruned`, where the chain may have gaps. The records
-    /// that were there move above them and form a new chain.
+    /// The imported records have gaps between them, so they go below `pruned`, where the chain may
+    /// have gaps. The records that were there move above them and form a new chain.
     pub fn import(&mut self, imported: &ImportedJournal) -> Result<(), Fault> {
         let own = self.meta.pruned..self.meta.next;
-        let after_imported = imported.records.last().map_or(0, |(record, _)| record.index + 1);
+        let after_imported = imported
+            .records
+            .last()
+            .map_or(0, |(record, _)| record.index + 1);
         let first = own.end.max(imported.next).max(after_imported);
         self.threads.retain(|_, ()| false)?;
         self.closed.retain(|_, _| false)?;
         self.held.retain(|_, _| false)?;
         self.journal.retain_in(..own.start, |_, _| false)?;
         let epoch = self.meta.epoch.max(imported.epoch);
-        self.meta = Meta { epoch, next: first, pruned: first, anchor: self.meta.head, ..self.meta };
+        self.meta = Meta {
+            epoch,
+            next: first,
+            pruned: first,
+            anchor: self.meta.head,
+            ..self.meta
+        };
         self.octets = 0;
 
-        // The other journal may have started as a copy of this one, and a report must not list a record twice.
+        // The other journal may have started as a copy of this one, and a report must not list a
+        // record twice.
         let is_imported = |own: &StoredRecord| {
-            let position = imported.records.binary_search_by_key(&own.index, |(record, _)| record.index);
+            let position = imported
+                .records
+                .binary_search_by_key(&own.index, |(record, _)| record.index);
             position.is_ok_and(|position| imported.records[position].0.at == own.at)
         };
         for index in own {
-            let moved = self.journal.remove(index)?.map(|row| record(index, row.value()));
-            let moved = moved.ok_or_else(|| Fault::Broken { index, why: "it is missing".to_owned() })??;
+            let moved = self
+                .journal
+                .remove(index)?
+                .map(|row| record(index, row.value()));
+            let moved = moved.ok_or_else(|| Fault::Broken {
+                index,
+                why: "it is missing".to_owned(),
+            })??;
             if !is_imported(&moved) {
                 self.entry(&NewRecord {
                     at: moved.at,
@@ -259,7 +318,10 @@ impl<'t> Tables<'t> {
                 })?;
             }
         }
-        imported.records.iter().try_for_each(|(record, threads)| self.insert_imported(record, threads))
+        imported
+            .records
+            .iter()
+            .try_for_each(|(record, threads)| self.insert_imported(record, threads))
     }
 
     fn insert_imported(&mut self, record: &StoredRecord, threads: &[Thread]) -> Result<(), Fault> {
@@ -268,10 +330,20 @@ impl<'t> Tables<'t> {
         let at = record.at.as_microsecond();
         let kind = record.kind.as_str();
         let body = record.body.as_str();
-        let hash = Link { previous: &ROOT, index, epoch, at, kind, body }.hash();
-        self.journal.insert(index, (epoch, at, kind, body, &ROOT, &hash))?;
+        let hash = Link {
+            previous: &ROOT,
+            index,
+            epoch,
+            at,
+            kind,
+            body,
+        }
+        .hash();
+        self.journal
+            .insert(index, (epoch, at, kind, body, &ROOT, &hash))?;
         for thread in threads {
-            // Only the last record of a closed thread is imported, so nothing has opened that thread here.
+            // Only the last record of a closed thread is imported, so nothing has opened that
+            // thread here.
             if let Thread::Closes(thread) = thread {
                 self.closed.insert(index, *thread)?;
                 self.hold(index)?;
@@ -280,7 +352,8 @@ impl<'t> Tables<'t> {
         self.link(index, threads)
     }
 
-    /// Finishes the transaction, once, after all batches: prunes old records and writes the heading.
+    /// Finishes the transaction, once, after all batches: prunes old records and writes the
+    /// heading.
     pub fn finish(&mut self, added: u64) -> Result<(), Fault> {
         while self.closed.len()? > self.closed_max {
             let oldest = self.closed.pop_first()?.map(|(index, _)| index.value());
@@ -290,9 +363,11 @@ impl<'t> Tables<'t> {
         self.prune(added.saturating_add(PRUNE_EXTRA))?;
         self.meta.commits += 1;
         let bytes = self.meta.bytes();
-        self.heading.insert(META_KEY, (bytes.as_slice(), &plain_hash(&bytes)))?;
+        self.heading
+            .insert(META_KEY, (bytes.as_slice(), &plain_hash(&bytes)))?;
         let size = [self.octets.to_be_bytes(), self.meta.next.to_be_bytes()].concat();
-        self.heading.insert(SIZE_KEY, (size.as_slice(), &plain_hash(&size)))?;
+        self.heading
+            .insert(SIZE_KEY, (size.as_slice(), &plain_hash(&size)))?;
         Ok(())
     }
 
@@ -301,13 +376,17 @@ impl<'t> Tables<'t> {
         for _ in 0..most {
             let index = self.meta.pruned;
             let records = self.meta.next - index;
-            if records <= self.limits.records && (self.octets <= self.limits.octets || records <= 1) {
+            if records <= self.limits.records && (self.octets <= self.limits.octets || records <= 1)
+            {
                 break;
             }
             let row = self.journal.get(index)?;
             let row = row.map(|row| (row_octets(row.value().2, row.value().3), *row.value().5));
             let Some((octets, hash)) = row else {
-                return Err(Fault::Broken { index, why: "it is missing".to_owned() });
+                return Err(Fault::Broken {
+                    index,
+                    why: "it is missing".to_owned(),
+                });
             };
             self.octets = self.octets.saturating_sub(octets);
             if self.held.get(index)?.is_none() {
@@ -337,7 +416,9 @@ impl<'t> Tables<'t> {
         for row in self.threads.extract_from_if(range, |_, ()| true)? {
             dropped.push(row?.0.value().1);
         }
-        dropped.into_iter().try_for_each(|index| self.release(index))
+        dropped
+            .into_iter()
+            .try_for_each(|index| self.release(index))
     }
 
     fn hold(&mut self, index: u64) -> Result<(), Fault> {
@@ -445,9 +526,15 @@ impl View {
         let mut replayed = Vec::with_capacity(indices.len());
         for (index, open) in indices {
             let Some(row) = journal.get(index)? else {
-                return Err(Fault::Broken { index, why: "it is missing".to_owned() });
+                return Err(Fault::Broken {
+                    index,
+                    why: "it is missing".to_owned(),
+                });
             };
-            replayed.push(ReplayedRecord { record: record(index, row.value())?, open });
+            replayed.push(ReplayedRecord {
+                record: record(index, row.value())?,
+                open,
+            });
         }
         Ok(replayed)
     }
@@ -459,7 +546,10 @@ impl View {
             let (key, row) = row?;
             let (value, hash) = row.value();
             if state_hash(key.value(), value) != *hash {
-                return Err(Fault::Unreadable(format!("the value of `{}` is damaged", key.value())));
+                return Err(Fault::Unreadable(format!(
+                    "the value of `{}` is damaged",
+                    key.value()
+                )));
             }
             state.push((key.value().to_owned(), value.to_owned()));
         }
@@ -470,7 +560,12 @@ impl View {
     pub fn verify(&self) -> Result<u64, Fault> {
         let journal: Journal = self.transaction.open_table(JOURNAL)?;
         let meta = &self.meta;
-        let broken = |index: u64, why: &str| Err(Fault::Broken { index, why: why.to_owned() });
+        let broken = |index: u64, why: &str| {
+            Err(Fault::Broken {
+                index,
+                why: why.to_owned(),
+            })
+        };
         let mut expected = meta.pruned;
         let mut previous = meta.anchor;
         let mut epoch = 0;
@@ -501,7 +596,10 @@ impl View {
             return broken(expected, "it is missing");
         }
         if previous != meta.head {
-            return broken(meta.next.saturating_sub(1), "it is not the record that was written last");
+            return broken(
+                meta.next.saturating_sub(1),
+                "it is not the record that was written last",
+            );
         }
         Ok(count)
     }
@@ -510,10 +608,31 @@ impl View {
 /// Reads a row, and checks it against its hash.
 fn record(index: u64, row: Row<'_>) -> Result<StoredRecord, Fault> {
     let (epoch, at, kind, body, previous, hash) = row;
-    if (Link { previous, index, epoch, at, kind, body }).hash() != *hash {
-        return Err(Fault::Broken { index, why: "its hash does not match its content".to_owned() });
+    if (Link {
+        previous,
+        index,
+        epoch,
+        at,
+        kind,
+        body,
+    })
+    .hash()
+        != *hash
+    {
+        return Err(Fault::Broken {
+            index,
+            why: "its hash does not match its content".to_owned(),
+        });
     }
-    let at = Timestamp::from_microsecond(at)
-        .map_err(|why| Fault::Broken { index, why: format!("its timestamp is invalid: {why}") })?;
-    Ok(StoredRecord { index, epoch, at, kind: kind.to_owned(), body: body.to_owned() })
+    let at = Timestamp::from_microsecond(at).map_err(|why| Fault::Broken {
+        index,
+        why: format!("its timestamp is invalid: {why}"),
+    })?;
+    Ok(StoredRecord {
+        index,
+        epoch,
+        at,
+        kind: kind.to_owned(),
+        body: body.to_owned(),
+    })
 }

@@ -10,10 +10,11 @@
 //!           │                        │
 //!           └──── opens again ─── Trouble   the file does not open: keeps retrying
 //! ```
-//! After the database has panicked over damaged pages, the writer stays in `Refusing` until the process ends.
+//! After the database has panicked over damaged pages, the writer stays in `Refusing` until the
+//! process ends.
 //!
-//! A commit that fails may still have reached the file. So the file is repaired and opened again, and its content
-//! decides: the answer is always certain.
+//! A commit that fails may still have reached the file. So the file is repaired and opened again,
+//! and its content decides: the answer is always certain.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, TryRecvError};
@@ -66,7 +67,10 @@ enum Written {
     Yes(Vec<u64>),
     /// It failed. If it got as far as the commit, `aim` holds the number of transactions that there
     /// would have been with it, and the first index of each batch.
-    No { why: String, aim: Option<(u64, Vec<u64>)> },
+    No {
+        why: String,
+        aim: Option<(u64, Vec<u64>)>,
+    },
 }
 
 impl Writer {
@@ -77,7 +81,15 @@ impl Writer {
         notify: Box<dyn FnMut(WriterEvent) + Send>,
         closing: Arc<AtomicBool>,
     ) -> Self {
-        Self { shared, careful, limits, notify, closing, refusing: None, dead: false }
+        Self {
+            shared,
+            careful,
+            limits,
+            notify,
+            closing,
+            refusing: None,
+            dead: false,
+        }
     }
 
     /// Takes a new epoch for this process, before anything else is written.
@@ -99,7 +111,10 @@ impl Writer {
 
     fn with<T>(&self, work: impl FnOnce(&Database) -> T) -> Result<T, String> {
         let guard = self.shared.read().unwrap_or_else(PoisonError::into_inner);
-        guard.as_ref().ok_or_else(|| "it is not open".to_owned())?.with(work)
+        guard
+            .as_ref()
+            .ok_or_else(|| "it is not open".to_owned())?
+            .with(work)
     }
 
     /// Runs until the owner is gone and everything that it submitted is answered.
@@ -131,8 +146,11 @@ impl Writer {
     }
 
     fn group(&mut self, mut group: Vec<(BatchTicket, Batch)>) {
-        // A batch that is too large fails on its own, and all later ones with it, as after any failure.
-        let large = group.iter().position(|(_, batch)| too_large(batch).is_some());
+        // A batch that is too large fails on its own, and all later ones with it, as after any
+        // failure.
+        let large = group
+            .iter()
+            .position(|(_, batch)| too_large(batch).is_some());
         let rest = group.split_off(large.unwrap_or(group.len()));
         if !group.is_empty() && self.refusing.is_none() {
             let (tickets, batches): (Vec<BatchTicket>, Vec<Batch>) = group.into_iter().unzip();
@@ -150,7 +168,10 @@ impl Writer {
     fn refuse(&mut self, tickets: impl Iterator<Item = BatchTicket>) {
         let why = self.refusing.clone().unwrap_or_default();
         for ticket in tickets {
-            (self.notify)(WriterEvent::Failed { ticket, why: why.clone() });
+            (self.notify)(WriterEvent::Failed {
+                ticket,
+                why: why.clone(),
+            });
         }
     }
 
@@ -166,7 +187,12 @@ impl Writer {
                 let start = tables.meta.next;
                 for batch in batches {
                     firsts.push(tables.batch(batch)?);
-                    frames::append(&transaction, tables.meta.epoch, &batch.frames, frames::OCTETS_MAX)?;
+                    frames::append(
+                        &transaction,
+                        tables.meta.epoch,
+                        &batch.frames,
+                        frames::OCTETS_MAX,
+                    )?;
                 }
                 tables.finish(tables.meta.next - start)?;
                 aim = Some((tables.meta.commits, firsts.clone()));
@@ -176,7 +202,10 @@ impl Writer {
         });
         match outcome {
             Ok(Ok(firsts)) => Written::Yes(firsts),
-            Ok(Err(fault)) => Written::No { why: fault.to_string(), aim },
+            Ok(Err(fault)) => Written::No {
+                why: fault.to_string(),
+                aim,
+            },
             Err(why) => Written::No { why, aim },
         }
     }
@@ -200,7 +229,10 @@ impl Writer {
         match firsts {
             Ok(firsts) => {
                 for (ticket, first) in tickets.iter().zip(firsts) {
-                    (self.notify)(WriterEvent::Stored { ticket: *ticket, first });
+                    (self.notify)(WriterEvent::Stored {
+                        ticket: *ticket,
+                        first,
+                    });
                 }
             }
             Err(why) => {
@@ -259,8 +291,18 @@ impl Writer {
 
 /// Why a batch is too large for the store; `None` if it is not.
 fn too_large(batch: &Batch) -> Option<String> {
-    let records = batch.entries.iter().map(|entry| (entry.kind.as_str(), entry.body.len()));
-    let values = batch.puts.iter().map(|(key, value)| (key.as_str(), value.as_ref().map_or(0, String::len)));
-    let (name, len) = records.chain(values).find(|(_, len)| *len > RECORD_BYTES_MAX)?;
-    Some(format!("`{name}` has {len} bytes; at most {RECORD_BYTES_MAX} are stored"))
+    let records = batch
+        .entries
+        .iter()
+        .map(|entry| (entry.kind.as_str(), entry.body.len()));
+    let values = batch
+        .puts
+        .iter()
+        .map(|(key, value)| (key.as_str(), value.as_ref().map_or(0, String::len)));
+    let (name, len) = records
+        .chain(values)
+        .find(|(_, len)| *len > RECORD_BYTES_MAX)?;
+    Some(format!(
+        "`{name}` has {len} bytes; at most {RECORD_BYTES_MAX} are stored"
+    ))
 }

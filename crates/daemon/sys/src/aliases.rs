@@ -7,24 +7,35 @@ use pointsman_zone::Zone;
 
 /// Checks the zones that others may fetch.
 pub(super) fn check_aliases(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
-    for file in config.zones.iter().filter(|file| !file.transfer.allow.is_empty()) {
+    for file in config
+        .zones
+        .iter()
+        .filter(|file| !file.transfer.allow.is_empty())
+    {
         if file.transfer.dynamic_names == DynamicNames::CurrentAnswer {
             continue;
         }
-        let Some(zone) = zones.iter().find(|zone| *zone.apex() == file.name) else { continue };
-        let mut aliases =
-            zone.owners().filter_map(|owner| Some((owner.name(), owner.set(RecordType::ALIAS)?)));
-        let Some((name, alias)) = aliases.next() else { continue };
+        let Some(zone) = zones.iter().find(|zone| *zone.apex() == file.name) else {
+            continue;
+        };
+        let mut aliases = zone
+            .owners()
+            .filter_map(|owner| Some((owner.name(), owner.set(RecordType::ALIAS)?)));
+        let Some((name, alias)) = aliases.next() else {
+            continue;
+        };
         let more = match aliases.count() {
             0 => String::new(),
             more => format!(" and of {more} more"),
         };
         let hint = match file.dnssec {
             Some(_) => {
-                "secondary servers do not get the ALIAS record either: add A and AAAA records if they must answer for the name"
+                "secondary servers do not get the ALIAS record either: add A and AAAA records if \
+                 they must answer for the name"
             }
             None => {
-                "set `serial: increment` and `dynamic_names: current_answer` to transfer the current addresses"
+                "set `serial: increment` and `dynamic_names: current_answer` to transfer the \
+                 current addresses"
             }
         };
         diagnostics
@@ -49,17 +60,27 @@ mod tests {
     use super::*;
 
     fn messages(rules: &str) -> Vec<String> {
-        let around =
-            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let around = Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
         let text = format!(
-            "version: 1\nmode: answer\nsite: {{name: a}}\nlisten: {{dns: []}}\nzones: [{{name: x.test, file: x{rules}}}]\n"
+            "version: 1\nmode: answer\nsite: {{name: a}}\nlisten: {{dns: []}}\n\
+             zones: [{{name: x.test, file: x{rules}}}]\n"
         );
         let (config, _) =
             parse(&SourceText::new("c.yaml", text), &around).unwrap_or_else(|why| panic!("{why}"));
-        let text = "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns.other.\n@ ALIAS lb.other.\nwww ALIAS lb.other.\n";
+        let text = "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns.other.\n@ ALIAS lb.other.\n\
+                    www ALIAS lb.other.\n";
         let apex = Name::parse("x.test").unwrap();
-        let zone =
-            pointsman_zone::parse(&SourceText::new("x", text), &apex, &mut |_| Err(String::new())).unwrap().0;
+        let zone = pointsman_zone::parse(&SourceText::new("x", text), &apex, &mut |_| {
+            Err(String::new())
+        })
+        .unwrap()
+        .0;
         let mut diagnostics = Diagnostics::default();
         check_aliases(&[zone], &config, &mut diagnostics);
         diagnostics.iter().map(ToString::to_string).collect()
@@ -72,13 +93,16 @@ mod tests {
         let found = messages(&format!(", {allowed}}}"));
         assert!(
             found[0].starts_with(
-                "x:4:1: secondary servers of x.test. do not have the addresses of x.test. and of 1 more"
+                "x:4:1: secondary servers of x.test. do not have the addresses of x.test. and of 1 \
+                 more"
             ),
             "{found:?}"
         );
         assert!(found[0].contains("serial: increment"), "{found:?}");
         assert_eq!(
-            messages(&format!(", serial: increment, {allowed}, dynamic_names: current_answer}}")),
+            messages(&format!(
+                ", serial: increment, {allowed}, dynamic_names: current_answer}}"
+            )),
             [""; 0]
         );
     }

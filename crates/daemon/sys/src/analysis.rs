@@ -1,4 +1,5 @@
-//! Loads configurations that are only analysed. That needs no secrets, keys, certificates or name of a site.
+//! Loads configurations that are only analysed. That needs no secrets, keys, certificates or name
+//! of a site.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,12 +16,16 @@ use super::zones::all_of;
 use crate::previous_zone::Older;
 use crate::reload_guard::ReloadReview;
 
-/// Reads a configuration with its zones, workflows and geo files. Without a site's name it is read for the first site.
+/// Reads a configuration with its zones, workflows and geo files. Without a site's name it is read
+/// for the first site.
 ///
 /// # Errors
 /// Every error in those files.
 pub fn load_for_analysis(path: &Path) -> Result<Loaded, Diagnostics> {
-    analyse(&Files::on_disk(&absolute(path)), &mut ReloadReview::listing(Older::Nowhere))
+    analyse(
+        &Files::on_disk(&absolute(path)),
+        &mut ReloadReview::listing(Older::Nowhere),
+    )
 }
 
 /// Like [`load_for_analysis`], for a daemon's copy of what it serves.
@@ -28,7 +33,10 @@ pub fn load_for_analysis(path: &Path) -> Result<Loaded, Diagnostics> {
 /// # Errors
 /// The copy is from a release with other rules, or a geo database cannot be read.
 pub fn load_copy_for_analysis(saved: &Saved) -> Result<Arc<Setup>, Diagnostics> {
-    let known = Sources { path: absolute(&saved.path), ..Sources::default() };
+    let known = Sources {
+        path: absolute(&saved.path),
+        ..Sources::default()
+    };
     let files = Files::of_copy(saved, &known, LostSecret::UsePlaceholder)?;
     Ok(analyse(&files, &mut ReloadReview::listing(Older::Nowhere))?.0)
 }
@@ -59,7 +67,10 @@ impl ConfigFile {
     /// # Errors
     /// It cannot be read.
     pub fn read(path: &Path) -> Result<Self, Diagnostics> {
-        Ok(Self { path: path.to_owned(), text: Files::on_disk(path).config()? })
+        Ok(Self {
+            path: path.to_owned(),
+            text: Files::on_disk(path).config()?,
+        })
     }
 
     /// The sites that it names.
@@ -67,14 +78,19 @@ impl ConfigFile {
         SiteList::of(&self.text)
     }
 
-    /// Like [`load`](super::load()), but without private keys on a machine that has no state. `site`: `None` for that of
-    /// the process or of the file.
+    /// Like [`load`](super::load()), but without private keys on a machine that has no state.
+    /// `site`: `None` for that of the process or of the file.
     ///
     /// # Errors
     /// Every error in the files.
     pub fn check(&self, site: Option<&str>) -> Result<Loaded, Diagnostics> {
         let files = Files::for_site(&self.path, &self.text, site);
-        load_with(&files, Purpose::Check, &mut ReloadReview::listing(Older::Nowhere), |_, _| Vec::new())
+        load_with(
+            &files,
+            Purpose::Check,
+            &mut ReloadReview::listing(Older::Nowhere),
+            |_, _| Vec::new(),
+        )
     }
 
     /// Like [`Self::check`], for a site that runs on another machine.
@@ -93,7 +109,11 @@ impl ConfigFile {
     /// # Errors
     /// Every error in the files.
     pub fn analyse(&self, site: Option<&str>) -> Result<Arc<Setup>, Diagnostics> {
-        Ok(analyse(&self.comparable(site), &mut ReloadReview::listing(Older::Nowhere))?.0)
+        Ok(analyse(
+            &self.comparable(site),
+            &mut ReloadReview::listing(Older::Nowhere),
+        )?
+        .0)
     }
 
     /// Compares the files with a setup that they are to replace.
@@ -114,9 +134,19 @@ impl ConfigFile {
         let setup = new.armed(Arc::default(), Some(old));
         let changes = compare(old, &setup, conditions);
         guard.admit_config([old, &setup], &changes, conditions)?;
-        let hazards = guard.into_findings().into_iter().map(|finding| finding.hazard).collect();
-        let refusal = needs_restart(old, &setup).or_else(|| conditions.displaced(&old.config, &setup));
-        Ok(Comparison { setup, changes, hazards, refusal })
+        let hazards = guard
+            .into_findings()
+            .into_iter()
+            .map(|finding| finding.hazard)
+            .collect();
+        let refusal =
+            needs_restart(old, &setup).or_else(|| conditions.displaced(&old.config, &setup));
+        Ok(Comparison {
+            setup,
+            changes,
+            hazards,
+            refusal,
+        })
     }
 
     /// A comparison needs absolute paths.

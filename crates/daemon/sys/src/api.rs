@@ -16,8 +16,15 @@ pub(super) fn check_client_ca(api: &Api, diagnostics: &mut Diagnostics) {
 
 /// Checks that the workflows exist that roles name.
 pub(super) fn check_roles(api: &Api, workflows: &[Workflow], diagnostics: &mut Diagnostics) {
-    let known: Vec<_> = workflows.iter().map(|workflow| workflow.name.as_str()).collect();
-    for (name, place) in api.named_workflows.iter().filter(|(name, _)| !known.contains(&name.as_str())) {
+    let known: Vec<_> = workflows
+        .iter()
+        .map(|workflow| workflow.name.as_str())
+        .collect();
+    for (name, place) in api
+        .named_workflows
+        .iter()
+        .filter(|(name, _)| !known.contains(&name.as_str()))
+    {
         diagnostics.error(place, no_such("workflow", name, &known));
     }
 }

@@ -21,33 +21,53 @@ pub struct ConfigFiles {
 }
 
 impl ConfigFiles {
-    /// Parses a configuration to find its files. If it is invalid, these are the files that can contain the error.
+    /// Parses a configuration to find its files. If it is invalid, these are the files that can
+    /// contain the error.
     pub fn find(path: &Path) -> Self {
         let on_disk = Files::on_disk(path);
         let parsed = parse_config(&on_disk, Purpose::Use);
-        let mut found =
-            Self { files: vec![path.to_owned()], directories: on_disk.directories(), followed: Vec::new() };
+        let mut found = Self {
+            files: vec![path.to_owned()],
+            directories: on_disk.directories(),
+            followed: Vec::new(),
+        };
         if let Ok((config, _)) = parsed {
-            found.files.extend(config.workflows.iter().map(|workflow| workflow.file.clone()));
+            found.files.extend(
+                config
+                    .workflows
+                    .iter()
+                    .map(|workflow| workflow.file.clone()),
+            );
             for zone in &config.zones {
-                let files = if zone.follow { &mut found.followed } else { &mut found.files };
+                let files = if zone.follow {
+                    &mut found.followed
+                } else {
+                    &mut found.files
+                };
                 files.extend(files_of(zone));
             }
-            found.followed.extend(config.geo.files().map(|file| file.path.clone()));
+            found
+                .followed
+                .extend(config.geo.files().map(|file| file.path.clone()));
         }
         found
     }
 
-    /// The stamps of a configuration's files. Take them before the files are read, so that no later change is missed.
-    /// They are empty, and so differ from all later stamps, if the configuration file has changed meanwhile.
+    /// The stamps of a configuration's files. Take them before the files are read, so that no later
+    /// change is missed. They are empty, and so differ from all later stamps, if the configuration
+    /// file has changed meanwhile.
     pub fn current_stamps(path: &Path) -> Vec<Option<FileStamp>> {
         let before = stamps(&[path.to_owned()]);
         let all = Self::find(path).stamps();
-        if all.starts_with(&before) { all } else { Vec::new() }
+        if all.starts_with(&before) {
+            all
+        } else {
+            Vec::new()
+        }
     }
 
-    /// The stamps of the files whose changes need a reload. Symbolic links are followed, so all stamps change when a
-    /// kubelet replaces the `..data` link of a `ConfigMap`.
+    /// The stamps of the files whose changes need a reload. Symbolic links are followed, so all
+    /// stamps change when a kubelet replaces the `..data` link of a `ConfigMap`.
     pub fn stamps(&self) -> Vec<Option<FileStamp>> {
         stamps(&self.triggers())
     }
@@ -58,8 +78,14 @@ impl ConfigFiles {
     }
 
     fn triggers(&self) -> Vec<PathBuf> {
-        // The stamp of a directory also changes with an editor's temporary files, so it counts only if listing fails.
-        let included = |directory: &PathBuf| list(directory).unwrap_or_else(|_| vec![directory.clone()]);
-        self.files.iter().cloned().chain(self.directories.iter().flat_map(included)).collect()
+        // The stamp of a directory also changes with an editor's temporary files, so it counts only
+        // if listing fails.
+        let included =
+            |directory: &PathBuf| list(directory).unwrap_or_else(|_| vec![directory.clone()]);
+        self.files
+            .iter()
+            .cloned()
+            .chain(self.directories.iter().flat_map(included))
+            .collect()
     }
 }

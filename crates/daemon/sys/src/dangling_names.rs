@@ -13,8 +13,13 @@ use pointsman_wire::{
 use pointsman_zone::Zone;
 
 /// Record types that point clients to another name. Name servers are checked with their zone.
-const LEADING: [RecordType; 5] =
-    [RecordType::CNAME, RecordType::MX, RecordType::SRV, RecordType::SVCB, RecordType::HTTPS];
+const LEADING: [RecordType; 5] = [
+    RecordType::CNAME,
+    RecordType::MX,
+    RecordType::SRV,
+    RecordType::SVCB,
+    RecordType::HTTPS,
+];
 /// Most missing targets that are reported per zone.
 const REPORTED_MAX: usize = 100;
 
@@ -25,7 +30,10 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut D
         let mut reported = 0;
         let apex = zone.apex().as_wire();
         let twice = [&apex[..apex.len() - 1], apex].concat();
-        let sets = zone.owners().flat_map(|owner| owner.sets()).filter(|set| LEADING.contains(&set.rtype()));
+        let sets = zone
+            .owners()
+            .flat_map(|owner| owner.sets())
+            .filter(|set| LEADING.contains(&set.rtype()));
         for set in sets {
             for (nth, rdata) in set.rdatas().enumerate() {
                 let missing = target(set.rtype(), rdata)
@@ -40,21 +48,27 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut D
                     set.rtype(),
                     ShowName(missing)
                 );
-                diagnostics.warn(&set.place(nth), message).help(hint(missing, apex));
+                diagnostics
+                    .warn(&set.place(nth), message)
+                    .help(hint(missing, apex));
             }
         }
     }
     for service in config.services.values() {
         let mut reported: HashSet<&[u8]> = HashSet::new();
         for (rtype, rdatas) in service.answers.values().flat_map(|records| records.sets()) {
-            for missing in
-                rdatas.iter().filter_map(|rdata| target(rtype, rdata)).filter(|name| known.lacks(name))
+            for missing in rdatas
+                .iter()
+                .filter_map(|rdata| target(rtype, rdata))
+                .filter(|name| known.lacks(name))
             {
                 if !reported.insert(missing) {
                     continue;
                 }
-                let message =
-                    format!("its {rtype} record leads to {}, which does not exist", ShowName(missing));
+                let message = format!(
+                    "its {rtype} record leads to {}, which does not exist",
+                    ShowName(missing)
+                );
                 let apex = zones
                     .iter()
                     .map(|zone| zone.apex().as_wire())
@@ -68,13 +82,20 @@ pub(super) fn check_targets(zones: &[Zone], config: &Config, diagnostics: &mut D
 
 fn hint(missing: &[u8], apex: &[u8]) -> String {
     let full = [&missing[..missing.len() - apex.len()], &[0]].concat();
-    format!("add it; or, if `{}` is meant, end it with a dot", ShowName(&full))
+    format!(
+        "add it; or, if `{}` is meant, end it with a dot",
+        ShowName(&full)
+    )
 }
 
 /// The name that a record points to; `None` for the root, which means that there is no target.
 fn target(rtype: RecordType, rdata: &[u8]) -> Option<&[u8]> {
     let parts = split_rdata(rtype, rdata)?;
-    parts.into_iter().find(|(field, _)| field.is_name()).map(|(_, name)| name).filter(|name| name.len() > 1)
+    parts
+        .into_iter()
+        .find(|(field, _)| field.is_name())
+        .map(|(_, name)| name)
+        .filter(|name| name.len() > 1)
 }
 
 /// The names that exist in zones served here.
@@ -88,16 +109,29 @@ struct Known<'z> {
 impl<'z> Known<'z> {
     fn of(zones: &'z [Zone], config: &'z Config) -> Self {
         let names = || config.services.values().flat_map(|service| &service.names);
-        let services = names().map(|(name, _): &(Name, _)| name.as_wire()).collect();
-        let inner = names().flat_map(|(name, _)| suffixes(name.as_wire()).skip(1)).collect();
-        Self { zones, services, inner }
+        let services = names()
+            .map(|(name, _): &(Name, _)| name.as_wire())
+            .collect();
+        let inner = names()
+            .flat_map(|(name, _)| suffixes(name.as_wire()).skip(1))
+            .collect();
+        Self {
+            zones,
+            services,
+            inner,
+        }
     }
 
-    /// Whether a name lies in a zone served here and does not exist, not even by a wildcard, a delegation or
-    /// a DNAME.
+    /// Whether a name lies in a zone served here and does not exist, not even by a wildcard, a
+    /// delegation or a DNAME.
     fn lacks(&self, name: &[u8]) -> bool {
-        let above = self.zones.iter().filter(|zone| is_at_or_under(name, zone.apex().as_wire()));
-        let Some(zone) = above.max_by_key(|zone| zone.apex().as_wire().len()) else { return false };
+        let above = self
+            .zones
+            .iter()
+            .filter(|zone| is_at_or_under(name, zone.apex().as_wire()));
+        let Some(zone) = above.max_by_key(|zone| zone.apex().as_wire().len()) else {
+            return false;
+        };
         if zone.is_empty()
             || zone.find(name).is_some()
             || self.services.contains(name)
@@ -106,7 +140,9 @@ impl<'z> Known<'z> {
             return false;
         }
         let apex = zone.apex().as_wire();
-        let above = suffixes(name).skip(1).take_while(|above| above.len() >= apex.len());
+        let above = suffixes(name)
+            .skip(1)
+            .take_while(|above| above.len() >= apex.len());
         let leads_away = |above: &[u8]| {
             zone.find(above).is_some_and(|owner| {
                 owner.set(RecordType::DNAME).is_some()
@@ -116,7 +152,9 @@ impl<'z> Known<'z> {
         // A name exists without records if there is a name below it.
         let has_below = || {
             zone.owners().any(|owner| {
-                parent(owner.name()).is_some() && !is_wildcard(name) && is_at_or_under(owner.name(), name)
+                parent(owner.name()).is_some()
+                    && !is_wildcard(name)
+                    && is_at_or_under(owner.name(), name)
             })
         };
         !above.clone().any(leads_away) && !has_below()
@@ -131,8 +169,13 @@ mod tests {
     use super::*;
 
     fn messages(records: &str, answers: &str) -> Vec<(Severity, String)> {
-        let around =
-            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let around = Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
         let text = format!(
             "\
 version: 1
@@ -145,35 +188,57 @@ services: {{web: {{names: [web.shop.test], policy: {{failover: [eu]}}, answers: 
 "
         );
         let read = parse(&SourceText::new("c.yaml", text), &around);
-        let (config, _) = read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+        let (config, _) =
+            read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let zone = |name: &str, more: &str| {
-            let text = format!("$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n{more}");
+            let text = format!(
+                "$TTL 60\n@ SOA ns h 1 3600 600 86400 60\n@ NS ns\nns A 192.0.2.53\n{more}"
+            );
             let apex = Name::parse(name).unwrap();
-            let read =
-                pointsman_zone::parse(&SourceText::new(name, text), &apex, &mut |_| Err(String::new()));
-            read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false))).0
+            let read = pointsman_zone::parse(&SourceText::new(name, text), &apex, &mut |_| {
+                Err(String::new())
+            });
+            read.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)))
+                .0
         };
         let mut diagnostics = Diagnostics::default();
-        let zones = [zone("shop.test", records), zone("other.test", "www A 192.0.2.2\n")];
+        let zones = [
+            zone("shop.test", records),
+            zone("other.test", "www A 192.0.2.2\n"),
+        ];
         check_targets(&zones, &config, &mut diagnostics);
-        diagnostics.iter().map(|diagnostic| (diagnostic.severity, diagnostic.to_string())).collect()
+        diagnostics
+            .iter()
+            .map(|diagnostic| (diagnostic.severity, diagnostic.to_string()))
+            .collect()
     }
 
     const FINE: &str = "{a: [192.0.2.1]}";
 
     #[test]
     fn missing_targets_cause_warnings() {
-        for record in
-            ["@ MX 10 mial", "old CNAME wwww.other.test.", "_sip._tcp SRV 0 0 5060 sip", "a HTTPS 1 b"]
-        {
+        for record in [
+            "@ MX 10 mial",
+            "old CNAME wwww.other.test.",
+            "_sip._tcp SRV 0 0 5060 sip",
+            "a HTTPS 1 b",
+        ] {
             let messages = messages(record, FINE);
-            let [(Severity::Warning, text)] = &messages[..] else { panic!("{record}: {messages:?}") };
-            assert!(text.starts_with("shop.test:5:") && text.contains("does not exist"), "{text}");
+            let [(Severity::Warning, text)] = &messages[..] else {
+                panic!("{record}: {messages:?}")
+            };
+            assert!(
+                text.starts_with("shop.test:5:") && text.contains("does not exist"),
+                "{text}"
+            );
         }
         let messages = messages("", "{cname: shop.cdn.example.net}");
-        let [(Severity::Warning, text)] = &messages[..] else { panic!("{messages:?}") };
+        let [(Severity::Warning, text)] = &messages[..] else {
+            panic!("{messages:?}")
+        };
         assert!(
-            text.contains("shop.cdn.example.net.shop.test.") && text.contains("`shop.cdn.example.net.`"),
+            text.contains("shop.cdn.example.net.shop.test.")
+                && text.contains("`shop.cdn.example.net.`"),
             "{text}"
         );
     }

@@ -9,7 +9,11 @@ use crate::kept_configuration::Kept;
 use crate::previous_zone::Older;
 
 /// The setup with the objects that are served, or were served last, as far as its files allow them.
-pub(super) fn with_objects(setup: Arc<Setup>, older: Older<'_>, warnings: &mut Diagnostics) -> Arc<Setup> {
+pub(super) fn with_objects(
+    setup: Arc<Setup>,
+    older: Older<'_>,
+    warnings: &mut Diagnostics,
+) -> Arc<Setup> {
     let ledger = match older {
         Older::Nowhere => return setup,
         Older::Served(served) => Arc::clone(&served.declared.ledger),
@@ -18,8 +22,9 @@ pub(super) fn with_objects(setup: Arc<Setup>, older: Older<'_>, warnings: &mut D
                 .declared()
                 .unwrap_or_else(|why| {
                     if let Some(file) = setup.sources.texts.values().next() {
-                        let message =
-                            format!("GlobalService objects are unknown until their clusters respond: {why}");
+                        let message = format!(
+                            "GlobalService objects are unknown until their clusters respond: {why}"
+                        );
                         warnings.warn(&SourceSpan::whole(file), message);
                     }
                     None
@@ -27,5 +32,9 @@ pub(super) fn with_objects(setup: Arc<Setup>, older: Older<'_>, warnings: &mut D
                 .unwrap_or_default(),
         ),
     };
-    if ledger.is_empty() { setup } else { setup.with_declared(ledger, older.served()) }
+    if ledger.is_empty() {
+        setup
+    } else {
+        setup.with_declared(ledger, older.served())
+    }
 }

@@ -15,13 +15,19 @@ pub fn name_site(site: String) {
 }
 
 pub(super) fn environment(path: &Path) -> Environment {
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let directory = path
+        .parent()
+        .filter(|parent| !parent.as_os_str().is_empty());
     let first = |variable: &str| {
         let value = std::env::var(variable).ok()?;
-        value.split(':').next().filter(|path| !path.is_empty()).map(PathBuf::from)
+        value
+            .split(':')
+            .next()
+            .filter(|path| !path.is_empty())
+            .map(PathBuf::from)
     };
-    // The systemd unit's configuration implies the unit's directories, even for a command that is run from a
-    // shell.
+    // The systemd unit's configuration implies the unit's directories, even for a command that is
+    // run from a shell.
     let the_units =
         |path: &str| (directory == Some(Path::new("/etc/pointsman"))).then(|| PathBuf::from(path));
     Environment {

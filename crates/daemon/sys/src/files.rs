@@ -1,4 +1,5 @@
-//! Reads the files of one configuration, from the disk or from a [`Saved`] copy, and remembers their texts.
+//! Reads the files of one configuration, from the disk or from a [`Saved`] copy, and remembers
+//! their texts.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -18,7 +19,8 @@ use crate::previous_zone::Older;
 /// Largest configuration file that is read.
 pub(super) const CONFIG_BYTES_MAX: u64 = 64 << 20;
 
-/// The texts that are read in place of invalid files, by their keys. `None`: an included file is left out.
+/// The texts that are read in place of invalid files, by their keys. `None`: an included file is
+/// left out.
 pub(super) type Replaced = BTreeMap<PathBuf, Option<String>>;
 
 /// The files of one configuration.
@@ -49,27 +51,47 @@ impl<'a> Files<'a> {
     }
 
     /// The files of a copy, as if they were in the place of `known`.
-    pub(super) fn of_copy(saved: &'a Saved, known: &Sources, lost: LostSecret) -> Result<Self, Diagnostics> {
+    pub(super) fn of_copy(
+        saved: &'a Saved,
+        known: &Sources,
+        lost: LostSecret,
+    ) -> Result<Self, Diagnostics> {
         let texts = saved.texts(known, lost).map_err(|why| {
             let mut diagnostics = Diagnostics::default();
             let place = SourceSpan::whole(&SourceText::new(known.path.display().to_string(), ""));
-            diagnostics.error(&place, format!("the saved configuration is incomplete: {why}")).help(
-                "secrets are not saved; a reference such as `{file: PATH}` keeps the saved configuration usable",
-            );
+            diagnostics
+                .error(
+                    &place,
+                    format!("the saved configuration is incomplete: {why}"),
+                )
+                .help(
+                    "secrets are not saved; a reference such as `{file: PATH}` keeps the saved \
+                     configuration usable",
+                );
             diagnostics
         })?;
-        Ok(Self { copy: Some((saved, texts)), ..Self::on_disk(&known.path) })
+        Ok(Self {
+            copy: Some((saved, texts)),
+            ..Self::on_disk(&known.path)
+        })
     }
 
     /// The files on disk for one site, given the text of the main file.
     pub(super) fn for_site(path: &Path, main: &Arc<SourceText>, site: Option<&str>) -> Self {
         let read = RefCell::new([(PathBuf::new(), Arc::clone(main))].into());
-        Self { site: site.map(str::to_owned), read, ..Self::on_disk(path) }
+        Self {
+            site: site.map(str::to_owned),
+            read,
+            ..Self::on_disk(path)
+        }
     }
 
     /// Makes these the stand-in for invalid files. It grants only the access that those confirm.
     pub(super) fn replacing(self, replaced: Replaced) -> Self {
-        Self { replaced: Some(replaced), ..self }
+        Self {
+            replaced: Some(replaced),
+            ..self
+        }
     }
 
     pub(super) fn stand_in_for_invalid(&self) -> bool {
@@ -92,15 +114,23 @@ impl<'a> Files<'a> {
     pub(super) fn config(&self) -> Result<Arc<SourceText>, Diagnostics> {
         // The file may be a pipe, which can be read only once.
         let known = self.read.borrow().get(Path::new("")).cloned();
-        known.map_or_else(|| self.text(&self.path, || read(&self.path, CONFIG_BYTES_MAX)), Ok)
+        known.map_or_else(
+            || self.text(&self.path, || read(&self.path, CONFIG_BYTES_MAX)),
+            Ok,
+        )
     }
 
     pub(super) fn config_or_empty(&self) -> Arc<SourceText> {
-        self.config().unwrap_or_else(|_| SourceText::new(self.path.display().to_string(), ""))
+        self.config()
+            .unwrap_or_else(|_| SourceText::new(self.path.display().to_string(), ""))
     }
 
     /// A file that the configuration names at this place.
-    pub(super) fn named(&self, path: &Path, place: &SourceSpan) -> Result<Arc<SourceText>, Diagnostics> {
+    pub(super) fn named(
+        &self,
+        path: &Path,
+        place: &SourceSpan,
+    ) -> Result<Arc<SourceText>, Diagnostics> {
         self.text(path, || named(path, place))
     }
 
@@ -108,17 +138,29 @@ impl<'a> Files<'a> {
     pub(super) fn directory(&self, directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
         let Some((_, texts)) = &self.copy else {
             self.directories.borrow_mut().push(directory.to_owned());
-            let is_left_out = |path: &Path| self.replacement(&self.key(path)).is_some_and(Option::is_none);
-            let sources =
-                read_directory(directory)?.into_iter().filter(|it| !is_left_out(Path::new(it.name())));
-            return sources.map(|it| self.text(Path::new(it.name()), || Ok(Arc::clone(&it)))).collect();
+            let is_left_out = |path: &Path| {
+                self.replacement(&self.key(path))
+                    .is_some_and(Option::is_none)
+            };
+            let sources = read_directory(directory)?
+                .into_iter()
+                .filter(|it| !is_left_out(Path::new(it.name())));
+            return sources
+                .map(|it| self.text(Path::new(it.name()), || Ok(Arc::clone(&it))))
+                .collect();
         };
         let key = self.key(directory);
-        let names =
-            texts.keys().filter(|file| file.parent() == Some(&key)).filter_map(|file| file.file_name());
+        let names = texts
+            .keys()
+            .filter(|file| file.parent() == Some(&key))
+            .filter_map(|file| file.file_name());
         let names = names.filter(|name| is_included(&name.to_string_lossy()));
         names
-            .map(|name| self.text(&directory.join(name), || Err("the saved copy lacks it".to_owned())))
+            .map(|name| {
+                self.text(&directory.join(name), || {
+                    Err("the saved copy lacks it".to_owned())
+                })
+            })
             .collect()
     }
 
@@ -140,7 +182,9 @@ impl<'a> Files<'a> {
 
     /// The copy of a zone; `None` if its file must be read.
     pub(super) fn zone(&self, config: &Config, file: &ZoneFile) -> Option<Zone> {
-        self.copy()?.zone(file).or_else(|| Older::Kept.version(config, &file.name))
+        self.copy()?
+            .zone(file)
+            .or_else(|| Older::Kept.version(config, &file.name))
     }
 
     pub(super) fn directories(&self) -> Vec<PathBuf> {
@@ -149,7 +193,10 @@ impl<'a> Files<'a> {
 
     /// The texts that were read.
     pub(super) fn sources(&self) -> Sources {
-        Sources { path: self.path.clone(), texts: self.read.borrow().clone() }
+        Sources {
+            path: self.path.clone(),
+            texts: self.read.borrow().clone(),
+        }
     }
 
     fn replacement(&self, key: &Path) -> Option<&Option<String>> {
@@ -163,15 +210,22 @@ impl<'a> Files<'a> {
         if path == config {
             return PathBuf::new();
         }
-        let relative = config.parent().and_then(|directory| path.strip_prefix(directory).ok());
+        let relative = config
+            .parent()
+            .and_then(|directory| path.strip_prefix(directory).ok());
         relative.map_or_else(|| path.clone(), Path::to_owned)
     }
 }
 
-/// The absolute form of a path, without `..`, which the configuration also resolves without following links.
+/// The absolute form of a path, without `..`, which the configuration also resolves without
+/// following links.
 pub(super) fn absolute(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
-    for part in std::path::absolute(path).as_deref().unwrap_or(path).components() {
+    for part in std::path::absolute(path)
+        .as_deref()
+        .unwrap_or(path)
+        .components()
+    {
         match part {
             Component::ParentDir => drop(normal.pop()),
             part => normal.push(part),

@@ -23,13 +23,14 @@ pub fn geo_stamps(geo: &Geo) -> Vec<Option<FileStamp>> {
 /// Reads all files.
 ///
 /// # Errors
-/// Every file that cannot be read, at its place in the configuration, and every error in the network lists.
+/// Every file that cannot be read, at its place in the configuration, and every error in the
+/// network lists.
 pub fn load_world(geo: &Geo) -> Result<(Arc<GeoWorld>, Diagnostics), Diagnostics> {
     read_world(geo, &Files::on_disk(Path::new("")), None)
 }
 
-/// [`load_world`] with the lists of networks from these files. Databases are too large to be saved, and come from the
-/// disk. So does the latency map; that of `served` stays if the file is unusable.
+/// [`load_world`] with the lists of networks from these files. Databases are too large to be saved,
+/// and come from the disk. So does the latency map; that of `served` stays if the file is unusable.
 pub(super) fn read_world(
     geo: &Geo,
     files: &Files<'_>,
@@ -70,11 +71,14 @@ pub(super) fn read_world(
             }
             Ok((Arc::new(world), diagnostics.sorted()))
         }
-        Err(why) => Err(geo.files().next().map_or_else(Diagnostics::default, |file| {
-            let mut diagnostics = Diagnostics::default();
-            diagnostics.error(&file.place, why.to_string());
-            diagnostics
-        })),
+        Err(why) => Err(geo
+            .files()
+            .next()
+            .map_or_else(Diagnostics::default, |file| {
+                let mut diagnostics = Diagnostics::default();
+                diagnostics.error(&file.place, why.to_string());
+                diagnostics
+            })),
     }
 }
 
@@ -85,7 +89,10 @@ fn list(file: &GeoFile, files: &Files<'_>) -> Result<(GeoLayer, Diagnostics), Di
         let octets;
         (octets, stamp) = bytes(file)?;
         // Comments may be in any encoding; everything else is ASCII.
-        Ok::<_, Diagnostics>(SourceText::from_octets(file.path.display().to_string(), octets))
+        Ok::<_, Diagnostics>(SourceText::from_octets(
+            file.path.display().to_string(),
+            octets,
+        ))
     })?;
     let (layer, warnings) = parse_networks(&source)?;
     Ok((layer.stamped(stamp), warnings))
@@ -96,13 +103,19 @@ fn bytes(file: &GeoFile) -> Result<(Vec<u8>, FileStamp), Diagnostics> {
     let unreadable = |why: io::Error| {
         let mut diagnostics = Diagnostics::default();
         diagnostics
-            .error(&file.place, format!("cannot read {}: {why}", file.path.display()))
+            .error(
+                &file.place,
+                format!("cannot read {}: {why}", file.path.display()),
+            )
             .help("a relative path starts at the directory of the file that names it");
         diagnostics
     };
     let before = stamp(&file.path).map_err(unreadable)?;
     if before.size > SIZE_MAX {
-        return Err(diagnostic(file, &format!("{} bytes are more than {SIZE_MAX}", before.size)));
+        return Err(diagnostic(
+            file,
+            &format!("{} bytes are more than {SIZE_MAX}", before.size),
+        ));
     }
     let bytes = std::fs::read(&file.path).map_err(unreadable)?;
     let after = stamp(&file.path).map_err(unreadable)?;

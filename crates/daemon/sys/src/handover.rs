@@ -1,5 +1,5 @@
-//! Hands the service over from a running daemon to a new process, such as an upgraded binary, on the same
-//! sockets.
+//! Hands the service over from a running daemon to a new process, such as an upgraded binary, on
+//! the same sockets.
 //!
 //! ```text
 //!  running daemon                     its successor
@@ -9,11 +9,11 @@
 //!    stops ◄────────────── serving ──
 //!        ── end of file ────────────► reads QUIC, too
 //! ```
-//! The two processes talk over a socket pair, which is the successor's standard input: nothing else is
-//! inherited by accident, and when one process dies the other reads the end of file. If anything goes wrong
-//! before `serving`, the running daemon continues. Both answer from the same sockets for a moment, so that no
-//! query waits in a socket that nobody reads. Only QUIC has one reader at a time: its connections live in one
-//! process, and the other one cannot decrypt their packets.
+//! The two processes talk over a socket pair, which is the successor's standard input: nothing else
+//! is inherited by accident, and when one process dies the other reads the end of file. If anything
+//! goes wrong before `serving`, the running daemon continues. Both answer from the same sockets for
+//! a moment, so that no query waits in a socket that nobody reads. Only QUIC has one reader at a
+//! time: its connections live in one process, and the other one cannot decrypt their packets.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -27,16 +27,16 @@ use std::time::Duration;
 
 use pointsman_io::Clock;
 use rustix::net::{
-    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
-    SendFlags, recvmsg, sendmsg,
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
 };
 
 use crate::socket_activation::PassedSockets;
 
 /// Environment variable that tells a process that it is a successor.
 const VARIABLE: &str = "POINTSMAN_SUCCEEDS";
-/// Its value if the running daemon hands over only while no stage is running. Earlier releases set `1`, and accept any
-/// value.
+/// Its value if the running daemon hands over only while no stage is running. Earlier releases set
+/// `1`, and accept any value.
 const WAITS_FOR_STAGES: &str = "2";
 /// Descriptors per message. The kernel allows 253 (unix(7), SCM_MAX_FD).
 const CHUNK: usize = 64;
@@ -44,18 +44,19 @@ const CHUNK: usize = 64;
 const SOCKETS_MAX: usize = 16_384;
 /// Longest message between the two processes, in bytes.
 const MESSAGE_BYTES_MAX: usize = 64;
-/// How long the successor waits for permission to open the store. After that the running daemon counts as
-/// failed.
+/// How long the successor waits for permission to open the store. After that the running daemon
+/// counts as failed.
 const GO_WAIT: Duration = Duration::from_secs(60);
-/// How long the successor waits until the previous daemon has left the sockets. After that it counts as hung.
+/// How long the successor waits until the previous daemon has left the sockets. After that it
+/// counts as hung.
 const LEAVE_WAIT: Duration = Duration::from_secs(5);
 
 const PREPARED: &str = "prepared";
 const GO: &str = "go";
 const SERVING: &str = "serving";
 
-/// All that is needed to start a successor. It is collected when this process starts, since the program on
-/// disk may be another one later.
+/// All that is needed to start a successor. It is collected when this process starts, since the
+/// program on disk may be another one later.
 pub struct Succession {
     program: PathBuf,
     arguments: Vec<OsString>,
@@ -63,15 +64,19 @@ pub struct Succession {
 }
 
 impl Succession {
-    /// The program at the path from which this process was started, with the same arguments, on these
-    /// sockets.
+    /// The program at the path from which this process was started, with the same arguments, on
+    /// these sockets.
     ///
     /// # Errors
     /// The path of the running program is unknown.
     pub fn of_this_process(sockets: Vec<OwnedFd>) -> io::Result<Self> {
         let running = std::env::current_exe()?;
         let program = path_as_started(&running).unwrap_or(running);
-        Ok(Self { program, arguments: std::env::args_os().skip(1).collect(), sockets })
+        Ok(Self {
+            program,
+            arguments: std::env::args_os().skip(1).collect(),
+            sockets,
+        })
     }
 
     /// Path of the program that would be started.
@@ -88,47 +93,70 @@ impl Succession {
         let child = Command::new(&self.program)
             .args(&self.arguments)
             .env(VARIABLE, WAITS_FOR_STAGES)
-            .envs(PassedSockets::are_of_systemd().then_some((crate::socket_activation::OF_SYSTEMD, "1")))
-            // These variables are meant for this process only (sd_watchdog_enabled(3), sd_listen_fds(3)).
+            .envs(
+                PassedSockets::are_of_systemd()
+                    .then_some((crate::socket_activation::OF_SYSTEMD, "1")),
+            )
+            // These variables are meant for this process only (sd_watchdog_enabled(3),
+            // sd_listen_fds(3)).
             .env_remove("WATCHDOG_PID")
             .env_remove("LISTEN_PID")
             .env_remove("LISTEN_FDS")
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .spawn()?;
-        let successor = Successor { child, line, served: false };
+        let successor = Successor {
+            child,
+            line,
+            served: false,
+        };
         let sockets: Vec<_> = self.sockets.iter().map(AsFd::as_fd).collect();
         match send_sockets(&successor.line, &sockets) {
             // The successor has already ended; `prepared` will report how.
-            Err(why) if matches!(why.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) => {}
+            Err(why)
+                if matches!(
+                    why.kind(),
+                    io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+                ) => {}
             sent => sent?,
         }
         Ok(successor)
     }
 }
 
-/// The path by which the `running` program was started, with its symbolic links, so that an upgrade follows a link that
-/// is changed later. `None` if the first argument does not lead to that program.
+/// The path by which the `running` program was started, with its symbolic links, so that an upgrade
+/// follows a link that is changed later. `None` if the first argument does not lead to that
+/// program.
 fn path_as_started(running: &Path) -> Option<PathBuf> {
     let name = PathBuf::from(std::env::args_os().next()?);
     let candidates = match name.components().count() {
-        1 => {
-            std::env::split_paths(&std::env::var_os("PATH")?).map(|directory| directory.join(&name)).collect()
-        }
+        1 => std::env::split_paths(&std::env::var_os("PATH")?)
+            .map(|directory| directory.join(&name))
+            .collect(),
         _ => vec![name],
     };
-    let mut paths = candidates.into_iter().filter_map(|path| std::path::absolute(path).ok());
+    let mut paths = candidates
+        .into_iter()
+        .filter_map(|path| std::path::absolute(path).ok());
     // A link in /proc keeps pointing at the old file after that was replaced.
-    paths.find(|path| !path.starts_with("/proc") && path.canonicalize().is_ok_and(|target| target == running))
+    paths.find(|path| {
+        !path.starts_with("/proc") && path.canonicalize().is_ok_and(|target| target == running)
+    })
 }
 
 impl fmt::Debug for Succession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Succession({}, {} sockets)", self.program.display(), self.sockets.len())
+        write!(
+            f,
+            "Succession({}, {} sockets)",
+            self.program.display(),
+            self.sockets.len()
+        )
     }
 }
 
-/// A process that is to take over. If this value is dropped before the process serves, the process is killed.
-/// If it is dropped afterwards, the process learns that this daemon no longer reads the sockets.
+/// A process that is to take over. If this value is dropped before the process serves, the process
+/// is killed. If it is dropped afterwards, the process learns that this daemon no longer reads the
+/// sockets.
 #[derive(Debug)]
 pub struct Successor {
     child: Child,
@@ -155,7 +183,8 @@ impl Successor {
     /// # Errors
     /// The successor ended or took too long. It is killed, and the store can be opened again.
     pub fn serves(&mut self, timeout: Duration) -> Result<(), String> {
-        let sent = send_message(&self.line, GO).map_err(|why| format!("the new process is gone: {why}"));
+        let sent =
+            send_message(&self.line, GO).map_err(|why| format!("the new process is gone: {why}"));
         let served = sent.and_then(|()| self.expect_message(SERVING, timeout));
         self.served = served.is_ok();
         if !self.served {
@@ -167,14 +196,19 @@ impl Successor {
     fn expect_message(&mut self, message: &str, timeout: Duration) -> Result<(), String> {
         expect_message(&self.line, message, timeout).map_err(|why| {
             let ended = match why.kind() {
-                // The end of file may come shortly before the process can be waited for. A reset means that
-                // it ended with unread messages.
-                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => self.child.wait().ok(),
+                // The end of file may come shortly before the process can be waited for. A reset
+                // means that it ended with unread messages.
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+                    self.child.wait().ok()
+                }
                 _ => None,
             };
             match ended {
                 Some(status) => {
-                    format!("the new process ended before it was {message} ({status}); its log says why")
+                    format!(
+                        "the new process ended before it was {message} ({status}); its log says \
+                         why"
+                    )
                 }
                 None => format!("the new process was not {message}: {why}"),
             }
@@ -213,8 +247,8 @@ impl Predecessor {
         std::env::var_os(VARIABLE).is_some_and(|value| value == WAITS_FOR_STAGES)
     }
 
-    /// Takes over the sockets of the previous daemon; `None` if this process is no successor. Call it once
-    /// per process.
+    /// Takes over the sockets of the previous daemon; `None` if this process is no successor. Call
+    /// it once per process.
     ///
     /// # Errors
     /// There is a previous daemon, but it hands no sockets over.
@@ -222,12 +256,18 @@ impl Predecessor {
         if !Self::is_there() {
             return Ok(None);
         }
-        let received = std::io::stdin().as_fd().try_clone_to_owned().and_then(|line| {
-            let line = UnixStream::from(line);
-            Ok((receive_sockets(&line)?, line))
-        });
+        let received = std::io::stdin()
+            .as_fd()
+            .try_clone_to_owned()
+            .and_then(|line| {
+                let line = UnixStream::from(line);
+                Ok((receive_sockets(&line)?, line))
+            });
         let (sockets, line) = received.map_err(|why| {
-            format!("{VARIABLE} is set, but standard input hands no sockets over ({why}); only `pointsman upgrade` may set this variable")
+            format!(
+                "{VARIABLE} is set, but standard input hands no sockets over ({why}); only \
+                 `pointsman upgrade` may set this variable"
+            )
         })?;
         Ok(Some((Self { line }, PassedSockets::of(sockets)?)))
     }
@@ -242,10 +282,12 @@ impl Predecessor {
             .map_err(|why| format!("the previous daemon did not hand over: {why}"))
     }
 
-    /// Reports that this process serves, and waits until the previous daemon has left the sockets. Blocks.
+    /// Reports that this process serves, and waits until the previous daemon has left the sockets.
+    /// Blocks.
     ///
     /// # Errors
-    /// The previous daemon was already gone, which does no harm, or it does not leave the sockets in time.
+    /// The previous daemon was already gone, which does no harm, or it does not leave the sockets
+    /// in time.
     pub fn serving(self) -> io::Result<()> {
         send_message(&self.line, SERVING)?;
         match expect_message(&self.line, "", LEAVE_WAIT) {
@@ -265,7 +307,10 @@ fn expect_message(mut line: &UnixStream, expected: &str, timeout: Duration) -> i
     loop {
         let left = timeout.saturating_sub(Clock.mono().since(began));
         if left.is_zero() {
-            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("not within {timeout:?}")));
+            return Err(io::Error::new(
+                io::ErrorKind::TimedOut,
+                format!("not within {timeout:?}"),
+            ));
         }
         line.set_read_timeout(Some(left))?;
         let mut octet = [0];
@@ -277,7 +322,9 @@ fn expect_message(mut line: &UnixStream, expected: &str, timeout: Duration) -> i
             Err(why)
                 if matches!(
                     why.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted
+                    io::ErrorKind::WouldBlock
+                        | io::ErrorKind::TimedOut
+                        | io::ErrorKind::Interrupted
                 ) => {}
             Err(why) => return Err(why),
         }
@@ -286,11 +333,15 @@ fn expect_message(mut line: &UnixStream, expected: &str, timeout: Duration) -> i
         Ok(())
     } else {
         let message = String::from_utf8_lossy(&message).into_owned();
-        Err(io::Error::new(io::ErrorKind::InvalidData, format!("unexpected message `{message}`")))
+        Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("unexpected message `{message}`"),
+        ))
     }
 }
 
-/// Sends the sockets in messages of up to [`CHUNK`]. The one byte of each message says whether more follow.
+/// Sends the sockets in messages of up to [`CHUNK`]. The one byte of each message says whether more
+/// follow.
 fn send_sockets(line: &UnixStream, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
     let mut rest = sockets;
     loop {
@@ -302,7 +353,12 @@ fn send_sockets(line: &UnixStream, sockets: &[BorrowedFd<'_>]) -> io::Result<()>
             return Err(io::Error::other("too many sockets for one message"));
         }
         let more = [u8::from(!rest.is_empty())];
-        sendmsg(line, &[IoSlice::new(&more)], &mut control, SendFlags::NOSIGNAL)?;
+        sendmsg(
+            line,
+            &[IoSlice::new(&more)],
+            &mut control,
+            SendFlags::NOSIGNAL,
+        )?;
         if rest.is_empty() {
             return Ok(());
         }
@@ -344,12 +400,17 @@ mod tests {
     fn sockets_arrive_however_many() {
         let (here, there) = UnixStream::pair().unwrap();
         for count in [0, 1, CHUNK, CHUNK + 1, 3 * CHUNK] {
-            let sockets: Vec<_> = (0..count).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()).collect();
+            let sockets: Vec<_> = (0..count)
+                .map(|_| UdpSocket::bind("127.0.0.1:0").unwrap())
+                .collect();
             let given: Vec<_> = sockets.iter().map(AsFd::as_fd).collect();
             send_sockets(&here, &given).unwrap();
             let arrived = receive_sockets(&there).unwrap();
             let ports = |sockets: Vec<UdpSocket>| {
-                sockets.iter().map(|socket| socket.local_addr().unwrap().port()).collect::<Vec<_>>()
+                sockets
+                    .iter()
+                    .map(|socket| socket.local_addr().unwrap().port())
+                    .collect::<Vec<_>>()
             };
             let arrived = arrived.into_iter().map(UdpSocket::from).collect();
             assert_eq!(ports(arrived), ports(sockets));
@@ -363,10 +424,19 @@ mod tests {
         send_message(&here, SERVING).unwrap();
         let wait = Duration::from_millis(50);
         assert!(expect_message(&there, PREPARED, wait).is_ok());
-        assert_eq!(expect_message(&there, GO, wait).unwrap_err().to_string(), "unexpected message `serving`");
-        assert_eq!(expect_message(&there, GO, wait).unwrap_err().kind(), io::ErrorKind::TimedOut);
+        assert_eq!(
+            expect_message(&there, GO, wait).unwrap_err().to_string(),
+            "unexpected message `serving`"
+        );
+        assert_eq!(
+            expect_message(&there, GO, wait).unwrap_err().kind(),
+            io::ErrorKind::TimedOut
+        );
         (&here).write_all(&[b'x'; 2 * MESSAGE_BYTES_MAX]).unwrap();
-        assert_eq!(expect_message(&there, GO, wait).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert_eq!(
+            expect_message(&there, GO, wait).unwrap_err().kind(),
+            io::ErrorKind::InvalidData
+        );
         drop(here);
         while let Err(why) = expect_message(&there, GO, wait) {
             if why.kind() == io::ErrorKind::UnexpectedEof {

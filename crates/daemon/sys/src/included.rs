@@ -14,8 +14,9 @@ const BYTES_MAX: u64 = 64 << 20;
 /// How often a directory is read again before it counts as changing.
 const REREADS_MAX: usize = 3;
 
-/// Reads the configuration files of a directory, until two readings agree. Otherwise a service that is just being moved
-/// to another file, as by an update of a Kubernetes `ConfigMap`, could be missing from both.
+/// Reads the configuration files of a directory, until two readings agree. Otherwise a service that
+/// is just being moved to another file, as by an update of a Kubernetes `ConfigMap`, could be
+/// missing from both.
 pub(super) fn read_directory(directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
     let mut before = read_once(directory);
     for _ in 0..REREADS_MAX {
@@ -36,8 +37,8 @@ fn read_once(directory: &Path) -> Result<Vec<Arc<SourceText>>, String> {
     list(directory)?.into_iter().map(read).collect()
 }
 
-/// The configuration files of a directory, sorted by the bytes of their names. Symbolic links are followed, and a broken
-/// one is an error: ignoring it would remove its services.
+/// The configuration files of a directory, sorted by the bytes of their names. Symbolic links are
+/// followed, and a broken one is an error: ignoring it would remove its services.
 pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
     let mut files = Vec::new();
     let mut bytes = 0;
@@ -49,11 +50,14 @@ pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
         }
         // File names appear in messages and logs.
         if name.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER) {
-            return Err(format!("the file name `{}` is not printable; rename the file", name.escape_debug()));
+            return Err(format!(
+                "the file name `{}` is not printable; rename the file",
+                name.escape_debug()
+            ));
         }
         let path = entry.path();
-        let about =
-            std::fs::metadata(&path).map_err(|why| format!("cannot read {}: {why}", path.display()))?;
+        let about = std::fs::metadata(&path)
+            .map_err(|why| format!("cannot read {}: {why}", path.display()))?;
         bytes = about.len().saturating_add(bytes);
         if bytes > BYTES_MAX {
             return Err(format!("its files have more than {} MiB", BYTES_MAX >> 20));
@@ -67,8 +71,8 @@ pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
     Ok(files)
 }
 
-/// Backups such as `a.yaml~`, `#a.yaml#` and `a.yaml.dpkg-old` have another extension. Lock files of editors and the
-/// `..data` of a `ConfigMap` are hidden.
+/// Backups such as `a.yaml~`, `#a.yaml#` and `a.yaml.dpkg-old` have another extension. Lock files
+/// of editors and the `..data` of a `ConfigMap` are hidden.
 pub(super) fn is_included(name: &str) -> bool {
     !name.starts_with('.') && matches!(name.rsplit_once('.'), Some((_, "yaml" | "yml")))
 }

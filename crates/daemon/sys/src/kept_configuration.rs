@@ -65,8 +65,14 @@ impl Kept {
     }
 
     pub(super) fn at(state: &Path) -> Self {
-        let store = Store { path: state.to_owned(), etcd: None };
-        Self { directory: state.join("configuration"), marker: store.kept_zones().join(MARKER) }
+        let store = Store {
+            path: state.to_owned(),
+            etcd: None,
+        };
+        Self {
+            directory: state.join("configuration"),
+            marker: store.kept_zones().join(MARKER),
+        }
     }
 
     pub(super) fn location(&self) -> Option<Location> {
@@ -80,7 +86,8 @@ impl Kept {
             site: setup.config.site.name.clone(),
             state: absolute(setup.config.state_directory()),
         };
-        // The directory may be read-only if the configuration names another one. No note is better than an old one.
+        // The directory may be read-only if the configuration names another one. No note is better
+        // than an old one.
         if default.is_dir() && Self::at(&default).write(LOCATION, &location).is_err() {
             let _ = Self::at(&default).remove(LOCATION);
         }
@@ -104,8 +111,10 @@ impl Kept {
         }
         let marker = &self.marker;
         let draft = self.marker.with_file_name(DRAFT);
-        let directory =
-            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(setup.config.store.kept_zones());
+        let directory = std::fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(setup.config.store.kept_zones());
         directory
             .and_then(|()| write(&draft, marker, std::iter::empty()))
             .map_err(|why| failed("write", marker, &why))
@@ -147,7 +156,8 @@ impl Kept {
 
     /// The configuration to roll back to.
     pub fn previous(&self) -> Result<Saved, String> {
-        self.read(PREVIOUS)?.ok_or_else(|| format!("{} is missing", self.directory.join(PREVIOUS).display()))
+        self.read(PREVIOUS)?
+            .ok_or_else(|| format!("{} is missing", self.directory.join(PREVIOUS).display()))
     }
 
     /// Saves the configuration to roll back to, before a trial begins.
@@ -159,9 +169,8 @@ impl Kept {
     fn read<T: DeserializeOwned>(&self, file: &str) -> Result<Option<T>, String> {
         let path = self.directory.join(file);
         match std::fs::read(&path) {
-            Ok(octets) => {
-                serde_json::from_slice(&octets).map_err(|why| format!("{} is damaged: {why}", path.display()))
-            }
+            Ok(octets) => serde_json::from_slice(&octets)
+                .map_err(|why| format!("{} is damaged: {why}", path.display())),
             Err(why) if is_absent(&why) => Ok(None),
             Err(why) => Err(failed("read", &path, &why)),
         }
@@ -170,13 +179,18 @@ impl Kept {
     fn write(&self, file: &str, value: &impl Serialize) -> Result<(), String> {
         let path = self.directory.join(file);
         let draft = self.directory.join(format!("{file}{DRAFT}"));
-        let written = serde_json::to_string(value).map_err(io::Error::other).and_then(|text| {
-            if std::fs::read(&path).is_ok_and(|there| there == text.as_bytes()) {
-                return Ok(());
-            }
-            std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-            write(&draft, &path, std::iter::once(text))
-        });
+        let written = serde_json::to_string(value)
+            .map_err(io::Error::other)
+            .and_then(|text| {
+                if std::fs::read(&path).is_ok_and(|there| there == text.as_bytes()) {
+                    return Ok(());
+                }
+                std::fs::DirBuilder::new()
+                    .recursive(true)
+                    .mode(0o700)
+                    .create(&self.directory)?;
+                write(&draft, &path, std::iter::once(text))
+            });
         written.map_err(|why| {
             // On a full disk half a file takes the room that others need.
             let _ = std::fs::remove_file(&draft);
@@ -190,8 +204,8 @@ impl Kept {
         if !path.exists() {
             return Ok(());
         }
-        let removed =
-            std::fs::remove_file(&path).and_then(|()| std::fs::File::open(&self.directory)?.sync_all());
+        let removed = std::fs::remove_file(&path)
+            .and_then(|()| std::fs::File::open(&self.directory)?.sync_all());
         removed.map_err(|why| failed("delete", &path, &why))
     }
 }

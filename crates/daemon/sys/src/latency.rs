@@ -56,9 +56,13 @@ pub fn write_latency_map(path: &Path, map: &Map) -> io::Result<()> {
     })
 }
 
-/// Loads the configured map. A program rewrites this file unattended, so an unusable file must stop neither a start nor
-/// a reload: it is a warning, and the `served` map stays.
-pub(super) fn load(file: &GeoFile, served: Option<&Latency>, warnings: &mut Diagnostics) -> Latency {
+/// Loads the configured map. A program rewrites this file unattended, so an unusable file must stop
+/// neither a start nor a reload: it is a warning, and the `served` map stays.
+pub(super) fn load(
+    file: &GeoFile,
+    served: Option<&Latency>,
+    warnings: &mut Diagnostics,
+) -> Latency {
     let name = file.path.display().to_string();
     // The stamp is taken first, so that a change during the read is noticed at the next poll.
     let stamp = stamp(&file.path).ok();
@@ -67,7 +71,14 @@ pub(super) fn load(file: &GeoFile, served: Option<&Latency>, warnings: &mut Diag
         return same.clone();
     }
     let why = match read_latency_map(&file.path) {
-        Ok(map) => return Latency { file: name, stamp, map: Some(Arc::new(map)), trouble: None },
+        Ok(map) => {
+            return Latency {
+                file: name,
+                stamp,
+                map: Some(Arc::new(map)),
+                trouble: None,
+            };
+        }
         Err(MapUnusable::Unreadable(why)) => format!("cannot read {name}: {why}"),
         Err(MapUnusable::Invalid(why)) => format!("{name}: {why}"),
     };
@@ -76,6 +87,13 @@ pub(super) fn load(file: &GeoFile, served: Option<&Latency>, warnings: &mut Diag
         Some(_) => format!("{why}; `fastest` keeps the previous latency map"),
         None => format!("{why}; without a latency map, `fastest` works like `nearest`"),
     };
-    warnings.warn(&file.place, &trouble).help("`pointsman latency build` writes the map");
-    Latency { file: name, stamp, map, trouble: Some(trouble) }
+    warnings
+        .warn(&file.place, &trouble)
+        .help("`pointsman latency build` writes the map");
+    Latency {
+        file: name,
+        stamp,
+        map,
+        trouble: Some(trouble),
+    }
 }

@@ -1,9 +1,9 @@
-//! Interfaces to the operating system: loading the configuration with its zones and keys, logging, systemd, inherited
-//! sockets, and the handover to a new process.
+//! Interfaces to the operating system: loading the configuration with its zones and keys, logging,
+//! systemd, inherited sockets, and the handover to a new process.
 //!
-//! Loading changes nothing on disk; keys are created in a separate step ([`make_keys`]). Key files and zone copies are
-//! written atomically. A zone whose file has errors keeps its previous version, and lost DNSSEC keys are never replaced
-//! automatically.
+//! Loading changes nothing on disk; keys are created in a separate step ([`make_keys`]). Key files
+//! and zone copies are written atomically. A zone whose file has errors keeps its previous version,
+//! and lost DNSSEC keys are never replaced automatically.
 
 mod aliases;
 mod analysis;
@@ -14,8 +14,8 @@ mod dangling_names;
 mod declared;
 mod delegations;
 mod descriptors;
-mod file_stamps;
 mod environment;
+mod file_stamps;
 mod files;
 mod geo;
 mod handover;
@@ -25,11 +25,11 @@ mod keys;
 mod latency;
 mod load;
 mod locate;
-mod previous_zone;
-mod reload;
 mod log;
 mod open_files;
+mod previous_zone;
 mod read;
+mod reload;
 mod reload_guard;
 mod saved;
 mod secrets;
@@ -55,8 +55,8 @@ pub use keys::{
 };
 pub use latency::{MapUnusable, read_latency_map, write_latency_map};
 pub use load::{
-    expect_shared_keys, load, load_bus, load_config, load_database_host, load_pgbouncer, load_to_serve,
-    load_zone, make_keys,
+    expect_shared_keys, load, load_bus, load_config, load_database_host, load_pgbouncer,
+    load_to_serve, load_zone, make_keys,
 };
 pub use locate::{config_at_start, control_socket};
 pub use log::{LogFormat, flush as flush_log, start as start_logging};

@@ -1,4 +1,5 @@
-//! Reads the configuration and all files that it names into a [`Setup`], or reports all their errors at once.
+//! Reads the configuration and all files that it names into a [`Setup`], or reports all their
+//! errors at once.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,8 +7,8 @@ use std::sync::Arc;
 
 use pointsman_base::Diagnostics;
 use pointsman_config::{
-    self as config, Bus, CertificateFiles, Config, CurrentFiles, DatabaseHost, Environment, SiteList,
-    ZoneFile,
+    self as config, Bus, CertificateFiles, Config, CurrentFiles, DatabaseHost, Environment,
+    SiteList, ZoneFile,
 };
 use pointsman_decide::Setup;
 use pointsman_io::{Clock, PemFiles, TlsIdentity, Unusable, is_open_to_everybody};
@@ -39,7 +40,8 @@ pub(super) type Loaded = (Arc<Setup>, Diagnostics);
 pub(super) enum Purpose {
     /// To be served on this machine.
     Use,
-    /// To be checked. Private keys may be missing, unless the machine has a state directory and so is a site.
+    /// To be checked. Private keys may be missing, unless the machine has a state directory and so
+    /// is a site.
     Check,
     /// To be analysed anywhere: without keys, certificates and this machine's directories.
     Analyse,
@@ -48,27 +50,38 @@ pub(super) enum Purpose {
 /// Reads a configuration with all files that it names, and changes nothing.
 ///
 /// # Errors
-/// Every error in the configuration, its zones, keys and workflows. Warnings are returned with the setup.
+/// Every error in the configuration, its zones, keys and workflows. Warnings are returned with the
+/// setup.
 pub fn load(path: &Path) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
-    load_with(&Files::on_disk(path), Purpose::Use, &mut ReloadReview::listing(Older::Nowhere), |_, _| {
-        Vec::new()
-    })
+    load_with(
+        &Files::on_disk(path),
+        Purpose::Use,
+        &mut ReloadReview::listing(Older::Nowhere),
+        |_, _| Vec::new(),
+    )
 }
 
-/// Reads a configuration in order to serve it, and changes nothing either. Unlike [`load`] it also reads
-/// secrets, which need not exist where a configuration is only checked. [`make_keys`] has to follow.
+/// Reads a configuration in order to serve it, and changes nothing either. Unlike [`load`] it also
+/// reads secrets, which need not exist where a configuration is only checked. [`make_keys`] has to
+/// follow.
 ///
-/// A zone whose file has errors keeps the version that was served last,
-/// and [`Setup::refused`] says why. Without such a version it becomes vacant, so that its queries get
-/// SERVFAIL, but only if that loses no answers: when the daemon starts, or if the zone is vacant already.
-/// Otherwise the whole configuration is refused, as it is if all zones would be vacant.
+/// A zone whose file has errors keeps the version that was served last, and [`Setup::refused`] says
+/// why. Without such a version it becomes vacant, so that its queries get SERVFAIL, but only if
+/// that loses no answers: when the daemon starts, or if the zone is vacant already. Otherwise the
+/// whole configuration is refused, as it is if all zones would be vacant.
 /// # Errors
 /// As for [`load`]; also secrets that cannot be read or are invalid.
 pub fn load_to_serve(path: &Path) -> Result<Loaded, Diagnostics> {
-    serve_with(&Files::on_disk(path), &mut ReloadReview::new(Older::Kept, None, &[]))
+    serve_with(
+        &Files::on_disk(path),
+        &mut ReloadReview::new(Older::Kept, None, &[]),
+    )
 }
 
-pub(super) fn serve_with(files: &Files<'_>, guard: &mut ReloadReview<'_>) -> Result<Loaded, Diagnostics> {
+pub(super) fn serve_with(
+    files: &Files<'_>,
+    guard: &mut ReloadReview<'_>,
+) -> Result<Loaded, Diagnostics> {
     let mut transfer_keys = Arc::default();
     let secrets = |config: &Config, diagnostics: &mut Diagnostics| {
         match load_transfer_keys(config) {
@@ -81,8 +94,8 @@ pub(super) fn serve_with(files: &Files<'_>, guard: &mut ReloadReview<'_>) -> Res
     Ok((setup.armed(transfer_keys, guard.older().served()), warnings))
 }
 
-/// Lets a starting daemon wait for keys that the shared store may provide later. `is_store_read`: the store was just
-/// read, so only another site could still have any.
+/// Lets a starting daemon wait for keys that the shared store may provide later. `is_store_read`:
+/// the store was just read, so only another site could still have any.
 pub fn expect_shared_keys(mut setup: Arc<Setup>, is_store_read: bool) -> Arc<Setup> {
     let config = Arc::clone(&setup.config);
     if config.store.shares_keys() && (config.sites.len() > 1 || !is_store_read) {
@@ -91,22 +104,28 @@ pub fn expect_shared_keys(mut setup: Arc<Setup>, is_store_read: bool) -> Arc<Set
     setup
 }
 
-/// Makes the keys that signed zones lack, and advances rollovers that are due. Call it last, when nothing
-/// else can refuse the setup: later configurations have to use the keys that exist. Warnings say which keys
-/// were made.
+/// Makes the keys that signed zones lack, and advances rollovers that are due. Call it last, when
+/// nothing else can refuse the setup: later configurations have to use the keys that exist.
+/// Warnings say which keys were made.
 ///
-/// A signed zone without usable keys becomes vacant under the same conditions as one without a usable file:
-/// validators would take its answers for forged, both without signatures and with those of other keys.
+/// A signed zone without usable keys becomes vacant under the same conditions as one without a
+/// usable file: validators would take its answers for forged, both without signatures and with
+/// those of other keys.
 ///
 /// # Errors
 /// Keys cannot be made, advanced or read.
-pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
+pub fn make_keys(
+    setup: &Setup,
+    before: Option<&Setup>,
+) -> Result<(Arc<Setup>, Diagnostics), Diagnostics> {
     let config = &*setup.config;
     let now = Clock.now().wall;
     let older = Older::for_successor_of(before);
     let awaited = &before.unwrap_or(setup).awaits_keys;
-    let awaited: BTreeSet<Name> =
-        zones_without_keys(config).filter(|zone| awaited.contains(zone)).cloned().collect();
+    let awaited: BTreeSet<Name> = zones_without_keys(config)
+        .filter(|zone| awaited.contains(zone))
+        .cloned()
+        .collect();
     let (mut keyless, warnings) = prepare_keys(config, older, &awaited, now)?;
     let (keys, more) = load_keys(config, now);
     keyless.extend(more);
@@ -123,11 +142,20 @@ pub fn make_keys(setup: &Setup, before: Option<&Setup>) -> Result<(Arc<Setup>, D
     }
 }
 
-/// A copy of the setup in which these zones are vacant. Fails if no zone with content would be left.
-fn vacate(setup: &Setup, zones: Refused, before: Option<&Setup>) -> Result<Arc<Setup>, Diagnostics> {
+/// A copy of the setup in which these zones are vacant. Fails if no zone with content would be
+/// left.
+fn vacate(
+    setup: &Setup,
+    zones: Refused,
+    before: Option<&Setup>,
+) -> Result<Arc<Setup>, Diagnostics> {
     let config = &setup.config;
     let contents = config.zones.iter().map(|ZoneFile { name, .. }| {
-        if zones.contains_key(name) { zone::vacant(name) } else { setup.image.restored(name) }
+        if zones.contains_key(name) {
+            zone::vacant(name)
+        } else {
+            setup.image.restored(name)
+        }
     });
     let contents: Vec<_> = contents.collect();
     if contents.iter().all(Zone::is_empty) {
@@ -156,12 +184,22 @@ pub(super) fn load_with(
     let is_used = purpose != Purpose::Analyse;
     let needs_keys = purpose == Purpose::Use || config.state_directory().exists();
     if is_used {
-        for tls in config.tls.iter().chain(&config.api.tls).filter(|it| needs_keys || it.key.exists()) {
+        for tls in config
+            .tls
+            .iter()
+            .chain(&config.api.tls)
+            .filter(|it| needs_keys || it.key.exists())
+        {
             // A missing file may be a mistyped path, which the saved configuration does not have.
-            let is_missing =
-                [&tls.certificate, &tls.key].iter().any(|it| it.try_exists().is_ok_and(|found| !found));
+            let is_missing = [&tls.certificate, &tls.key]
+                .iter()
+                .any(|it| it.try_exists().is_ok_and(|found| !found));
             let is_start = purpose == Purpose::Use && matches!(older, Older::Kept);
-            check_certificate(tls, is_start && (!is_missing || files.copy().is_some()), &mut diagnostics);
+            check_certificate(
+                tls,
+                is_start && (!is_missing || files.copy().is_some()),
+                &mut diagnostics,
+            );
         }
         super::api::check_client_ca(&config.api, &mut diagnostics);
         check_dropped(&config, older, Clock.now().wall, &mut diagnostics);
@@ -172,9 +210,9 @@ pub(super) fn load_with(
             // The daemon would load a followed file anyway.
             Purpose::Use | Purpose::Check if file.follow => None,
             Purpose::Use | Purpose::Check => files.zone(&config, file),
-            Purpose::Analyse => {
-                files.zone(&config, file).or_else(|| files.copy().map(|_| zone::vacant(&file.name)))
-            }
+            Purpose::Analyse => files
+                .zone(&config, file)
+                .or_else(|| files.copy().map(|_| zone::vacant(&file.name))),
         };
         match copy {
             Some(zone) => Ok((zone, Diagnostics::default())),
@@ -183,12 +221,15 @@ pub(super) fn load_with(
     };
     let image = load_image(&config, older, read, &mut diagnostics);
     let workflows = load_workflows(&mut config, files, &mut diagnostics);
-    let world = read_world(&config.geo, files, older.served().map(|served| &*served.world)).map(
-        |(world, warnings)| {
-            diagnostics.extend(warnings);
-            world
-        },
-    );
+    let world = read_world(
+        &config.geo,
+        files,
+        older.served().map(|served| &*served.world),
+    )
+    .map(|(world, warnings)| {
+        diagnostics.extend(warnings);
+        world
+    });
     let world = world.unwrap_or_else(|more| {
         diagnostics.extend(more);
         Arc::default()
@@ -199,12 +240,18 @@ pub(super) fn load_with(
             Err(diagnostics.sorted())
         }
         Some((image, refused)) => {
-            let (keys, mut keyless) =
-                if is_used { load_keys(&config, Clock.now().wall) } else { Default::default() };
-            // Zones that may become vacant are left to `make_keys`, which finds the same errors and acts on
-            // them.
-            let is_awaited =
-                |name: &Name| older.served().is_some_and(|served| served.awaits_keys.contains(name));
+            let (keys, mut keyless) = if is_used {
+                load_keys(&config, Clock.now().wall)
+            } else {
+                Default::default()
+            };
+            // Zones that may become vacant are left to `make_keys`, which finds the same errors and
+            // acts on them.
+            let is_awaited = |name: &Name| {
+                older
+                    .served()
+                    .is_some_and(|served| served.awaits_keys.contains(name))
+            };
             keyless.retain(|name, _| !older.may_vacate(name) && !is_awaited(name));
             if is_used && !needs_keys {
                 zones_without_keys(&config).for_each(|name| drop(keyless.remove(name)));
@@ -217,8 +264,14 @@ pub(super) fn load_with(
             diagnostics.extend(idle_rules(&config, &world));
             diagnostics.extend(idle_fastest(&config, &world));
             diagnostics.extend(late_domains(&config));
-            let setup = Setup::new(Arc::new(config), image, workflows, keys, pointsman_update_eval::evaluate)
-                .with_world(world);
+            let setup = Setup::new(
+                Arc::new(config),
+                image,
+                workflows,
+                keys,
+                pointsman_update_eval::evaluate,
+            )
+            .with_world(world);
             let setup = setup.map_err(|more| {
                 diagnostics.extend(more);
                 std::mem::take(&mut diagnostics).sorted()
@@ -231,7 +284,9 @@ pub(super) fn load_with(
             diagnostics.extend(setup.starts_without_promotion());
             diagnostics.extend(setup.fleet.lint(&setup.config));
             let setup = with_objects(setup, older, &mut diagnostics);
-            diagnostics.unless_fatal(Some(setup)).map(|(setup, warnings)| (setup, warnings.sorted()))
+            diagnostics
+                .unless_fatal(Some(setup))
+                .map(|(setup, warnings)| (setup, warnings.sorted()))
         }
         None => Err(diagnostics.sorted()),
     }
@@ -256,8 +311,11 @@ pub(super) fn parse_config(
             return config::parse_with(&source, environment, read_directory);
         }
         let disk = Files::on_disk(files.path());
-        let current = CurrentFiles::read(&disk.config_or_empty(), environment, &mut |it| disk.directory(it));
-        let (mut config, warnings) = config::parse_confirmed(&source, environment, read_directory, &current)?;
+        let current = CurrentFiles::read(&disk.config_or_empty(), environment, &mut |it| {
+            disk.directory(it)
+        });
+        let (mut config, warnings) =
+            config::parse_confirmed(&source, environment, read_directory, &current)?;
         suspend_unusable_keys(&mut config);
         Ok((config, warnings))
     };
@@ -266,11 +324,23 @@ pub(super) fn parse_config(
     if purpose != Purpose::Analyse {
         return parse(&environment);
     }
-    let environment = Environment { state: None, runtime: None, ..environment };
+    let environment = Environment {
+        state: None,
+        runtime: None,
+        ..environment
+    };
     parse(&environment).or_else(|errors| match SiteList::of(&source) {
-        SiteList { own: None, listed, .. } if environment.site.is_none() => {
-            let site = listed.into_iter().next().unwrap_or_else(|| "any".to_owned());
-            parse(&Environment { site: Some(site), ..environment })
+        SiteList {
+            own: None, listed, ..
+        } if environment.site.is_none() => {
+            let site = listed
+                .into_iter()
+                .next()
+                .unwrap_or_else(|| "any".to_owned());
+            parse(&Environment {
+                site: Some(site),
+                ..environment
+            })
         }
         _ => Err(errors),
     })
@@ -308,13 +378,20 @@ pub fn load_zone(path: &Path, origin: &Name) -> Result<(Zone, Diagnostics), Diag
     parse_zone(&read(path, ZONE_BYTES_MAX)?, path, origin)
 }
 
-/// Checks that the configured certificate can be shown to clients. `can_wait`: only its listeners depend on that.
+/// Checks that the configured certificate can be shown to clients. `can_wait`: only its listeners
+/// depend on that.
 fn check_certificate(files: &CertificateFiles, can_wait: bool, diagnostics: &mut Diagnostics) {
     match TlsIdentity::read(&PemFiles::from(files)) {
         Ok(identity) if identity.ends() <= Clock.now().wall => {
             diagnostics
-                .warn(&files.certificate_place, format!("the certificate expired at {}", identity.ends()))
-                .help("clients that verify certificates will not connect; a renewed certificate is loaded automatically");
+                .warn(
+                    &files.certificate_place,
+                    format!("the certificate expired at {}", identity.ends()),
+                )
+                .help(
+                    "clients that verify certificates will not connect; a renewed certificate is \
+                     loaded automatically",
+                );
         }
         Ok(_) => {}
         Err(why) if can_wait => {
@@ -327,7 +404,10 @@ fn check_certificate(files: &CertificateFiles, can_wait: bool, diagnostics: &mut
     }
     if is_open_to_everybody(&files.key) {
         diagnostics
-            .warn(&files.key_place, format!("everybody on this machine can read {}", files.key.display()))
+            .warn(
+                &files.key_place,
+                format!("everybody on this machine can read {}", files.key.display()),
+            )
             .help("`chmod o-rw` it; a group that the daemon is in may read it");
     }
 }
@@ -341,14 +421,18 @@ pub(super) fn load_workflows(
     let mut names = BTreeSet::new();
     let mut incomplete = Vec::new();
     for (position, use_) in config.workflows.iter().enumerate() {
-        let read =
-            files.named(&use_.file, &use_.place).and_then(|source| workflow::parse(&source, use_, config));
+        let read = files
+            .named(&use_.file, &use_.place)
+            .and_then(|source| workflow::parse(&source, use_, config));
         match read {
             Ok((workflow, warnings)) => {
                 diagnostics.extend(warnings);
                 if !names.insert(workflow.name.clone()) {
                     diagnostics
-                        .error(&use_.place, format!("there are two workflows named `{}`", workflow.name))
+                        .error(
+                            &use_.place,
+                            format!("there are two workflows named `{}`", workflow.name),
+                        )
                         .help("a workflow is named by its `name:`, or by its file");
                 }
                 workflows.push(workflow);
@@ -358,7 +442,10 @@ pub(super) fn load_workflows(
                 if let Some(name) = &use_.name {
                     diagnostics.error(
                         &use_.place,
-                        format!("{} is not valid for the entry `{name}`", use_.file.display()),
+                        format!(
+                            "{} is not valid for the entry `{name}`",
+                            use_.file.display()
+                        ),
                     );
                 }
             }
@@ -370,7 +457,10 @@ pub(super) fn load_workflows(
                         &use_.place,
                         "this workflow is not loaded and never runs, because a stage lacks a value",
                     )
-                    .help(format!("give the empty keys of {} a value", use_.file.display()));
+                    .help(format!(
+                        "give the empty keys of {} a value",
+                        use_.file.display()
+                    ));
                 incomplete.push(position);
             }
         }
@@ -380,6 +470,9 @@ pub(super) fn load_workflows(
         super::api::check_roles(&config.api, &workflows, diagnostics);
     }
     // Otherwise their triggers would belong to the next workflow.
-    incomplete.into_iter().rev().for_each(|position| drop(config.workflows.remove(position)));
+    incomplete
+        .into_iter()
+        .rev()
+        .for_each(|position| drop(config.workflows.remove(position)));
     workflows
 }

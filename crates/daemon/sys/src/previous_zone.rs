@@ -24,8 +24,8 @@ pub(super) enum Older<'s> {
 }
 
 impl<'s> Older<'s> {
-    /// For a setup that is to be served after `before`: its zones are the previous versions. Without `before`
-    /// the daemon starts, and uses those in the state directory.
+    /// For a setup that is to be served after `before`: its zones are the previous versions.
+    /// Without `before` the daemon starts, and uses those in the state directory.
     pub(super) fn for_successor_of(before: Option<&'s Setup>) -> Self {
         before.map_or(Self::Kept, Self::Served)
     }
@@ -38,7 +38,8 @@ impl<'s> Older<'s> {
         }
     }
 
-    /// Whether a zone may become vacant: only if nobody gets answers from it now, so that none are lost.
+    /// Whether a zone may become vacant: only if nobody gets answers from it now, so that none are
+    /// lost.
     pub(super) fn may_vacate(self, name: &Name) -> bool {
         match self {
             Self::Nowhere => false,
@@ -60,12 +61,17 @@ impl<'s> Older<'s> {
     pub(super) fn records(self, config: &Config, name: &Name) -> Option<OldZone<'s>> {
         match self {
             Self::Served(Setup { image, .. }) if image.is_vacant(name.as_wire()) => None,
-            Self::Served(Setup { image, .. }) => Some(OldZone::Compiled(image, image.zone(name.as_wire())?)),
-            Self::Nowhere | Self::Kept => Some(OldZone::Parsed(Arc::new(self.version(config, name)?))),
+            Self::Served(Setup { image, .. }) => {
+                Some(OldZone::Compiled(image, image.zone(name.as_wire())?))
+            }
+            Self::Nowhere | Self::Kept => {
+                Some(OldZone::Parsed(Arc::new(self.version(config, name)?)))
+            }
         }
     }
 
-    /// Whether the state directory has exactly this zone. Most starts change no zone, and should not parse each twice.
+    /// Whether the state directory has exactly this zone. Most starts change no zone, and should
+    /// not parse each twice.
     pub(super) fn is_known_to_equal(self, config: &Config, zone: &Zone) -> bool {
         let store = &config.store;
         matches!(self, Self::Kept)
@@ -79,14 +85,26 @@ impl<'s> Older<'s> {
     pub(super) fn version(self, config: &Config, name: &Name) -> Option<Zone> {
         match self {
             Self::Nowhere => None,
-            Self::Served(setup) => setup.image.zone(name.as_wire()).map(|_| setup.image.restored(name)),
+            Self::Served(setup) => setup
+                .image
+                .zone(name.as_wire())
+                .map(|_| setup.image.restored(name)),
             Self::Kept => {
-                let views = config.zones.iter().find(|zone| zone.name == *name).map(|zone| &zone.views[..]);
+                let views = config
+                    .zones
+                    .iter()
+                    .find(|zone| zone.name == *name)
+                    .map(|zone| &zone.views[..]);
                 parse_kept(name, views.unwrap_or_default(), |view| {
                     let store = &config.store;
-                    let path =
-                        view.map_or_else(|| store.kept_zone(name), |label| store.kept_view(name, label));
-                    Some(SourceText::from_octets(path.display().to_string(), std::fs::read(&path).ok()?))
+                    let path = view.map_or_else(
+                        || store.kept_zone(name),
+                        |label| store.kept_view(name, label),
+                    );
+                    Some(SourceText::from_octets(
+                        path.display().to_string(),
+                        std::fs::read(&path).ok()?,
+                    ))
                 })
             }
         }
@@ -95,7 +113,9 @@ impl<'s> Older<'s> {
 
 /// Whether a file has the lines of a zone, in any order.
 fn has_lines_of(path: &Path, zone: &Zone) -> bool {
-    let Ok(mut file) = File::open(path).map(BufReader::new) else { return false };
+    let Ok(mut file) = File::open(path).map(BufReader::new) else {
+        return false;
+    };
     let mut sum = 0u64;
     zone.each_line(|line| sum = sum.wrapping_add(stable_hash(line.as_bytes())));
     let mut line = Vec::new();
@@ -106,7 +126,8 @@ fn has_lines_of(path: &Path, zone: &Zone) -> bool {
     sum == 0
 }
 
-/// Parses a version of a zone that was saved. `read` returns the text of a view by its label, or that of the zone.
+/// Parses a version of a zone that was saved. `read` returns the text of a view by its label, or
+/// that of the zone.
 pub(super) fn parse_kept(
     name: &Name,
     views: &[ViewFile],
@@ -117,7 +138,10 @@ pub(super) fn parse_kept(
     let (zone, _) = zone::parse(&read(None)?, name, &mut no_files).ok()?;
     let views = views.iter().filter_map(|view| {
         let (records, _) = zone::parse_view(&read(Some(&view.label))?, name, &mut no_files).ok()?;
-        Some(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) })
+        Some(ZoneView {
+            label: view.label.as_str().into(),
+            records: Arc::new(records),
+        })
     });
     Some(zone.with_views(views.collect()))
 }

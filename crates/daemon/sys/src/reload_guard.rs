@@ -1,12 +1,14 @@
-//! The reload guard: refuses or reports changes that are valid but likely to hurt, such as a file that was cut off.
-//! The rules are in [`pointsman_diff::hazards`].
+//! The reload guard: refuses or reports changes that are valid but likely to hurt, such as a file
+//! that was cut off. The rules are in [`pointsman_diff::hazards`].
 
 use std::sync::Arc;
 
 use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ReloadGuard, ZoneFile};
 use pointsman_decide::{Setup, TrafficConditions, Unguarded};
-use pointsman_diff::{ChangeHazard, ConfigChange, Diff, HazardKind, ProposedChange, ZoneChange, hazards};
+use pointsman_diff::{
+    ChangeHazard, ConfigChange, Diff, HazardKind, ProposedChange, ZoneChange, hazards,
+};
 use pointsman_geo::GeoWorld;
 use pointsman_io::Clock;
 use pointsman_wire::Name;
@@ -41,9 +43,14 @@ pub enum HazardVerdict {
 impl HazardFinding {
     /// Appends the accepted hazards to the headline of a change, for the history.
     pub fn with_accepted(headline: String, findings: &[Self]) -> String {
-        let accepted = findings.iter().filter(|finding| finding.verdict == HazardVerdict::Accepted);
+        let accepted = findings
+            .iter()
+            .filter(|finding| finding.verdict == HazardVerdict::Accepted);
         accepted.fold(headline, |line, Self { hazard, .. }| {
-            format!("{line}; by --accept {}: {}", hazard.hash, hazard.description)
+            format!(
+                "{line}; by --accept {}: {}",
+                hazard.hash, hazard.description
+            )
         })
     }
 }
@@ -64,18 +71,34 @@ pub(super) struct ReloadReview<'a> {
 }
 
 impl<'a> ReloadReview<'a> {
-    pub(super) fn new(older: Older<'a>, earlier: Option<ReloadGuard>, accepted: &'a [String]) -> Self {
-        Self { earlier, is_passive: false, accepted, ..Self::listing(older) }
+    pub(super) fn new(
+        older: Older<'a>,
+        earlier: Option<ReloadGuard>,
+        accepted: &'a [String],
+    ) -> Self {
+        Self {
+            earlier,
+            is_passive: false,
+            accepted,
+            ..Self::listing(older)
+        }
     }
 
     /// For the successor of a setup that is served.
     pub(super) fn after(served: &'a Setup, accepted: &'a [String]) -> Self {
-        Self::new(Older::Served(served), Some(served.config.reload_guard), accepted)
+        Self::new(
+            Older::Served(served),
+            Some(served.config.reload_guard),
+            accepted,
+        )
     }
 
     /// A guard that refuses nothing.
     pub(super) fn listing(older: Older<'a>) -> Self {
-        let unguarded = older.served().map(|setup| setup.unguarded.clone()).unwrap_or_default();
+        let unguarded = older
+            .served()
+            .map(|setup| setup.unguarded.clone())
+            .unwrap_or_default();
         let earlier = older.served().map(|setup| setup.config.reload_guard);
         Self {
             older,
@@ -93,12 +116,23 @@ impl<'a> ReloadReview<'a> {
     }
 
     fn limits(&self, config: &Config) -> ReloadGuard {
-        self.earlier.map_or(config.reload_guard, |earlier| earlier.and(config.reload_guard))
+        self.earlier.map_or(config.reload_guard, |earlier| {
+            earlier.and(config.reload_guard)
+        })
     }
 
-    /// Judges a change that cannot be compared with the earlier configuration. Returns the warnings.
-    pub(super) fn admit_incomparable(&mut self, new: &Setup, why: &str) -> Result<Diagnostics, Diagnostics> {
-        self.judge(&new.config, vec![ChangeHazard::incomparable(new, why)], None)
+    /// Judges a change that cannot be compared with the earlier configuration. Returns the
+    /// warnings.
+    pub(super) fn admit_incomparable(
+        &mut self,
+        new: &Setup,
+        why: &str,
+    ) -> Result<Diagnostics, Diagnostics> {
+        self.judge(
+            &new.config,
+            vec![ChangeHazard::incomparable(new, why)],
+            None,
+        )
     }
 
     /// Passes a zone and its warnings on, unless the guard refuses it.
@@ -116,7 +150,13 @@ impl<'a> ReloadReview<'a> {
                 check_targets(std::slice::from_ref(&zone), config, &mut all);
                 all
             };
-            let change = ZoneChange { config, file, old: &old, new: &zone, warnings: &all_warnings };
+            let change = ZoneChange {
+                config,
+                file,
+                old: &old,
+                new: &zone,
+                warnings: &all_warnings,
+            };
             let found = hazards(ProposedChange::Zone(change), self.limits(config));
             warnings.extend(self.judge(config, found, Some(&file.name))?);
             self.compared_zones.push(file.name.clone());
@@ -140,15 +180,28 @@ impl<'a> ReloadReview<'a> {
             conditions,
             old_zone: &|name| older.records(&new.config, name),
         };
-        self.judge(&new.config, hazards(ProposedChange::Config(change), self.limits(&new.config)), None)
+        self.judge(
+            &new.config,
+            hazards(ProposedChange::Config(change), self.limits(&new.config)),
+            None,
+        )
     }
 
     /// Judges new geo files under the same configuration. Returns the warnings.
-    pub(super) fn admit_world(&mut self, old: &Setup, new: &GeoWorld) -> Result<Diagnostics, Diagnostics> {
-        self.judge(&old.config, hazards(ProposedChange::World(old, new), self.limits(&old.config)), None)
+    pub(super) fn admit_world(
+        &mut self,
+        old: &Setup,
+        new: &GeoWorld,
+    ) -> Result<Diagnostics, Diagnostics> {
+        self.judge(
+            &old.config,
+            hazards(ProposedChange::World(old, new), self.limits(&old.config)),
+            None,
+        )
     }
 
-    /// Decides about the hazards of one change. Returns the warnings. `zone`: the zone whose files have changed.
+    /// Decides about the hazards of one change. Returns the warnings. `zone`: the zone whose files
+    /// have changed.
     fn judge(
         &mut self,
         config: &Config,
@@ -158,12 +211,19 @@ impl<'a> ReloadReview<'a> {
         let is_enforced = self.limits(config).enforce && !self.is_passive;
         let binds = |hazard: &ChangeHazard| is_enforced && !hazard.is_advisory;
         let is_accepted = |hazard: &ChangeHazard| self.accepted.contains(&hazard.hash);
-        let is_refused = hazards.iter().any(|hazard| binds(hazard) && !is_accepted(hazard));
-        let flags: String =
-            hazards.iter().filter(|it| binds(it)).flat_map(|it| [" --accept ", &it.hash]).collect();
+        let is_refused = hazards
+            .iter()
+            .any(|hazard| binds(hazard) && !is_accepted(hazard));
+        let flags: String = hazards
+            .iter()
+            .filter(|it| binds(it))
+            .flat_map(|it| [" --accept ", &it.hash])
+            .collect();
         let mut diagnostics = Diagnostics::default();
         for hazard in hazards {
-            let ChangeHazard { description, place, .. } = &hazard;
+            let ChangeHazard {
+                description, place, ..
+            } = &hazard;
             let verdict = if is_refused && binds(&hazard) {
                 HazardVerdict::Refused
             } else if !is_refused && is_accepted(&hazard) {
@@ -173,8 +233,10 @@ impl<'a> ReloadReview<'a> {
             };
             if verdict == HazardVerdict::Refused && !is_accepted(&hazard) {
                 // Part of the message, because `status` shows no hints.
-                diagnostics
-                    .error(place, format!("{description}; `pointsman reload{flags}` allows exactly that"));
+                diagnostics.error(
+                    place,
+                    format!("{description}; `pointsman reload{flags}` allows exactly that"),
+                );
             } else if verdict == HazardVerdict::Warned && !is_refused {
                 diagnostics
                     .warn(place, description)
@@ -188,13 +250,19 @@ impl<'a> ReloadReview<'a> {
             }
             self.findings.push(HazardFinding { hazard, verdict });
         }
-        if is_refused { Err(diagnostics) } else { Ok(diagnostics) }
+        if is_refused {
+            Err(diagnostics)
+        } else {
+            Ok(diagnostics)
+        }
     }
 
     /// Notes in a setup what has passed with a warning.
     pub(super) fn mark(&self, mut setup: Arc<Setup>) -> Arc<Setup> {
         let mut unguarded = self.unguarded.clone();
-        unguarded.zones.retain(|name, _| setup.image.zone(name.as_wire()).is_some());
+        unguarded
+            .zones
+            .retain(|name, _| setup.image.zone(name.as_wire()).is_some());
         Arc::make_mut(&mut setup).unguarded = unguarded;
         setup
     }

@@ -1,7 +1,8 @@
 //! A copy of a configuration's files that does not depend on the files themselves.
 //!
-//! References to secrets are never resolved. A secret that is written in a file is cut out, and is put back only from a
-//! file that still has it. So a copy holds no secret, and cannot bring a revoked one back.
+//! References to secrets are never resolved. A secret that is written in a file is cut out, and is
+//! put back only from a file that still has it. So a copy holds no secret, and cannot bring a
+//! revoked one back.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -17,8 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::read::regular;
 use crate::previous_zone::parse_kept;
 
-/// Length of a secret's checksum in bytes: enough to tell the secrets of a configuration apart, and too short to confirm
-/// a guess among many.
+/// Length of a secret's checksum in bytes: enough to tell the secrets of a configuration apart, and
+/// too short to confirm a guess among many.
 const CHECKSUM_BYTES: usize = 3;
 
 /// A copy of a configuration.
@@ -75,15 +76,30 @@ impl Saved {
     /// A copy of a setup with its zones. This reads every record, so it may take long.
     pub fn of(setup: &Setup) -> Self {
         let image = &setup.image;
-        let names =
-            setup.config.zones.iter().map(|zone| &zone.name).filter(|it| !image.is_vacant(it.as_wire()));
+        let names = setup
+            .config
+            .zones
+            .iter()
+            .map(|zone| &zone.name)
+            .filter(|it| !image.is_vacant(it.as_wire()));
         let zones = names.filter_map(|name| {
             let number = image.zone(name.as_wire())?;
-            let views =
-                image.views(number).map(|view| (view.label.to_string(), view.records.text())).collect();
-            Some((name.to_string(), SavedZone { text: image.texts(number).collect(), views }))
+            let views = image
+                .views(number)
+                .map(|view| (view.label.to_string(), view.records.text()))
+                .collect();
+            Some((
+                name.to_string(),
+                SavedZone {
+                    text: image.texts(number).collect(),
+                    views,
+                },
+            ))
         });
-        Self { zones: zones.collect(), ..Self::without_zones(setup) }
+        Self {
+            zones: zones.collect(),
+            ..Self::without_zones(setup)
+        }
     }
 
     pub(super) fn without_zones(setup: &Setup) -> Self {
@@ -92,7 +108,10 @@ impl Saved {
             path: std::path::absolute(path).unwrap_or_else(|_| path.clone()),
             site: setup.config.site.name.clone(),
             guard: setup.config.reload_guard,
-            files: texts.iter().map(|(path, source)| (path.clone(), SavedText::of(source))).collect(),
+            files: texts
+                .iter()
+                .map(|(path, source)| (path.clone(), SavedText::of(source)))
+                .collect(),
             digest: setup.config.digest,
             zones: BTreeMap::new(),
         }
@@ -110,12 +129,18 @@ impl Saved {
 
     /// Whether the copy has a file with this text.
     pub(super) fn has(&self, key: &Path, source: &Arc<SourceText>) -> bool {
-        self.files.get(key).is_some_and(|file| *file == SavedText::of(source))
+        self.files
+            .get(key)
+            .is_some_and(|file| *file == SavedText::of(source))
     }
 
-    /// Puts the secrets back. They are looked for in `known`, and in the files that this is a copy of.
+    /// Puts the secrets back. They are looked for in `known`, and in the files that this is a copy
+    /// of.
     pub(super) fn texts(&self, known: &Sources, lost: LostSecret) -> Result<Texts, String> {
-        self.each_text(known, lost).into_iter().map(|(path, text)| Ok((path, text?))).collect()
+        self.each_text(known, lost)
+            .into_iter()
+            .map(|(path, text)| Ok((path, text?)))
+            .collect()
     }
 
     /// Like [`Self::texts`], with a result for each file.
@@ -124,22 +149,32 @@ impl Saved {
         known: &Sources,
         lost: LostSecret,
     ) -> BTreeMap<PathBuf, Result<String, String>> {
-        let on_disk = self.files.iter().filter(|(_, file)| !file.gaps.is_empty()).filter_map(|(path, _)| {
-            Some(readable_part(&SourceText::from_octets(
-                "",
-                regular(&Self::location(path, &known.path)).ok()?,
-            )))
-        });
+        let on_disk = self
+            .files
+            .iter()
+            .filter(|(_, file)| !file.gaps.is_empty())
+            .filter_map(|(path, _)| {
+                Some(readable_part(&SourceText::from_octets(
+                    "",
+                    regular(&Self::location(path, &known.path)).ok()?,
+                )))
+            });
         let sources: Vec<Arc<SourceText>> = known.texts.values().cloned().chain(on_disk).collect();
         let secrets = sources.iter().flat_map(|source| {
-            let secrets = literal_secrets(source).into_iter().filter(|secret| !secret.is_in_comment);
+            let secrets = literal_secrets(source)
+                .into_iter()
+                .filter(|secret| !secret.is_in_comment);
             secrets.map(|secret| &source.text()[secret.range])
         });
-        let secrets: HashMap<String, &str> = secrets.map(|secret| (checksum(secret), secret)).collect();
+        let secrets: HashMap<String, &str> =
+            secrets.map(|secret| (checksum(secret), secret)).collect();
         let texts = self.files.iter().map(|(path, file)| {
             let text = file.filled(&secrets, lost).map_err(|line| {
                 let file = Self::location(path, &known.path);
-                format!("line {line} of {} had a secret that the files no longer have", file.display())
+                format!(
+                    "line {line} of {} had a secret that the files no longer have",
+                    file.display()
+                )
             });
             (path.clone(), text)
         });
@@ -148,7 +183,11 @@ impl Saved {
 
     /// Where a file of the copy is now. `config`: the configuration file.
     fn location(file: &Path, config: &Path) -> PathBuf {
-        if file.as_os_str().is_empty() { config.to_owned() } else { config.with_file_name("").join(file) }
+        if file.as_os_str().is_empty() {
+            config.to_owned()
+        } else {
+            config.with_file_name("").join(file)
+        }
     }
 
     /// `None` if the copy does not have this zone.
@@ -156,7 +195,10 @@ impl Saved {
         let SavedZone { text, views } = self.zones.get(&file.name.to_string())?;
         let name = format!("the saved copy of {}", file.file.display());
         parse_kept(&file.name, &file.views, |view| {
-            Some(SourceText::new(&name, view.map_or(Some(text), |label| views.get(label))?))
+            Some(SourceText::new(
+                &name,
+                view.map_or(Some(text), |label| views.get(label))?,
+            ))
         })
     }
 }
@@ -190,7 +232,11 @@ impl SavedText {
         for gap in &self.gaps {
             whole.push_str(self.text.get(copied..gap.offset).unwrap_or_default());
             copied = gap.offset;
-            let placeholder = if gap.is_url { "https://secret.invalid/" } else { "secret" };
+            let placeholder = if gap.is_url {
+                "https://secret.invalid/"
+            } else {
+                "secret"
+            };
             let placeholder = (lost == LostSecret::UsePlaceholder).then_some(placeholder);
             let secret = secrets.get(&gap.checksum).copied().or(placeholder);
             whole.push_str(secret.ok_or_else(|| whole.split('\n').count())?);

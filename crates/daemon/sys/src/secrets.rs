@@ -8,8 +8,8 @@ use pointsman_io::read_secret_now;
 use pointsman_table::{COOKIE_SECRET_OCTETS, CookieSecret};
 use ring::rand::SystemRandom;
 
-/// The secrets from which DNS cookies are computed. If the configuration names none, a random one is used
-/// until the process ends, so that a reload invalidates no client's cookie.
+/// The secrets from which DNS cookies are computed. If the configuration names none, a random one
+/// is used until the process ends, so that a reload invalidates no client's cookie.
 pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> Vec<CookieSecret> {
     let cookies = &config.dns_options.cookies;
     if cookies.handling == CookieHandling::Off {
@@ -25,7 +25,10 @@ pub(super) fn cookie_secrets(config: &Config, diagnostics: &mut Diagnostics) -> 
                 Some(secret) => secrets.push(secret),
                 None => {
                     diagnostics
-                        .error(location, format!("the secret in {place} is not 32 hexadecimal digits"))
+                        .error(
+                            location,
+                            format!("the secret in {place} is not 32 hexadecimal digits"),
+                        )
                         .help("`openssl rand -hex 16` makes one");
                 }
             },
@@ -49,7 +52,8 @@ fn parse(secret: &Secret) -> Option<CookieSecret> {
     Some(CookieSecret(octets))
 }
 
-/// The random secret of this process. `None` if the system has no randomness: then there are no cookies.
+/// The random secret of this process. `None` if the system has no randomness: then there are no
+/// cookies.
 fn random_secret() -> Option<CookieSecret> {
     static SECRET: OnceLock<Option<CookieSecret>> = OnceLock::new();
     *SECRET.get_or_init(|| {

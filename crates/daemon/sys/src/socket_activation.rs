@@ -1,5 +1,5 @@
-//! Listening sockets opened by another process: by systemd (socket activation, sd_listen_fds(3)), or by the
-//! daemon that this process takes over from.
+//! Listening sockets opened by another process: by systemd (socket activation, sd_listen_fds(3)),
+//! or by the daemon that this process takes over from.
 //!
 //! With systemd's sockets the unit needs no capabilities, and the port stays open during a restart.
 
@@ -12,8 +12,11 @@ use socket2::{SockRef, Type};
 /// The environment variable that tells a successor about a socket unit.
 pub(super) const OF_SYSTEMD: &str = "POINTSMAN_SOCKET_UNIT";
 
-static HAS_SOCKET_UNIT: LazyLock<bool> =
-    LazyLock::new(|| ["LISTEN_FDS", OF_SYSTEMD].iter().any(|name| std::env::var_os(name).is_some()));
+static HAS_SOCKET_UNIT: LazyLock<bool> = LazyLock::new(|| {
+    ["LISTEN_FDS", OF_SYSTEMD]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some())
+});
 
 /// The sockets that were passed in.
 #[derive(Debug, Default)]
@@ -59,7 +62,8 @@ impl PassedSockets {
                 Ok(Type::STREAM) => passed.tcp.push(socket.into()),
                 other => {
                     return Err(format!(
-                        "a descriptor that was handed over is neither a UDP nor a TCP socket: {other:?}"
+                        "a descriptor that was handed over is neither a UDP nor a TCP socket: \
+                         {other:?}"
                     ));
                 }
             }
@@ -67,16 +71,24 @@ impl PassedSockets {
         Ok(passed)
     }
 
-    /// The UDP sockets bound to an address: one from systemd, or one per thread from a previous daemon; empty
-    /// if none was passed.
+    /// The UDP sockets bound to an address: one from systemd, or one per thread from a previous
+    /// daemon; empty if none was passed.
     pub fn udp(&mut self, address: SocketAddr) -> Vec<UdpSocket> {
-        self.udp.extract_if(.., |socket| socket.local_addr().is_ok_and(|bound| bound == address)).collect()
+        self.udp
+            .extract_if(.., |socket| {
+                socket.local_addr().is_ok_and(|bound| bound == address)
+            })
+            .collect()
     }
 
     /// The TCP listener bound to an address, if one was passed.
     pub fn tcp(&mut self, address: SocketAddr) -> Option<TcpListener> {
-        let fits = |listener: &TcpListener| listener.local_addr().is_ok_and(|bound| bound == address);
-        self.tcp.iter().position(fits).map(|position| self.tcp.swap_remove(position))
+        let fits =
+            |listener: &TcpListener| listener.local_addr().is_ok_and(|bound| bound == address);
+        self.tcp
+            .iter()
+            .position(fits)
+            .map(|position| self.tcp.swap_remove(position))
     }
 
     /// Whether a socket unit has opened sockets for this process or a predecessor.
@@ -86,8 +98,14 @@ impl PassedSockets {
 
     /// Addresses of the sockets that were not taken, because the configuration does not list them.
     pub fn left_over(&self) -> Vec<SocketAddr> {
-        let udp = self.udp.iter().filter_map(|socket| socket.local_addr().ok());
-        let tcp = self.tcp.iter().filter_map(|listener| listener.local_addr().ok());
+        let udp = self
+            .udp
+            .iter()
+            .filter_map(|socket| socket.local_addr().ok());
+        let tcp = self
+            .tcp
+            .iter()
+            .filter_map(|listener| listener.local_addr().ok());
         udp.chain(tcp).collect()
     }
 }

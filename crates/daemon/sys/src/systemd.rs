@@ -1,4 +1,5 @@
-//! Reports the daemon's state to systemd (`Type=notify-reload`, sd_notify(3)). Does nothing without systemd.
+//! Reports the daemon's state to systemd (`Type=notify-reload`, sd_notify(3)). Does nothing without
+//! systemd.
 
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
@@ -11,8 +12,8 @@ const ASKED_FOR: Duration = Duration::from_secs(30);
 /// A start that takes longer than this counts as hung, and systemd may end it.
 const START_MAX: Duration = Duration::from_secs(3600);
 
-/// A start in progress. While this value is held systemd keeps waiting, however short `TimeoutStartSec=` is:
-/// reading and signing a large zone takes minutes.
+/// A start in progress. While this value is held systemd keeps waiting, however short
+/// `TimeoutStartSec=` is: reading and signing a large zone takes minutes.
 #[derive(Debug)]
 pub struct Starting(#[expect(dead_code, reason = "it is held, not used")] Sender<()>);
 
@@ -25,7 +26,9 @@ pub struct Systemd {
 impl Systemd {
     /// Reads from the environment whether systemd expects watchdog messages.
     pub fn new() -> Self {
-        Self { watchdog: sd_notify::watchdog_enabled() }
+        Self {
+            watchdog: sd_notify::watchdog_enabled(),
+        }
     }
 
     /// Asks systemd for more time until the returned value is dropped.
@@ -49,7 +52,8 @@ impl Systemd {
         notify(&[NotifyState::Ready]);
     }
 
-    /// Reports that a reload has begun; [`Systemd::ready`] ends it. Since systemd 253 the time is mandatory.
+    /// Reports that a reload has begun; [`Systemd::ready`] ends it. Since systemd 253 the time is
+    /// mandatory.
     pub fn reloading(&self) {
         match NotifyState::monotonic_usec_now() {
             Ok(time) => notify(&[NotifyState::Reloading, time]),
@@ -62,10 +66,14 @@ impl Systemd {
         notify(&[NotifyState::Stopping]);
     }
 
-    /// Reports that the daemon is stopping, and asks systemd to wait this long even if `TimeoutStopSec` is shorter.
+    /// Reports that the daemon is stopping, and asks systemd to wait this long even if
+    /// `TimeoutStopSec` is shorter.
     pub fn stopping_within(&self, span: Duration) {
         let micros = u32::try_from(span.as_micros()).unwrap_or(u32::MAX);
-        notify(&[NotifyState::Stopping, NotifyState::ExtendTimeoutUsec(micros)]);
+        notify(&[
+            NotifyState::Stopping,
+            NotifyState::ExtendTimeoutUsec(micros),
+        ]);
     }
 
     /// Reports that another process is the service's main process from now on.

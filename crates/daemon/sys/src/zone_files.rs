@@ -14,8 +14,8 @@ use super::signing::check_signing;
 use crate::dangling_names::check_targets;
 use crate::delegations::check_cuts;
 
-/// Checks well-formed zone files against the configuration. The names of services are checked when the image
-/// is built.
+/// Checks well-formed zone files against the configuration. The names of services are checked when
+/// the image is built.
 pub(super) fn check_zones(zones: &[Zone], config: &Config, diagnostics: &mut Diagnostics) {
     check_signing(zones, config, diagnostics);
     check_cuts(zones, config, diagnostics);
@@ -27,25 +27,32 @@ pub(super) fn check_zones(zones: &[Zone], config: &Config, diagnostics: &mut Dia
 pub(super) fn read_zone(zone: &config::ZoneFile) -> Result<(Zone, Diagnostics), Diagnostics> {
     let source = named(&zone.file, &zone.place)?;
     let (mut read, mut warnings) = parse_zone(&source, &zone.file, &zone.name)?;
-    // The digest (RFC 8976) no longer matches once the serial is changed, and a secondary that verifies it
-    // would refuse the zone.
+    // The digest (RFC 8976) no longer matches once the serial is changed, and a secondary that
+    // verifies it would refuse the zone.
     if zone.serial != SerialPolicy::Keep
         && let Some(place) = read.take_out(RecordType::ZONEMD)
     {
-        let message = "this ZONEMD record is left out: its digest covers the serial in the file, but Pointsman sets the \
-         serial automatically";
-        warnings.warn(&place, message).help("`serial: keep` transfers the zone unchanged, with its digest");
+        let message = "this ZONEMD record is left out: its digest covers the serial in the file, \
+                       but Pointsman sets the serial automatically";
+        warnings
+            .warn(&place, message)
+            .help("`serial: keep` transfers the zone unchanged, with its digest");
     }
     let mut views = Vec::new();
     let mut wrong = Diagnostics::default();
     for view in &zone.views {
         let parsed = named(&view.file, &view.place).and_then(|source| {
-            zone::parse_view(&source, &zone.name, &mut |include: &Path| included(&view.file, include))
+            zone::parse_view(&source, &zone.name, &mut |include: &Path| {
+                included(&view.file, include)
+            })
         });
         match parsed {
             Ok((records, more)) => {
                 warnings.extend(more);
-                views.push(ZoneView { label: view.label.as_str().into(), records: Arc::new(records) });
+                views.push(ZoneView {
+                    label: view.label.as_str().into(),
+                    records: Arc::new(records),
+                });
             }
             Err(more) => wrong.extend(more),
         }
@@ -61,19 +68,29 @@ pub(super) fn parse_zone(
     path: &Path,
     origin: &Name,
 ) -> Result<(Zone, Diagnostics), Diagnostics> {
-    zone::parse(source, origin, &mut |include: &Path| included(path, include))
+    zone::parse(source, origin, &mut |include: &Path| {
+        included(path, include)
+    })
 }
 
 /// Reads a file that the master file at `path` includes.
 fn included(path: &Path, include: &Path) -> Result<Arc<SourceText>, String> {
     // The parent of a bare file name is the empty path, which is no directory.
-    let home = path.parent().filter(|home| !home.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // The zone parser rejects absolute paths and `..`, but a symbolic link may still lead out of the directory.
+    let home = path
+        .parent()
+        .filter(|home| !home.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
+    // The zone parser rejects absolute paths and `..`, but a symbolic link may still lead out of
+    // the directory.
     let file = home.join(include);
     let real = file.canonicalize().map_err(|why| why.to_string())?;
     let real_home = home.canonicalize().map_err(|why| why.to_string())?;
     if !real.starts_with(&real_home) {
-        return Err(format!("{} leads out of {}", file.display(), home.display()));
+        return Err(format!(
+            "{} leads out of {}",
+            file.display(),
+            home.display()
+        ));
     }
     let octets = regular(&real).map_err(|why| why.to_string())?;
     Ok(SourceText::from_octets(file.display().to_string(), octets))

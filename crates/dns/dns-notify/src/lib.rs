@@ -5,12 +5,13 @@
 //!                  │ ▲
 //!          no answer └─ again, after twice the wait each time; TRIES_MAX times
 //! ```
-//! Each server is notified of each zone independently, so that a server that is down delays no other. If a new version
-//! appears while the previous one is still being announced, the new version replaces it. A server that is never
-//! reached finds out when it next asks for the SOA record (RFC 1996 §3.6, RFC 1035 §3.3.13).
+//! Each server is notified of each zone independently, so that a server that is down delays no
+//! other. If a new version appears while the previous one is still being announced, the new version
+//! replaces it. A server that is never reached finds out when it next asks for the SOA record (RFC
+//! 1996 §3.6, RFC 1035 §3.3.13).
 //!
-//! A server that has acknowledged a NOTIFY is then asked for its own serial. If that is newer than ours, the
-//! server will silently never fetch our version, so a warning is logged.
+//! A server that has acknowledged a NOTIFY is then asked for its own serial. If that is newer than
+//! ours, the server will silently never fetch our version, so a warning is logged.
 
 mod message;
 #[cfg(test)]
@@ -32,8 +33,8 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::timeout;
 
-/// Attempts per server and version: after the first one, retries follow 2, 4, 8, 16 and 32 seconds apart (RFC
-/// 1996 §3.6 suggests five).
+/// Attempts per server and version: after the first one, retries follow 2, 4, 8, 16 and 32 seconds
+/// apart (RFC 1996 §3.6 suggests five).
 const TRIES_MAX: u32 = 6;
 /// How long to wait for an answer to the first attempt.
 const FIRST_WAIT: Duration = Duration::from_secs(2);
@@ -59,8 +60,9 @@ pub struct Notifier {
 }
 
 impl Notifier {
-    /// Notifies the servers of all zones, and later those of each zone that changes. `local` lists the
-    /// addresses at which others query us: secondaries accept a NOTIFY only from addresses that they know.
+    /// Notifies the servers of all zones, and later those of each zone that changes. `local` lists
+    /// the addresses at which others query us: secondaries accept a NOTIFY only from addresses that
+    /// they know.
     pub fn start(zones: Arc<Zones>, local: Vec<IpAddr>) -> Self {
         Self::with_first_wait(zones, local, FIRST_WAIT)
     }
@@ -77,7 +79,11 @@ impl Notifier {
             jobs: BTreeMap::new(),
         };
         let task = tokio::spawn(dispatcher.run(receiver)).abort_handle();
-        Self { zones: sender, counters, task }
+        Self {
+            zones: sender,
+            counters,
+            task,
+        }
     }
 
     /// Replaces the zones; servers are notified of each one that has changed.
@@ -91,10 +97,14 @@ impl Notifier {
         });
     }
 
-    /// How many times a server acknowledged a new version, how many times a server could not be notified, and
-    /// how many times a server had a newer version than ours.
+    /// How many times a server acknowledged a new version, how many times a server could not be
+    /// notified, and how many times a server had a newer version than ours.
     pub fn counts(&self) -> [u64; 3] {
-        let Counters { acknowledged, failed, ahead } = &*self.counters;
+        let Counters {
+            acknowledged,
+            failed,
+            ahead,
+        } = &*self.counters;
         [acknowledged, failed, ahead].map(|count| count.load(Ordering::Relaxed))
     }
 }
@@ -136,7 +146,12 @@ impl Dispatcher {
     }
 
     /// Starts a job for each server of a zone if the zone has changed.
-    fn notify_if_changed(&mut self, zone: &Arc<ZoneState>, keys: &Arc<TsigKeys>, running: &mut JoinSet<()>) {
+    fn notify_if_changed(
+        &mut self,
+        zone: &Arc<ZoneState>,
+        keys: &Arc<TsigKeys>,
+        running: &mut JoinSet<()>,
+    ) {
         if zone.rules.notify.is_empty()
             || zone.withheld.is_some()
             || self.announced.get(&zone.name) == Some(&zone.soa)
@@ -156,7 +171,10 @@ impl Dispatcher {
             let turns = self.turns.entry(target.address);
             let turns = Arc::clone(turns.or_insert_with(|| Arc::new(Semaphore::new(AT_ONCE_MAX))));
             let handle = running.spawn(async move { job.run(&turns).await });
-            if let Some(before) = self.jobs.insert((zone.name.clone(), target.address), handle) {
+            if let Some(before) = self
+                .jobs
+                .insert((zone.name.clone(), target.address), handle)
+            {
                 before.abort();
             }
         }
@@ -189,13 +207,26 @@ impl NotifyJob {
             match outcome {
                 Ok(Ok(())) => {
                     self.counters.acknowledged.fetch_add(1, Ordering::Relaxed);
-                    info!(target: LOG_TARGET, event = "notify.told", %zone, serial = serial.0, %server, "{server} acknowledged the NOTIFY for {zone} version {serial}");
+                    info!(
+                        target: LOG_TARGET,
+                        event = "notify.told",
+                        %zone,
+                        serial = serial.0,
+                        %server,
+                        "{server} acknowledged the NOTIFY for {zone} version {serial}"
+                    );
                     return self.compare(turns).await;
                 }
                 Ok(Err(NotifyError::Refused(why))) => return self.fail(&why),
                 Ok(Err(NotifyError::NoResponse(why))) => {
                     last = why;
-                    debug!(target: LOG_TARGET, %zone, %server, attempt, "NOTIFY attempt failed: {last}");
+                    debug!(
+                        target: LOG_TARGET,
+                        %zone,
+                        %server,
+                        attempt,
+                        "NOTIFY attempt failed: {last}"
+                    );
                     tokio::time::sleep(wait).await;
                 }
                 Err(_) => last = "no answer".to_owned(),
@@ -210,7 +241,14 @@ impl NotifyJob {
         let zone = &self.zone.name;
         let serial = self.zone.serial;
         let server = self.target.address;
-        warn!(target: LOG_TARGET, event = "notify.failed", %zone, serial = serial.0, %server, "{server} could not be notified of {zone} version {serial}: {why}");
+        warn!(
+            target: LOG_TARGET,
+            event = "notify.failed",
+            %zone,
+            serial = serial.0,
+            %server,
+            "{server} could not be notified of {zone} version {serial}: {why}"
+        );
     }
 
     async fn send_notify(&self) -> Result<(), NotifyError> {
@@ -227,14 +265,27 @@ impl NotifyJob {
         let zone = &self.zone.name;
         let serial = self.zone.serial;
         let server = self.target.address;
-        let Some(theirs) = theirs.ok().flatten().filter(|theirs| theirs.is_newer_than(serial)) else {
+        let Some(theirs) = theirs
+            .ok()
+            .flatten()
+            .filter(|theirs| theirs.is_newer_than(serial))
+        else {
             return;
         };
-        // The server may have fetched a version that we published in the meantime. In that case a new job has
-        // been started for it, which aborts this one during the pause.
+        // The server may have fetched a version that we published in the meantime. In that case a
+        // new job has been started for it, which aborts this one during the pause.
         tokio::time::sleep(self.first_wait).await;
         self.counters.ahead.fetch_add(1, Ordering::Relaxed);
-        warn!(target: LOG_TARGET, event = "notify.ahead", %zone, serial = serial.0, theirs = theirs.0, %server, "{server} has {zone} version {theirs} and will not fetch ours, {serial}, which counts as older: raise the serial in the zone's file above {theirs}");
+        warn!(
+            target: LOG_TARGET,
+            event = "notify.ahead",
+            %zone,
+            serial = serial.0,
+            theirs = theirs.0,
+            %server,
+            "{server} has {zone} version {theirs} and will not fetch ours, {serial}, which counts \
+             as older: raise the serial in the zone's file above {theirs}"
+        );
     }
 
     /// The serial of the server's copy; `None` if the server returns none.
@@ -252,7 +303,8 @@ impl NotifyJob {
             None => None,
             Some(name) => {
                 let key = self.keys.find(name.as_wire());
-                let key = key.ok_or_else(|| NotifyError::Refused(format!("there is no key {name}")))?;
+                let key =
+                    key.ok_or_else(|| NotifyError::Refused(format!("there is no key {name}")))?;
                 let mut signer = TsigSigner::of_request(key);
                 signer.sign(&mut request, u64::from(Clock.seconds()));
                 Some(signer)
@@ -276,19 +328,24 @@ impl NotifyJob {
         }
     }
 
-    /// Binds to one of our own addresses if it can reach the server, because the server may accept a NOTIFY
-    /// only from listed addresses.
+    /// Binds to one of our own addresses if it can reach the server, because the server may accept
+    /// a NOTIFY only from listed addresses.
     async fn socket(&self) -> std::io::Result<UdpSocket> {
         let to = self.target.address.ip();
         let fits = |from: &&IpAddr| {
-            (from.is_ipv4(), from.is_loopback()) == (to.is_ipv4(), to.is_loopback()) && !from.is_unspecified()
+            (from.is_ipv4(), from.is_loopback()) == (to.is_ipv4(), to.is_loopback())
+                && !from.is_unspecified()
         };
         if let Some(from) = self.local.iter().find(fits)
             && let Ok(socket) = UdpSocket::bind((*from, 0)).await
         {
             return Ok(socket);
         }
-        let any: IpAddr = if to.is_ipv4() { [0; 4].into() } else { [0; 16].into() };
+        let any: IpAddr = if to.is_ipv4() {
+            [0; 4].into()
+        } else {
+            [0; 16].into()
+        };
         UdpSocket::bind((any, 0)).await
     }
 }

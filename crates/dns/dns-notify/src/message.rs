@@ -1,7 +1,9 @@
 //! The NOTIFY message and its answer (RFC 1996 §3), and the SOA query for a server's own version.
 
 use pointsman_transfer::{Serial, TransferRecords};
-use pointsman_wire::{AskEdns, Class, HEADER_OCTETS, Message, Name, Opcode, Rcode, RecordType, ask_by_edns};
+use pointsman_wire::{
+    AskEdns, Class, HEADER_OCTETS, Message, Name, Opcode, Rcode, RecordType, ask_by_edns,
+};
 
 /// Room for one answer: a header, a question, perhaps a record and a signature.
 pub(super) const ANSWER_OCTETS_MAX: usize = 1232;
@@ -34,15 +36,23 @@ pub(super) fn answers(answer: &[u8], request: &[u8]) -> bool {
 
 /// Builds the SOA query for the version that a server has.
 pub(super) fn question(id: u16, zone: &Name) -> Vec<u8> {
-    let edns = AskEdns { payload: ANSWER_OCTETS_MAX as u16, dnssec_ok: true, ..AskEdns::default() };
+    let edns = AskEdns {
+        payload: ANSWER_OCTETS_MAX as u16,
+        dnssec_ok: true,
+        ..AskEdns::default()
+    };
     ask_by_edns(id, zone, RecordType::SOA, Some(&edns))
 }
 
-/// The serial in the answer to that query. `None` if the server is not authoritative for the zone, or re-signs the
-/// zone, in which case its serials are not comparable with ours.
+/// The serial in the answer to that query. `None` if the server is not authoritative for the zone,
+/// or re-signs the zone, in which case its serials are not comparable with ours.
 pub(super) fn version(answer: &[u8]) -> Option<Serial> {
-    let answer = Message::read(answer).ok().filter(|answer| answer.flags & u16::from(AA) << 8 != 0)?;
-    let [soa] = &answer.sections[0][..] else { return None };
+    let answer = Message::read(answer)
+        .ok()
+        .filter(|answer| answer.flags & u16::from(AA) << 8 != 0)?;
+    let [soa] = &answer.sections[0][..] else {
+        return None;
+    };
     if soa.rtype != RecordType::SOA {
         return None;
     }
@@ -86,11 +96,16 @@ mod tests {
         assert!(!answers(&answer, &sent(7)), "the notice itself is none");
         answer[2] |= QR;
         assert!(
-            answers(&answer, &sent(7)) && !answers(&answer, &sent(8)) && !answers(&answer[..11], &sent(7))
+            answers(&answer, &sent(7))
+                && !answers(&answer, &sent(8))
+                && !answers(&answer[..11], &sent(7))
         );
         assert_eq!(verdict(&answer), Ok(()));
         answer[3] = Rcode::NOTAUTH.0 as u8;
-        assert_eq!(verdict(&answer), Err("the server answers NOTAUTH".to_owned()));
+        assert_eq!(
+            verdict(&answer),
+            Err("the server answers NOTAUTH".to_owned())
+        );
         answer[2] = QR;
         assert!(!answers(&answer, &sent(7)), "an answer to a question");
     }

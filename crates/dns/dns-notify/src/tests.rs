@@ -15,7 +15,10 @@ const SOON: Duration = WAIT.saturating_mul(16);
 
 /// One zone with this serial, whose secondary is `server`.
 fn zones(server: &UdpSocket, serial: u8) -> Arc<Zones> {
-    Arc::new(Zones::new(vec![zone("x.test", &[server], serial)], Arc::default()))
+    Arc::new(Zones::new(
+        vec![zone("x.test", &[server], serial)],
+        Arc::default(),
+    ))
 }
 
 fn zone(name: &str, servers: &[&UdpSocket], serial: u8) -> Arc<ZoneState> {
@@ -23,8 +26,14 @@ fn zone(name: &str, servers: &[&UdpSocket], serial: u8) -> Arc<ZoneState> {
     let mut soa = Vec::new();
     let data = [&b"\x01n\x00\x01h\x00"[..], &[0, 0, 0, serial], &[0; 16]].concat();
     push_record(&mut soa, name.as_wire(), RecordType::SOA, 60, &data);
-    let target = |server: &&UdpSocket| NotifyTarget { address: server.local_addr().unwrap(), key: None };
-    let rules = TransferRules { notify: servers.iter().map(target).collect(), ..TransferRules::default() };
+    let target = |server: &&UdpSocket| NotifyTarget {
+        address: server.local_addr().unwrap(),
+        key: None,
+    };
+    let rules = TransferRules {
+        notify: servers.iter().map(target).collect(),
+        ..TransferRules::default()
+    };
     Arc::new(ZoneState::new(name, Arc::new(rules), soa))
 }
 
@@ -36,8 +45,8 @@ fn start_notifier(server: &UdpSocket) -> Notifier {
     Notifier::with_first_wait(zones(server, 1), Vec::new(), WAIT)
 }
 
-/// Receives the next NOTIFY: returns its serial, the answer with this rcode (not sent yet) and where to send
-/// it. SOA queries are ignored.
+/// Receives the next NOTIFY: returns its serial, the answer with this rcode (not sent yet) and
+/// where to send it. SOA queries are ignored.
 async fn receive_notify(
     server: &UdpSocket,
     rcode: u8,
@@ -62,7 +71,10 @@ async fn receive_notify(
 
 /// Checks that no further NOTIFY arrives, and then the counters.
 async fn ends(server: &UdpSocket, notifier: &Notifier, counts: [u64; 3]) {
-    assert!(receive_notify(server, 0, SOON).await.is_none(), "notified once more");
+    assert!(
+        receive_notify(server, 0, SOON).await.is_none(),
+        "notified once more"
+    );
     assert_eq!(notifier.counts(), counts);
 }
 
@@ -126,19 +138,25 @@ async fn a_silent_server_holds_up_no_other() {
     let silent = server().await;
     let lively = server().await;
     let many = 3 * AT_ONCE_MAX;
-    let list = (0..many).map(|nth| zone(&format!("z{nth}.test"), &[&silent, &lively], 1)).collect();
+    let list = (0..many)
+        .map(|nth| zone(&format!("z{nth}.test"), &[&silent, &lively], 1))
+        .collect();
     let patience = Duration::from_secs(60);
-    let _notifier =
-        Notifier::with_first_wait(Arc::new(Zones::new(list, Arc::default())), Vec::new(), patience);
+    let _notifier = Notifier::with_first_wait(
+        Arc::new(Zones::new(list, Arc::default())),
+        Vec::new(),
+        patience,
+    );
     for nth in 0..many {
         let received = receive_notify(&lively, 0, patience / 4).await;
-        let (_, answer, from) = received.unwrap_or_else(|| panic!("{nth} of {many} zones were notified"));
+        let (_, answer, from) =
+            received.unwrap_or_else(|| panic!("{nth} of {many} zones were notified"));
         lively.send_to(&answer, from).await.unwrap();
     }
 }
 
-/// A secondary whose serial is ahead, say because our state was lost, acknowledges the NOTIFY but never
-/// fetches the zone: that must not count as success.
+/// A secondary whose serial is ahead, say because our state was lost, acknowledges the NOTIFY but
+/// never fetches the zone: that must not count as success.
 #[tokio::test]
 async fn detects_a_server_with_a_newer_serial() {
     for (theirs, signs, ahead) in [(1, false, 0), (2, false, 0), (5, false, 1), (5, true, 0)] {
@@ -147,7 +165,10 @@ async fn detects_a_server_with_a_newer_serial() {
         let (_, answer, from) = receive_notify(&server, 0, SILENCE).await.unwrap();
         server.send_to(&answer, from).await.unwrap();
         let mut question = [0; 512];
-        let (len, from) = timeout(SILENCE, server.recv_from(&mut question)).await.unwrap().unwrap();
+        let (len, from) = timeout(SILENCE, server.recv_from(&mut question))
+            .await
+            .unwrap()
+            .unwrap();
         assert!(len < question.len());
         // Header and question, without the OPT record.
         let mut answer = question[..HEADER_OCTETS + 8 + 4].to_vec();
@@ -156,7 +177,13 @@ async fn detects_a_server_with_a_newer_serial() {
         answer[11] = 0;
         answer.extend_from_slice(&zone("x.test", &[], theirs).soa);
         if signs {
-            push_record(&mut answer, b"\x01x\x04test\x00", RecordType::RRSIG, 60, &[0; 40]);
+            push_record(
+                &mut answer,
+                b"\x01x\x04test\x00",
+                RecordType::RRSIG,
+                60,
+                &[0; 40],
+            );
         }
         server.send_to(&answer, from).await.unwrap();
         ends(&server, &notifier, [1, 0, ahead]).await;

@@ -20,8 +20,8 @@ const ANY: u16 = 255;
 /// Where the header has the number of changes.
 const UPDATE_COUNT: usize = 8;
 
-/// Whether the server answers for the zone, and lets the key change the fence. Sends an update that deletes a record
-/// which is not there, and so changes nothing (RFC 2136 §3.4.2.4).
+/// Whether the server answers for the zone, and lets the key change the fence. Sends an update that
+/// deletes a record which is not there, and so changes nothing (RFC 2136 §3.4.2.4).
 pub(super) async fn ready(
     op: &UpdateOp,
     server: SocketAddr,
@@ -31,10 +31,18 @@ pub(super) async fn ready(
     let key = read_key(key, deadline).await?;
     let current_fence = current_fence(op, server, deadline).await?;
     let mut update = Update::new(&name(&op.zone)?, &current_fence);
-    update.delete(current_fence.name.as_wire(), RecordType::TXT, &txt("a check that changes nothing"));
+    update.delete(
+        current_fence.name.as_wire(),
+        RecordType::TXT,
+        &txt("a check that changes nothing"),
+    );
     match send(update, op, server, &key, &current_fence, deadline).await {
         // A stage has changed the fence meanwhile.
-        Err(Outcome::NotApplied { .. }) if has_changed(op, server, &current_fence, deadline).await => Ok(()),
+        Err(Outcome::NotApplied { .. })
+            if has_changed(op, server, &current_fence, deadline).await =>
+        {
+            Ok(())
+        }
         sent => sent,
     }
 }
@@ -46,10 +54,15 @@ fn name(text: &str) -> CallResult<Name> {
 async fn read_key(key: &UpdateKey, deadline: Deadline) -> CallResult<Arc<NamedSecret>> {
     let never = |why: String| not_applied(why, RetryAdvice::Never);
     let secret = read_secret(&key.secret, deadline).await;
-    let secret = secret.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
+    let secret =
+        secret.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
     let octets = from_base64(secret.reveal())
         .ok_or_else(|| never(format!("the secret of key {} is not base 64", key.name)))?;
-    Ok(Arc::new(NamedSecret::new(name(&key.name)?, key.algorithm, &octets)))
+    Ok(Arc::new(NamedSecret::new(
+        name(&key.name)?,
+        key.algorithm,
+        &octets,
+    )))
 }
 
 /// The current fence record on the server.
@@ -60,32 +73,62 @@ struct CurrentFence {
     fence: Fence,
 }
 
-pub(super) async fn fence(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> CallResult<Fence> {
-    current_fence(op, server, deadline).await.map(|current_fence| current_fence.fence)
+pub(super) async fn fence(
+    op: &UpdateOp,
+    server: SocketAddr,
+    deadline: Deadline,
+) -> CallResult<Fence> {
+    current_fence(op, server, deadline)
+        .await
+        .map(|current_fence| current_fence.fence)
 }
 
-async fn current_fence(op: &UpdateOp, server: SocketAddr, deadline: Deadline) -> CallResult<CurrentFence> {
+async fn current_fence(
+    op: &UpdateOp,
+    server: SocketAddr,
+    deadline: Deadline,
+) -> CallResult<CurrentFence> {
     let name = name(&format!("{FENCE}.{}", op.zone))?;
     let answer = dns::ask_server(server, &name, RecordType::TXT, false, deadline).await;
     let answer = answer.map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
     if !matches!(answer.rcode(), Rcode::NOERROR | Rcode::NXDOMAIN)
         || !answer.flag_names().any(|word| word == "aa")
     {
-        let why = format!("{server} does not answer for {}: {}", op.zone, answer.rcode());
+        let why = format!(
+            "{server} does not answer for {}: {}",
+            op.zone,
+            answer.rcode()
+        );
         return Err(not_applied(why, RetryAdvice::Never));
     }
     // While there is no fence, a wildcard of the zone may answer with another text.
-    let texts = answer.sections[0].iter().filter(|record| record.rtype == RecordType::TXT);
+    let texts = answer.sections[0]
+        .iter()
+        .filter(|record| record.rtype == RecordType::TXT);
     let mut fences = texts.filter_map(|record| {
-        Some((record.rdata.clone(), Fence::read(str::from_utf8(record.rdata.get(1..)?).ok()?)?))
+        Some((
+            record.rdata.clone(),
+            Fence::read(str::from_utf8(record.rdata.get(1..)?).ok()?)?,
+        ))
     });
     let (rdata, fence) = fences.next().unzip();
-    Ok(CurrentFence { name, rdata, fence: fence.unwrap_or_default() })
+    Ok(CurrentFence {
+        name,
+        rdata,
+        fence: fence.unwrap_or_default(),
+    })
 }
 
 /// Whether the fence record is known to have changed.
-async fn has_changed(op: &UpdateOp, server: SocketAddr, before: &CurrentFence, deadline: Deadline) -> bool {
-    current_fence(op, server, deadline).await.is_ok_and(|now| now.rdata != before.rdata)
+async fn has_changed(
+    op: &UpdateOp,
+    server: SocketAddr,
+    before: &CurrentFence,
+    deadline: Deadline,
+) -> bool {
+    current_fence(op, server, deadline)
+        .await
+        .is_ok_and(|now| now.rdata != before.rdata)
 }
 
 pub(super) async fn apply(
@@ -105,9 +148,17 @@ pub(super) async fn apply(
             update.replace(owner.name(), set.rtype(), set.ttl(), set.rdatas());
         }
     }
-    update.replace(current_fence.name.as_wire(), RecordType::TXT, 0, [&txt(&Fence::text(call))[..]]);
+    update.replace(
+        current_fence.name.as_wire(),
+        RecordType::TXT,
+        0,
+        [&txt(&Fence::text(call))[..]],
+    );
     send(update, op, server, &key, &current_fence, deadline).await?;
-    Ok(applied(format!("{} has the records of {} ({server})", op.zone, op.region)))
+    Ok(applied(format!(
+        "{} has the records of {} ({server})",
+        op.zone, op.region
+    )))
 }
 
 /// Signs an update and sends it to the server.
@@ -121,12 +172,18 @@ async fn send(
 ) -> CallResult<()> {
     let mut signer = TsigSigner::of_request(key);
     signer.sign(&mut message, u64::from(Clock.seconds()));
-    let answer = dns::send_message(server, &message, deadline).await.map_err(|why| match why {
-        dns::SendError::Before(why) => not_applied(why, RetryAdvice::Backoff),
-        dns::SendError::After(why) => unknown(why),
-    })?;
+    let answer = dns::send_message(server, &message, deadline)
+        .await
+        .map_err(|why| match why {
+            dns::SendError::Before(why) => not_applied(why, RetryAdvice::Backoff),
+            dns::SendError::After(why) => unknown(why),
+        })?;
     let read = Message::read(&answer).map_err(|why| unknown(format!("{server}: {why}")))?;
-    let description = format!("{server} answers {} to the update of {}", read.rcode(), op.zone);
+    let description = format!(
+        "{server} answers {} to the update of {}",
+        read.rcode(),
+        op.zone
+    );
     let (hint, retry) = match read.rcode() {
         Rcode::NOERROR => {
             let verified = signer.verify(&answer, u64::from(Clock.seconds()));
@@ -134,15 +191,16 @@ async fn send(
         }
         Rcode::NXRRSET | Rcode::YXRRSET => (
             format!(
-                ": another call has just changed {fence}, or that name has a TXT record of somebody else"
+                ": another call has just changed {fence}, or that name has a TXT record of \
+                 somebody else"
             ),
             RetryAdvice::Backoff,
         ),
         Rcode::SERVFAIL => (String::new(), RetryAdvice::Backoff),
         Rcode::NOTAUTH | Rcode::REFUSED => (
             format!(
-                ": the server must have the key with the same secret and algorithm, and let it change the stage's names and \
-                 {fence}"
+                ": the server must have the key with the same secret and algorithm, and let it \
+                 change the stage's names and {fence}"
             ),
             RetryAdvice::Never,
         ),
@@ -162,12 +220,38 @@ struct Update(Vec<u8>);
 impl Update {
     fn new(apex: &Name, current_fence: &CurrentFence) -> Self {
         let id = (fastrand::u16(..)).to_be_bytes();
-        let mut out = vec![id[0], id[1], Opcode::UPDATE.0 << 3, 0, 0, 1, 0, 1, 0, 0, 0, 0];
+        let mut out = vec![
+            id[0],
+            id[1],
+            Opcode::UPDATE.0 << 3,
+            0,
+            0,
+            1,
+            0,
+            1,
+            0,
+            0,
+            0,
+            0,
+        ];
         out.extend_from_slice(apex.as_wire());
-        out.extend([RecordType::SOA.0, Class::IN.0].map(u16::to_be_bytes).as_flattened());
-        let (class, rdata) =
-            current_fence.rdata.as_ref().map_or((NONE, &[][..]), |rdata| (Class::IN.0, rdata));
-        push(&mut out, current_fence.name.as_wire(), RecordType::TXT, class, 0, rdata);
+        out.extend(
+            [RecordType::SOA.0, Class::IN.0]
+                .map(u16::to_be_bytes)
+                .as_flattened(),
+        );
+        let (class, rdata) = current_fence
+            .rdata
+            .as_ref()
+            .map_or((NONE, &[][..]), |rdata| (Class::IN.0, rdata));
+        push(
+            &mut out,
+            current_fence.name.as_wire(),
+            RecordType::TXT,
+            class,
+            0,
+            rdata,
+        );
         Self(out)
     }
 
@@ -180,7 +264,9 @@ impl Update {
         rdatas: impl IntoIterator<Item = &'a [u8]>,
     ) {
         self.change(owner, rtype, ANY, 0, &[]);
-        rdatas.into_iter().for_each(|rdata| self.change(owner, rtype, Class::IN.0, ttl, rdata));
+        rdatas
+            .into_iter()
+            .for_each(|rdata| self.change(owner, rtype, Class::IN.0, ttl, rdata));
     }
 
     /// Deletes one record.
@@ -190,7 +276,8 @@ impl Update {
 
     fn change(&mut self, owner: &[u8], rtype: RecordType, class: u16, ttl: u32, rdata: &[u8]) {
         push(&mut self.0, owner, rtype, class, ttl, rdata);
-        let count = u16::from_be_bytes([self.0[UPDATE_COUNT], self.0[UPDATE_COUNT + 1]]).saturating_add(1);
+        let count =
+            u16::from_be_bytes([self.0[UPDATE_COUNT], self.0[UPDATE_COUNT + 1]]).saturating_add(1);
         self.0[UPDATE_COUNT..][..2].copy_from_slice(&count.to_be_bytes());
     }
 }

@@ -1,9 +1,9 @@
-//! Performs `update` stages: sets a region's records in a zone that is served elsewhere, through a dynamic update or
-//! Amazon Route 53.
+//! Performs `update` stages: sets a region's records in a zone that is served elsewhere, through a
+//! dynamic update or Amazon Route 53.
 //!
-//! A TXT record in the zone, the fence, names the call that set the records last. A change succeeds only if the fence
-//! is unchanged since it was read, so a late call changes nothing. After a lost answer, the fence shows whether the
-//! change was applied.
+//! A TXT record in the zone, the fence, names the call that set the records last. A change succeeds
+//! only if the fence is unchanged since it was read, so a late call changes nothing. After a lost
+//! answer, the fence shows whether the change was applied.
 //!
 //! Invariants: an outcome never claims more than is known, and a call ends by its deadline.
 
@@ -32,7 +32,9 @@ pub async fn perform(net: &Net, call: &Call, op: &UpdateOp, deadline: Deadline) 
         (ZoneHost::Server { server, .. }, Act::Observe) => {
             observed(call, op, dynamic::fence(op, *server, deadline).await)
         }
-        (ZoneHost::Route53 { route53 }, Act::Apply) => route53::apply(net, call, op, route53, deadline).await,
+        (ZoneHost::Route53 { route53 }, Act::Apply) => {
+            route53::apply(net, call, op, route53, deadline).await
+        }
         (ZoneHost::Route53 { route53 }, Act::Observe) => {
             observed(call, op, route53::fence(net, op, route53, deadline).await)
         }
@@ -58,7 +60,9 @@ fn records(op: &UpdateOp) -> Result<Zone, String> {
     let text: String = lines.map(|line| format!("{line}\n")).collect();
     let source = SourceText::new("records", format!("$TTL {}\n{text}", op.ttl));
     let mut no_files = |_: &std::path::Path| Err("no files here".to_owned());
-    zone::parse_view(&source, &apex, &mut no_files).map(|(zone, _)| zone).map_err(|wrong| wrong.brief())
+    zone::parse_view(&source, &apex, &mut no_files)
+        .map(|(zone, _)| zone)
+        .map_err(|wrong| wrong.brief())
 }
 
 /// What the fence says: the token of the call that has set it, and that call's key.
@@ -73,8 +77,14 @@ impl Fence {
     fn read(text: &str) -> Option<Self> {
         let (token, key) = text.split_once(' ')?;
         let (epoch, index) = token.split_once('.')?;
-        let token = Token { epoch: epoch.parse().ok()?, index: index.parse().ok()? };
-        Some(Self { token, key: key.to_owned() })
+        let token = Token {
+            epoch: epoch.parse().ok()?,
+            index: index.parse().ok()?,
+        };
+        Some(Self {
+            token,
+            key: key.to_owned(),
+        })
     }
 
     /// The text that a call sets.
@@ -84,13 +94,17 @@ impl Fence {
         text
     }
 
-    /// Ends a call that a newer call has overtaken. All stages share the fence of a zone, so concurrent stages of one
-    /// daemon overtake each other. Such a stage is retried with a newer token.
+    /// Ends a call that a newer call has overtaken. All stages share the fence of a zone, so
+    /// concurrent stages of one daemon overtake each other. Such a stage is retried with a newer
+    /// token.
     fn admit(&self, call: &Call, op: &UpdateOp) -> CallResult<()> {
         if self.token <= call.token {
             return Ok(());
         }
-        let reason = format!("{} was changed by a newer call, {} {}", op.zone, self.token, self.key);
+        let reason = format!(
+            "{} was changed by a newer call, {} {}",
+            op.zone, self.token, self.key
+        );
         Err(if self.token.epoch == call.token.epoch {
             not_applied(reason, RetryAdvice::Backoff)
         } else {
@@ -115,7 +129,12 @@ fn observed(call: &Call, op: &UpdateOp, fence: CallResult<Fence>) -> CallResult<
 type CallResult<T> = Result<T, Outcome>;
 
 fn applied(detail: impl Into<String>) -> Outcome {
-    Outcome::Applied { detail: detail.into(), outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }
+    Outcome::Applied {
+        detail: detail.into(),
+        outputs: BTreeMap::new(),
+        owed: None,
+        also_owed: Vec::new(),
+    }
 }
 
 fn not_applied(reason: impl Into<String>, retry: RetryAdvice) -> Outcome {
@@ -123,5 +142,8 @@ fn not_applied(reason: impl Into<String>, retry: RetryAdvice) -> Outcome {
 }
 
 fn unknown(reason: impl Into<String>) -> Outcome {
-    Outcome::Unknown { reason: reason.into(), shut: None }
+    Outcome::Unknown {
+        reason: reason.into(),
+        shut: None,
+    }
 }

@@ -1,5 +1,5 @@
-//! Fills the additional section with records at the names that an answer refers to, because resolvers ask for
-//! these next. Only whole record sets are added, as far as they fit.
+//! Fills the additional section with records at the names that an answer refers to, because
+//! resolvers ask for these next. Only whole record sets are added, as far as they fit.
 
 use pointsman_table::{Answers, Drawn, Node, Set, Variant};
 use pointsman_wire::{NAME_OCTETS_MAX, RecordType};
@@ -41,14 +41,18 @@ impl<'t> Walk<'_, '_, 't> {
         let Origin { node, set, .. } = origin;
         let image = self.table.image();
         let labels = self.labels;
-        // The addresses of a zone's own name servers are needed even if they lie below a delegation.
+        // The addresses of a zone's own name servers are needed even if they lie below a
+        // delegation.
         let glue_of = (set.rtype == RecordType::NS).then_some(node.zone());
         let mut buffer = [0; NAME_OCTETS_MAX];
         let targets = set.targets().filter_map(|at| {
             if set.is_own_target(at) {
                 Some((at, *node))
             } else {
-                Some((at, image.target(labels, set.name_at(at, node.name(), &mut buffer)?, glue_of)?))
+                Some((
+                    at,
+                    image.target(labels, set.name_at(at, node.name(), &mut buffer)?, glue_of)?,
+                ))
             }
         });
         let mut added = [0; TARGETS_MAX];
@@ -67,11 +71,15 @@ impl<'t> Walk<'_, '_, 't> {
 
     /// Adds the records of one target; `None` if one of the sets does not fit.
     fn add_target(&mut self, origin: &Origin<'_, 't>, target: &Node<'t>, at: usize) -> Option<()> {
-        // A target that equals the owner name is the name that was asked for. With a wildcard, that is not
-        // the node's name.
+        // A target that equals the owner name is the name that was asked for. With a wildcard, that
+        // is not the node's name.
         let own = origin.set.is_own_target(at).then_some(self.owner);
         let at = origin.at + at;
-        let given = if origin.set.rtype.is_binding() { self.given(origin, target) } else { None };
+        let given = if origin.set.rtype.is_binding() {
+            self.given(origin, target)
+        } else {
+            None
+        };
         for rtype in origin.set.rtype.additional_types() {
             if *rtype == origin.set.rtype && target.id() == origin.node.id() {
                 // This set is the answer itself, and no set may appear twice in a message.
@@ -80,11 +88,14 @@ impl<'t> Walk<'_, '_, 't> {
             let before = self.reply.mark();
             let added = match given.as_ref().filter(|given| given.answers.gives(*rtype)) {
                 Some(given) => {
-                    let Some((id, set)) = given.drawn.and_then(|drawn| drawn.set(*rtype)) else { continue };
+                    let Some((id, set)) = given.drawn.and_then(|drawn| drawn.set(*rtype)) else {
+                        continue;
+                    };
                     let owner = own.unwrap_or(Owner { at, end: at });
                     let put = self.reply.put_set(Section::Additional, &set, owner);
                     put.and_then(|_| {
-                        self.add_service_signatures(Section::Additional, target, id, &set, owner).ok()
+                        self.add_service_signatures(Section::Additional, target, id, &set, owner)
+                            .ok()
                     })
                 }
                 None => match (target.set(*rtype), own) {
@@ -92,7 +103,10 @@ impl<'t> Walk<'_, '_, 't> {
                     (Some(set), None) => self.add_set(target, &set, at),
                     (Some(set), Some(owner)) => {
                         let put = self.reply.put_set(Section::Additional, &set, owner);
-                        put.and_then(|_| self.add_signatures(Section::Additional, target, &set, owner).ok())
+                        put.and_then(|_| {
+                            self.add_signatures(Section::Additional, target, &set, owner)
+                                .ok()
+                        })
                     }
                 },
             };
@@ -104,9 +118,9 @@ impl<'t> Walk<'_, '_, 't> {
         Some(())
     }
 
-    /// What the service at a target answers this time; `None` if there is no service. Resolvers cache the
-    /// additional section for all their clients, so records that were chosen for the network of one client
-    /// are left out (RFC 9460 §4.4).
+    /// What the service at a target answers this time; `None` if there is no service. Resolvers
+    /// cache the additional section for all their clients, so records that were chosen for the
+    /// network of one client are left out (RFC 9460 §4.4).
     fn given(&mut self, origin: &Origin<'_, 't>, target: &Node<'t>) -> Option<Given<'t>> {
         let answers = self.table.answers(self.table.image().service_at(target)?)?;
         let (drawn, scope) = match origin.drawn {
@@ -117,11 +131,14 @@ impl<'t> Walk<'_, '_, 't> {
                 (Drawn::Nodata | Drawn::Servfail, scope) => (None, scope),
             },
         };
-        Some(Given { answers, drawn: if scope == 0 { drawn } else { None } })
+        Some(Given {
+            answers,
+            drawn: if scope == 0 { drawn } else { None },
+        })
     }
 
-    /// Adds the addresses of the name server whose name is at offset `at` of the reply; `None` if one of the
-    /// address families does not fit.
+    /// Adds the addresses of the name server whose name is at offset `at` of the reply; `None` if
+    /// one of the address families does not fit.
     pub(super) fn add_addresses(&mut self, node: &Node<'t>, at: usize) -> Option<()> {
         for rtype in [RecordType::A, RecordType::AAAA] {
             let Some(set) = node.set(rtype) else { continue };

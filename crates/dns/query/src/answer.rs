@@ -21,11 +21,11 @@ use super::update::is_update;
 use super::worker_state::WorkerState;
 use super::{shortcut, transfer, update};
 
-/// Answers a message; `None` if it gets no answer. The answer is written to the start of `out`. It is never
-/// longer than the client accepts, nor than `out`.
+/// Answers a message; `None` if it gets no answer. The answer is written to the start of `out`. It
+/// is never longer than the client accepts, nor than `out`.
 ///
-/// This runs for every packet, so it never allocates, locks, reads the clock or panics. The exceptions are
-/// zone differences and signed messages (TSIG), which allocate.
+/// This runs for every packet, so it never allocates, locks, reads the clock or panics. The
+/// exceptions are zone differences and signed messages (TSIG), which allocate.
 #[inline]
 pub fn answer(
     message: &[u8],
@@ -45,7 +45,8 @@ pub fn answer(
     length
 }
 
-/// The general path. It is not inlined: with both paths in one function, the compiler stops inlining their lookups.
+/// The general path. It is not inlined: with both paths in one function, the compiler stops
+/// inlining their lookups.
 #[inline(never)]
 fn reply(
     message: &[u8],
@@ -55,8 +56,8 @@ fn reply(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     match Query::read(message) {
-        // IXFR over UDP: the difference is put together for each request. This allocates, so only addresses that may
-        // fetch the zone reach this branch.
+        // IXFR over UDP: the difference is put together for each request. This allocates, so only
+        // addresses that may fetch the zone reach this branch.
         Ok(query)
             if query.question.rtype == RecordType::IXFR
                 && asker.transport == Transport::Udp
@@ -66,18 +67,28 @@ fn reply(
         }
         Ok(query) if query.has_tsig => answer_signed(message, &query, out, table, asker, worker),
         Ok(Query { question, edns, .. }) => {
-            let (mut reply, cookie_status) =
-                start(message, question.octets, edns.as_ref(), out, table, asker, worker)?;
+            let (mut reply, cookie_status) = start(
+                message,
+                question.octets,
+                edns.as_ref(),
+                out,
+                table,
+                asker,
+                worker,
+            )?;
             match demand(table, asker, edns.as_ref(), cookie_status) {
                 CookieDemand::Nothing => match refusal(&question) {
                     None => {
                         let limit = limited(table, asker, cookie_status);
-                        if let Err(stop) = resolve(&mut reply, &question, table, asker.client, limit, worker)
+                        if let Err(stop) =
+                            resolve(&mut reply, &question, table, asker.client, limit, worker)
                         {
                             end(&mut reply, stop, asker.transport, &mut worker.counts);
                         }
                     }
-                    Some((rcode, explanation)) => refuse(&mut reply, &question, table, rcode, explanation),
+                    Some((rcode, explanation)) => {
+                        refuse(&mut reply, &question, table, rcode, explanation)
+                    }
                 },
                 CookieDemand::Cookie => reply.set_rcode(Rcode::BADCOOKIE),
                 CookieDemand::Connection => reply.cut_short(),
@@ -85,10 +96,17 @@ fn reply(
             finish(reply, table, asker, cookie_status, worker)
         }
         Err(QueryFault::Ignore) => None,
-        Err(QueryFault::Reply { rcode, question, edns }) => {
+        Err(QueryFault::Reply {
+            rcode,
+            question,
+            edns,
+        }) => {
             let mut rcode = rcode;
             if question.is_some() && rcode == Rcode::NOTIMP && is_update(message) {
-                let takes = matches!(asker.transport, Transport::Udp | Transport::Tcp | Transport::Tls);
+                let takes = matches!(
+                    asker.transport,
+                    Transport::Udp | Transport::Tcp | Transport::Tls
+                );
                 match update::refusal(table, takes) {
                     None => {
                         worker.is_update = true;
@@ -98,7 +116,9 @@ fn reply(
                 }
             }
             let rcode = match question {
-                Some(question) if rcode == Rcode::NOTIMP && is_notify(message) => notified(&question, table),
+                Some(question) if rcode == Rcode::NOTIMP && is_notify(message) => {
+                    notified(&question, table)
+                }
                 _ => rcode,
             };
             let question = question.map_or(&[][..], |question| question.octets);
@@ -124,7 +144,15 @@ fn difference(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     let edns = query.edns.as_ref();
-    let (mut reply, cookie_status) = start(message, query.question.octets, edns, out, table, asker, worker)?;
+    let (mut reply, cookie_status) = start(
+        message,
+        query.question.octets,
+        edns,
+        out,
+        table,
+        asker,
+        worker,
+    )?;
     // A TSIG key proves the client's address as well as a cookie does.
     match demand(table, asker, edns, cookie_status) {
         CookieDemand::Cookie if !query.has_tsig => {
@@ -138,7 +166,13 @@ fn difference(
         _ => {}
     }
     let zone = transfer::zone_asked(&query.question, table)?;
-    match judge((Kind::Transfer, u32::from(zone)), table, asker, cookie_status, worker) {
+    match judge(
+        (Kind::Transfer, u32::from(zone)),
+        table,
+        asker,
+        cookie_status,
+        worker,
+    ) {
         RrlAction::Send => {}
         RrlAction::Slip => {
             reply.cut_short();
@@ -163,18 +197,27 @@ fn slip(
     asker: &Asker,
     worker: &mut WorkerState,
 ) -> Option<usize> {
-    let (mut reply, _) =
-        start(message, query.question.octets, query.edns.as_ref(), out, table, asker, worker)?;
+    let (mut reply, _) = start(
+        message,
+        query.question.octets,
+        query.edns.as_ref(),
+        out,
+        table,
+        asker,
+        worker,
+    )?;
     reply.cut_short();
     reply.finish(&mut worker.counts)
 }
 
 fn is_notify(message: &[u8]) -> bool {
-    message.get(2).is_some_and(|flags| Opcode(flags >> 3 & 15) == Opcode::NOTIFY)
+    message
+        .get(2)
+        .is_some_and(|flags| Opcode(flags >> 3 & 15) == Opcode::NOTIFY)
 }
 
-/// The response code for a NOTIFY message. Our zones come from files and not from a primary, so a NOTIFY never applies
-/// (RFC 1996 §3.10: such a message is to be logged and ignored).
+/// The response code for a NOTIFY message. Our zones come from files and not from a primary, so a
+/// NOTIFY never applies (RFC 1996 §3.10: such a message is to be logged and ignored).
 #[cold]
 fn notified(question: &Question<'_>, table: &Table) -> Rcode {
     match transfer::zone_asked(question, table) {
@@ -193,8 +236,8 @@ fn end(reply: &mut Reply<'_>, stop: Stop, transport: Transport, counts: &mut Cou
             reply.set_rcode(Rcode::NOERROR);
             reply.set_truncated();
         }
-        // This reply is not sent: the rate limit drops it, or replaces it by one that sends the client to
-        // TCP.
+        // This reply is not sent: the rate limit drops it, or replaces it by one that sends the
+        // client to TCP.
         Stop::Withheld => {
             reply.set_rcode(Rcode::NOERROR);
             reply.set_truncated();
@@ -227,8 +270,12 @@ fn start<'a>(
         let mut opt = Opt::to(edns);
         let options = &edns.options;
         if let Some(cookie) = &options.cookie {
-            (cookie_status, opt.cookie) =
-                check_and_renew(cookie, asker.client, worker.now, &dns_runtime.cookie_secrets);
+            (cookie_status, opt.cookie) = check_and_renew(
+                cookie,
+                asker.client,
+                worker.now,
+                &dns_runtime.cookie_secrets,
+            );
             match cookie_status {
                 CookieStatus::Missing => {}
                 CookieStatus::New => worker.counts.add(Counter::CookieNew),
@@ -239,7 +286,8 @@ fn start<'a>(
         if options.nsid {
             opt.nsid = dns_runtime.dns_options.nsid.as_deref().unwrap_or_default();
         }
-        // HTTP and QUIC have idle timeouts of their own (RFC 9250 §5.5.2), and UDP has no connections.
+        // HTTP and QUIC have idle timeouts of their own (RFC 9250 §5.5.2), and UDP has no
+        // connections.
         if options.keepalive && matches!(asker.transport, Transport::Tcp | Transport::Tls) {
             opt.keepalive = Some(dns_runtime.keepalive).filter(|units| *units > 0);
         }
@@ -249,7 +297,10 @@ fn start<'a>(
     });
     let limit = match limit(asker.transport, edns) {
         limit if asker.transport.is_connected() || cookie_status == CookieStatus::Known => limit,
-        limit => dns_runtime.dns_options.unverified_udp_max.map_or(limit, |max| limit.min(usize::from(max))),
+        limit => dns_runtime
+            .dns_options
+            .unverified_udp_max
+            .map_or(limit, |max| limit.min(usize::from(max))),
     };
     Reply::start(message, question, opt, out, limit).map(|reply| (reply, cookie_status))
 }
@@ -292,7 +343,9 @@ fn finish(
     worker: &mut WorkerState,
 ) -> Option<usize> {
     let action = judge(reply.about(), table, asker, cookie_status, worker);
-    worker.tally.settle(|| action == RrlAction::Send && reply.has_usable_answer());
+    worker
+        .tally
+        .settle(|| action == RrlAction::Send && reply.has_usable_answer());
     match action {
         RrlAction::Send => {}
         RrlAction::Slip => reply.cut_short(),
@@ -301,12 +354,20 @@ fn finish(
     reply.finish(&mut worker.counts)
 }
 
-/// The rate limit for this client; `None` if there is none, or if a connection or cookie has proved its
-/// address.
+/// The rate limit for this client; `None` if there is none, or if a connection or cookie has proved
+/// its address.
 #[inline]
-fn limited<'t>(table: &'t Table, asker: &Asker, cookie_status: CookieStatus) -> Option<&'t RateLimit> {
+fn limited<'t>(
+    table: &'t Table,
+    asker: &Asker,
+    cookie_status: CookieStatus,
+) -> Option<&'t RateLimit> {
     let rules = table.dns_runtime().dns_options.rate_limit.as_ref();
-    if !asker.transport.is_connected() && cookie_status != CookieStatus::Known { rules } else { None }
+    if !asker.transport.is_connected() && cookie_status != CookieStatus::Known {
+        rules
+    } else {
+        None
+    }
 }
 
 /// Applies the rate limit to an answer and counts the outcome. To be called once per answer.
@@ -318,8 +379,12 @@ fn judge(
     cookie_status: CookieStatus,
     worker: &mut WorkerState,
 ) -> RrlAction {
-    let Some(rules) = limited(table, asker, cookie_status) else { return RrlAction::Send };
-    let action = worker.limiter.judge(rules, asker.client, about, worker.now, &mut worker.rng);
+    let Some(rules) = limited(table, asker, cookie_status) else {
+        return RrlAction::Send;
+    };
+    let action = worker
+        .limiter
+        .judge(rules, asker.client, about, worker.now, &mut worker.rng);
     match action {
         RrlAction::Send => {}
         RrlAction::Slip => worker.counts.add(Counter::RateSlipped),
@@ -328,18 +393,21 @@ fn judge(
     action
 }
 
-/// Longest answer that the client accepts (RFC 6891 §6.2.3: a payload size below 512 counts as 512).
+/// Longest answer that the client accepts (RFC 6891 §6.2.3: a payload size below 512 counts as
+/// 512).
 #[inline]
 fn limit(transport: Transport, edns: Option<&Edns<'_>>) -> usize {
     match (transport, edns) {
-        (Transport::Udp, Some(edns)) => usize::from(edns.payload.clamp(PLAIN_UDP_PAYLOAD, UDP_PAYLOAD)),
+        (Transport::Udp, Some(edns)) => {
+            usize::from(edns.payload.clamp(PLAIN_UDP_PAYLOAD, UDP_PAYLOAD))
+        }
         (Transport::Udp, None) => usize::from(PLAIN_UDP_PAYLOAD),
         _ => usize::from(u16::MAX),
     }
 }
 
-/// Replies to a question that the zones do not answer: with the server's identity, if it asks for that, or
-/// with an error.
+/// Replies to a question that the zones do not answer: with the server's identity, if it asks for
+/// that, or with an error.
 #[cold]
 fn refuse(
     reply: &mut Reply<'_>,
@@ -375,15 +443,18 @@ fn refusal(question: &Question<'_>) -> Option<(Rcode, Option<Explanation>)> {
         (Class::IN, RecordType::AXFR | RecordType::IXFR) => {
             Some((Rcode::REFUSED, Some(Explanation::Prohibited)))
         }
-        // These types occur in messages only, not in zones (RFC 6895 §3.1; for NXNAME: RFC 9824 §3.5).
+        // These types occur in messages only, not in zones (RFC 6895 §3.1; for NXNAME: RFC 9824
+        // §3.5).
         (Class::IN, _) => Some((Rcode::FORMERR, None)),
-        // We are authoritative for class IN only; class `ANY` would ask for all classes (RFC 1035 §3.2.5).
+        // We are authoritative for class IN only; class `ANY` would ask for all classes (RFC 1035
+        // §3.2.5).
         _ => Some((Rcode::REFUSED, Some(Explanation::NotAuthoritative))),
     }
 }
 
-/// Answers a query that has a TSIG record (RFC 8945 §5): checks the signature, answers the query like any other, and
-/// signs the answer. A client without a valid key gets only an error. Such queries are rare, and allocate.
+/// Answers a query that has a TSIG record (RFC 8945 §5): checks the signature, answers the query
+/// like any other, and signs the answer. A client without a valid key gets only an error. Such
+/// queries are rare, and allocate.
 #[cold]
 #[inline(never)]
 fn answer_signed(
@@ -401,19 +472,37 @@ fn answer_signed(
         Checked::Good(mut signature) => {
             // The answer must leave room for our own signature.
             let room = room.checked_sub(signature.signer.octets())?;
-            let len = reply(&signature.request, out.get_mut(..room)?, table, asker, worker)?;
+            let len = reply(
+                &signature.request,
+                out.get_mut(..room)?,
+                table,
+                asker,
+                worker,
+            )?;
             let mut answer = out.get(..len)?.to_vec();
-            // The answer gets the ID that the message came with, which may differ from the one that was
-            // signed (RFC 8945 §5.2).
-            answer.first_chunk_mut::<2>()?.copy_from_slice(message.get(..2)?);
+            // The answer gets the ID that the message came with, which may differ from the one that
+            // was signed (RFC 8945 §5.2).
+            answer
+                .first_chunk_mut::<2>()?
+                .copy_from_slice(message.get(..2)?);
             signature.signer.sign(&mut answer, now);
             answer
         }
         refused => {
-            let rcode = if matches!(refused, Checked::Malformed) { Rcode::FORMERR } else { Rcode::NOTAUTH };
+            let rcode = if matches!(refused, Checked::Malformed) {
+                Rcode::FORMERR
+            } else {
+                Rcode::NOTAUTH
+            };
             let mut packer = Packer::new(&head(message, &query.question), room);
             packer.set_rcode(rcode);
-            match judge((Kind::Error, 0), table, asker, CookieStatus::Missing, worker) {
+            match judge(
+                (Kind::Error, 0),
+                table,
+                asker,
+                CookieStatus::Missing,
+                worker,
+            ) {
                 RrlAction::Send => {}
                 RrlAction::Slip => return slip(message, query, out, table, asker, worker),
                 RrlAction::Drop => return None,

@@ -1,5 +1,6 @@
-//! The server's identity: TXT records of class CHAOS at `id.server` and `version.server`, and at the names
-//! that BIND uses for them (RFC 4892). If the operator has configured no text, the question is refused.
+//! The server's identity: TXT records of class CHAOS at `id.server` and `version.server`, and at
+//! the names that BIND uses for them (RFC 4892). If the operator has configured no text, the
+//! question is refused.
 
 use pointsman_config::Chaos;
 use pointsman_wire::{Class, Question, RecordType};

@@ -75,7 +75,8 @@ counters! {
     CookieWrong "cookie_wrong",
     /// Answers dropped by the rate limit.
     RateDropped "rate_dropped",
-    /// Answers that the rate limit replaced by truncated ones, so that real clients ask again over TCP.
+    /// Answers that the rate limit replaced by truncated ones, so that real clients ask again over
+    /// TCP.
     RateSlipped "rate_slipped",
     /// Answers over UDP that the kernel did not accept.
     Unsent "unsent",
@@ -119,13 +120,14 @@ counters! {
     QuicRefused "quic_refused",
     /// QUIC connections closed because of a failed handshake or a breach of RFC 9250.
     QuicBroken "quic_broken",
-    /// Connections closed because their PROXY header was invalid, or because the peer is not a configured
-    /// load balancer.
+    /// Connections closed because their PROXY header was invalid, or because the peer is not a
+    /// configured load balancer.
     ProxyRefused "proxy_refused",
-    /// Connections of any kind that were closed to make room for new ones, because they had been idle the longest.
+    /// Connections of any kind that were closed to make room for new ones, because they had been
+    /// idle the longest.
     Displaced "displaced",
-    /// Signatures made while answering: for names that do not exist, and for records that come from a
-    /// wildcard.
+    /// Signatures made while answering: for names that do not exist, and for records that come from
+    /// a wildcard.
     SealMade "signature_made",
     /// Such signatures that were found in the cache.
     SealFound "signature_found",
@@ -174,10 +176,16 @@ impl Counts {
 
     /// Messages received over all transports.
     pub fn messages(&self) -> u64 {
-        [Counter::Udp, Counter::Tcp, Counter::Tls, Counter::Https, Counter::Quic]
-            .into_iter()
-            .map(|transport| self[transport])
-            .sum()
+        [
+            Counter::Udp,
+            Counter::Tcp,
+            Counter::Tls,
+            Counter::Https,
+            Counter::Quic,
+        ]
+        .into_iter()
+        .map(|transport| self[transport])
+        .sum()
     }
 
     /// Each counter with its value.

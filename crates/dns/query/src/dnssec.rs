@@ -1,8 +1,8 @@
-//! The DNSSEC records that a signed zone adds for clients that ask for them (DO, RFC 3225): signatures over
-//! every record set, and proofs of what does not exist.
+//! The DNSSEC records that a signed zone adds for clients that ask for them (DO, RFC 3225):
+//! signatures over every record set, and proofs of what does not exist.
 //!
-//! No record set of a signed zone is sent without its signature. If the signature is missing, the answer is
-//! SERVFAIL; if it does not fit, the set is left out too.
+//! No record set of a signed zone is sent without its signature. If the signature is missing, the
+//! answer is SERVFAIL; if it does not fit, the set is left out too.
 
 use pointsman_table::{Apex, Node, Set, SetId, Signed, SignedZone, TTL_AT};
 use pointsman_wire::{RecordType, is_wildcard, name_len};
@@ -47,8 +47,12 @@ impl<'t> Walk<'_, '_, 't> {
         set: &Set<'t>,
         owner: Owner,
     ) -> Outcome {
-        let Some(signed) = self.signed else { return Ok(()) };
-        let Some(zone) = signed.zone(node.zone()) else { return Ok(()) };
+        let Some(signed) = self.signed else {
+            return Ok(());
+        };
+        let Some(zone) = signed.zone(node.zone()) else {
+            return Ok(());
+        };
         if let Some(name) = self.expanded(node) {
             return self.add_wildcard_signatures(
                 (zone, node.zone(), signed.epoch()),
@@ -63,12 +67,16 @@ impl<'t> Walk<'_, '_, 't> {
             let unions = self.table.unions(self.table.image().service_at(node)?)?;
             unions.block(node.service_name() as u32)?.drawn(id)
         };
-        let signatures = signed.block(node).and_then(|block| block.drawn(id)).or_else(union);
+        let signatures = signed
+            .block(node)
+            .and_then(|block| block.drawn(id))
+            .or_else(union);
         let ttl = u32::from_be_bytes(set.ttl());
         self.put_signatures(section, signatures, owner, ttl)
     }
 
-    /// Answers for `node` with a set of addresses that belongs to `source`, with a TTL of at most `ttl_max`.
+    /// Answers for `node` with a set of addresses that belongs to `source`, with a TTL of at most
+    /// `ttl_max`.
     pub(super) fn put_borrowed(
         &mut self,
         node: &Node<'t>,
@@ -77,7 +85,9 @@ impl<'t> Walk<'_, '_, 't> {
         ttl_max: u32,
     ) -> Outcome {
         self.put_within(Section::Answer, set, self.owner, ttl_max)?;
-        let Some((signed, zone)) = self.signed.and_then(|signed| Some((signed, signed.zone(node.zone())?)))
+        let Some((signed, zone)) = self
+            .signed
+            .and_then(|signed| Some((signed, signed.zone(node.zone())?)))
         else {
             return Ok(());
         };
@@ -85,11 +95,23 @@ impl<'t> Walk<'_, '_, 't> {
             return Err(Stop::Withheld);
         }
         let name = Expanded(self.owner.end - self.owner.at);
-        let claim = Claim::Expanded { wildcard: source.tag(), owner: source.name(), set: *set };
+        let claim = Claim::Expanded {
+            wildcard: source.tag(),
+            owner: source.name(),
+            set: *set,
+        };
         let of = (zone, node.zone(), signed.epoch());
         let OnlineSignatures { signatures, .. } =
-            self.signer.signatures_for(of, name.get(self.name), claim, self.counts)?;
-        put_within(self.reply, Section::Answer, &signatures, self.owner, ttl_max).map(drop)
+            self.signer
+                .signatures_for(of, name.get(self.name), claim, self.counts)?;
+        put_within(
+            self.reply,
+            Section::Answer,
+            &signatures,
+            self.owner,
+            ttl_max,
+        )
+        .map(drop)
     }
 
     fn add_zone_signatures(
@@ -100,15 +122,33 @@ impl<'t> Walk<'_, '_, 't> {
         set: &Set<'t>,
         owner: Owner,
     ) -> Outcome {
-        let Some(zone) = signed.zone(node.zone()) else { return Ok(()) };
-        // A DNAME is owned by a name above the queried one. There a label `*` is a label like any other.
-        let expanded = if owner.at == self.owner.at { self.expanded(node) } else { None };
+        let Some(zone) = signed.zone(node.zone()) else {
+            return Ok(());
+        };
+        // A DNAME is owned by a name above the queried one. There a label `*` is a label like any
+        // other.
+        let expanded = if owner.at == self.owner.at {
+            self.expanded(node)
+        } else {
+            None
+        };
         let Some(name) = expanded else {
-            let renumbered = if set.rtype == RecordType::SOA { zone.soa_signature() } else { None };
+            let renumbered = if set.rtype == RecordType::SOA {
+                zone.soa_signature()
+            } else {
+                None
+            };
             let signatures = renumbered.or_else(|| signed.block(node)?.signature(set.rtype));
             return self.put_signatures(section, signatures, owner, u32::MAX);
         };
-        self.add_wildcard_signatures((zone, node.zone(), signed.epoch()), name, section, node, set, owner)
+        self.add_wildcard_signatures(
+            (zone, node.zone(), signed.epoch()),
+            name,
+            section,
+            node,
+            set,
+            owner,
+        )
     }
 
     /// Signs a set that a wildcard provides for the current name.
@@ -121,13 +161,21 @@ impl<'t> Walk<'_, '_, 't> {
         set: &Set<'t>,
         owner: Owner,
     ) -> Outcome {
-        let claim = Claim::Expanded { wildcard: node.tag(), owner: node.name(), set: *set };
+        let claim = Claim::Expanded {
+            wildcard: node.tag(),
+            owner: node.name(),
+            set: *set,
+        };
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
         let OnlineSignatures { signatures, .. } =
-            self.signer.signatures_for(of, name.get(self.name), claim, self.counts)?;
-        self.reply.put_set(section, &signatures, owner).ok_or(Stop::Truncated).map(|_| ())
+            self.signer
+                .signatures_for(of, name.get(self.name), claim, self.counts)?;
+        self.reply
+            .put_set(section, &signatures, owner)
+            .ok_or(Stop::Truncated)
+            .map(|_| ())
     }
 
     /// Whether the current name is one that this wildcard node matches.
@@ -151,7 +199,8 @@ impl<'t> Walk<'_, '_, 't> {
         ttl_max: u32,
     ) -> Outcome {
         let signatures = signatures.ok_or(Stop::Unsigned)?;
-        self.put_within(section, &signatures, owner, ttl_max).map(drop)
+        self.put_within(section, &signatures, owner, ttl_max)
+            .map(drop)
     }
 
     fn put_within(
@@ -164,31 +213,42 @@ impl<'t> Walk<'_, '_, 't> {
         put_within(self.reply, section, set, owner, ttl_max)
     }
 
-    /// Answers queries for records that a zone has only because it is signed, such as its keys, and queries
-    /// for signatures.
+    /// Answers queries for records that a zone has only because it is signed, such as its keys, and
+    /// queries for signatures.
     pub(super) fn put_own(&mut self, signed: &'t Signed, node: &Node<'t>) -> Result<bool, Stop> {
         if self.expanded(node).is_some() {
             return Ok(false);
         }
-        let Some(block) = signed.block(node) else { return Ok(false) };
+        let Some(block) = signed.block(node) else {
+            return Ok(false);
+        };
         let set = match self.rtype {
             RecordType::RRSIG => block.some_signature(),
             rtype => block.set(rtype),
         };
         let Some(set) = set else { return Ok(false) };
-        self.reply.put_set(Section::Answer, &set, self.owner).ok_or(Stop::Truncated)?;
+        self.reply
+            .put_set(Section::Answer, &set, self.owner)
+            .ok_or(Stop::Truncated)?;
         if self.signed.is_some() && self.rtype != RecordType::RRSIG {
-            self.put_signatures(Section::Answer, block.signature(set.rtype), self.owner, u32::MAX)?;
+            self.put_signatures(
+                Section::Answer,
+                block.signature(set.rtype),
+                self.owner,
+                u32::MAX,
+            )?;
         }
         Ok(true)
     }
 
-    /// Denies a name or a type. The SOA record says how long the denial may be cached (RFC 2308 §3), and an
-    /// NSEC record proves it. Neither gets a TTL above `ttl_max`.
+    /// Denies a name or a type. The SOA record says how long the denial may be cached (RFC 2308
+    /// §3), and an NSEC record proves it. Neither gets a TTL above `ttl_max`.
     pub(super) fn deny(&mut self, apex: &Apex<'t>, ttl_max: u32, denied: Denied<'t>) -> Outcome {
         let owner = self.owner.ancestor(apex.len);
         let ttl = ttl_max.min(u32::from_be_bytes(apex.negative.ttl()));
-        let zone = self.signed.and_then(|signed| Some((signed, signed.zone(apex.zone)?)));
+        let zone = self
+            .signed
+            .and_then(|signed| Some((signed, signed.zone(apex.zone)?)));
         let Some((signed, zone)) = zone else {
             let at = self.put_within(Section::Authority, &apex.negative, owner, ttl)?;
             self.renumber(apex.zone, &apex.negative, at);
@@ -204,7 +264,8 @@ impl<'t> Walk<'_, '_, 't> {
         self.renumber(apex.zone, &apex.negative, at);
         self.put_signatures(
             section,
-            zone.soa_signature().or_else(|| zone.image_soa_signature(signed)),
+            zone.soa_signature()
+                .or_else(|| zone.image_soa_signature(signed)),
             owner,
             ttl,
         )?;
@@ -224,39 +285,55 @@ impl<'t> Walk<'_, '_, 't> {
         let len = self.owner.end - self.owner.at;
         let (name, claim) = match denied {
             Denied::Name => {
-                // In a compact denial the name exists for DNSSEC, but its only record type means that it does
-                // not. Clients that understand this also get the code NXDOMAIN (RFC 9824 §5.1).
+                // In a compact denial the name exists for DNSSEC, but its only record type means
+                // that it does not. Clients that understand this also get the code NXDOMAIN (RFC
+                // 9824 §5.1).
                 self.reply.set_compact();
                 (Expanded(len), Claim::Absent)
             }
             Denied::Type(node) => {
                 let block = signed.block(&node);
                 let Some(name) = self.expanded(&node) else {
-                    let (nsec, signatures) =
-                        block.and_then(|block| block.denial(self.rtype)).ok_or(Stop::Unsigned)?;
+                    let (nsec, signatures) = block
+                        .and_then(|block| block.denial(self.rtype))
+                        .ok_or(Stop::Unsigned)?;
                     self.put_within(section, &nsec, self.owner, ttl)?;
-                    return self.put_within(section, &signatures, self.owner, ttl).map(drop);
+                    return self
+                        .put_within(section, &signatures, self.owner, ttl)
+                        .map(drop);
                 };
                 let denial = block.and_then(|block| block.denial(self.rtype));
-                let bitmap = denial.and_then(|(nsec, _)| bitmap(&nsec)).ok_or(Stop::Unsigned)?;
-                (name, Claim::Lacking { wildcard: node.tag(), bitmap })
+                let bitmap = denial
+                    .and_then(|(nsec, _)| bitmap(&nsec))
+                    .ok_or(Stop::Unsigned)?;
+                (
+                    name,
+                    Claim::Lacking {
+                        wildcard: node.tag(),
+                        bitmap,
+                    },
+                )
             }
         };
         if self.is_withheld() {
             return Err(Stop::Withheld);
         }
         let OnlineSignatures { nsec, signatures } =
-            self.signer.signatures_for(of, name.get(self.name), claim, self.counts)?;
+            self.signer
+                .signatures_for(of, name.get(self.name), claim, self.counts)?;
         for set in nsec.iter().chain([&signatures]) {
             put_within(self.reply, section, set, self.owner, ttl)?;
         }
         Ok(())
     }
 
-    /// Adds what the parent zone says about a delegation: the DS set, or the proof that there is none, so
-    /// that the child zone counts as unsigned (RFC 4035 §3.1.4, RFC 9824 §3.4).
+    /// Adds what the parent zone says about a delegation: the DS set, or the proof that there is
+    /// none, so that the child zone counts as unsigned (RFC 4035 §3.1.4, RFC 9824 §3.4).
     pub(super) fn add_delegation_proof(&mut self, cut: &Node<'t>, owner: Owner) -> Outcome {
-        let Some(signed) = self.signed.filter(|signed| signed.zone(cut.zone()).is_some()) else {
+        let Some(signed) = self
+            .signed
+            .filter(|signed| signed.zone(cut.zone()).is_some())
+        else {
             return Ok(());
         };
         let block = signed.block(cut).ok_or(Stop::Unsigned)?;
@@ -265,18 +342,21 @@ impl<'t> Walk<'_, '_, 't> {
             None => block.denial(RecordType::DS).ok_or(Stop::Unsigned)?,
         };
         self.put_within(Section::Authority, &set, owner, u32::MAX)?;
-        self.put_within(Section::Authority, &signatures, owner, u32::MAX).map(drop)
+        self.put_within(Section::Authority, &signatures, owner, u32::MAX)
+            .map(drop)
     }
 
-    /// Adds the signatures over addresses in the additional section. Addresses that have none come from
-    /// another zone and need none. `None` if the signatures do not fit.
+    /// Adds the signatures over addresses in the additional section. Addresses that have none come
+    /// from another zone and need none. `None` if the signatures do not fit.
     pub(super) fn add_glue_signatures(
         &mut self,
         node: &Node<'t>,
         rtype: RecordType,
         at: usize,
     ) -> Option<()> {
-        let Some(block) = self.signed.and_then(|signed| signed.block(node)) else { return Some(()) };
+        let Some(block) = self.signed.and_then(|signed| signed.block(node)) else {
+            return Some(());
+        };
         match block.signature(rtype) {
             Some(signatures) => self.reply.put_glue(&signatures, at, node.name()),
             None => Some(()),

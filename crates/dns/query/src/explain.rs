@@ -1,5 +1,5 @@
-//! Extended DNS errors (RFC 8914): the reason for an answer, as an aid to troubleshooting. They do not change the
-//! answer, and are left out if there is no room for them.
+//! Extended DNS errors (RFC 8914): the reason for an answer, as an aid to troubleshooting. They do
+//! not change the answer, and are left out if there is no room for them.
 
 use pointsman_policy::Note;
 
@@ -32,10 +32,11 @@ impl Explanation {
             Self::NotAuthoritative => (20, ""),
             Self::NotSupported => (21, ""),
             Self::Vacant => (24, "the zone could not be loaded"),
-            // Code 3, stale answer: the answer follows the last known state, which may have changed since.
+            // Code 3, stale answer: the answer follows the last known state, which may have changed
+            // since.
             Self::Service(Note::Held) => (3, "a region cannot be measured"),
-            // Code 0, other: the answer is neither forged nor incomplete, so no specific code fits (RFC 8914
-            // §4.1).
+            // Code 0, other: the answer is neither forged nor incomplete, so no specific code fits
+            // (RFC 8914 §4.1).
             Self::Service(Note::Forced) => (0, "forced by an operator"),
             Self::Service(Note::Unfit) => (0, "no region is fit to serve"),
             Self::Service(Note::Plain) => (0, ""),

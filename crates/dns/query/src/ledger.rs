@@ -1,7 +1,8 @@
 //! Adds up the threads' counts of answers, by the names of services and regions.
 //!
-//! Each reload numbers the counters again, and each thread changes to the new numbers with its next query. The ledger
-//! therefore reads every [`Sheet`] by the layout that it was made for, until its thread has let go of it.
+//! Each reload numbers the counters again, and each thread changes to the new numbers with its next
+//! query. The ledger therefore reads every [`Sheet`] by the layout that it was made for, until its
+//! thread has let go of it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,10 +18,12 @@ use super::tally::Sheet;
 const MARK_EVERY: Duration = Duration::from_secs(10);
 /// How many of them are kept: rates cover the last 50 to 60 s.
 const MARKS: usize = 6;
-/// The owner looks for a new layout this often, so a counter can be this much older than its account.
+/// The owner looks for a new layout this often, so a counter can be this much older than its
+/// account.
 const NOTICED_WITHIN: Duration = Duration::from_secs(1);
 
-/// The answers that all threads have counted. It keeps only the services and regions of the current layout.
+/// The answers that all threads have counted. It keeps only the services and regions of the current
+/// layout.
 #[derive(Debug, Default)]
 pub struct AnswerTotals {
     layout: Option<Arc<CounterLayout>>,
@@ -85,21 +88,23 @@ impl AnswerTotals {
         self.sheets.push((sheet, read));
     }
 
-    /// Whether [`AnswerTotals::collect`] must be called to keep the rates right and the memory bounded. To be asked every
-    /// second.
+    /// Whether [`AnswerTotals::collect`] must be called to keep the rates right and the memory
+    /// bounded. To be asked every second.
     pub fn is_due(&self, layout: Option<&Arc<CounterLayout>>, now: Mono) -> bool {
         let is_in_use = self.layout.is_some() || !self.sheets.is_empty();
         !self.has(layout) || (is_in_use && self.is_mark_due(now))
     }
 
-    /// Adds what the threads have counted since the last call. `layout` must not be older than that of any sheet.
+    /// Adds what the threads have counted since the last call. `layout` must not be older than that
+    /// of any sheet.
     pub fn collect(&mut self, layout: Option<&Arc<CounterLayout>>, now: Mono) {
         if !self.has(layout) {
             self.adopt(layout, now);
         }
         let mut sheets = std::mem::take(&mut self.sheets);
         sheets.retain_mut(|(sheet, read)| {
-            // Asked before the counters are read, so that the last answers of the thread are not lost.
+            // Asked before the counters are read, so that the last answers of the thread are not
+            // lost.
             let is_finished = Arc::get_mut(&mut sheet.counters).is_some();
             self.read(sheet, read);
             !is_finished
@@ -107,7 +112,9 @@ impl AnswerTotals {
         self.sheets = sheets;
         if self.is_mark_due(now) {
             shift(&mut self.marked_at, now);
-            self.accounts.iter_mut().for_each(|account| shift(&mut account.marks, account.total));
+            self.accounts
+                .iter_mut()
+                .for_each(|account| shift(&mut account.marks, account.total));
         }
     }
 
@@ -122,18 +129,35 @@ impl AnswerTotals {
     }
 
     /// The answers of the services that have this name and this region; `None` matches all.
-    pub fn answers(&self, service: Option<&str>, region: Option<&str>, now: Mono) -> Vec<ServiceAnswers> {
-        let Some(layout) = &self.layout else { return Vec::new() };
+    pub fn answers(
+        &self,
+        service: Option<&str>,
+        region: Option<&str>,
+        now: Mono,
+    ) -> Vec<ServiceAnswers> {
+        let Some(layout) = &self.layout else {
+            return Vec::new();
+        };
         let services = match service {
-            Some(name) => layout.service(name).map(std::slice::from_ref).unwrap_or_default(),
+            Some(name) => layout
+                .service(name)
+                .map(std::slice::from_ref)
+                .unwrap_or_default(),
             None => layout.services(),
         };
         let has_region = |service: &&CountedService| {
             region.is_none_or(|region| service.regions.iter().any(|name| **name == *region))
         };
         let count = |counter: usize| {
-            let Account { total, marks: [oldest, ..], .. } = self.accounts[counter];
-            AnswerCount { total, recent: total - oldest }
+            let Account {
+                total,
+                marks: [oldest, ..],
+                ..
+            } = self.accounts[counter];
+            AnswerCount {
+                total,
+                recent: total - oldest,
+            }
         };
         let answers = |service: &CountedService| {
             let age = now.since(self.accounts[service.first].opened) + NOTICED_WITHIN;
@@ -141,7 +165,10 @@ impl AnswerTotals {
                 service: Arc::clone(&service.name),
                 window: age.min(now.since(self.marked_at[0])).max(NOTICED_WITHIN),
                 all: count(service.first),
-                regions: service.by_region().map(|(name, at)| (Arc::clone(name), count(at))).collect(),
+                regions: service
+                    .by_region()
+                    .map(|(name, at)| (Arc::clone(name), count(at)))
+                    .collect(),
             }
         };
         services.iter().filter(has_region).map(answers).collect()
@@ -149,7 +176,10 @@ impl AnswerTotals {
 
     /// At most `series_max` series of services, and at most one more for each region.
     pub fn series(&self) -> impl Iterator<Item = Series<'_>> {
-        let own = self.layout.iter().flat_map(|layout| layout.split_at_series_max().0);
+        let own = self
+            .layout
+            .iter()
+            .flat_map(|layout| layout.split_at_series_max().0);
         let own = own.flat_map(|service| {
             service.by_region().map(|(region, counter)| Series {
                 service: Some(&service.name),
@@ -158,7 +188,11 @@ impl AnswerTotals {
             })
         });
         let others = self.overflow.iter();
-        own.chain(others.map(|(region, answers)| Series { service: None, region, answers: *answers }))
+        own.chain(others.map(|(region, answers)| Series {
+            service: None,
+            region,
+            answers: *answers,
+        }))
     }
 
     fn has(&self, layout: Option<&Arc<CounterLayout>>) -> bool {
@@ -175,18 +209,36 @@ impl AnswerTotals {
         let old_accounts = std::mem::take(&mut self.accounts);
         let old_overflow = std::mem::take(&mut self.overflow);
         let Some(layout) = layout else { return };
-        let empty = Account { opened: now, total: 0, exported: 0, is_overflow: false, marks: [0; MARKS] };
+        let empty = Account {
+            opened: now,
+            total: 0,
+            exported: 0,
+            is_overflow: false,
+            marks: [0; MARKS],
+        };
         self.accounts = vec![empty; layout.counters()];
         for old in old_layout.iter().flat_map(|old| old.services()) {
             for (from, to) in matching(old, layout) {
-                self.accounts[to] = Account { is_overflow: false, ..old_accounts[from] };
+                self.accounts[to] = Account {
+                    is_overflow: false,
+                    ..old_accounts[from]
+                };
             }
         }
-        for (region, counter) in layout.split_at_series_max().1.iter().flat_map(CountedService::by_region) {
+        for (region, counter) in layout
+            .split_at_series_max()
+            .1
+            .iter()
+            .flat_map(CountedService::by_region)
+        {
             self.accounts[counter].is_overflow = true;
             self.overflow.entry(Arc::clone(region)).or_default();
         }
-        for region in layout.services().iter().flat_map(|service| &service.regions) {
+        for region in layout
+            .services()
+            .iter()
+            .flat_map(|service| &service.regions)
+        {
             if let Some(answers) = old_overflow.get(region) {
                 self.overflow.insert(Arc::clone(region), *answers);
             }
@@ -196,27 +248,41 @@ impl AnswerTotals {
     fn read(&mut self, sheet: &Sheet, read: &mut [u32]) {
         let Some(layout) = &self.layout else {
             // These answers must not appear when the counters are turned on again.
-            let values = sheet.counters.iter().map(|counter| counter.load(Ordering::Relaxed));
-            read.iter_mut().zip(values).for_each(|(read, value)| *read = value);
+            let values = sheet
+                .counters
+                .iter()
+                .map(|counter| counter.load(Ordering::Relaxed));
+            read.iter_mut()
+                .zip(values)
+                .for_each(|(read, value)| *read = value);
             return;
         };
         let is_current = Arc::ptr_eq(layout, &sheet.layout);
         for service in sheet.layout.services() {
             for counter in service.counters() {
                 let value = sheet.counters[counter].load(Ordering::Relaxed);
-                let new = u64::from(value.wrapping_sub(std::mem::replace(&mut read[counter], value)));
+                let new =
+                    u64::from(value.wrapping_sub(std::mem::replace(&mut read[counter], value)));
                 if new == 0 {
                     continue;
                 }
                 let number = if is_current {
                     Some(counter)
                 } else {
-                    matching(service, layout).find(|(from, _)| *from == counter).map(|(_, to)| to)
+                    matching(service, layout)
+                        .find(|(from, _)| *from == counter)
+                        .map(|(_, to)| to)
                 };
-                let Some(account) = number.map(|number| &mut self.accounts[number]) else { continue };
+                let Some(account) = number.map(|number| &mut self.accounts[number]) else {
+                    continue;
+                };
                 account.total += new;
                 let region = || &service.regions[counter - service.first - 1];
-                match account.is_overflow.then(|| self.overflow.get_mut(region())).flatten() {
+                match account
+                    .is_overflow
+                    .then(|| self.overflow.get_mut(region()))
+                    .flatten()
+                {
                     Some(others) => *others += new,
                     None => account.exported += new,
                 }
@@ -226,10 +292,15 @@ impl AnswerTotals {
 }
 
 /// The counters of a service that another layout has too: each one's old and new number.
-fn matching<'a>(old: &'a CountedService, layout: &'a CounterLayout) -> impl Iterator<Item = (usize, usize)> {
+fn matching<'a>(
+    old: &'a CountedService,
+    layout: &'a CounterLayout,
+) -> impl Iterator<Item = (usize, usize)> {
     layout.service(&old.name).into_iter().flat_map(|new| {
         let regions = old.by_region().filter_map(|(region, from)| {
-            new.by_region().find(|(name, _)| *name == region).map(|(_, to)| (from, to))
+            new.by_region()
+                .find(|(name, _)| *name == region)
+                .map(|(_, to)| (from, to))
         });
         std::iter::once((old.first, new.first)).chain(regions)
     })

@@ -1,22 +1,24 @@
-//! Turns a query into its answer, using the [`Table`](pointsman_table::Table): a pure function, and the hot
-//! path.
+//! Turns a query into its answer, using the [`Table`](pointsman_table::Table): a pure function, and
+//! the hot path.
 //!
-//! [`answer`] serves every transport. It reads the query in place (`wire::Query`), finds the name and follows CNAMEs
-//! (`resolve`), and copies whole record sets into the caller's buffer (`reply`), followed by the EDNS options (`opt`).
-//! Plain queries for addresses take a `shortcut` to the same reply.
-//! The state that it keeps between queries is the caller's [`WorkerState`]. It does not allocate, lock or read a
-//! clock, except that it allocates for TSIG-signed queries, for online DNSSEC signing and for zone differences over
-//! UDP. Zone transfers to secondary servers ([`open`]) are streams of messages (`transfer`).
+//! [`answer`] serves every transport. It reads the query in place (`wire::Query`), finds the name
+//! and follows CNAMEs (`resolve`), and copies whole record sets into the caller's buffer (`reply`),
+//! followed by the EDNS options (`opt`). Plain queries for addresses take a `shortcut` to the same
+//! reply.
+//! The state that it keeps between queries is the caller's [`WorkerState`]. It does not allocate,
+//! lock or read a clock, except that it allocates for TSIG-signed queries, for online DNSSEC
+//! signing and for zone differences over UDP. Zone transfers to secondary servers ([`open`]) are
+//! streams of messages (`transfer`).
 //!
-//! Each thread counts its answers by service and region (`tally`), and the [`AnswerTotals`] adds them up.
+//! Each thread counts its answers by service and region (`tally`), and the [`AnswerTotals`] adds
+//! them up.
 
-mod answer;
-mod transport;
 mod additional;
+mod answer;
 mod chaos;
 mod cookie;
 mod counts;
-mod worker_state;
+mod dnssec;
 mod explain;
 mod ledger;
 mod limit;
@@ -25,13 +27,14 @@ mod online_signer;
 mod opt;
 mod reply;
 mod resolve;
-mod walk;
 mod shortcut;
 mod stop;
 mod tally;
-mod dnssec;
 mod transfer;
+mod transport;
 mod update;
+mod walk;
+mod worker_state;
 
 pub use answer::answer;
 pub use counts::{COUNTERS, Counter, Counts};

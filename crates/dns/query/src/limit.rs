@@ -1,6 +1,6 @@
-//! Response rate limiting. With queries that carry a forged source address, an attacker can have a DNS server
-//! flood the owner of that address. Responses over UDP are therefore counted by the network that they go to
-//! and by what they are about, as in BIND (ISC-TN-2012-1):
+//! Response rate limiting. With queries that carry a forged source address, an attacker can have a
+//! DNS server flood the owner of that address. Responses over UDP are therefore counted by the
+//! network that they go to and by what they are about, as in BIND (ISC-TN-2012-1):
 //!
 //! ```text
 //!                               not before `now`                 now + 1 s   now + 1 s + window
@@ -10,22 +10,24 @@
 //!  withheld ├─ 1 of slip ─► TC=1: a real client asks again over TCP
 //!           └─ the rest ──► nothing
 //! ```
-//! An account is one timestamp: the time up to which the responses sent so far have used up the rate. Responses are
-//! sent as long as it is no more than a second ahead of the clock. Beyond that they are withheld, and a continuing
-//! flood keeps the account there. (This is the generic cell rate algorithm of ITU-T I.371, with a clock of whole
-//! seconds.)
+//! An account is one timestamp: the time up to which the responses sent so far have used up the
+//! rate. Responses are sent as long as it is no more than a second ahead of the clock. Beyond that
+//! they are withheld, and a continuing flood keeps the account there. (This is the generic cell
+//! rate algorithm of ITU-T I.371, with a clock of whole seconds.)
 //!
-//! Each response is charged to two accounts. The first belongs to the network and to the subject of the
-//! response: the name that the records come from (for a wildcard, the wildcard itself, so that random names
-//! share an account), the zone that lacks the name, or errors in general. The second belongs to the network
-//! alone, and limits clients that ask for many names. What the first account withholds is not charged to the
-//! second; otherwise a flood about one name would cost its victim the answers about all others.
+//! Each response is charged to two accounts. The first belongs to the network and to the subject of
+//! the response: the name that the records come from (for a wildcard, the wildcard itself, so that
+//! random names share an account), the zone that lacks the name, or errors in general. The second
+//! belongs to the network alone, and limits clients that ask for many names. What the first account
+//! withholds is not charged to the second; otherwise a flood about one name would cost its victim
+//! the answers about all others.
 //!
-//! All threads share one table of accounts. The kernel hands each flow to a single thread, so with a table per thread
-//! a client with only one port would get only that thread's share of the rate. An account is one 64-bit word, changed
-//! by compare-and-exchange: no thread waits, and while a flood stays at the limit, nothing is written at all. The
-//! table has a fixed size. When it is full, the account that was idle the longest is replaced: queries spread over
-//! that many networks flood none of them.
+//! All threads share one table of accounts. The kernel hands each flow to a single thread, so with
+//! a table per thread a client with only one port would get only that thread's share of the rate.
+//! An account is one 64-bit word, changed by compare-and-exchange: no thread waits, and while a
+//! flood stays at the limit, nothing is written at all. The table has a fixed size. When it is
+//! full, the account that was idle the longest is replaced: queries spread over that many networks
+//! flood none of them.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -40,17 +42,19 @@ const ACCOUNTS_MAX: usize = SETS * WAYS;
 const SETS: usize = 1 << 14;
 /// Accounts per set: one cache line.
 const WAYS: usize = 8;
-/// Maximum compare-and-exchange attempts on a contended account. Each failure means that another thread has succeeded.
-/// After the last attempt, the last value seen decides, and the response is not counted.
+/// Maximum compare-and-exchange attempts on a contended account. Each failure means that another
+/// thread has succeeded. After the last attempt, the last value seen decides, and the response is
+/// not counted.
 const TRIES_MAX: usize = 8;
 
-/// Units per second of the times in accounts. The highest rate that can be configured is met within 4 %, a
-/// thousand per second within a millionth.
+/// Units per second of the times in accounts. The highest rate that can be configured is met within
+/// 4 %, a thousand per second within a millionth.
 const SECOND: u64 = 1 << 28;
-/// Times in accounts wrap around after this many units, twelve days. A time too far ahead to be real counts
-/// as long past.
+/// Times in accounts wrap around after this many units, twelve days. A time too far ahead to be
+/// real counts as long past.
 const MOMENTS: u64 = 1 << 48;
-/// If the clock is set back by no more than this, accounts stay as they are; if by more, they count as past.
+/// If the clock is set back by no more than this, accounts stay as they are; if by more, they count
+/// as past.
 const SET_BACK_MAX: u64 = 60 * SECOND;
 
 /// What a response is about. Responses of the same kind and subject share an account.
@@ -91,12 +95,13 @@ pub struct Limiter {
 #[derive(Debug)]
 struct Accounts {
     sets: Box<[Set]>,
-    /// Random hash keys. An attacker who knew them could choose queries that push the accounts of others out.
+    /// Random hash keys. An attacker who knew them could choose queries that push the accounts of
+    /// others out.
     keys: [u64; 3],
 }
 
-/// The accounts of one set. The upper 16 bits of a word are a tag that identifies the account within the set
-/// (0: no account), the rest is the time until which it has used up its rate.
+/// The accounts of one set. The upper 16 bits of a word are a tag that identifies the account
+/// within the set (0: no account), the rest is the time until which it has used up its rate.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Set([AtomicU64; WAYS]);
@@ -159,9 +164,9 @@ impl Limiter {
         self.accounts.get().is_some()
     }
 
-    /// Counts a response and decides what to do with it. `subject` is the number of the node that it is
-    /// about. Which of the withheld responses slip is random, so that the choice cannot keep step with a
-    /// pattern of queries.
+    /// Counts a response and decides what to do with it. `subject` is the number of the node that
+    /// it is about. Which of the withheld responses slip is random, so that the choice cannot keep
+    /// step with a pattern of queries.
     #[inline]
     pub(super) fn judge(
         &self,
@@ -171,8 +176,11 @@ impl Limiter {
         now: u32,
         rng: &mut Rng,
     ) -> RrlAction {
-        let Some(accounts) = self.accounts.get() else { return RrlAction::Send };
-        // Exempt clients are not counted, because they would use up the rate of other clients in their network.
+        let Some(accounts) = self.accounts.get() else {
+            return RrlAction::Send;
+        };
+        // Exempt clients are not counted, because they would use up the rate of other clients in
+        // their network.
         if is_exempt(rules, client) {
             return RrlAction::Send;
         }
@@ -184,7 +192,11 @@ impl Limiter {
         {
             return RrlAction::Send;
         }
-        if rules.slip > 0 && rng.u32(..rules.slip) == 0 { RrlAction::Slip } else { RrlAction::Drop }
+        if rules.slip > 0 && rng.u32(..rules.slip) == 0 {
+            RrlAction::Slip
+        } else {
+            RrlAction::Drop
+        }
     }
 
     /// Whether [`Limiter::judge`] would withhold a response now. Counts nothing.
@@ -195,7 +207,9 @@ impl Limiter {
         (kind, subject): (Kind, u32),
         now: u32,
     ) -> bool {
-        let Some(accounts) = self.accounts.get() else { return false };
+        let Some(accounts) = self.accounts.get() else {
+            return false;
+        };
         let network = network(rules, client);
         let alike = Terms::new(rules.responses_per_second, rules.window, now);
         let all = Terms::new(rules.all_per_second, rules.window, now);
@@ -213,13 +227,19 @@ impl Accounts {
         let mut ahead = 0;
         for _ in 0..TRIES_MAX {
             let (account, was) = find(set, tag, &terms);
-            let before = if was >> 48 == tag { terms.ahead(was) } else { 0 };
+            let before = if was >> 48 == tag {
+                terms.ahead(was)
+            } else {
+                0
+            };
             ahead = before + terms.cost;
             let moment = (terms.now + ahead.min(terms.ahead_max)) % MOMENTS;
             let after = (tag << 48) | moment;
             // Relaxed order is enough: an account guards no other memory.
             if after == was
-                || account.compare_exchange_weak(was, after, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+                || account
+                    .compare_exchange_weak(was, after, Ordering::Relaxed, Ordering::Relaxed)
+                    .is_ok()
             {
                 break;
             }
@@ -230,7 +250,10 @@ impl Accounts {
     /// Whether the next response would be withheld.
     fn is_spent(&self, hash: u64, terms: Terms) -> bool {
         let (Set(set), tag) = self.place(hash);
-        let known = set.iter().map(|account| account.load(Ordering::Relaxed)).find(|word| word >> 48 == tag);
+        let known = set
+            .iter()
+            .map(|account| account.load(Ordering::Relaxed))
+            .find(|word| word >> 48 == tag);
         known.is_some_and(|account| !Terms::permit(terms.ahead(account) + terms.cost))
     }
 
@@ -240,8 +263,8 @@ impl Accounts {
         (&self.sets[hash as usize % SETS], hash >> 48 | 1)
     }
 
-    /// A fast keyed hash, unfit for protecting secrets. An attacker who knows neither the keys nor the result
-    /// can only guess which accounts collide.
+    /// A fast keyed hash, unfit for protecting secrets. An attacker who knows neither the keys nor
+    /// the result can only guess which accounts collide.
     #[inline]
     fn hash(&self, network: u128, kind: Kind, subject: u32) -> u64 {
         let [a, b, c] = self.keys;
@@ -255,8 +278,8 @@ impl Accounts {
     }
 }
 
-/// The account with this tag and its value; if there is none, the account to replace, which was quiet for
-/// longest.
+/// The account with this tag and its value; if there is none, the account to replace, which was
+/// quiet for longest.
 #[inline]
 fn find<'s>(set: &'s [AtomicU64; WAYS], tag: u64, terms: &Terms) -> (&'s AtomicU64, u64) {
     let mut quietest = (&set[0], 0, u64::MAX);
@@ -265,10 +288,16 @@ fn find<'s>(set: &'s [AtomicU64; WAYS], tag: u64, terms: &Terms) -> (&'s AtomicU
         if word >> 48 == tag {
             return (account, word);
         }
-        // Free places first, then accounts whose time has passed, the oldest first, then the others.
+        // Free places first, then accounts whose time has passed, the oldest first, then the
+        // others.
         let rank = match word {
             0 => 0,
-            _ => word.wrapping_sub(terms.now).wrapping_sub(terms.horizon() + 1) % MOMENTS + 1,
+            _ => {
+                word.wrapping_sub(terms.now)
+                    .wrapping_sub(terms.horizon() + 1)
+                    % MOMENTS
+                    + 1
+            }
         };
         if rank < quietest.2 {
             quietest = (account, word, rank);
@@ -327,14 +356,20 @@ mod tests {
             let limiter = Limiter::default();
             let mut rng = Rng::with_seed(1);
             limiter.prepare(&mut rng);
-            Self { limiter, rules: rules(slip), rng }
+            Self {
+                limiter,
+                rules: rules(slip),
+                rng,
+            }
         }
 
         fn judge(&mut self, client: IpAddr, about: (Kind, u32), now: u32) -> RrlAction {
-            self.limiter.judge(&self.rules, client, about, now, &mut self.rng)
+            self.limiter
+                .judge(&self.rules, client, about, now, &mut self.rng)
         }
 
-        /// Judges this many responses within one second. Returns how many are sent, slipped and dropped.
+        /// Judges this many responses within one second. Returns how many are sent, slipped and
+        /// dropped.
         fn of(&mut self, count: usize, client: &str, subject: u32, now: u32) -> [usize; 3] {
             let client = client.parse().unwrap();
             let mut outcomes = [0; 3];
@@ -350,12 +385,15 @@ mod tests {
         let mut flood = Flood::new(2);
         assert_eq!(flood.of(10, CLIENT, 1, NOW), [10, 0, 0]);
         assert_eq!(flood.of(10, CLIENT, 1, NOW)[0], 0);
-        // With 5000 random decisions, five standard deviations are 177 for one in two, and 106 for one in
-        // ten.
+        // With 5000 random decisions, five standard deviations are 177 for one in two, and 106 for
+        // one in ten.
         for (slip, slipped, spread) in [(0, 0, 0), (1, 5000, 0), (2, 2500, 177), (10, 500, 106)] {
             let outcomes = Flood::new(slip).of(5010, CLIENT, 1, NOW);
             assert_eq!(outcomes[0], 10, "slip {slip}");
-            assert!(outcomes[1].abs_diff(slipped) <= spread, "slip {slip}: {outcomes:?}");
+            assert!(
+                outcomes[1].abs_diff(slipped) <= spread,
+                "slip {slip}: {outcomes:?}"
+            );
         }
     }
 
@@ -373,7 +411,9 @@ mod tests {
         }
         // The rate that is applied differs by at most a thousandth, except for the highest rates.
         let sent = |rate: u32| SECOND / Terms::new(rate, 1, NOW).cost;
-        assert!((1..100_000).all(|rate| sent(rate).abs_diff(rate.into()) <= u64::from(rate) / 1000));
+        assert!(
+            (1..100_000).all(|rate| sent(rate).abs_diff(rate.into()) <= u64::from(rate) / 1000)
+        );
         assert!((10_000_000..10_400_000).contains(&sent(10_000_000)));
     }
 
@@ -384,11 +424,13 @@ mod tests {
             let sent = flood.of(100, CLIENT, 1, NOW + second)[0];
             assert_eq!(sent, if second == 0 { 10 } else { 0 }, "second {second}");
         }
-        // After the flood the account is three seconds behind, the length of the window; the fourth sends
-        // again.
+        // After the flood the account is three seconds behind, the length of the window; the fourth
+        // sends again.
         let one = |flood: &Flood, second| {
             let client = CLIENT.parse().unwrap();
-            !flood.limiter.withholds(&flood.rules, client, (Kind::Name, 1), NOW + second)
+            !flood
+                .limiter
+                .withholds(&flood.rules, client, (Kind::Name, 1), NOW + second)
         };
         assert!(one(&flood, 23) && !one(&flood, 22));
         // After a long pause the full rate is available again.
@@ -402,7 +444,8 @@ mod tests {
     fn accounts_tolerate_clock_changes() {
         let mut flood = Flood::new(0);
         assert_eq!(flood.of(10, CLIENT, 1, NOW)[0], 10);
-        // If the clock is set back a little, accounts stay as they are; if by much, they start afresh.
+        // If the clock is set back a little, accounts stay as they are; if by much, they start
+        // afresh.
         assert_eq!(flood.of(1, CLIENT, 1, NOW - 50)[0], 0);
         assert_eq!(flood.of(1, CLIENT, 1, NOW + 20)[0], 1);
         assert_eq!(flood.of(10, CLIENT, 1, NOW - 1_000_000)[0], 10);
@@ -411,7 +454,11 @@ mod tests {
             for days in 1..=400 {
                 let mut flood = Flood::new(0);
                 flood.of(1000, CLIENT, 1, start);
-                assert_eq!(flood.of(11, CLIENT, 1, start.wrapping_add(days * 86_400))[0], 10, "{days}");
+                assert_eq!(
+                    flood.of(11, CLIENT, 1, start.wrapping_add(days * 86_400))[0],
+                    10,
+                    "{days}"
+                );
             }
         }
     }
@@ -425,7 +472,10 @@ mod tests {
             for (second, count) in [(0, 15), (1, 15), (2, 3), (2, 0), (30, 12), (0, 5)] {
                 for _ in 0..count {
                     let now = NOW + second;
-                    let outcomes = flood.limiter.withholds(&flood.rules, address, (Kind::Name, 1), now);
+                    let outcomes =
+                        flood
+                            .limiter
+                            .withholds(&flood.rules, address, (Kind::Name, 1), now);
                     let sent = flood.of(1, client, 1, now)[0] == 1;
                     assert_eq!(outcomes, !sent, "{client} in second {second}");
                     withheld += u32::from(outcomes);
@@ -446,7 +496,11 @@ mod tests {
             ("::ffff:192.0.2.9", 1, true),
             ("2001:db8::1", 1, false),
         ] {
-            assert_eq!(flood.of(1, client, subject, NOW)[0] == 0, shares, "{client} {subject}");
+            assert_eq!(
+                flood.of(1, client, subject, NOW)[0] == 0,
+                shares,
+                "{client} {subject}"
+            );
         }
         flood.of(20, "2001:db8:0:f00::1", 1, NOW);
         assert_eq!(flood.of(1, "2001:db8:0:fff::1", 1, NOW)[0], 0);
@@ -463,7 +517,9 @@ mod tests {
         let address: IpAddr = CLIENT.parse().unwrap();
         let mut sent = 0;
         for name in 0..1000 {
-            let outcomes = flood.limiter.withholds(&flood.rules, address, (Kind::Name, name), NOW);
+            let outcomes = flood
+                .limiter
+                .withholds(&flood.rules, address, (Kind::Name, name), NOW);
             let got = flood.of(1, CLIENT, name, NOW)[0];
             assert_eq!(outcomes, got == 0, "name {name}");
             sent += got;
@@ -475,7 +531,9 @@ mod tests {
         assert_eq!(flood.of(1000, "198.51.100.7", 5000, NOW)[0], 1000);
         // Some of the withheld responses are replaced by truncated ones.
         let mut slipping = Flood::new(2);
-        let slipped: usize = (0..1000).map(|name| slipping.of(1, CLIENT, name, NOW)[1]).sum();
+        let slipped: usize = (0..1000)
+            .map(|name| slipping.of(1, CLIENT, name, NOW)[1])
+            .sum();
         assert!((400..500).contains(&slipped), "{slipped}");
     }
 
@@ -491,7 +549,10 @@ mod tests {
     #[test]
     fn exempt_networks_are_not_limited() {
         assert_eq!(Flood::new(2).of(1000, "198.51.100.7", 1, NOW), [1000, 0, 0]);
-        assert_eq!(Flood::new(2).of(1000, "::ffff:198.51.100.7", 1, NOW), [1000, 0, 0]);
+        assert_eq!(
+            Flood::new(2).of(1000, "::ffff:198.51.100.7", 1, NOW),
+            [1000, 0, 0]
+        );
     }
 
     #[test]
@@ -512,11 +573,18 @@ mod tests {
                     let limiter = flood.limiter.clone();
                     let rules = rules(0);
                     let rng = Rng::with_seed(seed);
-                    let mut own = Flood { limiter, rules, rng };
+                    let mut own = Flood {
+                        limiter,
+                        rules,
+                        rng,
+                    };
                     scope.spawn(move || own.of(10_000, CLIENT, 1, NOW)[0])
                 })
                 .collect();
-            threads.into_iter().map(|thread| thread.join().unwrap()).sum()
+            threads
+                .into_iter()
+                .map(|thread| thread.join().unwrap())
+                .sum()
         });
         // If four threads keep colliding, one may run out of tries and go by an outdated value.
         assert!((10..=12).contains(&sent), "{sent}");
@@ -529,7 +597,10 @@ mod tests {
             let client = IpAddr::from((network << 8).to_be_bytes());
             flood.judge(client, (Kind::Name, 1), NOW);
         }
-        assert_eq!(size_of_val(&*flood.limiter.accounts.get().unwrap().sets), ACCOUNTS_MAX * 8);
+        assert_eq!(
+            size_of_val(&*flood.limiter.accounts.get().unwrap().sets),
+            ACCOUNTS_MAX * 8
+        );
         assert_eq!(flood.of(1, CLIENT, 1, NOW)[0], 1);
         // An account that is still in use stays in the table, because it is not the quietest.
         let mut forgotten = 0;
@@ -555,7 +626,10 @@ mod tests {
         }
         // Poisson with mean 4: 1.8 % empty, and 20 in one set once in ten million.
         let empty = sets.iter().filter(|count| **count == 0).count();
-        assert!(empty < SETS / 30 && sets.iter().all(|count| *count < 20), "{empty} of {SETS} are empty");
+        assert!(
+            empty < SETS / 30 && sets.iter().all(|count| *count < 20),
+            "{empty} of {SETS} are empty"
+        );
     }
 
     #[test]
@@ -564,7 +638,13 @@ mod tests {
         let mut rng = Rng::with_seed(1);
         assert!(!idle.is_ready());
         for _ in 0..100 {
-            let action = idle.judge(&rules(2), CLIENT.parse().unwrap(), (Kind::Name, 1), NOW, &mut rng);
+            let action = idle.judge(
+                &rules(2),
+                CLIENT.parse().unwrap(),
+                (Kind::Name, 1),
+                NOW,
+                &mut rng,
+            );
             assert_eq!(action, RrlAction::Send);
         }
     }

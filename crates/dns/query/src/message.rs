@@ -1,4 +1,5 @@
-//! One message of a zone transfer: as many records as fit, with names compressed against the zone's apex.
+//! One message of a zone transfer: as many records as fit, with names compressed against the zone's
+//! apex.
 
 use pointsman_table::{POINTER_MAX, QUESTION_AT};
 use pointsman_transfer::TransferRecord;
@@ -25,7 +26,8 @@ pub(super) enum Ending {
 }
 
 impl Ending {
-    /// Chooses the ending by the client's EDNS data. Only encrypted messages are padded (RFC 7830 §4).
+    /// Chooses the ending by the client's EDNS data. Only encrypted messages are padded (RFC 7830
+    /// §4).
     pub(super) fn to(edns: Option<&Edns<'_>>, is_encrypted: bool) -> Self {
         match edns {
             None => Self::Plain,
@@ -50,7 +52,9 @@ pub(super) struct Packer {
 impl Packer {
     /// Starts a message with this header and question. It will not be longer than `limit`.
     pub(super) fn new(head: &[u8], limit: usize) -> Self {
-        let name = head.get(HEADER_OCTETS..head.len().saturating_sub(4)).unwrap_or_default();
+        let name = head
+            .get(HEADER_OCTETS..head.len().saturating_sub(4))
+            .unwrap_or_default();
         Self {
             octets: head.to_vec(),
             limit,
@@ -63,7 +67,11 @@ impl Packer {
 
     /// Reserves room for the OPT record.
     pub(super) fn reserve(&mut self, ending: Ending) {
-        let octets = if ending == Ending::Plain { 0 } else { OPT_OCTETS };
+        let octets = if ending == Ending::Plain {
+            0
+        } else {
+            OPT_OCTETS
+        };
         self.limit = self.limit.saturating_sub(octets);
     }
 
@@ -88,7 +96,8 @@ impl Packer {
         let owner = record.owner();
         let (last, last_at) = &self.last;
         if *last == owner && (1..=POINTER_MAX).contains(last_at) {
-            self.octets.extend((POINTER | *last_at as u16).to_be_bytes());
+            self.octets
+                .extend((POINTER | *last_at as u16).to_be_bytes());
         } else {
             self.name(owner);
             self.last.0.clear();
@@ -115,7 +124,8 @@ impl Packer {
         let prefix = name.len().saturating_sub(self.apex.len());
         if self.apex.len() > 1 && is_at_or_under(name, &self.apex) {
             self.octets.extend_from_slice(&name[..prefix]);
-            self.octets.extend((POINTER | QUESTION_AT as u16).to_be_bytes());
+            self.octets
+                .extend((POINTER | QUESTION_AT as u16).to_be_bytes());
         } else {
             self.octets.extend_from_slice(name);
         }
@@ -125,7 +135,8 @@ impl Packer {
     fn rdata(&mut self, rtype: RecordType, rdata: &[u8]) {
         let mut rest = rdata;
         for field in rtype.fields().unwrap_or_default() {
-            let Some((part, after)) = field.len(rest).and_then(|len| rest.split_at_checked(len)) else {
+            let Some((part, after)) = field.len(rest).and_then(|len| rest.split_at_checked(len))
+            else {
                 break;
             };
             match field {
@@ -137,8 +148,8 @@ impl Packer {
         self.octets.extend_from_slice(rest);
     }
 
-    /// Completes the message. The padding leaves room for a signature of `signature` octets, to be appended
-    /// later.
+    /// Completes the message. The padding leaves room for a signature of `signature` octets, to be
+    /// appended later.
     pub(super) fn finish(mut self, ending: Ending, signature: usize) -> Vec<u8> {
         let [high, low] = self.answers.to_be_bytes();
         self.octets[6] = high;
@@ -147,7 +158,8 @@ impl Packer {
             return self.octets;
         }
         let [high, low] = UDP_PAYLOAD.to_be_bytes();
-        self.octets.extend([0, 0, RecordType::OPT.0 as u8, high, low, 0, 0, 0, 0, 0, 0]);
+        self.octets
+            .extend([0, 0, RecordType::OPT.0 as u8, high, low, 0, 0, 0, 0, 0, 0]);
         self.octets[11] = 1;
         let least = self.octets.len() + OPTION_HEAD + signature;
         let whole = least.next_multiple_of(PADDING_BLOCK);

@@ -1,5 +1,5 @@
-//! The OPT record of a reply (RFC 6891 §6.1). Its contents are known when the reply is started, so that room
-//! can be reserved for it. It is written last.
+//! The OPT record of a reply (RFC 6891 §6.1). Its contents are known when the reply is started, so
+//! that room can be reserved for it. It is written last.
 
 use pointsman_wire::{ClientSubnet, Edns, Rcode, RecordType, Writer, option_code};
 
@@ -58,8 +58,8 @@ impl<'a> Opt<'a> {
         }
     }
 
-    /// Notes that the zone uses compact denials. Returns whether the client understands those that say
-    /// NXDOMAIN.
+    /// Notes that the zone uses compact denials. Returns whether the client understands those that
+    /// say NXDOMAIN.
     pub(super) fn set_compact(&mut self) -> bool {
         self.compact = true;
         self.compact_ok
@@ -71,20 +71,29 @@ impl<'a> Opt<'a> {
         self.subnet.as_ref()
     }
 
-    /// Sets the prefix length, around the subnet in the query, of the network whose clients all get this
-    /// answer. It starts as 0: the answer is the same for everybody.
+    /// Sets the prefix length, around the subnet in the query, of the network whose clients all get
+    /// this answer. It starts as 0: the answer is the same for everybody.
     #[inline]
     pub(super) fn set_scope(&mut self, scope: u8) {
         self.scope = scope;
     }
 
-    /// The room that the record needs. Explanation and padding are not included: they use what is left.
+    /// The room that the record needs. Explanation and padding are not included: they use what is
+    /// left.
     #[inline]
     pub(super) fn octets(&self) -> usize {
-        let subnet = self.subnet.map_or(0, |subnet| HEAD_OCTETS + subnet.octets_len());
+        let subnet = self
+            .subnet
+            .map_or(0, |subnet| HEAD_OCTETS + subnet.octets_len());
         let cookie = self.cookie.map_or(0, |cookie| HEAD_OCTETS + cookie.len());
-        let nsid = if self.nsid.is_empty() { 0 } else { HEAD_OCTETS + self.nsid.len() };
-        let keepalive = self.keepalive.map_or(0, |units| HEAD_OCTETS + size_of_val(&units));
+        let nsid = if self.nsid.is_empty() {
+            0
+        } else {
+            HEAD_OCTETS + self.nsid.len()
+        };
+        let keepalive = self
+            .keepalive
+            .map_or(0, |units| HEAD_OCTETS + size_of_val(&units));
         BARE_OCTETS + subnet + cookie + nsid + keepalive
     }
 
@@ -92,15 +101,19 @@ impl<'a> Opt<'a> {
     #[inline]
     pub(super) fn write(&self, writer: &mut Writer<'_>, rcode: Rcode) -> Option<()> {
         // DO goes back as received (RFC 3225 §3).
-        let flags =
-            if self.dnssec_ok { DNSSEC_OK } else { 0 } | u8::from(self.compact && self.compact_ok) << 6;
+        let flags = if self.dnssec_ok { DNSSEC_OK } else { 0 }
+            | u8::from(self.compact && self.compact_ok) << 6;
         writer.put(&fixed_part(rcode, flags, 0))?;
         let start = writer.len();
-        // Family, source prefix length and address go back as received (RFC 7871 §7.2.1). A malformed query
-        // may have no subnet that can be sent back.
+        // Family, source prefix length and address go back as received (RFC 7871 §7.2.1). A
+        // malformed query may have no subnet that can be sent back.
         if let Some(subnet) = &self.subnet {
             let (front, address) = subnet.echo(self.scope)?;
-            put_head(writer, option_code::CLIENT_SUBNET, front.len() + address.len())?;
+            put_head(
+                writer,
+                option_code::CLIENT_SUBNET,
+                front.len() + address.len(),
+            )?;
             writer.put(&front)?;
             writer.put(address)?;
         }
@@ -127,13 +140,25 @@ impl<'a> Opt<'a> {
     }
 }
 
-/// An OPT record up to its options: name, type, our payload size, upper bits of the response code, version, flags, and
-/// the length of the options.
+/// An OPT record up to its options: name, type, our payload size, upper bits of the response code,
+/// version, flags, and the length of the options.
 #[inline]
 pub(super) fn fixed_part(rcode: Rcode, flags: u8, length: u16) -> [u8; BARE_OCTETS] {
     let [length_high, length_low] = length.to_be_bytes();
     let [high, low] = UDP_PAYLOAD.to_be_bytes();
-    [0, 0, RecordType::OPT.0 as u8, high, low, (rcode.0 >> 4) as u8, 0, flags, 0, length_high, length_low]
+    [
+        0,
+        0,
+        RecordType::OPT.0 as u8,
+        high,
+        low,
+        (rcode.0 >> 4) as u8,
+        0,
+        flags,
+        0,
+        length_high,
+        length_low,
+    ]
 }
 
 #[inline]
@@ -187,7 +212,12 @@ mod tests {
     fn what_does_not_fit_is_left_out() {
         let query = ask(1, &Name::root(), RecordType::A, None);
         let options = Options::default();
-        let mut opt = Opt::to(&Edns { payload: 1232, dnssec_ok: false, compact_ok: false, options });
+        let mut opt = Opt::to(&Edns {
+            payload: 1232,
+            dnssec_ok: false,
+            compact_ok: false,
+            options,
+        });
         opt.explanation = Some(Explanation::NotAuthoritative);
         opt.padded = true;
         let least = query.len() + BARE_OCTETS;
@@ -200,12 +230,23 @@ mod tests {
             let len = writer.len();
             out[11] = 1;
             let message = Message::read(&out[..len]).unwrap_or_else(|why| panic!("{room}: {why}"));
-            let options: Vec<_> = message.opt.unwrap().options.iter().map(|(code, _)| *code).collect();
-            assert!(len <= room && (!options.contains(&option_code::PADDING) || len == PADDING_BLOCK));
+            let options: Vec<_> = message
+                .opt
+                .unwrap()
+                .options
+                .iter()
+                .map(|(code, _)| *code)
+                .collect();
+            assert!(
+                len <= room && (!options.contains(&option_code::PADDING) || len == PADDING_BLOCK)
+            );
             seen.insert(options);
         }
         let text = option_code::EXTENDED_ERROR;
         let padding = option_code::PADDING;
-        assert_eq!(seen.into_iter().collect::<Vec<_>>(), [vec![], vec![text], vec![text, padding]]);
+        assert_eq!(
+            seen.into_iter().collect::<Vec<_>>(),
+            [vec![], vec![text], vec![text, padding]]
+        );
     }
 }

@@ -26,8 +26,8 @@ pub(super) enum Section {
     Additional,
 }
 
-/// The position in the message of the uncompressed name being answered: first the question's name, then the target of
-/// each CNAME.
+/// The position in the message of the uncompressed name being answered: first the question's name,
+/// then the target of each CNAME.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Owner {
     pub(super) at: usize,
@@ -38,7 +38,10 @@ impl Owner {
     /// The ancestor that takes the last `len` octets of this name.
     #[inline]
     pub(super) fn ancestor(self, len: usize) -> Self {
-        Self { at: self.end.saturating_sub(len), end: self.end }
+        Self {
+            at: self.end.saturating_sub(len),
+            end: self.end,
+        }
     }
 }
 
@@ -80,7 +83,10 @@ impl<'a> Reply<'a> {
         let mut writer = Writer::new(out, limit);
         writer.gap(HEADER_OCTETS)?;
         writer.put(question)?;
-        if opt.as_ref().is_some_and(|opt| !writer.reserve(opt.octets())) {
+        if opt
+            .as_ref()
+            .is_some_and(|opt| !writer.reserve(opt.octets()))
+        {
             return None;
         }
         Some(Self {
@@ -99,17 +105,23 @@ impl<'a> Reply<'a> {
     /// Where the name in the question is.
     #[inline]
     pub(super) fn question(&self) -> Owner {
-        Owner { at: QUESTION_AT, end: self.question_end.saturating_sub(4) }
+        Owner {
+            at: QUESTION_AT,
+            end: self.question_end.saturating_sub(4),
+        }
     }
 
     /// The name at this position, with upper and lower case as in the query.
     #[inline]
     pub(super) fn name(&self, owner: Owner) -> &[u8] {
-        self.writer.written().get(owner.at..owner.end).unwrap_or_default()
+        self.writer
+            .written()
+            .get(owner.at..owner.end)
+            .unwrap_or_default()
     }
 
-    /// Sets the subject of the answer: each client gets only a limited rate of answers about the same
-    /// subject.
+    /// Sets the subject of the answer: each client gets only a limited rate of answers about the
+    /// same subject.
     #[inline]
     pub(super) fn set_about(&mut self, kind: Kind, subject: u32) {
         self.about = (kind, subject);
@@ -137,8 +149,8 @@ impl<'a> Reply<'a> {
         self.opt.as_ref()?.subnet()
     }
 
-    /// Sets the prefix length, around the subnet that [`Reply::subnet`] returns, of the network whose clients
-    /// all get this answer. It starts as 0: the answer is the same for everybody.
+    /// Sets the prefix length, around the subnet that [`Reply::subnet`] returns, of the network
+    /// whose clients all get this answer. It starts as 0: the answer is the same for everybody.
     #[inline]
     pub(super) fn set_scope(&mut self, scope: u8) {
         if let Some(opt) = &mut self.opt {
@@ -152,7 +164,8 @@ impl<'a> Reply<'a> {
         self.flags |= AA;
     }
 
-    /// Whether the client can use the answer section: it has records, and the reply is not truncated.
+    /// Whether the client can use the answer section: it has records, and the reply is not
+    /// truncated.
     #[inline]
     pub(super) fn has_usable_answer(&self) -> bool {
         self.flags & TC == 0 && self.records[Section::Answer as usize] > 0
@@ -174,8 +187,8 @@ impl<'a> Reply<'a> {
         self.opt.as_ref().is_some_and(|opt| opt.dnssec_ok)
     }
 
-    /// Notes that the zone uses compact denials. There, a name that does not exist gets NOERROR, unless the
-    /// client understands compact denials with NXDOMAIN (RFC 9824 §5.1).
+    /// Notes that the zone uses compact denials. There, a name that does not exist gets NOERROR,
+    /// unless the client understands compact denials with NXDOMAIN (RFC 9824 §5.1).
     pub(super) fn set_compact(&mut self) {
         if !self.opt.as_mut().is_some_and(Opt::set_compact) {
             self.rcode = Rcode::NOERROR;
@@ -184,7 +197,10 @@ impl<'a> Reply<'a> {
 
     /// The current position, for [`Reply::go_back`].
     pub(super) fn mark(&self) -> Mark {
-        Mark { at: self.writer.len(), records: self.records }
+        Mark {
+            at: self.writer.len(),
+            records: self.records,
+        }
     }
 
     /// Removes all records that were added after `mark`.
@@ -207,13 +223,15 @@ impl<'a> Reply<'a> {
         self.rcode = rcode;
     }
 
-    /// Removes all records and marks the reply as truncated, so that the client asks again over TCP.
+    /// Removes all records and marks the reply as truncated, so that the client asks again over
+    /// TCP.
     pub(super) fn cut_short(&mut self) {
         self.fail(Rcode::NOERROR);
         self.set_truncated();
     }
 
-    /// Appends a TXT record of class CHAOS that answers the question. Its TTL is 0, so that nobody caches it.
+    /// Appends a TXT record of class CHAOS that answers the question. Its TTL is 0, so that nobody
+    /// caches it.
     pub(super) fn put_chaos(&mut self, text: &str) -> Option<()> {
         let text_len = u8::try_from(text.len()).ok()?;
         let [a, b] = (0xc000 | QUESTION_AT as u16).to_be_bytes();
@@ -230,20 +248,40 @@ impl<'a> Reply<'a> {
 
     /// Appends a record set and returns its offset; `None` if it does not fit as a whole.
     #[inline]
-    pub(super) fn put_set(&mut self, section: Section, set: &Set<'_>, owner: Owner) -> Option<usize> {
+    pub(super) fn put_set(
+        &mut self,
+        section: Section,
+        set: &Set<'_>,
+        owner: Owner,
+    ) -> Option<usize> {
         self.put_rotated(section, set, owner, 0)
     }
 
     /// Appends a set of addresses, starting with a random one.
     #[inline]
-    pub(super) fn put_addresses(&mut self, set: &Set<'_>, owner: Owner, rng: &mut Rng) -> Option<usize> {
+    pub(super) fn put_addresses(
+        &mut self,
+        set: &Set<'_>,
+        owner: Owner,
+        rng: &mut Rng,
+    ) -> Option<usize> {
         self.put_rotated(Section::Answer, set, owner, first_address(set, rng))
     }
 
     /// Appends a set in the order of [`copy_rotated`].
     #[inline]
-    fn put_rotated(&mut self, section: Section, set: &Set<'_>, owner: Owner, first: usize) -> Option<usize> {
-        let place = SetPosition { at: self.writer.len(), owner_at: owner.at, owner_end: owner.end };
+    fn put_rotated(
+        &mut self,
+        section: Section,
+        set: &Set<'_>,
+        owner: Owner,
+        first: usize,
+    ) -> Option<usize> {
+        let place = SetPosition {
+            at: self.writer.len(),
+            owner_at: owner.at,
+            owner_end: owner.end,
+        };
         if place.owner_at > POINTER_MAX {
             return None;
         }
@@ -256,17 +294,25 @@ impl<'a> Reply<'a> {
         Some(place.at)
     }
 
-    /// Appends a set whose data contains no pointers to the additional section, for the name at offset `at`.
-    /// The name is repeated in full if it is too far back for a pointer.
+    /// Appends a set whose data contains no pointers to the additional section, for the name at
+    /// offset `at`. The name is repeated in full if it is too far back for a pointer.
     pub(super) fn put_glue(&mut self, set: &Set<'_>, at: usize, name: &[u8]) -> Option<()> {
         if at <= POINTER_MAX {
-            // The end of the owner name does not matter, because nothing in the data points into it.
-            return self.put_set(Section::Additional, set, Owner { at, end: at }).map(|_| ());
+            // The end of the owner name does not matter, because nothing in the data points into
+            // it.
+            return self
+                .put_set(Section::Additional, set, Owner { at, end: at })
+                .map(|_| ());
         }
         let before = self.writer.len();
         for (data_at, len) in set.data_spans() {
             let rest = set.records.get(data_at - FRAME + 2..data_at + len)?;
-            if self.writer.put(name).and_then(|()| self.writer.put(rest)).is_none() {
+            if self
+                .writer
+                .put(name)
+                .and_then(|()| self.writer.put(rest))
+                .is_none()
+            {
                 self.writer.rewind(before);
                 return None;
             }
@@ -275,7 +321,8 @@ impl<'a> Reply<'a> {
         Some(())
     }
 
-    /// Appends a CNAME record from `owner` to the name `prefix` + `rest`, and returns where that name is.
+    /// Appends a CNAME record from `owner` to the name `prefix` + `rest`, and returns where that
+    /// name is.
     pub(super) fn put_cname(
         &mut self,
         owner: Owner,
@@ -296,7 +343,10 @@ impl<'a> Reply<'a> {
         front.copy_from_slice(prefix);
         back.copy_from_slice(rest);
         self.records[Section::Answer as usize] += 1;
-        Some(Owner { at: at + FRAME, end: at + FRAME + len })
+        Some(Owner {
+            at: at + FRAME,
+            end: at + FRAME + len,
+        })
     }
 
     /// Overwrites octets that were already written.
@@ -315,7 +365,10 @@ impl<'a> Reply<'a> {
         let [a, b] = self.id;
         let [c, d] = (self.flags | self.rcode.0 & 15).to_be_bytes();
         let [[e, f], [g, h], [i, j]] = self.records.map(u16::to_be_bytes);
-        self.writer.patch(0, &[a, b, c, d, 0, u8::from(self.has_question), e, f, g, h, i, j]);
+        self.writer.patch(
+            0,
+            &[a, b, c, d, 0, u8::from(self.has_question), e, f, g, h, i, j],
+        );
         counts.add_rcode(self.rcode);
         if self.flags & TC != 0 {
             counts.add(Counter::Truncated);
@@ -324,20 +377,27 @@ impl<'a> Reply<'a> {
     }
 }
 
-/// Chooses the address that an answer starts with, so that clients which use the first address are spread.
+/// Chooses the address that an answer starts with, so that clients which use the first address are
+/// spread.
 #[inline]
 pub(super) fn first_address(set: &Set<'_>, rng: &mut Rng) -> usize {
-    if set.count > 1 { usize::from(rng.u16(0..set.count)) } else { 0 }
+    if set.count > 1 {
+        usize::from(rng.u16(0..set.count))
+    } else {
+        0
+    }
 }
 
-/// Fills `copy`, which is as long as the set's records, with these records. The first `first` of them move to the end.
-/// Unless that is 0, all records must have the same length.
+/// Fills `copy`, which is as long as the set's records, with these records. The first `first` of
+/// them move to the end. Unless that is 0, all records must have the same length.
 #[inline]
 pub(super) fn copy_rotated(copy: &mut [u8], set: &Set<'_>, first: usize) {
     if first == 0 {
         copy.copy_from_slice(set.records);
     } else {
-        let (last, rest) = set.records.split_at(set.records.len() / usize::from(set.count) * first);
+        let (last, rest) = set
+            .records
+            .split_at(set.records.len() / usize::from(set.count) * first);
         let (front, back) = copy.split_at_mut(rest.len());
         front.copy_from_slice(rest);
         back.copy_from_slice(last);

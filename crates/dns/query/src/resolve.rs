@@ -27,13 +27,30 @@ pub(super) fn resolve(
     limit: Option<&RateLimit>,
     worker: &mut WorkerState,
 ) -> Outcome {
-    let client = Client { address: client, subnet: reply.subnet().map(|subnet| subnet.prefix) };
-    let WorkerState { rng, counts, tally, signer, now, limiter, is_update: _ } = worker;
+    let client = Client {
+        address: client,
+        subnet: reply.subnet().map(|subnet| subnet.prefix),
+    };
+    let WorkerState {
+        rng,
+        counts,
+        tally,
+        signer,
+        now,
+        limiter,
+        is_update: _,
+    } = worker;
     let mut name = [0; NAME_OCTETS_MAX];
-    let Some(lowered) = name.get_mut(..question.name.len()) else { return Ok(()) };
+    let Some(lowered) = name.get_mut(..question.name.len()) else {
+        return Ok(());
+    };
     lowered.copy_from_slice(question.name);
     lowered.make_ascii_lowercase();
-    let signed = if reply.wants_signatures() { table.signed() } else { None };
+    let signed = if reply.wants_signatures() {
+        table.signed()
+    } else {
+        None
+    };
     if signed.is_some() {
         signer.set_time(*now, table.dns_runtime().dns_options.signatures_per_second);
     }
@@ -67,8 +84,8 @@ impl<'t> Walk<'_, '_, 't> {
                 self.reply.explain(Explanation::NotAuthoritative);
                 return Ok(());
             }
-            // The zone could not be loaded. REFUSED or a denial would be false, and resolvers would act on
-            // it.
+            // The zone could not be loaded. REFUSED or a denial would be false, and resolvers would
+            // act on it.
             Found::Vacant => {
                 self.reply.fail(Rcode::SERVFAIL);
                 self.reply.explain(Explanation::Vacant);
@@ -81,7 +98,9 @@ impl<'t> Walk<'_, '_, 't> {
             found => {
                 self.reply.set_authoritative();
                 match &found {
-                    Found::Node(node) | Found::Dname(node) => self.reply.set_about(Kind::Name, node.tag()),
+                    Found::Node(node) | Found::Dname(node) => {
+                        self.reply.set_about(Kind::Name, node.tag())
+                    }
                     Found::Missing(apex) => self.reply.set_about(Kind::Absent, apex.tag()),
                     Found::Cut(_) | Found::Vacant | Found::Elsewhere => {}
                 }
@@ -100,7 +119,10 @@ impl<'t> Walk<'_, '_, 't> {
         loop {
             let name = self.reply.name(self.owner);
             let (passed, free) = before.split_at_mut(self.links);
-            if passed.iter().any(|owner| self.reply.name(*owner).eq_ignore_ascii_case(name)) {
+            if passed
+                .iter()
+                .any(|owner| self.reply.name(*owner).eq_ignore_ascii_case(name))
+            {
                 // The chain is a loop: stop here.
                 return Ok(());
             }
@@ -108,8 +130,8 @@ impl<'t> Walk<'_, '_, 't> {
                 *here = self.owner;
             }
             match self.locate() {
-                // Other servers answer the rest. For a zone that could not be loaded, the resolver gets the
-                // error when it asks for that name.
+                // Other servers answer the rest. For a zone that could not be loaded, the resolver
+                // gets the error when it asks for that name.
                 Found::Elsewhere | Found::Vacant => return Ok(()),
                 Found::Cut(cut) => return self.refer(&cut),
                 found => {
@@ -121,8 +143,9 @@ impl<'t> Walk<'_, '_, 't> {
         }
     }
 
-    /// Whether the rate limit will withhold this answer. Then it is not signed, so that random names, asked
-    /// for with forged source addresses, do not use up the budget for everybody's signatures.
+    /// Whether the rate limit will withhold this answer. Then it is not signed, so that random
+    /// names, asked for with forged source addresses, do not use up the budget for everybody's
+    /// signatures.
     pub(super) fn is_withheld(&self) -> bool {
         self.limit.is_some_and(|(limiter, rules, now)| {
             limiter.withholds(rules, self.client.address, self.reply.about(), now)
@@ -177,25 +200,42 @@ impl<'t> Walk<'_, '_, 't> {
         }
     }
 
-    /// Answers for an ALIAS record whose target has other addresses in the client's view. Returns whether it did.
+    /// Answers for an ALIAS record whose target has other addresses in the client's view. Returns
+    /// whether it did.
     #[inline(never)]
     fn alias_in_view(&mut self, node: &Node<'t>, service: ServiceId) -> Result<bool, Stop> {
         let is_address = matches!(self.rtype, RecordType::A | RecordType::AAAA);
-        let target =
-            if is_address { self.table.image().alias_target_in_view(self.labels, node) } else { None };
-        let Some(target) = target else { return Ok(false) };
+        let target = if is_address {
+            self.table.image().alias_target_in_view(self.labels, node)
+        } else {
+            None
+        };
+        let Some(target) = target else {
+            return Ok(false);
+        };
         let ttl = self.table.answers(service).map_or(0, Answers::ttl);
-        let Some(set) = target.set(self.rtype) else { return self.nodata(node, ttl) };
+        let Some(set) = target.set(self.rtype) else {
+            return self.nodata(node, ttl);
+        };
         self.put_borrowed(node, &target, &set, ttl).map(|()| true)
     }
 
-    /// Answers from a service. If the drawn region has no records of the type, the negative TTL is capped at the
-    /// service's TTL, so that it does not outlive a flip.
+    /// Answers from a service. If the drawn region has no records of the type, the negative TTL is
+    /// capped at the service's TTL, so that it does not outlive a flip.
     #[inline]
-    fn service(&mut self, node: &Node<'t>, service: ServiceId, answers: &'t Answers) -> Result<bool, Stop> {
+    fn service(
+        &mut self,
+        node: &Node<'t>,
+        service: ServiceId,
+        answers: &'t Answers,
+    ) -> Result<bool, Stop> {
         self.counts.add(Counter::Dynamic);
         let is_any = self.rtype == RecordType::ANY;
-        let static_set = if is_any { node.sets().next() } else { node.set(self.rtype) };
+        let static_set = if is_any {
+            node.sets().next()
+        } else {
+            node.set(self.rtype)
+        };
         let (drawn, scope) = answers.draw(&self.client, self.rng);
         if scope > self.scope {
             self.scope = scope;
@@ -203,7 +243,11 @@ impl<'t> Walk<'_, '_, 't> {
         }
         match drawn {
             Drawn::Sets(variant) => {
-                let asked = if is_any { variant.sets().next() } else { variant.set(self.rtype) };
+                let asked = if is_any {
+                    variant.sets().next()
+                } else {
+                    variant.set(self.rtype)
+                };
                 if let Some((id, set)) = asked {
                     self.tally.note(service, &variant, set.rtype);
                     return self.put_drawn(node, id, &set, variant);
@@ -239,12 +283,22 @@ impl<'t> Walk<'_, '_, 't> {
         drawn: Variant<'t>,
     ) -> Result<bool, Stop> {
         if matches!(set.rtype, RecordType::A | RecordType::AAAA) {
-            self.reply.put_addresses(set, self.owner, self.rng).ok_or(Stop::Truncated)?;
+            self.reply
+                .put_addresses(set, self.owner, self.rng)
+                .ok_or(Stop::Truncated)?;
             self.add_service_signatures(Section::Answer, node, id, set, self.owner)?;
         } else {
-            let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
+            let at = self
+                .reply
+                .put_set(Section::Answer, set, self.owner)
+                .ok_or(Stop::Truncated)?;
             self.add_service_signatures(Section::Answer, node, id, set, self.owner)?;
-            self.add_targets(Origin { node, set, at, drawn: Some(drawn) });
+            self.add_targets(Origin {
+                node,
+                set,
+                at,
+                drawn: Some(drawn),
+            });
         }
         Ok(true)
     }
@@ -274,53 +328,84 @@ impl<'t> Walk<'_, '_, 't> {
     #[inline]
     fn put(&mut self, node: &Node<'t>, set: &Set<'t>) -> Result<bool, Stop> {
         if matches!(set.rtype, RecordType::A | RecordType::AAAA) {
-            self.reply.put_addresses(set, self.owner, self.rng).ok_or(Stop::Truncated)?;
+            self.reply
+                .put_addresses(set, self.owner, self.rng)
+                .ok_or(Stop::Truncated)?;
             self.add_signatures(Section::Answer, node, set, self.owner)?;
         } else if set.rtype == RecordType::DNAME
             && self.dnames.contains(&node.id())
             && !self.is_expanded(node)
         {
-            // This DNAME led here, so it is in the answer already, and no set may appear twice in a message.
-            // If a wildcard matched the name, the set there is a different one.
+            // This DNAME led here, so it is in the answer already, and no set may appear twice in a
+            // message. If a wildcard matched the name, the set there is a different one.
             return Ok(true);
         } else {
-            let at = self.reply.put_set(Section::Answer, set, self.owner).ok_or(Stop::Truncated)?;
+            let at = self
+                .reply
+                .put_set(Section::Answer, set, self.owner)
+                .ok_or(Stop::Truncated)?;
             self.add_signatures(Section::Answer, node, set, self.owner)?;
             if set.rtype == RecordType::SOA {
                 self.renumber(node.zone(), set, at);
             }
-            self.add_targets(Origin { node, set, at, drawn: None });
+            self.add_targets(Origin {
+                node,
+                set,
+                at,
+                drawn: None,
+            });
         }
         Ok(true)
     }
 
     /// Follows a CNAME record, which comes from the zone or from a service.
-    fn follow_cname(&mut self, node: &Node<'t>, cname: &Set<'t>, drawn: Option<SetId>) -> Result<bool, Stop> {
+    fn follow_cname(
+        &mut self,
+        node: &Node<'t>,
+        cname: &Set<'t>,
+        drawn: Option<SetId>,
+    ) -> Result<bool, Stop> {
         if self.is_long() {
             return Ok(true);
         }
-        let at = self.reply.put_set(Section::Answer, cname, self.owner).ok_or(Stop::Truncated)?;
+        let at = self
+            .reply
+            .put_set(Section::Answer, cname, self.owner)
+            .ok_or(Stop::Truncated)?;
         let target = cname.first_data();
         let start = at + cname.records.len() - target.len();
         match drawn {
-            Some(id) => self.add_service_signatures(Section::Answer, node, id, cname, self.owner)?,
+            Some(id) => {
+                self.add_service_signatures(Section::Answer, node, id, cname, self.owner)?
+            }
             None => self.add_signatures(Section::Answer, node, cname, self.owner)?,
         }
-        self.go_to(Owner { at: start, end: start + target.len() }, &[], target);
+        self.go_to(
+            Owner {
+                at: start,
+                end: start + target.len(),
+            },
+            &[],
+            target,
+        );
         Ok(false)
     }
 
     /// Follows a DNAME record above the name (RFC 6672 §3.2).
     fn redirect(&mut self, node: &Node<'t>) -> Result<bool, Stop> {
-        let Some(dname) = node.set(RecordType::DNAME) else { return Ok(true) };
+        let Some(dname) = node.set(RecordType::DNAME) else {
+            return Ok(true);
+        };
         if self.is_long() {
             return Ok(true);
         }
         let above = self.owner.ancestor(node.name().len());
-        // A chain whose names grow with each turn passes the same DNAME again, but no set may appear twice in
-        // a message.
+        // A chain whose names grow with each turn passes the same DNAME again, but no set may
+        // appear twice in a message.
         if !self.dnames.contains(&node.id()) {
-            self.reply.put_set(Section::Answer, &dname, above).ok_or(Stop::Truncated)?;
+            self.reply
+                .put_set(Section::Answer, &dname, above)
+                .ok_or(Stop::Truncated)?;
             self.add_signatures(Section::Answer, node, &dname, above)?;
             if let Some(slot) = self.dnames.get_mut(self.links - 1) {
                 *slot = node.id();
@@ -333,9 +418,17 @@ impl<'t> Walk<'_, '_, 't> {
             self.reply.set_rcode(Rcode::YXDOMAIN);
             return Ok(true);
         }
-        let Some(prefix) = prefix.get_mut(..prefix_len) else { return Ok(true) };
-        prefix.copy_from_slice(self.reply.name(Owner { at: self.owner.at, end: above.at }));
-        let owner = self.reply.put_cname(self.owner, dname.ttl(), prefix, target).ok_or(Stop::Truncated)?;
+        let Some(prefix) = prefix.get_mut(..prefix_len) else {
+            return Ok(true);
+        };
+        prefix.copy_from_slice(self.reply.name(Owner {
+            at: self.owner.at,
+            end: above.at,
+        }));
+        let owner = self
+            .reply
+            .put_cname(self.owner, dname.ttl(), prefix, target)
+            .ok_or(Stop::Truncated)?;
         // The synthesised CNAME may be what was asked for.
         if matches!(self.rtype, RecordType::CNAME | RecordType::ANY) {
             return Ok(true);
@@ -345,7 +438,8 @@ impl<'t> Walk<'_, '_, 't> {
         Ok(false)
     }
 
-    /// Continues with the name at `owner`, which consists of `prefix` and `rest`, both in lower case.
+    /// Continues with the name at `owner`, which consists of `prefix` and `rest`, both in lower
+    /// case.
     fn go_to(&mut self, owner: Owner, prefix: &[u8], rest: &[u8]) {
         if let Some((front, back)) = self.name.split_at_mut_checked(prefix.len())
             && let Some(back) = back.get_mut(..rest.len())
@@ -356,7 +450,8 @@ impl<'t> Walk<'_, '_, 't> {
         }
     }
 
-    /// Counts one more link, and returns whether the chain exceeds `LINKS_MAX`. The resolver follows the rest.
+    /// Counts one more link, and returns whether the chain exceeds `LINKS_MAX`. The resolver
+    /// follows the rest.
     fn is_long(&mut self) -> bool {
         self.links += 1;
         self.links > LINKS_MAX
@@ -365,30 +460,40 @@ impl<'t> Walk<'_, '_, 't> {
     fn nodata(&mut self, node: &Node<'t>, ttl_max: u32) -> Result<bool, Stop> {
         self.counts.add(Counter::Nodata);
         match self.table.image().apex(node) {
-            Some(apex) => self.deny(&apex, ttl_max, Denied::Type(*node)).map(|()| true),
+            Some(apex) => self
+                .deny(&apex, ttl_max, Denied::Type(*node))
+                .map(|()| true),
             None => Ok(true),
         }
     }
 
-    /// Corrects the serial of an SOA record, if this server counts the zone's versions itself. The image has
-    /// only the serial of the zone file.
+    /// Corrects the serial of an SOA record, if this server counts the zone's versions itself. The
+    /// image has only the serial of the zone file.
     #[inline]
     pub(super) fn renumber(&mut self, zone: u16, soa: &Set<'t>, at: usize) {
         if let Some(serial) = self.table.zones().moved_serial(zone) {
             // The serial is the first of the five numbers at the end of the record.
-            self.reply.patch(at + soa.records.len().saturating_sub(20), &serial.0.to_be_bytes());
+            self.reply.patch(
+                at + soa.records.len().saturating_sub(20),
+                &serial.0.to_be_bytes(),
+            );
         }
     }
 
-    /// Refers the client to the name servers of a delegated zone. If the addresses of servers within that
-    /// zone do not all fit, the reply is truncated (RFC 9471 §3.1); other addresses are added as far as they
-    /// fit (§3.2).
+    /// Refers the client to the name servers of a delegated zone. If the addresses of servers
+    /// within that zone do not all fit, the reply is truncated (RFC 9471 §3.1); other addresses are
+    /// added as far as they fit (§3.2).
     #[inline(never)]
     fn refer(&mut self, cut: &Node<'t>) -> Outcome {
         self.counts.add(Counter::Referral);
-        let Some(ns) = cut.set(RecordType::NS) else { return Ok(()) };
+        let Some(ns) = cut.set(RecordType::NS) else {
+            return Ok(());
+        };
         let owner = self.owner.ancestor(cut.name().len());
-        let at = self.reply.put_set(Section::Authority, &ns, owner).ok_or(Stop::Truncated)?;
+        let at = self
+            .reply
+            .put_set(Section::Authority, &ns, owner)
+            .ok_or(Stop::Truncated)?;
         self.add_delegation_proof(cut, owner)?;
         let image = self.table.image();
         let labels = self.labels;
@@ -402,7 +507,8 @@ impl<'t> Walk<'_, '_, 't> {
             })
         };
         for (target, node) in servers(true) {
-            self.add_addresses(&node, at + target).ok_or(Stop::Truncated)?;
+            self.add_addresses(&node, at + target)
+                .ok_or(Stop::Truncated)?;
         }
         for (target, node) in servers(false) {
             if self.add_addresses(&node, at + target).is_none() {

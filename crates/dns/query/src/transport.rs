@@ -13,8 +13,8 @@ pub struct Asker {
     pub transport: Transport,
 }
 
-/// The transport of a message. It determines how long the answer may be, and whether third parties can read
-/// it.
+/// The transport of a message. It determines how long the answer may be, and whether third parties
+/// can read it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
     /// UDP: one datagram per message.
@@ -30,8 +30,8 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Whether the messages are unreadable for third parties. Only then does it help to hide their length by
-    /// padding (RFC 7830).
+    /// Whether the messages are unreadable for third parties. Only then does it help to hide their
+    /// length by padding (RFC 7830).
     pub fn is_encrypted(self) -> bool {
         matches!(self, Self::Tls | Self::Https | Self::Quic)
     }
@@ -54,8 +54,8 @@ impl Transport {
     }
 }
 
-/// Largest UDP message that we send or accept. It crosses every IPv6 path without being fragmented (RFC 9715
-/// §3, DNS flag day 2020).
+/// Largest UDP message that we send or accept. It crosses every IPv6 path without being fragmented
+/// (RFC 9715 §3, DNS flag day 2020).
 pub const UDP_PAYLOAD: u16 = 1232;
 
 /// Largest UDP message without EDNS (RFC 1035 §2.3.4).

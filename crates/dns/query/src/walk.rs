@@ -26,7 +26,8 @@ pub(super) struct Walk<'w, 'a, 't> {
     pub(super) counts: &'w mut Counts,
     pub(super) tally: &'w mut SheetWriter,
     pub(super) signer: &'w mut OnlineSigner,
-    /// The rate limit that applies to the client, and the current time; `None` if it is not limited.
+    /// The rate limit that applies to the client, and the current time; `None` if it is not
+    /// limited.
     pub(super) limit: Option<(&'w Limiter, &'w RateLimit, u32)>,
     /// The signatures of the zones; `None` if there are none, or if the client does not want them.
     pub(super) signed: Option<&'t Signed>,

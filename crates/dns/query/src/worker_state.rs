@@ -7,8 +7,8 @@ use super::limit::Limiter;
 use super::online_signer::OnlineSigner;
 use super::tally::SheetWriter;
 
-/// Everything that changes while queries are answered. Each thread has its own; only the accounts of the rate
-/// limit are shared, without locks.
+/// Everything that changes while queries are answered. Each thread has its own; only the accounts
+/// of the rate limit are shared, without locks.
 #[derive(Debug)]
 pub struct WorkerState {
     /// Random numbers for policies and for the order of addresses.
@@ -19,8 +19,8 @@ pub struct WorkerState {
     pub tally: SheetWriter,
     /// Makes the signatures that depend on the question.
     pub signer: OnlineSigner,
-    /// Seconds since 1970-01-01 UTC. The thread sets it once for many queries, which is precise enough for
-    /// cookies and rate limits. It wraps around in 2106, and comparisons allow for that.
+    /// Seconds since 1970-01-01 UTC. The thread sets it once for many queries, which is precise
+    /// enough for cookies and rate limits. It wraps around in 2106, and comparisons allow for that.
     pub now: u32,
     /// The rate limit over UDP. If several threads answer, each has a clone of the same one.
     pub limiter: Limiter,

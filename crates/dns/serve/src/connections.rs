@@ -1,10 +1,11 @@
-//! State shared by all stream and QUIC connections of one thread: the DNS table, the limits, and the
-//! connection slots.
+//! State shared by all stream and QUIC connections of one thread: the DNS table, the limits, and
+//! the connection slots.
 //!
-//! Every connection takes a [`ConnectionSlot`] and gives it back when it ends. When all slots are taken, a new
-//! connection displaces the one that has been idle the longest (RFC 7766 §6.2.3 lets a server close idle connections).
-//! Otherwise an attacker could lock all other clients out with idle connections, opened faster than they time out. All
-//! of this belongs to one thread, and no borrow of it is held across an await.
+//! Every connection takes a [`ConnectionSlot`] and gives it back when it ends. When all slots are
+//! taken, a new connection displaces the one that has been idle the longest (RFC 7766 §6.2.3 lets a
+//! server close idle connections). Otherwise an attacker could lock all other clients out with idle
+//! connections, opened faster than they time out. All of this belongs to one thread, and no borrow
+//! of it is held across an await.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, HashMap};
@@ -19,8 +20,8 @@ use pointsman_base::Mono;
 use pointsman_config::DnsLimits;
 use pointsman_io::Clock;
 use pointsman_query::{
-    Asker, Counter, OpenedTransfer, Outgoing, RefusedTransfer, Transport, WorkerState, answer, is_update,
-    open,
+    Asker, Counter, OpenedTransfer, Outgoing, RefusedTransfer, Transport, WorkerState, answer,
+    is_update, open,
 };
 use pointsman_table::Table;
 use pointsman_wire::Rcode;
@@ -38,7 +39,8 @@ const LOG_TARGET: &str = "pointsman::serve::hall";
 pub(super) const QUERY_OCTETS_MAX: usize = 4096;
 /// Longest answer: what the two-octet length in front of a message can express.
 const ANSWER_OCTETS_MAX: usize = 65_535;
-/// Shortest time between two log lines that any client can trigger, so that clients cannot flood the log.
+/// Shortest time between two log lines that any client can trigger, so that clients cannot flood
+/// the log.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What all connections of a thread share.
@@ -88,8 +90,8 @@ pub(super) struct ConnectionSlot {
     leave: Rc<Notify>,
 }
 
-/// A connection failed: it broke the protocol, or did not read its answers in time. Not used when the client
-/// closes it, or when it is idle for too long.
+/// A connection failed: it broke the protocol, or did not read its answers in time. Not used when
+/// the client closes it, or when it is idle for too long.
 #[derive(Debug)]
 pub struct ConnectionBroken;
 
@@ -115,11 +117,20 @@ impl Connections {
             suppressed_log_lines: 0,
         };
         let closing = CancellationToken::new();
-        Rc::new(Self { table, limits, stop, closing, published, updates, state: RefCell::new(state) })
+        Rc::new(Self {
+            table,
+            limits,
+            stop,
+            closing,
+            published,
+            updates,
+            state: RefCell::new(state),
+        })
     }
 
-    /// Admits a connection: see [`ConnectionSlot::taken_by`]. Without a `client` (the load balancer has not
-    /// named it yet) the connection takes no slot so far, and can displace only other such connections.
+    /// Admits a connection: see [`ConnectionSlot::taken_by`]. Without a `client` (the load balancer
+    /// has not named it yet) the connection takes no slot so far, and can displace only other such
+    /// connections.
     pub(super) fn enter(
         self: &Rc<Self>,
         transport: Transport,
@@ -127,7 +138,13 @@ impl Connections {
     ) -> Option<ConnectionSlot> {
         let turn = Cell::default();
         let leave = Rc::default();
-        let slot = ConnectionSlot { connections: Rc::clone(self), transport, client: None, turn, leave };
+        let slot = ConnectionSlot {
+            connections: Rc::clone(self),
+            transport,
+            client: None,
+            turn,
+            leave,
+        };
         if let Some(client) = client {
             return slot.taken_by(client);
         }
@@ -135,12 +152,17 @@ impl Connections {
         Some(slot)
     }
 
-    /// Appends a connection to an eviction queue. If the queue is full, its first connection is closed.
+    /// Appends a connection to an eviction queue. If the queue is full, its first connection is
+    /// closed.
     fn join(&self, line: fn(&mut State) -> &mut EvictionQueue, slot: &ConnectionSlot) {
         let mut state = self.state.borrow_mut();
         let turn = state.next_turn();
         let line = line(&mut state);
-        let displaced = if line.len() >= self.limits.tcp_connections_max { line.pop_first() } else { None };
+        let displaced = if line.len() >= self.limits.tcp_connections_max {
+            line.pop_first()
+        } else {
+            None
+        };
         line.insert(turn, Rc::clone(&slot.leave));
         drop(state);
         slot.turn.set(turn);
@@ -154,8 +176,8 @@ impl Connections {
         self.state.borrow().slots_of(client) >= self.limits.tcp_connections_per_client_max
     }
 
-    /// Whether more than half of all slots, or of those that this client may have, are taken. Callers are
-    /// then stricter with new connections.
+    /// Whether more than half of all slots, or of those that this client may have, are taken.
+    /// Callers are then stricter with new connections.
     pub(super) fn is_crowded(&self, client: IpAddr) -> bool {
         let state = self.state.borrow();
         state.line.len() > self.limits.tcp_connections_max / 2
@@ -163,8 +185,18 @@ impl Connections {
     }
 
     /// Answers a query and passes the answer to `take`. `None` if the query gets no answer.
-    pub(super) fn answer<T>(&self, query: &[u8], asker: &Asker, take: impl FnOnce(&[u8]) -> T) -> Option<T> {
-        let State { worker, tap, scratch, .. } = &mut *self.state.borrow_mut();
+    pub(super) fn answer<T>(
+        &self,
+        query: &[u8],
+        asker: &Asker,
+        take: impl FnOnce(&[u8]) -> T,
+    ) -> Option<T> {
+        let State {
+            worker,
+            tap,
+            scratch,
+            ..
+        } = &mut *self.state.borrow_mut();
         worker.now = Clock.seconds();
         let table = self.table.load();
         self.published.follow(&mut worker.tally, &table);
@@ -184,13 +216,20 @@ impl Connections {
         answer.map(take)
     }
 
-    /// Queues a dynamic update, and returns the receiver for its reply. Returns `None` if the message is not an update
-    /// or no zone accepts updates. The caller then answers the message like a query.
-    pub(super) fn update(&self, message: &[u8], asker: &Asker) -> Option<oneshot::Receiver<Vec<u8>>> {
+    /// Queues a dynamic update, and returns the receiver for its reply. Returns `None` if the
+    /// message is not an update or no zone accepts updates. The caller then answers the message
+    /// like a query.
+    pub(super) fn update(
+        &self,
+        message: &[u8],
+        asker: &Asker,
+    ) -> Option<oneshot::Receiver<Vec<u8>>> {
         if !is_update(message) {
             return None;
         }
-        let State { worker, scratch, .. } = &mut *self.state.borrow_mut();
+        let State {
+            worker, scratch, ..
+        } = &mut *self.state.borrow_mut();
         let before = worker.counts;
         answer(message, scratch, &self.table.load(), asker, worker);
         if !std::mem::take(&mut worker.is_update) {
@@ -206,8 +245,8 @@ impl Connections {
         Some(answered)
     }
 
-    /// Starts a zone transfer if the message asks for one; `None` if it does not. `is_old_tls` means that it
-    /// came over a TLS version below 1.3, over which zones are not sent.
+    /// Starts a zone transfer if the message asks for one; `None` if it does not. `is_old_tls`
+    /// means that it came over a TLS version below 1.3, over which zones are not sent.
     pub(super) fn transfer(
         self: &Rc<Self>,
         query: &[u8],
@@ -229,7 +268,8 @@ impl Connections {
                 let place = if is_old_tls {
                     Err((
                         Rcode::REFUSED,
-                        "zone transfers over TLS require TLS 1.3, but the client used an older version",
+                        "zone transfers over TLS require TLS 1.3, but the client used an older \
+                         version",
                     ))
                 } else {
                     self.state
@@ -254,19 +294,32 @@ impl Connections {
         }
     }
 
-    /// Logs a refused transfer, at a limited rate: any client can cause refusals as often as it likes.
+    /// Logs a refused transfer, at a limited rate: any client can cause refusals as often as it
+    /// likes.
     fn log_refused_transfer(&self, zone: &str, why: &str, asker: &Asker) {
-        let Some(untold) = self.permit_log_line() else { return };
+        let Some(untold) = self.permit_log_line() else {
+            return;
+        };
         let client = asker.client;
-        pointsman_log::warn!(target: LOG_TARGET, event = "transfer.refused", %zone, %client, untold, "{client} may not fetch {zone}: {why}");
+        pointsman_log::warn!(
+            target: LOG_TARGET,
+            event = "transfer.refused",
+            %zone,
+            %client,
+            untold,
+            "{client} may not fetch {zone}: {why}"
+        );
     }
 
-    /// `None` if the last rate-limited log line is too recent; otherwise the number of lines suppressed since
-    /// then.
+    /// `None` if the last rate-limited log line is too recent; otherwise the number of lines
+    /// suppressed since then.
     pub(super) fn permit_log_line(&self) -> Option<u64> {
         let now = Clock.mono();
         let mut state = self.state.borrow_mut();
-        if state.logged_at.is_some_and(|logged| now.since(logged) < LOG_INTERVAL) {
+        if state
+            .logged_at
+            .is_some_and(|logged| now.since(logged) < LOG_INTERVAL)
+        {
             state.suppressed_log_lines += 1;
             return None;
         }
@@ -283,7 +336,10 @@ impl Connections {
 
 impl State {
     fn slots_of(&self, client: IpAddr) -> usize {
-        self.clients.get(&client_key(client)).copied().unwrap_or_default()
+        self.clients
+            .get(&client_key(client))
+            .copied()
+            .unwrap_or_default()
     }
 
     fn next_turn(&mut self) -> u64 {
@@ -298,7 +354,8 @@ impl ConnectionSlot {
         Rc::clone(&self.leave)
     }
 
-    /// Moves the connection to the end of the line, because its client sent a query or read an answer.
+    /// Moves the connection to the end of the line, because its client sent a query or read an
+    /// answer.
     pub(super) fn mark_active(&self) {
         let mut state = self.connections.state.borrow_mut();
         if let Some(leave) = state.line.remove(&self.turn.get()) {
@@ -308,8 +365,8 @@ impl ConnectionSlot {
         }
     }
 
-    /// Assigns the connection to its client and takes a slot, displacing another connection if none is free. Returns
-    /// `None` and counts a refusal if the client has reached its connection limit.
+    /// Assigns the connection to its client and takes a slot, displacing another connection if none
+    /// is free. Returns `None` and counts a refusal if the client has reached its connection limit.
     pub(super) fn taken_by(mut self, client: IpAddr) -> Option<Self> {
         let counters = ConnectionCounters::of(self.transport);
         if self.connections.is_at_connection_limit(client) {
@@ -329,7 +386,8 @@ impl ConnectionSlot {
 
     /// Counts the connection as broken.
     pub(super) fn broken(&self) {
-        self.connections.count(ConnectionCounters::of(self.transport).broken);
+        self.connections
+            .count(ConnectionCounters::of(self.transport).broken);
     }
 }
 
@@ -385,12 +443,24 @@ impl Transfer {
     /// Ends and logs a transfer whose client reads too slowly or not at all.
     pub(super) fn cut_off(mut self, waited: Duration) {
         self.pace.add(0, waited);
-        let Some(untold) = self.connections.permit_log_line() else { return };
+        let Some(untold) = self.connections.permit_log_line() else {
+            return;
+        };
         let zone = &self.outgoing.zone().name;
         let client = self.client;
         let TransferPace { octets, waited } = self.pace;
         let seconds = waited.as_secs();
-        pointsman_log::warn!(target: LOG_TARGET, event = "transfer.slow", %zone, %client, octets, seconds, untold, "{client} was disconnected for fetching {zone} too slowly: it read {octets} octets in {seconds} s");
+        pointsman_log::warn!(
+            target: LOG_TARGET,
+            event = "transfer.slow",
+            %zone,
+            %client,
+            octets,
+            seconds,
+            untold,
+            "{client} was disconnected for fetching {zone} too slowly: it read {octets} octets in \
+             {seconds} s"
+        );
     }
 
     /// Logs that the client has the whole zone or difference.
@@ -402,10 +472,25 @@ impl Transfer {
         let serial = zone.serial.0;
         match self.outgoing.from() {
             Some(from) => {
-                pointsman_log::info!(target: LOG_TARGET, event = "transfer.sent", zone = %name, serial, from = from.0, %client, "{client} has fetched the changes to {name} from {from} to {serial}");
+                pointsman_log::info!(
+                    target: LOG_TARGET,
+                    event = "transfer.sent",
+                    zone = %name,
+                    serial,
+                    from = from.0,
+                    %client,
+                    "{client} has fetched the changes to {name} from {from} to {serial}"
+                );
             }
             None => {
-                pointsman_log::info!(target: LOG_TARGET, event = "transfer.sent", zone = %name, serial, %client, "{client} has fetched {name}, version {serial}");
+                pointsman_log::info!(
+                    target: LOG_TARGET,
+                    event = "transfer.sent",
+                    zone = %name,
+                    serial,
+                    %client,
+                    "{client} has fetched {name}, version {serial}"
+                );
             }
         }
     }
@@ -413,12 +498,17 @@ impl Transfer {
 
 impl Drop for Transfer {
     fn drop(&mut self) {
-        self.connections.state.borrow_mut().transfer_slots.give_back(client_key(self.client));
-        self.connections.count(match (self.complete, self.outgoing.from()) {
-            (false, _) => Counter::TransferBroken,
-            (true, Some(_)) => Counter::TransferDifference,
-            (true, None) => Counter::TransferWhole,
-        });
+        self.connections
+            .state
+            .borrow_mut()
+            .transfer_slots
+            .give_back(client_key(self.client));
+        self.connections
+            .count(match (self.complete, self.outgoing.from()) {
+                (false, _) => Counter::TransferBroken,
+                (true, Some(_)) => Counter::TransferDifference,
+                (true, None) => Counter::TransferWhole,
+            });
     }
 }
 
@@ -438,15 +528,21 @@ impl ConnectionCounters {
             Transport::Https => (HttpsAccepted, HttpsRefused, HttpsBroken),
             Transport::Quic => (QuicAccepted, QuicRefused, QuicBroken),
         };
-        Self { accepted, refused, broken }
+        Self {
+            accepted,
+            refused,
+            broken,
+        }
     }
 }
 
-/// The client that connections are counted for: an IPv4 address, or the /64 of an IPv6 address, since one
-/// client usually has all addresses of its /64.
+/// The client that connections are counted for: an IPv4 address, or the /64 of an IPv6 address,
+/// since one client usually has all addresses of its /64.
 fn client_key(client: IpAddr) -> IpAddr {
     match client.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
+        IpAddr::V6(address) => {
+            Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into()
+        }
         ipv4 => ipv4,
     }
 }
@@ -466,12 +562,21 @@ pub(super) mod tests {
     pub fn connections() -> Rc<Connections> {
         let apex = Name::parse("x.test").unwrap();
         let big = "x123456789 ".repeat(300);
-        let text = format!("$TTL 1\n@ SOA ns hm 7 1 1 1 1\n@ NS ns\nns A 192.0.2.1\nbig TXT {big}\n");
+        let text =
+            format!("$TTL 1\n@ SOA ns hm 7 1 1 1 1\n@ NS ns\nns A 192.0.2.1\nbig TXT {big}\n");
         let source = SourceText::new("zone", text);
-        let zone = pointsman_zone::parse(&source, &apex, &mut |_| Err(String::new())).unwrap().0;
+        let zone = pointsman_zone::parse(&source, &apex, &mut |_| Err(String::new()))
+            .unwrap()
+            .0;
         let image = Image::with_services(&[zone], &Named::default()).unwrap().0;
-        let everybody = Permission { from: Some("0.0.0.0/0".parse().unwrap()), key: None };
-        let rules = TransferRules { allow: vec![everybody], ..TransferRules::default() };
+        let everybody = Permission {
+            from: Some("0.0.0.0/0".parse().unwrap()),
+            key: None,
+        };
+        let rules = TransferRules {
+            allow: vec![everybody],
+            ..TransferRules::default()
+        };
         let state = ZoneState::new(apex, Arc::new(rules), image.soa(0));
         let zones = Zones::new(vec![Arc::new(state)], Arc::default());
         let table = Table::new(Generation(1), image, Vec::new()).with_zones(Arc::new(zones));
@@ -484,15 +589,25 @@ pub(super) mod tests {
             tcp_idle: second,
             open_after: second,
         };
-        Connections::new(table, limits, CancellationToken::new(), Arc::default(), None, Tap::disconnected())
+        Connections::new(
+            table,
+            limits,
+            CancellationToken::new(),
+            Arc::default(),
+            None,
+            Tap::disconnected(),
+        )
     }
 
-    /// When all slots are taken, the longest idle connection is displaced. A client at its limit displaces no
-    /// connection.
+    /// When all slots are taken, the longest idle connection is displaced. A client at its limit
+    /// displaces no connection.
     #[test]
     fn the_longest_idle_connection_is_displaced() {
-        let limits =
-            DnsLimits { tcp_connections_max: 3, tcp_connections_per_client_max: 2, ..connections().limits };
+        let limits = DnsLimits {
+            tcp_connections_max: 3,
+            tcp_connections_per_client_max: 2,
+            ..connections().limits
+        };
         let connections = Connections::new(
             connections().table.clone(),
             limits,
@@ -505,7 +620,9 @@ pub(super) mod tests {
         let enter = |nth| connections.enter(Transport::Tcp, Some(client(nth)));
         let goes = |slot: &ConnectionSlot| {
             let mut context = std::task::Context::from_waker(std::task::Waker::noop());
-            std::pin::pin!(slot.leave.notified()).poll(&mut context).is_ready()
+            std::pin::pin!(slot.leave.notified())
+                .poll(&mut context)
+                .is_ready()
         };
         let [first, second, third] = [1, 1, 2].map(|nth| enter(nth).unwrap());
         assert!(enter(1).is_none(), "more than its share");
@@ -523,37 +640,62 @@ pub(super) mod tests {
         let sixth = enter(5).unwrap();
         assert!(![&fourth, &fifth, &sixth].into_iter().any(goes));
         assert_eq!(connections.state.borrow().line.len(), 3);
-        // Until the balancer has named its client, a connection displaces only others that are still unnamed.
-        let mut unnamed: Vec<_> = (0..4).map(|_| connections.enter(Transport::Tcp, None).unwrap()).collect();
+        // Until the balancer has named its client, a connection displaces only others that are
+        // still unnamed.
+        let mut unnamed: Vec<_> = (0..4)
+            .map(|_| connections.enter(Transport::Tcp, None).unwrap())
+            .collect();
         assert!(goes(&unnamed.remove(0)) && !unnamed.iter().any(goes));
         assert!(![&fourth, &fifth, &sixth].into_iter().any(goes));
         let seventh = unnamed.remove(0).taken_by(client(5)).unwrap();
         assert!(goes(&fourth) && ![&fifth, &sixth, &seventh].into_iter().any(goes));
-        assert!(unnamed.remove(0).taken_by(client(5)).is_none(), "more than its share");
+        assert!(
+            unnamed.remove(0).taken_by(client(5)).is_none(),
+            "more than its share"
+        );
         assert!(![&fifth, &sixth, &seventh].into_iter().any(goes));
-        assert_eq!((connections.state.borrow().line.len(), connections.state.borrow().unnamed.len()), (3, 1));
+        assert_eq!(
+            (
+                connections.state.borrow().line.len(),
+                connections.state.borrow().unnamed.len()
+            ),
+            (3, 1)
+        );
     }
 
-    /// The number of transfers is limited, overall and per client. A client above the limit gets SERVFAIL, so
-    /// that it tries again later, and gets through once another transfer has ended.
+    /// The number of transfers is limited, overall and per client. A client above the limit gets
+    /// SERVFAIL, so that it tries again later, and gets through once another transfer has ended.
     #[test]
     fn transfers_are_few_at_a_time() {
         let connections = connections();
         let query = ask(1, &Name::parse("x.test").unwrap(), RecordType::AXFR, None);
         let ask = |client: u8| {
-            let asker = Asker { client: [192, 0, 2, client].into(), transport: Transport::Tcp };
+            let asker = Asker {
+                client: [192, 0, 2, client].into(),
+                transport: Transport::Tcp,
+            };
             connections.transfer(&query, &asker, false).unwrap()
         };
         let is_refused = |given: TransferReply| match given {
-            TransferReply::Reply(message) => Message::read(&message).unwrap().rcode() == Rcode::SERVFAIL,
+            TransferReply::Reply(message) => {
+                Message::read(&message).unwrap().rcode() == Rcode::SERVFAIL
+            }
             TransferReply::Stream(_) => false,
         };
         let mut of_one: Vec<_> = (0..TRANSFERS_PER_CLIENT_MAX).map(|_| ask(1)).collect();
-        assert!(of_one.iter().all(|given| matches!(given, TransferReply::Stream(_))));
+        assert!(
+            of_one
+                .iter()
+                .all(|given| matches!(given, TransferReply::Stream(_)))
+        );
         assert!(is_refused(ask(1)), "more than a client's share");
         let others = TRANSFERS_MAX - TRANSFERS_PER_CLIENT_MAX;
         let of_others: Vec<_> = (0..others).map(|nth| ask(2 + nth as u8)).collect();
-        assert!(of_others.iter().all(|given| matches!(given, TransferReply::Stream(_))));
+        assert!(
+            of_others
+                .iter()
+                .all(|given| matches!(given, TransferReply::Stream(_)))
+        );
         assert!(is_refused(ask(100)), "no place is left");
         of_one.pop();
         assert!(matches!(ask(100), TransferReply::Stream(_)));

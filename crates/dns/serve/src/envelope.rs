@@ -1,4 +1,5 @@
-//! What the kernel passes with a datagram, as octets: the sender's address, and control messages (cmsg(3)).
+//! What the kernel passes with a datagram, as octets: the sender's address, and control messages
+//! (cmsg(3)).
 
 use std::mem::{offset_of, size_of};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -10,7 +11,8 @@ const CONTROL_DATA: usize = size_of::<libc::cmsghdr>();
 /// Room for the one control message that we ask the kernel for, with some to spare.
 pub(super) const RECEIVED_OCTETS: usize = 64;
 /// Size of the control message that holds the segment length, a u16.
-const SEGMENT_OCTETS: usize = (CONTROL_DATA + size_of::<u16>()).next_multiple_of(size_of::<usize>());
+const SEGMENT_OCTETS: usize =
+    (CONTROL_DATA + size_of::<u16>()).next_multiple_of(size_of::<usize>());
 /// Room for both control messages.
 pub(super) const CONTROL_OCTETS: usize = RECEIVED_OCTETS + SEGMENT_OCTETS;
 
@@ -31,32 +33,38 @@ pub(super) fn client(name: &[u8; NAME_OCTETS]) -> Option<IpAddr> {
     match libc::c_int::from(u16::from_ne_bytes([f0, f1])) {
         libc::AF_INET => Some(Ipv4Addr::new(a, b, c, d).into()),
         libc::AF_INET6 => {
-            let address = name.get(offset_of!(libc::sockaddr_in6, sin6_addr)..)?.first_chunk::<16>()?;
+            let address = name
+                .get(offset_of!(libc::sockaddr_in6, sin6_addr)..)?
+                .first_chunk::<16>()?;
             Some(Ipv6Addr::from(*address).into())
         }
         _ => None,
     }
 }
 
-/// Turns the control message that says which local address a query was sent to into the one that sets a
-/// reply's source address. Returns its length, 0 if there is none.
+/// Turns the control message that says which local address a query was sent to into the one that
+/// sets a reply's source address. Returns its length, 0 if there is none.
 ///
-/// The interface is cleared, so that routing chooses it: a reply need not leave where the query came in.
-/// Link-local addresses keep theirs, because they mean nothing without it.
+/// The interface is cleared, so that routing chooses it: a reply need not leave where the query
+/// came in. Link-local addresses keep theirs, because they mean nothing without it.
 pub(super) fn from_destination(control: &mut [u8; CONTROL_OCTETS], len: usize) -> usize {
     if len < CONTROL_DATA {
         return 0;
     }
     let int_at = |at: usize| {
-        control.get(at..).and_then(|rest| rest.first_chunk()).map(|int| libc::c_int::from_ne_bytes(*int))
+        control
+            .get(at..)
+            .and_then(|rest| rest.first_chunk())
+            .map(|int| libc::c_int::from_ne_bytes(*int))
     };
     let level = int_at(offset_of!(libc::cmsghdr, cmsg_level));
     let kind = int_at(offset_of!(libc::cmsghdr, cmsg_type));
     let data = &mut control[CONTROL_DATA..];
     match (level, kind) {
         (Some(libc::IPPROTO_IP), Some(libc::IP_PKTINFO)) => {
-            // struct in_pktinfo: interface, local address, destination in the header (ip(7)). The reply is
-            // sent from the local address, which differs from the destination only for broadcasts.
+            // struct in_pktinfo: interface, local address, destination in the header (ip(7)). The
+            // reply is sent from the local address, which differs from the destination only for
+            // broadcasts.
             const INTERFACE: usize = offset_of!(libc::in_pktinfo, ipi_ifindex);
             data[INTERFACE..INTERFACE + 4].fill(0);
             len
@@ -74,17 +82,25 @@ pub(super) fn from_destination(control: &mut [u8; CONTROL_OCTETS], len: usize) -
     }
 }
 
-/// Appends the control message that has the kernel split the data into segments of this length (udp(7)).
-/// Returns the new total length. There is always room: the kernel may fill only the first `RECEIVED_OCTETS`
-/// octets.
+/// Appends the control message that has the kernel split the data into segments of this length
+/// (udp(7)). Returns the new total length. There is always room: the kernel may fill only the first
+/// `RECEIVED_OCTETS` octets.
 pub(super) fn add_segment(control: &mut [u8; CONTROL_OCTETS], len: usize, segment: u16) -> usize {
-    let start = len.min(RECEIVED_OCTETS).next_multiple_of(size_of::<usize>());
+    let start = len
+        .min(RECEIVED_OCTETS)
+        .next_multiple_of(size_of::<usize>());
     let message = &mut control[start..start + SEGMENT_OCTETS];
     message.fill(0);
     let mut put = |at: usize, octets: &[u8]| message[at..at + octets.len()].copy_from_slice(octets);
     put(0, &(CONTROL_DATA + size_of::<u16>()).to_ne_bytes());
-    put(offset_of!(libc::cmsghdr, cmsg_level), &libc::SOL_UDP.to_ne_bytes());
-    put(offset_of!(libc::cmsghdr, cmsg_type), &libc::UDP_SEGMENT.to_ne_bytes());
+    put(
+        offset_of!(libc::cmsghdr, cmsg_level),
+        &libc::SOL_UDP.to_ne_bytes(),
+    );
+    put(
+        offset_of!(libc::cmsghdr, cmsg_type),
+        &libc::UDP_SEGMENT.to_ne_bytes(),
+    );
     put(CONTROL_DATA, &segment.to_ne_bytes());
     start + SEGMENT_OCTETS
 }

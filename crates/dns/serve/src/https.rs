@@ -10,8 +10,8 @@
 //! | a body of another type | 415 |
 //! | not a DNS query | 400 |
 //!
-//! Answers depend on the client's location, so only the client's own cache may keep them, and only until the
-//! first of their records expires (RFC 8484 §5.1).
+//! Answers depend on the client's location, so only the client's own cache may keep them, and only
+//! until the first of their records expires (RFC 8484 §5.1).
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -38,11 +38,11 @@ const PATH: &str = "/dns-query";
 const DNS_MESSAGE: &str = "application/dns-message";
 /// Maximum concurrent requests per connection.
 const STREAMS_MAX: u32 = 100;
-/// Limit for all headers of a request. Those that matter take a few hundred octets, and a query in a GET at
-/// most 4/3 of [`QUERY_OCTETS_MAX`].
+/// Limit for all headers of a request. Those that matter take a few hundred octets, and a query in
+/// a GET at most 4/3 of [`QUERY_OCTETS_MAX`].
 const HEADER_OCTETS_MAX: u32 = 16 * 1024;
-/// Octets a client may send before we read them, per request and per connection. A longer body is not read to
-/// its end.
+/// Octets a client may send before we read them, per request and per connection. A longer body is
+/// not read to its end.
 const STREAM_WINDOW: u32 = 8 * 1024;
 const CONNECTION_WINDOW: u32 = 64 * 1024;
 /// Octets of answers that may wait for the client to read them, per request.
@@ -106,9 +106,14 @@ async fn respond(request: Request<Incoming>, asker: &Asker, connections: &Connec
 /// Takes the query out of a request.
 async fn query(request: Request<Incoming>, time_limit: Duration) -> Result<Vec<u8>, StatusCode> {
     let (head, body) = request.into_parts();
-    // Read the body even if the request is wrong: a client that is cut off while it still writes may never
-    // see the error status.
-    let body = match timeout(time_limit, Limited::new(body, STREAM_WINDOW as usize).collect()).await {
+    // Read the body even if the request is wrong: a client that is cut off while it still writes
+    // may never see the error status.
+    let body = match timeout(
+        time_limit,
+        Limited::new(body, STREAM_WINDOW as usize).collect(),
+    )
+    .await
+    {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(_)) => return Err(StatusCode::PAYLOAD_TOO_LARGE),
         Err(_) => return Err(StatusCode::REQUEST_TIMEOUT),
@@ -123,8 +128,13 @@ async fn query(request: Request<Incoming>, time_limit: Duration) -> Result<Vec<u
             from_base64url(query.ok_or(StatusCode::BAD_REQUEST)?).ok_or(StatusCode::BAD_REQUEST)
         }
         Method::POST => {
-            let kind = head.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
-            let kind = kind.and_then(|kind| kind.split(';').next()).unwrap_or_default();
+            let kind = head
+                .headers
+                .get(CONTENT_TYPE)
+                .and_then(|kind| kind.to_str().ok());
+            let kind = kind
+                .and_then(|kind| kind.split(';').next())
+                .unwrap_or_default();
             if !kind.trim().eq_ignore_ascii_case(DNS_MESSAGE) {
                 return Err(StatusCode::UNSUPPORTED_MEDIA_TYPE);
             }
@@ -156,13 +166,23 @@ fn fit(answer: &[u8]) -> Reply {
     reply
 }
 
-/// How many seconds an answer may be cached: the lowest TTL in the answer section, or without records there
-/// the negative TTL, which is that of the SOA (RFC 2308 §5).
+/// How many seconds an answer may be cached: the lowest TTL in the answer section, or without
+/// records there the negative TTL, which is that of the SOA (RFC 2308 §5).
 fn fresh_for(answer: &[u8]) -> u32 {
-    let Ok(Message { sections: [answers, authority, _], .. }) = Message::read(answer) else { return 0 };
-    let denial = authority.iter().filter(|record| record.rtype == RecordType::SOA);
+    let Ok(Message {
+        sections: [answers, authority, _],
+        ..
+    }) = Message::read(answer)
+    else {
+        return 0;
+    };
+    let denial = authority
+        .iter()
+        .filter(|record| record.rtype == RecordType::SOA);
     let shortest = answers.iter().map(|record| record.ttl).min();
-    shortest.or_else(|| denial.map(|record| record.ttl).min()).unwrap_or(0)
+    shortest
+        .or_else(|| denial.map(|record| record.ttl).min())
+        .unwrap_or(0)
 }
 
 fn unfit(status: StatusCode, connections: &Connections) -> Reply {
@@ -170,7 +190,9 @@ fn unfit(status: StatusCode, connections: &Connections) -> Reply {
     let mut reply = Response::new(Full::default());
     *reply.status_mut() = status;
     if status == StatusCode::METHOD_NOT_ALLOWED {
-        reply.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, POST"));
+        reply
+            .headers_mut()
+            .insert(ALLOW, HeaderValue::from_static("GET, POST"));
     }
     reply
 }
@@ -195,7 +217,10 @@ mod tests {
     fn reads_base64_as_urls_have_it() {
         // The example of RFC 8484 §4.1.1.
         let query = from_base64url("AAABAAABAAAAAAAAA3d3dwdleGFtcGxlA2NvbQAAAQAB").unwrap();
-        assert_eq!(query.get(12..29), Some(&b"\x03www\x07example\x03com\x00"[..]));
+        assert_eq!(
+            query.get(12..29),
+            Some(&b"\x03www\x07example\x03com\x00"[..])
+        );
         assert_eq!(from_base64url("-_8"), Some(vec![0xfb, 0xff]));
         assert_eq!(from_base64url("_w"), Some(vec![0xff]));
         for bad in ["+/8", "_w==", "_", "_x", "a b", "dns=AA"] {
@@ -206,10 +231,15 @@ mod tests {
 
     #[test]
     fn answers_stay_fresh_as_long_as_their_records() {
-        let record = |rtype: u8, ttl: u8| [0xc0, 12, 0, rtype, 0, 1, 0, 0, 0, ttl, 0, 4, 192, 0, 2, 1];
+        let record =
+            |rtype: u8, ttl: u8| [0xc0, 12, 0, rtype, 0, 1, 0, 0, 0, ttl, 0, 4, 192, 0, 2, 1];
         let soa = |ttl: u8| {
             let data = [&[0, 0][..], &[0; 20]].concat();
-            [&[0xc0, 12, 0, 6, 0, 1, 0, 0, 0, ttl, 0, data.len() as u8][..], &data].concat()
+            [
+                &[0xc0, 12, 0, 6, 0, 1, 0, 0, 0, ttl, 0, data.len() as u8][..],
+                &data,
+            ]
+            .concat()
         };
         let message = |counts: [u8; 2], records: &[Vec<u8>]| {
             let mut message = ask(0, &Name::parse("a.example").unwrap(), RecordType::A, None);
@@ -219,7 +249,13 @@ mod tests {
             [&message[..], &records.concat()].concat()
         };
         let of = |counts, records: &[Vec<u8>]| fresh_for(&message(counts, records));
-        assert_eq!(of([2, 1], &[record(1, 60).into(), record(1, 20).into(), soa(5)]), 20);
+        assert_eq!(
+            of(
+                [2, 1],
+                &[record(1, 60).into(), record(1, 20).into(), soa(5)]
+            ),
+            20
+        );
         assert_eq!(of([0, 1], &[soa(30)]), 30);
         assert_eq!(of([0, 0], &[]), 0);
         assert_eq!(fresh_for(b"rubbish"), 0);

@@ -1,20 +1,22 @@
-//! Connects sockets to [`query::answer`](pointsman_query::answer): the UDP fast path, and connections of all kinds.
+//! Connects sockets to [`query::answer`](pointsman_query::answer): the UDP fast path, and
+//! connections of all kinds.
 //!
-//! [`Sockets`] are bound, or taken over, before privileges are dropped. A [`DnsServer`] then runs one thread per UDP
-//! socket (`udp`, with `mmsg` and `envelope`), one for TCP, and one for the encrypted transports (`streams`). A `listener`
-//! accepts connections; `proxy` reads the client's address from a load balancer, `secure` provides TLS, and each connection
-//! takes a slot in `connections`. Queries then come from a `stream`, from `https` requests or from `quic` streams. All
-//! threads read the DNS table through one pointer, and publish their counters (`published`). Each query is answered
-//! from a single table. Connections, transfers and queues are bounded. All `unsafe` code is in `mmsg`.
+//! [`Sockets`] are bound, or taken over, before privileges are dropped. A [`DnsServer`] then runs
+//! one thread per UDP socket (`udp`, with `mmsg` and `envelope`), one for TCP, and one for the
+//! encrypted transports (`streams`). A `listener` accepts connections; `proxy` reads the client's
+//! address from a load balancer, `secure` provides TLS, and each connection takes a slot in
+//! `connections`. Queries then come from a `stream`, from `https` requests or from `quic` streams.
+//! All threads read the DNS table through one pointer, and publish their counters (`published`).
+//! Each query is answered from a single table. Connections, transfers and queues are bounded. All
+//! `unsafe` code is in `mmsg`.
 
-pub mod mmsg;
-mod listener;
 mod connections;
 mod dnstap;
 mod envelope;
 mod https;
+mod listener;
 mod meter;
-mod transfer_slots;
+pub mod mmsg;
 pub mod proxy;
 mod published;
 mod quic;
@@ -24,6 +26,7 @@ mod server;
 mod socket;
 mod stream;
 mod streams;
+mod transfer_slots;
 mod udp;
 mod update;
 

@@ -5,8 +5,8 @@
 //! accept ──► PROXY header ──► TLS handshake ──► messages (stream) or requests (https)
 //! ```
 //!
-//! Each step has a time limit and counts towards the connection limits; a connection that fails one is
-//! closed.
+//! Each step has a time limit and counts towards the connection limits; a connection that fails one
+//! is closed.
 
 use std::io;
 use std::net::{IpAddr, TcpListener};
@@ -33,8 +33,8 @@ use super::{https, proxy};
 const LOG_TARGET: &str = "pointsman::serve::door";
 /// Wait after a failed accept(2) when the system lacks descriptors or memory.
 const FAULT_PAUSE: Duration = Duration::from_millis(100);
-/// Limit for the PROXY header, and for the TLS handshake. Both start as soon as the connection is open, so
-/// that only lost packets delay them.
+/// Limit for the PROXY header, and for the TLS handshake. Both start as soon as the connection is
+/// open, so that only lost packets delay them.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 /// Time for the closing exchange of a connection: ours and the client's.
 const CLOSE_MAX: Duration = Duration::from_millis(100);
@@ -44,8 +44,8 @@ const CLOSE_MAX: Duration = Duration::from_millis(100);
 pub(super) struct StreamListener {
     pub(super) listener: TcpListener,
     pub(super) carries: Carries,
-    /// Networks of the load balancers that may connect; each names its client in a PROXY header. `None`:
-    /// clients connect directly, from anywhere.
+    /// Networks of the load balancers that may connect; each names its client in a PROXY header.
+    /// `None`: clients connect directly, from anywhere.
     pub(super) balancers: Option<Arc<[Prefix]>>,
 }
 
@@ -59,30 +59,44 @@ impl StreamListener {
     }
 
     /// Accepts connections until shutdown.
-    pub(super) async fn keep(self, connections: Rc<Connections>, secure: Option<Secure>, tasks: TaskTracker) {
+    pub(super) async fn keep(
+        self,
+        connections: Rc<Connections>,
+        secure: Option<Secure>,
+        tasks: TaskTracker,
+    ) {
         let transport = self.transport();
         let balancers = self.balancers;
         let acceptor = secure.and_then(|secure| secure.acceptor(transport));
         if acceptor.is_none() && transport.is_encrypted() {
             // Refuse all clients rather than serve an encrypted listener in clear text.
-            return pointsman_log::error!(target: LOG_TARGET, "a listener for TLS has no certificate");
+            return pointsman_log::error!(
+                target: LOG_TARGET,
+                "a listener for TLS has no certificate"
+            );
         }
         let listener = match tokio::net::TcpListener::from_std(self.listener) {
             Ok(listener) => listener,
-            Err(error) => return pointsman_log::error!(target: LOG_TARGET, %error, "cannot listen over TCP"),
+            Err(error) => {
+                return pointsman_log::error!(target: LOG_TARGET, %error, "cannot listen over TCP");
+            }
         };
         let stop = connections.stop.clone();
         while let Some(accepted) = stop.run_until_cancelled(listener.accept()).await {
             match accepted {
                 Ok((stream, peer)) => {
                     let peer = peer.ip().to_canonical();
-                    if balancers.as_ref().is_some_and(|known| !known.iter().any(|known| known.contains(peer)))
+                    if balancers
+                        .as_ref()
+                        .is_some_and(|known| !known.iter().any(|known| known.contains(peer)))
                     {
                         connections.count(Counter::ProxyRefused);
                         continue;
                     }
                     let known = balancers.is_none().then_some(peer);
-                    let Some(slot) = connections.enter(transport, known) else { continue };
+                    let Some(slot) = connections.enter(transport, known) else {
+                        continue;
+                    };
                     let visit = AcceptedConnection {
                         stream,
                         peer,
@@ -96,7 +110,12 @@ impl StreamListener {
                     // `ConnectionAborted`: the client left before we accepted.
                     if error.kind() != io::ErrorKind::ConnectionAborted {
                         if let Some(untold) = connections.permit_log_line() {
-                            pointsman_log::warn!(target: LOG_TARGET, %error, untold, "cannot accept a TCP connection");
+                            pointsman_log::warn!(
+                                target: LOG_TARGET,
+                                %error,
+                                untold,
+                                "cannot accept a TCP connection"
+                            );
                         }
                         sleep(FAULT_PAUSE).await;
                     }
@@ -126,8 +145,8 @@ impl AcceptedConnection {
     }
 
     async fn run(mut self, mut slot: ConnectionSlot) {
-        // Answers are written whole, so delaying them to fill packets gains nothing. Failing to set the option is
-        // harmless.
+        // Answers are written whole, so delaying them to fill packets gains nothing. Failing to set
+        // the option is harmless.
         let _ = self.stream.set_nodelay(true);
         let mut client = self.peer;
         if self.proxied {
@@ -135,16 +154,22 @@ impl AcceptedConnection {
                 Ok(client) => client,
                 Err(ConnectionBroken) => return slot.connections.count(Counter::ProxyRefused),
             };
-            let Some(taken) = slot.taken_by(client) else { return };
+            let Some(taken) = slot.taken_by(client) else {
+                return;
+            };
             slot = taken;
         }
-        let asker = Asker { client, transport: self.transport };
+        let asker = Asker {
+            client,
+            transport: self.transport,
+        };
         if self.serve_queries(asker, &slot).await.is_err() {
             slot.broken();
         }
     }
 
-    /// The client's address: from the PROXY header, or the balancer's own if it connects for itself.
+    /// The client's address: from the PROXY header, or the balancer's own if it connects for
+    /// itself.
     async fn client(&mut self, connections: &Connections) -> Result<IpAddr, ConnectionBroken> {
         let header = timeout(HANDSHAKE_MAX, proxy::read(&mut self.stream));
         match connections.closing.run_until_cancelled(header).await {
@@ -153,13 +178,22 @@ impl AcceptedConnection {
         }
     }
 
-    async fn serve_queries(mut self, asker: Asker, slot: &ConnectionSlot) -> Result<(), ConnectionBroken> {
+    async fn serve_queries(
+        mut self,
+        asker: Asker,
+        slot: &ConnectionSlot,
+    ) -> Result<(), ConnectionBroken> {
         let Some(acceptor) = self.acceptor else {
             let outcome = serve_queries(&mut self.stream, asker, slot, false).await;
             return close_gracefully(&mut self.stream, outcome).await;
         };
         let handshake = timeout(HANDSHAKE_MAX, acceptor.accept(self.stream));
-        let mut stream = match slot.connections.closing.run_until_cancelled(handshake).await {
+        let mut stream = match slot
+            .connections
+            .closing
+            .run_until_cancelled(handshake)
+            .await
+        {
             None => return Ok(()),
             Some(Ok(Ok(stream))) => stream,
             Some(_) => return Err(ConnectionBroken),
@@ -175,10 +209,11 @@ impl AcceptedConnection {
     }
 }
 
-/// Closes a connection gracefully. TLS needs its closing alert, or the client could not tell the end of the connection
-/// from a truncation attack (RFC 8446 §6.1). What the client has sent must be read: the kernel resets a TCP connection
-/// that is closed with unread data, and a reset can destroy answers still on their way. Queries read here get no
-/// answer; the client has to repeat them on a new connection (RFC 7766 §6.2.4).
+/// Closes a connection gracefully. TLS needs its closing alert, or the client could not tell the
+/// end of the connection from a truncation attack (RFC 8446 §6.1). What the client has sent must be
+/// read: the kernel resets a TCP connection that is closed with unread data, and a reset can
+/// destroy answers still on their way. Queries read here get no answer; the client has to repeat
+/// them on a new connection (RFC 7766 §6.2.4).
 async fn close_gracefully(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     outcome: Result<(), ConnectionBroken>,

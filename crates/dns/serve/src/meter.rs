@@ -10,8 +10,8 @@ use pointsman_table::{CounterLayout, Table};
 
 use super::published::Published;
 
-/// The answers that a server has counted. All clones share one [`AnswerTotals`], whose lock no DNS thread takes. The default
-/// has no answers, for a daemon that does not serve.
+/// The answers that a server has counted. All clones share one [`AnswerTotals`], whose lock no DNS
+/// thread takes. The default has no answers, for a daemon that does not serve.
 #[derive(Clone, Debug, Default)]
 pub struct AnswerMeter(Arc<Mutex<State>>);
 
@@ -24,11 +24,15 @@ struct State {
 
 impl AnswerMeter {
     pub(super) fn new(table: Arc<ArcSwap<Table>>, threads: Vec<Arc<Published>>) -> Self {
-        Self(Arc::new(Mutex::new(State { ledger: AnswerTotals::default(), table: Some(table), threads })))
+        Self(Arc::new(Mutex::new(State {
+            ledger: AnswerTotals::default(),
+            table: Some(table),
+            threads,
+        })))
     }
 
-    /// Brings the ledger up to date, and passes it to `look` with the current time. This reads every counter of every
-    /// thread, so it belongs on a thread that may block.
+    /// Brings the ledger up to date, and passes it to `look` with the current time. This reads
+    /// every counter of every thread, so it belongs on a thread that may block.
     pub fn read<T>(&self, look: impl FnOnce(&AnswerTotals, Mono) -> T) -> T {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let layout = state.catch_up();
@@ -37,7 +41,8 @@ impl AnswerMeter {
         look(&state.ledger, now)
     }
 
-    /// Whether [`AnswerMeter::read`] must be called now; see [`AnswerTotals::is_due`]. It does not wait for other readers.
+    /// Whether [`AnswerMeter::read`] must be called now; see [`AnswerTotals::is_due`]. It does not
+    /// wait for other readers.
     pub fn is_due(&self, now: Mono) -> bool {
         self.0.try_lock().is_ok_and(|mut state| {
             let layout = state.catch_up();
@@ -47,11 +52,17 @@ impl AnswerMeter {
 }
 
 impl State {
-    /// Takes the new sheets, and only then the layout, which is therefore not older than any of them.
+    /// Takes the new sheets, and only then the layout, which is therefore not older than any of
+    /// them.
     fn catch_up(&mut self) -> Option<Arc<CounterLayout>> {
         for sheet in self.threads.iter().flat_map(|thread| thread.take_sheets()) {
             self.ledger.add(sheet);
         }
-        self.table.as_ref()?.load().dns_runtime().counter_layout.clone()
+        self.table
+            .as_ref()?
+            .load()
+            .dns_runtime()
+            .counter_layout
+            .clone()
     }
 }

@@ -1,14 +1,14 @@
-//! Receives and sends many datagrams per system call (recvmmsg(2), sendmmsg(2)), and sets the socket options
-//! that socket2 does not support. All `unsafe` code of the program is in this file.
+//! Receives and sends many datagrams per system call (recvmmsg(2), sendmmsg(2)), and sets the
+//! socket options that socket2 does not support. All `unsafe` code of the program is in this file.
 //!
-//! The kernel gets pointers into one [`Batch`], which owns the memory and never moves it. A reply is sent to
-//! the address that the kernel stored for its query, with the control message that names the local address
-//! which the query was sent to, so that the reply leaves from that address.
+//! The kernel gets pointers into one [`Batch`], which owns the memory and never moves it. A reply
+//! is sent to the address that the kernel stored for its query, with the control message that names
+//! the local address which the query was sent to, so that the reply leaves from that address.
 //!
-//! Replies of equal length to the same client are passed to the kernel as one, which splits them up just before
-//! sending (UDP_SEGMENT, udp(7)): most of the cost of a reply is its path through the network stack. Resolvers use a
-//! random port per query, which rules this out for them, but forwarders, balancers and floods use one port, and these
-//! are the clients that fill batches.
+//! Replies of equal length to the same client are passed to the kernel as one, which splits them up
+//! just before sending (UDP_SEGMENT, udp(7)): most of the cost of a reply is its path through the
+//! network stack. Resolvers use a random port per query, which rules this out for them, but
+//! forwarders, balancers and floods use one port, and these are the clients that fill batches.
 
 #![allow(unsafe_code)]
 
@@ -25,25 +25,27 @@ use super::envelope::{
     CONTROL_OCTETS, NAME_OCTETS, RECEIVED_OCTETS, add_segment, client, from_destination, port,
 };
 
-/// Messages per system call. gdnsd takes 16, Knot 10. Larger batches gain nothing measurable, and their
-/// buffers no longer fit the first-level cache.
+/// Messages per system call. gdnsd takes 16, Knot 10. Larger batches gain nothing measurable, and
+/// their buffers no longer fit the first-level cache.
 pub const BATCH: usize = 16;
 
 /// Buffer size for one message. Longer ones are truncated by the kernel, and then fail to parse.
 const OCTETS: usize = UDP_PAYLOAD as usize;
-// The kernel accepts at most 64 segments at once (UDP_MAX_SEGMENTS), and no more than fits one datagram.
+// The kernel accepts at most 64 segments at once (UDP_MAX_SEGMENTS), and no more than fits one
+// datagram.
 const _: () = assert!(BATCH <= 64 && BATCH <= u32::BITS as usize && BATCH * OCTETS < 60_000);
 
 /// Buffers for a batch of messages. It stays in the thread that created it.
 pub struct Batch {
-    /// Allocated in `new`, freed in `drop`. Contains pointers into itself, all derived from this one.
+    /// Allocated in `new`, freed in `drop`. Contains pointers into itself, all derived from this
+    /// one.
     memory: NonNull<Memory>,
     /// How many headers the kernel has written to since they were last reset.
     used: usize,
     /// Whether the kernel says for each message which local address it was sent to.
     has_packet_info: bool,
-    /// Whether equal replies are batched with UDP segmentation: it was enabled, and the kernel has not refused it
-    /// since.
+    /// Whether equal replies are batched with UDP segmentation: it was enabled, and the kernel has
+    /// not refused it since.
     together: bool,
 }
 
@@ -81,20 +83,25 @@ pub struct ReturnAddress {
 }
 
 impl Batch {
-    /// Allocates the buffers. `has_packet_info` is for a socket that `enable_packet_info` was called on.
+    /// Allocates the buffers. `has_packet_info` is for a socket that `enable_packet_info` was
+    /// called on.
     pub fn new(has_packet_info: bool) -> Self {
         // SAFETY: the layout is not of size zero.
         let memory = unsafe { alloc_zeroed(LAYOUT) }.cast::<Memory>();
-        let Some(memory) = NonNull::new(memory) else { handle_alloc_error(LAYOUT) };
+        let Some(memory) = NonNull::new(memory) else {
+            handle_alloc_error(LAYOUT)
+        };
         let at = memory.as_ptr();
         for nth in 0..BATCH {
-            // SAFETY: `at` points to a `Memory` that only we use, and zeros are valid for all that it
-            // contains (integers, octets, pointers). The pointers are derived from `at` itself, not through
-            // references, so that they stay valid as long as the allocation.
+            // SAFETY: `at` points to a `Memory` that only we use, and zeros are valid for all that
+            // it contains (integers, octets, pointers). The pointers are derived from `at` itself,
+            // not through references, so that they stay valid as long as the allocation.
             unsafe {
                 let slot = addr_of_mut!((*at).slots[nth]);
-                (*at).queries[nth] =
-                    libc::iovec { iov_base: addr_of_mut!((*slot).query).cast(), iov_len: OCTETS };
+                (*at).queries[nth] = libc::iovec {
+                    iov_base: addr_of_mut!((*slot).query).cast(),
+                    iov_len: OCTETS,
+                };
                 (*at).replies[nth].iov_base = addr_of_mut!((*slot).reply).cast();
                 let header = addr_of_mut!((*at).headers[nth].msg_hdr);
                 (*header).msg_name = addr_of_mut!((*slot).name).cast();
@@ -105,12 +112,18 @@ impl Batch {
                 }
             }
         }
-        Self { memory, used: BATCH, has_packet_info, together: false }
+        Self {
+            memory,
+            used: BATCH,
+            has_packet_info,
+            together: false,
+        }
     }
 
-    /// Enables UDP segmentation for equal replies, if the kernel supports it. An older kernel ignores the control
-    /// message and would send the replies concatenated, so support is checked first, by the socket option and by the
-    /// release: some kernels too old for it were seen to accept the option.
+    /// Enables UDP segmentation for equal replies, if the kernel supports it. An older kernel
+    /// ignores the control message and would send the replies concatenated, so support is checked
+    /// first, by the socket option and by the release: some kernels too old for it were seen to
+    /// accept the option.
     pub(crate) fn enable_segmentation(&mut self, socket: impl AsFd) {
         let release = rustix::system::uname();
         self.together = knows_segments(&release.release().to_string_lossy())
@@ -136,34 +149,55 @@ impl Batch {
     fn take(&mut self, socket: impl AsFd, flags: libc::c_int) -> io::Result<usize> {
         let at = self.memory.as_ptr();
         for nth in 0..self.used {
-            // SAFETY: `at` points to our own memory, no reference to it is alive, `nth` is below `BATCH`.
+            // SAFETY: `at` points to our own memory, no reference to it is alive, `nth` is below
+            // `BATCH`.
             unsafe {
                 let header = addr_of_mut!((*at).headers[nth].msg_hdr);
                 (*header).msg_namelen = NAME_OCTETS as libc::socklen_t;
-                (*header).msg_controllen = if self.has_packet_info { RECEIVED_OCTETS as _ } else { 0 };
+                (*header).msg_controllen = if self.has_packet_info {
+                    RECEIVED_OCTETS as _
+                } else {
+                    0
+                };
             }
         }
         self.used = 0;
-        // SAFETY: the descriptor is open as long as it is borrowed. `headers` are `BATCH` headers whose
-        // pointers lead to buffers of the stated lengths, all in our own memory, to which no reference is
-        // alive. No timeout is passed.
+        // SAFETY: the descriptor is open as long as it is borrowed. `headers` are `BATCH` headers
+        // whose pointers lead to buffers of the stated lengths, all in our own memory, to which no
+        // reference is alive. No timeout is passed.
         let received = unsafe {
             let headers = addr_of_mut!((*at).headers).cast();
-            libc::recvmmsg(socket.as_fd().as_raw_fd(), headers, BATCH as _, flags as _, null_mut())
+            libc::recvmmsg(
+                socket.as_fd().as_raw_fd(),
+                headers,
+                BATCH as _,
+                flags as _,
+                null_mut(),
+            )
         };
-        self.used = usize::try_from(received).map_err(|_| io::Error::last_os_error())?.min(BATCH);
+        self.used = usize::try_from(received)
+            .map_err(|_| io::Error::last_os_error())?
+            .min(BATCH);
         Ok(self.used)
     }
 
     /// Where to send the reply to a message of the last batch that got none.
-    #[allow(clippy::unnecessary_cast, reason = "lengths are of another type with other C libraries")]
+    #[allow(
+        clippy::unnecessary_cast,
+        reason = "lengths are of another type with other C libraries"
+    )]
     pub fn return_address(&mut self, nth: usize) -> ReturnAddress {
         // SAFETY: as in `answer`.
         let memory = unsafe { self.memory.as_mut() };
         let header = &memory.headers[nth].msg_hdr;
         let slot = &mut memory.slots[nth];
         let control_len = from_destination(&mut slot.control.0, header.msg_controllen as usize);
-        ReturnAddress { name: slot.name, name_len: header.msg_namelen, control: slot.control.0, control_len }
+        ReturnAddress {
+            name: slot.name,
+            name_len: header.msg_namelen,
+            control: slot.control.0,
+            control_len,
+        }
     }
 
     /// Prepares one reply to a message that another batch has received.
@@ -179,14 +213,21 @@ impl Batch {
         let len = reply.len().min(OCTETS);
         slot.reply[..len].copy_from_slice(&reply[..len]);
         memory.replies[0].iov_len = len;
-        Answered { batch: self, replied: 1 }
+        Answered {
+            batch: self,
+            replied: 1,
+        }
     }
 
-    /// Calls `answer` for each message of the last batch, with its number, the query, the client's address and a buffer
-    /// for the reply. `answer` returns the reply's length, or `None` to send no reply. Messages from port 0
-    /// are dropped: no reply can reach it, and only forged packets use it.
+    /// Calls `answer` for each message of the last batch, with its number, the query, the client's
+    /// address and a buffer for the reply. `answer` returns the reply's length, or `None` to send
+    /// no reply. Messages from port 0 are dropped: no reply can reach it, and only forged packets
+    /// use it.
     #[inline]
-    #[allow(clippy::unnecessary_cast, reason = "lengths are of another type with other C libraries")]
+    #[allow(
+        clippy::unnecessary_cast,
+        reason = "lengths are of another type with other C libraries"
+    )]
     pub fn answer(
         &mut self,
         mut answer: impl FnMut(usize, &[u8], IpAddr, &mut [u8]) -> Option<usize>,
@@ -196,8 +237,15 @@ impl Batch {
         let memory = unsafe { self.memory.as_mut() };
         let mut replied = 0u32;
         for nth in 0..self.used {
-            let Slot { name, control, query, reply } = &mut memory.slots[nth];
-            let query = query.get(..memory.headers[nth].msg_len as usize).unwrap_or(query);
+            let Slot {
+                name,
+                control,
+                query,
+                reply,
+            } = &mut memory.slots[nth];
+            let query = query
+                .get(..memory.headers[nth].msg_len as usize)
+                .unwrap_or(query);
             let Some(client) = client(name) else { continue };
             if let Some(len) = answer(nth, query, client, reply) {
                 memory.replies[nth].iov_len = len.min(OCTETS);
@@ -206,10 +254,14 @@ impl Batch {
                 replied |= 1 << nth;
             }
         }
-        Answered { batch: self, replied }
+        Answered {
+            batch: self,
+            replied,
+        }
     }
 
-    /// Sends the replies to the messages whose bits are set. Returns how many the kernel did not accept.
+    /// Sends the replies to the messages whose bits are set. Returns how many the kernel did not
+    /// accept.
     fn send(&mut self, socket: &impl AsFd, replied: u32) -> usize {
         let first = self.push(socket, self.groups(replied, self.together).as_slice());
         if first.refused == 0 {
@@ -226,7 +278,10 @@ impl Batch {
         // SAFETY: as in `answer`; this one only reads.
         let memory = unsafe { self.memory.as_ref() };
         let mut rest = replied;
-        let mut groups = Groups { masks: [0; BATCH], count: 0 };
+        let mut groups = Groups {
+            masks: [0; BATCH],
+            count: 0,
+        };
         let together = together && memory.may_share_a_port(replied);
         while rest != 0 {
             let first = rest & rest.wrapping_neg();
@@ -245,14 +300,21 @@ impl Batch {
         let mut next = 0;
         let mut pushed = Pushed::default();
         while let Some(group) = groups.get(next) {
-            // SAFETY: the descriptor is open as long as it is borrowed. The headers from `next` on are ours,
-            // one for each group. Their pointers lead to our own memory: addresses and control messages as
-            // the kernel wrote them, the segment length behind those, and replies of the lengths that
-            // `answer` returned.
+            // SAFETY: the descriptor is open as long as it is borrowed. The headers from `next` on
+            // are ours, one for each group. Their pointers lead to our own memory: addresses and
+            // control messages as the kernel wrote them, the segment length behind those, and
+            // replies of the lengths that `answer` returned.
             let sent = unsafe {
-                let headers = addr_of_mut!((*at).outgoing).cast::<libc::mmsghdr>().add(next);
+                let headers = addr_of_mut!((*at).outgoing)
+                    .cast::<libc::mmsghdr>()
+                    .add(next);
                 let count = (groups.len() - next) as libc::c_uint;
-                libc::sendmmsg(socket.as_fd().as_raw_fd(), headers, count, libc::MSG_DONTWAIT as _)
+                libc::sendmmsg(
+                    socket.as_fd().as_raw_fd(),
+                    headers,
+                    count,
+                    libc::MSG_DONTWAIT as _,
+                )
             };
             if let Ok(sent @ 1..) = usize::try_from(sent) {
                 next += sent;
@@ -262,8 +324,8 @@ impl Batch {
             if error.kind() == io::ErrorKind::Interrupted {
                 continue;
             }
-            // The first message could not be sent (a firewall, no route, a full queue). Drop it, as datagrams may be
-            // lost, and continue with the next.
+            // The first message could not be sent (a firewall, no route, a full queue). Drop it, as
+            // datagrams may be lost, and continue with the next.
             next += 1;
             pushed.note(*group, &error);
         }
@@ -271,15 +333,19 @@ impl Batch {
     }
 
     /// Fills in one header for each group of replies.
-    #[allow(clippy::unnecessary_cast, reason = "lengths are of another type with other C libraries")]
+    #[allow(
+        clippy::unnecessary_cast,
+        reason = "lengths are of another type with other C libraries"
+    )]
     fn lay_out(&mut self, groups: &[u32]) {
         let at = self.memory.as_ptr();
         let mut laid = 0;
         for (out, group) in groups.iter().enumerate() {
             let first = group.trailing_zeros() as usize;
-            // SAFETY: `at` points to our own memory, and references to it live no longer than a statement. No
-            // group is empty, no message is in two groups, and their numbers are below `BATCH`: so `out`,
-            // `first` and `laid` are in bounds. The pointers are derived from `at`, see `new`.
+            // SAFETY: `at` points to our own memory, and references to it live no longer than a
+            // statement. No group is empty, no message is in two groups, and their numbers are
+            // below `BATCH`: so `out`, `first` and `laid` are in bounds. The pointers are derived
+            // from `at`, see `new`.
             unsafe {
                 let query = addr_of_mut!((*at).headers[first].msg_hdr);
                 let header = addr_of_mut!((*at).outgoing[out].msg_hdr);
@@ -295,9 +361,17 @@ impl Batch {
                 (*header).msg_iovlen = parts as _;
                 let mut octets = (*query).msg_controllen as usize;
                 if parts > 1 {
-                    octets = add_segment(&mut (*control).0, octets, (*at).replies[first].iov_len as u16);
+                    octets = add_segment(
+                        &mut (*control).0,
+                        octets,
+                        (*at).replies[first].iov_len as u16,
+                    );
                 }
-                (*header).msg_control = if octets > 0 { control.cast() } else { null_mut() };
+                (*header).msg_control = if octets > 0 {
+                    control.cast()
+                } else {
+                    null_mut()
+                };
                 (*header).msg_controllen = octets as _;
             }
         }
@@ -305,8 +379,8 @@ impl Batch {
 }
 
 impl Memory {
-    /// Whether two of these messages may come from the same port. Those of resolvers do not, and finding that out with
-    /// [`Memory::alike`] would compare each pair of them.
+    /// Whether two of these messages may come from the same port. Those of resolvers do not, and
+    /// finding that out with [`Memory::alike`] would compare each pair of them.
     fn may_share_a_port(&self, of: u32) -> bool {
         // Unused places hold port 0, which gets no reply.
         let mut ports = [0; BATCH];
@@ -314,12 +388,21 @@ impl Memory {
             ports[nth] = port(&self.slots[nth].name);
         }
         // A sum has no branches, so the compiler compares all ports at once.
-        bits(of).any(|nth| ports.iter().map(|other| u16::from(*other == ports[nth])).sum::<u16>() > 1)
+        bits(of).any(|nth| {
+            ports
+                .iter()
+                .map(|other| u16::from(*other == ports[nth]))
+                .sum::<u16>()
+                > 1
+        })
     }
 
-    /// Of these messages, the ones whose replies can be sent as one with the first's: same length, same
-    /// client, same local address. The first is always included.
-    #[allow(clippy::unnecessary_cast, reason = "lengths are of another type with other C libraries")]
+    /// Of these messages, the ones whose replies can be sent as one with the first's: same length,
+    /// same client, same local address. The first is always included.
+    #[allow(
+        clippy::unnecessary_cast,
+        reason = "lengths are of another type with other C libraries"
+    )]
     fn alike(&self, of: u32) -> u32 {
         let first = of.trailing_zeros() as usize;
         let control = |nth: usize| {
@@ -334,7 +417,9 @@ impl Memory {
                 && self.slots[*nth].name == self.slots[first].name
                 && control(*nth) == control(first)
         };
-        bits(of).filter(is_alike).fold(1 << first, |group, nth| group | 1 << nth)
+        bits(of)
+            .filter(is_alike)
+            .fold(1 << first, |group, nth| group | 1 << nth)
     }
 }
 
@@ -356,11 +441,15 @@ impl Pushed {
             1 => self.unsent += 1,
             _ => self.refused |= group,
         }
-        self.is_full |= matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENOBUFS | libc::ENOMEM));
+        self.is_full |= matches!(
+            error.raw_os_error(),
+            Some(libc::EAGAIN | libc::ENOBUFS | libc::ENOMEM)
+        );
     }
 
-    /// Whether to keep grouping replies, given how many of the refused ones also failed on their own. If some of them
-    /// went out alone, grouping was the problem, unless the cause was a temporary lack of buffer space.
+    /// Whether to keep grouping replies, given how many of the refused ones also failed on their
+    /// own. If some of them went out alone, grouping was the problem, unless the cause was a
+    /// temporary lack of buffer space.
     fn should_keep_grouping(&self, unsent_alone: usize) -> bool {
         self.is_full || unsent_alone == self.refused.count_ones() as usize
     }
@@ -390,7 +479,9 @@ fn bits(mut mask: u32) -> impl Iterator<Item = usize> {
 
 /// Whether a kernel of this release supports UDP segmentation: since 4.18 (2018).
 fn knows_segments(release: &str) -> bool {
-    let mut numbers = release.split(|char: char| !char.is_ascii_digit()).map(str::parse);
+    let mut numbers = release
+        .split(|char: char| !char.is_ascii_digit())
+        .map(str::parse);
     match (numbers.next(), numbers.next()) {
         (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= (4, 18),
         _ => false,
@@ -399,8 +490,8 @@ fn knows_segments(release: &str) -> bool {
 
 impl Drop for Batch {
     fn drop(&mut self) {
-        // SAFETY: allocated in `new` with the same layout, and freed nowhere else. Nothing in it needs to be
-        // dropped.
+        // SAFETY: allocated in `new` with the same layout, and freed nowhere else. Nothing in it
+        // needs to be dropped.
         unsafe { dealloc(self.memory.as_ptr().cast(), LAYOUT) }
     }
 }
@@ -416,15 +507,16 @@ pub struct Answered<'b> {
 }
 
 impl Answered<'_> {
-    /// Sends the replies, each from the address that its query was sent to. Returns how many the kernel did
-    /// not accept.
+    /// Sends the replies, each from the address that its query was sent to. Returns how many the
+    /// kernel did not accept.
     #[inline]
     pub fn send(self, socket: impl AsFd) -> usize {
         self.batch.send(&socket, self.replied)
     }
 }
 
-/// Enables packet info, so that the kernel reports the local address of each message on this UDP socket.
+/// Enables packet info, so that the kernel reports the local address of each message on this UDP
+/// socket.
 ///
 /// # Errors
 /// Those of setsockopt(2).
@@ -436,16 +528,26 @@ pub(crate) fn enable_packet_info(socket: impl AsFd, ipv6: bool) -> io::Result<()
     }
 }
 
-/// Makes a UDP socket ignore ICMP messages about the path MTU. A forged one could have replies sent in fragments, into
-/// which an attacker can inject forged ones (RFC 9715 §3.1).
+/// Makes a UDP socket ignore ICMP messages about the path MTU. A forged one could have replies sent
+/// in fragments, into which an attacker can inject forged ones (RFC 9715 §3.1).
 ///
 /// # Errors
 /// Those of setsockopt(2).
 pub(crate) fn ignore_path_mtu(socket: impl AsFd, ipv6: bool) -> io::Result<()> {
     if ipv6 {
-        set_option(socket, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER, libc::IPV6_PMTUDISC_OMIT)
+        set_option(
+            socket,
+            libc::IPPROTO_IPV6,
+            libc::IPV6_MTU_DISCOVER,
+            libc::IPV6_PMTUDISC_OMIT,
+        )
     } else {
-        set_option(socket, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER, libc::IP_PMTUDISC_OMIT)
+        set_option(
+            socket,
+            libc::IPPROTO_IP,
+            libc::IP_MTU_DISCOVER,
+            libc::IP_PMTUDISC_OMIT,
+        )
     }
 }
 
@@ -455,7 +557,8 @@ fn set_option(
     name: libc::c_int,
     value: libc::c_int,
 ) -> io::Result<()> {
-    // SAFETY: the descriptor is open as long as it is borrowed; `value` is an int, and its size is passed.
+    // SAFETY: the descriptor is open as long as it is borrowed; `value` is an int, and its size is
+    // passed.
     let done = unsafe {
         libc::setsockopt(
             socket.as_fd().as_raw_fd(),
@@ -465,7 +568,11 @@ fn set_option(
             size_of::<libc::c_int>() as libc::socklen_t,
         )
     };
-    if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+    if done == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::last_os_error())
+    }
 }
 
 #[cfg(test)]

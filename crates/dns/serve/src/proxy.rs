@@ -1,6 +1,5 @@
-//! Reads the header with which a load balancer names the client that it connects for: PROXY protocol, version
-//! 2
-//! (haproxy.org/download/2.9/doc/proxy-protocol.txt §2.2).
+//! Reads the header with which a load balancer names the client that it connects for: PROXY
+//! protocol, version 2 (haproxy.org/download/2.9/doc/proxy-protocol.txt §2.2).
 //!
 //! ```text
 //! octets  0–11  a signature that no DNS message and no TLS record starts with
@@ -9,7 +8,8 @@
 //!        14–15  length of what follows: addresses, then TLVs, which are skipped
 //! ```
 //!
-//! Version 1, a line of text, is not supported: it has no length field, and every balancer speaks version 2.
+//! Version 1, a line of text, is not supported: it has no length field, and every balancer speaks
+//! version 2.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -19,28 +19,40 @@ use super::connections::ConnectionBroken;
 
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
 const HEAD_OCTETS: usize = 16;
-/// Limit for addresses and TLVs. Addresses take up to 36 octets; the rest is mostly what balancers report
-/// about TLS, of which the longest is a certificate's name.
+/// Limit for addresses and TLVs. Addresses take up to 36 octets; the rest is mostly what balancers
+/// report about TLS, of which the longest is a certificate's name.
 const REST_OCTETS_MAX: usize = 2048;
 
-/// Reads the PROXY header, and not an octet more. Returns the client's address, or `None` if the balancer
-/// connects for itself.
+/// Reads the PROXY header, and not an octet more. Returns the client's address, or `None` if the
+/// balancer connects for itself.
 ///
 /// # Errors
 /// The stream ends too early, or does not start with a valid header.
-pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<IpAddr>, ConnectionBroken> {
+pub async fn read(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> Result<Option<IpAddr>, ConnectionBroken> {
     let mut head = [0; HEAD_OCTETS];
-    stream.read_exact(&mut head).await.map_err(|_| ConnectionBroken)?;
+    stream
+        .read_exact(&mut head)
+        .await
+        .map_err(|_| ConnectionBroken)?;
     let len = rest_octets(&head)?;
     let mut rest = vec![0; len];
-    stream.read_exact(&mut rest).await.map_err(|_| ConnectionBroken)?;
+    stream
+        .read_exact(&mut rest)
+        .await
+        .map_err(|_| ConnectionBroken)?;
     client(&head, &rest)
 }
 
 fn rest_octets(head: &[u8; HEAD_OCTETS]) -> Result<usize, ConnectionBroken> {
     let [.., high, low] = *head;
     let len = usize::from(u16::from_be_bytes([high, low]));
-    if head.starts_with(&SIGNATURE) && len <= REST_OCTETS_MAX { Ok(len) } else { Err(ConnectionBroken) }
+    if head.starts_with(&SIGNATURE) && len <= REST_OCTETS_MAX {
+        Ok(len)
+    } else {
+        Err(ConnectionBroken)
+    }
 }
 
 fn client(head: &[u8; HEAD_OCTETS], rest: &[u8]) -> Result<Option<IpAddr>, ConnectionBroken> {
@@ -50,8 +62,8 @@ fn client(head: &[u8; HEAD_OCTETS], rest: &[u8]) -> Result<Option<IpAddr>, Conne
         (0x20, _) => Ok(None),
         // PROXY, but the balancer does not know the addresses.
         (0x21, 0x00) => Ok(None),
-        // IPv4: source, destination, ports. The protocol is the client's: TCP, or UDP if the balancer
-        // forwards UDP queries over TCP, as dnsdist does with `tcpOnly`.
+        // IPv4: source, destination, ports. The protocol is the client's: TCP, or UDP if the
+        // balancer forwards UDP queries over TCP, as dnsdist does with `tcpOnly`.
         (0x21, 0x11 | 0x12) => match rest.get(..12).and_then(<[u8]>::first_chunk::<4>) {
             Some(source) => Ok(Some(Ipv4Addr::from(*source).into())),
             None => Err(ConnectionBroken),
@@ -77,14 +89,18 @@ mod tests {
 
     /// The result of reading these octets, and how many are left unread.
     fn read_all(mut octets: &[u8]) -> (Result<Option<IpAddr>, ConnectionBroken>, usize) {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .build()
+            .unwrap();
         let parsed = runtime.block_on(read(&mut octets));
         (parsed, octets.len())
     }
 
     fn parsed(octets: &[u8]) -> Result<Option<String>, ()> {
         let (parsed, _) = read_all(octets);
-        parsed.map(|client| client.map(|client| client.to_string())).map_err(|_| ())
+        parsed
+            .map(|client| client.map(|client| client.to_string()))
+            .map_err(|_| ())
     }
 
     const IPV4: [u8; 12] = [192, 0, 2, 7, 198, 51, 100, 1, 0x30, 0x39, 0, 53];
@@ -96,12 +112,27 @@ mod tests {
 
     #[test]
     fn takes_the_client_from_it() {
-        assert_eq!(parsed(&header(0x21, 0x11, &IPV4)), Ok(Some("192.0.2.7".into())));
-        assert_eq!(parsed(&header(0x21, 0x21, &ipv6("2001:db8::7"))), Ok(Some("2001:db8::7".into())));
-        assert_eq!(parsed(&header(0x21, 0x21, &ipv6("::ffff:192.0.2.7"))), Ok(Some("192.0.2.7".into())));
+        assert_eq!(
+            parsed(&header(0x21, 0x11, &IPV4)),
+            Ok(Some("192.0.2.7".into()))
+        );
+        assert_eq!(
+            parsed(&header(0x21, 0x21, &ipv6("2001:db8::7"))),
+            Ok(Some("2001:db8::7".into()))
+        );
+        assert_eq!(
+            parsed(&header(0x21, 0x21, &ipv6("::ffff:192.0.2.7"))),
+            Ok(Some("192.0.2.7".into()))
+        );
         // UDP clients.
-        assert_eq!(parsed(&header(0x21, 0x12, &IPV4)), Ok(Some("192.0.2.7".into())));
-        assert_eq!(parsed(&header(0x21, 0x22, &ipv6("2001:db8::7"))), Ok(Some("2001:db8::7".into())));
+        assert_eq!(
+            parsed(&header(0x21, 0x12, &IPV4)),
+            Ok(Some("192.0.2.7".into()))
+        );
+        assert_eq!(
+            parsed(&header(0x21, 0x22, &ipv6("2001:db8::7"))),
+            Ok(Some("2001:db8::7".into()))
+        );
     }
 
     #[test]
@@ -134,7 +165,10 @@ mod tests {
             (0x21, 0x21, &[0; 35]),
             (0x21, 0x21, &IPV4), // IPv4 addresses, declared as IPv6
         ] {
-            assert!(parsed(&header(command, family, rest)).is_err(), "{command:x} {family:x}");
+            assert!(
+                parsed(&header(command, family, rest)).is_err(),
+                "{command:x} {family:x}"
+            );
         }
         let good = header(0x21, 0x11, &IPV4);
         for at in 0..12 {

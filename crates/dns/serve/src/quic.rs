@@ -1,10 +1,12 @@
 //! DNS over QUIC (RFC 9250): each stream carries one query.
 //!
-//! A QUIC handshake can be started from a forged address. While enough slots are free, a handshake is accepted without
-//! address validation. Once more than half of all slots, or of those that this client may have, are taken, the client
-//! first has to prove its address (RFC 9000 §8.1.2). So nobody can use up slots in another client's name.
+//! A QUIC handshake can be started from a forged address. While enough slots are free, a handshake
+//! is accepted without address validation. Once more than half of all slots, or of those that this
+//! client may have, are taken, the client first has to prove its address (RFC 9000 §8.1.2). So
+//! nobody can use up slots in another client's name.
 //!
-//! At shutdown we first stop reading the socket: later packets wait in it for the process that takes over.
+//! At shutdown we first stop reading the socket: later packets wait in it for the process that
+//! takes over.
 
 use std::io::{self, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
@@ -20,8 +22,8 @@ use pointsman_wire::Query;
 use quinn::crypto::rustls::QuicServerConfig;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{
-    AsyncUdpSocket, Connection, Endpoint, EndpointConfig, Incoming, ReadToEndError, RecvStream, Runtime,
-    SendStream, ServerConfig, TokioRuntime, TransportConfig, UdpPoller, VarInt,
+    AsyncUdpSocket, Connection, Endpoint, EndpointConfig, Incoming, ReadToEndError, RecvStream,
+    Runtime, SendStream, ServerConfig, TokioRuntime, TransportConfig, UdpPoller, VarInt,
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -48,8 +50,8 @@ const TURNS: usize = 10;
 /// Minimum length of each pause. The total is enough for data that passes through several tasks.
 const TURN: Duration = Duration::from_millis(2);
 
-/// Accepts connections until shutdown, and then closes the open ones. The socket is not read before `free` is
-/// cancelled.
+/// Accepts connections until shutdown, and then closes the open ones. The socket is not read before
+/// `free` is cancelled.
 pub(super) async fn keep(
     socket: UdpSocket,
     free: Option<CancellationToken>,
@@ -58,7 +60,11 @@ pub(super) async fn keep(
     tasks: TaskTracker,
 ) {
     if let Some(free) = free
-        && connections.stop.run_until_cancelled(free.cancelled()).await.is_none()
+        && connections
+            .stop
+            .run_until_cancelled(free.cancelled())
+            .await
+            .is_none()
     {
         return;
     }
@@ -66,22 +72,36 @@ pub(super) async fn keep(
         Ok(opened) => opened,
         Err(why) => return pointsman_log::error!("cannot listen over QUIC: {why}"),
     };
-    while let Some(Some(incoming)) = connections.closing.run_until_cancelled(endpoint.accept()).await {
+    while let Some(Some(incoming)) = connections
+        .closing
+        .run_until_cancelled(endpoint.accept())
+        .await
+    {
         if connections.stop.is_cancelled() {
-            // Too late for a handshake. The client repeats its first packet, which then reaches the process
-            // that takes over.
+            // Too late for a handshake. The client repeats its first packet, which then reaches the
+            // process that takes over.
             incoming.ignore();
             continue;
         }
         let client = incoming.remote_address().ip().to_canonical();
-        if connections.is_crowded(client) && incoming.may_retry() && !incoming.remote_address_validated() {
+        if connections.is_crowded(client)
+            && incoming.may_retry()
+            && !incoming.remote_address_validated()
+        {
             // A Retry costs us no memory: only the client keeps the token.
             let _ = incoming.retry();
             continue;
         }
         match connections.enter(Transport::Quic, Some(client)) {
             Some(slot) => {
-                drop(tasks.spawn_local(serve(incoming, Asker { client, transport: Transport::Quic }, slot)));
+                drop(tasks.spawn_local(serve(
+                    incoming,
+                    Asker {
+                        client,
+                        transport: Transport::Quic,
+                    },
+                    slot,
+                )));
             }
             None => incoming.refuse(),
         }
@@ -93,8 +113,8 @@ pub(super) async fn keep(
     turns().await;
 }
 
-/// Gives the other tasks of this thread time to run. It sleeps several times, because on a busy machine a
-/// single long sleep may end before they had their turn.
+/// Gives the other tasks of this thread time to run. It sleeps several times, because on a busy
+/// machine a single long sleep may end before they had their turn.
 async fn turns() {
     for _ in 0..TURNS {
         sleep(TURN).await;
@@ -157,16 +177,23 @@ fn open(
         .receive_window(VarInt::from_u32(CONNECTION_WINDOW))
         .send_window(SEND_OCTETS_MAX)
         .datagram_receive_buffer_size(None)
-        // Both sides use the lower of their idle limits. If ours is too long for QUIC to express, we set
-        // none.
+        // Both sides use the lower of their idle limits. If ours is too long for QUIC to express,
+        // we set none.
         .max_idle_timeout(connections.limits.tcp_idle.try_into().ok());
     config.transport_config(Arc::new(transport));
     let opened = TokioRuntime.wrap_udp_socket(socket).and_then(|socket| {
-        let socket = Arc::new(PausableSocket { socket, closed: AtomicBool::new(false) });
+        let socket = Arc::new(PausableSocket {
+            socket,
+            closed: AtomicBool::new(false),
+        });
         let shared = Arc::clone(&socket);
         let runtime = Arc::new(TokioRuntime);
-        let endpoint =
-            Endpoint::new_with_abstract_socket(EndpointConfig::default(), Some(config), shared, runtime)?;
+        let endpoint = Endpoint::new_with_abstract_socket(
+            EndpointConfig::default(),
+            Some(config),
+            shared,
+            runtime,
+        )?;
         Ok((endpoint, socket))
     });
     opened.map_err(|why| why.to_string())
@@ -204,14 +231,21 @@ async fn serve_queries(
                 let connection = connection.clone();
                 let connections = Rc::clone(connections);
                 queries.spawn_local(async move {
-                    if serve_stream(send, receive, &asker, &connections).await.is_err() {
+                    if serve_stream(send, receive, &asker, &connections)
+                        .await
+                        .is_err()
+                    {
                         connection.close(PROTOCOL_ERROR, b"");
                     }
                 });
             }
             // Closed by either side, or lost.
             Ok(Err(error)) => {
-                return if is_orderly_close(&error, &connection) { Ok(()) } else { Err(ConnectionBroken) };
+                return if is_orderly_close(&error, &connection) {
+                    Ok(())
+                } else {
+                    Err(ConnectionBroken)
+                };
             }
             // Idle for too long.
             Err(_) => break,
@@ -254,7 +288,9 @@ async fn serve_stream(
     };
     let query = message(&framed).ok_or(ConnectionBroken)?;
     let frame = |answer: &[u8]| [&(answer.len() as u16).to_be_bytes()[..], answer].concat();
-    let answer = connections.answer(query, asker, frame).ok_or(ConnectionBroken)?;
+    let answer = connections
+        .answer(query, asker, frame)
+        .ok_or(ConnectionBroken)?;
     // If the client has cancelled the stream, or reads too slowly, it gets no answer.
     if let Ok(Ok(())) = timeout(time_limit, send.write_all(&answer)).await {
         let _ = send.finish();
@@ -262,15 +298,16 @@ async fn serve_stream(
     Ok(())
 }
 
-/// The DNS message on a stream: exactly one, preceded by its length, with id 0 (RFC 9250 §4.2, §4.2.1).
+/// The DNS message on a stream: exactly one, preceded by its length, with id 0 (RFC 9250 §4.2,
+/// §4.2.1).
 fn message(framed: &[u8]) -> Option<&[u8]> {
     let (len, message) = framed.split_first_chunk()?;
     let is_whole = usize::from(u16::from_be_bytes(*len)) == message.len();
     (is_whole && message.starts_with(&[0, 0]) && !asks_for_keepalive(message)).then_some(message)
 }
 
-/// Whether the message has the edns-tcp-keepalive option. It is forbidden over QUIC, which has an idle
-/// timeout of its own (RFC 9250 §5.5.2).
+/// Whether the message has the edns-tcp-keepalive option. It is forbidden over QUIC, which has an
+/// idle timeout of its own (RFC 9250 §5.5.2).
 fn asks_for_keepalive(message: &[u8]) -> bool {
     matches!(Query::read(message), Ok(Query { edns: Some(edns), .. }) if edns.options.keepalive)
 }
@@ -307,7 +344,12 @@ mod tests {
 
     #[test]
     fn keepalive_has_no_place_here() {
-        let query = ask(0, &Name::parse("a.example").unwrap(), RecordType::A, Some(1232));
+        let query = ask(
+            0,
+            &Name::parse("a.example").unwrap(),
+            RecordType::A,
+            Some(1232),
+        );
         let with = |options: &[u8]| {
             let mut query = query.clone();
             let end = query.len();
@@ -323,9 +365,13 @@ mod tests {
     fn place() -> (UdpSocket, Secure, Endpoint) {
         static PLACES: AtomicUsize = AtomicUsize::new(0);
         let nth = PLACES.fetch_add(1, Ordering::Relaxed);
-        let directory = std::env::temp_dir().join(format!("pointsman-quic-{}-{nth}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-quic-{}-{nth}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
-        let files = PemFiles { certificate: directory.join("pem"), key: directory.join("key") };
+        let files = PemFiles {
+            certificate: directory.join("pem"),
+            key: directory.join("key"),
+        };
         let key = KeyPair::generate().unwrap();
         let params = CertificateParams::new(["localhost".to_owned()]).unwrap();
         let certificate = params.self_signed(&key).unwrap();
@@ -337,7 +383,9 @@ mod tests {
         roots.add(certificate.der().clone()).unwrap();
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let trust = rustls::ClientConfig::builder_with_provider(provider);
-        let trust = trust.with_protocol_versions(&[&rustls::version::TLS13]).unwrap();
+        let trust = trust
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .unwrap();
         let mut trust = trust.with_root_certificates(roots).with_no_client_auth();
         trust.alpn_protocols = vec![b"doq".to_vec()];
         let mut client = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -347,7 +395,8 @@ mod tests {
         (UdpSocket::bind("127.0.0.1:0").unwrap(), secure, client)
     }
 
-    /// Until `free` is cancelled another process reads the socket, and the packets belong to its connections.
+    /// Until `free` is cancelled another process reads the socket, and the packets belong to its
+    /// connections.
     #[tokio::test]
     async fn the_socket_is_not_read_before_it_is_free() {
         let (socket, secure, client) = place();
@@ -361,10 +410,15 @@ mod tests {
                 secure,
                 TaskTracker::new(),
             ));
-            let connecting = client.connect(socket.local_addr().unwrap(), "localhost").unwrap();
+            let connecting = client
+                .connect(socket.local_addr().unwrap(), "localhost")
+                .unwrap();
             sleep(Duration::from_millis(50)).await;
             socket.set_nonblocking(true).unwrap();
-            assert!(socket.peek(&mut [0; 2000]).is_ok(), "the first packet still waits");
+            assert!(
+                socket.peek(&mut [0; 2000]).is_ok(),
+                "the first packet still waits"
+            );
             free.cancel();
             connecting.await.unwrap();
         };
@@ -378,20 +432,32 @@ mod tests {
         let keep = |connections: &Rc<Connections>| {
             let socket = socket.try_clone().unwrap();
             let connections = Rc::clone(connections);
-            tokio::task::spawn_local(keep(socket, None, connections, secure.clone(), TaskTracker::new()))
+            tokio::task::spawn_local(keep(
+                socket,
+                None,
+                connections,
+                secure.clone(),
+                TaskTracker::new(),
+            ))
         };
         let serving = async {
             let ending = connections();
             let successor = connections();
             let ends = keep(&ending);
             ending.stop.cancel();
-            let connecting = client.connect(socket.local_addr().unwrap(), "localhost").unwrap();
+            let connecting = client
+                .connect(socket.local_addr().unwrap(), "localhost")
+                .unwrap();
             sleep(Duration::from_millis(50)).await;
             ending.closing.cancel();
             ends.await.unwrap();
             keep(&successor);
             let connection = connecting.await.unwrap();
-            assert!(timeout(Duration::from_millis(100), connection.closed()).await.is_err());
+            assert!(
+                timeout(Duration::from_millis(100), connection.closed())
+                    .await
+                    .is_err()
+            );
         };
         LocalSet::new().run_until(serving).await;
     }

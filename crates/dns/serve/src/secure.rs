@@ -26,8 +26,8 @@ impl Secure {
         Self { certificate }
     }
 
-    /// The TLS acceptor of a transport over TCP; `None` if the transport has no TLS, or if TLS is not
-    /// available.
+    /// The TLS acceptor of a transport over TCP; `None` if the transport has no TLS, or if TLS is
+    /// not available.
     pub(super) fn acceptor(&self, transport: Transport) -> Option<TlsAcceptor> {
         let config = match transport {
             Transport::Tls => self.config(b"dot"),
@@ -37,8 +37,8 @@ impl Secure {
         config.map(|config| TlsAcceptor::from(Arc::new(config)))
     }
 
-    /// The TLS configuration for a protocol, given by its ALPN name. A client that offers only other
-    /// protocols is refused (RFC 9325 §3.7); one that offers none is accepted.
+    /// The TLS configuration for a protocol, given by its ALPN name. A client that offers only
+    /// other protocols is refused (RFC 9325 §3.7); one that offers none is accepted.
     pub(super) fn config(&self, protocol: &[u8]) -> Option<ServerConfig> {
         let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
             // TLS 1.2 and 1.3 (RFC 8310 §9, RFC 9325 §3.1.1).
@@ -48,8 +48,8 @@ impl Secure {
         let resolver = Arc::clone(&self.certificate);
         let mut config = builder.with_no_client_auth().with_cert_resolver(resolver);
         config.alpn_protocols = vec![protocol.to_vec()];
-        // Tickets let clients resume sessions without server memory for each (RFC 7858 §3.4). Early data is
-        // not accepted, because it can be replayed.
+        // Tickets let clients resume sessions without server memory for each (RFC 7858 §3.4). Early
+        // data is not accepted, because it can be replayed.
         if let Ok(ticketer) = ring::Ticketer::new() {
             config.ticketer = ticketer;
         }
@@ -60,20 +60,32 @@ impl Secure {
 
 /// Checks the files of a certificate for changes until shutdown.
 pub(super) async fn watch_certificate(certificate: Arc<Certificate>, stop: CancellationToken) {
-    while stop.run_until_cancelled(sleep(CERTIFICATE_CHECK_INTERVAL)).await.is_some() {
-        if stop.run_until_cancelled(renew(Arc::clone(&certificate))).await.is_none() {
+    while stop
+        .run_until_cancelled(sleep(CERTIFICATE_CHECK_INTERVAL))
+        .await
+        .is_some()
+    {
+        if stop
+            .run_until_cancelled(renew(Arc::clone(&certificate)))
+            .await
+            .is_none()
+        {
             break;
         }
     }
 }
 
-/// Loads the certificate again if its files have changed. If the new one is not valid, the old one stays in
-/// use and the reason is logged.
+/// Loads the certificate again if its files have changed. If the new one is not valid, the old one
+/// stays in use and the reason is logged.
 pub async fn renew(certificate: Arc<Certificate>) {
     // On a thread of its own, because the files may be on a mount that hangs.
     match spawn_blocking(move || certificate.refresh(Clock.now().wall)).await {
         Ok(Ok(Some(until))) => {
-            pointsman_log::info!(event = "certificate.renewed", %until, "a new certificate is in use, valid until {until}");
+            pointsman_log::info!(
+                event = "certificate.renewed",
+                %until,
+                "a new certificate is in use, valid until {until}"
+            );
         }
         Ok(Err(why)) => {
             pointsman_log::error!(

@@ -19,8 +19,8 @@ use super::socket::Sockets;
 use super::update::UpdateSender;
 use super::{streams, udp};
 
-/// The threads that answer queries from the published table, and do nothing else. Stopping or dropping the
-/// server ends them within 300 ms; queries that arrived before are still answered.
+/// The threads that answer queries from the published table, and do nothing else. Stopping or
+/// dropping the server ends them within 300 ms; queries that arrived before are still answered.
 #[derive(Debug)]
 pub struct DnsServer {
     stop: Arc<AtomicBool>,
@@ -32,9 +32,9 @@ pub struct DnsServer {
 }
 
 impl DnsServer {
-    /// Starts one thread per UDP socket, one for TCP, and one for TLS, HTTPS and QUIC together. `table` may
-    /// be swapped at any time; each query is answered from a single table. `updates` takes dynamic updates; without it
-    /// they get no answer.
+    /// Starts one thread per UDP socket, one for TCP, and one for TLS, HTTPS and QUIC together.
+    /// `table` may be swapped at any time; each query is answered from a single table. `updates`
+    /// takes dynamic updates; without it they get no answer.
     ///
     /// # Errors
     /// The system cannot start another thread.
@@ -68,19 +68,24 @@ impl DnsServer {
             };
             server.spawn(format!("dns-udp-{nth}"), move || worker.run())?;
         }
-        let (plain, secure): (Vec<_>, Vec<_>) =
-            sockets.listeners.into_iter().partition(|entry| entry.carries == Carries::Dns);
+        let (plain, secure): (Vec<_>, Vec<_>) = sockets
+            .listeners
+            .into_iter()
+            .partition(|entry| entry.carries == Carries::Dns);
         let quic_free = sockets.quic_free;
         let threads = [
             ("dns-tcp", plain, Vec::new(), None),
-            // Handshakes are expensive: on a thread of their own they do not delay clients without TLS.
+            // Handshakes are expensive: on a thread of their own they do not delay clients without
+            // TLS.
             ("dns-tls", secure, sockets.quic, sockets.certificate),
         ];
         for (name, listeners, quic, certificate) in threads {
             if listeners.is_empty() && quic.is_empty() {
                 continue;
             }
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?;
             let worker = streams::Worker {
                 listeners,
                 quic,
@@ -96,7 +101,8 @@ impl DnsServer {
             server.spawn(name.to_owned(), move || worker.run(runtime))?;
         }
         if server.published.is_empty() {
-            // Without a listener, the dnstap thread has no sender and ends at once. That is not a failure.
+            // Without a listener, the dnstap thread has no sender and ends at once. That is not a
+            // failure.
             server.threads.clear();
         }
         server.answers = AnswerMeter::new(table, server.published.clone());
@@ -115,7 +121,12 @@ impl DnsServer {
     /// Returns a function that tells any thread how many UDP messages were received so far.
     pub fn udp_received(&self) -> impl Fn() -> u64 + Send + use<> {
         let published = self.published.clone();
-        move || published.iter().map(|published| published.load()[Counter::Udp]).sum()
+        move || {
+            published
+                .iter()
+                .map(|published| published.load()[Counter::Udp])
+                .sum()
+        }
     }
 
     /// The counts of answers by service and region.
@@ -146,7 +157,8 @@ impl DnsServer {
     }
 
     fn spawn(&mut self, name: String, run: impl FnOnce() + Send + 'static) -> io::Result<()> {
-        self.threads.push(thread::Builder::new().name(name).spawn(run)?);
+        self.threads
+            .push(thread::Builder::new().name(name).spawn(run)?);
         Ok(())
     }
 

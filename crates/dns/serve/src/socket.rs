@@ -16,7 +16,8 @@ use super::listener::StreamListener;
 use super::mmsg::{enable_packet_info, ignore_path_mtu};
 use super::udp::WAKE;
 
-/// Kernel buffer for queries that wait while all threads are busy, as far as `net.core.rmem_max` allows.
+/// Kernel buffer for queries that wait while all threads are busy, as far as `net.core.rmem_max`
+/// allows.
 const QUEUE_OCTETS: usize = 4 << 20;
 /// Length of the queue of connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
@@ -50,8 +51,8 @@ pub struct BindError {
 }
 
 impl Sockets {
-    /// Binds UDP and TCP sockets to each address. For UDP there is one socket per thread, and the kernel
-    /// distributes clients among them. Port 0 selects a port that is free for both.
+    /// Binds UDP and TCP sockets to each address. For UDP there is one socket per thread, and the
+    /// kernel distributes clients among them. Port 0 selects a port that is free for both.
     ///
     /// # Errors
     /// Names the address and, where known, what to do about it.
@@ -66,10 +67,13 @@ impl Sockets {
                         sockets.listeners.push(plain(tcp));
                         break;
                     }
-                    Err(BindError { transport: "UDP", error, .. })
-                        if address.port() == 0
-                            && error.kind() == io::ErrorKind::AddrInUse
-                            && tried < PORTS_TRIED =>
+                    Err(BindError {
+                        transport: "UDP",
+                        error,
+                        ..
+                    }) if address.port() == 0
+                        && error.kind() == io::ErrorKind::AddrInUse
+                        && tried < PORTS_TRIED =>
                     {
                         tried += 1;
                     }
@@ -80,9 +84,10 @@ impl Sockets {
         Ok(sockets)
     }
 
-    /// Takes over sockets that are already bound, by systemd or by the daemon that this one replaces. They
-    /// stay bound after we close our copies. `udp` groups the sockets by address. Each socket gets at least
-    /// one thread; if a group has fewer sockets than there are threads, several threads share a socket.
+    /// Takes over sockets that are already bound, by systemd or by the daemon that this one
+    /// replaces. They stay bound after we close our copies. `udp` groups the sockets by address.
+    /// Each socket gets at least one thread; if a group has fewer sockets than there are threads,
+    /// several threads share a socket.
     ///
     /// # Errors
     /// A socket is of the wrong kind, or an option cannot be set.
@@ -96,22 +101,32 @@ impl Sockets {
             let threads = udp_threads.max(group.len());
             for socket in group.iter().cycle().take(threads) {
                 let address = socket.local_addr().map_err(|error| unbound("UDP", error))?;
-                let wrong = |error| BindError { address, transport: "UDP", error };
+                let wrong = |error| BindError {
+                    address,
+                    transport: "UDP",
+                    error,
+                };
                 let socket = Socket::from(socket.try_clone().map_err(wrong)?);
-                sockets.udp.push(prepare_udp(socket, address).map_err(wrong)?);
+                sockets
+                    .udp
+                    .push(prepare_udp(socket, address).map_err(wrong)?);
             }
         }
         for socket in tcp {
             let address = socket.local_addr().map_err(|error| unbound("TCP", error))?;
-            let wrong = |error| BindError { address, transport: "TCP", error };
+            let wrong = |error| BindError {
+                address,
+                transport: "TCP",
+                error,
+            };
             socket.set_nonblocking(true).map_err(wrong)?;
             sockets.listeners.push(plain(socket));
         }
         Ok(sockets)
     }
 
-    /// Adds a listening socket: `passed` if given, otherwise a new one bound to `address`. With `balancers`,
-    /// only these load balancers may connect to it; without, any client may.
+    /// Adds a listening socket: `passed` if given, otherwise a new one bound to `address`. With
+    /// `balancers`, only these load balancers may connect to it; without, any client may.
     ///
     /// # Errors
     /// Names the address and, where known, what to do about it.
@@ -127,7 +142,11 @@ impl Sockets {
             Carries::Tls => "TLS",
             Carries::Https => "HTTPS",
         };
-        let wrong = |error| BindError { address, transport, error };
+        let wrong = |error| BindError {
+            address,
+            transport,
+            error,
+        };
         let listener = match passed {
             None => bind_tcp(address).map_err(wrong)?,
             Some(listener) => {
@@ -135,7 +154,11 @@ impl Sockets {
                 listener
             }
         };
-        self.listeners.push(StreamListener { listener, carries, balancers: balancers.map(Arc::from) });
+        self.listeners.push(StreamListener {
+            listener,
+            carries,
+            balancers: balancers.map(Arc::from),
+        });
         Ok(())
     }
 
@@ -143,8 +166,16 @@ impl Sockets {
     ///
     /// # Errors
     /// Names the address and, where known, what to do about it.
-    pub fn add_quic(&mut self, address: SocketAddr, passed: Option<UdpSocket>) -> Result<(), BindError> {
-        let wrong = |error| BindError { address, transport: "QUIC", error };
+    pub fn add_quic(
+        &mut self,
+        address: SocketAddr,
+        passed: Option<UdpSocket>,
+    ) -> Result<(), BindError> {
+        let wrong = |error| BindError {
+            address,
+            transport: "QUIC",
+            error,
+        };
         self.quic.push(match passed {
             None => bind_quic(address).map_err(wrong)?,
             Some(socket) => socket,
@@ -152,8 +183,8 @@ impl Sockets {
         Ok(())
     }
 
-    /// Leaves the QUIC sockets unread until the returned token is cancelled. If two processes read the same
-    /// socket, each takes packets that belong to the other's connections.
+    /// Leaves the QUIC sockets unread until the returned token is cancelled. If two processes read
+    /// the same socket, each takes packets that belong to the other's connections.
     pub fn hold_quic(&mut self) -> CancellationToken {
         self.quic_free.get_or_insert_default().clone()
     }
@@ -163,7 +194,8 @@ impl Sockets {
         self.certificate = Some(certificate);
     }
 
-    /// Merges two groups of sockets, such as those from systemd and those that the configuration names.
+    /// Merges two groups of sockets, such as those from systemd and those that the configuration
+    /// names.
     pub fn and(mut self, others: Self) -> Self {
         self.udp.extend(others.udp);
         self.listeners.extend(others.listeners);
@@ -175,7 +207,11 @@ impl Sockets {
 
     /// Addresses that UDP is served on, each once.
     pub fn udp_addresses(&self) -> Vec<SocketAddr> {
-        let mut addresses: Vec<_> = self.udp.iter().filter_map(|udp| udp.socket.local_addr().ok()).collect();
+        let mut addresses: Vec<_> = self
+            .udp
+            .iter()
+            .filter_map(|udp| udp.socket.local_addr().ok())
+            .collect();
         addresses.dedup();
         addresses
     }
@@ -185,18 +221,23 @@ impl Sockets {
         self.addresses(Carries::Dns, false)
     }
 
-    /// Addresses of the listeners for this protocol: those for load balancers if `proxied`, otherwise those
-    /// for clients that connect directly.
+    /// Addresses of the listeners for this protocol: those for load balancers if `proxied`,
+    /// otherwise those for clients that connect directly.
     pub fn addresses(&self, carries: Carries, proxied: bool) -> Vec<SocketAddr> {
         let listeners = self.listeners.iter();
-        let listeners =
-            listeners.filter(|entry| entry.carries == carries && entry.balancers.is_some() == proxied);
-        listeners.filter_map(|entry| entry.listener.local_addr().ok()).collect()
+        let listeners = listeners
+            .filter(|entry| entry.carries == carries && entry.balancers.is_some() == proxied);
+        listeners
+            .filter_map(|entry| entry.listener.local_addr().ok())
+            .collect()
     }
 
     /// Addresses that QUIC is served on.
     pub fn quic_addresses(&self) -> Vec<SocketAddr> {
-        self.quic.iter().filter_map(|socket| socket.local_addr().ok()).collect()
+        self.quic
+            .iter()
+            .filter_map(|socket| socket.local_addr().ok())
+            .collect()
     }
 
     /// The TLS server certificate.
@@ -217,17 +258,40 @@ impl Sockets {
         let udp = self.udp.iter().map(|udp| udp.socket.as_fd());
         let quic = self.quic.iter().map(UdpSocket::as_fd);
         let listeners = self.listeners.iter().map(|entry| entry.listener.as_fd());
-        udp.chain(quic).chain(listeners).map(|socket| socket.try_clone_to_owned()).collect()
+        udp.chain(quic)
+            .chain(listeners)
+            .map(|socket| socket.try_clone_to_owned())
+            .collect()
     }
 }
 
-fn bind_both(address: SocketAddr, udp_threads: usize) -> Result<(Vec<Udp>, TcpListener), BindError> {
-    // TCP first: unlike UDP ports, its port is not shared, so that a second daemon on the same address fails
-    // here.
-    let tcp = bind_tcp(address).map_err(|error| BindError { address, transport: "TCP", error })?;
-    let address = tcp.local_addr().map_err(|error| BindError { address, transport: "TCP", error })?;
-    let udp = (0..udp_threads.max(1)).map(|_| bind_udp(address)).collect::<io::Result<_>>();
-    Ok((udp.map_err(|error| BindError { address, transport: "UDP", error })?, tcp))
+fn bind_both(
+    address: SocketAddr,
+    udp_threads: usize,
+) -> Result<(Vec<Udp>, TcpListener), BindError> {
+    // TCP first: unlike UDP ports, its port is not shared, so that a second daemon on the same
+    // address fails here.
+    let tcp = bind_tcp(address).map_err(|error| BindError {
+        address,
+        transport: "TCP",
+        error,
+    })?;
+    let address = tcp.local_addr().map_err(|error| BindError {
+        address,
+        transport: "TCP",
+        error,
+    })?;
+    let udp = (0..udp_threads.max(1))
+        .map(|_| bind_udp(address))
+        .collect::<io::Result<_>>();
+    Ok((
+        udp.map_err(|error| BindError {
+            address,
+            transport: "UDP",
+            error,
+        })?,
+        tcp,
+    ))
 }
 
 /// Whether no interface has this address at the moment.
@@ -253,7 +317,11 @@ fn bind(socket: &Socket, address: SocketAddr) -> io::Result<()> {
 /// # Errors
 /// Those of bind(2).
 pub fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::STREAM,
+        Some(Protocol::TCP),
+    )?;
     // Allows a restart while old connections still linger in the kernel.
     socket.set_reuse_address(true)?;
     if address.is_ipv6() {
@@ -266,13 +334,21 @@ pub fn bind_tcp(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn plain(listener: TcpListener) -> StreamListener {
-    StreamListener { listener, carries: Carries::Dns, balancers: None }
+    StreamListener {
+        listener,
+        carries: Carries::Dns,
+        balancers: None,
+    }
 }
 
-/// Binds one socket for all clients. With one per thread, a QUIC connection whose client changes its address
-/// (RFC 9000 §9) could end up on another thread's socket.
+/// Binds one socket for all clients. With one per thread, a QUIC connection whose client changes
+/// its address (RFC 9000 §9) could end up on another thread's socket.
 fn bind_quic(address: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::DGRAM,
+        Some(Protocol::UDP),
+    )?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
     }
@@ -284,7 +360,11 @@ fn bind_quic(address: SocketAddr) -> io::Result<UdpSocket> {
 }
 
 fn bind_udp(address: SocketAddr) -> io::Result<Udp> {
-    let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
+    let socket = Socket::new(
+        Domain::for_address(address),
+        Type::DGRAM,
+        Some(Protocol::UDP),
+    )?;
     socket.set_reuse_port(true)?;
     if address.is_ipv6() {
         socket.set_only_v6(true)?;
@@ -305,11 +385,18 @@ fn prepare_udp(socket: Socket, address: SocketAddr) -> io::Result<Udp> {
     if has_packet_info {
         enable_packet_info(&socket, address.is_ipv6())?;
     }
-    Ok(Udp { socket: socket.into(), has_packet_info })
+    Ok(Udp {
+        socket: socket.into(),
+        has_packet_info,
+    })
 }
 
 fn unbound(transport: &'static str, error: io::Error) -> BindError {
-    BindError { address: SocketAddr::new(IpAddr::from([0, 0, 0, 0]), 0), transport, error }
+    BindError {
+        address: SocketAddr::new(IpAddr::from([0, 0, 0, 0]), 0),
+        transport,
+        error,
+    }
 }
 
 /// A hint on how to fix the error; empty if there is none.
@@ -317,10 +404,12 @@ fn hint(error: &io::Error, address: SocketAddr) -> String {
     let port = address.port();
     let hint: &dyn fmt::Display = match error.kind() {
         io::ErrorKind::AddrInUse => &format_args!(
-            "another process uses this address; `ss -lnup sport = :{port}` and `ss -lntp sport = :{port}` show which"
+            "another process uses this address; `ss -lnup sport = :{port}` and `ss -lntp sport = \
+             :{port}` show which"
         ),
         io::ErrorKind::PermissionDenied => {
-            &"ports below 1024 require a capability; in the systemd unit: AmbientCapabilities=CAP_NET_BIND_SERVICE"
+            &"ports below 1024 require a capability; in the systemd unit: \
+              AmbientCapabilities=CAP_NET_BIND_SERVICE"
         }
         _ => return String::new(),
     };

@@ -1,8 +1,9 @@
-//! DNS over a byte stream (RFC 7766), in clear text or within TLS: each message is preceded by its length.
+//! DNS over a byte stream (RFC 7766), in clear text or within TLS: each message is preceded by its
+//! length.
 //!
-//! A connection buffers the queries of one read and their answers. While the client does not read the
-//! answers, nothing more is read from it; if that lasts, the connection is closed. A client that has closed
-//! its sending side still gets the answers to its earlier queries.
+//! A connection buffers the queries of one read and their answers. While the client does not read
+//! the answers, nothing more is read from it; if that lasts, the connection is closed. A client
+//! that has closed its sending side still gets the answers to its earlier queries.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -14,16 +15,19 @@ use pointsman_wire::HEADER_OCTETS;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::connections::{ConnectionBroken, ConnectionSlot, QUERY_OCTETS_MAX, Transfer, TransferReply};
+use super::connections::{
+    ConnectionBroken, ConnectionSlot, QUERY_OCTETS_MAX, Transfer, TransferReply,
+};
 
 /// Size of the pieces in which queries are read.
 const READ_OCTETS: usize = 2048;
 /// Answers to queries that arrived together are written together, in pieces of about this size.
 const WRITE_OCTETS: usize = 16 * 1024;
 
-/// Answers queries until the client leaves or is idle for too long. Zones are sent one after the other, and
-/// answers to other queries are sent between their messages, so that no query waits for a whole zone (RFC
-/// 7766 §6.2.1.1). `is_old_tls` means a TLS version below 1.3, over which no zones are sent.
+/// Answers queries until the client leaves or is idle for too long. Zones are sent one after the
+/// other, and answers to other queries are sent between their messages, so that no query waits for
+/// a whole zone (RFC 7766 §6.2.1.1). `is_old_tls` means a TLS version below 1.3, over which no
+/// zones are sent.
 pub(super) async fn serve_queries(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     asker: Asker,
@@ -37,8 +41,8 @@ pub(super) async fn serve_queries(
     let idle = connections.limits.tcp_idle;
     loop {
         if running.is_none() {
-            // The idle limit runs until a query is complete, so that a client cannot hold the connection by sending a
-            // query slowly.
+            // The idle limit runs until a query is complete, so that a client cannot hold the
+            // connection by sending a query slowly.
             let deadline = Instant::now() + idle;
             while whole(&input)?.is_none() {
                 input.reserve(READ_OCTETS);
@@ -70,7 +74,9 @@ pub(super) async fn serve_queries(
             }
             match connections.transfer(query, &asker, is_old_tls) {
                 // Only a message that is not a DNS query gets no answer; the connection is closed.
-                None => connections.answer(query, &asker, append).ok_or(ConnectionBroken)?,
+                None => connections
+                    .answer(query, &asker, append)
+                    .ok_or(ConnectionBroken)?,
                 Some(TransferReply::Reply(message)) => push(&mut output, &message),
                 Some(TransferReply::Stream(transfer)) => running = Some(transfer),
             }
@@ -88,8 +94,8 @@ pub(super) async fn serve_queries(
                 }
                 None => transfer.completed(),
             }
-            // If the socket accepts everything at once, nothing above waits: let other connections have their
-            // turn.
+            // If the socket accepts everything at once, nothing above waits: let other connections
+            // have their turn.
             tokio::task::yield_now().await;
         }
         write(stream, &mut output, idle).await?;
@@ -105,8 +111,8 @@ fn push(output: &mut Vec<u8>, message: &[u8]) {
     output.extend_from_slice(message);
 }
 
-/// Reads what has already arrived, without waiting. Errors and the end of the stream are left for the next
-/// read that waits.
+/// Reads what has already arrived, without waiting. Errors and the end of the stream are left for
+/// the next read that waits.
 async fn read_available(stream: &mut (impl AsyncRead + Unpin), input: &mut Vec<u8>) {
     let mut piece = [0; READ_OCTETS];
     let mut buffer = ReadBuf::new(&mut piece);
@@ -166,10 +172,12 @@ async fn write(
     }
 }
 
-/// The first query of the input; `None` if it is not complete yet. Fails if the length is impossible for a
-/// query.
+/// The first query of the input; `None` if it is not complete yet. Fails if the length is
+/// impossible for a query.
 fn whole(input: &[u8]) -> Result<Option<&[u8]>, ConnectionBroken> {
-    let Some((len, rest)) = input.split_first_chunk() else { return Ok(None) };
+    let Some((len, rest)) = input.split_first_chunk() else {
+        return Ok(None);
+    };
     match usize::from(u16::from_be_bytes(*len)) {
         len @ HEADER_OCTETS..=QUERY_OCTETS_MAX => Ok(rest.get(..len)),
         len @ HEADER_OCTETS.. if may_be_update(rest) => Ok(rest.get(..len)),
@@ -177,8 +185,8 @@ fn whole(input: &[u8]) -> Result<Option<&[u8]>, ConnectionBroken> {
     }
 }
 
-/// Whether a message that begins like this may be a dynamic update: its header has that opcode, and one zone (RFC 2136
-/// §2.3).
+/// Whether a message that begins like this may be a dynamic update: its header has that opcode, and
+/// one zone (RFC 2136 §2.3).
 fn may_be_update(start: &[u8]) -> bool {
     (start.len() < 3 || is_update(start)) && start.get(4..6).is_none_or(|zones| zones == [0, 1])
 }
@@ -196,7 +204,10 @@ mod tests {
     use super::super::transfer_slots::{TRANSFERS_PER_CLIENT_MAX, WAIT_MAX};
     use super::*;
 
-    const ASKER: Asker = Asker { client: IpAddr::V4(Ipv4Addr::LOCALHOST), transport: Transport::Tcp };
+    const ASKER: Asker = Asker {
+        client: IpAddr::V4(Ipv4Addr::LOCALHOST),
+        transport: Transport::Tcp,
+    };
 
     /// A client that has already sent all its queries, and records the size of each write to it.
     struct Client {
@@ -215,7 +226,11 @@ mod tests {
     }
 
     impl AsyncWrite for Client {
-        fn poll_write(self: Pin<&mut Self>, _: &mut Context<'_>, octets: &[u8]) -> Poll<Result<usize>> {
+        fn poll_write(
+            self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+            octets: &[u8],
+        ) -> Poll<Result<usize>> {
             self.get_mut().pieces.push(octets.len());
             Poll::Ready(Ok(octets.len()))
         }
@@ -227,25 +242,37 @@ mod tests {
         }
     }
 
-    /// Answers to queries that arrived together are written together, but never in larger pieces than the
-    /// limit, however long they are in total.
+    /// Answers to queries that arrived together are written together, but never in larger pieces
+    /// than the limit, however long they are in total.
     #[tokio::test]
     async fn answers_are_written_together_up_to_a_bound() {
         let connections = connections();
         let slot = connections.enter(Transport::Tcp, None).unwrap();
-        for (name, rtype, longest) in
-            [("ns.x.test", RecordType::A, 100), ("big.x.test", RecordType::TXT, 4000)]
-        {
+        for (name, rtype, longest) in [
+            ("ns.x.test", RecordType::A, 100),
+            ("big.x.test", RecordType::TXT, 4000),
+        ] {
             let query = ask(1, &Name::parse(name).unwrap(), rtype, None);
             let mut message = Vec::new();
             (0..40).for_each(|_| push(&mut message, &query));
-            let mut client = Client { message: Cursor::new(message), pieces: Vec::new() };
-            assert!(serve_queries(&mut client, ASKER, &slot, false).await.is_ok());
+            let mut client = Client {
+                message: Cursor::new(message),
+                pieces: Vec::new(),
+            };
+            assert!(
+                serve_queries(&mut client, ASKER, &slot, false)
+                    .await
+                    .is_ok()
+            );
             let total: usize = client.pieces.iter().sum();
             let pieces = total.div_ceil(WRITE_OCTETS);
             assert!(client.pieces.len() <= pieces, "{name}: {:?}", client.pieces);
             let bound = WRITE_OCTETS + longest;
-            assert!(client.pieces.iter().all(|piece| *piece <= bound), "{name}: {:?}", client.pieces);
+            assert!(
+                client.pieces.iter().all(|piece| *piece <= bound),
+                "{name}: {:?}",
+                client.pieces
+            );
         }
     }
 
@@ -253,7 +280,10 @@ mod tests {
     fn takes_whole_queries_only() {
         let query = [&[0, 12][..], &[7; 12], &[0]].concat();
         for len in 0..14 {
-            assert!(whole(&query[..len]).is_ok_and(|query| query.is_none()), "{len}");
+            assert!(
+                whole(&query[..len]).is_ok_and(|query| query.is_none()),
+                "{len}"
+            );
         }
         assert!(whole(&query).is_ok_and(|query| query == Some(&[7; 12])));
         assert!(whole(&[0, 11]).is_err());
@@ -269,8 +299,8 @@ mod tests {
         ask(id, &Name::parse("x.test").unwrap(), RecordType::AXFR, None)
     }
 
-    /// A client that asks for more zones on one connection than it may fetch at once gets all of them, one
-    /// after the other.
+    /// A client that asks for more zones on one connection than it may fetch at once gets all of
+    /// them, one after the other.
     #[tokio::test]
     async fn a_connection_takes_one_transfer_slot() {
         let (mut ours, mut theirs) = tokio::io::duplex(4096);
@@ -296,7 +326,8 @@ mod tests {
     #[tokio::test]
     async fn a_slow_transfer_loses_its_slot() {
         let connections = connections();
-        let Some(TransferReply::Stream(mut transfer)) = connections.transfer(&zone_query(1), &ASKER, false)
+        let Some(TransferReply::Stream(mut transfer)) =
+            connections.transfer(&zone_query(1), &ASKER, false)
         else {
             panic!("nobody else is there")
         };
@@ -307,12 +338,17 @@ mod tests {
         let handed = send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer).await;
         assert!(handed.is_err() && start.elapsed() < Duration::from_secs(20));
         // The idle limit applies to transfers too.
-        let Some(TransferReply::Stream(transfer)) = connections.transfer(&zone_query(1), &ASKER, false)
+        let Some(TransferReply::Stream(transfer)) =
+            connections.transfer(&zone_query(1), &ASKER, false)
         else {
             panic!("the place is free again")
         };
         let idle = Duration::from_millis(50);
-        assert!(send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer).await.is_err());
+        assert!(
+            send_transfer_part(&mut ours, &mut vec![0; 100], idle, transfer)
+                .await
+                .is_err()
+        );
         assert!(start.elapsed() < Duration::from_secs(20));
     }
 }

@@ -1,6 +1,6 @@
-//! The thread that serves connections. TCP has one; TLS, HTTPS and QUIC share another, so that expensive
-//! handshakes never delay clients without TLS. One thread each is enough, because connections wait far more
-//! than they work.
+//! The thread that serves connections. TCP has one; TLS, HTTPS and QUIC share another, so that
+//! expensive handshakes never delay clients without TLS. One thread each is enough, because
+//! connections wait far more than they work.
 
 use std::net::UdpSocket;
 use std::rc::Rc;
@@ -48,8 +48,18 @@ pub(super) struct Worker {
 impl Worker {
     /// Serves connections until shutdown.
     pub(super) fn run(self, runtime: Runtime) {
-        let Self { listeners, quic, quic_free, certificate, table, limits, stop, published, updates, tap } =
-            self;
+        let Self {
+            listeners,
+            quic,
+            quic_free,
+            certificate,
+            table,
+            limits,
+            stop,
+            published,
+            updates,
+            tap,
+        } = self;
         let connections = Connections::new(table, limits, stop, published, updates, tap);
         let secure = certificate.clone().map(Secure::new);
         let tasks = TaskTracker::new();
@@ -59,7 +69,11 @@ impl Worker {
                 tasks.spawn_local(watch_certificate(certificate, connections.stop.clone()));
             }
             for listener in listeners {
-                tasks.spawn_local(listener.keep(Rc::clone(&connections), secure.clone(), tasks.clone()));
+                tasks.spawn_local(listener.keep(
+                    Rc::clone(&connections),
+                    secure.clone(),
+                    tasks.clone(),
+                ));
             }
             for socket in quic {
                 if let Some(secure) = &secure {
@@ -80,8 +94,8 @@ impl Worker {
             let _ = timeout(LAST_QUERIES, tasks.wait()).await;
             connections.closing.cancel();
             let _ = timeout(LAST_WRITES, tasks.wait()).await;
-            // Without a time limit: QUIC clients that never get the closing packet would keep asking until
-            // they time out.
+            // Without a time limit: QUIC clients that never get the closing packet would keep
+            // asking until they time out.
             endpoints.wait().await;
         };
         LocalSet::new().block_on(&runtime, accepting);

@@ -1,8 +1,9 @@
-//! Limits for outgoing zone transfers: how many run at once, how many of them for one client, and how slowly
-//! a client may read.
+//! Limits for outgoing zone transfers: how many run at once, how many of them for one client, and
+//! how slowly a client may read.
 //!
-//! Secondaries fetch many zones when they start: NSD over few connections, Knot over as many as it has
-//! workers, BIND over two. Transfers on the same connection run one after the other and take one slot.
+//! Secondaries fetch many zones when they start: NSD over few connections, Knot over as many as it
+//! has workers, BIND over two. Transfers on the same connection run one after the other and take
+//! one slot.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,7 +11,8 @@ use std::time::Duration;
 
 /// Transfers that may run at once. Further requests fail, so that the secondaries try again later.
 pub(super) const TRANSFERS_MAX: usize = 32;
-/// Transfers that one client may have open at once: the most that Knot starts (`background-workers`).
+/// Transfers that one client may have open at once: the most that Knot starts
+/// (`background-workers`).
 pub(super) const TRANSFERS_PER_CLIENT_MAX: usize = 10;
 /// Lowest average rate at which a client may read a zone.
 const OCTETS_PER_SECOND_MIN: u64 = 16 * 1024;
@@ -51,8 +53,8 @@ impl TransferSlots {
     }
 }
 
-/// How fast a client reads a zone. Only the time that we wait for the client counts, not the time that we
-/// take to produce messages.
+/// How fast a client reads a zone. Only the time that we wait for the client counts, not the time
+/// that we take to produce messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct TransferPace {
     pub(super) octets: u64,
@@ -62,7 +64,8 @@ pub(super) struct TransferPace {
 impl TransferPace {
     /// How long the client may take to read this many more octets.
     pub(super) fn time_limit(&self, octets: usize) -> Duration {
-        let due = Duration::from_millis((self.octets + octets as u64) * 1000 / OCTETS_PER_SECOND_MIN);
+        let due =
+            Duration::from_millis((self.octets + octets as u64) * 1000 / OCTETS_PER_SECOND_MIN);
         (WAIT_MAX + due).saturating_sub(self.waited)
     }
 
@@ -82,7 +85,9 @@ mod tests {
         let mut transfer_slots = TransferSlots::default();
         let client = |nth: u8| IpAddr::from([192, 0, 2, nth]);
         let all = |transfer_slots: &mut TransferSlots, nth| {
-            (0..).take_while(|_| transfer_slots.take(client(nth)).is_ok()).count()
+            (0..)
+                .take_while(|_| transfer_slots.take(client(nth)).is_ok())
+                .count()
         };
         assert_eq!(all(&mut transfer_slots, 1), TRANSFERS_PER_CLIENT_MAX);
         let rest: usize = (2..50).map(|nth| all(&mut transfer_slots, nth)).sum();
@@ -91,10 +96,15 @@ mod tests {
         transfer_slots.give_back(client(200));
         assert!(transfer_slots.take(client(200)).is_err());
         transfer_slots.give_back(client(1));
-        assert!(transfer_slots.take(client(200)).is_ok() && transfer_slots.take(client(1)).is_err());
+        assert!(
+            transfer_slots.take(client(200)).is_ok() && transfer_slots.take(client(1)).is_err()
+        );
         transfer_slots.give_back(client(200));
         (0..TRANSFERS_PER_CLIENT_MAX).for_each(|_| transfer_slots.give_back(client(1)));
-        assert!(!transfer_slots.clients.contains_key(&client(1)), "who left is forgotten");
+        assert!(
+            !transfer_slots.clients.contains_key(&client(1)),
+            "who left is forgotten"
+        );
     }
 
     #[test]
@@ -105,7 +115,10 @@ mod tests {
             pace.add(OCTETS_PER_SECOND_MIN as usize, second);
         }
         assert_eq!(pace.time_limit(0), WAIT_MAX);
-        assert_eq!(pace.time_limit(OCTETS_PER_SECOND_MIN as usize), WAIT_MAX + second);
+        assert_eq!(
+            pace.time_limit(OCTETS_PER_SECOND_MIN as usize),
+            WAIT_MAX + second
+        );
         // At half the required rate, the allowance lasts twice as long.
         let mut waits = 0;
         while pace.time_limit(0) > Duration::ZERO {

@@ -1,4 +1,5 @@
-//! Passes dynamic updates to the control loop. Applying an update takes too long for the threads that answer queries.
+//! Passes dynamic updates to the control loop. Applying an update takes too long for the threads
+//! that answer queries.
 
 use std::net::{IpAddr, UdpSocket};
 use std::sync::Arc;
@@ -32,13 +33,27 @@ impl UpdateRequest {
         socket: Arc<UdpSocket>,
         to: ReturnAddress,
     ) -> Self {
-        Self { message, client, to: ReplyTo::Datagram(socket, Box::new(to)) }
+        Self {
+            message,
+            client,
+            to: ReplyTo::Datagram(socket, Box::new(to)),
+        }
     }
 
     /// An update that came over a connection, and the receiver for its reply.
-    pub(super) fn connection(message: Vec<u8>, client: IpAddr) -> (Self, oneshot::Receiver<Vec<u8>>) {
+    pub(super) fn connection(
+        message: Vec<u8>,
+        client: IpAddr,
+    ) -> (Self, oneshot::Receiver<Vec<u8>>) {
         let (reply, answered) = oneshot::channel();
-        (Self { message, client, to: ReplyTo::Connection(reply) }, answered)
+        (
+            Self {
+                message,
+                client,
+                to: ReplyTo::Connection(reply),
+            },
+            answered,
+        )
     }
 
     /// Whether it came over TCP or TLS, which proves the client's address.
@@ -50,7 +65,9 @@ impl UpdateRequest {
     pub fn answer(self, reply: &[u8]) {
         match self.to {
             // A datagram may get lost: the client asks again.
-            ReplyTo::Datagram(socket, to) => drop(Batch::new(true).later(&to, reply).send(&*socket)),
+            ReplyTo::Datagram(socket, to) => {
+                drop(Batch::new(true).later(&to, reply).send(&*socket))
+            }
             // An error means that the client has gone.
             ReplyTo::Connection(answer) => drop(answer.send(reply.to_vec())),
         }
@@ -91,11 +108,17 @@ impl UpdateQueue {
     pub fn open() -> (UpdateSender, Self) {
         let (sender, requests) = mpsc::channel(QUEUED_MAX);
         let dropped = Arc::<AtomicU64>::default();
-        (UpdateSender { requests: sender, dropped: Arc::clone(&dropped) }, Self { requests, dropped })
+        (
+            UpdateSender {
+                requests: sender,
+                dropped: Arc::clone(&dropped),
+            },
+            Self { requests, dropped },
+        )
     }
 
-    /// Waits for updates, and moves all that are there to `requests`. Returns `false` once no sender is left.
-    /// Cancel-safe.
+    /// Waits for updates, and moves all that are there to `requests`. Returns `false` once no
+    /// sender is left. Cancel-safe.
     pub async fn take(&mut self, requests: &mut Vec<UpdateRequest>) -> bool {
         self.requests.recv_many(requests, QUEUED_MAX).await > 0
     }

@@ -6,14 +6,15 @@ use pointsman_wire::Name;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA384, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use ring::signature::{
-    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ED25519, EcdsaKeyPair, Ed25519KeyPair, KeyPair,
-    UnparsedPublicKey,
+    ECDSA_P256_SHA256_FIXED, ECDSA_P256_SHA256_FIXED_SIGNING, ED25519, EcdsaKeyPair,
+    Ed25519KeyPair, KeyPair, UnparsedPublicKey,
 };
 
-/// Length of a signature in octets, which is the same for both algorithms (RFC 6605 §4, RFC 8080 §4).
+/// Length of a signature in octets, which is the same for both algorithms (RFC 6605 §4, RFC 8080
+/// §4).
 pub const SIGNATURE_OCTETS: usize = 64;
-/// The digest type of every DS and CDS record made here: SHA-256 (RFC 4509), which every validator must
-/// support (RFC 8624 §3.3).
+/// The digest type of every DS and CDS record made here: SHA-256 (RFC 4509), which every validator
+/// must support (RFC 8624 §3.3).
 pub(crate) const DIGEST_SHA256: u8 = 2;
 /// The only value of the protocol field (RFC 4034 §2.1.2).
 const PROTOCOL: u8 = 3;
@@ -21,10 +22,20 @@ const PROTOCOL: u8 = 3;
 /// The signature field of an RRSIG record.
 pub type Signature = [u8; SIGNATURE_OCTETS];
 
-/// The algorithms that keys can have: the two that are recommended for signing and small enough for UDP
-/// (RFC 8624 §3.1).
+/// The algorithms that keys can have: the two that are recommended for signing and small enough for
+/// UDP (RFC 8624 §3.1).
 #[derive(
-    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, serde::Serialize, serde::Deserialize,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Debug,
+    Default,
+    serde::Serialize,
+    serde::Deserialize,
 )]
 #[serde(rename_all = "lowercase")]
 #[repr(u8)]
@@ -44,7 +55,9 @@ impl Algorithm {
 
     /// The algorithm with this number; `None` if it is not supported.
     pub fn from_number(number: u8) -> Option<Self> {
-        [Self::EcdsaP256Sha256, Self::Ed25519].into_iter().find(|algorithm| algorithm.number() == number)
+        [Self::EcdsaP256Sha256, Self::Ed25519]
+            .into_iter()
+            .find(|algorithm| algorithm.number() == number)
     }
 
     /// Name in the configuration and in the stored state of keys.
@@ -82,18 +95,21 @@ impl Flags {
 /// A private key as a PKCS#8 document (RFC 5958), in DER. `Debug` does not reveal it.
 pub struct Pkcs8(Box<[u8]>);
 
-/// The PKCS#8 bytes before the private part of a P-256 key, and between the private and public parts (RFC 5208, RFC
-/// 5915).
+/// The PKCS#8 bytes before the private part of a P-256 key, and between the private and public
+/// parts (RFC 5208, RFC 5915).
 const P256_HEAD: [u8; 36] = [
-    0x30, 0x81, 0x87, 2, 1, 0, 0x30, 0x13, 6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 6, 8, 0x2a, 0x86, 0x48,
-    0xce, 0x3d, 3, 1, 7, 4, 0x6d, 0x30, 0x6b, 2, 1, 1, 4, 0x20,
+    0x30, 0x81, 0x87, 2, 1, 0, 0x30, 0x13, 6, 7, 0x2a, 0x86, 0x48, 0xce, 0x3d, 2, 1, 6, 8, 0x2a,
+    0x86, 0x48, 0xce, 0x3d, 3, 1, 7, 4, 0x6d, 0x30, 0x6b, 2, 1, 1, 4, 0x20,
 ];
 const P256_MIDDLE: [u8; 6] = [0xa1, 0x44, 3, 0x42, 0, 4];
 /// PKCS#8 bytes before the private part of an Ed25519 key (RFC 8410 §7).
-const ED25519_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+const ED25519_HEAD: [u8; 16] = [
+    0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20,
+];
 
 impl Pkcs8 {
-    /// Builds a P-256 key from the form that DNS software writes: the private scalar and both public coordinates.
+    /// Builds a P-256 key from the form that DNS software writes: the private scalar and both
+    /// public coordinates.
     pub fn p256(private: &[u8; 32], public: &[u8; 64]) -> Self {
         Self::new([&P256_HEAD[..], private, &P256_MIDDLE, public].concat())
     }
@@ -167,31 +183,45 @@ impl SigningKey {
                 let made = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, random);
                 Pkcs8::new(made.map_err(|_| KeyError::NoRandom)?.as_ref())
             }
-            // Any 32 octets are a private key (RFC 8032 §5.1.5). The library would write the public key too, in a form
-            // that OpenSSL 3.0 does not read.
+            // Any 32 octets are a private key (RFC 8032 §5.1.5). The library would write the public
+            // key too, in a form that OpenSSL 3.0 does not read.
             Algorithm::Ed25519 => {
-                let private = ring::rand::generate::<[u8; 32]>(random).map_err(|_| KeyError::NoRandom)?;
+                let private =
+                    ring::rand::generate::<[u8; 32]>(random).map_err(|_| KeyError::NoRandom)?;
                 Pkcs8::ed25519(&private.expose())
             }
         };
-        Ok((Self::from_pkcs8(algorithm, flags, document.reveal())?, document))
+        Ok((
+            Self::from_pkcs8(algorithm, flags, document.reveal())?,
+            document,
+        ))
     }
 
-    /// Reads a key from its document. Its first signature is made and verified here, so that later ones cannot fail.
+    /// Reads a key from its document. Its first signature is made and verified here, so that later
+    /// ones cannot fail.
     ///
     /// # Errors
     /// The document is not one for this algorithm, or its private and public keys do not match.
-    pub fn from_pkcs8(algorithm: Algorithm, flags: Flags, document: &[u8]) -> Result<Self, KeyError> {
-        let rejected = |why: &dyn fmt::Display| KeyError::Rejected { algorithm, why: why.to_string() };
+    pub fn from_pkcs8(
+        algorithm: Algorithm,
+        flags: Flags,
+        document: &[u8],
+    ) -> Result<Self, KeyError> {
+        let rejected = |why: &dyn fmt::Display| KeyError::Rejected {
+            algorithm,
+            why: why.to_string(),
+        };
         let pair = match algorithm {
             Algorithm::EcdsaP256Sha256 => {
                 let random = SystemRandom::new();
-                let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, document, &random);
+                let pair =
+                    EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, document, &random);
                 Pair::Ecdsa(Box::new(pair.map_err(|why| rejected(&why))?), random)
             }
             // OpenSSL writes the form without the public key.
             Algorithm::Ed25519 => Pair::Ed25519(
-                Ed25519KeyPair::from_pkcs8_maybe_unchecked(document).map_err(|why| rejected(&why))?,
+                Ed25519KeyPair::from_pkcs8_maybe_unchecked(document)
+                    .map_err(|why| rejected(&why))?,
             ),
         };
         let public = pair.public();
@@ -200,7 +230,12 @@ impl SigningKey {
         dnskey.extend([PROTOCOL, algorithm.number()]);
         dnskey.extend_from_slice(public);
         let tag = key_tag(&dnskey);
-        let key = Self { pair, flags, dnskey: dnskey.into(), tag };
+        let key = Self {
+            pair,
+            flags,
+            dnskey: dnskey.into(),
+            tag,
+        };
         let sample = b"a key must verify what it signs";
         match key.try_sign(sample) {
             Some(signature) if key.verifies(sample, &signature) => Ok(key),
@@ -209,11 +244,12 @@ impl SigningKey {
         }
     }
 
-    /// Signs a message. ECDSA mixes fresh random octets with the key and the message, so that two signatures
-    /// of one message differ; Ed25519 gives the same one each time.
+    /// Signs a message. ECDSA mixes fresh random octets with the key and the message, so that two
+    /// signatures of one message differ; Ed25519 gives the same one each time.
     pub fn sign(&self, message: &[u8]) -> Signature {
         self.try_sign(message).expect(
-            "signing fails only without randomness, and getrandom(2) never fails after it has worked once",
+            "signing fails only without randomness, and getrandom(2) never fails after it has \
+             worked once",
         )
     }
 
@@ -232,9 +268,9 @@ impl SigningKey {
                 let public = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, pair.public_key());
                 public.verify(message, signature).is_ok()
             }
-            Pair::Ed25519(pair) => {
-                UnparsedPublicKey::new(&ED25519, pair.public_key()).verify(message, signature).is_ok()
-            }
+            Pair::Ed25519(pair) => UnparsedPublicKey::new(&ED25519, pair.public_key())
+                .verify(message, signature)
+                .is_ok(),
         }
     }
 
@@ -266,7 +302,8 @@ impl SigningKey {
         &self.dnskey
     }
 
-    /// The RDATA of its DS record with SHA-256 (RFC 4034 §5.1), and of its CDS record (RFC 7344 §3.1).
+    /// The RDATA of its DS record with SHA-256 (RFC 4034 §5.1), and of its CDS record (RFC 7344
+    /// §3.1).
     pub fn ds_rdata(&self, owner: &Name) -> Vec<u8> {
         // Names are in lower case already, which is the canonical form.
         let digest = digest(&SHA256, &[owner.as_wire(), &self.dnskey].concat());
@@ -279,7 +316,8 @@ impl SigningKey {
 }
 
 impl SigningKey {
-    /// Whether a DS record refers to this key, by SHA-1, SHA-256 or SHA-384 (RFC 4034 §5.1.4, RFC 6605 §2).
+    /// Whether a DS record refers to this key, by SHA-1, SHA-256 or SHA-384 (RFC 4034 §5.1.4, RFC
+    /// 6605 §2).
     pub fn is_named_by(&self, owner: &Name, ds: &[u8]) -> bool {
         let [tag @ .., algorithm, kind] = *ds.first_chunk::<4>().unwrap_or(&[0; 4]);
         let kind = match kind {
@@ -306,7 +344,13 @@ impl Pair {
 
 impl fmt::Debug for SigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SigningKey({} {} {})", self.flags.number(), self.algorithm(), self.tag)
+        write!(
+            f,
+            "SigningKey({} {} {})",
+            self.flags.number(),
+            self.algorithm(),
+            self.tag
+        )
     }
 }
 
@@ -328,7 +372,13 @@ mod tests {
     /// The RDATA of a record in text form.
     fn rdata(rtype: RecordType, text: &str) -> Vec<u8> {
         let mut out = Vec::new();
-        pointsman_wire::parse_rdata(rtype, &mut TextWords(text.split_whitespace()), b"\0", &mut out).unwrap();
+        pointsman_wire::parse_rdata(
+            rtype,
+            &mut TextWords(text.split_whitespace()),
+            b"\0",
+            &mut out,
+        )
+        .unwrap();
         out
     }
 
@@ -342,7 +392,10 @@ mod tests {
     impl<'a> Words<'a> for TextWords<'a> {
         fn next_word(&mut self) -> Result<Option<pointsman_wire::Word<'a>>, String> {
             let kind = pointsman_wire::WordKind::Plain;
-            Ok(self.0.next().map(|text| pointsman_wire::Word { text: text.as_bytes(), kind }))
+            Ok(self.0.next().map(|text| pointsman_wire::Word {
+                text: text.as_bytes(),
+                kind,
+            }))
         }
     }
 
@@ -366,7 +419,11 @@ mod tests {
         ];
         for (private, dnskey, ds, signature) in examples {
             let document = Pkcs8::ed25519(&base64(private).try_into().unwrap());
-            let key = SigningKey::from_pkcs8(Algorithm::Ed25519, Flags::SecureEntryPoint, document.reveal());
+            let key = SigningKey::from_pkcs8(
+                Algorithm::Ed25519,
+                Flags::SecureEntryPoint,
+                document.reveal(),
+            );
             let key = key.unwrap();
             assert_eq!(key.dnskey_rdata(), rdata(RecordType::DNSKEY, dnskey));
             assert_eq!(key.ds_rdata(&owner), rdata(RecordType::DS, ds));
@@ -375,7 +432,10 @@ mod tests {
             assert!(!key.is_named_by(&owner, b""));
             let signed = rdata(
                 RecordType::RRSIG,
-                &format!("MX 15 2 3600 1440021600 1438207200 {} example.com. {signature}", key.tag()),
+                &format!(
+                    "MX 15 2 3600 1440021600 1438207200 {} example.com. {signature}",
+                    key.tag()
+                ),
             );
             let (head, signature) = signed.split_at(signed.len() - SIGNATURE_OCTETS);
             let mx = rdata(RecordType::MX, "10 mail.example.com.");
@@ -395,17 +455,27 @@ mod tests {
         // §6.1. ECDSA signatures differ each time: the example's must verify, and so must ours.
         let dnskey = rdata(
             RecordType::DNSKEY,
-            "257 3 13 GojIhhXUN/u4v54ZQqGSnyhWJwaubCvTmeexv7bR6edbkrSqQpF64cYbcB7wNcP+e+MAnLr+Wi9xMWyQLc8NAA==",
+            "257 3 13 \
+             GojIhhXUN/u4v54ZQqGSnyhWJwaubCvTmeexv7bR6edbkrSqQpF64cYbcB7wNcP+e+MAnLr+Wi9xMWyQLc8NAA==",
         );
         let private = base64("GU6SnQ/Ou+xC5RumuIUIuJZteXT2z0O/ok1s38Et6mQ=");
-        let document = Pkcs8::p256(&private.try_into().unwrap(), dnskey[4..].try_into().unwrap());
-        let key =
-            SigningKey::from_pkcs8(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint, document.reveal())
-                .unwrap();
+        let document = Pkcs8::p256(
+            &private.try_into().unwrap(),
+            dnskey[4..].try_into().unwrap(),
+        );
+        let key = SigningKey::from_pkcs8(
+            Algorithm::EcdsaP256Sha256,
+            Flags::SecureEntryPoint,
+            document.reveal(),
+        )
+        .unwrap();
         assert_eq!(key.dnskey_rdata(), dnskey);
         assert_eq!(key.tag(), 55648);
         let ds = "55648 13 2 b4c8c1fe2e7477127b27115656ad6256f424625bf5c1e2770ce6d6e37df61d17";
-        assert_eq!(key.ds_rdata(&Name::parse("example.net").unwrap()), rdata(RecordType::DS, ds));
+        assert_eq!(
+            key.ds_rdata(&Name::parse("example.net").unwrap()),
+            rdata(RecordType::DS, ds)
+        );
 
         let signed = rdata(
             RecordType::RRSIG,
@@ -423,7 +493,8 @@ mod tests {
     #[test]
     fn what_was_made_reads_back() {
         for algorithm in [Algorithm::EcdsaP256Sha256, Algorithm::Ed25519] {
-            let (key, document) = SigningKey::generate(algorithm, Flags::Zone, &SystemRandom::new()).unwrap();
+            let (key, document) =
+                SigningKey::generate(algorithm, Flags::Zone, &SystemRandom::new()).unwrap();
             let again = SigningKey::from_pkcs8(algorithm, Flags::Zone, document.reveal()).unwrap();
             assert_eq!(again.dnskey_rdata(), key.dnskey_rdata());
             assert!(again.verifies(b"words", &key.sign(b"words")));
@@ -431,7 +502,8 @@ mod tests {
             assert_eq!(Algorithm::from_number(algorithm.number()), Some(algorithm));
             // The tag depends on the whole RDATA: other flags, another tag.
             let other =
-                SigningKey::from_pkcs8(algorithm, Flags::SecureEntryPoint, document.reveal()).unwrap();
+                SigningKey::from_pkcs8(algorithm, Flags::SecureEntryPoint, document.reveal())
+                    .unwrap();
             assert_ne!(other.tag(), key.tag());
         }
     }
@@ -440,10 +512,15 @@ mod tests {
     fn rejects_invalid_keys() {
         let (_, document) =
             SigningKey::generate(Algorithm::Ed25519, Flags::Zone, &SystemRandom::new()).unwrap();
-        let refused = SigningKey::from_pkcs8(Algorithm::EcdsaP256Sha256, Flags::Zone, document.reveal());
+        let refused =
+            SigningKey::from_pkcs8(Algorithm::EcdsaP256Sha256, Flags::Zone, document.reveal());
         assert!(refused.unwrap_err().to_string().contains("ecdsap256sha256"));
-        let (_, document) =
-            SigningKey::generate(Algorithm::EcdsaP256Sha256, Flags::Zone, &SystemRandom::new()).unwrap();
+        let (_, document) = SigningKey::generate(
+            Algorithm::EcdsaP256Sha256,
+            Flags::Zone,
+            &SystemRandom::new(),
+        )
+        .unwrap();
         let mut bad = document.reveal().to_vec();
         *bad.last_mut().unwrap() ^= 1;
         assert!(SigningKey::from_pkcs8(Algorithm::EcdsaP256Sha256, Flags::Zone, &bad).is_err());

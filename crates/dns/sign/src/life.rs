@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Algorithm, Role};
 
-/// How long the state and file of a removed key are retained, so that an operator can restore a key that a wrong clock
-/// removed too early.
+/// How long the state and file of a removed key are retained, so that an operator can restore a key
+/// that a wrong clock removed too early.
 pub const KEPT_AFTER_REMOVAL: Duration = Duration::from_secs(30 * 24 * 3600);
 
 /// State of a key.
@@ -89,9 +89,21 @@ pub struct KeyRecord {
 impl KeyRecord {
     /// A key that was just made.
     pub fn new(tag: u16, algorithm: Algorithm, role: Role, now: Timestamp) -> Self {
-        let life =
-            Life { generated: now, published: None, ready: None, active: None, retired: None, removed: None };
-        Self { tag, algorithm, role, life, pending: false }
+        let life = Life {
+            generated: now,
+            published: None,
+            ready: None,
+            active: None,
+            retired: None,
+            removed: None,
+        };
+        Self {
+            tag,
+            algorithm,
+            role,
+            life,
+            pending: false,
+        }
     }
 
     /// The state of the key, and since when it is in it.
@@ -104,7 +116,9 @@ impl KeyRecord {
             (KeyState::Ready, life.ready),
             (KeyState::Published, life.published),
         ];
-        let newest = states.into_iter().find_map(|(state, since)| Some((state, since?)));
+        let newest = states
+            .into_iter()
+            .find_map(|(state, since)| Some((state, since?)));
         newest.unwrap_or((KeyState::Generated, life.generated))
     }
 
@@ -184,7 +198,8 @@ pub enum KeyRefusal {
     NoSuchKey(u16),
     /// The role has no active key to replace.
     #[error(
-        "there is no active {0} to replace; a zone's first key becomes active once the parent has its DS record"
+        "there is no active {0} to replace; a zone's first key becomes active once the parent has \
+         its DS record"
     )]
     NothingToRoll(Role),
     /// A rollover is already in progress, and only one may run at a time.
@@ -195,14 +210,16 @@ pub enum KeyRefusal {
     NoEntry(u16),
     /// The parent must not publish the DS record yet, because caches may not know the key.
     #[error(
-        "key {0} is {word}, not ready: until all caches know it, a DS at the parent would break the zone; remove the DS record",
+        "key {0} is {word}, not ready: until all caches know it, a DS at the parent would break \
+         the zone; remove the DS record",
         word = .1.as_str()
     )]
     NotReady(u16, KeyState),
     /// The key is ready, but the zone is not served with that state yet.
     #[error(
-        "key {0} has become ready, but the zone is not served with that state everywhere yet. Keep the DS record, and try \
-         again once `pointsman keys status` shows that the key waits for the parent"
+        "key {0} has become ready, but the zone is not served with that state everywhere yet. Keep \
+         the DS record, and try again once `pointsman keys status` shows that the key waits for \
+         the parent"
     )]
     NotInForce(u16),
     /// The zone is being unsigned.

@@ -1,14 +1,17 @@
 //! Negative answers with a single record: compact denial of existence (RFC 9824).
 //!
-//! Each NSEC record is at the name that was asked for, and points to the very next name that could exist, so
-//! that it covers that one name alone. It lists the types that exist there or, by the type NXNAME, says that
-//! the name does not exist. Nobody can walk the zone along such records, and what a cache concludes from them
-//! (RFC 8198) never affects another name.
+//! Each NSEC record is at the name that was asked for, and points to the very next name that could
+//! exist, so that it covers that one name alone. It lists the types that exist there or, by the
+//! type NXNAME, says that the name does not exist. Nobody can walk the zone along such records, and
+//! what a cache concludes from them (RFC 8198) never affects another name.
 
 use pointsman_wire::{NAME_OCTETS_MAX, RecordType, write_bitmap};
 
-/// The bitmap of an NSEC record that says that a name does not exist (RFC 9824 §3.1): RRSIG, NSEC, NXNAME.
-pub const NXNAME_BITMAP: [u8; 19] = [0, 17, 0, 0, 0, 0, 0, 0b11, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x80];
+/// The bitmap of an NSEC record that says that a name does not exist (RFC 9824 §3.1): RRSIG, NSEC,
+/// NXNAME.
+pub const NXNAME_BITMAP: [u8; 19] = [
+    0, 17, 0, 0, 0, 0, 0, 0b11, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x80,
+];
 
 /// Appends the RDATA of an NSEC record at `owner`.
 pub fn push_nsec(owner: &[u8], bitmap: &[u8], out: &mut Vec<u8>) {
@@ -22,8 +25,8 @@ pub fn push_bitmap(types: &mut Vec<RecordType>, out: &mut Vec<u8>) {
     write_bitmap(types, out);
 }
 
-/// Appends the next name that could exist, in canonical order: the owner with a label of one zero octet
-/// before it or, if that is too long, the successor by RFC 4471 §3.1.1.
+/// Appends the next name that could exist, in canonical order: the owner with a label of one zero
+/// octet before it or, if that is too long, the successor by RFC 4471 §3.1.1.
 fn push_successor(owner: &[u8], out: &mut Vec<u8>) {
     if owner.len() + 2 <= NAME_OCTETS_MAX {
         out.extend([1, 0]);
@@ -33,7 +36,9 @@ fn push_successor(owner: &[u8], out: &mut Vec<u8>) {
     // No name fits below this one: the next one is its sibling, or a sibling of an ancestor.
     let mut rest = owner;
     while let Some((&len, after)) = rest.split_first() {
-        let Some((label, above)) = after.split_at_checked(usize::from(len)) else { break };
+        let Some((label, above)) = after.split_at_checked(usize::from(len)) else {
+            break;
+        };
         if len == 0 {
             break;
         }
@@ -48,7 +53,11 @@ fn push_successor(owner: &[u8], out: &mut Vec<u8>) {
             out.push(last as u8 + 1);
             out.extend_from_slice(&label[..last]);
             // Names have no upper-case letters: after `@` comes `[`.
-            out.push(if label[last] == b'@' { b'[' } else { label[last] + 1 });
+            out.push(if label[last] == b'@' {
+                b'['
+            } else {
+                label[last] + 1
+            });
             out.extend_from_slice(above);
             return;
         }
@@ -78,7 +87,10 @@ mod tests {
 
     #[test]
     fn the_next_name_is_the_next_name() {
-        assert_eq!(successor(Name::parse("a.x").unwrap().as_wire()), Name::parse(r"\000.a.x").unwrap());
+        assert_eq!(
+            successor(Name::parse("a.x").unwrap().as_wire()),
+            Name::parse(r"\000.a.x").unwrap()
+        );
         let label = |octet: u8, len: usize| [&[len as u8][..], &vec![octet; len]].concat();
         let tail = [label(b'a', 63), label(b'a', 63), label(b'a', 63)].concat();
         for first in [

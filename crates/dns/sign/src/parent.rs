@@ -25,7 +25,8 @@ pub enum ParentView {
         /// Tags of the keys that are named.
         tags: Vec<u16>,
     },
-    /// The DS records do not match the keys: validating resolvers cannot resolve the zone, or treat it as unsigned.
+    /// The DS records do not match the keys: validating resolvers cannot resolve the zone, or treat
+    /// it as unsigned.
     Differs {
         /// When the parent was asked.
         at: Timestamp,
@@ -70,22 +71,32 @@ impl ParentDsSets {
         self.all && !self.sets.is_empty() && self.sets.iter().all(Vec::is_empty)
     }
 
-    /// Compares the DS sets with the keys. `entries` are the keys in the zone that sign its DNSKEY set.
-    pub fn compare(&self, zone: &Name, ring: &KeyRing, entries: &[&SigningKey], at: Timestamp) -> ParentView {
+    /// Compares the DS sets with the keys. `entries` are the keys in the zone that sign its DNSKEY
+    /// set.
+    pub fn compare(
+        &self,
+        zone: &Name,
+        ring: &KeyRing,
+        entries: &[&SigningKey],
+        at: Timestamp,
+    ) -> ParentView {
         if self.sets.is_empty() {
             return ParentView::Unknown;
         }
         let mut tags = Vec::new();
         for set in &self.sets {
-            let named: Vec<_> =
-                entries.iter().filter(|key| set.iter().any(|ds| key.is_named_by(zone, ds))).collect();
+            let named: Vec<_> = entries
+                .iter()
+                .filter(|key| set.iter().any(|ds| key.is_named_by(zone, ds)))
+                .collect();
             if named.is_empty() && !set.is_empty() {
                 let foreign: Vec<_> = set
                     .iter()
                     .filter_map(|ds| Some(u16::from_be_bytes(*ds.first_chunk()?).to_string()))
                     .collect();
                 let why = format!(
-                    "the parent's DS names key {}, which is not in the zone: validating resolvers cannot resolve {zone}",
+                    "the parent's DS names key {}, which is not in the zone: validating resolvers \
+                     cannot resolve {zone}",
                     foreign.join(", ")
                 );
                 return ParentView::Differs { at, why };
@@ -101,7 +112,9 @@ impl ParentDsSets {
         if expected {
             ParentView::Differs {
                 at,
-                why: format!("a server of the parent has no DS any more: resolvers treat {zone} as unsigned"),
+                why: format!(
+                    "a server of the parent has no DS any more: resolvers treat {zone} as unsigned"
+                ),
             }
         } else {
             ParentView::Without { at }
@@ -118,12 +131,17 @@ mod tests {
     fn compares_ds_sets_with_keys() {
         let zone = Name::parse("example").unwrap();
         let random = ring::rand::SystemRandom::new();
-        let make = || SigningKey::generate(Algorithm::Ed25519, Flags::SecureEntryPoint, &random).unwrap().0;
+        let make = || {
+            SigningKey::generate(Algorithm::Ed25519, Flags::SecureEntryPoint, &random)
+                .unwrap()
+                .0
+        };
         let ours = make();
         let theirs = make();
         let at = Timestamp::UNIX_EPOCH;
         let mut ring = KeyRing::new();
-        ring.keys.push(KeyRecord::new(ours.tag(), ours.algorithm(), Role::Csk, at));
+        ring.keys
+            .push(KeyRecord::new(ours.tag(), ours.algorithm(), Role::Csk, at));
         let ds = |key: &SigningKey| key.ds_rdata(&zone);
         let says = |sets: &[&[Vec<u8>]]| ParentDsSets {
             sets: sets.iter().map(|set| set.to_vec()).collect(),
@@ -133,18 +151,38 @@ mod tests {
 
         assert_eq!(compare(&says(&[]), &ring), ParentView::Unknown);
         let agrees = says(&[&[ds(&theirs), ds(&ours)], &[ds(&ours)]]);
-        assert_eq!(compare(&agrees, &ring), ParentView::Agrees { at, tags: vec![ours.tag()] });
+        assert_eq!(
+            compare(&agrees, &ring),
+            ParentView::Agrees {
+                at,
+                tags: vec![ours.tag()]
+            }
+        );
         assert!(agrees.all_name(&zone, &ours) && !agrees.all_name(&zone, &theirs));
-        assert!(!ParentDsSets { all: false, ..agrees }.all_name(&zone, &ours));
+        assert!(
+            !ParentDsSets {
+                all: false,
+                ..agrees
+            }
+            .all_name(&zone, &ours)
+        );
         let differs = says(&[&[ds(&ours)], &[ds(&theirs)]]);
-        let ParentView::Differs { why, .. } = compare(&differs, &ring) else { panic!("one leads nowhere") };
+        let ParentView::Differs { why, .. } = compare(&differs, &ring) else {
+            panic!("one leads nowhere")
+        };
         assert!(why.contains(&theirs.tag().to_string()), "{why}");
 
         let nothing = says(&[&[], &[]]);
         assert!(nothing.all_are_without() && !nothing.all_name(&zone, &ours));
         assert_eq!(compare(&nothing, &ring), ParentView::Without { at });
         // Once a DS was seen at the parent, its absence is a fault.
-        ring.keys[0].life = crate::Life { active: Some(at), ..ring.keys[0].life };
-        assert!(matches!(compare(&nothing, &ring), ParentView::Differs { .. }));
+        ring.keys[0].life = crate::Life {
+            active: Some(at),
+            ..ring.keys[0].life
+        };
+        assert!(matches!(
+            compare(&nothing, &ring),
+            ParentView::Differs { .. }
+        ));
     }
 }

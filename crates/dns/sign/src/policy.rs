@@ -1,4 +1,5 @@
-//! The operator's settings for a zone's keys, and how long caches and other servers take to learn of a change.
+//! The operator's settings for a zone's keys, and how long caches and other servers take to learn
+//! of a change.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,7 +7,9 @@ use std::time::Duration;
 use super::{Algorithm, Flags, SignatureTimes};
 
 /// What a key is used for.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     /// Combined signing key: has a DS record at the parent, and signs everything.
@@ -33,7 +36,11 @@ impl Role {
 
     /// The flags of its DNSKEY record.
     pub fn flags(self) -> Flags {
-        if self.is_entry() { Flags::SecureEntryPoint } else { Flags::Zone }
+        if self.is_entry() {
+            Flags::SecureEntryPoint
+        } else {
+            Flags::Zone
+        }
     }
 
     /// Name in the configuration and in the stored state of keys.
@@ -73,7 +80,8 @@ impl Layout {
     }
 }
 
-/// How long caches and servers take to learn of a change, and to forget the state before it (RFC 7583 §1.2).
+/// How long caches and servers take to learn of a change, and to forget the state before it (RFC
+/// 7583 §1.2).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Timing {
     /// TTL of the DNSKEY, CDS and CDNSKEY sets.
@@ -122,7 +130,9 @@ impl Timing {
 
     /// After this, no cache holds anything from before a change.
     pub fn longest(&self) -> Duration {
-        self.keys_known().max(self.data_known()).max(self.ds_known())
+        self.keys_known()
+            .max(self.data_known())
+            .max(self.ds_known())
     }
 
     /// The field-wise maximum.

@@ -12,15 +12,16 @@
 //!   signs data (Z, C)      ○            ○            ●                 ○ only where none is active: a
 //!   CDS, CDNSKEY (K, C)                 ●            ○                   zone's first key
 //! ```
-//! A zone-signing key is published before it signs (pre-publication, RFC 7583 §3.2.1), and stays until its signatures
-//! have left all caches. A key that the parent points at is published, and signs the DNSKEY set together with its
-//! predecessor (double-KSK, §3.3.1). The parent is asked to point at it, by CDS and CDNSKEY (RFC 7344), only when all
-//! caches know it. The predecessor retires only when the new DS record is seen at the parent. A combined key does both
-//! at once. Before the parent is asked for a zone's first key, unsigned answers must have left all caches.
+//! A zone-signing key is published before it signs (pre-publication, RFC 7583 §3.2.1), and stays
+//! until its signatures have left all caches. A key that the parent points at is published, and
+//! signs the DNSKEY set together with its predecessor (double-KSK, §3.3.1). The parent is asked to
+//! point at it, by CDS and CDNSKEY (RFC 7344), only when all caches know it. The predecessor
+//! retires only when the new DS record is seen at the parent. A combined key does both at once.
+//! Before the parent is asked for a zone's first key, unsigned answers must have left all caches.
 //!
 //! Waits begin when a change is *in force*, which means that all sites serve it: if a daemon is
-//! killed between writing a change and serving it, the wait begins when it is served. While a change is not
-//! in force, nothing else changes.
+//! killed between writing a change and serving it, the wait begins when it is served. While a
+//! change is not in force, nothing else changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +31,8 @@ use pointsman_wire::Name;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    KEPT_AFTER_REMOVAL, KeyPolicy, KeyRecord, KeyRefusal, KeyState, KeyTransition, KeyUse, KeyWait, Role,
-    SigningKey, Timing, Unsign, WaitFor, ZoneKeys, ZoneKeysError,
+    KEPT_AFTER_REMOVAL, KeyPolicy, KeyRecord, KeyRefusal, KeyState, KeyTransition, KeyUse, KeyWait,
+    Role, SigningKey, Timing, Unsign, WaitFor, ZoneKeys, ZoneKeysError,
 };
 
 /// All keys of a zone, and their states.
@@ -45,8 +46,8 @@ pub struct KeyRing {
     /// The timing of the configuration that was last applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timing: Option<Timing>,
-    /// The longer timing of earlier configurations, and until when it applies. Records served with a longer TTL are
-    /// still cached.
+    /// The longer timing of earlier configurations, and until when it applies. Records served with
+    /// a longer TTL are still cached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<(Timing, Timestamp)>,
     /// Whether the zone is served with everything above.
@@ -57,26 +58,36 @@ pub struct KeyRing {
 impl KeyRing {
     /// No keys yet.
     pub fn new() -> Self {
-        Self { keys: Vec::new(), unsign: None, timing: None, before: None, in_force: true }
+        Self {
+            keys: Vec::new(),
+            unsign: None,
+            timing: None,
+            before: None,
+            in_force: true,
+        }
     }
 
-    /// The effective timing. It includes longer earlier values while records served under them may still be cached.
+    /// The effective timing. It includes longer earlier values while records served under them may
+    /// still be cached.
     pub fn timing(&self, policy: &KeyPolicy, now: Timestamp) -> Timing {
         let mut timing = policy.timing;
         if let Some(kept) = self.timing {
             timing = timing.max(kept);
         }
-        self.longer_before(now).map_or(timing, |before| timing.max(before))
+        self.longer_before(now)
+            .map_or(timing, |before| timing.max(before))
     }
 
-    /// The longer timing of earlier configurations, while it applies. The zone is served under it until the newest
-    /// change is in force.
+    /// The longer timing of earlier configurations, while it applies. The zone is served under it
+    /// until the newest change is in force.
     fn longer_before(&self, now: Timestamp) -> Option<Timing> {
-        self.before.filter(|(_, until)| now < *until || !self.in_force).map(|(before, _)| before)
+        self.before
+            .filter(|(_, until)| now < *until || !self.in_force)
+            .map(|(before, _)| before)
     }
 
-    /// Applies the configured timing. Shorter values take effect only after all records served under the longer values
-    /// have expired from caches.
+    /// Applies the configured timing. Shorter values take effect only after all records served
+    /// under the longer values have expired from caches.
     fn keep_timing(&mut self, timing: Timing, now: Timestamp) {
         let before = self.longer_before(now);
         let Some(kept) = self.timing.filter(|kept| *kept != timing) else {
@@ -111,7 +122,8 @@ impl KeyRing {
                 KeyState::Generated => KeyState::Published,
                 KeyState::Published => KeyState::Ready,
                 KeyState::Retired => KeyState::Removed,
-                // Ready and active keys change when something else happens; a removed one is forgotten below.
+                // Ready and active keys change when something else happens; a removed one is
+                // forgotten below.
                 KeyState::Ready | KeyState::Active | KeyState::Removed => continue,
             };
             self.turn(at, next, now, &mut turns);
@@ -123,10 +135,15 @@ impl KeyRing {
         }
         self.keys.retain(|key| {
             let (state, since) = key.state();
-            let forgotten =
-                state == KeyState::Removed && !key.pending && now >= later(since, KEPT_AFTER_REMOVAL);
+            let forgotten = state == KeyState::Removed
+                && !key.pending
+                && now >= later(since, KEPT_AFTER_REMOVAL);
             if forgotten {
-                turns.push(KeyTransition { tag: key.tag, role: key.role, to: None });
+                turns.push(KeyTransition {
+                    tag: key.tag,
+                    role: key.role,
+                    to: None,
+                });
             }
             !forgotten
         });
@@ -140,7 +157,8 @@ impl KeyRing {
             key.enter(state, since.max(now));
             key.pending = false;
         }
-        // Until this moment caches may have fetched answers that were served under the earlier times.
+        // Until this moment caches may have fetched answers that were served under the earlier
+        // times.
         if !self.in_force
             && let Some((before, until)) = self.before.as_mut()
         {
@@ -152,7 +170,11 @@ impl KeyRing {
     fn turn(&mut self, at: usize, to: KeyState, now: Timestamp, turns: &mut Vec<KeyTransition>) {
         let key = &mut self.keys[at];
         key.enter(to, now);
-        turns.push(KeyTransition { tag: key.tag, role: key.role, to: Some(to) });
+        turns.push(KeyTransition {
+            tag: key.tag,
+            role: key.role,
+            to: Some(to),
+        });
         self.in_force = false;
     }
 
@@ -160,7 +182,10 @@ impl KeyRing {
     fn activate(&mut self, at: usize, now: Timestamp, turns: &mut Vec<KeyTransition>) {
         let role = self.keys[at].role;
         for other in 0..self.keys.len() {
-            let rival = matches!(self.keys[other].state().0, KeyState::Ready | KeyState::Active);
+            let rival = matches!(
+                self.keys[other].state().0,
+                KeyState::Ready | KeyState::Active
+            );
             if other != at && self.keys[other].role == role && rival {
                 self.turn(other, KeyState::Retired, now, turns);
             }
@@ -173,13 +198,18 @@ impl KeyRing {
 
     /// Whether there is a key for each role.
     fn is_complete(&self, policy: &KeyPolicy) -> bool {
-        let of_role =
-            |role| self.keys.iter().any(|key| key.role == role && key.state().0 < KeyState::Retired);
+        let of_role = |role| {
+            self.keys
+                .iter()
+                .any(|key| key.role == role && key.state().0 < KeyState::Retired)
+        };
         policy.layout.roles().iter().all(|role| of_role(*role))
     }
 
     fn any_active(&self, role: Role) -> bool {
-        self.keys.iter().any(|key| key.role == role && key.is(KeyState::Active))
+        self.keys
+            .iter()
+            .any(|key| key.role == role && key.is(KeyState::Active))
     }
 
     /// What a key waits for.
@@ -192,46 +222,81 @@ impl KeyRing {
         let key = &self.keys[at];
         let (state, since) = key.state();
         if key.pending {
-            return Some(KeyWait { what: WaitFor::Service, until: None });
+            return Some(KeyWait {
+                what: WaitFor::Service,
+                until: None,
+            });
         }
-        let wait = |what, span| Some(KeyWait { what, until: Some(later(since, span)) });
+        let wait = |what, span| {
+            Some(KeyWait {
+                what,
+                until: Some(later(since, span)),
+            })
+        };
         match state {
             KeyState::Generated => wait(WaitFor::Service, Duration::ZERO),
             KeyState::Published => {
                 // Before a zone's first key nothing was signed: caches must forget that as well.
                 let first = key.role.is_entry() && !self.was_entered_before(at);
-                let data = if first { timing.data_known() } else { Duration::ZERO };
+                let data = if first {
+                    timing.data_known()
+                } else {
+                    Duration::ZERO
+                };
                 wait(WaitFor::Caches, timing.keys_known().max(data))
             }
-            KeyState::Ready => Some(KeyWait { what: WaitFor::Parent, until: None }),
+            KeyState::Ready => Some(KeyWait {
+                what: WaitFor::Parent,
+                until: None,
+            }),
             KeyState::Active => {
                 let lifetime = policy.lifetimes.of(key.role)?;
-                wait(WaitFor::Successor, lifetime.saturating_sub(timing.keys_known()))
+                wait(
+                    WaitFor::Successor,
+                    lifetime.saturating_sub(timing.keys_known()),
+                )
             }
             KeyState::Retired => {
-                let data = if key.role.signs_zone() { timing.data_known() } else { Duration::ZERO };
-                let ds = if key.role.is_entry() { timing.ds_known() } else { Duration::ZERO };
+                let data = if key.role.signs_zone() {
+                    timing.data_known()
+                } else {
+                    Duration::ZERO
+                };
+                let ds = if key.role.is_entry() {
+                    timing.ds_known()
+                } else {
+                    Duration::ZERO
+                };
                 wait(WaitFor::Oblivion, data.max(ds))
             }
             KeyState::Removed => wait(WaitFor::Deletion, KEPT_AFTER_REMOVAL),
         }
     }
 
-    /// Whether the parent has pointed at another key that is still in the zone, so that the zone was signed before.
+    /// Whether the parent has pointed at another key that is still in the zone, so that the zone
+    /// was signed before.
     fn was_entered_before(&self, at: usize) -> bool {
-        let before =
-            |key: &KeyRecord| key.role.is_entry() && key.life.active.is_some() && !key.is(KeyState::Removed);
-        self.keys.iter().enumerate().any(|(other, key)| other != at && before(key))
+        let before = |key: &KeyRecord| {
+            key.role.is_entry() && key.life.active.is_some() && !key.is(KeyState::Removed)
+        };
+        self.keys
+            .iter()
+            .enumerate()
+            .any(|(other, key)| other != at && before(key))
     }
 
-    /// A role that needs a new key now: it has none, or the active one nears the end of its lifetime.
+    /// A role that needs a new key now: it has none, or the active one nears the end of its
+    /// lifetime.
     pub fn wants(&self, policy: &KeyPolicy, now: Timestamp) -> Option<Role> {
         let timing = self.timing(policy, now);
         policy.layout.roles().iter().copied().find(|role| {
             let of_role = |at: &usize| self.keys[*at].role == *role;
-            let coming =
-                (0..self.keys.len()).filter(of_role).any(|at| self.keys[at].state().0 < KeyState::Active);
-            let active = (0..self.keys.len()).filter(of_role).find(|at| self.keys[*at].is(KeyState::Active));
+            let coming = (0..self.keys.len())
+                .filter(of_role)
+                .any(|at| self.keys[at].state().0 < KeyState::Active);
+            let active = (0..self.keys.len())
+                .filter(of_role)
+                .find(|at| self.keys[*at].is(KeyState::Active));
             match active {
                 _ if coming => false,
                 None => true,
@@ -260,15 +325,24 @@ impl KeyRing {
                 KeyRefusal::NothingToRoll(role)
             });
         }
-        if self.any_active(role) { Ok(()) } else { Err(KeyRefusal::NothingToRoll(role)) }
+        if self.any_active(role) {
+            Ok(())
+        } else {
+            Err(KeyRefusal::NothingToRoll(role))
+        }
     }
 
-    /// Records that the parent has the key's DS record, as reported by all its servers or confirmed by an operator.
+    /// Records that the parent has the key's DS record, as reported by all its servers or confirmed
+    /// by an operator.
     ///
     /// # Errors
     /// The key cannot have a DS record, or must not have one yet.
     pub fn ds_seen(&mut self, tag: u16, now: Timestamp) -> Result<Vec<KeyTransition>, KeyRefusal> {
-        let at = self.keys.iter().position(|key| key.tag == tag).ok_or(KeyRefusal::NoSuchKey(tag))?;
+        let at = self
+            .keys
+            .iter()
+            .position(|key| key.tag == tag)
+            .ok_or(KeyRefusal::NoSuchKey(tag))?;
         let key = &self.keys[at];
         if !key.role.is_entry() {
             return Err(KeyRefusal::NoEntry(tag));
@@ -291,23 +365,43 @@ impl KeyRing {
 
     /// The key whose DS is expected at the parent.
     pub fn awaits_ds(&self) -> Option<&KeyRecord> {
-        self.keys.iter().find(|key| key.is(KeyState::Ready) && key.role.is_entry() && !key.pending)
+        self.keys
+            .iter()
+            .find(|key| key.is(KeyState::Ready) && key.role.is_entry() && !key.pending)
     }
 
     /// The keys that the parent should point at.
     pub fn entries(&self) -> impl Iterator<Item = &KeyRecord> {
-        let coming = self.keys.iter().any(|key| key.role.is_entry() && key.is(KeyState::Ready));
-        let wanted = if coming { KeyState::Ready } else { KeyState::Active };
-        self.keys.iter().filter(move |key| key.role.is_entry() && key.is(wanted))
+        let coming = self
+            .keys
+            .iter()
+            .any(|key| key.role.is_entry() && key.is(KeyState::Ready));
+        let wanted = if coming {
+            KeyState::Ready
+        } else {
+            KeyState::Active
+        };
+        self.keys
+            .iter()
+            .filter(move |key| key.role.is_entry() && key.is(wanted))
     }
 
     /// Whether a key signs the zone's data.
     pub fn signs_zone(&self, tag: u16) -> bool {
         let signer = |key: &&KeyRecord| key.role.signs_zone();
-        let active = self.keys.iter().filter(signer).find(|key| key.is(KeyState::Active));
-        // A zone's first key signs from the start: no resolver relies on it yet. No key is active after a cancelled
-        // unsigning either. A retired key must not take over then, because its removal would not wait for its signatures.
-        let published = self.keys.iter().filter(signer).filter(|key| key.state().0.is_published());
+        let active = self
+            .keys
+            .iter()
+            .filter(signer)
+            .find(|key| key.is(KeyState::Active));
+        // A zone's first key signs from the start: no resolver relies on it yet. No key is active
+        // after a cancelled unsigning either. A retired key must not take over then, because its
+        // removal would not wait for its signatures.
+        let published = self
+            .keys
+            .iter()
+            .filter(signer)
+            .filter(|key| key.state().0.is_published());
         let first = || published.min_by_key(|key| key.is(KeyState::Retired));
         active.or_else(first).is_some_and(|key| key.tag == tag)
     }
@@ -333,7 +427,13 @@ impl KeyRing {
             });
         }
         let ttl = u32::try_from(policy.timing.dnskey_ttl.as_secs()).unwrap_or(u32::MAX);
-        ZoneKeys::new(zone.clone(), &uses, self.unsign.is_some(), ttl, policy.signatures)
+        ZoneKeys::new(
+            zone.clone(),
+            &uses,
+            self.unsign.is_some(),
+            ttl,
+            policy.signatures,
+        )
     }
 
     /// Begins the return to an unsigned zone: the parent is asked to remove the zone's DS.
@@ -344,7 +444,10 @@ impl KeyRing {
         if self.unsign.is_some() {
             return Err(KeyRefusal::Unsigning);
         }
-        self.unsign = Some(Unsign { asked: now, ds_gone: None });
+        self.unsign = Some(Unsign {
+            asked: now,
+            ds_gone: None,
+        });
         self.in_force = false;
         Ok(())
     }
@@ -366,7 +469,11 @@ impl KeyRing {
     pub fn stay_signed(&mut self) -> Result<(), KeyRefusal> {
         let unsign = self.unsign.take().ok_or(KeyRefusal::NotUnsigning)?;
         if unsign.ds_gone.is_some() {
-            for key in self.keys.iter_mut().filter(|key| key.role.is_entry() && key.is(KeyState::Active)) {
+            for key in self
+                .keys
+                .iter_mut()
+                .filter(|key| key.role.is_entry() && key.is(KeyState::Active))
+            {
                 key.life.active = None;
             }
         }
@@ -374,21 +481,29 @@ impl KeyRing {
         Ok(())
     }
 
-    /// Whether the parent may have a DS record for a published key. The parent is asked for one once a key is ready.
+    /// Whether the parent may have a DS record for a published key. The parent is asked for one
+    /// once a key is ready.
     pub fn is_entered(&self) -> bool {
-        let was_offered_to_parent = |key: &KeyRecord| key.role.is_entry() && key.life.ready.is_some();
-        self.keys.iter().any(|key| was_offered_to_parent(key) && key.state().0.is_published())
+        let was_offered_to_parent =
+            |key: &KeyRecord| key.role.is_entry() && key.life.ready.is_some();
+        self.keys
+            .iter()
+            .any(|key| was_offered_to_parent(key) && key.state().0.is_published())
     }
 
-    /// Resets published keys without a DS record at the parent, so that their waiting periods restart. Returns false
-    /// if there are no such keys.
+    /// Resets published keys without a DS record at the parent, so that their waiting periods
+    /// restart. Returns false if there are no such keys.
     pub fn restart_waits(&mut self) -> bool {
         let in_zone = self.keys.iter().any(|key| key.state().0.is_published());
         let forgotten = self.unsign.is_some_and(|unsign| unsign.ds_gone.is_some());
         if !in_zone || (self.is_entered() && !forgotten) {
             return false;
         }
-        for key in self.keys.iter_mut().filter(|key| key.state().0 < KeyState::Retired) {
+        for key in self
+            .keys
+            .iter_mut()
+            .filter(|key| key.state().0 < KeyState::Retired)
+        {
             *key = KeyRecord::new(key.tag, key.algorithm, key.role, key.life.generated);
         }
         self.unsign = None;
@@ -398,7 +513,10 @@ impl KeyRing {
 
     /// When the zone may be served without signatures; `None` while that is not known.
     pub fn free_at(&self, policy: &KeyPolicy, now: Timestamp) -> Option<Timestamp> {
-        Some(later(self.unsign?.ds_gone?, self.timing(policy, now).ds_known()))
+        Some(later(
+            self.unsign?.ds_gone?,
+            self.timing(policy, now).ds_known(),
+        ))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Signatures over sets of records (RFC 4034 §3 and §6).
 //!
-//! What is signed is the head of the RRSIG record, then every record of the set in canonical form and order.
-//! All names that are served are in lower case, in RDATA too, and uncompressed, so that they are in canonical
-//! form already (RFC 4034 §6.2, RFC 6840 §5.1).
+//! What is signed is the head of the RRSIG record, then every record of the set in canonical form
+//! and order. All names that are served are in lower case, in RDATA too, and uncompressed, so that
+//! they are in canonical form already (RFC 4034 §6.2, RFC 6840 §5.1).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ pub struct SetName<'a> {
     pub owner: &'a [u8],
     /// Record type.
     pub rtype: RecordType,
-    /// The TTL in the zone. An answer with a lower TTL still validates (RFC 4034 §3.1.4), but an answer must never
-    /// have a higher one.
+    /// The TTL in the zone. An answer with a lower TTL still validates (RFC 4034 §3.1.4), but an
+    /// answer must never have a higher one.
     pub ttl: u32,
 }
 
@@ -63,12 +63,20 @@ impl Account {
 impl Signer {
     /// A signer that reuses earlier signatures.
     pub fn with_cache(kept: Arc<SignatureCache>) -> Self {
-        Self { kept: Some(kept), ..Self::default() }
+        Self {
+            kept: Some(kept),
+            ..Self::default()
+        }
     }
 
     /// The account of everything that was signed since the last call.
     pub fn account(&mut self) -> Account {
-        let Self { made, new_signatures, due_in, .. } = self;
+        let Self {
+            made,
+            new_signatures,
+            due_in,
+            ..
+        } = self;
         Account {
             made: std::mem::take(made),
             new_signatures: std::mem::take(new_signatures),
@@ -76,12 +84,12 @@ impl Signer {
         }
     }
 
-    /// Signs a set with each key that signs such sets, and passes the RDATA of each RRSIG record to `each`:
-    /// everything before the signature, and the signature. `rdatas` must be in canonical order
-    /// (RFC 4034 §6.3), without duplicates.
+    /// Signs a set with each key that signs such sets, and passes the RDATA of each RRSIG record to
+    /// `each`: everything before the signature, and the signature. `rdatas` must be in canonical
+    /// order (RFC 4034 §6.3), without duplicates.
     ///
-    /// The asterisk of a wildcard does not count as a label (RFC 4034 §3.1.3), so that the signature is valid
-    /// for every name that the wildcard matches.
+    /// The asterisk of a wildcard does not count as a label (RFC 4034 §3.1.3), so that the
+    /// signature is valid for every name that the wildcard matches.
     pub fn sign<'d>(
         &mut self,
         keys: &ZoneKeys,
@@ -94,8 +102,15 @@ impl Signer {
         let labels = label_count(set.owner) - usize::from(is_wildcard(set.owner));
         let whole = validity;
         let times = keys.times();
-        let validity = validity.jittered(pointsman_wire::hash_name(set.owner) ^ u64::from(set.rtype.0) << 40);
-        let Self { message, kept, made, new_signatures, due_in } = self;
+        let validity =
+            validity.jittered(pointsman_wire::hash_name(set.owner) ^ u64::from(set.rtype.0) << 40);
+        let Self {
+            message,
+            kept,
+            made,
+            new_signatures,
+            due_in,
+        } = self;
         message.clear();
         message.extend(set.rtype.0.to_be_bytes());
         message.extend([0, labels as u8]);
@@ -125,14 +140,24 @@ impl Signer {
                 continue;
             };
             let digest = digest_of(message, TIMES, key);
-            let known = kept.find(&digest, whole, times).copied().unwrap_or_else(|| {
-                *new_signatures += 1;
-                CachedSignature::new(digest, validity, key.sign(message))
-            });
-            let left = known.expiration.wrapping_sub(whole.inception.wrapping_add(SKEW));
-            let due = left.saturating_sub(u32::try_from(times.refresh.as_secs()).unwrap_or(u32::MAX));
+            let known = kept
+                .find(&digest, whole, times)
+                .copied()
+                .unwrap_or_else(|| {
+                    *new_signatures += 1;
+                    CachedSignature::new(digest, validity, key.sign(message))
+                });
+            let left = known
+                .expiration
+                .wrapping_sub(whole.inception.wrapping_add(SKEW));
+            let due =
+                left.saturating_sub(u32::try_from(times.refresh.as_secs()).unwrap_or(u32::MAX));
             *due_in = due_in.iter().copied().chain([due]).min();
-            let times = [known.expiration.to_be_bytes(), known.inception.to_be_bytes()].concat();
+            let times = [
+                known.expiration.to_be_bytes(),
+                known.inception.to_be_bytes(),
+            ]
+            .concat();
             let head = [&message[..TIMES.start], &times, &message[TIMES.end..head]].concat();
             each(&head, &known.signature);
             made.push(known);
@@ -146,8 +171,8 @@ mod tests {
     use crate::SignatureTimes;
     use pointsman_base::Timestamp;
 
-    /// Signatures are already valid for validators whose clocks are an hour behind. None is valid for longer
-    /// than configured, or expires before it is renewed.
+    /// Signatures are already valid for validators whose clocks are an hour behind. None is valid
+    /// for longer than configured, or expires before it is renewed.
     #[test]
     fn signatures_are_valid_from_before_signing_until_renewal() {
         const MADE: u32 = 1_800_000_000;
@@ -161,11 +186,20 @@ mod tests {
                 .collect();
             let ends = spans.iter().map(|(_, after)| u64::from(*after));
             assert!(spans.iter().all(|(before, _)| *before >= 3600), "{times:?}");
-            assert!(ends.clone().all(|after| after <= validity.as_secs()), "{times:?}");
+            assert!(
+                ends.clone().all(|after| after <= validity.as_secs()),
+                "{times:?}"
+            );
             let first = ends.clone().min().unwrap();
-            assert!(first >= times.renewed_after().as_secs() + refresh.as_secs(), "{times:?}: {first}");
+            assert!(
+                first >= times.renewed_after().as_secs() + refresh.as_secs(),
+                "{times:?}: {first}"
+            );
             // They do not expire all at once.
-            assert!(ends.max().unwrap() - first > validity.as_secs() / 25, "{times:?}");
+            assert!(
+                ends.max().unwrap() - first > validity.as_secs() / 25,
+                "{times:?}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Zone keys as sites share them. They are encrypted, because anyone who can read the shared store could otherwise
-//! sign the zone.
+//! Zone keys as sites share them. They are encrypted, because anyone who can read the shared store
+//! could otherwise sign the zone.
 
 use std::collections::BTreeMap;
 
@@ -59,18 +59,20 @@ pub enum KeySync {
 }
 
 impl KeySync {
-    /// Compares the keys in the store with the digest of those in the directory. `last`: the keys that both had when
-    /// they were last the same.
+    /// Compares the keys in the store with the digest of those in the directory. `last`: the keys
+    /// that both had when they were last the same.
     pub fn of(shared: Option<&KeyMark>, ours: Option<&str>, last: Option<&KeyMark>) -> Self {
         match (shared, ours) {
             (None, None) => Self::Same,
             (None, Some(_)) => Self::Offer,
             (Some(_), None) => Self::Take,
             (Some(shared), Some(ours)) if shared.digest == ours => Self::Same,
-            // A store that was restored from a backup must not bring back older keys: a parent may point at newer
-            // ones.
+            // A store that was restored from a backup must not bring back older keys: a parent may
+            // point at newer ones.
             (Some(shared), Some(_)) => {
-                if last.is_some_and(|last| last.digest == shared.digest || last.version > shared.version) {
+                if last.is_some_and(|last| {
+                    last.digest == shared.digest || last.version > shared.version
+                }) {
                     Self::Offer
                 } else {
                     Self::Take
@@ -84,9 +86,12 @@ impl KeyCipher {
     /// Makes the keys of the cipher from a secret of any form.
     pub fn new(secret: &Secret) -> Self {
         let key = digest(&SHA256, secret.reveal().trim().as_bytes());
-        let unbound =
-            UnboundKey::new(&AES_256_GCM, key.as_ref()).expect("the digest has the length of a key");
-        Self { key: LessSafeKey::new(unbound), digests: hmac::Key::new(hmac::HMAC_SHA256, key.as_ref()) }
+        let unbound = UnboundKey::new(&AES_256_GCM, key.as_ref())
+            .expect("the digest has the length of a key");
+        Self {
+            key: LessSafeKey::new(unbound),
+            digests: hmac::Key::new(hmac::HMAC_SHA256, key.as_ref()),
+        }
     }
 
     /// The digest by which sites compare keys.
@@ -107,7 +112,9 @@ impl KeyCipher {
         random: &dyn SecureRandom,
     ) -> Result<SharedKeys, String> {
         let mut nonce = [0; NONCE_LEN];
-        random.fill(&mut nonce).map_err(|_| "the system's random number generator failed".to_owned())?;
+        random
+            .fill(&mut nonce)
+            .map_err(|_| "the system's random number generator failed".to_owned())?;
         let mut octets = text(keys);
         let sealed = self.key.seal_in_place_append_tag(
             Nonce::assume_unique_for_key(nonce),
@@ -116,7 +123,13 @@ impl KeyCipher {
         );
         sealed.map_err(|_| "the keys are too large".to_owned())?;
         let sealed = base64([&nonce[..], &octets].concat());
-        Ok(SharedKeys { mark: KeyMark { version, digest: self.digest(keys) }, sealed })
+        Ok(SharedKeys {
+            mark: KeyMark {
+                version,
+                digest: self.digest(keys),
+            },
+            sealed,
+        })
     }
 
     /// Decrypts the keys of a zone.
@@ -125,13 +138,16 @@ impl KeyCipher {
     /// They were encrypted with another secret, or are damaged.
     pub fn open(&self, zone: &Name, keys: &SharedKeys) -> Result<KeyBundle, String> {
         let mut octets = from_base64(&keys.sealed).unwrap_or_default();
-        let (nonce, sealed) =
-            octets.split_first_chunk_mut().ok_or("the keys in the shared store are damaged")?;
+        let (nonce, sealed) = octets
+            .split_first_chunk_mut()
+            .ok_or("the keys in the shared store are damaged")?;
         let nonce = Nonce::assume_unique_for_key(*nonce);
-        let opened = self.key.open_in_place(nonce, Aad::from(zone.as_wire()), sealed);
+        let opened = self
+            .key
+            .open_in_place(nonce, Aad::from(zone.as_wire()), sealed);
         let opened = opened.map_err(|_| {
-            "the keys in the shared store were encrypted with another secret: all sites need the same one \
-             (`store: {etcd: {secret: …}}`)"
+            "the keys in the shared store were encrypted with another secret: all sites need the \
+             same one (`store: {etcd: {secret: …}}`)"
         })?;
         serde_json::from_slice(opened)
             .map_err(|why| format!("the keys in the shared store cannot be read: {why}"))
@@ -152,35 +168,77 @@ mod tests {
     fn only_sites_with_the_secret_read_keys() {
         let zone = Name::parse("x.test").unwrap();
         let files = BTreeMap::from([("13-00001.pem".to_owned(), "a key".to_owned())]);
-        let keys = KeyBundle { ring: KeyRing::new(), files };
+        let keys = KeyBundle {
+            ring: KeyRing::new(),
+            files,
+        };
         let ours = KeyCipher::new(&Secret::new("one\n"));
         let theirs = KeyCipher::new(&Secret::new("two"));
         let sealed = ours.seal(&zone, &keys, 7, &SystemRandom::new()).unwrap();
         assert!(!serde_json::to_string(&sealed).unwrap().contains("a key"));
-        assert_eq!(sealed.mark, KeyMark { version: 7, digest: ours.digest(&keys) });
-        assert!(KeyCipher::new(&Secret::new("one")).open(&zone, &sealed).is_ok_and(|opened| opened == keys));
-        assert!(theirs.open(&zone, &sealed).is_err_and(|why| why.contains("another secret")));
+        assert_eq!(
+            sealed.mark,
+            KeyMark {
+                version: 7,
+                digest: ours.digest(&keys)
+            }
+        );
+        assert!(
+            KeyCipher::new(&Secret::new("one"))
+                .open(&zone, &sealed)
+                .is_ok_and(|opened| opened == keys)
+        );
+        assert!(
+            theirs
+                .open(&zone, &sealed)
+                .is_err_and(|why| why.contains("another secret"))
+        );
         // The keys of one zone cannot be passed off as those of another.
         assert!(ours.open(&Name::parse("y.test").unwrap(), &sealed).is_err());
     }
 
     #[test]
     fn the_newest_keys_win() {
-        let mark = |version, digest: &str| KeyMark { version, digest: digest.to_owned() };
-        let sync = |shared: Option<&KeyMark>, ours, last: Option<&KeyMark>| KeySync::of(shared, ours, last);
+        let mark = |version, digest: &str| KeyMark {
+            version,
+            digest: digest.to_owned(),
+        };
+        let sync = |shared: Option<&KeyMark>, ours, last: Option<&KeyMark>| {
+            KeySync::of(shared, ours, last)
+        };
         let old = mark(1, "old");
         let new = mark(2, "new");
         assert_eq!(sync(None, None, None), KeySync::Same);
-        assert_eq!(sync(None, Some("old"), None), KeySync::Offer, "the first site");
-        assert_eq!(sync(Some(&old), None, Some(&old)), KeySync::Take, "the directory was lost");
-        assert_eq!(sync(Some(&new), Some("old"), Some(&old)), KeySync::Take, "changed elsewhere");
-        assert_eq!(sync(Some(&old), Some("new"), Some(&old)), KeySync::Offer, "changed here");
+        assert_eq!(
+            sync(None, Some("old"), None),
+            KeySync::Offer,
+            "the first site"
+        );
+        assert_eq!(
+            sync(Some(&old), None, Some(&old)),
+            KeySync::Take,
+            "the directory was lost"
+        );
+        assert_eq!(
+            sync(Some(&new), Some("old"), Some(&old)),
+            KeySync::Take,
+            "changed elsewhere"
+        );
+        assert_eq!(
+            sync(Some(&old), Some("new"), Some(&old)),
+            KeySync::Offer,
+            "changed here"
+        );
         assert_eq!(
             sync(Some(&new), Some("other"), Some(&old)),
             KeySync::Take,
             "changed at both: theirs were first"
         );
-        assert_eq!(sync(Some(&old), Some("new"), Some(&new)), KeySync::Offer, "the store went back");
+        assert_eq!(
+            sync(Some(&old), Some("new"), Some(&new)),
+            KeySync::Offer,
+            "the store went back"
+        );
         assert_eq!(sync(Some(&new), Some("new"), None), KeySync::Same);
     }
 }

@@ -1,5 +1,5 @@
-//! Key rollovers, checked by validators: whatever is served, whenever the process dies, and however slow
-//! caches and parents are, everything in caches must validate with everything else.
+//! Key rollovers, checked by validators: whatever is served, whenever the process dies, and however
+//! slow caches and parents are, everything in caches must validate with everything else.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,11 @@ fn at(seconds: i64) -> Timestamp {
 }
 
 fn policy(layout: Layout, timing: Timing) -> KeyPolicy {
-    KeyPolicy { layout, timing, ..KeyPolicy::default() }
+    KeyPolicy {
+        layout,
+        timing,
+        ..KeyPolicy::default()
+    }
 }
 
 fn seconds(span: u64) -> Duration {
@@ -33,7 +37,10 @@ fn record(tag: u16, role: Role, now: Timestamp) -> KeyRecord {
 }
 
 fn states(ring: &KeyRing) -> Vec<(u16, KeyState)> {
-    ring.keys.iter().map(|key| (key.tag, key.state().0)).collect()
+    ring.keys
+        .iter()
+        .map(|key| (key.tag, key.state().0))
+        .collect()
 }
 
 #[test]
@@ -47,20 +54,40 @@ fn a_combined_key_comes_and_goes() {
     assert_eq!(ring.wants(&policy, at(0)), None);
     settle(&mut ring, &policy, at(0));
     assert_eq!(states(&ring), [(1, KeyState::Published)]);
-    assert!(ring.signs_zone(1), "a zone's first key signs from the start");
-    assert_eq!(ring.entries().count(), 0, "unsigned answers are still in caches");
-    assert_eq!(ring.ds_seen(1, at(1)), Err(KeyRefusal::NotReady(1, KeyState::Published)));
-    assert_eq!(ring.can_roll(Role::Csk), Err(KeyRefusal::NothingToRoll(Role::Csk)));
+    assert!(
+        ring.signs_zone(1),
+        "a zone's first key signs from the start"
+    );
+    assert_eq!(
+        ring.entries().count(),
+        0,
+        "unsigned answers are still in caches"
+    );
+    assert_eq!(
+        ring.ds_seen(1, at(1)),
+        Err(KeyRefusal::NotReady(1, KeyState::Published))
+    );
+    assert_eq!(
+        ring.can_roll(Role::Csk),
+        Err(KeyRefusal::NothingToRoll(Role::Csk))
+    );
     // A TTL of one day, five minutes of propagation, and an hour as a margin.
     let known = 25 * hour + 300;
     settle(&mut ring, &policy, at(known - 1));
     assert_eq!(states(&ring), [(1, KeyState::Published)]);
     ring.step(&policy, at(known));
-    assert_eq!(ring.ds_seen(1, at(known)), Err(KeyRefusal::NotInForce(1)), "not answered with yet");
+    assert_eq!(
+        ring.ds_seen(1, at(known)),
+        Err(KeyRefusal::NotInForce(1)),
+        "not answered with yet"
+    );
     ring.put_in_force(at(known));
     assert_eq!(states(&ring), [(1, KeyState::Ready)]);
     assert_eq!(ring.entries().map(|key| key.tag).collect::<Vec<_>>(), [1]);
-    let waits = KeyWait { what: WaitFor::Parent, until: None };
+    let waits = KeyWait {
+        what: WaitFor::Parent,
+        until: None,
+    };
     assert_eq!(ring.wait_of(1, &policy, at(known)), Some(waits));
     ring.ds_seen(1, at(known + 5)).unwrap();
     ring.put_in_force(at(known + 5));
@@ -73,7 +100,10 @@ fn a_combined_key_comes_and_goes() {
     assert_eq!(ring.can_roll(Role::Csk), Err(KeyRefusal::UnderWay(2)));
     settle(&mut ring, &policy, at(start));
     settle(&mut ring, &policy, at(start + 2 * hour + 299));
-    assert_eq!(states(&ring), [(1, KeyState::Active), (2, KeyState::Published)]);
+    assert_eq!(
+        states(&ring),
+        [(1, KeyState::Active), (2, KeyState::Published)]
+    );
     let wanted = |ring: &KeyRing| ring.entries().map(|key| key.tag).collect::<Vec<_>>();
     assert_eq!(wanted(&ring), [1], "the parent is asked for what it has");
     let ready = start + 2 * hour + 300;
@@ -84,17 +114,34 @@ fn a_combined_key_comes_and_goes() {
     assert_eq!(ring.awaits_ds().map(|key| key.tag), Some(2));
     ring.ds_seen(2, at(ready + 10)).unwrap();
     ring.put_in_force(at(ready + 10));
-    assert_eq!(states(&ring), [(1, KeyState::Retired), (2, KeyState::Active)]);
+    assert_eq!(
+        states(&ring),
+        [(1, KeyState::Retired), (2, KeyState::Active)]
+    );
     assert!(ring.signs_zone(2) && !ring.signs_zone(1));
-    // The DS that named the old key: a TTL of one day, an hour of propagation, and an hour as a margin.
+    // The DS that named the old key: a TTL of one day, an hour of propagation, and an hour as a
+    // margin.
     let gone = ready + 10 + 26 * hour;
     settle(&mut ring, &policy, at(gone - 1));
-    assert_eq!(states(&ring), [(1, KeyState::Retired), (2, KeyState::Active)]);
+    assert_eq!(
+        states(&ring),
+        [(1, KeyState::Retired), (2, KeyState::Active)]
+    );
     settle(&mut ring, &policy, at(gone));
-    assert_eq!(states(&ring), [(1, KeyState::Removed), (2, KeyState::Active)]);
+    assert_eq!(
+        states(&ring),
+        [(1, KeyState::Removed), (2, KeyState::Active)]
+    );
     let month = KEPT_AFTER_REMOVAL.as_secs() as i64;
     let turns = settle(&mut ring, &policy, at(gone + month));
-    assert_eq!(turns, [KeyTransition { tag: 1, role: Role::Csk, to: None }]);
+    assert_eq!(
+        turns,
+        [KeyTransition {
+            tag: 1,
+            role: Role::Csk,
+            to: None
+        }]
+    );
     assert_eq!(states(&ring), [(2, KeyState::Active)]);
 }
 
@@ -108,7 +155,10 @@ fn a_zone_signing_key_rolls_at_the_end_of_its_lifetime() {
     assert_eq!(ring.wants(&policy, at(0)), Some(Role::Zsk));
     ring.keys.push(record(2, Role::Zsk, at(0)));
     settle(&mut ring, &policy, at(0));
-    assert_eq!(states(&ring), [(1, KeyState::Published), (2, KeyState::Active)]);
+    assert_eq!(
+        states(&ring),
+        [(1, KeyState::Published), (2, KeyState::Active)]
+    );
     assert!(ring.signs_zone(2) && !ring.signs_zone(1));
     assert_eq!(ring.wants(&policy, at(89 * 24 * 3600)), None);
     // Early enough that its successor can take over on the day.
@@ -134,12 +184,18 @@ fn waits_begin_when_a_change_is_served() {
     let year = 365 * 24 * 3600;
     let mut ring: KeyRing = serde_json::from_str(&serde_json::to_string(&ring).unwrap()).unwrap();
     assert_eq!(ring.step(&policy, at(year)), []);
-    assert_eq!(ring.wait_of(1, &policy, at(year)).unwrap().what, WaitFor::Service);
+    assert_eq!(
+        ring.wait_of(1, &policy, at(year)).unwrap().what,
+        WaitFor::Service
+    );
     ring.put_in_force(at(year));
     assert_eq!(ring.step(&policy, at(year + 3600)), []);
     assert_eq!(ring.keys[0].state(), (KeyState::Published, at(year)));
     // Nor does anything change while other times are not in force.
-    let timing = Timing { ds_ttl: seconds(7200), ..policy.timing };
+    let timing = Timing {
+        ds_ttl: seconds(7200),
+        ..policy.timing
+    };
     let policy = KeyPolicy { timing, ..policy };
     assert_eq!(ring.step(&policy, at(2 * year)), []);
     assert_eq!(ring.step(&policy, at(2 * year)), []);
@@ -166,9 +222,13 @@ fn the_way_back_to_unsigned() {
     assert_eq!(ring.ds_seen(1, at(200_002)), Err(KeyRefusal::Unsigning));
     assert_eq!(ring.free_at(&policy, at(300_000)), None);
     ring.ds_gone(at(300_000)).unwrap();
-    assert_eq!(ring.free_at(&policy, at(300_000)), Some(at(300_000 + 26 * 3600)));
+    assert_eq!(
+        ring.free_at(&policy, at(300_000)),
+        Some(at(300_000 + 26 * 3600))
+    );
     assert_eq!(ring.can_roll(Role::Csk), Err(KeyRefusal::Unsigning));
-    // The zone was served without signatures meanwhile: caches must forget that before the parent is asked for a DS.
+    // The zone was served without signatures meanwhile: caches must forget that before the parent
+    // is asked for a DS.
     let mut later = ring.clone();
     assert!(later.restart_waits());
     later.step(&policy, at(500_000));
@@ -178,7 +238,10 @@ fn the_way_back_to_unsigned() {
     assert!(later.signs_zone(1));
     // The operator keeps the zone signed after all: the parent must be asked again.
     ring.stay_signed().unwrap();
-    assert!(!ring.clone().restart_waits(), "keys that a parent may know are kept");
+    assert!(
+        !ring.clone().restart_waits(),
+        "keys that a parent may know are kept"
+    );
     assert_eq!(states(&ring), [(1, KeyState::Ready)]);
     assert!(ring.signs_zone(1));
 }
@@ -215,7 +278,8 @@ struct World {
     answered: Vec<Answered>,
     delegated: Vec<Delegated>,
     next_tag: u16,
-    /// The keys that the zone's CDS set names. `None`: there is no such set; empty: it asks to remove every DS.
+    /// The keys that the zone's CDS set names. `None`: there is no such set; empty: it asks to
+    /// remove every DS.
     cds: Option<BTreeSet<u16>>,
     rolled: usize,
 }
@@ -224,11 +288,16 @@ impl World {
     fn new(seed: u64) -> Self {
         let mut rng = fastrand::Rng::with_seed(seed);
         let timing = random_timing(&mut rng);
-        let layout = if rng.bool() { Layout::Csk } else { Layout::KskZsk };
+        let layout = if rng.bool() {
+            Layout::Csk
+        } else {
+            Layout::KskZsk
+        };
         let mut policy = policy(layout, timing);
         policy.lifetimes.zsk = rng.bool().then(|| seconds(rng.u64(100..2000)));
         policy.lifetimes.csk = rng.bool().then(|| seconds(rng.u64(100..2000)));
-        // The zone is unsigned: a negative answer or unsigned data may be cached for as long as anything.
+        // The zone is unsigned: a negative answer or unsigned data may be cached for as long as
+        // anything.
         let unsigned = Answered {
             from: i64::MIN / 2,
             dnskeys: BTreeSet::new(),
@@ -244,15 +313,18 @@ impl World {
             kept: KeyRing::new(),
             ring: None,
             answered: vec![unsigned],
-            delegated: vec![Delegated { from: i64::MIN / 2, ds: BTreeSet::new() }],
+            delegated: vec![Delegated {
+                from: i64::MIN / 2,
+                ds: BTreeSet::new(),
+            }],
             next_tag: 1,
             cds: None,
             rolled: 0,
         }
     }
 
-    /// One round of the daemon: load the state if it was dead, step, write, serve, write again. It may die
-    /// between any two of these.
+    /// One round of the daemon: load the state if it was dead, step, write, serve, write again. It
+    /// may die between any two of these.
     fn daemon(&mut self) {
         let now = at(self.now);
         let mut ring = self.ring.take().unwrap_or_else(|| self.kept.clone());
@@ -288,7 +360,11 @@ impl World {
 
     fn serve(&mut self, ring: &KeyRing) {
         let those = |is: &dyn Fn(&KeyRecord) -> bool| {
-            ring.keys.iter().filter(|key| is(key)).map(|key| key.tag).collect::<BTreeSet<_>>()
+            ring.keys
+                .iter()
+                .filter(|key| is(key))
+                .map(|key| key.tag)
+                .collect::<BTreeSet<_>>()
         };
         let served = Answered {
             from: self.now,
@@ -301,27 +377,35 @@ impl World {
         self.answered.push(served);
         self.cds = match ring.unsign {
             Some(_) => Some(BTreeSet::new()),
-            None => {
-                Some(ring.entries().map(|key| key.tag).collect()).filter(|set: &BTreeSet<_>| !set.is_empty())
-            }
+            None => Some(ring.entries().map(|key| key.tag).collect())
+                .filter(|set: &BTreeSet<_>| !set.is_empty()),
         };
     }
 
     /// The parent reads the CDS set, and does what it asks for.
     fn parent(&mut self) {
         if let Some(wanted) = self.cds.clone() {
-            self.delegated.push(Delegated { from: self.now, ds: wanted });
+            self.delegated.push(Delegated {
+                from: self.now,
+                ds: wanted,
+            });
         }
     }
 
     /// An operator gives one of several orders.
     fn operator(&mut self) {
         let now = at(self.now);
-        let Some(mut ring) = self.ring.clone() else { return };
+        let Some(mut ring) = self.ring.clone() else {
+            return;
+        };
         let ds = self.delegated.last().unwrap().ds.clone();
         match self.rng.u8(0..12) {
             0..6 => {
-                let Some(tag) = ring.awaits_ds().map(|key| key.tag).filter(|tag| ds.contains(tag)) else {
+                let Some(tag) = ring
+                    .awaits_ds()
+                    .map(|key| key.tag)
+                    .filter(|tag| ds.contains(tag))
+                else {
                     return;
                 };
                 if ring.ds_seen(tag, now).is_ok() {
@@ -354,16 +438,28 @@ impl World {
         let spread = self.spread();
         let parent_kept =
             (self.policy.timing.ds_ttl + self.policy.timing.parent_propagation).as_secs() as i64;
-        let moments =
-            self.answered.iter().map(|one| one.from).chain(self.delegated.iter().map(|one| one.from));
+        let moments = self
+            .answered
+            .iter()
+            .map(|one| one.from)
+            .chain(self.delegated.iter().map(|one| one.from));
         for moment in moments {
             let parents = self.delegated.iter().enumerate().filter(|(at, one)| {
                 let until = end(self.delegated.get(at + 1).map(|next| next.from));
-                one.from <= moment && moment < until.saturating_add(parent_kept) && !one.ds.is_empty()
+                one.from <= moment
+                    && moment < until.saturating_add(parent_kept)
+                    && !one.ds.is_empty()
             });
             for (_, parent) in parents {
-                let zones = || self.answered.iter().enumerate().filter(|(_, one)| one.from <= moment);
-                for (_, keys) in zones().filter(|(at, one)| moment < ends(*at) + spread + one.dnskey_ttl) {
+                let zones = || {
+                    self.answered
+                        .iter()
+                        .enumerate()
+                        .filter(|(_, one)| one.from <= moment)
+                };
+                for (_, keys) in
+                    zones().filter(|(at, one)| moment < ends(*at) + spread + one.dnskey_ttl)
+                {
                     let entered = parent
                         .ds
                         .iter()
@@ -371,9 +467,13 @@ impl World {
                     if !entered {
                         return Err(format!("at {moment}: {parent:?} does not lead to {keys:?}"));
                     }
-                    for (_, data) in zones().filter(|(at, one)| moment < ends(*at) + spread + one.data_ttl) {
+                    for (_, data) in
+                        zones().filter(|(at, one)| moment < ends(*at) + spread + one.data_ttl)
+                    {
                         if data.data_signers.is_disjoint(&keys.dnskeys) {
-                            return Err(format!("at {moment}: {data:?} does not validate with {keys:?}"));
+                            return Err(format!(
+                                "at {moment}: {data:?} does not validate with {keys:?}"
+                            ));
                         }
                     }
                 }
@@ -416,7 +516,8 @@ fn live(seed: u64, rounds: usize) -> Result<usize, String> {
             _ => {
                 // TTLs from before the first key are not recorded: `max_ttl` must cover them.
                 if world.rng.u8(..) < 40 && world.kept.timing.is_some() {
-                    // Another configuration with other TTLs, which the process adopts in its next round.
+                    // Another configuration with other TTLs, which the process adopts in its next
+                    // round.
                     world.policy.timing = random_timing(&mut world.rng);
                     world.daemon();
                 }
@@ -446,5 +547,8 @@ fn a_retired_key_does_not_sign_again_after_a_cancelled_unsigning() {
 #[test]
 fn simulations_include_rollovers() {
     let rolled: usize = (0..100).map(|seed| live(seed, 150).unwrap()).sum();
-    assert!(rolled > 100, "only {rolled} keys came into use: the worlds above prove nothing");
+    assert!(
+        rolled > 100,
+        "only {rolled} keys came into use: the worlds above prove nothing"
+    );
 }

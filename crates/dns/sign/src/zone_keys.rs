@@ -26,8 +26,9 @@ pub struct KeyUse {
     pub for_parent: bool,
 }
 
-/// A zone's keys at one moment, as a signer takes them. At least one signs the DNSKEY set, and at least one
-/// signs the rest. Every key that signs is published, except while a new algorithm is introduced.
+/// A zone's keys at one moment, as a signer takes them. At least one signs the DNSKEY set, and at
+/// least one signs the rest. Every key that signs is published, except while a new algorithm is
+/// introduced.
 #[derive(Clone, Debug)]
 pub struct ZoneKeys {
     zone: Name,
@@ -61,8 +62,8 @@ pub enum ZoneKeysError {
 }
 
 impl ZoneKeys {
-    /// Puts keys together. The parent is asked to point at those that are `for_parent`, or to remove the
-    /// zone's DS if `unsign` is set; otherwise nothing is asked of it.
+    /// Puts keys together. The parent is asked to point at those that are `for_parent`, or to
+    /// remove the zone's DS if `unsign` is set; otherwise nothing is asked of it.
     ///
     /// # Errors
     /// Resolvers could not validate the zone with these keys.
@@ -74,7 +75,10 @@ impl ZoneKeys {
         times: SignatureTimes,
     ) -> Result<Self, ZoneKeysError> {
         let those = |is: fn(&KeyUse) -> bool| {
-            uses.iter().filter(move |one| is(one)).map(|one| Arc::clone(&one.key)).collect::<Vec<_>>()
+            uses.iter()
+                .filter(move |one| is(one))
+                .map(|one| Arc::clone(&one.key))
+                .collect::<Vec<_>>()
         };
         let published = those(|one| one.published);
         let key_signers = those(|one| one.signs_keys);
@@ -85,19 +89,29 @@ impl ZoneKeys {
         if zone_signers.is_empty() {
             return Err(ZoneKeysError::NoZoneSigner);
         }
-        // When an algorithm is introduced, its signatures come before its keys (RFC 6781 §4.1.4): a key may
-        // sign unpublished, as long as published keys of another algorithm sign as well.
-        for one in uses.iter().filter(|one| !one.published && (one.signs_keys || one.signs_zone)) {
+        // When an algorithm is introduced, its signatures come before its keys (RFC 6781 §4.1.4): a
+        // key may sign unpublished, as long as published keys of another algorithm sign as well.
+        for one in uses
+            .iter()
+            .filter(|one| !one.published && (one.signs_keys || one.signs_zone))
+        {
             let covered = |signers: &[Arc<SigningKey>]| {
-                signers.iter().any(|signer| published.iter().any(|key| key.tag() == signer.tag()))
+                signers
+                    .iter()
+                    .any(|signer| published.iter().any(|key| key.tag() == signer.tag()))
             };
-            let comes = published.iter().all(|key| key.algorithm() != one.key.algorithm());
+            let comes = published
+                .iter()
+                .all(|key| key.algorithm() != one.key.algorithm());
             if !comes || !covered(&key_signers) || !covered(&zone_signers) {
                 return Err(ZoneKeysError::Unpublished(one.key.tag()));
             }
         }
         for algorithm in published.iter().map(|key| key.algorithm()) {
-            for (signers, what) in [(&key_signers, "the DNSKEY set"), (&zone_signers, "the zone's data")] {
+            for (signers, what) in [
+                (&key_signers, "the DNSKEY set"),
+                (&zone_signers, "the zone's data"),
+            ] {
                 if !signers.iter().any(|key| key.algorithm() == algorithm) {
                     return Err(ZoneKeysError::AlgorithmMissing(algorithm, what));
                 }
@@ -108,17 +122,42 @@ impl ZoneKeys {
         } else {
             let wanted = those(|one| one.for_parent);
             (
-                sorted(wanted.iter().map(|key| key.ds_rdata(&zone).into()).collect()),
+                sorted(
+                    wanted
+                        .iter()
+                        .map(|key| key.ds_rdata(&zone).into())
+                        .collect(),
+                ),
                 sorted(wanted.iter().map(|key| key.dnskey_rdata().into()).collect()),
             )
         };
-        let dnskeys = sorted(published.iter().map(|key| key.dnskey_rdata().into()).collect());
-        Ok(Self { zone, dnskey_ttl, times, dnskeys, cds, cdnskeys, key_signers, zone_signers })
+        let dnskeys = sorted(
+            published
+                .iter()
+                .map(|key| key.dnskey_rdata().into())
+                .collect(),
+        );
+        Ok(Self {
+            zone,
+            dnskey_ttl,
+            times,
+            dnskeys,
+            cds,
+            cdnskeys,
+            key_signers,
+            zone_signers,
+        })
     }
 
     /// One key that does everything, and that the parent is asked to point at.
     pub fn one(zone: Name, key: Arc<SigningKey>, dnskey_ttl: u32, times: SignatureTimes) -> Self {
-        let alone = KeyUse { key, published: true, signs_keys: true, signs_zone: true, for_parent: true };
+        let alone = KeyUse {
+            key,
+            published: true,
+            signs_keys: true,
+            signs_zone: true,
+            for_parent: true,
+        };
         Self::new(zone, &[alone], false, dnskey_ttl, times).expect("it signs all, and is published")
     }
 
@@ -130,8 +169,11 @@ impl ZoneKeys {
     /// A digest of which keys are published and which sign. Sites compare it.
     pub fn digest(&self) -> u64 {
         let records = self.dnskeys.iter().chain(&self.cds).flatten().copied();
-        let signers =
-            self.key_signers.iter().chain(&self.zone_signers).flat_map(|key| key.tag().to_be_bytes());
+        let signers = self
+            .key_signers
+            .iter()
+            .chain(&self.zone_signers)
+            .flat_map(|key| key.tag().to_be_bytes());
         pointsman_base::stable_hash(&records.chain(signers).collect::<Vec<u8>>())
     }
 
@@ -165,19 +207,23 @@ impl ZoneKeys {
         &self.key_signers
     }
 
-    /// The keys that sign every other set. Each of them signs every such set. There is one, except while the
-    /// algorithm changes.
+    /// The keys that sign every other set. Each of them signs every such set. There is one, except
+    /// while the algorithm changes.
     pub fn zone_signers(&self) -> &[Arc<SigningKey>] {
         &self.zone_signers
     }
 }
 
 impl PartialEq for ZoneKeys {
-    /// Whether both give the same records and the same signers, so that no signature must be renewed.
+    /// Whether both give the same records and the same signers, so that no signature must be
+    /// renewed.
     fn eq(&self, other: &Self) -> bool {
         let same = |mine: &[Arc<SigningKey>], theirs: &[Arc<SigningKey>]| {
             mine.len() == theirs.len()
-                && mine.iter().zip(theirs).all(|(a, b)| a.dnskey_rdata() == b.dnskey_rdata())
+                && mine
+                    .iter()
+                    .zip(theirs)
+                    .all(|(a, b)| a.dnskey_rdata() == b.dnskey_rdata())
         };
         self.zone == other.zone
             && self.dnskey_ttl == other.dnskey_ttl
@@ -202,15 +248,31 @@ mod tests {
     use crate::Flags;
 
     fn key(algorithm: Algorithm, flags: Flags) -> Arc<SigningKey> {
-        Arc::new(SigningKey::generate(algorithm, flags, &ring::rand::SystemRandom::new()).unwrap().0)
+        Arc::new(
+            SigningKey::generate(algorithm, flags, &ring::rand::SystemRandom::new())
+                .unwrap()
+                .0,
+        )
     }
 
     fn used(key: &Arc<SigningKey>, published: bool, signs_keys: bool, signs_zone: bool) -> KeyUse {
-        KeyUse { key: Arc::clone(key), published, signs_keys, signs_zone, for_parent: signs_keys }
+        KeyUse {
+            key: Arc::clone(key),
+            published,
+            signs_keys,
+            signs_zone,
+            for_parent: signs_keys,
+        }
     }
 
     fn zone(uses: &[KeyUse]) -> Result<ZoneKeys, ZoneKeysError> {
-        ZoneKeys::new(Name::parse("example").unwrap(), uses, false, 3600, SignatureTimes::default())
+        ZoneKeys::new(
+            Name::parse("example").unwrap(),
+            uses,
+            false,
+            3600,
+            SignatureTimes::default(),
+        )
     }
 
     #[test]
@@ -224,19 +286,37 @@ mod tests {
         assert_eq!(keys.key_signers()[0].tag(), ksk.tag());
         assert_eq!(keys.zone_signers()[0].tag(), zsk.tag());
         assert_eq!(keys, keys.clone());
-        assert_ne!(keys, ZoneKeys::one(keys.zone().clone(), ksk, 3600, SignatureTimes::default()));
+        assert_ne!(
+            keys,
+            ZoneKeys::one(keys.zone().clone(), ksk, 3600, SignatureTimes::default())
+        );
     }
 
     #[test]
     fn rejects_key_sets_that_cannot_be_validated() {
         let old = key(Algorithm::EcdsaP256Sha256, Flags::SecureEntryPoint);
         let new = key(Algorithm::Ed25519, Flags::SecureEntryPoint);
-        assert_eq!(zone(&[used(&old, true, false, true)]), Err(ZoneKeysError::NoKeySigner));
-        assert_eq!(zone(&[used(&old, true, true, false)]), Err(ZoneKeysError::NoZoneSigner));
-        assert_eq!(zone(&[used(&old, false, true, true)]), Err(ZoneKeysError::Unpublished(old.tag())));
+        assert_eq!(
+            zone(&[used(&old, true, false, true)]),
+            Err(ZoneKeysError::NoKeySigner)
+        );
+        assert_eq!(
+            zone(&[used(&old, true, true, false)]),
+            Err(ZoneKeysError::NoZoneSigner)
+        );
+        assert_eq!(
+            zone(&[used(&old, false, true, true)]),
+            Err(ZoneKeysError::Unpublished(old.tag()))
+        );
         // Published before its signatures are there: the wrong order for another algorithm …
         let wrong = zone(&[used(&old, true, true, true), used(&new, true, true, false)]);
-        assert_eq!(wrong, Err(ZoneKeysError::AlgorithmMissing(Algorithm::Ed25519, "the zone's data")));
+        assert_eq!(
+            wrong,
+            Err(ZoneKeysError::AlgorithmMissing(
+                Algorithm::Ed25519,
+                "the zone's data"
+            ))
+        );
         // … and the right one.
         assert!(zone(&[used(&old, true, true, true), used(&new, false, false, true)]).is_ok());
         assert!(zone(&[used(&old, true, true, true), used(&new, true, true, true)]).is_ok());

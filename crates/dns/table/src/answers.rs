@@ -13,13 +13,15 @@
 //! records     per set: its records as in `set` │ number of the regions that they come from 16 │
 //!                      position of each region in `Service::answers` 16
 //! ```
-//! Sizes are in bits, numbers in the machine's own byte order. All of it is one piece of memory, so that an
-//! answer by a service costs only one or two cache misses more than one from a zone. Only the classes of
-//! clients and the tables of buckets are elsewhere: they are large, and most services share them.
+//! Sizes are in bits, numbers in the machine's own byte order. All of it is one piece of memory, so
+//! that an answer by a service costs only one or two cache misses more than one from a zone. Only
+//! the classes of clients and the tables of buckets are elsewhere: they are large, and most
+//! services share them.
 //!
-//! A decision has 32 bits: its kind in the highest three, then its target. A variant is a run of sets (their number in
-//! five bits, the first one in 24); a draw is the offset where it starts. Every answer begins with the root decision,
-//! and follows decisions until one is a variant, or says to answer nothing.
+//! A decision has 32 bits: its kind in the highest three, then its target. A variant is a run of
+//! sets (their number in five bits, the first one in 24); a draw is the offset where it starts.
+//! Every answer begins with the root decision, and follows decisions until one is a variant, or
+//! says to answer nothing.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -39,10 +41,12 @@ pub(super) const PART: usize = 16;
 pub(super) const WEIGHTED_HEAD: usize = 4;
 pub(super) const STICKY_HEAD: usize = 14;
 
-/// Longest chain of decisions. A policy has at most 8 levels, and spill can put it inside itself once.
+/// Longest chain of decisions. A policy has at most 8 levels, and spill can put it inside itself
+/// once.
 pub(super) const DEPTH_MAX: usize = 20;
 
-/// What one service answers until the next flip. Cheap to clone: tables share it until a flip changes it.
+/// What one service answers until the next flip. Cheap to clone: tables share it until a flip
+/// changes it.
 #[derive(Clone, Debug)]
 pub struct Answers {
     octets: Arc<[u8]>,
@@ -74,9 +78,10 @@ pub enum Drawn<'t> {
 
 /// Number of one of a service's record sets, by which its signatures are stored.
 ///
-/// The sets of a single region have the same number in all answers of a service, whatever the choice: they
-/// are numbered region by region, in the order of `Service::answers`, and by type within a region. Sets that
-/// combine several regions get the numbers after that, which are valid for these answers only.
+/// The sets of a single region have the same number in all answers of a service, whatever the
+/// choice: they are numbered region by region, in the order of `Service::answers`, and by type
+/// within a region. Sets that combine several regions get the numbers after that, which are valid
+/// for these answers only.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SetId(pub u32);
 
@@ -91,7 +96,10 @@ impl<'t> Variant<'t> {
     /// The set of this type, if there is one.
     #[inline]
     pub fn set(&self, rtype: RecordType) -> Option<(SetId, Set<'t>)> {
-        let entry = self.entries.iter().find(|entry| entry_type(entry) == rtype)?;
+        let entry = self
+            .entries
+            .iter()
+            .find(|entry| entry_type(entry) == rtype)?;
         Some(read_entry(entry, self.records))
     }
 
@@ -100,14 +108,19 @@ impl<'t> Variant<'t> {
     pub fn sources(&self, rtype: RecordType) -> impl Iterator<Item = u16> + use<'t> {
         let entry = self.entries.iter().find(|entry| entry_type(entry) == rtype);
         let sources = entry.and_then(|entry| read_sources(entry, self.records));
-        sources.unwrap_or_default().iter().map(|two| u16::from_ne_bytes(*two))
+        sources
+            .unwrap_or_default()
+            .iter()
+            .map(|two| u16::from_ne_bytes(*two))
     }
 
     /// All sets, ordered by type.
     #[inline]
     pub fn sets(&self) -> impl Iterator<Item = (SetId, Set<'t>)> + use<'t> {
         let records = self.records;
-        self.entries.iter().map(move |entry| read_entry(entry, records))
+        self.entries
+            .iter()
+            .map(move |entry| read_entry(entry, records))
     }
 }
 
@@ -117,7 +130,11 @@ impl Answers {
         audience: Option<Arc<Audience>>,
         buckets: Option<Arc<Vec<BucketTable>>>,
     ) -> Self {
-        Self { octets, audience, buckets }
+        Self {
+            octets,
+            audience,
+            buckets,
+        }
     }
 
     /// How long caches may keep an answer, also a negative one, in seconds.
@@ -126,8 +143,8 @@ impl Answers {
         self.head()[0]
     }
 
-    /// Whether the service, and not the zone, answers for this type. It does for addresses, for types that
-    /// any of its regions has, and for all types if it answers with a CNAME.
+    /// Whether the service, and not the zone, answers for this type. It does for addresses, for
+    /// types that any of its regions has, and for all types if it answers with a CNAME.
     #[inline]
     pub fn gives(&self, rtype: RecordType) -> bool {
         let asked = match rtype {
@@ -137,25 +154,36 @@ impl Answers {
         self.head()[1] & (asked | CNAME_BIT) != 0
     }
 
-    /// Chooses the answer to one question. Also returns the ECS scope: the prefix length of the network, around the
-    /// client subnet, that gets the same decision. The scope is 0 if all clients get that decision.
+    /// Chooses the answer to one question. Also returns the ECS scope: the prefix length of the
+    /// network, around the client subnet, that gets the same decision. The scope is 0 if all
+    /// clients get that decision.
     #[inline]
     pub fn draw(&self, client: &Client, rng: &mut Rng) -> (Drawn<'_>, u8) {
         let [_, types, _, root, draws, _] = self.head();
-        // Where the client is: in the subnet that the resolver asks for, if there is one and the service uses
-        // it, otherwise at the sender's address. With a subnet of length 0 a resolver says that its client
-        // wants to stay unknown (RFC 7871 §7.1.2).
-        let subnet = client.subnet.filter(|subnet| types & TAKES_SUBNETS != 0 && subnet.len() > 0);
+        // Where the client is: in the subnet that the resolver asks for, if there is one and the
+        // service uses it, otherwise at the sender's address. With a subnet of length 0 a resolver
+        // says that its client wants to stay unknown (RFC 7871 §7.1.2).
+        let subnet = client
+            .subnet
+            .filter(|subnet| types & TAKES_SUBNETS != 0 && subnet.len() > 0);
         let network = || subnet.unwrap_or_else(|| Prefix::host(client.address));
-        let class = self.audience.as_ref().map(|audience| audience.class_of(&network()));
-        // A decision by the resolver's own address is valid for all of its clients (RFC 7871 §7.2.1).
+        let class = self
+            .audience
+            .as_ref()
+            .map(|audience| audience.class_of(&network()));
+        // A decision by the resolver's own address is valid for all of its clients (RFC 7871
+        // §7.2.1).
         let mut scope = match class {
             Some(class) if subnet.is_some() => class.scope,
             _ => 0,
         };
         let mut decision = Decision(root);
         for _ in 0..DEPTH_MAX {
-            let draw = || self.octets.get(draws as usize + decision.offset()..).unwrap_or_default();
+            let draw = || {
+                self.octets
+                    .get(draws as usize + decision.offset()..)
+                    .unwrap_or_default()
+            };
             decision = match decision.kind() {
                 Decision::VARIANT => {
                     let (first, count) = decision.run();
@@ -164,14 +192,18 @@ impl Answers {
                     return (Drawn::Sets(Variant { entries, records }), scope);
                 }
                 Decision::WEIGHTED => draw_weighted(draw(), rng),
-                Decision::STICKY => {
-                    self.buckets.as_ref().and_then(|tables| sticky_decision(draw(), tables, &network()))
-                }
+                Decision::STICKY => self
+                    .buckets
+                    .as_ref()
+                    .and_then(|tables| sticky_decision(draw(), tables, &network())),
                 Decision::RANKED => {
-                    scope = scope.max(subnet.map_or(0, |subnet| StickyPrefix::default().bits(&subnet)));
+                    scope =
+                        scope.max(subnet.map_or(0, |subnet| StickyPrefix::default().bits(&subnet)));
                     ranked_decision(draw(), &network())
                 }
-                Decision::CLASSES => class.and_then(|class| decision_at(draw(), usize::from(class.number))),
+                Decision::CLASSES => {
+                    class.and_then(|class| decision_at(draw(), usize::from(class.number)))
+                }
                 Decision::NODATA => return (Drawn::Nodata, scope),
                 _ => return (Drawn::Servfail, scope),
             }
@@ -194,7 +226,11 @@ impl Answers {
 
     #[inline]
     fn head(&self) -> [u32; HEAD / 4] {
-        let head = self.octets.first_chunk::<HEAD>().copied().unwrap_or_default();
+        let head = self
+            .octets
+            .first_chunk::<HEAD>()
+            .copied()
+            .unwrap_or_default();
         let (numbers, _) = head.as_chunks();
         std::array::from_fn(|nth| numbers.get(nth).map_or(0, |four| u32::from_ne_bytes(*four)))
     }
@@ -202,7 +238,10 @@ impl Answers {
     #[inline]
     fn all(&self) -> Variant<'_> {
         let [_, _, sets, _, _, records] = self.head();
-        let entries = self.octets.get(HEAD..HEAD + sets as usize * ENTRY).unwrap_or_default();
+        let entries = self
+            .octets
+            .get(HEAD..HEAD + sets as usize * ENTRY)
+            .unwrap_or_default();
         Variant {
             entries: entries.as_chunks().0,
             records: self.octets.get(records as usize..).unwrap_or_default(),
@@ -233,13 +272,15 @@ fn sticky_decision(draw: &[u8], tables: &[BucketTable], network: &Prefix) -> Opt
     decision_at(rest, usize::from(*table.get(bucket)?))
 }
 
-/// The decision of the first part that contains the client's rank. The last part contains all ranks.
+/// The decision of the first part that contains the client's rank. The last part contains all
+/// ranks.
 #[inline]
 fn ranked_decision(draw: &[u8], network: &Prefix) -> Option<Decision> {
     let rank = u32::from(rank_of(network));
     let (parts, _) = draw.as_chunks::<8>();
     parts.iter().find_map(|&[e0, e1, e2, e3, d0, d1, d2, d3]| {
-        (rank < u32::from_ne_bytes([e0, e1, e2, e3])).then(|| Decision(u32::from_ne_bytes([d0, d1, d2, d3])))
+        (rank < u32::from_ne_bytes([e0, e1, e2, e3]))
+            .then(|| Decision(u32::from_ne_bytes([d0, d1, d2, d3])))
     })
 }
 
@@ -252,7 +293,8 @@ fn decision_at(decisions: &[u8], nth: usize) -> Option<Decision> {
 /// The sum of the shares up to and including this part's.
 #[inline]
 fn upto(part: &[u8; PART]) -> u64 {
-    part.first_chunk().map_or(0, |eight| u64::from_ne_bytes(*eight))
+    part.first_chunk()
+        .map_or(0, |eight| u64::from_ne_bytes(*eight))
 }
 
 #[inline]
@@ -264,18 +306,28 @@ fn entry_type(entry: &[u8; ENTRY]) -> RecordType {
 #[inline]
 fn read_entry<'t>(entry: &[u8; ENTRY], records: &'t [u8]) -> (SetId, Set<'t>) {
     let [_, _, c0, c1, i0, i1, i2, i3, s0, s1, s2, s3, l0, l1, l2, l3] = *entry;
-    let [id, start, len] = [[i0, i1, i2, i3], [s0, s1, s2, s3], [l0, l1, l2, l3]].map(u32::from_ne_bytes);
-    let records = records.get(start as usize..start as usize + len as usize).unwrap_or_default();
+    let [id, start, len] =
+        [[i0, i1, i2, i3], [s0, s1, s2, s3], [l0, l1, l2, l3]].map(u32::from_ne_bytes);
+    let records = records
+        .get(start as usize..start as usize + len as usize)
+        .unwrap_or_default();
     let count = u16::from_ne_bytes([c0, c1]);
-    (SetId(id), Set::new(entry_type(entry), count, records, &[], 0))
+    (
+        SetId(id),
+        Set::new(entry_type(entry), count, records, &[], 0),
+    )
 }
 
 #[inline]
 fn read_sources<'t>(entry: &[u8; ENTRY], records: &'t [u8]) -> Option<&'t [[u8; 2]]> {
     let [.., s0, s1, s2, s3, l0, l1, l2, l3] = *entry;
     let [start, len] = [[s0, s1, s2, s3], [l0, l1, l2, l3]].map(u32::from_ne_bytes);
-    let (count, rest) = records.get(start as usize + len as usize..)?.split_first_chunk()?;
-    rest.as_chunks().0.get(..usize::from(u16::from_ne_bytes(*count)))
+    let (count, rest) = records
+        .get(start as usize + len as usize..)?
+        .split_first_chunk()?;
+    rest.as_chunks()
+        .0
+        .get(..usize::from(u16::from_ne_bytes(*count)))
 }
 
 /// A step towards the answer, encoded as described at the top of this file.
@@ -316,7 +368,10 @@ impl Decision {
     #[inline]
     fn run(self) -> (usize, usize) {
         let count = self.0 >> Self::COUNT_AT & 31;
-        ((self.0 & ((1 << Self::COUNT_AT) - 1)) as usize, count as usize)
+        (
+            (self.0 & ((1 << Self::COUNT_AT) - 1)) as usize,
+            count as usize,
+        )
     }
 
     #[inline]

@@ -1,11 +1,12 @@
-//! Binds each client to one of several candidates (usually regions) by weighted rendezvous hashing, calculated in
-//! advance for a fixed number of buckets of clients.
+//! Binds each client to one of several candidates (usually regions) by weighted rendezvous hashing,
+//! calculated in advance for a fixed number of buckets of clients.
 //!
-//! Each candidate has a score in each bucket, which depends only on the candidate's name and the bucket's
-//! number; the best score gets the bucket (Thaler and Ravishankar 1998; weights as in Schindelhauer and
-//! Schomaker 2005: −log(u) / weight, the lowest wins). If a candidate disappears, only its buckets move to
-//! others, and when it returns, only they move back. There is no randomness and no floating point arithmetic,
-//! so all sites get the same result, also after a restart.
+//! Each candidate has a score in each bucket, which depends only on the candidate's name and the
+//! bucket's number; the best score gets the bucket (Thaler and Ravishankar 1998; weights as in
+//! Schindelhauer and Schomaker 2005: −log(u) / weight, the lowest wins). If a candidate disappears,
+//! only its buckets move to others, and when it returns, only they move back. There is no
+//! randomness and no floating point arithmetic, so all sites get the same result, also after a
+//! restart.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use pointsman_policy::Portion;
 /// Number of buckets, enough to meet a share within about one percent.
 const BUCKETS: usize = 1 << BUCKET_BITS;
 const BUCKET_BITS: u32 = 12;
-/// Makes ranks independent of the buckets of any `sticky` policy. All sites and releases must use the same value.
+/// Makes ranks independent of the buckets of any `sticky` policy. All sites and releases must use
+/// the same value.
 const RANK_SALT: u64 = u64::from_be_bytes(*b"steering");
 /// How many results are cached. Most services have the same regions, and so the same result.
 const REMEMBERED_MAX: usize = 256;
@@ -34,8 +36,9 @@ pub(super) struct Buckets {
 }
 
 impl Buckets {
-    /// For each bucket, the position in `candidates` of the candidate that it is bound to. A candidate is given as the
-    /// hash of its name and its weight, which is above zero; there are at most 256.
+    /// For each bucket, the position in `candidates` of the candidate that it is bound to. A
+    /// candidate is given as the hash of its name and its weight, which is above zero; there are at
+    /// most 256.
     pub(super) fn of(&mut self, candidates: &[(u64, u32)]) -> BucketTable {
         if let Some(known) = self.known.get(candidates) {
             return Arc::clone(known);
@@ -52,12 +55,18 @@ impl Buckets {
         buckets
     }
 
-    /// The tables of one service, as a list that it shares with the previous service if that has the same tables.
+    /// The tables of one service, as a list that it shares with the previous service if that has
+    /// the same tables.
     pub(super) fn shared(&mut self, tables: &[BucketTable]) -> Option<Arc<Vec<BucketTable>>> {
         if tables.is_empty() {
             return None;
         }
-        if !self.last.iter().map(Arc::as_ptr).eq(tables.iter().map(Arc::as_ptr)) {
+        if !self
+            .last
+            .iter()
+            .map(Arc::as_ptr)
+            .eq(tables.iter().map(Arc::as_ptr))
+        {
             self.last = Arc::new(tables.to_vec());
         }
         Some(Arc::clone(&self.last))
@@ -86,16 +95,24 @@ pub fn rank_of(client: &Prefix) -> u16 {
 }
 
 /// The position in `candidates` of the one that a client is bound to, without a compiled table.
-pub fn bound_candidate(candidates: &[(u64, u32)], client: &Prefix, prefix: StickyPrefix, salt: u64) -> usize {
+pub fn bound_candidate(
+    candidates: &[(u64, u32)],
+    client: &Prefix,
+    prefix: StickyPrefix,
+    salt: u64,
+) -> usize {
     winner(bucket_of(client, prefix, salt) as u64, candidates)
 }
 
 fn winner(bucket: u64, candidates: &[(u64, u32)]) -> usize {
-    let scores = candidates.iter().map(|(name, weight)| (cost(mix(name ^ mix(bucket))), *weight, *name));
+    let scores = candidates
+        .iter()
+        .map(|(name, weight)| (cost(mix(name ^ mix(bucket))), *weight, *name));
     let mut best: Option<(usize, u64, u32, u64)> = None;
     for (position, (cost, weight, name)) in scores.enumerate() {
         let better = best.is_none_or(|(_, least, of, named)| {
-            // cost / weight < least / of, without dividing; if both are equal, the name's hash decides.
+            // cost / weight < least / of, without dividing; if both are equal, the name's hash
+            // decides.
             let mine = u128::from(cost) * u128::from(of);
             let theirs = u128::from(least) * u128::from(weight);
             mine < theirs || (mine == theirs && name < named)
@@ -112,15 +129,19 @@ fn cost(number: u64) -> u64 {
     const DIGITS: u32 = 32;
     let number = number | 1;
     let whole = u64::from(number.leading_zeros());
-    // Scaled to between 1 and 2, with 63 bits after the binary point. Each squaring yields the next binary digit of
-    // the logarithm.
+    // Scaled to between 1 and 2, with 63 bits after the binary point. Each squaring yields the next
+    // binary digit of the logarithm.
     let mut rest = number << whole;
     let mut digits = 0u64;
     for _ in 0..DIGITS {
         let square = u128::from(rest) * u128::from(rest);
         let carries = square >> 127 == 1;
         digits = digits << 1 | u64::from(carries);
-        rest = if carries { (square >> 64) as u64 } else { (square >> 63) as u64 };
+        rest = if carries {
+            (square >> 64) as u64
+        } else {
+            (square >> 63) as u64
+        };
     }
     // number / 2^64 is 2^−(whole + 1) times the scaled value, whose logarithm is in `digits`.
     ((whole + 1) << DIGITS) - digits
@@ -131,29 +152,53 @@ mod tests {
     use super::*;
 
     fn candidates(weights: &[(&str, u32)]) -> Vec<(u64, u32)> {
-        weights.iter().map(|(name, weight)| (pointsman_base::stable_hash(name.as_bytes()), *weight)).collect()
+        weights
+            .iter()
+            .map(|(name, weight)| (pointsman_base::stable_hash(name.as_bytes()), *weight))
+            .collect()
     }
 
     fn shares(candidates: &[(u64, u32)]) -> Vec<f64> {
         let buckets = Buckets::default().of(candidates);
-        let count = |position| buckets.iter().filter(|bucket| usize::from(**bucket) == position).count();
-        (0..candidates.len()).map(|position| count(position) as f64 / BUCKETS as f64).collect()
+        let count = |position| {
+            buckets
+                .iter()
+                .filter(|bucket| usize::from(**bucket) == position)
+                .count()
+        };
+        (0..candidates.len())
+            .map(|position| count(position) as f64 / BUCKETS as f64)
+            .collect()
     }
 
     #[test]
     fn costs_are_logarithms() {
-        for number in [u64::MAX, 1 << 63, 3 << 62, 0x1234_5678_9abc_def1, 1 << 40 | 1, 12345, 1] {
+        for number in [
+            u64::MAX,
+            1 << 63,
+            3 << 62,
+            0x1234_5678_9abc_def1,
+            1 << 40 | 1,
+            12345,
+            1,
+        ] {
             let expected = 64.0 - (number as f64).log2();
             let is = cost(number) as f64 / f64::from(2.0f32.powi(32));
-            assert!((is - expected).abs() < 1e-6, "{number}: {is} for {expected}");
+            assert!(
+                (is - expected).abs() < 1e-6,
+                "{number}: {is} for {expected}"
+            );
         }
     }
 
     #[test]
     fn weights_are_kept() {
         // Five standard deviations of 4096 draws.
-        for weights in [&[("a", 1), ("b", 1)][..], &[("a", 70), ("b", 30)], &[("a", 1), ("b", 2), ("c", 97)]]
-        {
+        for weights in [
+            &[("a", 1), ("b", 1)][..],
+            &[("a", 70), ("b", 30)],
+            &[("a", 1), ("b", 2), ("c", 97)],
+        ] {
             let candidates = candidates(weights);
             let total: f64 = weights.iter().map(|(_, weight)| f64::from(*weight)).sum();
             for (is, (name, weight)) in shares(&candidates).into_iter().zip(weights) {
@@ -184,7 +229,10 @@ mod tests {
         turned.reverse();
         let other = buckets.of(&turned);
         assert!(
-            before.iter().zip(other.iter()).all(|(a, b)| all[usize::from(*a)] == turned[usize::from(*b)])
+            before
+                .iter()
+                .zip(other.iter())
+                .all(|(a, b)| all[usize::from(*a)] == turned[usize::from(*b)])
         );
     }
 
@@ -195,21 +243,40 @@ mod tests {
         let mut buckets = Buckets::default();
         let before = buckets.of(&light);
         let after = buckets.of(&heavy);
-        assert!(before.iter().zip(after.iter()).all(|(before, after)| before == after || *after == 0));
+        assert!(
+            before
+                .iter()
+                .zip(after.iter())
+                .all(|(before, after)| before == after || *after == 0)
+        );
     }
 
     #[test]
     fn results_never_change() {
         // All sites and all versions must agree on these values.
-        let buckets = Buckets::default().of(&candidates(&[("eu-west", 1), ("us-east", 1), ("ap-south", 1)]));
+        let buckets = Buckets::default().of(&candidates(&[
+            ("eu-west", 1),
+            ("us-east", 1),
+            ("ap-south", 1),
+        ]));
         // Expected values from an independent implementation.
-        assert_eq!(buckets[..16], [0, 0, 1, 1, 0, 1, 1, 2, 2, 2, 2, 0, 0, 0, 1, 0]);
+        assert_eq!(
+            buckets[..16],
+            [0, 0, 1, 1, 0, 1, 1, 2, 2, 2, 2, 0, 0, 0, 1, 0]
+        );
         let client = |text: &str| Prefix::host(text.parse().unwrap());
         let salt = pointsman_base::stable_hash(b"storefront");
         let of = |text| bucket_of(&client(text), StickyPrefix::default(), salt);
-        assert_eq!([of("192.0.2.1"), of("192.0.2.255"), of("192.0.3.1")], [42, 42, 3692]);
         assert_eq!(
-            [of("2001:db8:0:1::1"), of("2001:db8:0:ff::1"), of("2001:db8:0:100::")],
+            [of("192.0.2.1"), of("192.0.2.255"), of("192.0.3.1")],
+            [42, 42, 3692]
+        );
+        assert_eq!(
+            [
+                of("2001:db8:0:1::1"),
+                of("2001:db8:0:ff::1"),
+                of("2001:db8:0:100::")
+            ],
             [2094, 2094, 2062]
         );
     }

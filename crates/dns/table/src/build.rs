@@ -25,8 +25,9 @@ impl Image {
     /// Compiles zones and the names of services. The zones are not needed afterwards.
     ///
     /// # Errors
-    /// All diagnostics. Errors are: a zone that is loaded twice or lies below another's DNAME; names of services that
-    /// lie outside the zones or below a delegation, or have addresses of their own.
+    /// All diagnostics. Errors are: a zone that is loaded twice or lies below another's DNAME;
+    /// names of services that lie outside the zones or below a delegation, or have addresses of
+    /// their own.
     pub fn build(zones: &[Zone], config: &Config) -> Built {
         build(zones, &config.services, &config.zones)
     }
@@ -36,8 +37,8 @@ impl Image {
         build(zones, services, &[])
     }
 
-    /// Replaces one zone of an image without updates, and shares all others. `services`: those that the image was built
-    /// with.
+    /// Replaces one zone of an image without updates, and shares all others. `services`: those that
+    /// the image was built with.
     ///
     /// # Errors
     /// As for [`Image::build`].
@@ -47,33 +48,68 @@ impl Image {
         let mut zones = self.zones.clone();
         if let Some(number) = self.zone(zone.apex().as_wire()) {
             let names = service_names(&self.layout, services, &mut diagnostics);
-            let compiled = compile(zone, number, &names[usize::from(number)], &self.layout, &mut diagnostics);
+            let compiled = compile(
+                zone,
+                number,
+                &names[usize::from(number)],
+                &self.layout,
+                &mut diagnostics,
+            );
             zones[usize::from(number)] = Arc::new(compiled);
         }
-        assemble(zones, Arc::clone(&self.layout), std::slice::from_ref(zone), services, diagnostics)
+        assemble(
+            zones,
+            Arc::clone(&self.layout),
+            std::slice::from_ref(zone),
+            services,
+            diagnostics,
+        )
     }
 
-    /// An image without updates, for a configuration with the same zones and other services. The zones with the numbers
-    /// in `changed` are compiled again. In all others, the services must have the same names and IDs as before.
+    /// An image without updates, for a configuration with the same zones and other services. The
+    /// zones with the numbers in `changed` are compiled again. In all others, the services must
+    /// have the same names and IDs as before.
     ///
     /// # Errors
     /// As for [`Image::build`].
     pub fn with_other_services(&self, changed: &BTreeSet<u16>, config: &Config) -> Built {
         debug_assert!(self.updates.is_empty());
         let mut diagnostics = Diagnostics::default();
-        let Layout { index, lengths, zones: rules, .. } = &*self.layout;
+        let Layout {
+            index,
+            lengths,
+            zones: rules,
+            ..
+        } = &*self.layout;
         let services = service_rules(&config.services);
-        let layout = Layout { index: index.clone(), lengths: *lengths, zones: rules.clone(), services };
+        let layout = Layout {
+            index: index.clone(),
+            lengths: *lengths,
+            zones: rules.clone(),
+            services,
+        };
         let names = service_names(&layout, &config.services, &mut diagnostics);
         let mut zones = self.zones.clone();
         let mut read = Vec::new();
         for &number in changed {
             let nth = usize::from(number);
             let zone = self.restored(&rules[nth].apex);
-            zones[nth] = Arc::new(compile(&zone, number, &names[nth], &layout, &mut diagnostics));
+            zones[nth] = Arc::new(compile(
+                &zone,
+                number,
+                &names[nth],
+                &layout,
+                &mut diagnostics,
+            ));
             read.push(zone);
         }
-        assemble(zones, Arc::new(layout), &read, &config.services, diagnostics)
+        assemble(
+            zones,
+            Arc::new(layout),
+            &read,
+            &config.services,
+            diagnostics,
+        )
     }
 
     /// The number of the lowest zone that a name lies in.
@@ -81,11 +117,17 @@ impl Image {
         self.layout.zone_of(name.as_wire())
     }
 
-    /// Why a name cannot be an alias target, with a hint; `None` if it can. A target in our own zones needs static
-    /// addresses, because a service's answer depends on the client, and another alias could form a loop.
+    /// Why a name cannot be an alias target, with a hint; `None` if it can. A target in our own
+    /// zones needs static addresses, because a service's answer depends on the client, and another
+    /// alias could form a loop.
     pub fn alias_problem(&self, target: &Name) -> Option<AliasProblem> {
-        let problem =
-            |message: String, help: String| Some(AliasProblem { message, help, lacks_address: false });
+        let problem = |message: String, help: String| {
+            Some(AliasProblem {
+                message,
+                help,
+                lacks_address: false,
+            })
+        };
         let node = match self.locate(target.as_wire(), false) {
             Found::Elsewhere | Found::Cut(_) | Found::Vacant => return None,
             Found::Node(node) => Some(node),
@@ -95,7 +137,8 @@ impl Image {
             let name = &self.layout.services[service.position()].name;
             return problem(
                 format!("{target} belongs to service `{name}`, whose answers differ by client"),
-                "to get the same answers, list the alias's own name under the `names` of that service"
+                "to get the same answers, list the alias's own name under the `names` of that \
+                 service"
                     .to_owned(),
             );
         }
@@ -105,7 +148,10 @@ impl Image {
         }
         if node.is_some_and(|node| node.has_cname()) {
             let help = "name the target of that record".to_owned();
-            return problem(format!("{target} has a CNAME record in a zone served here"), help);
+            return problem(
+                format!("{target} has a CNAME record in a zone served here"),
+                help,
+            );
         }
         self.addresses(target).is_none().then(|| AliasProblem {
             message: format!("{target} lies in a zone served here, and has no address there"),
@@ -133,7 +179,13 @@ fn build(zones: &[Zone], services: &Services, files: &[ZoneFile]) -> Built {
     let names = service_names(&layout, services, &mut diagnostics);
     let compiled = zones.iter().zip(&names).enumerate();
     let compiled = compiled.map(|(number, (zone, names))| {
-        Arc::new(compile(zone, number as u16, names, &layout, &mut diagnostics))
+        Arc::new(compile(
+            zone,
+            number as u16,
+            names,
+            &layout,
+            &mut diagnostics,
+        ))
     });
     let compiled = compiled.collect();
     assemble(compiled, Arc::new(layout), zones, services, diagnostics)
@@ -143,34 +195,66 @@ fn service_rules(services: &Services) -> Vec<ServiceRules> {
     let services = services.iter().map(|(id, service)| ServiceRules {
         name: services.name(id).to_string(),
         types: given_types(service),
-        targets: service.aliases.values().map(|(target, _)| target.clone()).collect(),
+        targets: service
+            .aliases
+            .values()
+            .map(|(target, _)| target.clone())
+            .collect(),
     });
     services.collect()
 }
 
-fn layout(zones: &[Zone], services: &Services, files: &[ZoneFile], diagnostics: &mut Diagnostics) -> Layout {
+fn layout(
+    zones: &[Zone],
+    services: &Services,
+    files: &[ZoneFile],
+    diagnostics: &mut Diagnostics,
+) -> Layout {
     let index = NameIndex::with_capacity(zones.len());
-    let mut layout = Layout { index, lengths: [0; 4], zones: Vec::new(), services: service_rules(services) };
+    let mut layout = Layout {
+        index,
+        lengths: [0; 4],
+        zones: Vec::new(),
+        services: service_rules(services),
+    };
     for zone in zones {
         let apex = zone.apex().as_wire();
         if layout.zone(apex).is_some() {
-            diagnostics.error(&apex_place(zone), format!("the zone {} is loaded twice", zone.apex()));
+            diagnostics.error(
+                &apex_place(zone),
+                format!("the zone {} is loaded twice", zone.apex()),
+            );
             continue;
         }
         if layout.zones.len() == ZONES_MAX {
             diagnostics.error(&apex_place(zone), format!("more than {ZONES_MAX} zones"));
             break;
         }
-        let Layout { index, lengths, zones, .. } = &mut layout;
-        index
-            .insert(hash_name(apex), zones.len() as u32, |nth| hash_name(zones[nth as usize].apex.as_wire()));
+        let Layout {
+            index,
+            lengths,
+            zones,
+            ..
+        } = &mut layout;
+        index.insert(hash_name(apex), zones.len() as u32, |nth| {
+            hash_name(zones[nth as usize].apex.as_wire())
+        });
         lengths[apex.len() / 64] |= 1 << (apex.len() % 64);
-        zones.push(ZoneRules { apex: zone.apex().clone(), max_ttl: None, takes_updates: false });
+        zones.push(ZoneRules {
+            apex: zone.apex().clone(),
+            max_ttl: None,
+            takes_updates: false,
+        });
     }
     for file in files {
-        let Some(number) = layout.zone(file.name.as_wire()) else { continue };
+        let Some(number) = layout.zone(file.name.as_wire()) else {
+            continue;
+        };
         let rules = &mut layout.zones[usize::from(number)];
-        let max_ttl = file.dnssec.as_ref().map(|dnssec| dnssec.policy.timing.max_ttl.as_secs());
+        let max_ttl = file
+            .dnssec
+            .as_ref()
+            .map(|dnssec| dnssec.policy.timing.max_ttl.as_secs());
         rules.max_ttl = max_ttl.map(|seconds| u32::try_from(seconds).unwrap_or(u32::MAX));
         rules.takes_updates = !file.updates.is_empty();
     }
@@ -191,13 +275,21 @@ fn service_names<'s>(
         }
         if let Some((_, place)) = service.names.get(SERVICE_NAMES_MAX) {
             diagnostics
-                .error(place, format!("more than {SERVICE_NAMES_MAX} names of one service"))
+                .error(
+                    place,
+                    format!("more than {SERVICE_NAMES_MAX} names of one service"),
+                )
                 .help("use CNAME records for the other names");
             continue;
         }
         for (nth, (name, place)) in service.names.iter().enumerate() {
             match layout.zone_of(name.as_wire()) {
-                Some(zone) => by_zone[usize::from(zone)].push(ServiceName { service: id, nth, name, place }),
+                Some(zone) => by_zone[usize::from(zone)].push(ServiceName {
+                    service: id,
+                    nth,
+                    name,
+                    place,
+                }),
                 None if !service.publish.has_dns() => {}
                 None => drop(
                     diagnostics
@@ -210,8 +302,8 @@ fn service_names<'s>(
     by_zone
 }
 
-/// Combines compiled zones and checks them against each other. Diagnostics are reported in `read`, the zones that were
-/// just parsed.
+/// Combines compiled zones and checks them against each other. Diagnostics are reported in `read`,
+/// the zones that were just parsed.
 fn assemble(
     zones: Vec<Arc<ZoneImage>>,
     layout: Arc<Layout>,
@@ -220,14 +312,36 @@ fn assemble(
     mut diagnostics: Diagnostics,
 ) -> Built {
     let aliases = Arc::new(AliasIndex::of(&zones, &layout));
-    let file_targets = aliases.local_targets.iter().map(|(_, target)| target.as_wire().into());
+    let file_targets = aliases
+        .local_targets
+        .iter()
+        .map(|(_, target)| target.as_wire().into());
     let file_targets = Arc::new(file_targets.collect::<HashSet<_>>());
-    let image = Image { zones, layout, aliases, file_targets, updates: Updates::default() };
-    let Some(first) = read.first() else { return diagnostics.unless_fatal(Some(Arc::new(image))) };
+    let image = Image {
+        zones,
+        layout,
+        aliases,
+        file_targets,
+        updates: Updates::default(),
+    };
+    let Some(first) = read.first() else {
+        return diagnostics.unless_fatal(Some(Arc::new(image)));
+    };
     // A zone that was not read again was valid before, so the one that was read is at fault.
-    let file_of = |zone: u16| if read.len() == image.zones.len() { &read[usize::from(zone)] } else { first };
+    let file_of = |zone: u16| {
+        if read.len() == image.zones.len() {
+            &read[usize::from(zone)]
+        } else {
+            first
+        }
+    };
     for zone in image.zones.iter().filter(|zone| !zone.file.is_vacant) {
-        check_above(&image, &zone.file.apex, file_of(zone.number), &mut diagnostics);
+        check_above(
+            &image,
+            &zone.file.apex,
+            file_of(zone.number),
+            &mut diagnostics,
+        );
     }
     for alias in image.aliases() {
         let file = file_of(alias.zone);
@@ -239,7 +353,10 @@ fn assemble(
             &mut diagnostics,
         );
     }
-    for (target, place) in services.values().flat_map(|service| service.aliases.values()) {
+    for (target, place) in services
+        .values()
+        .flat_map(|service| service.aliases.values())
+    {
         check_target(&image, target, || place.clone(), &mut diagnostics);
     }
     diagnostics.unless_fatal(Some(Arc::new(image)))
@@ -252,8 +369,13 @@ fn check_above(image: &Image, apex: &Name, file: &Zone, diagnostics: &mut Diagno
         Some(Found::Node(node)) if node.flags().has(Flags::DNAME) => node,
         _ => return,
     };
-    let message = format!("the zone {apex} lies below the DNAME at {}", ShowName(dname.name()));
-    diagnostics.error(&apex_place(file), message).help("its names are redirected: drop one of the two");
+    let message = format!(
+        "the zone {apex} lies below the DNAME at {}",
+        ShowName(dname.name())
+    );
+    diagnostics
+        .error(&apex_place(file), message)
+        .help("its names are redirected: drop one of the two");
 }
 
 fn check_target(
@@ -262,10 +384,20 @@ fn check_target(
     place: impl FnOnce() -> SourceSpan,
     diagnostics: &mut Diagnostics,
 ) {
-    let Some(AliasProblem { message, help, lacks_address }) = image.alias_problem(target) else { return };
+    let Some(AliasProblem {
+        message,
+        help,
+        lacks_address,
+    }) = image.alias_problem(target)
+    else {
+        return;
+    };
     let zone = image.layout.zone_of(target.as_wire());
-    if lacks_address && zone.is_some_and(|zone| image.layout.zones[usize::from(zone)].takes_updates) {
-        diagnostics.warn(&place(), message).help(format!("unless a dynamic update adds one, {help}"))
+    if lacks_address && zone.is_some_and(|zone| image.layout.zones[usize::from(zone)].takes_updates)
+    {
+        diagnostics
+            .warn(&place(), message)
+            .help(format!("unless a dynamic update adds one, {help}"))
     } else {
         diagnostics.error(&place(), message).help(help)
     };

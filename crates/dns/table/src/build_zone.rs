@@ -1,5 +1,5 @@
-//! Compiles the file of one zone with its views and the names of its services, and checks everything that depends on
-//! them together.
+//! Compiles the file of one zone with its views and the names of its services, and checks
+//! everything that depends on them together.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -54,7 +54,8 @@ pub(super) fn compile(
 ) -> ZoneImage {
     let file = FileImage {
         apex: zone.apex().clone(),
-        // A lower bound for the size of the names and records. Unused reserved memory costs nothing.
+        // A lower bound for the size of the names and records. Unused reserved memory costs
+        // nothing.
         octets: Vec::with_capacity((zone.octets() + zone.len() * 16).min(OCTETS_MAX)),
         end: 0,
         index: NameIndex::with_capacity(zone.owners().len()),
@@ -94,8 +95,10 @@ impl Builder<'_> {
                 deep.push(owner.name());
             }
             if self.file.octets.len() > OCTETS_MAX {
-                self.diagnostics
-                    .error(&apex_place(self.zone), "the zone is too big: it takes more than 4 GiB");
+                self.diagnostics.error(
+                    &apex_place(self.zone),
+                    "the zone is too big: it takes more than 4 GiB",
+                );
                 return false;
             }
         }
@@ -106,18 +109,27 @@ impl Builder<'_> {
 
     fn owner(&mut self, owner: Owner<'_>) {
         let name = owner.name();
-        let flags = Flags::of(owner.sets().map(|set| set.rtype()), name == self.zone.apex().as_wire());
+        let flags = Flags::of(
+            owner.sets().map(|set| set.rtype()),
+            name == self.zone.apex().as_wire(),
+        );
         self.covers += usize::from(flags.has(Flags::CUT | Flags::DNAME));
         // Clients get the target's addresses, so the ALIAS record is not one of the node's sets.
         let sets = owner.sets().filter(|set| set.rtype() != RecordType::ALIAS);
         let at = self.add_node(name, flags, sets.clone().count() as u8);
         for (nth, set) in sets.enumerate() {
             let out = &mut self.file.octets;
-            match self.encoder.encode(name, set.rtype(), set.ttl(), set.rdatas(), out) {
+            match self
+                .encoder
+                .encode(name, set.rtype(), set.ttl(), set.rdatas(), out)
+            {
                 Some(encoded) => fill_entry(out, at, nth, encoded),
                 None => {
-                    let message =
-                        format!("the {} records of {} do not fit in a message", set.rtype(), ShowName(name));
+                    let message = format!(
+                        "the {} records of {} do not fit in a message",
+                        set.rtype(),
+                        ShowName(name)
+                    );
                     self.diagnostics.error(&set.place(0), message);
                 }
             }
@@ -125,7 +137,12 @@ impl Builder<'_> {
         if flags.has(Flags::ALIAS)
             && let Some(alias) = owner.set(RecordType::ALIAS)
         {
-            self.aliases.extend(alias_record(name, alias.ttl(), alias.rdatas().next(), self.number));
+            self.aliases.extend(alias_record(
+                name,
+                alias.ttl(),
+                alias.rdatas().next(),
+                self.number,
+            ));
         }
     }
 
@@ -144,11 +161,13 @@ impl Builder<'_> {
     /// The names between this one and the apex, from the bottom up.
     fn between<'n>(&self, name: &'n [u8]) -> impl Iterator<Item = &'n [u8]> + use<'n> {
         let apex_len = self.zone.apex().as_wire().len();
-        suffixes(name).skip(1).take_while(move |above| above.len() > apex_len)
+        suffixes(name)
+            .skip(1)
+            .take_while(move |above| above.len() > apex_len)
     }
 
-    /// Counts a new name as a child of its parent, and makes nodes for the names that exist only because it lies below
-    /// them (empty non-terminals, RFC 8499 §7).
+    /// Counts a new name as a child of its parent, and makes nodes for the names that exist only
+    /// because it lies below them (empty non-terminals, RFC 8499 §7).
     fn fill_above(&mut self, name: &[u8]) {
         for above in self.between(name) {
             let found = self.find(above).map(|node| node.at);
@@ -197,9 +216,13 @@ impl Builder<'_> {
         if leads && *name == self.zone.apex() {
             // RFC 2181 §10.1: a CNAME excludes all else, and an apex has a SOA record.
             let help = "give addresses, or an `https` record in alias form: \"0 target.\"";
-            return Some((format!("{name} is the apex of a zone, which cannot have a CNAME"), Some(help)));
+            return Some((
+                format!("{name} is the apex of a zone, which cannot have a CNAME"),
+                Some(help),
+            ));
         }
-        let redirects = |node: &Node<'_>| node.flags().has(Flags::DNAME) && node.name() != name.as_wire();
+        let redirects =
+            |node: &Node<'_>| node.flags().has(Flags::DNAME) && node.name() != name.as_wire();
         let nodes = suffixes(name.as_wire()).filter_map(|above| self.find(above));
         if let Some(cover) = nodes.filter(|node| node.is_cut() || redirects(node)).last() {
             let shown = ShowName(cover.name());
@@ -218,13 +241,25 @@ impl Builder<'_> {
         if self.find(name.as_wire())?.flags().has(Flags::SERVICE) {
             return Some((format!("{name} already belongs to a service"), None));
         }
-        let set = self.zone.find(name.as_wire())?.sets().find(|set| excludes(given, set.rtype()))?;
+        let set = self
+            .zone
+            .find(name.as_wire())?
+            .sets()
+            .find(|set| excludes(given, set.rtype()))?;
         let help = if leads {
-            "delete that record: the service answers with a CNAME, which cannot coexist with other records"
+            "delete that record: the service answers with a CNAME, which cannot coexist with other \
+             records"
         } else {
             "delete that record: the service provides this type"
         };
-        Some((format!("{name} has a record of type {} at {}", set.rtype(), set.place(0)), Some(help)))
+        Some((
+            format!(
+                "{name} has a record of type {} at {}",
+                set.rtype(),
+                set.place(0)
+            ),
+            Some(help),
+        ))
     }
 
     /// Compiles a view. The names of services must be linked already.
@@ -232,13 +267,22 @@ impl Builder<'_> {
         let mut index = NameIndex::default();
         let mut names = Vec::new();
         for owner in view.records.owners() {
-            let (name, Some(first)) = (owner.name(), owner.sets().next()) else { continue };
-            if let Some(below) = self.layout.zone_of(name).filter(|zone| *zone != self.number) {
+            let (name, Some(first)) = (owner.name(), owner.sets().next()) else {
+                continue;
+            };
+            if let Some(below) = self
+                .layout
+                .zone_of(name)
+                .filter(|zone| *zone != self.number)
+            {
                 let below = &self.layout.zones[usize::from(below)].apex;
                 self.diagnostics
                     .warn(
                         &first.place(0),
-                        format!("{} lies in the zone {below}, which answers for it", ShowName(name)),
+                        format!(
+                            "{} lies in the zone {below}, which answers for it",
+                            ShowName(name)
+                        ),
                     )
                     .help(format!("write it into a view of {below}"));
                 continue;
@@ -251,10 +295,17 @@ impl Builder<'_> {
                 self.layout,
             );
             if node.types() > TYPES_MAX {
-                let message = format!("{} has records of more than {TYPES_MAX} types", ShowName(name));
+                let message = format!(
+                    "{} has records of more than {TYPES_MAX} types",
+                    ShowName(name)
+                );
                 self.diagnostics.error(&first.place(0), message);
             }
-            let at = node.push(&mut self.file.octets, name, name == self.zone.apex().as_wire());
+            let at = node.push(
+                &mut self.file.octets,
+                name,
+                name == self.zone.apex().as_wire(),
+            );
             add_to_index(&mut index, &self.file.octets, at);
             names.push(name);
         }
@@ -267,16 +318,30 @@ impl Builder<'_> {
                 }
             }
         }
-        self.file.views.push(ViewNames { view: view.clone(), index });
+        self.file.views.push(ViewNames {
+            view: view.clone(),
+            index,
+        });
     }
 
     fn finish(self) -> ZoneImage {
-        let Self { zone, number, mut file, mut aliases, covers, has_wildcards, .. } = self;
+        let Self {
+            zone,
+            number,
+            mut file,
+            mut aliases,
+            covers,
+            has_wildcards,
+            ..
+        } = self;
         aliases.sort_by(|one, other| one.name.as_wire().cmp(other.name.as_wire()));
         file.aliases = Arc::new(aliases);
         file.octets.shrink_to_fit();
         let apex = zone.apex().as_wire();
-        let apex_sets = file.find(apex, number).map(|node| sets_of(&node)).unwrap_or_default();
+        let apex_sets = file
+            .find(apex, number)
+            .map(|node| sets_of(&node))
+            .unwrap_or_default();
         ZoneImage {
             number,
             apex_len: apex.len(),
@@ -302,16 +367,30 @@ fn add_to_index(index: &mut NameIndex, memory: &[u8], at: u32) {
     index.insert(hash(at), at, hash);
 }
 
-pub(super) fn alias_record(name: &[u8], ttl: u32, target: Option<&[u8]>, zone: u16) -> Option<AliasRecord> {
-    Some(AliasRecord { name: Name::from_wire(name).ok()?, target: Name::from_wire(target?).ok()?, ttl, zone })
+pub(super) fn alias_record(
+    name: &[u8],
+    ttl: u32,
+    target: Option<&[u8]>,
+    zone: u16,
+) -> Option<AliasRecord> {
+    Some(AliasRecord {
+        name: Name::from_wire(name).ok()?,
+        target: Name::from_wire(target?).ok()?,
+        ttl,
+        zone,
+    })
 }
 
-/// The SOA record for negative answers, from the sets at the apex. Its TTL is at most the record's last number, the
-/// negative TTL (RFC 2308 §3).
+/// The SOA record for negative answers, from the sets at the apex. Its TTL is at most the record's
+/// last number, the negative TTL (RFC 2308 §3).
 pub(super) fn negative(apex: &[u8], sets: &[Rrset]) -> (Vec<u8>, Vec<u8>) {
-    let Some(soa) = sets.iter().find(|set| set.rtype == RecordType::SOA) else { return Default::default() };
+    let Some(soa) = sets.iter().find(|set| set.rtype == RecordType::SOA) else {
+        return Default::default();
+    };
     let minimum = soa.records.first().and_then(|rdata| rdata.last_chunk());
-    let ttl = soa.ttl.min(minimum.map_or(0, |octets| u32::from_be_bytes(*octets)));
+    let ttl = soa
+        .ttl
+        .min(minimum.map_or(0, |octets| u32::from_be_bytes(*octets)));
     let mut records = Vec::new();
     let rdatas = soa.records.iter().map(Vec::as_slice);
     let encoded = Encoder::default().encode(apex, RecordType::SOA, ttl, rdatas, &mut records);
@@ -319,14 +398,22 @@ pub(super) fn negative(apex: &[u8], sets: &[Rrset]) -> (Vec<u8>, Vec<u8>) {
     (records, tail)
 }
 
-/// The record types that a service provides in any of its regions. Addresses are always included: either the
-/// service provides them, or the name has none.
+/// The record types that a service provides in any of its regions. Addresses are always included:
+/// either the service provides them, or the name has none.
 pub(super) fn given_types(service: &Service) -> BTreeSet<RecordType> {
-    let given = service.answers.values().flat_map(Records::sets).map(|(rtype, _)| rtype);
-    [RecordType::A, RecordType::AAAA].into_iter().chain(given).collect()
+    let given = service
+        .answers
+        .values()
+        .flat_map(Records::sets)
+        .map(|(rtype, _)| rtype);
+    [RecordType::A, RecordType::AAAA]
+        .into_iter()
+        .chain(given)
+        .collect()
 }
 
-/// Whether a zone may have no records of this type at the name of a service that provides the types `given`.
+/// Whether a zone may have no records of this type at the name of a service that provides the types
+/// `given`.
 pub(super) fn excludes(given: &BTreeSet<RecordType>, rtype: RecordType) -> bool {
     given.contains(&RecordType::CNAME)
         || given.contains(&rtype)

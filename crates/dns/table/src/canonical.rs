@@ -16,7 +16,11 @@ pub struct Canonical {
 impl Canonical {
     /// Loads a set that was encoded for `owner`.
     pub fn take(&mut self, owner: &[u8], set: &Set<'_>) {
-        let Self { message, data, spans } = self;
+        let Self {
+            message,
+            data,
+            spans,
+        } = self;
         message.clear();
         data.clear();
         spans.clear();
@@ -28,8 +32,8 @@ impl Canonical {
         for (at, len) in set.data_spans() {
             let start = data.len();
             if expand_rdata(set.rtype, message, base + at, len, data).is_none() {
-                // The data does not have the form of its type, which RFC 3597 allows in zone files: use it
-                // unchanged.
+                // The data does not have the form of its type, which RFC 3597 allows in zone files:
+                // use it unchanged.
                 data.truncate(start);
                 data.extend_from_slice(set.records.get(at..at + len).unwrap_or_default());
             }
@@ -38,9 +42,11 @@ impl Canonical {
         spans.sort_unstable_by(|a, b| data[a.0..a.1].cmp(&data[b.0..b.1]));
     }
 
-    /// The data in canonical order. There are no duplicates (RFC 4034 §6.3), because no set contains a record
-    /// twice.
+    /// The data in canonical order. There are no duplicates (RFC 4034 §6.3), because no set
+    /// contains a record twice.
     pub fn rdatas(&self) -> impl Iterator<Item = &[u8]> {
-        self.spans.iter().map(|(start, end)| &self.data[*start..*end])
+        self.spans
+            .iter()
+            .map(|(start, end)| &self.data[*start..*end])
     }
 }

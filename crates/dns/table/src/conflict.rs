@@ -61,15 +61,20 @@ impl fmt::Display for ConflictReason {
             Self::Excluded(RecordType::ALIAS) => {
                 f.write_str("the name has an ALIAS record, which gives its addresses")
             }
-            Self::Excluded(other) => write!(f, "the name has {other} records, and cannot have both"),
+            Self::Excluded(other) => {
+                write!(f, "the name has {other} records, and cannot have both")
+            }
             Self::Several => f.write_str("a name can have only one record of this type"),
             Self::TooLarge => {
                 write!(
                     f,
-                    "a record set can have at most {SET_OCTETS_MAX} bytes, and a name at most {TYPES_MAX} types"
+                    "a record set can have at most {SET_OCTETS_MAX} bytes, and a name at most \
+                     {TYPES_MAX} types"
                 )
             }
-            Self::AliasTarget => f.write_str("the name is the target of an alias, and needs its addresses"),
+            Self::AliasTarget => {
+                f.write_str("the name is the target of an alias, and needs its addresses")
+            }
             Self::Delegation => f.write_str("a signed zone must delegate the zones below it"),
             Self::Ttl(max) => write!(f, "its TTL exceeds the signed zone's `max_ttl` of {max} s"),
         }

@@ -1,5 +1,5 @@
-//! Reads the records of a zone back from the image: for zone transfers, for comparing two versions, and for
-//! compiling a zone again without reading its file.
+//! Reads the records of a zone back from the image: for zone transfers, for comparing two versions,
+//! and for compiling a zone again without reading its file.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -20,8 +20,8 @@ use super::{Answers, Table};
 /// Changes that take more octets than this are not listed: the zone counts as changed as a whole.
 const CHANGE_OCTETS_MAX: usize = 1 << 20;
 
-/// Iterates over the names of a zone, including those hidden below a delegation or a DNAME: first the unchanged names of
-/// its file, then those that updates have changed.
+/// Iterates over the names of a zone, including those hidden below a delegation or a DNAME: first
+/// the unchanged names of its file, then those that updates have changed.
 #[derive(Clone, Copy, Debug)]
 pub struct ZoneContents {
     zone: u16,
@@ -48,13 +48,20 @@ pub enum ZoneDifference {
 impl Image {
     /// Iterates over the names of a zone.
     pub fn contents(&self, zone: u16) -> ZoneContents {
-        ZoneContents { zone, at: 0, updated: Cursor::default() }
+        ZoneContents {
+            zone,
+            at: 0,
+            updated: Cursor::default(),
+        }
     }
 
-    /// The SOA record of a zone, uncompressed. Its serial is that of the file or of the update that set the record.
+    /// The SOA record of a zone, uncompressed. Its serial is that of the file or of the update that
+    /// set the record.
     pub fn soa(&self, zone: u16) -> Vec<u8> {
         let mut out = Vec::new();
-        if let Some(node) = self.numbered(zone).and_then(|zone| zone.find(zone.file.apex.as_wire()))
+        if let Some(node) = self
+            .numbered(zone)
+            .and_then(|zone| zone.find(zone.file.apex.as_wire()))
             && let Some(soa) = node.set(RecordType::SOA)
         {
             push_set(node.name(), &soa, &mut out);
@@ -67,14 +74,18 @@ impl Image {
         self.numbered(zone).map_or(0, |zone| zone.records)
     }
 
-    /// What updates add to the [`digest`](pointsman_transfer::digest) of the records in a zone's file.
+    /// What updates add to the [`digest`](pointsman_transfer::digest) of the records in a zone's
+    /// file.
     pub fn digest_offset(&self, zone: u16) -> u64 {
         self.numbered(zone).map_or(0, |zone| zone.digest_offset)
     }
 
     /// The updated sets of a zone that are not served as they are stored, each with its name.
     pub fn conflicts(&self, zone: u16) -> impl Iterator<Item = (&[u8], &Conflict)> {
-        let names = self.numbered(zone).into_iter().flat_map(|zone| zone.conflicts.iter());
+        let names = self
+            .numbered(zone)
+            .into_iter()
+            .flat_map(|zone| zone.conflicts.iter());
         names.flat_map(|(name, conflicts)| conflicts.iter().map(move |conflict| (name, conflict)))
     }
 
@@ -93,8 +104,8 @@ impl Image {
         &self.aliases.local_targets
     }
 
-    /// The zone as if it had been read from a file with the records that are currently served. Comments and positions
-    /// in the original file are lost.
+    /// The zone as if it had been read from a file with the records that are currently served.
+    /// Comments and positions in the original file are lost.
     pub fn restored(&self, apex: &Name) -> Zone {
         let mut records = Vec::new();
         if let Some(zone) = self.zone(apex.as_wire()) {
@@ -107,12 +118,16 @@ impl Image {
         }
         let parts = TransferRecords(&records)
             .map(|record| (record.owner(), record.rtype(), record.ttl(), record.rdata()));
-        let views = self.zone(apex.as_wire()).into_iter().flat_map(|zone| self.views(zone)).cloned();
+        let views = self
+            .zone(apex.as_wire())
+            .into_iter()
+            .flat_map(|zone| self.views(zone))
+            .cloned();
         zone::restore(apex, parts).with_views(views.collect())
     }
 
-    /// The zone as a complete master file, in pieces: first the SOA record, then the lines of one name after the
-    /// other, and finally all ALIAS records.
+    /// The zone as a complete master file, in pieces: first the SOA record, then the lines of one
+    /// name after the other, and finally all ALIAS records.
     pub fn texts(&self, zone: u16) -> impl Iterator<Item = String> + use<'_> {
         let mut walk = self.contents(zone);
         let names = std::iter::from_fn(move || {
@@ -120,23 +135,42 @@ impl Image {
             walk.next(self)?.push_records(&mut records);
             Some(records)
         });
-        let text = |records: Vec<u8>| lines(&records).into_iter().map(|line| line + "\n").collect();
-        std::iter::once(self.soa(zone)).chain(names).chain([self.alias_records(zone)]).map(text)
+        let text = |records: Vec<u8>| {
+            lines(&records)
+                .into_iter()
+                .map(|line| line + "\n")
+                .collect()
+        };
+        std::iter::once(self.soa(zone))
+            .chain(names)
+            .chain([self.alias_records(zone)])
+            .map(text)
     }
 
-    /// The ALIAS records of a zone. They are not among the records of their names, which secondary servers
-    /// get.
+    /// The ALIAS records of a zone. They are not among the records of their names, which secondary
+    /// servers get.
     pub fn alias_records(&self, zone: u16) -> Vec<u8> {
         let mut out = Vec::new();
-        for AliasRecord { name, target, ttl, .. } in
-            self.numbered(zone).into_iter().flat_map(|zone| &*zone.aliases)
+        for AliasRecord {
+            name, target, ttl, ..
+        } in self
+            .numbered(zone)
+            .into_iter()
+            .flat_map(|zone| &*zone.aliases)
         {
-            push_record(&mut out, name.as_wire(), RecordType::ALIAS, *ttl, target.as_wire());
+            push_record(
+                &mut out,
+                name.as_wire(),
+                RecordType::ALIAS,
+                *ttl,
+                target.as_wire(),
+            );
         }
         out
     }
 
-    /// How a zone has changed since an older image. This reads every record, unless both have the very same file.
+    /// How a zone has changed since an older image. This reads every record, unless both have the
+    /// very same file.
     pub fn changed_since(&self, zone: u16, old: &Image, old_zone: u16) -> ZoneDifference {
         let (Some(now), Some(before)) = (self.numbered(zone), old.numbered(old_zone)) else {
             return ZoneDifference::Whole;
@@ -145,7 +179,9 @@ impl Image {
             return changes_at(
                 now,
                 before,
-                now.changed.changed_names(&before.changed, usize::MAX).into_iter(),
+                now.changed
+                    .changed_names(&before.changed, usize::MAX)
+                    .into_iter(),
             );
         }
         let mut mine = self.contents(zone);
@@ -156,7 +192,8 @@ impl Image {
         changes_at(now, before, present.chain(gone).map(|node| node.name()))
     }
 
-    /// [`Image::changed_since`] for a zone whose file is known to have changed by `file`. The work depends on that change.
+    /// [`Image::changed_since`] for a zone whose file is known to have changed by `file`. The work
+    /// depends on that change.
     pub fn changed_with_file(
         &self,
         zone: u16,
@@ -172,47 +209,68 @@ impl Image {
             _ if now.updates.is_none() && before.updates.is_none() => return file.clone(),
             ZoneDifference::Whole => return ZoneDifference::Whole,
             ZoneDifference::None => BTreeSet::new(),
-            ZoneDifference::Records { deleted, added } => {
-                TransferRecords(deleted).chain(TransferRecords(added)).map(|it| it.owner()).collect()
-            }
+            ZoneDifference::Records { deleted, added } => TransferRecords(deleted)
+                .chain(TransferRecords(added))
+                .map(|it| it.owner())
+                .collect(),
         };
-        let [new_updates, old_updates] = [now, before].map(|zone| zone.updates.as_ref().unwrap_or(&none));
+        let [new_updates, old_updates] =
+            [now, before].map(|zone| zone.updates.as_ref().unwrap_or(&none));
         names.extend(new_updates.changed_names(old_updates, usize::MAX));
         names.extend(now.conflicts.changed_names(&before.conflicts, usize::MAX));
         changes_at(now, before, names.into_iter())
     }
 
-    /// The records at the names of services in a zone, for secondary servers, which support neither weights nor client
-    /// locations: each name gets all records that any client may get. `given` returns the answers of a service and the
-    /// TTL for its records, in seconds.
-    pub fn dynamic_records(&self, zone: u16, given: &dyn Fn(ServiceId) -> Option<(Answers, u32)>) -> Vec<u8> {
+    /// The records at the names of services in a zone, for secondary servers, which support neither
+    /// weights nor client locations: each name gets all records that any client may get. `given`
+    /// returns the answers of a service and the TTL for its records, in seconds.
+    pub fn dynamic_records(
+        &self,
+        zone: u16,
+        given: &dyn Fn(ServiceId) -> Option<(Answers, u32)>,
+    ) -> Vec<u8> {
         let mut out = Vec::new();
-        let Some(zone) = self.numbered(zone) else { return out };
-        let services =
-            zone.file.services.iter().map(|at| Node::new(&zone.file.octets, *at, zone.number, false));
-        // Other servers answer for names at and below a delegation, and a lower zone for those that it has.
-        let aliases =
-            zone.aliases.iter().filter_map(|alias| match self.locate(alias.name.as_wire(), false) {
+        let Some(zone) = self.numbered(zone) else {
+            return out;
+        };
+        let services = zone
+            .file
+            .services
+            .iter()
+            .map(|at| Node::new(&zone.file.octets, *at, zone.number, false));
+        // Other servers answer for names at and below a delegation, and a lower zone for those that
+        // it has.
+        let aliases = zone.aliases.iter().filter_map(|alias| {
+            match self.locate(alias.name.as_wire(), false) {
                 Found::Node(node) => Some(node).filter(|node| node.zone() == zone.number),
                 _ => None,
-            });
+            }
+        });
         for node in services.chain(aliases) {
-            let Some((answers, ttl)) = self.service_at(&node).and_then(given) else { continue };
+            let Some((answers, ttl)) = self.service_at(&node).and_then(given) else {
+                continue;
+            };
             // A name can have only one CNAME (RFC 2181 §10.1), even if several regions provide one.
-            let cname = answers.sets().find(|(_, set)| set.rtype == RecordType::CNAME);
+            let cname = answers
+                .sets()
+                .find(|(_, set)| set.rtype == RecordType::CNAME);
             let mut here = Vec::new();
             match cname {
                 Some((_, set)) => {
                     push_set_kept_for(ttl, node.name(), &set, &mut here);
-                    let first = TransferRecords(&here).next().map_or(0, |record| record.octets.len());
+                    let first = TransferRecords(&here)
+                        .next()
+                        .map_or(0, |record| record.octets.len());
                     here.truncate(first);
                 }
                 None => {
-                    answers.sets().for_each(|(_, set)| push_set_kept_for(ttl, node.name(), &set, &mut here));
+                    answers
+                        .sets()
+                        .for_each(|(_, set)| push_set_kept_for(ttl, node.name(), &set, &mut here));
                 }
             }
-            // Leave out duplicates: regions may share an address, and sets that combine regions repeat those
-            // of each.
+            // Leave out duplicates: regions may share an address, and sets that combine regions
+            // repeat those of each.
             let mut seen = HashSet::new();
             let once = TransferRecords(&here).filter(|record| seen.insert(record.octets));
             once.for_each(|record| out.extend_from_slice(record.octets));
@@ -243,7 +301,9 @@ impl ZoneContents {
             }
         }
         let updated = std::iter::from_fn(|| zone.changed.next(&mut self.updated));
-        updated.map(|(_, changed)| Node::new(&changed.octets, 0, zone.number, true)).find(Node::has_sets)
+        updated
+            .map(|(_, changed)| Node::new(&changed.octets, 0, zone.number, true))
+            .find(Node::has_sets)
     }
 }
 
@@ -284,16 +344,26 @@ pub(super) fn sets_of(node: &Node<'_>) -> Vec<Rrset> {
     let sets = node.sets().map(|set| {
         let mut records = Vec::new();
         push_set(node.name(), &set, &mut records);
-        let records = TransferRecords(&records).map(|record| record.rdata().to_vec()).collect();
-        Rrset { rtype: set.rtype, ttl: u32::from_be_bytes(set.ttl()), records }
+        let records = TransferRecords(&records)
+            .map(|record| record.rdata().to_vec())
+            .collect();
+        Rrset {
+            rtype: set.rtype,
+            ttl: u32::from_be_bytes(set.ttl()),
+            records,
+        }
     });
     sets.collect()
 }
 
-/// Whether two nodes have the same records, apart from SOA, in the same form. This is a quick check: records
-/// that differ in form only may still be equal.
+/// Whether two nodes have the same records, apart from SOA, in the same form. This is a quick
+/// check: records that differ in form only may still be equal.
 fn same(a: &Node<'_>, b: &Node<'_>) -> bool {
-    let sets = |node: &Node<'_>| node.sets().filter(|set| set.rtype != RecordType::SOA).count();
+    let sets = |node: &Node<'_>| {
+        node.sets()
+            .filter(|set| set.rtype != RecordType::SOA)
+            .count()
+    };
     sets(a) == sets(b)
         && a.sets()
             .filter(|set| set.rtype != RecordType::SOA)
@@ -317,19 +387,28 @@ pub(super) fn push_set(owner: &[u8], set: &Set<'_>, out: &mut Vec<u8>) {
 
 /// Appends a record set uncompressed, with another TTL.
 fn push_set_kept_for(ttl: u32, owner: &[u8], set: &Set<'_>, out: &mut Vec<u8>) {
-    // Put the set into a message after its owner's name, so that compressed names in it can be read.
+    // Put the set into a message after its owner's name, so that compressed names in it can be
+    // read.
     let mut message = vec![0; QUESTION_AT];
     message.extend_from_slice(owner);
     message.extend([0; 4]);
     let mut at = message.len();
     message.extend_from_slice(set.records);
     let mut rdata = Vec::new();
-    while let Some([.., high, low]) = message.get(at..).and_then(|rest| rest.first_chunk::<FRAME>()) {
+    while let Some([.., high, low]) = message
+        .get(at..)
+        .and_then(|rest| rest.first_chunk::<FRAME>())
+    {
         let len = usize::from(u16::from_be_bytes([*high, *low]));
         at += FRAME;
         rdata.clear();
         if expand_rdata(set.rtype, &message, at, len, &mut rdata).is_none() {
-            debug_assert!(false, "{} {} cannot be read back", ShowName(owner), set.rtype);
+            debug_assert!(
+                false,
+                "{} {} cannot be read back",
+                ShowName(owner),
+                set.rtype
+            );
             return;
         }
         push_record(out, owner, set.rtype, ttl, &rdata);
@@ -340,8 +419,16 @@ fn push_set_kept_for(ttl: u32, owner: &[u8], set: &Set<'_>, out: &mut Vec<u8>) {
 /// The records as lines of a zone file.
 pub fn lines(records: &[u8]) -> Vec<String> {
     let line = |record: TransferRecord<'_>| {
-        let rdata = pointsman_wire::ShowRdata { rtype: record.rtype(), rdata: record.rdata() };
-        format!("{} {} {} {rdata}", ShowName(record.owner()), record.ttl(), record.rtype())
+        let rdata = pointsman_wire::ShowRdata {
+            rtype: record.rtype(),
+            rdata: record.rdata(),
+        };
+        format!(
+            "{} {} {} {rdata}",
+            ShowName(record.owner()),
+            record.ttl(),
+            record.rtype()
+        )
     };
     TransferRecords(records).map(line).collect()
 }

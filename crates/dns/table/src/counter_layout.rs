@@ -1,7 +1,8 @@
 //! Numbers the counters of answers, for one configuration.
 //!
-//! A counted service has a run of counters: one for all its answers, then one for each region. The numbers change with
-//! the configuration, so a count means something only together with the layout that it was made for.
+//! A counted service has a run of counters: one for all its answers, then one for each region. The
+//! numbers change with the configuration, so a count means something only together with the layout
+//! that it was made for.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -51,7 +52,10 @@ impl CounterLayout {
     pub fn of(config: &Config) -> Option<Self> {
         let options = config.dns_options.count_answers.as_ref()?;
         let chosen: Vec<ServiceId> = match &options.services {
-            Some(names) => names.iter().filter_map(|name| config.services.id(name)).collect(),
+            Some(names) => names
+                .iter()
+                .filter_map(|name| config.services.id(name))
+                .collect(),
             None => config.services.ids().collect(),
         };
         let mut firsts = vec![Self::NOT_COUNTED; config.services.len()];
@@ -64,14 +68,26 @@ impl CounterLayout {
                 continue;
             }
             let regions = config.services[id].answers.keys();
-            let regions = regions.map(|region| Arc::clone(config.regions.name(*region))).collect();
-            let service = CountedService { name: Arc::clone(name), regions, first: counters };
+            let regions = regions
+                .map(|region| Arc::clone(config.regions.name(*region)))
+                .collect();
+            let service = CountedService {
+                name: Arc::clone(name),
+                regions,
+                first: counters,
+            };
             firsts[id.position()] = counters as u32;
             counters = service.counters().end;
             positions.insert(Arc::clone(name), services.len());
             services.push(service);
         }
-        Some(Self { services, positions, firsts: firsts.into(), counters, series_max: options.series_max })
+        Some(Self {
+            services,
+            positions,
+            firsts: firsts.into(),
+            counters,
+            series_max: options.series_max,
+        })
     }
 
     /// The counted services, in the order in which they get Prometheus series.
@@ -81,7 +97,9 @@ impl CounterLayout {
 
     /// The service with this name; `None` if it is not counted.
     pub fn service(&self, name: &str) -> Option<&CountedService> {
-        self.positions.get(name).map(|position| &self.services[*position])
+        self.positions
+            .get(name)
+            .map(|position| &self.services[*position])
     }
 
     /// The first counter of each service of the configuration, by id.
@@ -94,8 +112,8 @@ impl CounterLayout {
         self.counters
     }
 
-    /// The services that have Prometheus series of their own, and those beyond `series_max`. A service is never split,
-    /// because the shares of its regions would then be wrong.
+    /// The services that have Prometheus series of their own, and those beyond `series_max`. A
+    /// service is never split, because the shares of its regions would then be wrong.
     pub fn split_at_series_max(&self) -> (&[CountedService], &[CountedService]) {
         let mut series = 0;
         let fitting = self.services.iter().take_while(|service| {

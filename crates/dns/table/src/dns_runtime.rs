@@ -1,5 +1,5 @@
-//! The DNS options, prepared for answering. They are part of the table, so that a reload changes them for all
-//! threads at once.
+//! The DNS options, prepared for answering. They are part of the table, so that a reload changes
+//! them for all threads at once.
 
 use std::fmt;
 use std::sync::Arc;

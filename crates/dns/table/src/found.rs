@@ -5,9 +5,9 @@ use pointsman_wire::Name;
 use super::node::{Node, zone_tag};
 use super::set::Set;
 
-/// An ALIAS record: its name is answered with the addresses of its target. Those addresses change while the image does
-/// not, so each ALIAS record is answered by an implicit service. These services are numbered after the configured
-/// ones.
+/// An ALIAS record: its name is answered with the addresses of its target. Those addresses change
+/// while the image does not, so each ALIAS record is answered by an implicit service. These
+/// services are numbered after the configured ones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AliasRecord {
     /// The name that has the record.

@@ -1,7 +1,7 @@
 //! The static part of a table: all zones, compiled for lookups.
 //!
-//! Zones are compiled independently (`zone`). A lookup first finds the lowest zone that a name lies in, so that an image
-//! can share any of its zones with another image.
+//! Zones are compiled independently (`zone`). A lookup first finds the lowest zone that a name lies
+//! in, so that an image can share any of its zones with another image.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fmt;
@@ -73,11 +73,17 @@ impl Layout {
         if !has_length {
             return None;
         }
-        let is_it =
-            |number: u32| self.zones.get(number as usize).is_some_and(|zone| zone.apex.as_wire() == apex);
+        let is_it = |number: u32| {
+            self.zones
+                .get(number as usize)
+                .is_some_and(|zone| zone.apex.as_wire() == apex)
+        };
         match self.zones.len() {
             1 => is_it(0).then_some(0),
-            _ => self.index.find(hash_name(apex), is_it).map(|number| number as u16),
+            _ => self
+                .index
+                .find(hash_name(apex), is_it)
+                .map(|number| number as u16),
         }
     }
 
@@ -96,17 +102,23 @@ impl AliasIndex {
             index.records.extend_from_slice(&zone.aliases);
         }
         let given = layout.services.iter().flat_map(|service| &service.targets);
-        let targets: BTreeSet<&Name> = index.records.iter().map(|alias| &alias.target).chain(given).collect();
-        let local =
-            targets.into_iter().filter_map(|name| Some((layout.zone_of(name.as_wire())?, name.clone())));
+        let targets: BTreeSet<&Name> = index
+            .records
+            .iter()
+            .map(|alias| &alias.target)
+            .chain(given)
+            .collect();
+        let local = targets
+            .into_iter()
+            .filter_map(|name| Some((layout.zone_of(name.as_wire())?, name.clone())));
         index.local_targets = local.collect();
         index
     }
 }
 
 impl Image {
-    /// Looks up a name, given in wire form and lower case. With `above_cuts` the parent's side of a delegation answers,
-    /// as it does for DS records.
+    /// Looks up a name, given in wire form and lower case. With `above_cuts` the parent's side of a
+    /// delegation answers, as it does for DS records.
     #[inline]
     pub fn locate(&self, name: &[u8], above_cuts: bool) -> Found<'_> {
         self.locate_for(&[], name, above_cuts)
@@ -115,7 +127,9 @@ impl Image {
     /// Looks up a name for a client that sees the views with these labels.
     #[inline]
     pub fn locate_for(&self, labels: &[Arc<str>], name: &[u8], above_cuts: bool) -> Found<'_> {
-        let Some(zone) = self.zone_of(name) else { return Found::Elsewhere };
+        let Some(zone) = self.zone_of(name) else {
+            return Found::Elsewhere;
+        };
         if above_cuts
             && name.len() == zone.apex_len
             && let Some(found) = self.parent_side(labels, name)
@@ -125,15 +139,20 @@ impl Image {
         zone.locate(zone.view(labels), name, above_cuts)
     }
 
-    /// The parent zone's node at the apex of a zone, if we also serve the parent (RFC 4035 §3.1.4.1).
+    /// The parent zone's node at the apex of a zone, if we also serve the parent (RFC 4035
+    /// §3.1.4.1).
     #[cold]
     fn parent_side(&self, labels: &[Arc<str>], apex: &[u8]) -> Option<Found<'_>> {
         let above = self.zone_of(parent(apex)?)?;
-        // Only the zone above knows whether there is a DS record, so the lower one must not deny it.
+        // Only the zone above knows whether there is a DS record, so the lower one must not deny
+        // it.
         if above.file.is_vacant || above.is_withheld {
             return Some(Found::Vacant);
         }
-        above.find_in(above.view(labels), apex).filter(Node::has_sets).map(Found::Node)
+        above
+            .find_in(above.view(labels), apex)
+            .filter(Node::has_sets)
+            .map(Found::Node)
     }
 
     #[inline]
@@ -146,12 +165,18 @@ impl Image {
         self.zones.get(usize::from(zone)).map(|zone| &**zone)
     }
 
-    /// The node of a name that a record refers to, for the additional section. Names at and below a delegation belong to
-    /// other servers, and are found only in the zone `glue_of`.
+    /// The node of a name that a record refers to, for the additional section. Names at and below a
+    /// delegation belong to other servers, and are found only in the zone `glue_of`.
     #[inline]
-    pub fn target(&self, labels: &[Arc<str>], name: &[u8], glue_of: Option<u16>) -> Option<Node<'_>> {
+    pub fn target(
+        &self,
+        labels: &[Arc<str>],
+        name: &[u8],
+        glue_of: Option<u16>,
+    ) -> Option<Node<'_>> {
         let zone = self.zone_of(name).filter(|zone| !zone.is_withheld)?;
-        zone.target(zone.view(labels), name).filter(|node| !node.is_glue || glue_of == Some(zone.number))
+        zone.target(zone.view(labels), name)
+            .filter(|node| !node.is_glue || glue_of == Some(zone.number))
     }
 
     /// The zone of a node.
@@ -160,13 +185,16 @@ impl Image {
         self.numbered(node.zone()).map(ZoneImage::apex)
     }
 
-    /// The service that answers for a node: a configured service, or the implicit service of an ALIAS record.
+    /// The service that answers for a node: a configured service, or the implicit service of an
+    /// ALIAS record.
     #[inline]
     pub fn service_at(&self, node: &Node<'_>) -> Option<ServiceId> {
         if !node.flags().has(Flags::ALIAS) {
             return node.service();
         }
-        Some(ServiceId::from_position(self.layout.services.len() + self.alias_position(node)?))
+        Some(ServiceId::from_position(
+            self.layout.services.len() + self.alias_position(node)?,
+        ))
     }
 
     /// The position of a node's ALIAS record in [`Image::aliases`].
@@ -188,31 +216,40 @@ impl Image {
         &self.aliases.records
     }
 
-    /// Whether the ALIAS records, or the addresses of alias targets in our own zones, differ from those of an image
-    /// with the same files.
+    /// Whether the ALIAS records, or the addresses of alias targets in our own zones, differ from
+    /// those of an image with the same files.
     pub fn aliases_differ(&self, other: &Self) -> bool {
         let has_changed = |(zone, target): &(u16, Name)| {
             !self.shares_zone(*zone, other) && self.addresses(target) != other.addresses(target)
         };
-        !Arc::ptr_eq(&self.aliases, &other.aliases) || self.aliases.local_targets.iter().any(has_changed)
+        !Arc::ptr_eq(&self.aliases, &other.aliases)
+            || self.aliases.local_targets.iter().any(has_changed)
     }
 
     /// Whether another image has the very same version of a zone.
     pub fn shares_zone(&self, zone: u16, other: &Self) -> bool {
-        self.numbered(zone).zip(other.numbered(zone)).is_some_and(|(mine, theirs)| std::ptr::eq(mine, theirs))
+        self.numbered(zone)
+            .zip(other.numbered(zone))
+            .is_some_and(|(mine, theirs)| std::ptr::eq(mine, theirs))
     }
 
-    /// The addresses that a name has in a zone of ours, and their TTL in seconds: those of its own records, not those
-    /// that a service gives. `None`: it has none, or lies elsewhere.
+    /// The addresses that a name has in a zone of ours, and their TTL in seconds: those of its own
+    /// records, not those that a service gives. `None`: it has none, or lies elsewhere.
     pub fn addresses(&self, name: &Name) -> Option<(Vec<IpAddr>, u32)> {
-        let Found::Node(node) = self.locate(name.as_wire(), false) else { return None };
-        let sets = node.sets().filter(|set| matches!(set.rtype, RecordType::A | RecordType::AAAA));
+        let Found::Node(node) = self.locate(name.as_wire(), false) else {
+            return None;
+        };
+        let sets = node
+            .sets()
+            .filter(|set| matches!(set.rtype, RecordType::A | RecordType::AAAA));
         let mut addresses = Vec::new();
         let mut ttl = u32::MAX;
         if self.service_at(&node).is_none() {
             for set in sets {
                 ttl = ttl.min(u32::from_be_bytes(set.ttl()));
-                let spans = set.data_spans().filter_map(|(at, len)| set.records.get(at..at + len));
+                let spans = set
+                    .data_spans()
+                    .filter_map(|(at, len)| set.records.get(at..at + len));
                 addresses.extend(spans.filter_map(address));
             }
         }
@@ -224,9 +261,13 @@ impl Image {
         self.layout.zone_of(name.as_wire()).is_some()
     }
 
-    /// Whether the zones answer for a name themselves: it is not delegated, and its zone was loaded.
+    /// Whether the zones answer for a name themselves: it is not delegated, and its zone was
+    /// loaded.
     pub fn is_authoritative(&self, name: &Name) -> bool {
-        !matches!(self.locate(name.as_wire(), false), Found::Elsewhere | Found::Cut(_) | Found::Vacant)
+        !matches!(
+            self.locate(name.as_wire(), false),
+            Found::Elsewhere | Found::Cut(_) | Found::Vacant
+        )
     }
 
     /// The names of the zones' apexes.
@@ -241,7 +282,9 @@ impl Image {
 
     /// Whether there is a zone with this apex that could not be loaded.
     pub fn is_vacant(&self, apex: &[u8]) -> bool {
-        self.zone(apex).and_then(|zone| self.numbered(zone)).is_some_and(|zone| zone.file.is_vacant)
+        self.zone(apex)
+            .and_then(|zone| self.numbered(zone))
+            .is_some_and(|zone| zone.file.is_vacant)
     }
 
     /// See [`Self::withholding`].
@@ -253,7 +296,8 @@ impl Image {
     pub fn withholding(self: &Arc<Self>, zones: &BTreeSet<u16>) -> Arc<Self> {
         let mut image = Arc::clone(self);
         for &zone in zones {
-            Arc::make_mut(&mut Arc::make_mut(&mut image).zones[usize::from(zone)]).is_withheld = true;
+            Arc::make_mut(&mut Arc::make_mut(&mut image).zones[usize::from(zone)]).is_withheld =
+                true;
         }
         image
     }
@@ -268,7 +312,8 @@ impl Image {
         self.numbered(zone)?.updates.as_ref()
     }
 
-    /// Number of names in the zones' files and of services, including those that merely have others below them.
+    /// Number of names in the zones' files and of services, including those that merely have others
+    /// below them.
     pub fn len(&self) -> usize {
         self.zones.iter().map(|zone| zone.file.index.len()).sum()
     }
@@ -280,7 +325,10 @@ impl Image {
 
     /// Memory that the zones' files take, in octets.
     pub fn octets(&self) -> usize {
-        self.zones.iter().map(|zone| zone.file.octets.capacity() + zone.file.index.octets()).sum()
+        self.zones
+            .iter()
+            .map(|zone| zone.file.octets.capacity() + zone.file.index.octets())
+            .sum()
     }
 }
 
@@ -292,7 +340,13 @@ pub fn address(rdata: &[u8]) -> Option<IpAddr> {
 
 impl fmt::Debug for Image {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Image({} zones, {} names, {} octets)", self.zones.len(), self.len(), self.octets())
+        write!(
+            f,
+            "Image({} zones, {} names, {} octets)",
+            self.zones.len(),
+            self.len(),
+            self.octets()
+        )
     }
 }
 

@@ -1,34 +1,35 @@
-//! The [`Table`] that queries are answered from. It is compiled from zones, configuration and choices, immutable, and
-//! published through one pointer, so a query sees one consistent version. Lookups do not allocate or lock, and the
-//! crate does no I/O.
+//! The [`Table`] that queries are answered from. It is compiled from zones, configuration and
+//! choices, immutable, and published through one pointer, so a query sees one consistent version.
+//! Lookups do not allocate or lock, and the crate does no I/O.
 //!
-//! The static part, an [`Image`], holds every name of every zone, with its records in the form in which they are sent
-//! (`set`, `node`). Each zone is compiled separately when it is loaded (`build`, `build_zone`), and dynamic updates
-//! replace single names (`merge`, `amend`). Some clients may get other records (`views`). A flip compiles the
-//! [`Answers`] of the services that it affects, and makes a new table that shares all the rest.
+//! The static part, an [`Image`], holds every name of every zone, with its records in the form in
+//! which they are sent (`set`, `node`). Each zone is compiled separately when it is loaded
+//! (`build`, `build_zone`), and dynamic updates replace single names (`merge`, `amend`). Some
+//! clients may get other records (`views`). A flip compiles the [`Answers`] of the services that it
+//! affects, and makes a new table that shares all the rest.
 //!
-//! The signatures of signed zones are stored separately from the image (`sign`, `signed`) and from the answers of
-//! services (`union`).
+//! The signatures of signed zones are stored separately from the image (`sign`, `signed`) and from
+//! the answers of services (`union`).
 
 mod amend;
 mod answers;
 mod buckets;
 mod build;
 mod build_zone;
+mod canonical;
 mod compile;
+mod conflict;
 mod contents;
 mod counter_layout;
-mod image;
-mod found;
 mod dns_runtime;
+mod found;
+mod image;
 mod merge;
-mod conflict;
 mod node;
 mod pool_signer;
 mod published;
 mod set;
 mod sign;
-mod canonical;
 mod signed;
 mod union;
 mod views;

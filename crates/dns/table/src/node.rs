@@ -6,9 +6,9 @@
 //! per set: type 16 │ count 16 │ length of the records 16 │ length of the tail 16
 //! per set: the records, the tail (see `set`)
 //! ```
-//! A node is one piece of memory, in the machine's own byte order. A name with one address takes 60 to 70
-//! octets, so that finding one of a million names costs two or three cache misses, including that of the
-//! index. A node refers to no other node, so an update can replace it alone.
+//! A node is one piece of memory, in the machine's own byte order. A name with one address takes 60
+//! to 70 octets, so that finding one of a million names costs two or three cache misses, including
+//! that of the index. A node refers to no other node, so an update can replace it alone.
 
 use pointsman_base::{Index, ServiceId};
 use pointsman_update::Rrset;
@@ -27,7 +27,8 @@ impl Flags {
     pub(super) const CUT: u8 = 2;
     /// Has a DNAME, which redirects what lies below.
     pub(super) const DNAME: u8 = 4;
-    /// A service answers. The node holds the service's number and the position of this name among its names.
+    /// A service answers. The node holds the service's number and the position of this name among
+    /// its names.
     pub(super) const SERVICE: u8 = 8;
     /// Has an ALIAS record, which is not among its sets.
     pub(super) const ALIAS: u8 = 16;
@@ -54,8 +55,8 @@ impl Flags {
     }
 }
 
-/// How many bits of a service name's link hold its position among the service's names; the rest is the
-/// service's number.
+/// How many bits of a service name's link hold its position among the service's names; the rest is
+/// the service's number.
 const NAME_BITS: u32 = 13;
 /// Maximum number of names per service.
 pub(super) const SERVICE_NAMES_MAX: usize = 1 << NAME_BITS;
@@ -86,12 +87,20 @@ pub struct Node<'t> {
 impl<'t> Node<'t> {
     #[inline]
     pub(super) fn new(memory: &'t [u8], at: u32, zone: u16, is_updated: bool) -> Self {
-        Self { octets: memory.get(at as usize..).unwrap_or_default(), at, zone, is_updated, is_glue: false }
+        Self {
+            octets: memory.get(at as usize..).unwrap_or_default(),
+            at,
+            zone,
+            is_updated,
+            is_glue: false,
+        }
     }
 
     /// The nodes that follow one another in a piece of memory.
     pub(super) fn all(memory: &'t [u8], zone: u16, is_updated: bool) -> impl Iterator<Item = Self> {
-        let at = move |at: usize| (at < memory.len()).then(|| Self::new(memory, at as u32, zone, is_updated));
+        let at = move |at: usize| {
+            (at < memory.len()).then(|| Self::new(memory, at as u32, zone, is_updated))
+        };
         std::iter::successors(at(0), move |node| at(node.at as usize + node.len()))
     }
 
@@ -104,7 +113,11 @@ impl<'t> Node<'t> {
     /// A number for the name that stays the same while other names change. Few names share one.
     #[inline]
     pub fn tag(&self) -> u32 {
-        let within = if self.is_updated { hash_name(self.name()) as u32 } else { self.at };
+        let within = if self.is_updated {
+            hash_name(self.name()) as u32
+        } else {
+            self.at
+        };
         within.wrapping_add(zone_tag(self.zone))
     }
 
@@ -134,7 +147,9 @@ impl<'t> Node<'t> {
     #[inline]
     pub fn name(&self) -> &'t [u8] {
         let [_, _, len, ..] = self.head();
-        self.octets.get(HEAD..HEAD + usize::from(len)).unwrap_or_default()
+        self.octets
+            .get(HEAD..HEAD + usize::from(len))
+            .unwrap_or_default()
     }
 
     /// Whether it is delegated: its NS records lead to another zone.
@@ -162,16 +177,16 @@ impl<'t> Node<'t> {
         HEAD + usize::from(len) + usize::from(sets) * ENTRY + bodies
     }
 
-    /// The service of the configuration that answers for it. [`Image::service_at`](super::Image::service_at) also
-    /// knows those of ALIAS records.
+    /// The service of the configuration that answers for it.
+    /// [`Image::service_at`](super::Image::service_at) also knows those of ALIAS records.
     #[inline]
     pub(super) fn service(&self) -> Option<ServiceId> {
         let is_one = self.flags().has(Flags::SERVICE);
         is_one.then(|| ServiceId::from_position((self.link() >> NAME_BITS) as usize))
     }
 
-    /// The position of this name among the service's names, in the order of the configuration. Together with
-    /// a [`SetId`](super::SetId) it identifies the signatures of a service's set.
+    /// The position of this name among the service's names, in the order of the configuration.
+    /// Together with a [`SetId`](super::SetId) it identifies the signatures of a service's set.
     #[inline]
     pub fn service_name(&self) -> usize {
         (self.link() & ((1 << NAME_BITS) - 1)) as usize
@@ -235,7 +250,12 @@ pub(super) fn push_node(memory: &mut Vec<u8>, name: &[u8], flags: Flags, sets: u
 /// Fills in the entry of the node's `nth` set, whose body was just appended.
 pub(super) fn fill_entry(memory: &mut [u8], node: u32, nth: usize, encoded: Encoded) {
     let at = node as usize + HEAD + usize::from(memory[node as usize + 2]) + nth * ENTRY;
-    let Encoded { rtype, count, records_len, tail_len } = encoded;
+    let Encoded {
+        rtype,
+        count,
+        records_len,
+        tail_len,
+    } = encoded;
     let values = [rtype.0, count, records_len, tail_len].map(u16::to_ne_bytes);
     memory[at..at + ENTRY].copy_from_slice(values.as_flattened());
 }
@@ -243,12 +263,21 @@ pub(super) fn fill_entry(memory: &mut [u8], node: u32, nth: usize, encoded: Enco
 /// Appends a node with these sets, which are ordered by type and known to fit a message.
 pub(super) fn push_whole(memory: &mut Vec<u8>, name: &[u8], at_apex: bool, sets: &[Rrset]) -> u32 {
     let flags = Flags::of(sets.iter().map(|set| set.rtype), at_apex);
-    let sets = sets.iter().filter(|set| set.rtype != RecordType::ALIAS).take(TYPES_MAX);
+    let sets = sets
+        .iter()
+        .filter(|set| set.rtype != RecordType::ALIAS)
+        .take(TYPES_MAX);
     let at = push_node(memory, name, flags, sets.clone().count() as u8);
     let mut encoder = Encoder::default();
     for (nth, set) in sets.enumerate() {
         let start = memory.len();
-        match encoder.encode(name, set.rtype, set.ttl, set.records.iter().map(Vec::as_slice), memory) {
+        match encoder.encode(
+            name,
+            set.rtype,
+            set.ttl,
+            set.records.iter().map(Vec::as_slice),
+            memory,
+        ) {
             Some(encoded) => fill_entry(memory, at, nth, encoded),
             None => memory.truncate(start),
         }

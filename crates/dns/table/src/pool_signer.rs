@@ -1,7 +1,8 @@
 //! Signs the answers of pools that have lost or regained addresses, in slices.
 //!
-//! One address can be in thousands of names. Signing them at once would delay the next flip, so each service keeps its
-//! previous addresses until everything that it is likely to answer with the new ones is signed.
+//! One address can be in thousands of names. Signing them at once would delay the next flip, so
+//! each service keeps its previous addresses until everything that it is likely to answer with the
+//! new ones is signed.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
@@ -41,7 +42,8 @@ struct Job {
 }
 
 impl PoolSigner {
-    /// Starts again with new services or renewed signatures. Those of the same keys stay in use until their turn.
+    /// Starts again with new services or renewed signatures. Those of the same keys stay in use
+    /// until their turn.
     pub fn restart(
         &mut self,
         cache: &mut Unions,
@@ -49,16 +51,26 @@ impl PoolSigner {
         services: &Named<ServiceId, Service>,
     ) {
         let keys: Vec<_> = signed.into_iter().flat_map(Signed::keys).cloned().collect();
-        let pooled = services.iter().filter(|(_, it)| !it.pools.is_empty() && signed.is_some());
+        let pooled = services
+            .iter()
+            .filter(|(_, it)| !it.pools.is_empty() && signed.is_some());
         let (waiting, salts): (_, HashSet<u64>) = pooled.map(|(id, it)| (id, it.salt)).unzip();
         let has_same_keys = keys == self.keys;
-        cache.of_pools.retain(|salt, _| has_same_keys && salts.contains(salt));
-        *self = Self { waiting, keys, ..Self::default() };
+        cache
+            .of_pools
+            .retain(|salt, _| has_same_keys && salts.contains(salt));
+        *self = Self {
+            waiting,
+            keys,
+            ..Self::default()
+        };
     }
 
-    /// What a service can answer now. If the `wanted` addresses are not signed, it waits for its turn.
+    /// What a service can answer now. If the `wanted` addresses are not signed, it waits for its
+    /// turn.
     ///
-    /// Clients do not move to addresses that a pool has withdrawn, as long as they `may_stay` in their regions.
+    /// Clients do not move to addresses that a pool has withdrawn, as long as they `may_stay` in
+    /// their regions.
     pub fn choice(
         &mut self,
         id: ServiceId,
@@ -66,12 +78,18 @@ impl PoolSigner {
         wanted: &Choice,
         may_stay: impl Fn(RegionId) -> bool,
     ) -> &Choice {
-        let served = self.served.entry(id).or_insert_with(|| wanted.addresses.clone());
-        self.waiting.extend((*served != wanted.addresses).then_some(id));
+        let served = self
+            .served
+            .entry(id)
+            .or_insert_with(|| wanted.addresses.clone());
+        self.waiting
+            .extend((*served != wanted.addresses).then_some(id));
 
         let last = self.answered.entry(id).or_insert_with(|| wanted.clone());
-        let mut gaining =
-            service.pools.values().filter(|pool| wanted.has(pool.region) && !last.has(pool.region));
+        let mut gaining = service
+            .pools
+            .values()
+            .filter(|pool| wanted.has(pool.region) && !last.has(pool.region));
         let stays = gaining.any(|pool| served.exceed(&wanted.addresses, pool)) && {
             let regions = last.regions();
             !regions.is_empty() && regions.into_iter().all(may_stay)
@@ -105,8 +123,18 @@ impl PoolSigner {
             let mut job = self.job.take().unwrap_or_else(|| {
                 // Whole pools are signed with their zone.
                 let is_signed = addresses == PoolAddresses::default() && service.aliases.is_empty();
-                let answers = if is_signed { Vec::new() } else { likely_answers(service, &addresses) };
-                Job { service: id, addresses, answers, names_done: 0, made: Signatures::new() }
+                let answers = if is_signed {
+                    Vec::new()
+                } else {
+                    likely_answers(service, &addresses)
+                };
+                Job {
+                    service: id,
+                    addresses,
+                    answers,
+                    names_done: 0,
+                    made: Signatures::new(),
+                }
             });
             signatures += job.sign_next_name(&mut self.signer, image, signed, service);
             if job.names_done < service.names.len() {
@@ -115,7 +143,9 @@ impl PoolSigner {
             }
             let has_signatures = !job.made.is_empty();
             cache.of_pools.insert(service.salt, job.made);
-            if self.served.insert(id, job.addresses.clone()) != Some(job.addresses) || has_signatures {
+            if self.served.insert(id, job.addresses.clone()) != Some(job.addresses)
+                || has_signatures
+            {
                 done.push(id);
             }
         }
@@ -126,7 +156,9 @@ impl PoolSigner {
         if let Some(job) = &self.job {
             return Some(job.service);
         }
-        let later = self.last.and_then(|last| self.waiting.range(last..).find(|id| **id != last));
+        let later = self
+            .last
+            .and_then(|last| self.waiting.range(last..).find(|id| **id != last));
         self.last = later.or(self.waiting.first()).copied();
         self.waiting.take(&self.last?)
     }
@@ -143,13 +175,25 @@ impl Job {
     ) -> usize {
         let name = service.names[self.names_done].0.as_wire();
         self.names_done += 1;
-        let Some(zone) = image.layout.zone_of(name).and_then(|zone| signed.zone(zone)) else { return 0 };
+        let Some(zone) = image
+            .layout
+            .zone_of(name)
+            .and_then(|zone| signed.zone(zone))
+        else {
+            return 0;
+        };
         let ttl = original_ttl(service);
         let before = self.made.len();
-        for (_, set) in self.answers.iter().flat_map(|answers| unions(service, answers)) {
+        for (_, set) in self
+            .answers
+            .iter()
+            .flat_map(|answers| unions(service, answers))
+        {
             let digest = signer.take(name, ttl, &set);
             if !zone.file.unions.contains_key(&digest) {
-                self.made.entry(digest).or_insert_with(|| signer.sign(zone, name, ttl, set.rtype));
+                self.made
+                    .entry(digest)
+                    .or_insert_with(|| signer.sign(zone, name, ttl, set.rtype));
             }
         }
         self.made.len() - before

@@ -13,8 +13,8 @@ use super::image::Image;
 use super::signed::{Signed, SignedPart};
 use super::views::Viewers;
 
-/// Everything that answering a query needs. Each flip makes a new table, which shares the image and the
-/// answers of all unchanged services with the one before.
+/// Everything that answering a query needs. Each flip makes a new table, which shares the image and
+/// the answers of all unchanged services with the one before.
 #[derive(Clone, Debug)]
 pub struct Table {
     generation: Generation,
@@ -29,8 +29,8 @@ pub struct Table {
 }
 
 impl Table {
-    /// Creates a table. `answers` are those of the services that the image was built with, in the order of
-    /// their ids. A service without answers gets SERVFAIL.
+    /// Creates a table. `answers` are those of the services that the image was built with, in the
+    /// order of their ids. A service without answers gets SERVFAIL.
     pub fn new(generation: Generation, image: Arc<Image>, answers: Vec<Answers>) -> Self {
         Self {
             generation,
@@ -59,7 +59,9 @@ impl Table {
     /// The labels by which a client sees views of zones.
     #[inline]
     pub fn labels(&self, client: IpAddr) -> &[Arc<str>] {
-        self.viewers.as_ref().map_or(&[], |viewers| viewers.labels(client))
+        self.viewers
+            .as_ref()
+            .map_or(&[], |viewers| viewers.labels(client))
     }
 
     /// Sets what secondary servers may fetch of each zone; by default, nothing.
@@ -74,10 +76,14 @@ impl Table {
         &self.zones
     }
 
-    /// Sets the DNS options. By default, answers contain nothing optional, and no client is limited.
+    /// Sets the DNS options. By default, answers contain nothing optional, and no client is
+    /// limited.
     #[must_use]
     pub fn with_dns_runtime(self, dns_runtime: Arc<DnsRuntime>) -> Self {
-        Self { dns_runtime, ..self }
+        Self {
+            dns_runtime,
+            ..self
+        }
     }
 
     /// Sets the notes on unusual states of services, in the order of the services.
@@ -89,7 +95,10 @@ impl Table {
     /// The unusual state, if any, that a service's answers result from.
     #[inline]
     pub fn note(&self, service: ServiceId) -> Note {
-        self.notes.get(service.position()).copied().unwrap_or_default()
+        self.notes
+            .get(service.position())
+            .copied()
+            .unwrap_or_default()
     }
 
     /// The DNS options.
@@ -98,10 +107,14 @@ impl Table {
         &self.dns_runtime
     }
 
-    /// Adds the signatures: those made for this image, and those over sets that combine regions, for each
-    /// service in order.
+    /// Adds the signatures: those made for this image, and those over sets that combine regions,
+    /// for each service in order.
     #[must_use]
-    pub fn with_signatures(mut self, signed: Arc<Signed>, unions: Vec<Option<Arc<SignedPart>>>) -> Self {
+    pub fn with_signatures(
+        mut self,
+        signed: Arc<Signed>,
+        unions: Vec<Option<Arc<SignedPart>>>,
+    ) -> Self {
         self.signed = Some(signed);
         self.unions = unions;
         self

@@ -1,10 +1,10 @@
 //! A record set in the form in which it is sent.
 //!
-//! The records are stored as they appear in a message whose question is their owner's name: each starts with
-//! a pointer to offset 12, and names in the types of RFC 1035 point into the question or to names in the set
-//! itself (RFC 1035 §4.1.4). Such an answer is a plain copy. If the set goes elsewhere in a message, or
-//! answers for another name (through a wildcard, as the next link of a chain, as a glue record), the same
-//! octets are copied and the pointers adjusted.
+//! The records are stored as they appear in a message whose question is their owner's name: each
+//! starts with a pointer to offset 12, and names in the types of RFC 1035 point into the question
+//! or to names in the set itself (RFC 1035 §4.1.4). Such an answer is a plain copy. If the set goes
+//! elsewhere in a message, or answers for another name (through a wildcard, as the next link of a
+//! chain, as a glue record), the same octets are copied and the pointers adjusted.
 //!
 //! ```text
 //! records   C0 0C  type class TTL length data   … once per record
@@ -25,8 +25,8 @@ pub const TTL_AT: usize = 6;
 pub const POINTER_MAX: usize = 0x3fff;
 
 const POINTER: u16 = 0xc000;
-/// Names further into a set than this are not pointed to: what comes before the set in a message can move
-/// them out of a pointer's reach.
+/// Names further into a set than this are not pointed to: what comes before the set in a message
+/// can move them out of a pointer's reach.
 const TARGET_MAX: usize = 8192;
 /// How many names in a set are remembered, so that others can point to them.
 const NAMES_MAX: usize = 64;
@@ -64,7 +64,13 @@ impl<'t> Set<'t> {
         tail: &'t [u8],
         owner_len: usize,
     ) -> Self {
-        Self { rtype, count, records, tail, owner_len: owner_len as u16 }
+        Self {
+            rtype,
+            count,
+            records,
+            tail,
+            owner_len: owner_len as u16,
+        }
     }
 
     /// Records whose owner is the question and whose data holds no pointers.
@@ -78,8 +84,8 @@ impl<'t> Set<'t> {
         self.records.len() + self.tail.len()
     }
 
-    /// Whether the records can be copied unchanged: the owner is the name in the question, and all pointers
-    /// in the data are valid at this place.
+    /// Whether the records can be copied unchanged: the owner is the name in the question, and all
+    /// pointers in the data are valid at this place.
     #[inline]
     pub fn fits_as_it_is(&self, place: SetPosition) -> bool {
         let home = QUESTION_AT + usize::from(self.owner_len);
@@ -92,8 +98,10 @@ impl<'t> Set<'t> {
         let home = QUESTION_AT + usize::from(self.owner_len);
         let owner = POINTER | place.owner_at as u16;
         let mut at = 0;
-        while let Some(&[_, _, _, _, _, _, _, _, _, _, high, low]) =
-            self.records.get(at..).and_then(|rest| rest.first_chunk::<FRAME>())
+        while let Some(&[_, _, _, _, _, _, _, _, _, _, high, low]) = self
+            .records
+            .get(at..)
+            .and_then(|rest| rest.first_chunk::<FRAME>())
         {
             put_short(copy, at, owner);
             at += FRAME + usize::from(u16::from_be_bytes([high, low]));
@@ -115,11 +123,12 @@ impl<'t> Set<'t> {
     #[inline]
     pub fn targets(&self) -> impl Iterator<Item = usize> + use<'t> {
         let target_at = self.rtype.target_at();
-        self.data_spans().map_while(move |(at, _)| Some(at + target_at?))
+        self.data_spans()
+            .map_while(move |(at, _)| Some(at + target_at?))
     }
 
-    /// The name at this offset of the records, uncompressed. `owner`: the name that the set was encoded for. A name with
-    /// pointers is put together in `buffer`.
+    /// The name at this offset of the records, uncompressed. `owner`: the name that the set was
+    /// encoded for. A name with pointers is put together in `buffer`.
     pub fn name_at<'n>(
         &self,
         at: usize,
@@ -140,7 +149,9 @@ impl<'t> Set<'t> {
                 continue;
             }
             let (label, after) = rest.split_at_checked(usize::from(*rest.first()?) + 1)?;
-            buffer.get_mut(len..len + label.len())?.copy_from_slice(label);
+            buffer
+                .get_mut(len..len + label.len())?
+                .copy_from_slice(label);
             rest = after;
             len += label.len();
             if label.len() == 1 {
@@ -150,12 +161,14 @@ impl<'t> Set<'t> {
         None
     }
 
-    /// Whether the target at this offset means the owner itself: `.` in a service binding that is not in alias mode
-    /// (RFC 9460 §2.5.2).
+    /// Whether the target at this offset means the owner itself: `.` in a service binding that is
+    /// not in alias mode (RFC 9460 §2.5.2).
     #[inline]
     pub fn is_own_target(&self, at: usize) -> bool {
-        let record =
-            at.checked_sub(2).and_then(|at| self.records.get(at..)).and_then(|rest| rest.first_chunk());
+        let record = at
+            .checked_sub(2)
+            .and_then(|at| self.records.get(at..))
+            .and_then(|rest| rest.first_chunk());
         self.rtype.is_binding()
             && record.is_some_and(|[high, low, name]| [*high, *low] != [0, 0] && *name == 0)
     }
@@ -163,14 +176,20 @@ impl<'t> Set<'t> {
     /// The TTL of the records, in network byte order.
     #[inline]
     pub fn ttl(&self) -> [u8; 4] {
-        let four = self.records.get(TTL_AT..).and_then(|rest| rest.first_chunk());
+        let four = self
+            .records
+            .get(TTL_AT..)
+            .and_then(|rest| rest.first_chunk());
         four.copied().unwrap_or_default()
     }
 
     /// The data of the first record, in which names may be compressed.
     #[inline]
     pub fn first_data(&self) -> &'t [u8] {
-        let len = self.records.get(FRAME - 2..).and_then(|rest| rest.first_chunk());
+        let len = self
+            .records
+            .get(FRAME - 2..)
+            .and_then(|rest| rest.first_chunk());
         let len = len.map_or(0, |len| usize::from(u16::from_be_bytes(*len)));
         self.records.get(FRAME..FRAME + len).unwrap_or_default()
     }
@@ -187,7 +206,9 @@ impl<'t> Set<'t> {
         let records = self.records;
         let mut at = 0;
         std::iter::from_fn(move || {
-            let len = records.get(at + FRAME - 2..).and_then(|rest| rest.first_chunk());
+            let len = records
+                .get(at + FRAME - 2..)
+                .and_then(|rest| rest.first_chunk());
             let len = usize::from(u16::from_be_bytes(*len?));
             at += FRAME + len;
             Some((at - len, len))
@@ -195,12 +216,21 @@ impl<'t> Set<'t> {
     }
 
     fn pointer_count(&self) -> usize {
-        self.tail.first_chunk().map_or(0, |two| usize::from(u16::from_ne_bytes(*two)))
+        self.tail
+            .first_chunk()
+            .map_or(0, |two| usize::from(u16::from_ne_bytes(*two)))
     }
 
     fn pointers(&self) -> impl Iterator<Item = usize> + use<'t> {
-        let positions = self.tail.get(2..2 + self.pointer_count() * 2).unwrap_or_default();
-        positions.as_chunks().0.iter().map(|two| usize::from(u16::from_ne_bytes(*two)))
+        let positions = self
+            .tail
+            .get(2..2 + self.pointer_count() * 2)
+            .unwrap_or_default();
+        positions
+            .as_chunks()
+            .0
+            .iter()
+            .map(|two| usize::from(u16::from_ne_bytes(*two)))
     }
 }
 
@@ -211,8 +241,8 @@ fn put_short(octets: &mut [u8], at: usize, value: u16) {
     }
 }
 
-/// Appends a record that is owned by the name in the question, and whose data contains no names to compress.
-/// The data is given in parts.
+/// Appends a record that is owned by the name in the question, and whose data contains no names to
+/// compress. The data is given in parts.
 pub fn push_record(out: &mut Vec<u8>, rtype: RecordType, ttl: u32, rdata: &[&[u8]]) {
     push_frame(out, rtype, ttl);
     let len_at = out.len() - 2;
@@ -239,7 +269,8 @@ pub(super) struct Encoded {
     pub(super) tail_len: u16,
 }
 
-/// Encodes record sets in the form in which they are sent. It is reused from set to set for its buffers.
+/// Encodes record sets in the form in which they are sent. It is reused from set to set for its
+/// buffers.
 #[derive(Default)]
 pub(super) struct Encoder {
     /// The names in the set so far, uncompressed, one after the other.
@@ -263,8 +294,13 @@ impl Encoder {
         self.names.clear();
         self.known.clear();
         self.pointers.clear();
-        // The names that a wildcard answers for do not contain its `*`, so nothing may point to that label.
-        let basis = if is_wildcard(owner) { parent(owner).unwrap_or_default() } else { owner };
+        // The names that a wildcard answers for do not contain its `*`, so nothing may point to
+        // that label.
+        let basis = if is_wildcard(owner) {
+            parent(owner).unwrap_or_default()
+        } else {
+            owner
+        };
         let compressible = compressible_fields(rtype);
         let start = out.len();
         let mut count = 0u16;
@@ -291,12 +327,24 @@ impl Encoder {
             out.extend(self.pointers.iter().flat_map(|at| at.to_ne_bytes()));
         }
         let tail_len = u16::try_from(out.len() - start - usize::from(records_len)).ok()?;
-        Some(Encoded { rtype, count, records_len, tail_len })
+        Some(Encoded {
+            rtype,
+            count,
+            records_len,
+            tail_len,
+        })
     }
 
-    /// Appends a name. Its longest suffix that also occurs in the owner's name, or earlier in the set,
-    /// becomes a pointer.
-    fn name(&mut self, name: &[u8], basis: &[u8], owner_len: usize, start: usize, out: &mut Vec<u8>) {
+    /// Appends a name. Its longest suffix that also occurs in the owner's name, or earlier in the
+    /// set, becomes a pointer.
+    fn name(
+        &mut self,
+        name: &[u8],
+        basis: &[u8],
+        owner_len: usize,
+        start: usize,
+        out: &mut Vec<u8>,
+    ) {
         let name_at = self.names.len();
         self.names.extend_from_slice(name);
         let here = out.len() - start;
@@ -317,7 +365,8 @@ impl Encoder {
                 return;
             }
             if suffix.len() > 1 && self.known.len() < NAMES_MAX && here + skipped < TARGET_MAX {
-                self.known.push((name_at + skipped, suffix.len(), (here + skipped) as u16));
+                self.known
+                    .push((name_at + skipped, suffix.len(), (here + skipped) as u16));
             }
         }
         out.extend_from_slice(name);
@@ -325,16 +374,23 @@ impl Encoder {
 
     /// Where a suffix occurred earlier in the set, as an offset in a message that this set answers.
     fn find(&self, suffix: &[u8], owner_len: usize) -> Option<usize> {
-        let known = self.known.iter().find(|(at, len, _)| self.names[*at..at + len] == *suffix)?;
+        let known = self
+            .known
+            .iter()
+            .find(|(at, len, _)| self.names[*at..at + len] == *suffix)?;
         Some(QUESTION_AT + owner_len + 4 + usize::from(known.2))
     }
 }
 
-/// The fields of a type that may hold compressed names. A CNAME's target is sent uncompressed: the next
-/// records of the chain point to it as their owner, and need it in one piece.
+/// The fields of a type that may hold compressed names. A CNAME's target is sent uncompressed: the
+/// next records of the chain point to it as their owner, and need it in one piece.
 fn compressible_fields(rtype: RecordType) -> &'static [Field] {
     let fields = rtype.fields().unwrap_or_default();
-    if rtype != RecordType::CNAME && fields.contains(&Field::OldName) { fields } else { &[] }
+    if rtype != RecordType::CNAME && fields.contains(&Field::OldName) {
+        fields
+    } else {
+        &[]
+    }
 }
 
 #[cfg(test)]
@@ -347,8 +403,10 @@ mod tests {
         let rdatas: Vec<_> = texts
             .iter()
             .map(|text| {
-                let words: Vec<_> =
-                    text.split(' ').map(|word| pointsman_wire::Word::plain(word.as_bytes())).collect();
+                let words: Vec<_> = text
+                    .split(' ')
+                    .map(|word| pointsman_wire::Word::plain(word.as_bytes()))
+                    .collect();
                 let mut out = Vec::new();
                 parse_rdata(rtype, &mut words.iter(), b"\x01x\x00", &mut out).unwrap();
                 out
@@ -356,18 +414,32 @@ mod tests {
             .collect();
         let mut out = Vec::new();
         let rdatas = rdatas.iter().map(Vec::as_slice);
-        let encoded = Encoder::default().encode(owner.as_wire(), rtype, 300, rdatas, &mut out).unwrap();
+        let encoded = Encoder::default()
+            .encode(owner.as_wire(), rtype, 300, rdatas, &mut out)
+            .unwrap();
         (out, encoded)
     }
 
     fn set<'t>(owner: &Name, (octets, encoded): &'t (Vec<u8>, Encoded)) -> Set<'t> {
         let (records, tail) = octets.split_at(usize::from(encoded.records_len));
-        Set::new(encoded.rtype, encoded.count, records, tail, owner.as_wire().len())
+        Set::new(
+            encoded.rtype,
+            encoded.count,
+            records,
+            tail,
+            owner.as_wire().len(),
+        )
     }
 
-    /// Appends a set to a message after `padding`, for the owner whose full name is at `owner_at`, and reads the
-    /// message back.
-    fn sent(set: &Set<'_>, qname: &Name, padding: &[u8], owner_at: usize, owner_len: usize) -> Vec<String> {
+    /// Appends a set to a message after `padding`, for the owner whose full name is at `owner_at`,
+    /// and reads the message back.
+    fn sent(
+        set: &Set<'_>,
+        qname: &Name,
+        padding: &[u8],
+        owner_at: usize,
+        owner_len: usize,
+    ) -> Vec<String> {
         let mut message = vec![0, 0, 0x84, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         message[6..8].copy_from_slice(&set.count.to_be_bytes());
         message.extend(qname.as_wire());
@@ -377,7 +449,11 @@ mod tests {
             message.extend(padding);
         }
         let at = message.len();
-        let place = SetPosition { at, owner_at, owner_end: owner_at + owner_len };
+        let place = SetPosition {
+            at,
+            owner_at,
+            owner_end: owner_at + owner_len,
+        };
         message.extend_from_slice(set.records);
         if !set.fits_as_it_is(place) {
             set.relocate(&mut message[at..], place);
@@ -386,7 +462,10 @@ mod tests {
         read.sections[0][usize::from(!padding.is_empty())..]
             .iter()
             .map(|record| {
-                let rdata = ShowRdata { rtype: record.rtype, rdata: &record.rdata };
+                let rdata = ShowRdata {
+                    rtype: record.rtype,
+                    rdata: &record.rdata,
+                };
                 format!("{} {rdata}", ShowName(&record.owner))
             })
             .collect()
@@ -400,7 +479,13 @@ mod tests {
         let encoded = encode(
             &owner,
             RecordType::MX,
-            &["10 mail", "20 mail.a", "30 b.mail", "40 far.away.", "50 way.away."],
+            &[
+                "10 mail",
+                "20 mail.a",
+                "30 b.mail",
+                "40 far.away.",
+                "50 way.away.",
+            ],
         );
         let set = set(&owner, &encoded);
         let lines = sent(&set, &owner, &[], 12, owner.as_wire().len());
@@ -415,10 +500,16 @@ mod tests {
             ]
         );
         // mail+x, mail+a.x, b+mail.x, far.away in full, way+away
-        let data: usize = [2 + 5 + 2, 2 + 5 + 2, 2 + 2 + 2, 2 + 10, 2 + 4 + 2].iter().sum();
+        let data: usize = [2 + 5 + 2, 2 + 5 + 2, 2 + 2 + 2, 2 + 10, 2 + 4 + 2]
+            .iter()
+            .sum();
         assert_eq!(set.records.len(), 5 * FRAME + data);
         let home = QUESTION_AT + owner.as_wire().len();
-        assert!(set.fits_as_it_is(SetPosition { at: home + 4, owner_at: 12, owner_end: home }));
+        assert!(set.fits_as_it_is(SetPosition {
+            at: home + 4,
+            owner_at: 12,
+            owner_end: home
+        }));
     }
 
     #[test]
@@ -426,7 +517,13 @@ mod tests {
         let owner = Name::parse("a.x").unwrap();
         let encoded = encode(&owner, RecordType::NS, &["ns1.far.", "ns2.far.", "ns.a"]);
         let padding = b"\xc0\x0c\x00\x10\x00\x01\x00\x00\x00\x00\x00\x02\x01!";
-        let lines = sent(&set(&owner, &encoded), &owner, padding, 12, owner.as_wire().len());
+        let lines = sent(
+            &set(&owner, &encoded),
+            &owner,
+            padding,
+            12,
+            owner.as_wire().len(),
+        );
         assert_eq!(lines, ["a.x. ns1.far.", "a.x. ns2.far.", "a.x. ns.a.x."]);
     }
 
@@ -437,18 +534,35 @@ mod tests {
         let qname = Name::parse("not.there.x").unwrap();
         let encoded = encode(&owner, RecordType::SOA, &[SOA]);
         let skipped = qname.as_wire().len() - owner.as_wire().len();
-        let lines = sent(&set(&owner, &encoded), &qname, &[], 12 + skipped, owner.as_wire().len());
+        let lines = sent(
+            &set(&owner, &encoded),
+            &qname,
+            &[],
+            12 + skipped,
+            owner.as_wire().len(),
+        );
         assert_eq!(lines, ["x. ns1.x. host.master.elsewhere. 1 2 3 4 5"]);
     }
 
     #[test]
     fn a_wildcard_answers_for_names_of_any_length() {
         let owner = Name::parse("*.a.x").unwrap();
-        let encoded = encode(&owner, RecordType::MX, &["1 mail.a", "2 *.a", "3 mail.b.c."]);
+        let encoded = encode(
+            &owner,
+            RecordType::MX,
+            &["1 mail.a", "2 *.a", "3 mail.b.c."],
+        );
         for qname in ["b.a.x", "much.longer.than.the.star.a.x"] {
             let qname = Name::parse(qname).unwrap();
-            let lines = sent(&set(&owner, &encoded), &qname, &[], 12, qname.as_wire().len());
-            let expected = ["1 mail.a.x.", "2 *.a.x.", "3 mail.b.c."].map(|data| format!("{qname} {data}"));
+            let lines = sent(
+                &set(&owner, &encoded),
+                &qname,
+                &[],
+                12,
+                qname.as_wire().len(),
+            );
+            let expected =
+                ["1 mail.a.x.", "2 *.a.x.", "3 mail.b.c."].map(|data| format!("{qname} {data}"));
             assert_eq!(lines, expected);
         }
     }
@@ -475,9 +589,12 @@ mod tests {
             let targets: Vec<_> = set
                 .targets()
                 .map(|at| {
-                    Name::from_wire(set.name_at(at, owner.as_wire(), &mut [0; NAME_OCTETS_MAX]).unwrap())
-                        .unwrap()
-                        .to_string()
+                    Name::from_wire(
+                        set.name_at(at, owner.as_wire(), &mut [0; NAME_OCTETS_MAX])
+                            .unwrap(),
+                    )
+                    .unwrap()
+                    .to_string()
                 })
                 .collect();
             assert_eq!(targets, ["b.x.", "c.x."], "{rtype}");
@@ -495,15 +612,29 @@ mod tests {
         texts.extend((1100..1103).map(|n| format!("{n} late.further.")));
         let texts: Vec<_> = texts.iter().map(String::as_str).collect();
         let encoded = encode(&owner, RecordType::MX, &texts);
-        let lines = sent(&set(&owner, &encoded), &owner, &[], 12, owner.as_wire().len());
+        let lines = sent(
+            &set(&owner, &encoded),
+            &owner,
+            &[],
+            12,
+            owner.as_wire().len(),
+        );
         assert_eq!(lines.len(), 1103);
-        assert!(lines.iter().zip(texts).all(|(line, text)| *line == format!("a.x. {text}")), "{lines:?}");
+        assert!(
+            lines
+                .iter()
+                .zip(texts)
+                .all(|(line, text)| *line == format!("a.x. {text}")),
+            "{lines:?}"
+        );
     }
 
     #[test]
     fn a_big_set_keeps_its_pointers_in_reach() {
         let owner = Name::parse("a.x").unwrap();
-        let texts: Vec<_> = (0..1800).map(|n| format!("ns{n}.group{}.far.", n % 50)).collect();
+        let texts: Vec<_> = (0..1800)
+            .map(|n| format!("ns{n}.group{}.far.", n % 50))
+            .collect();
         let texts: Vec<_> = texts.iter().map(String::as_str).collect();
         let encoded = encode(&owner, RecordType::NS, &texts);
         let set = set(&owner, &encoded);
@@ -513,7 +644,14 @@ mod tests {
         message.extend(b"\x05other\x01a\x01x\x00\x00\x01\x00\x01");
         let at = message.len();
         message.extend_from_slice(set.records);
-        set.relocate(&mut message[at..], SetPosition { at, owner_at: 18, owner_end: 23 });
+        set.relocate(
+            &mut message[at..],
+            SetPosition {
+                at,
+                owner_at: 18,
+                owner_end: 23,
+            },
+        );
         let read = Message::read(&message).unwrap();
         for (record, text) in read.sections[0].iter().zip(texts) {
             assert_eq!(ShowName(&record.rdata).to_string(), text);

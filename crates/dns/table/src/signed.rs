@@ -1,5 +1,6 @@
-//! The signatures of an image. They are stored separately, because they are renewed while the records stay. Like a
-//! zone, they have one layer for its file and one for the names that updates have changed. Sizes are in bits:
+//! The signatures of an image. They are stored separately, because they are renewed while the
+//! records stay. Like a zone, they have one layer for its file and one for the names that updates
+//! have changed. Sizes are in bits:
 //!
 //! ```text
 //! node 32 │ number of entries 16
@@ -122,7 +123,9 @@ impl Signed {
                 .map(|(_, block)| block);
         }
         let parts = &zone.file.parts;
-        parts.get(parts.partition_point(|part| part.last < node.at))?.block(node.at)
+        parts
+            .get(parts.partition_point(|part| part.last < node.at))?
+            .block(node.at)
     }
 
     /// Identifies these signatures: renewed ones have another number.
@@ -137,12 +140,18 @@ impl Signed {
 
     /// When the newest of these signatures were made.
     pub fn made_at(&self) -> Timestamp {
-        self.each().map(|zone| zone.made_at).max().unwrap_or_default()
+        self.each()
+            .map(|zone| zone.made_at)
+            .max()
+            .unwrap_or_default()
     }
 
     /// When these signatures have to be renewed.
     pub fn renew_at(&self) -> Timestamp {
-        self.each().map(|zone| zone.renew_at).min().unwrap_or(Timestamp::MAX)
+        self.each()
+            .map(|zone| zone.renew_at)
+            .min()
+            .unwrap_or(Timestamp::MAX)
     }
 
     /// The pieces of memory that hold blocks.
@@ -155,15 +164,23 @@ impl Signed {
 
     /// Memory that the signatures take, in octets.
     pub fn octets(&self) -> usize {
-        let indexes = self.each().flat_map(|zone| &zone.file.parts).map(|part| part.index.octets());
+        let indexes = self
+            .each()
+            .flat_map(|zone| &zone.file.parts)
+            .map(|part| part.index.octets());
         self.memory().map(<[u8]>::len).chain(indexes).sum()
     }
 
     /// Number of signatures.
     pub fn len(&self) -> usize {
-        let entries =
-            self.memory().flat_map(blocks).flat_map(|(_, block)| block.entries.iter().map(read_entry));
-        entries.filter(|[kind, ..]| !UNSIGNED.contains(kind)).map(|[_, _, count, _]| usize::from(count)).sum()
+        let entries = self
+            .memory()
+            .flat_map(blocks)
+            .flat_map(|(_, block)| block.entries.iter().map(read_entry));
+        entries
+            .filter(|[kind, ..]| !UNSIGNED.contains(kind))
+            .map(|[_, _, count, _]| usize::from(count))
+            .sum()
     }
 
     /// Whether there are no signatures.
@@ -176,14 +193,21 @@ impl SignedZone {
     /// The signatures over the zone's SOA record with the serial that the image has.
     #[inline]
     pub fn image_soa_signature<'s>(&self, signed: &'s Signed) -> Option<Set<'s>> {
-        signed.block(&self.image.find(self.image.file.apex.as_wire())?)?.signature(RecordType::SOA)
+        signed
+            .block(&self.image.find(self.image.file.apex.as_wire())?)?
+            .signature(RecordType::SOA)
     }
 
-    /// The signatures over the zone's SOA record, if it is answered with another serial than the image has.
+    /// The signatures over the zone's SOA record, if it is answered with another serial than the
+    /// image has.
     #[inline]
     pub fn soa_signature(&self) -> Option<Set<'_>> {
         let (_, records) = self.soa.as_ref()?;
-        Some(Set::plain(RecordType::RRSIG, self.keys.zone_signers().len() as u16, records))
+        Some(Set::plain(
+            RecordType::RRSIG,
+            self.keys.zone_signers().len() as u16,
+            records,
+        ))
     }
 }
 
@@ -225,16 +249,22 @@ impl<'t> Block<'t> {
 
     /// One of the signatures, for queries of type RRSIG: as for ANY, one is enough (RFC 8482).
     pub fn some_signature(&self) -> Option<Set<'t>> {
-        let first = self.entries.iter().map(read_entry).find(|[kind, ..]| *kind == Kind::Signature as u16);
+        let first = self
+            .entries
+            .iter()
+            .map(read_entry)
+            .find(|[kind, ..]| *kind == Kind::Signature as u16);
         self.signature(RecordType(first?[1]))
     }
 
     /// The NSEC record that denies a type, and its signatures.
     pub fn denial(&self, rtype: RecordType) -> Option<(Set<'t>, Set<'t>)> {
-        self.get(Kind::Lack, rtype).zip(self.get(Kind::LackSignature, rtype)).or_else(|| {
-            let nsec = RecordType::NSEC;
-            self.set(nsec).zip(self.signature(nsec))
-        })
+        self.get(Kind::Lack, rtype)
+            .zip(self.get(Kind::LackSignature, rtype))
+            .or_else(|| {
+                let nsec = RecordType::NSEC;
+                self.set(nsec).zip(self.signature(nsec))
+            })
     }
 }
 
@@ -251,18 +281,27 @@ impl SignedPart {
         self.last = node;
     }
 
-    /// The block with this number: the offset of a node, or the position of a name among those of its service.
+    /// The block with this number: the offset of a node, or the position of a name among those of
+    /// its service.
     #[inline]
     pub fn block(&self, number: u32) -> Option<Block<'_>> {
-        block_at(&self.octets, self.index.find(hash_node(number), |at| node_at(&self.octets, at) == number)?)
+        block_at(
+            &self.octets,
+            self.index
+                .find(hash_node(number), |at| node_at(&self.octets, at) == number)?,
+        )
     }
 }
 
 #[inline]
 fn block_at(octets: &[u8], at: u32) -> Option<Block<'_>> {
     let ([_, _, _, _, a, b], rest) = octets.get(at as usize..)?.split_first_chunk::<HEAD>()?;
-    let (entries, bodies) = rest.split_at_checked(usize::from(u16::from_ne_bytes([*a, *b])) * ENTRY)?;
-    Some(Block { entries: entries.as_chunks().0, bodies })
+    let (entries, bodies) =
+        rest.split_at_checked(usize::from(u16::from_ne_bytes([*a, *b])) * ENTRY)?;
+    Some(Block {
+        entries: entries.as_chunks().0,
+        bodies,
+    })
 }
 
 /// The blocks that follow one another in a piece of memory, each with the offset of its node.
@@ -271,14 +310,21 @@ fn blocks(octets: &[u8]) -> impl Iterator<Item = (u32, Block<'_>)> {
     std::iter::from_fn(move || {
         let node = node_at(octets, at);
         let block = block_at(octets, at)?;
-        let bodies: usize = block.entries.iter().map(|entry| usize::from(read_entry(entry)[3])).sum();
+        let bodies: usize = block
+            .entries
+            .iter()
+            .map(|entry| usize::from(read_entry(entry)[3]))
+            .sum();
         at += (HEAD + block.entries.len() * ENTRY + bodies) as u32;
         Some((node, block))
     })
 }
 
 fn node_at(octets: &[u8], at: u32) -> u32 {
-    octets.get(at as usize..).and_then(|rest| rest.first_chunk()).map_or(0, |four| u32::from_ne_bytes(*four))
+    octets
+        .get(at as usize..)
+        .and_then(|rest| rest.first_chunk())
+        .map_or(0, |four| u32::from_ne_bytes(*four))
 }
 
 fn hash_node(node: u32) -> u64 {
@@ -309,13 +355,19 @@ impl BlockWriter {
     pub(super) fn write(&self, node: u32, out: &mut Vec<u8>) {
         out.extend(node.to_ne_bytes());
         out.extend((self.entries.len() as u16).to_ne_bytes());
-        out.extend(self.entries.iter().flatten().flat_map(|value| value.to_ne_bytes()));
+        out.extend(
+            self.entries
+                .iter()
+                .flatten()
+                .flat_map(|value| value.to_ne_bytes()),
+        );
         out.extend_from_slice(&self.bodies);
     }
 
     /// Adds a complete entry, which has this number of records.
     pub(super) fn entry(&mut self, kind: Kind, rtype: u16, records: &[u8], count: u16) {
-        self.entries.push([kind as u16, rtype, count, records.len() as u16]);
+        self.entries
+            .push([kind as u16, rtype, count, records.len() as u16]);
         self.bodies.extend_from_slice(records);
     }
 
@@ -357,6 +409,8 @@ impl fmt::Debug for SignedPart {
 
 impl fmt::Debug for Block<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.entries.iter().map(read_entry)).finish()
+        f.debug_list()
+            .entries(self.entries.iter().map(read_entry))
+            .finish()
     }
 }

@@ -1,8 +1,9 @@
 //! One compiled zone, and the lookup of a name in it.
 //!
-//! A zone has two layers. The [`FileImage`] holds the zone's file, its views and the names of services in one piece of
-//! memory. Names that updates have changed have nodes of their own, which are found first (`amend`). A new version of a
-//! zone shares both layers with the old one, apart from the names that changed.
+//! A zone has two layers. The [`FileImage`] holds the zone's file, its views and the names of
+//! services in one piece of memory. Names that updates have changed have nodes of their own, which
+//! are found first (`amend`). A new version of a zone shares both layers with the old one, apart
+//! from the names that changed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -66,7 +67,8 @@ pub(super) struct ZoneImage {
     pub(super) negative: (Vec<u8>, Vec<u8>),
     /// The ALIAS records, ordered by name in wire form.
     pub(super) aliases: Arc<Vec<AliasRecord>>,
-    /// Number of delegations and DNAME records. Without any, a name that has a node needs no further lookup.
+    /// Number of delegations and DNAME records. Without any, a name that has a node needs no
+    /// further lookup.
     pub(super) covers: usize,
     /// Whether the zone or one of its views may have a wildcard.
     pub(super) has_wildcards: bool,
@@ -89,7 +91,9 @@ impl FileImage {
     #[inline]
     pub(super) fn find_by(&self, index: &NameIndex, name: &[u8], zone: u16) -> Option<Node<'_>> {
         let node = |at: u32| Node::new(&self.octets, at, zone, false);
-        index.find(hash_name(name), |at| node(at).name() == name).map(node)
+        index
+            .find(hash_name(name), |at| node(at).name() == name)
+            .map(node)
     }
 }
 
@@ -99,7 +103,9 @@ impl ZoneImage {
     pub(super) fn find(&self, name: &[u8]) -> Option<Node<'_>> {
         match self.changed.get(name) {
             None => self.file.find(name, self.number),
-            Some(changed) => changed.exists.then(|| Node::new(&changed.octets, 0, self.number, true)),
+            Some(changed) => changed
+                .exists
+                .then(|| Node::new(&changed.octets, 0, self.number, true)),
         }
     }
 
@@ -115,7 +121,9 @@ impl ZoneImage {
 
     /// The node that a view has of its own for a name.
     pub(super) fn find_own(&self, view: usize, name: &[u8]) -> Option<Node<'_>> {
-        let own = self.file.find_by(&self.file.views.get(view)?.index, name, self.number)?;
+        let own = self
+            .file
+            .find_by(&self.file.views.get(view)?.index, name, self.number)?;
         let updated = self.changed.get(name).and_then(|changed| {
             let (_, at) = changed.views.iter().find(|(other, _)| *other == view)?;
             Some(Node::new(&changed.octets, *at, self.number, true))
@@ -128,10 +136,15 @@ impl ZoneImage {
     pub(super) fn apex(&self) -> Apex<'_> {
         let (records, tail) = &self.negative;
         let negative = Set::new(RecordType::SOA, 1, records, tail, self.apex_len);
-        Apex { zone: self.number, len: self.apex_len, negative }
+        Apex {
+            zone: self.number,
+            len: self.apex_len,
+            negative,
+        }
     }
 
-    /// Looks up a name at or below the apex. With `above_cuts` the parent's side of a delegation answers.
+    /// Looks up a name at or below the apex. With `above_cuts` the parent's side of a delegation
+    /// answers.
     #[inline]
     pub(super) fn locate(&self, view: Option<usize>, name: &[u8], above_cuts: bool) -> Found<'_> {
         if self.covers == 0
@@ -144,8 +157,8 @@ impl ZoneImage {
         self.descend(view, name, above_cuts)
     }
 
-    /// Looks up a name from the apex down, which finds the highest delegation and the closest encloser (RFC 4592
-    /// §3.3.1).
+    /// Looks up a name from the apex down, which finds the highest delegation and the closest
+    /// encloser (RFC 4592 §3.3.1).
     #[inline(never)]
     fn descend(&self, view: Option<usize>, name: &[u8], above_cuts: bool) -> Found<'_> {
         if self.file.is_vacant || self.is_withheld {
@@ -157,42 +170,62 @@ impl ZoneImage {
         }
         let mut lengths = [0u8; LABELS_MAX];
         let within = suffixes(name).take_while(|suffix| suffix.len() >= self.apex_len);
-        let count = lengths.iter_mut().zip(within).map(|(slot, suffix)| *slot = suffix.len() as u8).count();
+        let count = lengths
+            .iter_mut()
+            .zip(within)
+            .map(|(slot, suffix)| *slot = suffix.len() as u8)
+            .count();
         let mut encloser: &[u8] = &[];
         for len in lengths.iter().take(count).rev() {
-            let Some(suffix) = name.get(name.len() - usize::from(*len)..) else { break };
-            let Some(node) = self.find_in(view, suffix) else { break };
+            let Some(suffix) = name.get(name.len() - usize::from(*len)..) else {
+                break;
+            };
+            let Some(node) = self.find_in(view, suffix) else {
+                break;
+            };
             let is_name = suffix.len() == name.len();
             match node.flags() {
-                flags if flags.has(Flags::CUT) && !(is_name && above_cuts) => return Found::Cut(node),
+                flags if flags.has(Flags::CUT) && !(is_name && above_cuts) => {
+                    return Found::Cut(node);
+                }
                 _ if is_name => return Found::Node(node),
                 flags if flags.has(Flags::DNAME) => return Found::Dname(node),
                 _ => encloser = suffix,
             }
         }
         let mut buffer = [0; NAME_OCTETS_MAX];
-        let wildcard = if self.has_wildcards { wildcard_below(encloser, &mut buffer) } else { None };
+        let wildcard = if self.has_wildcards {
+            wildcard_below(encloser, &mut buffer)
+        } else {
+            None
+        };
         match wildcard.and_then(|wildcard| self.find_in(view, wildcard)) {
             Some(node) => Found::Node(node),
             None => Found::Missing(self.apex()),
         }
     }
 
-    /// The node of exactly this name. It is marked as glue if it lies at or below a delegation, or below a DNAME.
+    /// The node of exactly this name. It is marked as glue if it lies at or below a delegation, or
+    /// below a DNAME.
     #[inline]
     pub(super) fn target(&self, view: Option<usize>, name: &[u8]) -> Option<Node<'_>> {
         let mut node = self.find_in(view, name)?;
         if self.covers > 0 || view.is_some() {
-            let mut above = suffixes(name).skip(1).take_while(|above| above.len() >= self.apex_len);
+            let mut above = suffixes(name)
+                .skip(1)
+                .take_while(|above| above.len() >= self.apex_len);
             let covers = |above: Node<'_>| above.flags().has(Flags::CUT | Flags::DNAME);
-            node.is_glue = node.is_cut() || above.any(|above| self.find_in(view, above).is_some_and(covers));
+            node.is_glue =
+                node.is_cut() || above.any(|above| self.find_in(view, above).is_some_and(covers));
         }
         Some(node)
     }
 
     /// The position of a name's ALIAS record among those of the zone.
     pub(super) fn alias_position(&self, name: &[u8]) -> Option<usize> {
-        self.aliases.binary_search_by(|alias| alias.name.as_wire().cmp(name)).ok()
+        self.aliases
+            .binary_search_by(|alias| alias.name.as_wire().cmp(name))
+            .ok()
     }
 }
 

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::Serial;
 use super::record::TransferRecords;
 
-/// Limit in octets for all deltas of a zone together. A secondary that is further behind fetches the whole zone.
+/// Limit in octets for all deltas of a zone together. A secondary that is further behind fetches
+/// the whole zone.
 const HISTORY_OCTETS_MAX: usize = 1 << 20;
 /// Maximum number of deltas kept.
 const STEPS_MAX: usize = 512;
@@ -50,20 +51,24 @@ impl Delta {
 pub struct History(VecDeque<Arc<Delta>>);
 
 impl History {
-    /// Adds a delta. If it does not start where the last one ends, all earlier deltas are dropped. If it alone exceeds
-    /// the size limit, the history becomes empty, and every secondary has to fetch the whole zone.
+    /// Adds a delta. If it does not start where the last one ends, all earlier deltas are dropped.
+    /// If it alone exceeds the size limit, the history becomes empty, and every secondary has to
+    /// fetch the whole zone.
     pub fn push(&mut self, step: Delta) {
         if self.0.back().is_some_and(|last| last.to != step.from) {
             self.0.clear();
         }
-        // If a serial is reused, the new version must not be confused with the old version that had the same serial.
+        // If a serial is reused, the new version must not be confused with the old version that had
+        // the same serial.
         if let Some(at) = self.0.iter().rposition(|old| old.from == step.to) {
             self.0.drain(..=at);
         }
         self.0.push_back(Arc::new(step));
         let mut octets: usize = self.0.iter().map(|step| step.octets()).sum();
         while octets > HISTORY_OCTETS_MAX || self.0.len() > STEPS_MAX {
-            let Some(oldest) = self.0.pop_front() else { break };
+            let Some(oldest) = self.0.pop_front() else {
+                break;
+            };
             octets -= oldest.octets();
         }
     }
@@ -78,8 +83,9 @@ impl History {
         self.0.is_empty()
     }
 
-    /// The difference between this version and the newest, with all deltas condensed into one (RFC 1995 §5): a record
-    /// that was added and deleted again in between is left out. `None` if no delta begins with this version.
+    /// The difference between this version and the newest, with all deltas condensed into one (RFC
+    /// 1995 §5): a record that was added and deleted again in between is left out. `None` if no
+    /// delta begins with this version.
     pub fn since(&self, from: Serial) -> Option<Difference> {
         let start = self.0.iter().position(|step| step.from == from)?;
         let mut steps = self.0.range(start..);
@@ -87,7 +93,11 @@ impl History {
         if steps.len() == 0 {
             let deleted = first.deleted.clone();
             let added = first.added.clone();
-            return Some(Difference { old_soa: first.old_soa.clone(), deleted, added });
+            return Some(Difference {
+                old_soa: first.old_soa.clone(),
+                deleted,
+                added,
+            });
         }
         // −1 for deleted, 1 for added, 0 if both. The order of first appearance is kept.
         let mut fate: HashMap<&[u8], i32> = HashMap::new();
@@ -109,7 +119,11 @@ impl History {
                 .flat_map(|record| record.iter().copied())
                 .collect()
         };
-        Some(Difference { old_soa: first.old_soa.clone(), deleted: with(-1), added: with(1) })
+        Some(Difference {
+            old_soa: first.old_soa.clone(),
+            deleted: with(-1),
+            added: with(1),
+        })
     }
 }
 
@@ -123,7 +137,13 @@ mod tests {
     fn records(hosts: &str) -> Vec<u8> {
         let mut out = Vec::new();
         for host in hosts.bytes() {
-            push_record(&mut out, &[1, host, 0], RecordType::A, 300, &[192, 0, 2, host]);
+            push_record(
+                &mut out,
+                &[1, host, 0],
+                RecordType::A,
+                300,
+                &[192, 0, 2, host],
+            );
         }
         out
     }

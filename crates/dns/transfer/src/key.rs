@@ -38,7 +38,11 @@ impl NamedSecret {
             TsigAlgorithm::Sha384 => sha(hmac::HMAC_SHA384),
             TsigAlgorithm::Sha512 => sha(hmac::HMAC_SHA512),
         };
-        Self { name, algorithm, secret }
+        Self {
+            name,
+            algorithm,
+            secret,
+        }
     }
 
     /// Its name in wire form and lower case.
@@ -68,7 +72,12 @@ impl NamedSecret {
     /// The signature over these octets.
     pub(super) fn mac(&self, octets: &[u8]) -> Vec<u8> {
         match &self.secret {
-            Secret::Md5(key) => key.clone().chain_update(octets).finalize().into_bytes().to_vec(),
+            Secret::Md5(key) => key
+                .clone()
+                .chain_update(octets)
+                .finalize()
+                .into_bytes()
+                .to_vec(),
             Secret::Sha(key) => hmac::sign(key, octets).as_ref().to_vec(),
         }
     }

@@ -1,5 +1,5 @@
-//! Records one after the other in a uniform form: owner, type, class, TTL, length, data, without any
-//! compression. Equal records have equal octets.
+//! Records one after the other in a uniform form: owner, type, class, TTL, length, data, without
+//! any compression. Equal records have equal octets.
 
 use std::collections::HashMap;
 
@@ -45,7 +45,10 @@ impl<'a> TransferRecord<'a> {
 
     /// Its type.
     pub fn rtype(&self) -> RecordType {
-        let two = self.octets.get(self.owner_len..).and_then(|rest| rest.first_chunk());
+        let two = self
+            .octets
+            .get(self.owner_len..)
+            .and_then(|rest| rest.first_chunk());
         RecordType(two.map_or(0, |two| u16::from_be_bytes(*two)))
     }
 
@@ -56,7 +59,9 @@ impl<'a> TransferRecord<'a> {
 
     /// How long it may be cached, in seconds.
     pub fn ttl(&self) -> u32 {
-        self.frame().last_chunk().map_or(0, |four| u32::from_be_bytes(*four))
+        self.frame()
+            .last_chunk()
+            .map_or(0, |four| u32::from_be_bytes(*four))
     }
 
     /// Its data, with names uncompressed.
@@ -99,13 +104,16 @@ pub fn soa_with_serial(soa: &[u8], serial: Serial) -> Vec<u8> {
 pub fn digest(records: &[u8]) -> u64 {
     let hash = |octets: &[u8]| {
         let digest = ring::digest::digest(&ring::digest::SHA256, octets);
-        digest.as_ref().first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
+        digest
+            .as_ref()
+            .first_chunk()
+            .map_or(0, |first| u64::from_be_bytes(*first))
     };
     TransferRecords(records).fold(0, |sum, record| sum.wrapping_add(hash(record.octets)))
 }
 
-/// The records that are only in `old`, and those that are only in `new`. Each record counts as often as it
-/// occurs.
+/// The records that are only in `old`, and those that are only in `new`. Each record counts as
+/// often as it occurs.
 pub fn difference(old: &[u8], new: &[u8]) -> (Vec<u8>, Vec<u8>) {
     let mut count: HashMap<&[u8], i32> = HashMap::new();
     for record in TransferRecords(new) {
@@ -136,7 +144,13 @@ mod tests {
     fn records(hosts: &[u8]) -> Vec<u8> {
         let mut out = Vec::new();
         for host in hosts {
-            push_record(&mut out, &[1, *host, 0], RecordType::A, 300, &[192, 0, 2, *host]);
+            push_record(
+                &mut out,
+                &[1, *host, 0],
+                RecordType::A,
+                300,
+                &[192, 0, 2, *host],
+            );
         }
         out
     }
@@ -146,8 +160,14 @@ mod tests {
         let both = records(b"ab");
         let read: Vec<_> = TransferRecords(&both).collect();
         assert_eq!(read.len(), 2);
-        assert_eq!((read[1].owner(), read[1].rtype()), (&b"\x01b\x00"[..], RecordType::A));
-        assert_eq!((read[1].rdata(), read[1].frame().len()), (&[192, 0, 2, b'b'][..], 8));
+        assert_eq!(
+            (read[1].owner(), read[1].rtype()),
+            (&b"\x01b\x00"[..], RecordType::A)
+        );
+        assert_eq!(
+            (read[1].rdata(), read[1].frame().len()),
+            (&[192, 0, 2, b'b'][..], 8)
+        );
         assert_eq!(read[0].serial(), None);
         // An incomplete record is left out.
         assert_eq!(TransferRecords(&both[..both.len() - 1]).count(), 1);
@@ -159,7 +179,10 @@ mod tests {
         let data = [&b"\x01n\x00\x01h\x00"[..], &[0, 0, 0, 7], &[1; 16]].concat();
         push_record(&mut soa, b"\x01x\x00", RecordType::SOA, 60, &data);
         let moved = soa_with_serial(&soa, Serial(8));
-        assert_eq!(TransferRecords(&moved).next().unwrap().serial(), Some(Serial(8)));
+        assert_eq!(
+            TransferRecords(&moved).next().unwrap().serial(),
+            Some(Serial(8))
+        );
         assert_eq!(soa_with_serial(&moved, Serial(7)), soa);
     }
 

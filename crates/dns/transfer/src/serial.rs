@@ -3,13 +3,15 @@
 use std::fmt;
 
 /// The serial of an SOA record.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, Hash, Debug, Default, serde::Serialize, serde::Deserialize,
+)]
 #[serde(transparent)]
 pub struct Serial(pub u32);
 
 impl Serial {
-    /// Whether a secondary that has `other` would fetch this version. If the two are 2³¹ apart, neither is
-    /// newer (RFC 1982 §3.2).
+    /// Whether a secondary that has `other` would fetch this version. If the two are 2³¹ apart,
+    /// neither is newer (RFC 1982 §3.2).
     pub fn is_newer_than(self, other: Serial) -> bool {
         let ahead = self.0.wrapping_sub(other.0);
         ahead != 0 && ahead < 1 << 31
@@ -24,13 +26,21 @@ impl Serial {
     /// The newer of two serials.
     #[must_use]
     pub fn newest(self, other: Serial) -> Serial {
-        if other.is_newer_than(self) { other } else { self }
+        if other.is_newer_than(self) {
+            other
+        } else {
+            self
+        }
     }
 
     /// This serial if it is newer than `other`, otherwise the one after `other`.
     #[must_use]
     pub fn at_least_after(self, other: Serial) -> Serial {
-        if self.is_newer_than(other) { self } else { other.plus(1) }
+        if self.is_newer_than(other) {
+            self
+        } else {
+            other.plus(1)
+        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! Signs messages, and checks signatures (RFC 8945 §5).
 //!
-//! The signature of a request covers the request. That of an answer's first message also covers the signature
-//! of the request, and that of each later message the signature before it (§5.3.1). So no message can be
-//! removed, replaced or moved.
+//! The signature of a request covers the request. That of an answer's first message also covers the
+//! signature of the request, and that of each later message the signature before it (§5.3.1). So no
+//! message can be removed, replaced or moved.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use super::key::{NamedSecret, TsigKeys};
 /// How many seconds clocks may differ (RFC 8945 §10 recommends 300).
 pub const FUDGE: u16 = 300;
 
-/// What is wrong with a signature (RFC 8945 §3). The numbers are response codes that are too high for the
-/// header.
+/// What is wrong with a signature (RFC 8945 §3). The numbers are response codes that are too high
+/// for the header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TsigError {
     /// The signature does not match the message.
@@ -85,18 +85,29 @@ pub fn check(message: &[u8], keys: &TsigKeys, now: u64) -> Checked {
         Ok(None) => return Checked::Unsigned,
         Err(_) => return Checked::Malformed,
     };
-    let Some(key) = keys.find(&tsig.key).filter(|key| key.algorithm() == tsig.algorithm) else {
-        return Checked::Bad { error: TsigError::BadKey, key: None, tsig: Box::new(tsig) };
+    let Some(key) = keys
+        .find(&tsig.key)
+        .filter(|key| key.algorithm() == tsig.algorithm)
+    else {
+        return Checked::Bad {
+            error: TsigError::BadKey,
+            key: None,
+            tsig: Box::new(tsig),
+        };
     };
     let full = key.mac_octets();
-    // RFC 8945 §5.2.2.1: a signature is no longer than the algorithm makes it, and not truncated to less than
-    // half or ten octets.
+    // RFC 8945 §5.2.2.1: a signature is no longer than the algorithm makes it, and not truncated to
+    // less than half or ten octets.
     if !((full / 2).max(10)..=full).contains(&tsig.mac.len()) {
         return Checked::Malformed;
     }
     let request = tsig.stripped(message, at);
     let signed = [&request[..], &variables(&tsig)].concat();
-    let bad = |error, key| Checked::Bad { error, key, tsig: Box::new(tsig.clone()) };
+    let bad = |error, key| Checked::Bad {
+        error,
+        key,
+        tsig: Box::new(tsig.clone()),
+    };
     if tsig.mac.len() < full {
         return if equal(&key.mac(&signed)[..tsig.mac.len()], &tsig.mac) {
             bad(TsigError::BadTrunc, Some(Arc::clone(key)))
@@ -107,11 +118,16 @@ pub fn check(message: &[u8], keys: &TsigKeys, now: u64) -> Checked {
     if !equal(&key.mac(&signed), &tsig.mac) {
         return bad(TsigError::BadSig, None);
     }
-    // The time is checked last, because only a valid signature shows that the signer set it (§5.2.3).
+    // The time is checked last, because only a valid signature shows that the signer set it
+    // (§5.2.3).
     if now.abs_diff(tsig.time) > u64::from(tsig.fudge) {
         return bad(TsigError::BadTime, Some(Arc::clone(key)));
     }
-    let signer = TsigSigner { key: Arc::clone(key), prior: Some(tsig.mac), first: true };
+    let signer = TsigSigner {
+        key: Arc::clone(key),
+        prior: Some(tsig.mac),
+        first: true,
+    };
     Checked::Good(TsigSignature { request, signer })
 }
 
@@ -121,17 +137,23 @@ fn equal(a: &[u8], b: &[u8]) -> bool {
 }
 
 impl Checked {
-    /// Completes the reply to a request whose signature is not valid. `reply` must consist of header and
-    /// question; it gets the code NOTAUTH, and a TSIG record that says what is wrong (RFC 8945 §5.2). `now`
-    /// is in seconds since 1970.
+    /// Completes the reply to a request whose signature is not valid. `reply` must consist of
+    /// header and question; it gets the code NOTAUTH, and a TSIG record that says what is wrong
+    /// (RFC 8945 §5.2). `now` is in seconds since 1970.
     pub fn refusal(&self, reply: &mut Vec<u8>, now: u64) {
-        let Self::Bad { error, key, tsig } = self else { return };
+        let Self::Bad { error, key, tsig } = self else {
+            return;
+        };
         if let Some(flags) = reply.get_mut(3) {
             *flags = *flags & 0xf0 | Rcode::NOTAUTH.0 as u8;
         }
         let [_, _, time @ ..] = now.to_be_bytes();
-        let mut record =
-            Tsig { mac: Vec::new(), error: *error as u16, other: Vec::new(), ..(**tsig).clone() };
+        let mut record = Tsig {
+            mac: Vec::new(),
+            error: *error as u16,
+            other: Vec::new(),
+            ..(**tsig).clone()
+        };
         if *error == TsigError::BadTime {
             record.other = time.to_vec();
         }
@@ -145,9 +167,14 @@ impl Checked {
 }
 
 impl TsigSigner {
-    /// Creates the signer of a request, which then also checks the answer with [`TsigSigner::verify`].
+    /// Creates the signer of a request, which then also checks the answer with
+    /// [`TsigSigner::verify`].
     pub fn of_request(key: &Arc<NamedSecret>) -> Self {
-        Self { key: Arc::clone(key), prior: None, first: true }
+        Self {
+            key: Arc::clone(key),
+            prior: None,
+            first: true,
+        }
     }
 
     /// The key that it signs with.
@@ -162,7 +189,9 @@ impl TsigSigner {
 
     /// Signs a message. `now` is in seconds since 1970.
     pub fn sign(&mut self, message: &mut Vec<u8>, now: u64) {
-        let id = message.first_chunk().map_or(0, |two| u16::from_be_bytes(*two));
+        let id = message
+            .first_chunk()
+            .map_or(0, |two| u16::from_be_bytes(*two));
         let mut tsig = Tsig {
             key: self.key.name().to_vec(),
             algorithm: self.key.algorithm().to_vec(),
@@ -221,7 +250,8 @@ impl TsigSigner {
         }
         if now.abs_diff(tsig.time) > u64::from(tsig.fudge) {
             return Err(
-                "the time in the answer's signature is out of range: compare the clocks of both servers"
+                "the time in the answer's signature is out of range: compare the clocks of both \
+                 servers"
                     .to_owned(),
             );
         }
@@ -232,7 +262,10 @@ impl TsigSigner {
 /// The message with the ID that it had when it was signed, which the TSIG record states.
 fn as_signed(message: &[u8], tsig: &Tsig) -> Vec<u8> {
     let mut signed = message.to_vec();
-    if let Some(id) = signed.get_mut(..HEADER_OCTETS).and_then(|header| header.first_chunk_mut()) {
+    if let Some(id) = signed
+        .get_mut(..HEADER_OCTETS)
+        .and_then(|header| header.first_chunk_mut())
+    {
         *id = tsig.original_id.to_be_bytes();
     }
     signed
@@ -274,12 +307,18 @@ mod tests {
 
     #[test]
     fn each_algorithm_signs_and_verifies() {
-        for algorithm in [TsigAlgorithm::Sha256, TsigAlgorithm::Sha384, TsigAlgorithm::Sha512] {
+        for algorithm in [
+            TsigAlgorithm::Sha256,
+            TsigAlgorithm::Sha384,
+            TsigAlgorithm::Sha512,
+        ] {
             let ring = TsigKeys::new([key("k", algorithm, 1)]);
             let key = ring.find(b"\x01k\x00").unwrap();
             let (plain, message, asker) = request(key, NOW);
             assert_eq!(message.len() - plain.len(), asker.octets());
-            let Checked::Good(mut good) = check(&message, &ring, NOW + 300) else { panic!() };
+            let Checked::Good(mut good) = check(&message, &ring, NOW + 300) else {
+                panic!()
+            };
             assert_eq!(good.request, plain);
             let mut answer = plain.clone();
             answer[2] |= 0x80;
@@ -307,19 +346,33 @@ mod tests {
 
     #[test]
     fn distinguishes_tsig_errors() {
-        let ring =
-            TsigKeys::new([key("k", TsigAlgorithm::Sha256, 1), key("other", TsigAlgorithm::Sha512, 1)]);
+        let ring = TsigKeys::new([
+            key("k", TsigAlgorithm::Sha256, 1),
+            key("other", TsigAlgorithm::Sha512, 1),
+        ]);
         let right = Arc::clone(ring.find(b"\x01k\x00").unwrap());
         let (_, message, _) = request(&right, NOW);
-        assert!(matches!(check(&message, &ring, NOW - 300), Checked::Good(_)));
+        assert!(matches!(
+            check(&message, &ring, NOW - 300),
+            Checked::Good(_)
+        ));
         assert_eq!(error(&message, &ring, NOW - 301), Some(TsigError::BadTime));
         assert_eq!(error(&message, &ring, NOW + 301), Some(TsigError::BadTime));
         let unknown = Arc::new(key("unknown", TsigAlgorithm::Sha256, 1));
-        assert_eq!(error(&request(&unknown, NOW).1, &ring, NOW), Some(TsigError::BadKey));
+        assert_eq!(
+            error(&request(&unknown, NOW).1, &ring, NOW),
+            Some(TsigError::BadKey)
+        );
         let other_algorithm = Arc::new(key("other", TsigAlgorithm::Sha256, 1));
-        assert_eq!(error(&request(&other_algorithm, NOW).1, &ring, NOW), Some(TsigError::BadKey));
+        assert_eq!(
+            error(&request(&other_algorithm, NOW).1, &ring, NOW),
+            Some(TsigError::BadKey)
+        );
         let wrong = Arc::new(key("k", TsigAlgorithm::Sha256, 2));
-        assert_eq!(error(&request(&wrong, NOW).1, &ring, NOW), Some(TsigError::BadSig));
+        assert_eq!(
+            error(&request(&wrong, NOW).1, &ring, NOW),
+            Some(TsigError::BadSig)
+        );
         // A forged time is a bad signature, not a bad time.
         let mut forged = message.clone();
         let time_at = message.len() - 47;
@@ -335,7 +388,10 @@ mod tests {
         let cut = |len: usize, first: u8| {
             let mut tsig = tsig.clone();
             tsig.mac.truncate(len);
-            tsig.mac.iter_mut().take(1).for_each(|octet| *octet ^= first);
+            tsig.mac
+                .iter_mut()
+                .take(1)
+                .for_each(|octet| *octet ^= first);
             let mut message = plain.clone();
             tsig.append(&mut message);
             message
@@ -343,7 +399,10 @@ mod tests {
         assert_eq!(error(&cut(16, 0), &ring, NOW), Some(TsigError::BadTrunc));
         assert_eq!(error(&cut(16, 1), &ring, NOW), Some(TsigError::BadSig));
         for len in [0, 1, 15] {
-            assert!(matches!(check(&cut(len, 0), &ring, NOW), Checked::Malformed), "{len}");
+            assert!(
+                matches!(check(&cut(len, 0), &ring, NOW), Checked::Malformed),
+                "{len}"
+            );
         }
         let mut long = tsig.clone();
         long.mac.push(0);

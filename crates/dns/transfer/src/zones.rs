@@ -24,7 +24,8 @@ pub struct ZoneState {
     pub takes_updates: bool,
     /// The serial of this version.
     pub serial: Serial,
-    /// Whether the serial differs from the one in the zone's image, and replaces that in every answer.
+    /// Whether the serial differs from the one in the zone's image, and replaces that in every
+    /// answer.
     pub moved: bool,
     /// The SOA record of this version.
     pub soa: Vec<u8>,
@@ -37,17 +38,34 @@ pub struct ZoneState {
 impl ZoneState {
     /// The state of a zone that has only its file's version and no history, given its SOA record.
     pub fn new(name: Name, rules: Arc<TransferRules>, soa: Vec<u8>) -> Self {
-        let serial = TransferRecords(&soa).next().and_then(|soa| soa.serial()).unwrap_or_default();
+        let serial = TransferRecords(&soa)
+            .next()
+            .and_then(|soa| soa.serial())
+            .unwrap_or_default();
         let (dynamic, history) = Default::default();
         let takes_updates = false;
-        Self { name, rules, withheld: None, takes_updates, serial, moved: false, soa, dynamic, history }
+        Self {
+            name,
+            rules,
+            withheld: None,
+            takes_updates,
+            serial,
+            moved: false,
+            soa,
+            dynamic,
+            history,
+        }
     }
 
-    /// Whether this client may fetch the zone. `key` is the name of the key that signed the request.
+    /// Whether this client may fetch the zone. `key` is the name of the key that signed the
+    /// request.
     pub fn permits(&self, client: IpAddr, key: Option<&[u8]>) -> bool {
         self.rules.allow.iter().any(|permission| {
             permission.admits(client)
-                && permission.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_wire()))
+                && permission
+                    .key
+                    .as_ref()
+                    .is_none_or(|wanted| key == Some(wanted.as_wire()))
         })
     }
 }
@@ -57,7 +75,8 @@ impl ZoneState {
 pub struct Zones {
     list: Vec<Arc<ZoneState>>,
     keys: Arc<TsigKeys>,
-    /// Whether any zone's serial differs from that in the image. If not, answers need no further check.
+    /// Whether any zone's serial differs from that in the image. If not, answers need no further
+    /// check.
     any_moved: bool,
 }
 
@@ -65,7 +84,11 @@ impl Zones {
     /// Combines the states of all zones, which must be in the order of the image.
     pub fn new(list: Vec<Arc<ZoneState>>, keys: Arc<TsigKeys>) -> Self {
         let any_moved = list.iter().any(|zone| zone.moved);
-        Self { list, keys, any_moved }
+        Self {
+            list,
+            keys,
+            any_moved,
+        }
     }
 
     /// A zone by its number in the image.
@@ -94,6 +117,8 @@ impl Zones {
         if !self.any_moved {
             return None;
         }
-        self.get(number).filter(|zone| zone.moved).map(|zone| zone.serial)
+        self.get(number)
+            .filter(|zone| zone.moved)
+            .map(|zone| zone.serial)
     }
 }

@@ -21,7 +21,8 @@ pub struct Rrset {
 }
 
 impl Rrset {
-    /// Whether two sets have the same TTL and records, in any order. The serial of an SOA record does not count.
+    /// Whether two sets have the same TTL and records, in any order. The serial of an SOA record
+    /// does not count.
     pub fn is_equivalent(&self, other: &Self) -> bool {
         let sorted = |set: &Self| {
             let mut records = set.with_serial(Serial(0)).records;
@@ -103,12 +104,16 @@ impl ZoneUpdates {
 
     /// A changed set.
     pub fn get(&self, name: &[u8], rtype: RecordType) -> Option<&UpdatedSet> {
-        self.at(name).iter().find(|updated| updated.set.rtype == rtype)
+        self.at(name)
+            .iter()
+            .find(|updated| updated.set.rtype == rtype)
     }
 
     /// All changed sets, each with its name.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &UpdatedSet)> {
-        self.names.iter().flat_map(|(name, sets)| sets.iter().map(move |set| (name, set)))
+        self.names
+            .iter()
+            .flat_map(|(name, sets)| sets.iter().map(move |set| (name, set)))
     }
 
     /// How much the sets hold.
@@ -129,10 +134,15 @@ impl ZoneUpdates {
             records: self.size.records + new.records - gone.records,
             octets: self.size.octets + new.octets - gone.octets,
         };
-        let others = self.at(name).iter().filter(|other| other.set.rtype != rtype).cloned();
+        let others = self
+            .at(name)
+            .iter()
+            .filter(|other| other.set.rtype != rtype)
+            .cloned();
         let mut sets: Vec<UpdatedSet> = others.chain(updated).collect();
         sets.sort_by_key(|updated| updated.set.rtype);
-        self.names.set(name, (!sets.is_empty()).then(|| sets.into()));
+        self.names
+            .set(name, (!sets.is_empty()).then(|| sets.into()));
     }
 
     /// Up to `most` names whose sets differ from those of another version.

@@ -9,14 +9,16 @@ use pointsman_wire::{Name, Rcode, RecordType, expand_rdata};
 
 use crate::records::Rrset;
 
-/// Evaluates an update to the zone with the given apex. The last argument returns what the zone has at a name now. The
-/// result is the sets that change, each with its owner, or the response code of a refusal.
+/// Evaluates an update to the zone with the given apex. The last argument returns what the zone has
+/// at a name now. The result is the sets that change, each with its owner, or the response code of
+/// a refusal.
 ///
 /// The implementation, `pointsman_update_eval::evaluate`, is passed in because it depends on Tokio.
 pub type Evaluate =
     fn(&Name, &UpdateMessage, &dyn Fn(&Name) -> NameContents) -> Result<Vec<(Name, Rrset)>, Rcode>;
 
-/// Maximum number of records in the prerequisite section of an update, and separately in its update section.
+/// Maximum number of records in the prerequisite section of an update, and separately in its update
+/// section.
 const RECORDS_MAX: usize = 2000;
 
 /// An update message that was read.
@@ -28,7 +30,8 @@ pub struct UpdateMessage(Message);
 pub struct NameContents {
     /// Its record sets.
     pub sets: Vec<Rrset>,
-    /// The sets that a service provides at the name. Prerequisites see these sets, but changes do not.
+    /// The sets that a service provides at the name. Prerequisites see these sets, but changes do
+    /// not.
     pub given: Vec<Rrset>,
 }
 
@@ -46,7 +49,10 @@ pub struct Deletion {
 impl Deletion {
     /// Whether it deletes all records of a set at its name.
     pub fn empties(&self, set: &Rrset) -> bool {
-        let is_all = self.rdata.as_ref().is_none_or(|rdata| set.records.iter().all(|record| record == rdata));
+        let is_all = self
+            .rdata
+            .as_ref()
+            .is_none_or(|rdata| set.records.iter().all(|record| record == rdata));
         [RecordType::ANY, set.rtype].contains(&self.rtype) && !set.records.is_empty() && is_all
     }
 }
@@ -80,7 +86,12 @@ impl UpdateMessage {
     /// The names and types that the message changes; [`RecordType::ANY`] for all types of a name.
     pub fn changes(&self) -> impl Iterator<Item = (Name, RecordType)> {
         let each = self.0.updates().iter();
-        each.filter_map(|record| Some((name_of(&record.name)?, RecordType(record.record_type().into()))))
+        each.filter_map(|record| {
+            Some((
+                name_of(&record.name)?,
+                RecordType(record.record_type().into()),
+            ))
+        })
     }
 
     /// The changes that delete records.

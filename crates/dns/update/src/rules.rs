@@ -23,8 +23,9 @@ pub struct Sender {
 impl Sender {
     /// Whether a rule is for this sender.
     pub fn is_subject_of(&self, rule: &UpdateRule) -> bool {
-        let is_within =
-            |prefix: pointsman_base::Prefix| self.address.is_some_and(|address| prefix.contains(address));
+        let is_within = |prefix: pointsman_base::Prefix| {
+            self.address.is_some_and(|address| prefix.contains(address))
+        };
         rule.from.is_none_or(is_within) && (rule.key.is_none() || rule.key == self.key)
     }
 }
@@ -40,25 +41,30 @@ impl fmt::Display for Sender {
 }
 
 fn allows(rule: &UpdateRule, zone: &Name, name: &Name, rtype: RecordType) -> bool {
-    let fits_type =
-        if rule.types.is_empty() { !OF_THE_ZONE.contains(&rtype) } else { rule.types.contains(&rtype) };
+    let fits_type = if rule.types.is_empty() {
+        !OF_THE_ZONE.contains(&rtype)
+    } else {
+        rule.types.contains(&rtype)
+    };
     let full = name.to_string();
     let apex = zone.to_string();
     let relative = if name == zone {
         "@"
     } else {
-        full.strip_suffix(apex.as_str()).map_or(full.as_str(), |head| head.trim_end_matches('.'))
+        full.strip_suffix(apex.as_str())
+            .map_or(full.as_str(), |head| head.trim_end_matches('.'))
     };
     let full = full.trim_end_matches('.');
     let fits = |pattern: &String| {
         let pattern = pattern.trim_end_matches('.').to_ascii_lowercase();
-        matches(pattern.as_bytes(), full.as_bytes()) || matches(pattern.as_bytes(), relative.as_bytes())
+        matches(pattern.as_bytes(), full.as_bytes())
+            || matches(pattern.as_bytes(), relative.as_bytes())
     };
     fits_type && (rule.names.is_empty() || rule.names.iter().any(fits))
 }
 
-/// The first change that a sender may not make, as text; `None` if it may make all of them. `there`: the types that a name
-/// has, for a change that deletes all of them.
+/// The first change that a sender may not make, as text; `None` if it may make all of them.
+/// `there`: the types that a name has, for a change that deletes all of them.
 pub fn refused(
     rules: &[UpdateRule],
     zone: &Name,
@@ -66,23 +72,32 @@ pub fn refused(
     request: &UpdateMessage,
     there: &dyn Fn(&Name) -> Vec<RecordType>,
 ) -> Option<String> {
-    let own: Vec<&UpdateRule> = rules.iter().filter(|rule| sender.is_subject_of(rule)).collect();
-    let who = if sender.key.is_some() { "the key" } else { "the client" };
+    let own: Vec<&UpdateRule> = rules
+        .iter()
+        .filter(|rule| sender.is_subject_of(rule))
+        .collect();
+    let who = if sender.key.is_some() {
+        "the key"
+    } else {
+        "the client"
+    };
     if own.is_empty() {
         return Some(format!("{who} {sender} may not change {zone}"));
     }
     let mut changes = request.changes().flat_map(|(name, rtype)| {
         let types = match rtype {
             // The zone's own records stay when everything is deleted at its apex.
-            RecordType::ANY if name == *zone => {
-                there(&name).into_iter().filter(|rtype| !OF_THE_ZONE.contains(rtype)).collect()
-            }
+            RecordType::ANY if name == *zone => there(&name)
+                .into_iter()
+                .filter(|rtype| !OF_THE_ZONE.contains(rtype))
+                .collect(),
             RecordType::ANY => there(&name),
             rtype => vec![rtype],
         };
         types.into_iter().map(move |rtype| (name.clone(), rtype))
     });
-    let change = changes.find(|(name, rtype)| !own.iter().any(|rule| allows(rule, zone, name, *rtype)));
+    let change =
+        changes.find(|(name, rtype)| !own.iter().any(|rule| allows(rule, zone, name, *rtype)));
     change.map(|(name, rtype)| format!("{who} {sender} may not change {name} {rtype}"))
 }
 
@@ -91,9 +106,9 @@ fn matches(pattern: &[u8], text: &[u8]) -> bool {
     match pattern.split_first() {
         None => text.is_empty(),
         Some((b'*', rest)) => (1..=text.len()).any(|taken| matches(rest, &text[taken..])),
-        Some((octet, rest)) => {
-            text.split_first().is_some_and(|(first, text)| first == octet && matches(rest, text))
-        }
+        Some((octet, rest)) => text
+            .split_first()
+            .is_some_and(|(first, text)| first == octet && matches(rest, text)),
     }
 }
 
@@ -105,8 +120,12 @@ mod tests {
     fn patterns_name_what_a_key_may_change() {
         let zone = Name::parse("x.test").unwrap();
         let allows = |pattern: &str, name: &str| {
-            let rule =
-                UpdateRule { key: None, from: None, names: vec![pattern.to_owned()], types: Vec::new() };
+            let rule = UpdateRule {
+                key: None,
+                from: None,
+                names: vec![pattern.to_owned()],
+                types: Vec::new(),
+            };
             allows(&rule, &zone, &Name::parse(name).unwrap(), RecordType::TXT)
         };
         assert!(allows("_acme-challenge.*", "_acme-challenge.x.test"));
@@ -129,7 +148,17 @@ mod tests {
             types: types.to_vec(),
         };
         assert!(!allows(&rule(&[]), &zone, &zone, RecordType::NS));
-        assert!(allows(&rule(&[RecordType::NS]), &zone, &zone, RecordType::NS));
-        assert!(!allows(&rule(&[RecordType::TXT]), &zone, &zone, RecordType::A));
+        assert!(allows(
+            &rule(&[RecordType::NS]),
+            &zone,
+            &zone,
+            RecordType::NS
+        ));
+        assert!(!allows(
+            &rule(&[RecordType::TXT]),
+            &zone,
+            &zone,
+            RecordType::A
+        ));
     }
 }

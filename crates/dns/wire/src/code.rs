@@ -1,5 +1,5 @@
-//! DNS codes and their mnemonics: record types, classes, opcodes, response codes (IANA "Domain Name System (DNS)
-//! Parameters").
+//! DNS codes and their mnemonics: record types, classes, opcodes, response codes (IANA "Domain Name
+//! System (DNS) Parameters").
 
 use std::fmt;
 
@@ -54,7 +54,8 @@ mnemonics! { RecordType {
     NXNAME = 128 "NXNAME", TKEY = 249 "TKEY", TSIG = 250 "TSIG", IXFR = 251 "IXFR", AXFR = 252 "AXFR",
     MAILB = 253 "MAILB", MAILA = 254 "MAILA", ANY = 255 "ANY", URI = 256 "URI", CAA = 257 "CAA",
     RESINFO = 261 "RESINFO", WALLET = 262 "WALLET",
-    // Never sent in a message. The number is in the private-use range, and PowerDNS also uses it for ALIAS.
+    // Never sent in a message. The number is in the private-use range, and PowerDNS also uses it
+    // for ALIAS.
     ALIAS = 65401 "ALIAS",
 } }
 
@@ -105,7 +106,10 @@ impl Class {
 }
 
 fn find<T: Copy>(named: &[(T, &str)], text: &[u8]) -> Option<T> {
-    named.iter().find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(text)).map(|(value, _)| *value)
+    named
+        .iter()
+        .find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(text))
+        .map(|(value, _)| *value)
 }
 
 /// The number in `TYPE65280` or `CLASS32` (RFC 3597 §5).
@@ -161,14 +165,26 @@ mod tests {
         assert_eq!(RecordType::parse(b"TYPE65280"), Some(RecordType(65280)));
         assert_eq!(RecordType::parse(b"type1"), Some(RecordType::A));
         assert_eq!(RecordType(65280).to_string(), "TYPE65280");
-        for bad in ["TYPE", "TYPE65536", "TYPE-1", "TYPE1x", "TYPE000001", "B", ""] {
+        for bad in [
+            "TYPE",
+            "TYPE65536",
+            "TYPE-1",
+            "TYPE1x",
+            "TYPE000001",
+            "B",
+            "",
+        ] {
             assert_eq!(RecordType::parse(bad.as_bytes()), None, "{bad}");
         }
     }
 
     #[test]
     fn knows_types_that_no_zone_holds() {
-        assert!(RecordType::OPT.is_meta() && RecordType::AXFR.is_meta() && RecordType::NXNAME.is_meta());
-        assert!(!RecordType::A.is_meta() && !RecordType::URI.is_meta() && !RecordType(65280).is_meta());
+        assert!(
+            RecordType::OPT.is_meta() && RecordType::AXFR.is_meta() && RecordType::NXNAME.is_meta()
+        );
+        assert!(
+            !RecordType::A.is_meta() && !RecordType::URI.is_meta() && !RecordType(65280).is_meta()
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Prints a message exactly as `dig` does, including tabs, so that scripts can read either: header, OPT
-//! pseudo section, question, sections. Long data is not split into pieces (like `dig +nosplit`).
+//! Prints a message exactly as `dig` does, including tabs, so that scripts can read either: header,
+//! OPT pseudo section, question, sections. Long data is not split into pieces (like
+//! `dig +nosplit`).
 
 use std::fmt::{self, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -17,9 +18,16 @@ const TAB: usize = 8;
 
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, ";; ->>HEADER<<- opcode: {}, status: {}, id: {}", self.opcode(), self.rcode(), self.id)?;
+        writeln!(
+            f,
+            ";; ->>HEADER<<- opcode: {}, status: {}, id: {}",
+            self.opcode(),
+            self.rcode(),
+            self.id
+        )?;
         f.write_str(";; flags:")?;
-        self.flag_names().try_for_each(|word| write!(f, " {word}"))?;
+        self.flag_names()
+            .try_for_each(|word| write!(f, " {word}"))?;
         let [answers, authorities, additionals] = &self.sections;
         writeln!(
             f,
@@ -44,17 +52,34 @@ impl fmt::Display for Message {
             line.put(TYPE_COLUMN, rtype)?;
             line.end()?;
         }
-        for (section, title) in self.sections.iter().zip(["ANSWER", "AUTHORITY", "ADDITIONAL"]) {
+        for (section, title) in self
+            .sections
+            .iter()
+            .zip(["ANSWER", "AUTHORITY", "ADDITIONAL"])
+        {
             if !section.is_empty() {
                 writeln!(f, "\n;; {title} SECTION:")?;
             }
-            for MessageRecord { owner, rtype, class, ttl, rdata } in section {
+            for MessageRecord {
+                owner,
+                rtype,
+                class,
+                ttl,
+                rdata,
+            } in section
+            {
                 let mut line = Columns::new(f);
                 line.put(0, &ShowName(owner))?;
                 line.put(TTL_COLUMN, ttl)?;
                 line.put(CLASS_COLUMN, class)?;
                 line.put(TYPE_COLUMN, rtype)?;
-                line.put(DATA_COLUMN, &ShowRdata { rtype: *rtype, rdata })?;
+                line.put(
+                    DATA_COLUMN,
+                    &ShowRdata {
+                        rtype: *rtype,
+                        rdata,
+                    },
+                )?;
                 line.end()?;
             }
         }
@@ -71,7 +96,9 @@ impl fmt::Display for Opt {
             write!(f, " MBZ: {unknown:#06x},")?;
         }
         writeln!(f, " udp: {}", self.payload)?;
-        self.options.iter().try_for_each(|(code, value)| write_option(*code, value, f))
+        self.options
+            .iter()
+            .try_for_each(|(code, value)| write_option(*code, value, f))
     }
 }
 
@@ -110,8 +137,14 @@ fn write_option(code: u16, value: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Res
                 option_code::NSID => f.write_str("; NSID:")?,
                 _ => write!(f, "; OPT={code}:")?,
             }
-            value.iter().try_for_each(|octet| write!(f, " {octet:02x}"))?;
-            if value.is_empty() { writeln!(f) } else { writeln!(f, " (\"{}\")", printable(value)) }
+            value
+                .iter()
+                .try_for_each(|octet| write!(f, " {octet:02x}"))?;
+            if value.is_empty() {
+                writeln!(f)
+            } else {
+                writeln!(f, " (\"{}\")", printable(value))
+            }
         }
     }
 }
@@ -133,7 +166,15 @@ fn subnet(family: u8, address: &[u8]) -> Option<String> {
 }
 
 fn printable(text: &[u8]) -> String {
-    text.iter().map(|octet| if (b' '..=b'~').contains(octet) { char::from(*octet) } else { '.' }).collect()
+    text.iter()
+        .map(|octet| {
+            if (b' '..=b'~').contains(octet) {
+                char::from(*octet)
+            } else {
+                '.'
+            }
+        })
+        .collect()
 }
 
 /// The meanings of extended errors, by number (IANA "Extended DNS Error Codes").
@@ -200,7 +241,12 @@ mod tests {
     use crate::{Message, Name, RecordType, ask};
 
     fn reply(name: &str, options: &[u8]) -> String {
-        let mut reply = ask(4711, &Name::parse(name).unwrap(), RecordType::MX, Some(1232));
+        let mut reply = ask(
+            4711,
+            &Name::parse(name).unwrap(),
+            RecordType::MX,
+            Some(1232),
+        );
         reply[2] = 0x85;
         reply[7] = 1;
         let mut opt = reply.split_off(reply.len() - 11);
@@ -251,7 +297,10 @@ www.example.\t\t300\tIN\tMX\t10 mail.example.
             "; EDE: 3 (Stale Answer): (old)",
             "; OPT=65001: ff (\".\")",
         ] {
-            assert!(shown.lines().any(|shown| shown == line), "{line} in\n{shown}");
+            assert!(
+                shown.lines().any(|shown| shown == line),
+                "{line} in\n{shown}"
+            );
         }
     }
 }

@@ -4,21 +4,29 @@ use std::fmt;
 
 use data_encoding::{BASE32HEX_NOPAD, BASE64, HEXUPPER, HEXUPPER_PERMISSIVE};
 
-/// Decodes hexadecimal digits and appends the octets. Returns whether all digits were valid and their number
-/// was even.
+/// Decodes hexadecimal digits and appends the octets. Returns whether all digits were valid and
+/// their number was even.
 pub fn from_hex(text: &[u8], out: &mut Vec<u8>) -> bool {
-    HEXUPPER_PERMISSIVE.decode(text).map(|octets| out.extend(octets)).is_ok()
+    HEXUPPER_PERMISSIVE
+        .decode(text)
+        .map(|octets| out.extend(octets))
+        .is_ok()
 }
 
 /// Decodes Base64 and appends the octets. Returns whether the text was valid.
 pub(crate) fn append_base64(text: &[u8], out: &mut Vec<u8>) -> bool {
-    pointsman_base::from_base64(text).map(|octets| out.extend(octets)).is_some()
+    pointsman_base::from_base64(text)
+        .map(|octets| out.extend(octets))
+        .is_some()
 }
 
-/// Decodes Base32 with the extended hex alphabet and without padding (RFC 5155 §3.3), and appends the octets. Returns
-/// whether the text was valid.
+/// Decodes Base32 with the extended hex alphabet and without padding (RFC 5155 §3.3), and appends
+/// the octets. Returns whether the text was valid.
 pub(crate) fn from_base32(text: &[u8], out: &mut Vec<u8>) -> bool {
-    BASE32HEX_NOPAD.decode(&text.to_ascii_uppercase()).map(|octets| out.extend(octets)).is_ok()
+    BASE32HEX_NOPAD
+        .decode(&text.to_ascii_uppercase())
+        .map(|octets| out.extend(octets))
+        .is_ok()
 }
 
 pub(crate) fn write_hex(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {

@@ -1,4 +1,5 @@
-//! The parts of each type's RDATA: one table for reading, writing, checking and compressing records.
+//! The parts of each type's RDATA: one table for reading, writing, checking and compressing
+//! records.
 
 use super::{NAME_OCTETS_MAX, RecordType, name_len};
 
@@ -104,7 +105,9 @@ impl RecordType {
             Self::DNAME | Self::ALIAS => &[Name],
             Self::DS | Self::CDS => &[Short, Algorithm, Octet, Hex],
             Self::SSHFP => &[Octet, Octet, Hex],
-            Self::RRSIG | Self::SIG => &[Type, Algorithm, Octet, Long, Moment, Moment, Short, Name, Base64],
+            Self::RRSIG | Self::SIG => &[
+                Type, Algorithm, Octet, Long, Moment, Moment, Short, Name, Base64,
+            ],
             Self::NSEC => &[Name, Types],
             Self::DNSKEY | Self::CDNSKEY => &[Short, Octet, Algorithm, Base64],
             Self::NSEC3 => &[Octet, Octet, Short, Salt, Hash, Types],
@@ -127,8 +130,8 @@ impl RecordType {
         })
     }
 
-    /// The offset in the RDATA of the name whose records go into the additional section, in NS (RFC 1035
-    /// §3.3.11), MX (§3.3.9), SRV (RFC 2782), SVCB and HTTPS (RFC 9460 §4.1) records.
+    /// The offset in the RDATA of the name whose records go into the additional section, in NS (RFC
+    /// 1035 §3.3.11), MX (§3.3.9), SRV (RFC 2782), SVCB and HTTPS (RFC 9460 §4.1) records.
     pub fn target_at(self) -> Option<usize> {
         match self {
             Self::NS => Some(0),
@@ -138,8 +141,8 @@ impl RecordType {
         }
     }
 
-    /// The record types of the target that go into the additional section: addresses, and further service bindings
-    /// (RFC 9460 §4.1).
+    /// The record types of the target that go into the additional section: addresses, and further
+    /// service bindings (RFC 9460 §4.1).
     pub fn additional_types(self) -> &'static [Self] {
         match self {
             Self::SVCB => &[Self::A, Self::AAAA, Self::SVCB],
@@ -155,8 +158,8 @@ impl RecordType {
 }
 
 impl Field {
-    /// How many octets this part takes at the start of `rest`, which extends to the end of the RDATA; `None`
-    /// if they are not valid.
+    /// How many octets this part takes at the start of `rest`, which extends to the end of the
+    /// RDATA; `None` if they are not valid.
     pub fn len(self, rest: &[u8]) -> Option<usize> {
         let prefixed = || rest.first().map(|len| usize::from(*len) + 1);
         let len = match self {
@@ -172,7 +175,10 @@ impl Field {
             Self::Hash => prefixed().filter(|len| *len > 1)?,
             Self::Tag => {
                 let len = prefixed().filter(|len| *len > 1)?;
-                rest.get(1..len)?.iter().all(u8::is_ascii_alphanumeric).then_some(len)?
+                rest.get(1..len)?
+                    .iter()
+                    .all(u8::is_ascii_alphanumeric)
+                    .then_some(len)?
             }
             Self::Texts => {
                 let mut at = 0;
@@ -207,8 +213,8 @@ impl Field {
     }
 }
 
-/// Splits an RDATA with uncompressed names into its parts; `None` if it is not a whole RDATA of this type, or
-/// if the type is unknown.
+/// Splits an RDATA with uncompressed names into its parts; `None` if it is not a whole RDATA of
+/// this type, or if the type is unknown.
 pub fn split_rdata(rtype: RecordType, rdata: &[u8]) -> Option<Vec<(Field, &[u8])>> {
     let mut parts = Vec::new();
     let mut rest = rdata;
@@ -220,8 +226,8 @@ pub fn split_rdata(rtype: RecordType, rdata: &[u8]) -> Option<Vec<(Field, &[u8])
     rest.is_empty().then_some(parts)
 }
 
-/// Appends an RDATA from inside a message, with its names uncompressed. The data of unknown types is copied
-/// unchanged.
+/// Appends an RDATA from inside a message, with its names uncompressed. The data of unknown types
+/// is copied unchanged.
 ///
 /// `None` if it is not a whole RDATA of this type, or if a name in it cannot be read.
 pub fn expand_rdata(
@@ -251,9 +257,9 @@ pub fn expand_rdata(
     (at == end).then_some(())
 }
 
-/// Reads a name in a message and appends it uncompressed, with upper and lower case as it is. Returns how
-/// many octets the name takes at `at`. Pointers must point backwards, so that reading always ends (RFC 1035
-/// §4.1.4: "a prior occurrence").
+/// Reads a name in a message and appends it uncompressed, with upper and lower case as it is.
+/// Returns how many octets the name takes at `at`. Pointers must point backwards, so that reading
+/// always ends (RFC 1035 §4.1.4: "a prior occurrence").
 pub(crate) fn expand_name(message: &[u8], at: usize, out: &mut Vec<u8>) -> Option<usize> {
     let start = out.len();
     let mut here = at;
@@ -295,7 +301,9 @@ mod tests {
     #[test]
     fn only_old_types_compress() {
         for rtype in RecordType::mnemonics().filter_map(|text| RecordType::parse(text.as_bytes())) {
-            let compresses = rtype.fields().is_some_and(|fields| fields.contains(&Field::OldName));
+            let compresses = rtype
+                .fields()
+                .is_some_and(|fields| fields.contains(&Field::OldName));
             let old = matches!(
                 rtype,
                 RecordType::NS
@@ -311,7 +319,13 @@ mod tests {
 
     #[test]
     fn a_target_starts_where_the_table_says() {
-        for rtype in [RecordType::NS, RecordType::MX, RecordType::SRV, RecordType::SVCB, RecordType::HTTPS] {
+        for rtype in [
+            RecordType::NS,
+            RecordType::MX,
+            RecordType::SRV,
+            RecordType::SVCB,
+            RecordType::HTTPS,
+        ] {
             let mut at = 0;
             for field in rtype.fields().unwrap() {
                 if field.is_name() {

@@ -1,5 +1,5 @@
-//! Parts of records that describe hosts: gateways of IPSECKEY (RFC 4025), relays of AMTRELAY (RFC 8777), host
-//! identities of HIP (RFC 8005).
+//! Parts of records that describe hosts: gateways of IPSECKEY (RFC 4025), relays of AMTRELAY (RFC
+//! 8777), host identities of HIP (RFC 8005).
 
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -8,7 +8,8 @@ use super::encoding::{append_base64, from_hex, write_base64, write_hex};
 use super::raw::{ShowName, append_name, name_len};
 use super::words::{Word, Words};
 
-/// Flag in the relay type octet: the relay may be contacted without a discovery message first (RFC 8777 §4.2.2).
+/// Flag in the relay type octet: the relay may be contacted without a discovery message first (RFC
+/// 8777 §4.2.2).
 const DISCOVERY: u8 = 0x80;
 /// Length of what precedes a host's tag: the tag's length, the algorithm, the key's length.
 const HOST_HEAD: usize = 4;
@@ -66,12 +67,16 @@ pub(super) fn parse_host<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> R
     out.extend([0, algorithm, 0, 0]);
     let tag = next(words)?;
     let is_hex = from_hex(tag.text, out);
-    let tag_len = u8::try_from(out.len() - start - HOST_HEAD).ok().filter(|len| is_hex && *len > 0);
+    let tag_len = u8::try_from(out.len() - start - HOST_HEAD)
+        .ok()
+        .filter(|len| is_hex && *len > 0);
     out[start] = tag_len.ok_or_else(|| format!("`{}` is not a tag in hexadecimal", tag.shown()))?;
     let key = next(words)?;
     let key_at = out.len();
     let is_key = append_base64(key.text, out);
-    let key_len = u16::try_from(out.len() - key_at).ok().filter(|len| is_key && *len > 0);
+    let key_len = u16::try_from(out.len() - key_at)
+        .ok()
+        .filter(|len| is_key && *len > 0);
     let key_len = key_len.ok_or_else(|| format!("`{}` is not a key in base 64", key.shown()))?;
     out[start + 2..start + HOST_HEAD].copy_from_slice(&key_len.to_be_bytes());
     Ok(())
@@ -79,14 +84,18 @@ pub(super) fn parse_host<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> R
 
 /// Writes what [`parse_gateway`] reads.
 pub(super) fn write_gateway(octets: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let [kind, algorithm, address @ ..] = octets else { return Err(fmt::Error) };
+    let [kind, algorithm, address @ ..] = octets else {
+        return Err(fmt::Error);
+    };
     write!(f, "{kind} {algorithm} ")?;
     write_address(address, *kind, f)
 }
 
 /// Writes what [`parse_relay`] reads.
 pub(super) fn write_relay(octets: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let [first, address @ ..] = octets else { return Err(fmt::Error) };
+    let [first, address @ ..] = octets else {
+        return Err(fmt::Error);
+    };
     let kind = first & !DISCOVERY;
     write!(f, "{} {kind} ", first >> 7)?;
     write_address(address, kind, f)
@@ -94,8 +103,12 @@ pub(super) fn write_relay(octets: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Res
 
 /// Writes what [`parse_host`] reads.
 pub(super) fn write_host(octets: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let [tag_len, algorithm, _, _, rest @ ..] = octets else { return Err(fmt::Error) };
-    let (tag, key) = rest.split_at_checked(usize::from(*tag_len)).ok_or(fmt::Error)?;
+    let [tag_len, algorithm, _, _, rest @ ..] = octets else {
+        return Err(fmt::Error);
+    };
+    let (tag, key) = rest
+        .split_at_checked(usize::from(*tag_len))
+        .ok_or(fmt::Error)?;
     write!(f, "{algorithm} ")?;
     write_hex(tag, f)?;
     f.write_str(" ")?;
@@ -107,8 +120,8 @@ fn next<'a>(words: &mut impl Words<'a>) -> Result<Word<'a>, String> {
     words.next_word()?.ok_or_else(String::new)
 }
 
-/// The length of an address by its type. RFC 4025 §2.3 and RFC 8777 §4.2.3 have the same types: none, an IPv4
-/// address, an IPv6 address, a name.
+/// The length of an address by its type. RFC 4025 §2.3 and RFC 8777 §4.2.3 have the same types:
+/// none, an IPv4 address, an IPv6 address, a name.
 fn address_len(kind: u8, rest: &[u8]) -> Option<usize> {
     match kind {
         0 => Some(0),
@@ -119,22 +132,40 @@ fn address_len(kind: u8, rest: &[u8]) -> Option<usize> {
     }
 }
 
-fn parse_address(kind: u8, word: &Word<'_>, origin: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+fn parse_address(
+    kind: u8,
+    word: &Word<'_>,
+    origin: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), String> {
     let text = std::str::from_utf8(word.text).unwrap_or_default();
     let wrong = |what: &str| format!("`{}` is not {what}, as type {kind} requires", word.shown());
     match kind {
         0 if text == "." => {}
         0 => return Err(wrong("`.`")),
-        1 => out.extend(text.parse::<Ipv4Addr>().map_err(|_| wrong("an IPv4 address"))?.octets()),
-        2 => out.extend(text.parse::<Ipv6Addr>().map_err(|_| wrong("an IPv6 address"))?.octets()),
-        3 => append_name(word.text, origin, out).map_err(|why| format!("`{}`: {why}", word.shown()))?,
+        1 => out.extend(
+            text.parse::<Ipv4Addr>()
+                .map_err(|_| wrong("an IPv4 address"))?
+                .octets(),
+        ),
+        2 => out.extend(
+            text.parse::<Ipv6Addr>()
+                .map_err(|_| wrong("an IPv6 address"))?
+                .octets(),
+        ),
+        3 => append_name(word.text, origin, out)
+            .map_err(|why| format!("`{}`: {why}", word.shown()))?,
         _ => return Err(format!("{kind} is not a type from 0 to 3")),
     }
     Ok(())
 }
 
 fn write_address(address: &[u8], kind: u8, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    match (kind, address.first_chunk::<4>(), address.first_chunk::<16>()) {
+    match (
+        kind,
+        address.first_chunk::<4>(),
+        address.first_chunk::<16>(),
+    ) {
         (0, ..) => f.write_str("."),
         (1, Some(octets), _) => write!(f, "{}", Ipv4Addr::from(*octets)),
         (2, _, Some(octets)) => write!(f, "{}", Ipv6Addr::from(*octets)),

@@ -7,9 +7,9 @@ const MIX_B: u64 = 0xb7e1_5162_8aed_2a6b;
 
 /// Hashes a name in lower-cased wire form, sixteen octets at a time.
 ///
-/// It multiplies and folds like wyhash: a name of usual length takes two multiplications, a fifth of what the
-/// standard library's keyed hash costs. It needs no key: the index holds only names that the operator has
-/// configured, so clients cannot cause collisions.
+/// It multiplies and folds like wyhash: a name of usual length takes two multiplications, a fifth
+/// of what the standard library's keyed hash costs. It needs no key: the index holds only names
+/// that the operator has configured, so clients cannot cause collisions.
 #[inline]
 pub fn hash_name(name: &[u8]) -> u64 {
     let len = name.len();
@@ -25,7 +25,9 @@ pub fn hash_name(name: &[u8]) -> u64 {
     } else if len >= 8 {
         state = fold(word(name, 0) ^ MIX_A, word(name, len - 8) ^ state);
     } else {
-        let short = name.iter().fold(0, |value, octet| value << 8 | u64::from(*octet));
+        let short = name
+            .iter()
+            .fold(0, |value, octet| value << 8 | u64::from(*octet));
         state = fold(short ^ MIX_A, state);
     }
     fold(state, MIX_B)
@@ -61,7 +63,10 @@ mod tests {
             buckets[(hash >> 54) as usize] += 1;
         }
         // 98 expected in each; six standard deviations.
-        assert!(buckets.iter().all(|count| (38..=158).contains(count)), "{buckets:?}");
+        assert!(
+            buckets.iter().all(|count| (38..=158).contains(count)),
+            "{buckets:?}"
+        );
     }
 
     #[test]

@@ -41,12 +41,18 @@ mod tests {
             assert_eq!(name.to_string(), asked);
         }
         let name = Name::parse("www.bücher.test").unwrap();
-        assert_eq!(to_unicode(name.as_wire()).as_deref(), Some("www.bücher.test."));
+        assert_eq!(
+            to_unicode(name.as_wire()).as_deref(),
+            Some("www.bücher.test.")
+        );
         assert_eq!(to_unicode(Name::parse("www.test").unwrap().as_wire()), None);
     }
 
     #[test]
     fn octets_that_are_written_as_such_stay() {
-        assert_eq!(Name::parse(r"b\195\188cher.test").unwrap().to_string(), r"b\195\188cher.test.");
+        assert_eq!(
+            Name::parse(r"b\195\188cher.test").unwrap().to_string(),
+            r"b\195\188cher.test."
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! An index that finds names by their hash.
 
-/// Maps the hash of a name to a number that identifies it. The caller keeps the names themselves. A slot
-/// takes eight octets, so that a probe and the slots next to it share a cache line.
+/// Maps the hash of a name to a number that identifies it. The caller keeps the names themselves. A
+/// slot takes eight octets, so that a probe and the slots next to it share a cache line.
 #[derive(Clone, Default)]
 pub struct NameIndex {
     slots: Vec<Slot>,
@@ -22,7 +22,10 @@ impl NameIndex {
     /// Creates an index that has room for this many names without growing.
     #[inline]
     pub fn with_capacity(names: usize) -> Self {
-        Self { slots: vec![Slot::default(); slots_for(names)], len: 0 }
+        Self {
+            slots: vec![Slot::default(); slots_for(names)],
+            len: 0,
+        }
     }
 
     /// Number of names.
@@ -43,12 +46,13 @@ impl NameIndex {
         self.slots.len() * size_of::<Slot>()
     }
 
-    /// The number of the name with this hash for which `matches` returns true. About once in four billion, `matches`
-    /// is called for a different name, of which half of the hash is the same.
+    /// The number of the name with this hash for which `matches` returns true. About once in four
+    /// billion, `matches` is called for a different name, of which half of the hash is the same.
     #[inline]
     pub fn find(&self, hash: u64, matches: impl Fn(u32) -> bool) -> Option<u32> {
         let mut at = self.home(hash);
-        // There is always a free slot where the search ends. The bound is for an index without any slots.
+        // There is always a free slot where the search ends. The bound is for an index without any
+        // slots.
         for _ in 0..self.slots.len() {
             let slot = self.slots.get(at)?;
             if slot.value == 0 {
@@ -57,13 +61,17 @@ impl NameIndex {
             if slot.tag == hash as u32 && matches(slot.value - 1) {
                 return Some(slot.value - 1);
             }
-            at = if at + 1 == self.slots.len() { 0 } else { at + 1 };
+            at = if at + 1 == self.slots.len() {
+                0
+            } else {
+                at + 1
+            };
         }
         None
     }
 
-    /// Adds a name that is not in the index yet. When free slots run short, their number doubles, and
-    /// `hash_of` is called for the hash of each name that moves.
+    /// Adds a name that is not in the index yet. When free slots run short, their number doubles,
+    /// and `hash_of` is called for the hash of each name that moves.
     ///
     /// The number must be below `u32::MAX`.
     #[inline]
@@ -82,9 +90,16 @@ impl NameIndex {
     fn place(&mut self, hash: u64, value: u32) {
         let mut at = self.home(hash);
         while self.slots[at].value != 0 {
-            at = if at + 1 == self.slots.len() { 0 } else { at + 1 };
+            at = if at + 1 == self.slots.len() {
+                0
+            } else {
+                at + 1
+            };
         }
-        self.slots[at] = Slot { tag: hash as u32, value };
+        self.slots[at] = Slot {
+            tag: hash as u32,
+            value,
+        };
         self.len += 1;
     }
 

@@ -1,8 +1,9 @@
 //! DNS names, records and messages in wire format, and their conversion to and from text.
 //!
-//! The crate does no I/O. [`Query`], [`Writer`] and the lookups in [`NameIndex`] and [`NameMap`] are on the query path
-//! and do not allocate. Malformed input gives an error, never a panic. A [`Name`] is always absolute, uncompressed and
-//! in lower case. [`Message`] allocates freely, and is for code outside the query path.
+//! The crate does no I/O. [`Query`], [`Writer`] and the lookups in [`NameIndex`] and [`NameMap`]
+//! are on the query path and do not allocate. Malformed input gives an error, never a panic. A
+//! [`Name`] is always absolute, uncompressed and in lower case. [`Message`] allocates freely, and
+//! is for code outside the query path.
 
 mod code;
 mod dig;
@@ -39,8 +40,8 @@ pub use name_map::{Cursor, NameMap};
 pub use option::{CLIENT_COOKIE_OCTETS, ClientSubnet, Cookie, Malformed, Options, option_code};
 pub use query::{Edns, HEADER_OCTETS, Query, QueryFault, Question};
 pub use raw::{
-    LABEL_OCTETS_MAX, NAME_OCTETS_MAX, NameError, ShowName, append_name, is_at_or_under, is_wildcard,
-    label_count, name_len, parent, suffixes,
+    LABEL_OCTETS_MAX, NAME_OCTETS_MAX, NameError, ShowName, append_name, is_at_or_under,
+    is_wildcard, label_count, name_len, parent, suffixes,
 };
 pub use rdata::{ShowRdata, parse_rdata};
 pub use tsig::{MalformedTsig, Tsig};

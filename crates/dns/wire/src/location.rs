@@ -21,15 +21,23 @@ pub(super) fn wire_len(rest: &[u8]) -> Option<usize> {
 pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result<(), String> {
     let latitude = angle(words, 90, [b'N', b'S'])?;
     let longitude = angle(words, 180, [b'E', b'W'])?;
-    let altitude = words.next_word()?.ok_or("the LOC record needs an altitude, such as 12.00m")?;
+    let altitude = words
+        .next_word()?
+        .ok_or("the LOC record needs an altitude, such as 12.00m")?;
     let altitude = centimetres(&altitude)? + DEEPEST;
-    let altitude =
-        u32::try_from(altitude).map_err(|_| "the altitude is not between -100000m and 42849672.95m")?;
+    let altitude = u32::try_from(altitude)
+        .map_err(|_| "the altitude is not between -100000m and 42849672.95m")?;
     let mut sizes = [0; 3];
     for (size, default) in sizes.iter_mut().zip(DEFAULTS) {
-        let metres = words.next_word()?.map(|word| centimetres(&word)).transpose()?;
+        let metres = words
+            .next_word()?
+            .map(|word| centimetres(&word))
+            .transpose()?;
         let metres = metres.map_or(Ok(default), u64::try_from);
-        *size = metres.ok().and_then(pack).ok_or("sizes and precisions must be between 0m and 90000000m")?;
+        *size = metres
+            .ok()
+            .and_then(pack)
+            .ok_or("sizes and precisions must be between 0m and 90000000m")?;
     }
     out.push(0);
     out.extend(sizes);
@@ -45,7 +53,9 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
         return Err(fmt::Error);
     };
     let (values, _) = rest.as_chunks::<4>();
-    let [latitude, longitude, altitude] = values else { return Err(fmt::Error) };
+    let [latitude, longitude, altitude] = values else {
+        return Err(fmt::Error);
+    };
     for (value, [plus, minus]) in [(latitude, ['N', 'S']), (longitude, ['E', 'W'])] {
         let value = u32::from_be_bytes(*value);
         let off = value.abs_diff(MIDDLE);
@@ -53,11 +63,21 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
         let degrees = off / 3_600_000;
         let minutes = off / 60_000 % 60;
         let millis = off % 60_000;
-        write!(f, "{degrees} {minutes} {}.{:03} {side} ", millis / 1000, millis % 1000)?;
+        write!(
+            f,
+            "{degrees} {minutes} {}.{:03} {side} ",
+            millis / 1000,
+            millis % 1000
+        )?;
     }
     let altitude = i64::from(u32::from_be_bytes(*altitude)) - DEEPEST;
     let sign = if altitude < 0 { "-" } else { "" };
-    write!(f, "{sign}{}.{:02}m", altitude.abs() / 100, altitude.abs() % 100)?;
+    write!(
+        f,
+        "{sign}{}.{:02}m",
+        altitude.abs() / 100,
+        altitude.abs() % 100
+    )?;
     for size in [size, horizontal, vertical] {
         // A size is one digit and a power of ten, so from one metre on it has no fraction.
         let centimetres = u64::from(size >> 4) * 10u64.pow(u32::from(size & 15));
@@ -75,26 +95,45 @@ fn angle<'a>(words: &mut impl Words<'a>, degrees_max: u64, sides: [u8; 2]) -> Re
     // Thousandths of a second in a degree, a minute, a second.
     let units = [(3_600_000, degrees_max), (60_000, 59), (1000, 59)];
     for position in 0..=3 {
-        let word = words
-            .next_word()?
-            .ok_or("the LOC record is incomplete: expected degrees, minutes, seconds, N or S, E or W")?;
+        let word = words.next_word()?.ok_or(
+            "the LOC record is incomplete: expected degrees, minutes, seconds, N or S, E or W",
+        )?;
         if position > 0
             && let [side] = word.text
-            && let Some(side) = sides.iter().position(|known| known.eq_ignore_ascii_case(side))
+            && let Some(side) = sides
+                .iter()
+                .position(|known| known.eq_ignore_ascii_case(side))
         {
             if thousandths > degrees_max * 3_600_000 {
                 return Err(format!("an angle is at most {degrees_max} degrees"));
             }
-            return Ok(if side == 0 { MIDDLE + thousandths as u32 } else { MIDDLE - thousandths as u32 });
+            return Ok(if side == 0 {
+                MIDDLE + thousandths as u32
+            } else {
+                MIDDLE - thousandths as u32
+            });
         }
-        let Some((unit, max)) = units.get(position) else { break };
+        let Some((unit, max)) = units.get(position) else {
+            break;
+        };
         thousandths += match *unit {
             1000 => decimals(word.text, 3).filter(|value| *value < 60_000),
-            unit => decimals(word.text, 0).filter(|value| value <= max).map(|value| value * unit),
+            unit => decimals(word.text, 0)
+                .filter(|value| value <= max)
+                .map(|value| value * unit),
         }
-        .ok_or_else(|| format!("`{}` is not part of an angle up to {degrees_max} degrees", word.shown()))?;
+        .ok_or_else(|| {
+            format!(
+                "`{}` is not part of an angle up to {degrees_max} degrees",
+                word.shown()
+            )
+        })?;
     }
-    Err(format!("`{}` or `{}` must follow the angle", char::from(sides[0]), char::from(sides[1])))
+    Err(format!(
+        "`{}` or `{}` must follow the angle",
+        char::from(sides[0]),
+        char::from(sides[1])
+    ))
 }
 
 /// Reads a length in metres, with or without `m`, and returns it in centimetres.
@@ -120,7 +159,11 @@ fn decimals(text: &[u8], places: usize) -> Option<u64> {
         return None;
     }
     let fraction = [fraction, &b"000"[..places - fraction.len()]].concat();
-    let fraction = if fraction.is_empty() { 0 } else { super::words::decimal(&fraction)? };
+    let fraction = if fraction.is_empty() {
+        0
+    } else {
+        super::words::decimal(&fraction)?
+    };
     Some(super::words::decimal(whole)? * 10u64.pow(places as u32) + fraction)
 }
 
@@ -140,7 +183,10 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Result<Vec<u8>, String> {
-        let words: Vec<_> = text.split(' ').map(|word| Word::plain(word.as_bytes())).collect();
+        let words: Vec<_> = text
+            .split(' ')
+            .map(|word| Word::plain(word.as_bytes()))
+            .collect();
         let mut out = Vec::new();
         parse(&mut words.iter(), &mut out).map(|()| out)
     }
@@ -148,11 +194,26 @@ mod tests {
     #[test]
     fn reads_and_writes_the_examples_of_rfc_1876() {
         for (text, full) in [
-            ("42 21 54 N 71 06 18 W -24m 30m", "42 21 54.000 N 71 6 18.000 W -24.00m 30m 10000m 10m"),
-            ("42 21 43.952 N 71 5 6.344 W -24m 1m 200m", "42 21 43.952 N 71 5 6.344 W -24.00m 1m 200m 10m"),
-            ("52 14 05 N 00 08 50 E 10m", "52 14 5.000 N 0 8 50.000 E 10.00m 1m 10000m 10m"),
-            ("32 7 19 S 116 2 25 E 10m 0.5m 1m 1m", "32 7 19.000 S 116 2 25.000 E 10.00m 0.50m 1m 1m"),
-            ("0 N 180 w 0", "0 0 0.000 N 180 0 0.000 W 0.00m 1m 10000m 10m"),
+            (
+                "42 21 54 N 71 06 18 W -24m 30m",
+                "42 21 54.000 N 71 6 18.000 W -24.00m 30m 10000m 10m",
+            ),
+            (
+                "42 21 43.952 N 71 5 6.344 W -24m 1m 200m",
+                "42 21 43.952 N 71 5 6.344 W -24.00m 1m 200m 10m",
+            ),
+            (
+                "52 14 05 N 00 08 50 E 10m",
+                "52 14 5.000 N 0 8 50.000 E 10.00m 1m 10000m 10m",
+            ),
+            (
+                "32 7 19 S 116 2 25 E 10m 0.5m 1m 1m",
+                "32 7 19.000 S 116 2 25.000 E 10.00m 0.50m 1m 1m",
+            ),
+            (
+                "0 N 180 w 0",
+                "0 0 0.000 N 180 0 0.000 W 0.00m 1m 10000m 10m",
+            ),
         ] {
             let wire = read(text).unwrap();
             let mut shown = String::new();

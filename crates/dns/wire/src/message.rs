@@ -1,4 +1,5 @@
-//! Parses whole messages outside the query path. The parser allocates freely and validates everything.
+//! Parses whole messages outside the query path. The parser allocates freely and validates
+//! everything.
 
 use std::fmt;
 
@@ -57,12 +58,17 @@ impl Message {
     /// # Errors
     /// A message that says which part cannot be read.
     pub fn read(message: &[u8]) -> Result<Self, String> {
-        let header = message.first_chunk::<HEADER_OCTETS>().ok_or("shorter than a header")?;
+        let header = message
+            .first_chunk::<HEADER_OCTETS>()
+            .ok_or("shorter than a header")?;
         let (shorts, _) = header.as_chunks();
         let &[id, flags, questions, answers, authorities, additionals] = shorts else {
             return Err("shorter than a header".into());
         };
-        let mut reader = Reader { message, at: HEADER_OCTETS };
+        let mut reader = Reader {
+            message,
+            at: HEADER_OCTETS,
+        };
         let mut read = Self {
             id: u16::from_be_bytes(id),
             flags: u16::from_be_bytes(flags),
@@ -71,13 +77,21 @@ impl Message {
             opt: None,
         };
         for n in 1..=u16::from_be_bytes(questions) {
-            let question = reader.question().ok_or_else(|| format!("question {n} cannot be read"))?;
+            let question = reader
+                .question()
+                .ok_or_else(|| format!("question {n} cannot be read"))?;
             read.questions.push(question);
         }
-        let counts = [(answers, "answer"), (authorities, "authority"), (additionals, "additional")];
+        let counts = [
+            (answers, "answer"),
+            (authorities, "authority"),
+            (additionals, "additional"),
+        ];
         for (section, (count, what)) in counts.into_iter().enumerate() {
             for n in 1..=u16::from_be_bytes(count) {
-                let record = reader.record().ok_or_else(|| format!("{what} record {n} cannot be read"))?;
+                let record = reader
+                    .record()
+                    .ok_or_else(|| format!("{what} record {n} cannot be read"))?;
                 if record.rtype != RecordType::OPT {
                     read.sections[section].push(record);
                     continue;
@@ -110,10 +124,20 @@ impl Message {
 
     /// The flags that are set, as `dig` names them.
     pub fn flag_names(&self) -> impl Iterator<Item = &'static str> {
-        const WORDS: [(u16, &str); 7] =
-            [(15, "qr"), (10, "aa"), (9, "tc"), (8, "rd"), (7, "ra"), (5, "ad"), (4, "cd")];
+        const WORDS: [(u16, &str); 7] = [
+            (15, "qr"),
+            (10, "aa"),
+            (9, "tc"),
+            (8, "rd"),
+            (7, "ra"),
+            (5, "ad"),
+            (4, "cd"),
+        ];
         let flags = self.flags;
-        WORDS.into_iter().filter(move |(bit, _)| flags >> bit & 1 != 0).map(|(_, word)| word)
+        WORDS
+            .into_iter()
+            .filter(move |(bit, _)| flags >> bit & 1 != 0)
+            .map(|(_, word)| word)
     }
 }
 
@@ -124,12 +148,19 @@ impl Opt {
         let mut rest = &record.rdata[..];
         while !rest.is_empty() {
             let ([a, b, c, d], after) = rest.split_first_chunk()?;
-            let (value, after) = after.split_at_checked(usize::from(u16::from_be_bytes([*c, *d])))?;
+            let (value, after) =
+                after.split_at_checked(usize::from(u16::from_be_bytes([*c, *d])))?;
             options.push((u16::from_be_bytes([*a, *b]), value.to_vec()));
             rest = after;
         }
         let flags = u16::from_be_bytes([high, low]);
-        Some(Self { payload: record.class.0, rcode_high, version, flags, options })
+        Some(Self {
+            payload: record.class.0,
+            rcode_high,
+            version,
+            flags,
+            options,
+        })
     }
 }
 
@@ -153,7 +184,13 @@ impl Reader<'_> {
         let mut rdata = Vec::with_capacity(len);
         expand_rdata(rtype, self.message, self.at, len, &mut rdata)?;
         self.at += len;
-        Some(MessageRecord { owner, rtype, class, ttl, rdata })
+        Some(MessageRecord {
+            owner,
+            rtype,
+            class,
+            ttl,
+            rdata,
+        })
     }
 
     fn name(&mut self) -> Option<Vec<u8>> {
@@ -180,9 +217,13 @@ pub struct AskEdns {
     pub options: Vec<(u16, Vec<u8>)>,
 }
 
-/// Builds a query that does not ask for recursion. With `payload` it has EDNS, with this UDP payload size.
+/// Builds a query that does not ask for recursion. With `payload` it has EDNS, with this UDP
+/// payload size.
 pub fn ask(id: u16, name: &Name, rtype: RecordType, payload: Option<u16>) -> Vec<u8> {
-    let edns = payload.map(|payload| AskEdns { payload, ..AskEdns::default() });
+    let edns = payload.map(|payload| AskEdns {
+        payload,
+        ..AskEdns::default()
+    });
     ask_by_edns(id, name, rtype, edns.as_ref())
 }
 
@@ -218,9 +259,18 @@ pub fn ask_by_edns(id: u16, name: &Name, rtype: RecordType, edns: Option<&AskEdn
 impl fmt::Display for MessageRecord {
     /// As a line of a master file, tabs between the parts.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { rtype, class, ttl, .. } = self;
-        let rdata = ShowRdata { rtype: *rtype, rdata: &self.rdata };
-        write!(f, "{}\t{ttl}\t{class}\t{rtype}\t{rdata}", ShowName(&self.owner))
+        let Self {
+            rtype, class, ttl, ..
+        } = self;
+        let rdata = ShowRdata {
+            rtype: *rtype,
+            rdata: &self.rdata,
+        };
+        write!(
+            f,
+            "{}\t{ttl}\t{class}\t{rtype}\t{rdata}",
+            ShowName(&self.owner)
+        )
     }
 }
 

@@ -6,8 +6,8 @@ use std::hash::{Hash, Hasher};
 
 use super::raw::{self, LABEL_OCTETS_MAX, NAME_OCTETS_MAX, NameError, append_labels};
 
-/// An absolute domain name. Upper-case letters are converted to lower case (RFC 4343), so that equality,
-/// order and hash are those of the DNS.
+/// An absolute domain name. Upper-case letters are converted to lower case (RFC 4343), so that
+/// equality, order and hash are those of the DNS.
 #[derive(Clone)]
 pub struct Name(Box<[u8]>);
 
@@ -17,8 +17,8 @@ impl Name {
         Self(Box::new([0]))
     }
 
-    /// Parses a name in presentation format. The name is absolute whether or not it ends in a dot. Escapes are those
-    /// of RFC 1035 §5.1 (`\.`, `\032`).
+    /// Parses a name in presentation format. The name is absolute whether or not it ends in a dot.
+    /// Escapes are those of RFC 1035 §5.1 (`\.`, `\032`).
     pub fn parse(text: &str) -> Result<Self, NameError> {
         let mut wire = Vec::with_capacity(text.len() + 2);
         append_labels(text.as_bytes(), &mut wire)?;
@@ -32,7 +32,9 @@ impl Name {
         loop {
             match wire.get(at) {
                 Some(0) if at + 1 == wire.len() => return Self::finish(wire.to_vec()),
-                Some(&len) if len != 0 && usize::from(len) <= LABEL_OCTETS_MAX => at += usize::from(len) + 1,
+                Some(&len) if len != 0 && usize::from(len) <= LABEL_OCTETS_MAX => {
+                    at += usize::from(len) + 1
+                }
                 _ => return Err(NameError::BadWire),
             }
         }
@@ -166,8 +168,9 @@ impl serde::Serialize for Name {
 impl<'de> serde::Deserialize<'de> for Name {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        Name::parse(&text)
-            .map_err(|why| serde::de::Error::custom(format!("`{text}` is not a domain name: {why}")))
+        Name::parse(&text).map_err(|why| {
+            serde::de::Error::custom(format!("`{text}` is not a domain name: {why}"))
+        })
     }
 }
 
@@ -184,7 +187,10 @@ mod tests {
         assert_eq!(name("Www.Example.COM").to_string(), "www.example.com.");
         assert_eq!(name("www.example.com."), name("www.example.com"));
         assert_eq!(name(".").to_string(), ".");
-        assert_eq!(name(r"a\.b.c").labels().collect::<Vec<_>>(), [&b"a.b"[..], b"c"]);
+        assert_eq!(
+            name(r"a\.b.c").labels().collect::<Vec<_>>(),
+            [&b"a.b"[..], b"c"]
+        );
         assert_eq!(name(r"a\.b.c").to_string(), r"a\.b.c.");
         assert_eq!(name(r"sp\032ce").to_string(), r"sp\032ce.");
         assert_eq!(name(r"dot\.").labels().collect::<Vec<_>>(), [&b"dot."[..]]);
@@ -212,14 +218,24 @@ mod tests {
         assert!(name("b.c").is_at_or_under(&name(".")));
         assert!(!name("ab.c").is_at_or_under(&name("b.c")));
         // The octets match, the labels do not.
-        assert!(!Name::from_wire(b"\x03x\x01c\x00").unwrap().is_at_or_under(&name("c")));
+        assert!(
+            !Name::from_wire(b"\x03x\x01c\x00")
+                .unwrap()
+                .is_at_or_under(&name("c"))
+        );
     }
 
     #[test]
     fn orders_canonically() {
         // The list of RFC 4034 §6.1.
-        let ordered =
-            ["example", "a.example", "yljkjljk.a.example", "Z.a.example", "zABC.a.EXAMPLE", "z.example"];
+        let ordered = [
+            "example",
+            "a.example",
+            "yljkjljk.a.example",
+            "Z.a.example",
+            "zABC.a.EXAMPLE",
+            "z.example",
+        ];
         let mut names: Vec<_> = ordered.iter().rev().map(|text| name(text)).collect();
         names.sort();
         assert_eq!(names, ordered.map(name));

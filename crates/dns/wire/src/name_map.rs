@@ -1,7 +1,8 @@
 //! A map from names to values whose copies share their memory.
 //!
-//! It is a trie over the hashes of the names. A change copies only the path to its entry, so readers of older copies
-//! need no lock, and two copies can be compared in time that depends on their difference.
+//! It is a trie over the hashes of the names. A change copies only the path to its entry, so
+//! readers of older copies need no lock, and two copies can be compared in time that depends on
+//! their difference.
 
 use std::fmt;
 use std::sync::Arc;
@@ -67,7 +68,10 @@ impl<V> NameMap<V> {
             trie = children.get(branch(hash, depth))?;
             depth += 1;
         }
-        let slot = trie.slots().iter().find(|(other, entry)| *other == hash && *entry.name == *name)?;
+        let slot = trie
+            .slots()
+            .iter()
+            .find(|(other, entry)| *other == hash && *entry.name == *name)?;
         Some(&slot.1.value)
     }
 
@@ -76,7 +80,12 @@ impl<V> NameMap<V> {
         let existed = self.get(name).is_some();
         if existed || value.is_some() {
             self.len = self.len + usize::from(value.is_some()) - usize::from(existed);
-            let entry = value.map(|value| Arc::new(Entry { name: name.into(), value }));
+            let entry = value.map(|value| {
+                Arc::new(Entry {
+                    name: name.into(),
+                    value,
+                })
+            });
             self.root.set(hash_name(name), name, entry, 0);
         }
     }
@@ -90,12 +99,19 @@ impl<V> NameMap<V> {
     /// The entry at a cursor, which then moves past it.
     pub fn next(&self, cursor: &mut Cursor) -> Option<(&[u8], &V)> {
         let slots = self.root.from(cursor.hash, 0);
-        let passed = slots.iter().take(cursor.passed).take_while(|(hash, _)| *hash == cursor.hash).count();
+        let passed = slots
+            .iter()
+            .take(cursor.passed)
+            .take_while(|(hash, _)| *hash == cursor.hash)
+            .count();
         let (hash, entry) = match slots.get(passed) {
             Some(slot) => slot,
             None => self.root.from(cursor.hash.checked_add(1)?, 0).first()?,
         };
-        *cursor = Cursor { hash: *hash, passed: if *hash == cursor.hash { passed + 1 } else { 1 } };
+        *cursor = Cursor {
+            hash: *hash,
+            passed: if *hash == cursor.hash { passed + 1 } else { 1 },
+        };
         Some((&entry.name, &entry.value))
     }
 
@@ -148,7 +164,10 @@ impl<V> Trie<V> {
             }
             return;
         }
-        let others = self.slots().iter().filter(|(other, old)| *other != hash || *old.name != *name);
+        let others = self
+            .slots()
+            .iter()
+            .filter(|(other, old)| *other != hash || *old.name != *name);
         let mut slots: Vec<Slot<V>> = others.cloned().collect();
         if let Some(entry) = entry {
             let at = slots.partition_point(|(other, old)| (*other, &*old.name) < (hash, name));
@@ -164,8 +183,8 @@ impl<V> Trie<V> {
             return &slots[slots.partition_point(|(other, _)| *other < hash)..];
         };
         let first = branch(hash, depth);
-        let mut rests =
-            (first..FANOUT).map(|nth| children[nth].from(if nth == first { hash } else { 0 }, depth + 1));
+        let mut rests = (first..FANOUT)
+            .map(|nth| children[nth].from(if nth == first { hash } else { 0 }, depth + 1));
         rests.find(|rest| !rest.is_empty()).unwrap_or_default()
     }
 
@@ -182,14 +201,17 @@ impl<V> Trie<V> {
         match (self, other) {
             _ if self.is(other) || names.len() >= most => {}
             (Self::Fork(mine), Self::Fork(theirs)) => {
-                mine.iter().zip(theirs.iter()).for_each(|(mine, theirs)| mine.compare(theirs, most, names));
+                mine.iter()
+                    .zip(theirs.iter())
+                    .for_each(|(mine, theirs)| mine.compare(theirs, most, names));
             }
             (Self::Fork(_), _) => other.compare(self, most, names),
             _ => {
                 let mut unmatched: Vec<&Slot<V>> = self.slots().iter().collect();
                 other.visit(&mut |(hash, entry)| {
-                    let at =
-                        unmatched.iter().position(|(other, old)| other == hash && old.name == entry.name);
+                    let at = unmatched
+                        .iter()
+                        .position(|(other, old)| other == hash && old.name == entry.name);
                     if !at.is_some_and(|at| Arc::ptr_eq(&unmatched.swap_remove(at).1, entry)) {
                         names.push(&entry.name);
                     }
@@ -221,13 +243,19 @@ impl<V> Clone for Trie<V> {
 
 impl<V> Clone for NameMap<V> {
     fn clone(&self) -> Self {
-        Self { root: self.root.clone(), len: self.len }
+        Self {
+            root: self.root.clone(),
+            len: self.len,
+        }
     }
 }
 
 impl<V> Default for NameMap<V> {
     fn default() -> Self {
-        Self { root: Trie::Empty, len: 0 }
+        Self {
+            root: Trie::Empty,
+            len: 0,
+        }
     }
 }
 
@@ -261,17 +289,23 @@ mod tests {
                     model.extend(value.map(|value| (name, value)));
                 }
                 for (map, model) in [(&map, &model), (&copy, &copied)] {
-                    let mut entries: Vec<_> =
-                        map.iter().map(|(name, value)| (name.to_vec(), *value)).collect();
+                    let mut entries: Vec<_> = map
+                        .iter()
+                        .map(|(name, value)| (name.to_vec(), *value))
+                        .collect();
                     entries.sort();
                     assert_eq!(entries, Vec::from_iter(model.clone()), "seed {seed}");
                     assert!(
                         map.len() == model.len()
-                            && model.iter().all(|(name, value)| map.get(name) == Some(value))
+                            && model
+                                .iter()
+                                .all(|(name, value)| map.get(name) == Some(value))
                     );
                 }
-                let names =
-                    model.keys().chain(copied.keys()).filter(|name| model.get(*name) != copied.get(*name));
+                let names = model
+                    .keys()
+                    .chain(copied.keys())
+                    .filter(|name| model.get(*name) != copied.get(*name));
                 let names: BTreeSet<&[u8]> = names.map(Vec::as_slice).collect();
                 let mut changed = map.changed_names(&copy, usize::MAX);
                 changed.sort_unstable();
@@ -285,7 +319,15 @@ mod tests {
     fn names_with_the_same_hash_are_all_kept() {
         let mut root = Trie::Empty;
         for number in 0..20u8 {
-            root.set(u64::MAX, &[number], Some(Arc::new(Entry { name: [number].into(), value: number })), 0);
+            root.set(
+                u64::MAX,
+                &[number],
+                Some(Arc::new(Entry {
+                    name: [number].into(),
+                    value: number,
+                })),
+                0,
+            );
         }
         let map = NameMap { root, len: 20 };
         assert!(map.iter().map(|(_, number)| *number).eq(0..20));

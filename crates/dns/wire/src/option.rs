@@ -1,7 +1,7 @@
 //! The EDNS options of a query (RFC 6891 §6.1.2), read in place.
 //!
-//! Unknown options are ignored, and so is a second option of a kind that may occur only once. A known option
-//! that breaks its own rules makes the whole query malformed, if its RFC says so:
+//! Unknown options are ignored, and so is a second option of a kind that may occur only once. A
+//! known option that breaks its own rules makes the whole query malformed, if its RFC says so:
 //!
 //! | option | code | malformed, so FORMERR | ignored |
 //! |---|---|---|---|
@@ -49,14 +49,15 @@ pub struct Options<'a> {
 /// The network of the client that a resolver asks for (RFC 7871 §6).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClientSubnet<'a> {
-    /// The network. Length 0 says nothing about the client (§7.1.2): then the resolver's own address decides,
-    /// and the scope in the reply is 0.
+    /// The network. Length 0 says nothing about the client (§7.1.2): then the resolver's own
+    /// address decides, and the scope in the reply is 0.
     pub prefix: Prefix,
     /// The option's data as received. The reply repeats it with the scope filled in (§7.2.1).
     octets: &'a [u8],
 }
 
-/// The client's own cookie and, from its second query on, the server cookie that we gave it (RFC 7873 §4).
+/// The client's own cookie and, from its second query on, the server cookie that we gave it (RFC
+/// 7873 §4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cookie<'a> {
     /// The client cookie.
@@ -77,7 +78,9 @@ impl<'a> Options<'a> {
     #[inline]
     pub fn read(mut octets: &'a [u8]) -> Result<Self, Malformed> {
         let mut options = Self::default();
-        while let Some(([code_high, code_low, len_high, len_low], rest)) = octets.split_first_chunk() {
+        while let Some(([code_high, code_low, len_high, len_low], rest)) =
+            octets.split_first_chunk()
+        {
             let len = usize::from(u16::from_be_bytes([*len_high, *len_low]));
             let (data, after) = rest.split_at_checked(len).ok_or(Malformed)?;
             octets = after;
@@ -97,7 +100,11 @@ impl<'a> Options<'a> {
                 _ => {}
             }
         }
-        if octets.is_empty() { Ok(options) } else { Err(Malformed) }
+        if octets.is_empty() {
+            Ok(options)
+        } else {
+            Err(Malformed)
+        }
     }
 }
 
@@ -109,7 +116,9 @@ impl<'a> ClientSubnet<'a> {
         let fits = *scope == 0 && address.len() == usize::from(source.div_ceil(8)) && {
             // How many bits of the last octet do not belong to the prefix.
             let spare = source.wrapping_neg() & 7;
-            address.last().is_none_or(|last| last & !(u8::MAX << spare) == 0)
+            address
+                .last()
+                .is_none_or(|last| last & !(u8::MAX << spare) == 0)
         };
         if !fits {
             return Err(Malformed);
@@ -119,17 +128,26 @@ impl<'a> ClientSubnet<'a> {
             0 if *source == 0 => Ipv4Addr::UNSPECIFIED.into(),
             1 => {
                 let mut whole = [0; 4];
-                whole.get_mut(..address.len()).ok_or(Malformed)?.copy_from_slice(address);
+                whole
+                    .get_mut(..address.len())
+                    .ok_or(Malformed)?
+                    .copy_from_slice(address);
                 Ipv4Addr::from(whole).into()
             }
             2 => {
                 let mut whole = [0; 16];
-                whole.get_mut(..address.len()).ok_or(Malformed)?.copy_from_slice(address);
+                whole
+                    .get_mut(..address.len())
+                    .ok_or(Malformed)?
+                    .copy_from_slice(address);
                 Ipv6Addr::from(whole).into()
             }
             _ => return Err(Malformed),
         };
-        Ok(Self { prefix: Prefix::around(address, *source), octets })
+        Ok(Self {
+            prefix: Prefix::around(address, *source),
+            octets,
+        })
     }
 
     /// Length of the option's data, in the query and in the reply.
@@ -140,14 +158,19 @@ impl<'a> ClientSubnet<'a> {
 
     /// The option's data for the reply: the part up to the scope, and the address after it.
     ///
-    /// `scope` is counted in the family of [`ClientSubnet::prefix`]. If a resolver sent an IPv4 network as
-    /// IPv4-mapped IPv6 addresses (RFC 4291 §2.5.5.2), the scope is converted to the family that the resolver
-    /// used.
+    /// `scope` is counted in the family of [`ClientSubnet::prefix`]. If a resolver sent an IPv4
+    /// network as IPv4-mapped IPv6 addresses (RFC 4291 §2.5.5.2), the scope is converted to the
+    /// family that the resolver used.
     #[inline]
     pub fn echo(&self, scope: u8) -> Option<([u8; 4], &'a [u8])> {
-        let ([family_high, family_low, source, _], address) = self.octets.split_first_chunk::<4>()?;
+        let ([family_high, family_low, source, _], address) =
+            self.octets.split_first_chunk::<4>()?;
         let is_ipv4_mapped = *family_low == 2 && self.prefix.is_ipv4();
-        let scope = if is_ipv4_mapped && scope > 0 { scope.saturating_add(96) } else { scope };
+        let scope = if is_ipv4_mapped && scope > 0 {
+            scope.saturating_add(96)
+        } else {
+            scope
+        };
         Some(([*family_high, *family_low, *source, scope], address))
     }
 }
@@ -157,7 +180,10 @@ impl<'a> Cookie<'a> {
     fn read(octets: &'a [u8]) -> Result<Self, Malformed> {
         let (client, server) = octets.split_first_chunk().ok_or(Malformed)?;
         if server.is_empty() || SERVER_COOKIE_OCTETS.contains(&server.len()) {
-            Ok(Self { client: *client, server })
+            Ok(Self {
+                client: *client,
+                server,
+            })
         } else {
             Err(Malformed)
         }
@@ -169,7 +195,12 @@ mod tests {
     use super::*;
 
     fn option(code: u16, data: &[u8]) -> Vec<u8> {
-        [&code.to_be_bytes()[..], &(data.len() as u16).to_be_bytes(), data].concat()
+        [
+            &code.to_be_bytes()[..],
+            &(data.len() as u16).to_be_bytes(),
+            data,
+        ]
+        .concat()
     }
 
     fn subnet(data: &[u8]) -> Option<String> {
@@ -187,7 +218,10 @@ mod tests {
             (&[0, 2, 0, 0], "::/0"),
             (&[0, 1, 32, 0, 192, 0, 2, 1], "192.0.2.1/32"),
             (&[0, 1, 20, 0, 192, 0, 0xf0], "192.0.240.0/20"),
-            (&[0, 2, 33, 0, 0x20, 1, 0xd, 0xb8, 0x80], "2001:db8:8000::/33"),
+            (
+                &[0, 2, 33, 0, 0x20, 1, 0xd, 0xb8, 0x80],
+                "2001:db8:8000::/33",
+            ),
         ] {
             assert_eq!(subnet(data).as_deref(), Some(expected), "{data:?}");
         }
@@ -202,7 +236,12 @@ mod tests {
             (&[0, 1, 24, 0, 192, 0, 2, 0], "an octet too many"),
             (&[0, 1, 0, 0, 0], "an address with length 0"),
             (&[0, 1, 33, 0, 192, 0, 2, 1, 0], "longer than IPv4"),
-            (&[0, 2, 129, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 0], "longer than IPv6"),
+            (
+                &[
+                    0, 2, 129, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 0,
+                ],
+                "longer than IPv6",
+            ),
             (&[0, 1, 20, 0, 192, 0, 0xf8], "bits after the prefix"),
             (&[0, 1, 23, 0, 192, 0, 1], "a bit right after the prefix"),
             (&[0, 1, 24, 24, 192, 0, 2], "a scope in a query"),
@@ -239,7 +278,10 @@ mod tests {
         }
         let octets = option(option_code::COOKIE, b"clientsOserversO");
         let cookie = Options::read(&octets).unwrap().cookie.unwrap();
-        assert_eq!((&cookie.client, cookie.server), (b"clientsO", &b"serversO"[..]));
+        assert_eq!(
+            (&cookie.client, cookie.server),
+            (b"clientsO", &b"serversO"[..])
+        );
     }
 
     #[test]
@@ -247,7 +289,15 @@ mod tests {
         let one = option(option_code::CLIENT_SUBNET, &[0, 1, 8, 0, 10]);
         let two = option(option_code::CLIENT_SUBNET, &[0, 1, 8, 0, 11]);
         let both = [one.clone(), two].concat();
-        assert_eq!(Options::read(&both).unwrap().subnet.unwrap().prefix.to_string(), "10.0.0.0/8");
+        assert_eq!(
+            Options::read(&both)
+                .unwrap()
+                .subnet
+                .unwrap()
+                .prefix
+                .to_string(),
+            "10.0.0.0/8"
+        );
         let bad = [one, option(option_code::CLIENT_SUBNET, &[0, 1, 8, 0])].concat();
         assert_eq!(Options::read(&bad), Err(Malformed));
     }
@@ -263,7 +313,11 @@ mod tests {
         .concat();
         let options = Options::read(&all).unwrap();
         assert!(options.nsid && options.keepalive && options.padding);
-        assert!(!Options::read(&option(option_code::KEEPALIVE, b"\0\x64")).unwrap().keepalive);
+        assert!(
+            !Options::read(&option(option_code::KEEPALIVE, b"\0\x64"))
+                .unwrap()
+                .keepalive
+        );
         assert_eq!(Options::read(&[]), Ok(Options::default()));
         for len in 1..4 {
             assert_eq!(Options::read(&all[..len]), Err(Malformed), "{len}");

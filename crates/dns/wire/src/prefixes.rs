@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use super::words::{Word, Words};
 
-/// Length of what precedes an address: the family, the prefix length, and the negation flag with the
-/// address's length.
+/// Length of what precedes an address: the family, the prefix length, and the negation flag with
+/// the address's length.
 const HEAD: usize = 4;
 /// Flag in the address length octet: the network is excluded.
 const NOT: u8 = 0x80;
@@ -14,7 +14,9 @@ const NOT: u8 = 0x80;
 /// Whether these octets are a valid list.
 pub(super) fn are_prefixes(mut rest: &[u8]) -> bool {
     while !rest.is_empty() {
-        let Some((item, after)) = split(rest) else { return false };
+        let Some((item, after)) = split(rest) else {
+            return false;
+        };
         // Zeros at the end of an address must be left out (RFC 3123 §4).
         if item.address.last() == Some(&0) {
             return false;
@@ -28,7 +30,10 @@ pub(super) fn are_prefixes(mut rest: &[u8]) -> bool {
 pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result<(), String> {
     while let Some(word) = words.next_word()? {
         item(&word, out).ok_or_else(|| {
-            format!("`{}` is not a network like 1:192.0.2.0/24 or !2:2001:db8::/32", word.shown())
+            format!(
+                "`{}` is not a network like 1:192.0.2.0/24 or !2:2001:db8::/32",
+                word.shown()
+            )
         })?;
     }
     Ok(())
@@ -38,9 +43,20 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
 pub(super) fn write(mut rest: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     let mut space = "";
     while !rest.is_empty() {
-        let (Item { not, family, length, address }, after) = split(rest).ok_or(fmt::Error)?;
+        let (
+            Item {
+                not,
+                family,
+                length,
+                address,
+            },
+            after,
+        ) = split(rest).ok_or(fmt::Error)?;
         let mut whole = [0; 16];
-        whole.get_mut(..address.len()).ok_or(fmt::Error)?.copy_from_slice(address);
+        whole
+            .get_mut(..address.len())
+            .ok_or(fmt::Error)?
+            .copy_from_slice(address);
         write!(f, "{space}{}{family}:", if not { "!" } else { "" })?;
         match (family, whole) {
             (1, [a, b, c, d, ..]) => write!(f, "{}", Ipv4Addr::new(a, b, c, d))?,
@@ -69,7 +85,15 @@ fn split(rest: &[u8]) -> Option<(Item<'_>, &[u8])> {
     };
     let (address, after) = rest.split_at_checked(usize::from(octets & !NOT))?;
     let fits = address.len() <= octets_max && usize::from(*length) <= octets_max * 8;
-    fits.then_some((Item { not: octets & NOT != 0, family, length: *length, address }, after))
+    fits.then_some((
+        Item {
+            not: octets & NOT != 0,
+            family,
+            length: *length,
+            address,
+        },
+        after,
+    ))
 }
 
 fn item(word: &Word<'_>, out: &mut Vec<u8>) -> Option<()> {
@@ -82,8 +106,13 @@ fn item(word: &Word<'_>, out: &mut Vec<u8>) -> Option<()> {
         "2" => (2, address.parse::<Ipv6Addr>().ok()?.octets().to_vec()),
         _ => return None,
     };
-    let length = Word::plain(length.as_bytes()).number(octets.len() as u8 * 8).ok()?;
-    let used = octets.iter().rposition(|octet| *octet != 0).map_or(0, |last| last + 1);
+    let length = Word::plain(length.as_bytes())
+        .number(octets.len() as u8 * 8)
+        .ok()?;
+    let used = octets
+        .iter()
+        .rposition(|octet| *octet != 0)
+        .map_or(0, |last| last + 1);
     out.extend([0, family, length, not | used as u8]);
     out.extend_from_slice(&octets[..used]);
     Some(())

@@ -32,8 +32,8 @@ pub struct Query<'a> {
     pub has_tsig: bool,
 }
 
-/// The question of a query. It directly follows the header, so that names in a reply can point to it at
-/// offset 12.
+/// The question of a query. It directly follows the header, so that names in a reply can point to
+/// it at offset 12.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Question<'a> {
     /// The whole question: name, type, class, as asked.
@@ -55,7 +55,8 @@ pub struct Edns<'a> {
     pub dnssec_ok: bool,
     /// Whether the client understands compact denials that say NXDOMAIN (RFC 9824 §5.1).
     pub compact_ok: bool,
-    /// The options; empty if they cannot be read, or if they are of a version of EDNS that we do not know.
+    /// The options; empty if they cannot be read, or if they are of a version of EDNS that we do
+    /// not know.
     pub options: Options<'a>,
 }
 
@@ -85,11 +86,28 @@ impl<'a> Query<'a> {
         let Some((header, rest)) = message.split_first_chunk::<HEADER_OCTETS>() else {
             return Err(QueryFault::Ignore);
         };
-        let [_, _, flags, _, qd_high, qd_low, an_high, an_low, ns_high, ns_low, ar_high, ar_low] = *header;
+        let [
+            _,
+            _,
+            flags,
+            _,
+            qd_high,
+            qd_low,
+            an_high,
+            an_low,
+            ns_high,
+            ns_low,
+            ar_high,
+            ar_low,
+        ] = *header;
         if flags & 0x80 != 0 {
             return Err(QueryFault::Ignore);
         }
-        let error_reply = |rcode, question, edns| QueryFault::Reply { rcode, question, edns };
+        let error_reply = |rcode, question, edns| QueryFault::Reply {
+            rcode,
+            question,
+            edns,
+        };
         if Opcode(flags >> 3 & 15) != Opcode::QUERY || (qd_high, qd_low) != (0, 1) {
             return Err(unusual_message_fault(header, rest));
         }
@@ -97,9 +115,11 @@ impl<'a> Query<'a> {
         let malformed = |edns| error_reply(Rcode::FORMERR, Some(question), edns);
 
         let mut records = &rest[question.octets.len()..];
-        // In an IXFR query, this is the SOA record of the client's version of the zone (RFC 1995 §3).
+        // In an IXFR query, this is the SOA record of the client's version of the zone (RFC 1995
+        // §3).
         let authority = u16::from_be_bytes([ns_high, ns_low]);
-        if (an_high, an_low) != (0, 0) || authority > u16::from(question.rtype == RecordType::IXFR) {
+        if (an_high, an_low) != (0, 0) || authority > u16::from(question.rtype == RecordType::IXFR)
+        {
             return Err(malformed(None));
         }
         if authority > 0 {
@@ -126,7 +146,11 @@ impl<'a> Query<'a> {
         }
         let Some((mut edns, opt)) = edns else {
             return if records.is_empty() {
-                Ok(Query { question, edns: None, has_tsig })
+                Ok(Query {
+                    question,
+                    edns: None,
+                    has_tsig,
+                })
             } else {
                 Err(malformed(None))
             };
@@ -138,17 +162,25 @@ impl<'a> Query<'a> {
             return Err(error_reply(Rcode::BADVERS, Some(question), Some(edns)));
         }
         edns.options = Options::read(opt.data).map_err(|_| malformed(Some(edns)))?;
-        Ok(Query { question, edns: Some(edns), has_tsig })
+        Ok(Query {
+            question,
+            edns: Some(edns),
+            has_tsig,
+        })
     }
 }
 
-/// The response to a message whose opcode is not QUERY, or that does not have exactly one question. The reply repeats
-/// the question and has EDNS, if these can be read in their usual places.
+/// The response to a message whose opcode is not QUERY, or that does not have exactly one question.
+/// The reply repeats the question and has EDNS, if these can be read in their usual places.
 #[cold]
 fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> QueryFault<'a> {
     let [_, _, flags, _, qd_high, qd_low, counts @ ..] = *header;
     let questions = u16::from_be_bytes([qd_high, qd_low]);
-    let question = if questions == 1 { Question::read(rest) } else { None };
+    let question = if questions == 1 {
+        Question::read(rest)
+    } else {
+        None
+    };
     let mut records = match (questions, question) {
         (0, _) => rest,
         (_, Some(question)) => &rest[question.octets.len()..],
@@ -156,9 +188,14 @@ fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Qu
         (_, None) => &[],
     };
     let mut edns = None;
-    let count: u32 = counts.chunks_exact(2).map(|two| u32::from(two[0]) << 8 | u32::from(two[1])).sum();
+    let count: u32 = counts
+        .chunks_exact(2)
+        .map(|two| u32::from(two[0]) << 8 | u32::from(two[1]))
+        .sum();
     for _ in 0..count {
-        let Some((record, after)) = Record::read(records) else { break };
+        let Some((record, after)) = Record::read(records) else {
+            break;
+        };
         records = after;
         if record.rtype == RecordType::OPT && record.at_root {
             edns = Some(Edns::read(&record));
@@ -173,7 +210,11 @@ fn unusual_message_fault<'a>(header: &[u8; HEADER_OCTETS], rest: &'a [u8]) -> Qu
     } else {
         Rcode::FORMERR
     };
-    QueryFault::Reply { rcode, question, edns }
+    QueryFault::Reply {
+        rcode,
+        question,
+        edns,
+    }
 }
 
 impl<'a> Edns<'a> {
@@ -182,15 +223,26 @@ impl<'a> Edns<'a> {
     fn without_options(record: &Record<'a>) -> Self {
         let dnssec_ok = record.ttl[2] & 0x80 != 0;
         let compact_ok = record.ttl[2] & 0x40 != 0;
-        Self { payload: record.class, dnssec_ok, compact_ok, options: Options::default() }
+        Self {
+            payload: record.class,
+            dnssec_ok,
+            compact_ok,
+            options: Options::default(),
+        }
     }
 
     /// All data of an OPT record, as far as we understand it.
     #[inline]
     fn read(record: &Record<'a>) -> Self {
-        let options =
-            if record.edns_version() == 0 { Options::read(record.data) } else { Ok(Options::default()) };
-        Self { options: options.unwrap_or_default(), ..Self::without_options(record) }
+        let options = if record.edns_version() == 0 {
+            Options::read(record.data)
+        } else {
+            Ok(Options::default())
+        };
+        Self {
+            options: options.unwrap_or_default(),
+            ..Self::without_options(record)
+        }
     }
 }
 
@@ -202,7 +254,12 @@ impl<'a> Question<'a> {
         let octets = rest.get(..len + 4)?;
         let (name, [t_high, t_low, c_high, c_low]) = octets.split_last_chunk()?;
         let rtype = RecordType(u16::from_be_bytes([*t_high, *t_low]));
-        Some(Self { octets, name, rtype, class: Class(u16::from_be_bytes([*c_high, *c_low])) })
+        Some(Self {
+            octets,
+            name,
+            rtype,
+            class: Class(u16::from_be_bytes([*c_high, *c_low])),
+        })
     }
 }
 
@@ -223,10 +280,20 @@ impl<'a> Record<'a> {
         let frame = octets.get(skip_name(octets)?..)?;
         let ([t_high, t_low, c_high, c_low, ttl @ .., l_high, l_low], rest) =
             frame.split_first_chunk::<10>()?;
-        let (data, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes([*l_high, *l_low])))?;
+        let (data, rest) =
+            rest.split_at_checked(usize::from(u16::from_be_bytes([*l_high, *l_low])))?;
         let rtype = RecordType(u16::from_be_bytes([*t_high, *t_low]));
         let class = u16::from_be_bytes([*c_high, *c_low]);
-        Some((Self { at_root, rtype, class, ttl: *ttl, data }, rest))
+        Some((
+            Self {
+                at_root,
+                rtype,
+                class,
+                ttl: *ttl,
+                data,
+            },
+            rest,
+        ))
     }
 
     /// The version of EDNS, if this is an OPT record (RFC 6891 §6.1.3).
@@ -280,10 +347,18 @@ mod tests {
         let query = Query::read(&message).unwrap();
         assert_eq!(query.question.name, b"\x03wWw\x01x\x00");
         assert_eq!(query.question.octets, QUESTION);
-        assert_eq!((query.question.rtype, query.question.class), (RecordType::A, Class::IN));
+        assert_eq!(
+            (query.question.rtype, query.question.class),
+            (RecordType::A, Class::IN)
+        );
         assert_eq!(
             query.edns,
-            Some(Edns { payload: 4096, dnssec_ok: true, compact_ok: false, options: Options::default() })
+            Some(Edns {
+                payload: 4096,
+                dnssec_ok: true,
+                compact_ok: false,
+                options: Options::default()
+            })
         );
     }
 
@@ -297,31 +372,53 @@ mod tests {
     #[test]
     fn other_opcodes_are_not_implemented() {
         for opcode in 1..16 {
-            assert_eq!(rcode(&[(2, opcode << 3)], &[b"rubbish"]), Some(Rcode::NOTIMP));
+            assert_eq!(
+                rcode(&[(2, opcode << 3)], &[b"rubbish"]),
+                Some(Rcode::NOTIMP)
+            );
         }
     }
 
     #[test]
     fn other_opcodes_are_parsed_as_far_as_possible() {
-        let error_reply = |change: &[(usize, u8)], parts: &[&[u8]]| match Query::read(&message(change, parts))
-        {
-            Err(QueryFault::Reply { question, edns, .. }) => (question.is_some(), edns.is_some()),
-            other => panic!("{other:?}"),
-        };
+        let error_reply =
+            |change: &[(usize, u8)], parts: &[&[u8]]| match Query::read(&message(change, parts)) {
+                Err(QueryFault::Reply { question, edns, .. }) => {
+                    (question.is_some(), edns.is_some())
+                }
+                other => panic!("{other:?}"),
+            };
         let update = (2, 5 << 3);
         let record = b"\xc0\x0c\x00\x06\x00\x01\x00\x00\x00\x00\x00\x01a";
         assert_eq!(error_reply(&[update], &[QUESTION]), (true, false));
-        assert_eq!(error_reply(&[update, (9, 1), (11, 1)], &[QUESTION, record, OPT]), (true, true));
-        assert_eq!(error_reply(&[update, (9, 1), (11, 1)], &[QUESTION, &record[..12], OPT]), (true, false));
-        assert_eq!(error_reply(&[update, (5, 0), (11, 1)], &[OPT]), (false, true));
-        assert_eq!(error_reply(&[update, (5, 2), (11, 1)], &[QUESTION, QUESTION, OPT]), (false, false));
+        assert_eq!(
+            error_reply(&[update, (9, 1), (11, 1)], &[QUESTION, record, OPT]),
+            (true, true)
+        );
+        assert_eq!(
+            error_reply(&[update, (9, 1), (11, 1)], &[QUESTION, &record[..12], OPT]),
+            (true, false)
+        );
+        assert_eq!(
+            error_reply(&[update, (5, 0), (11, 1)], &[OPT]),
+            (false, true)
+        );
+        assert_eq!(
+            error_reply(&[update, (5, 2), (11, 1)], &[QUESTION, QUESTION, OPT]),
+            (false, false)
+        );
         // A later version of EDNS may encode its options differently.
         let mut next = OPT.to_vec();
         for (version, has_cookie) in [(0, true), (1, false)] {
             next[6] = version;
-            let message =
-                message(&[update, (5, 0), (11, 1)], &[&next[..9], b"\x00\x0c\x00\x0a\x00\x08clientsO"]);
-            let Err(QueryFault::Reply { edns: Some(edns), .. }) = Query::read(&message) else {
+            let message = message(
+                &[update, (5, 0), (11, 1)],
+                &[&next[..9], b"\x00\x0c\x00\x0a\x00\x08clientsO"],
+            );
+            let Err(QueryFault::Reply {
+                edns: Some(edns), ..
+            }) = Query::read(&message)
+            else {
                 panic!("{message:?}")
             };
             assert_eq!(edns.options.cookie.is_some(), has_cookie);
@@ -333,14 +430,20 @@ mod tests {
         let with = [&OPT[..9], b"\x00\x0c\x00\x0a\x00\x08clientsO"].concat();
         assert_eq!(rcode(&[(5, 0), (11, 1)], &[&with]), Some(Rcode::NOERROR));
         assert_eq!(rcode(&[(5, 0), (11, 1)], &[OPT]), Some(Rcode::FORMERR));
-        assert_eq!(rcode(&[(5, 2), (11, 1)], &[QUESTION, QUESTION, &with]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(5, 2), (11, 1)], &[QUESTION, QUESTION, &with]),
+            Some(Rcode::FORMERR)
+        );
     }
 
     #[test]
     fn one_question_and_no_other_number() {
         assert_eq!(rcode(&[], &[QUESTION]), Some(Rcode::NOERROR));
         assert_eq!(rcode(&[(5, 0)], &[]), Some(Rcode::FORMERR));
-        assert_eq!(rcode(&[(5, 2)], &[QUESTION, QUESTION]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(5, 2)], &[QUESTION, QUESTION]),
+            Some(Rcode::FORMERR)
+        );
         assert_eq!(rcode(&[(4, 1)], &[QUESTION]), Some(Rcode::FORMERR));
     }
 
@@ -367,34 +470,71 @@ mod tests {
         assert_eq!(rcode(&[(7, 1)], &[QUESTION, record]), Some(Rcode::FORMERR));
         assert_eq!(rcode(&[(9, 1)], &[QUESTION, record]), Some(Rcode::FORMERR));
         assert_eq!(rcode(&[(11, 1)], &[QUESTION, record]), Some(Rcode::NOERROR));
-        assert_eq!(rcode(&[(11, 1)], &[QUESTION, &record[..12]]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(11, 1)], &[QUESTION, &record[..12]]),
+            Some(Rcode::FORMERR)
+        );
         assert_eq!(rcode(&[], &[QUESTION, b"x"]), Some(Rcode::FORMERR));
-        assert_eq!(rcode(&[(11, 1)], &[QUESTION, OPT, b"x"]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(11, 1)], &[QUESTION, OPT, b"x"]),
+            Some(Rcode::FORMERR)
+        );
         assert_eq!(rcode(&[(11, 2)], &[QUESTION, OPT]), Some(Rcode::FORMERR));
         // An IXFR query says which version the client has.
         let ixfr = b"\x01x\x00\x00\xfb\x00\x01";
         assert_eq!(rcode(&[(9, 1)], &[ixfr, record]), Some(Rcode::NOERROR));
-        assert_eq!(rcode(&[(9, 2)], &[ixfr, record, record]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(9, 2)], &[ixfr, record, record]),
+            Some(Rcode::FORMERR)
+        );
         assert_eq!(rcode(&[(9, 1)], &[ixfr]), Some(Rcode::FORMERR));
     }
 
     #[test]
     fn edns_as_rfc_6891_wants_it() {
-        assert_eq!(rcode(&[(11, 2)], &[QUESTION, OPT, OPT]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(11, 2)], &[QUESTION, OPT, OPT]),
+            Some(Rcode::FORMERR)
+        );
         let mut other = OPT.to_vec();
         other[6] = 1;
         assert_eq!(rcode(&[(11, 1)], &[QUESTION, &other]), Some(Rcode::BADVERS));
-        assert_eq!(rcode(&[(11, 2)], &[QUESTION, &other, OPT]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(11, 2)], &[QUESTION, &other, OPT]),
+            Some(Rcode::FORMERR)
+        );
         let elsewhere = [&b"\x01x"[..], OPT].concat();
-        assert_eq!(rcode(&[(11, 1)], &[QUESTION, &elsewhere]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(11, 1)], &[QUESTION, &elsewhere]),
+            Some(Rcode::FORMERR)
+        );
         let options = |data: &[u8]| [&OPT[..10], &[data.len() as u8], data].concat();
-        assert_eq!(rcode(&[(11, 1)], &[QUESTION, &options(b"\xfd\xe9\x00\x02ab")]), Some(Rcode::NOERROR));
-        assert_eq!(rcode(&[(11, 1)], &[QUESTION, &options(b"\xfd\xe9\x00\x03ab")]), Some(Rcode::FORMERR));
-        assert_eq!(rcode(&[(11, 1)], &[QUESTION, &options(b"\x00\x0a\x00")]), Some(Rcode::FORMERR));
-        assert_eq!(rcode(&[(11, 1)], &[QUESTION, &options(b"\x00\x0a\x00\x02ab")]), Some(Rcode::FORMERR));
+        assert_eq!(
+            rcode(&[(11, 1)], &[QUESTION, &options(b"\xfd\xe9\x00\x02ab")]),
+            Some(Rcode::NOERROR)
+        );
+        assert_eq!(
+            rcode(&[(11, 1)], &[QUESTION, &options(b"\xfd\xe9\x00\x03ab")]),
+            Some(Rcode::FORMERR)
+        );
+        assert_eq!(
+            rcode(&[(11, 1)], &[QUESTION, &options(b"\x00\x0a\x00")]),
+            Some(Rcode::FORMERR)
+        );
+        assert_eq!(
+            rcode(&[(11, 1)], &[QUESTION, &options(b"\x00\x0a\x00\x02ab")]),
+            Some(Rcode::FORMERR)
+        );
         // The fault includes the client's EDNS data, so that the reply can have an OPT record.
         let message = message(&[(11, 1)], &[QUESTION, &other]);
         let fault = Query::read(&message).unwrap_err();
-        assert!(matches!(fault, QueryFault::Reply { edns: Some(_), question: Some(_), .. }));
+        assert!(matches!(
+            fault,
+            QueryFault::Reply {
+                edns: Some(_),
+                question: Some(_),
+                ..
+            }
+        ));
     }
 }

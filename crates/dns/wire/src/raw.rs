@@ -1,8 +1,8 @@
-//! Names as plain octets. Code on the hot path, and code that stores names by the million, works on slices of
-//! uncompressed wire form instead of on [`Name`](super::Name), and so allocates nothing.
+//! Names as plain octets. Code on the hot path, and code that stores names by the million, works on
+//! slices of uncompressed wire form instead of on [`Name`](super::Name), and so allocates nothing.
 //!
-//! The names passed in must be well formed, as those from a [`Name`](super::Name), [`append_name`] or
-//! [`name_len`] are. With others the results are wrong, but nothing panics.
+//! The names passed in must be well formed, as those from a [`Name`](super::Name), [`append_name`]
+//! or [`name_len`] are. With others the results are wrong, but nothing panics.
 
 use std::fmt;
 
@@ -35,9 +35,9 @@ pub enum NameError {
     BadWire,
 }
 
-/// Reads a name as a zone file writes it, and appends its wire form in lower case. The name is relative to
-/// `origin` unless it ends in a dot; `@` is the origin itself. After an error, what was appended is
-/// undefined.
+/// Reads a name as a zone file writes it, and appends its wire form in lower case. The name is
+/// relative to `origin` unless it ends in a dot; `@` is the origin itself. After an error, what was
+/// appended is undefined.
 pub fn append_name(text: &[u8], origin: &[u8], out: &mut Vec<u8>) -> Result<(), NameError> {
     let start = out.len();
     if text == b"@" {
@@ -49,11 +49,15 @@ pub fn append_name(text: &[u8], origin: &[u8], out: &mut Vec<u8>) -> Result<(), 
     } else {
         out.extend_from_slice(origin);
     }
-    if out.len() - start > NAME_OCTETS_MAX { Err(NameError::NameTooLong) } else { Ok(()) }
+    if out.len() - start > NAME_OCTETS_MAX {
+        Err(NameError::NameTooLong)
+    } else {
+        Ok(())
+    }
 }
 
-/// Appends the labels of a text in wire form and lower case, without the root label. Returns whether the text
-/// ended in a dot.
+/// Appends the labels of a text in wire form and lower case, without the root label. Returns
+/// whether the text ended in a dot.
 pub(super) fn append_labels(text: &[u8], out: &mut Vec<u8>) -> Result<bool, NameError> {
     match text {
         b"" => return Err(NameError::Empty),
@@ -69,7 +73,10 @@ pub(super) fn append_labels(text: &[u8], out: &mut Vec<u8>) -> Result<bool, Name
         let ended_by_dot = loop {
             // Copy octets without a special meaning in one go.
             let rest = &text[at..];
-            let plain = rest.iter().position(|octet| matches!(octet, b'.' | b'\\')).unwrap_or(rest.len());
+            let plain = rest
+                .iter()
+                .position(|octet| matches!(octet, b'.' | b'\\'))
+                .unwrap_or(rest.len());
             out.extend(rest[..plain].iter().map(u8::to_ascii_lowercase));
             at += plain;
             if out.len() - start > NAME_OCTETS_MAX {
@@ -104,13 +111,16 @@ pub(super) fn append_labels(text: &[u8], out: &mut Vec<u8>) -> Result<bool, Name
     }
 }
 
-/// Reads `\X` or `\DDD` (RFC 1035 §5.1). Returns the octet that it stands for, and the length of the escape.
+/// Reads `\X` or `\DDD` (RFC 1035 §5.1). Returns the octet that it stands for, and the length of
+/// the escape.
 pub(super) fn unescape(text: &[u8]) -> Option<(u8, usize)> {
     match *text.get(1)? {
         digit if digit.is_ascii_digit() => {
             let digits = text.get(1..4)?;
             let value = digits.iter().try_fold(0u16, |value, digit| {
-                digit.is_ascii_digit().then(|| value * 10 + u16::from(digit - b'0'))
+                digit
+                    .is_ascii_digit()
+                    .then(|| value * 10 + u16::from(digit - b'0'))
             })?;
             Some((u8::try_from(value).ok()?, 4))
         }
@@ -118,8 +128,8 @@ pub(super) fn unescape(text: &[u8]) -> Option<(u8, usize)> {
     }
 }
 
-/// Length of the uncompressed name at the start of these octets; `None` if it is cut short, too long, or
-/// contains a compression pointer.
+/// Length of the uncompressed name at the start of these octets; `None` if it is cut short, too
+/// long, or contains a compression pointer.
 #[inline]
 pub fn name_len(octets: &[u8]) -> Option<usize> {
     let mut at = 0;
@@ -177,7 +187,9 @@ impl fmt::Display for ShowName<'_> {
             return f.write_str(".");
         }
         for suffix in suffixes(self.0) {
-            let Some((&len, rest)) = suffix.split_first() else { break };
+            let Some((&len, rest)) = suffix.split_first() else {
+                break;
+            };
             if len > 0 {
                 write_label(rest.get(..usize::from(len)).unwrap_or(rest), f)?;
                 f.write_str(".")?;
@@ -203,7 +215,9 @@ fn fold_to_a_label(out: &mut Vec<u8>, from: usize) {
 pub(crate) fn write_label(label: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
     for &octet in label {
         match octet {
-            b'.' | b'\\' | b'"' | b';' | b'(' | b')' | b'@' | b'$' => write!(f, "\\{}", octet as char)?,
+            b'.' | b'\\' | b'"' | b';' | b'(' | b')' | b'@' | b'$' => {
+                write!(f, "\\{}", octet as char)?
+            }
             b'!'..=b'~' => f.write_char(octet as char)?,
             _ => write!(f, "\\{octet:03}")?,
         }
@@ -233,8 +247,14 @@ mod tests {
     #[test]
     fn a_relative_name_can_grow_too_long() {
         let origin = wire(&"o.".repeat(100));
-        assert_eq!(append_name(&b"a.".repeat(30)[..59], &origin, &mut vec![]), Err(NameError::NameTooLong));
-        assert_eq!(append_name(&b"a.".repeat(27)[..53], &origin, &mut vec![]), Ok(()));
+        assert_eq!(
+            append_name(&b"a.".repeat(30)[..59], &origin, &mut vec![]),
+            Err(NameError::NameTooLong)
+        );
+        assert_eq!(
+            append_name(&b"a.".repeat(27)[..53], &origin, &mut vec![]),
+            Ok(())
+        );
     }
 
     #[test]

@@ -10,7 +10,9 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
-use super::encoding::{append_base64, from_base32, from_hex, write_base32, write_base64, write_hex};
+use super::encoding::{
+    append_base64, from_base32, from_hex, write_base32, write_base64, write_hex,
+};
 use super::field::{Field, split_rdata};
 use super::raw::{ShowName, append_name, name_len};
 use super::svcb::write_octet;
@@ -21,12 +23,13 @@ use super::{RecordType, gateway, location, prefixes, svcb};
 /// Longest RDATA (RFC 1035 §3.2.1).
 pub(crate) const RDATA_OCTETS_MAX: usize = 65_535;
 
-/// Reads an RDATA as a master file writes it, and appends its wire form, with names uncompressed and in lower
-/// case. The generic form `\# length hex` is accepted for every type; if the type is known, the octets must
-/// be valid for it (RFC 3597 §5).
+/// Reads an RDATA as a master file writes it, and appends its wire form, with names uncompressed
+/// and in lower case. The generic form `\# length hex` is accepted for every type; if the type is
+/// known, the octets must be valid for it (RFC 3597 §5).
 ///
 /// # Errors
-/// A message about the last word read, or about a missing word. The content appended to `out` is then unspecified.
+/// A message about the last word read, or about a missing word. The content appended to `out` is
+/// then unspecified.
 pub fn parse_rdata<'a>(
     rtype: RecordType,
     words: &mut impl Words<'a>,
@@ -35,20 +38,36 @@ pub fn parse_rdata<'a>(
 ) -> Result<(), String> {
     let start = out.len();
     let mut first = words.next_word()?;
-    if let Some(Word { text: b"\\#", kind: WordKind::Plain }) = first {
+    if let Some(Word {
+        text: b"\\#",
+        kind: WordKind::Plain,
+    }) = first
+    {
         first = None;
         parse_generic(rtype, words, out)?;
     } else {
-        let fields =
-            rtype.fields().ok_or_else(|| format!("{rtype} can only be written as `\\# length hex`"))?;
+        let fields = rtype
+            .fields()
+            .ok_or_else(|| format!("{rtype} can only be written as `\\# length hex`"))?;
         for field in fields {
-            let mut words = Ahead { first: &mut first, rest: words };
-            parse_field(*field, &mut words, origin, out)
-                .map_err(|why| if why.is_empty() { missing(rtype, *field) } else { why })?;
+            let mut words = Ahead {
+                first: &mut first,
+                rest: words,
+            };
+            parse_field(*field, &mut words, origin, out).map_err(|why| {
+                if why.is_empty() {
+                    missing(rtype, *field)
+                } else {
+                    why
+                }
+            })?;
         }
     }
     if let Some(word) = first.or(words.next_word()?) {
-        return Err(format!("`{}` is one word too many for the {rtype} record", word.shown()));
+        return Err(format!(
+            "`{}` is one word too many for the {rtype} record",
+            word.shown()
+        ));
     }
     match out.len() - start {
         0..=RDATA_OCTETS_MAX => Ok(()),
@@ -64,29 +83,44 @@ struct Ahead<'w, 'a, W> {
 
 impl<'a, W: Words<'a>> Words<'a> for Ahead<'_, 'a, W> {
     fn next_word(&mut self) -> Result<Option<Word<'a>>, String> {
-        self.first.take().map_or_else(|| self.rest.next_word(), |word| Ok(Some(word)))
+        self.first
+            .take()
+            .map_or_else(|| self.rest.next_word(), |word| Ok(Some(word)))
     }
 }
 
 /// Reads the generic form, `\# 4 0A00 0001`.
-fn parse_generic<'a>(rtype: RecordType, words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result<(), String> {
+fn parse_generic<'a>(
+    rtype: RecordType,
+    words: &mut impl Words<'a>,
+    out: &mut Vec<u8>,
+) -> Result<(), String> {
     let start = out.len();
     let len = words.next_word()?.ok_or("a length must follow `\\#`")?;
     let len = usize::from(len.number(u16::MAX)?);
     while let Some(word) = words.next_word()? {
         if !from_hex(word.text, out) {
-            return Err(format!("`{}` is not an even number of hexadecimal digits", word.shown()));
+            return Err(format!(
+                "`{}` is not an even number of hexadecimal digits",
+                word.shown()
+            ));
         }
     }
     if out.len() - start != len {
-        return Err(format!("the length says {len} octets, but {} follow", out.len() - start));
+        return Err(format!(
+            "the length says {len} octets, but {} follow",
+            out.len() - start
+        ));
     }
     if rtype.fields().is_some() {
         let parts = split_rdata(rtype, &out[start..]);
         let parts = parts.ok_or_else(|| format!("these octets are not a valid {rtype} record"))?;
         // Names are stored in lower case, like those that are written as text.
         let mut at = start;
-        let spans: Vec<_> = parts.iter().map(|(field, part)| (field.is_name(), part.len())).collect();
+        let spans: Vec<_> = parts
+            .iter()
+            .map(|(field, part)| (field.is_name(), part.len()))
+            .collect();
         for (is_name, len) in spans {
             if is_name {
                 out[at..at + len].make_ascii_lowercase();
@@ -108,30 +142,44 @@ fn parse_field<'a>(
     match field {
         Field::Ipv4 => {
             let word = next()?;
-            let address = std::str::from_utf8(word.text).ok().and_then(|text| text.parse::<Ipv4Addr>().ok());
-            let address = address.ok_or_else(|| format!("`{}` is not an IPv4 address", word.shown()))?;
+            let address = std::str::from_utf8(word.text)
+                .ok()
+                .and_then(|text| text.parse::<Ipv4Addr>().ok());
+            let address =
+                address.ok_or_else(|| format!("`{}` is not an IPv4 address", word.shown()))?;
             out.extend_from_slice(&address.octets());
         }
         Field::Ipv6 => {
             let word = next()?;
-            let address = std::str::from_utf8(word.text).ok().and_then(|text| text.parse::<Ipv6Addr>().ok());
-            let address = address.ok_or_else(|| format!("`{}` is not an IPv6 address", word.shown()))?;
+            let address = std::str::from_utf8(word.text)
+                .ok()
+                .and_then(|text| text.parse::<Ipv6Addr>().ok());
+            let address =
+                address.ok_or_else(|| format!("`{}` is not an IPv6 address", word.shown()))?;
             out.extend_from_slice(&address.octets());
         }
         Field::OldName | Field::Name => {
             let word = next()?;
             if word.kind != WordKind::Plain {
-                return Err(format!("\"{}\" is quoted, but a name must not be", word.shown()));
+                return Err(format!(
+                    "\"{}\" is quoted, but a name must not be",
+                    word.shown()
+                ));
             }
-            append_name(word.text, origin, out).map_err(|why| format!("`{}`: {why}", word.shown()))?;
+            append_name(word.text, origin, out)
+                .map_err(|why| format!("`{}`: {why}", word.shown()))?;
         }
         Field::Octet => out.push(next()?.number(u8::MAX)?),
         Field::Short => out.extend(next()?.number(u16::MAX)?.to_be_bytes()),
         Field::Long => out.extend(next()?.number(u32::MAX)?.to_be_bytes()),
         Field::Span => {
             let word = next()?;
-            let value = seconds(word.text)
-                .ok_or_else(|| format!("`{}` is not a number of seconds like 3600 or 1h", word.shown()))?;
+            let value = seconds(word.text).ok_or_else(|| {
+                format!(
+                    "`{}` is not a number of seconds like 3600 or 1h",
+                    word.shown()
+                )
+            })?;
             out.extend(value.to_be_bytes());
         }
         Field::Moment => out.extend(moment(&next()?)?.to_be_bytes()),
@@ -144,11 +192,20 @@ fn parse_field<'a>(
         Field::Scheme => out.push(numbered(&next()?, SCHEMES, u8::MAX)?),
         Field::Nsap => {
             let word = next()?;
-            let digits: Option<Vec<u8>> =
-                word.text.get(2..).map(|rest| rest.iter().copied().filter(|octet| *octet != b'.').collect());
+            let digits: Option<Vec<u8>> = word.text.get(2..).map(|rest| {
+                rest.iter()
+                    .copied()
+                    .filter(|octet| *octet != b'.')
+                    .collect()
+            });
             let is_marked = word.text.starts_with(b"0x") || word.text.starts_with(b"0X");
-            if !digits.is_some_and(|digits| is_marked && !digits.is_empty() && from_hex(&digits, out)) {
-                return Err(format!("`{}` is not an address like 0x47.0005.80", word.shown()));
+            if !digits
+                .is_some_and(|digits| is_marked && !digits.is_empty() && from_hex(&digits, out))
+            {
+                return Err(format!(
+                    "`{}` is not an address like 0x47.0005.80",
+                    word.shown()
+                ));
             }
         }
         Field::Text => character_string(&next()?, out)?,
@@ -161,8 +218,13 @@ fn parse_field<'a>(
         Field::LongText => next()?.octets(out)?,
         Field::Tag => {
             let word = next()?;
-            if !(1..=255).contains(&word.text.len()) || !word.text.iter().all(u8::is_ascii_alphanumeric) {
-                return Err(format!("`{}` is not a tag: use only letters and digits", word.shown()));
+            if !(1..=255).contains(&word.text.len())
+                || !word.text.iter().all(u8::is_ascii_alphanumeric)
+            {
+                return Err(format!(
+                    "`{}` is not a tag: use only letters and digits",
+                    word.shown()
+                ));
             }
             out.push(word.text.len() as u8);
             out.extend_from_slice(word.text);
@@ -171,7 +233,10 @@ fn parse_field<'a>(
             let mut word = Some(next()?);
             while let Some(digits) = word {
                 if !from_hex(digits.text, out) {
-                    return Err(format!("`{}` is not an even number of hexadecimal digits", digits.shown()));
+                    return Err(format!(
+                        "`{}` is not an even number of hexadecimal digits",
+                        digits.shown()
+                    ));
                 }
                 word = words.next_word()?;
             }
@@ -184,7 +249,11 @@ fn parse_field<'a>(
             let mut text = Vec::new();
             let mut word = first;
             while let Some(digits) = word {
-                if !digits.text.iter().all(|digit| digit.is_ascii_alphanumeric() || b"+/=".contains(digit)) {
+                if !digits
+                    .text
+                    .iter()
+                    .all(|digit| digit.is_ascii_alphanumeric() || b"+/=".contains(digit))
+                {
                     return Err(format!("`{}` is not base 64", digits.shown()));
                 }
                 text.extend_from_slice(digits.text);
@@ -202,17 +271,25 @@ fn parse_field<'a>(
                 Field::Salt => word.text == b"-" || from_hex(word.text, out),
                 _ => from_base32(word.text, out) && out.len() > length_at + 1,
             };
-            let len = if good { u8::try_from(out.len() - length_at - 1).ok() } else { None };
+            let len = if good {
+                u8::try_from(out.len() - length_at - 1).ok()
+            } else {
+                None
+            };
             out[length_at] = len.ok_or_else(|| match field {
                 Field::Salt => {
-                    format!("`{}` is neither `-` nor up to 255 octets in hexadecimal", word.shown())
+                    format!(
+                        "`{}` is neither `-` nor up to 255 octets in hexadecimal",
+                        word.shown()
+                    )
                 }
                 _ => format!("`{}` is not a hash in base 32", word.shown()),
             })?;
         }
         Field::Names => {
             while let Some(word) = words.next_word()? {
-                append_name(word.text, origin, out).map_err(|why| format!("`{}`: {why}", word.shown()))?;
+                append_name(word.text, origin, out)
+                    .map_err(|why| format!("`{}`: {why}", word.shown()))?;
             }
         }
         Field::Gateway => gateway::parse_gateway(words, origin, out)?,
@@ -286,7 +363,10 @@ fn numbered<N: TryFrom<u64> + Into<u64>>(
     named: &[(u16, &str)],
     max: N,
 ) -> Result<N, String> {
-    match named.iter().find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(word.text)) {
+    match named
+        .iter()
+        .find(|(_, name)| name.as_bytes().eq_ignore_ascii_case(word.text))
+    {
         Some((value, _)) => Word::plain(value.to_string().as_bytes()).number(max),
         None => word.number(max),
     }
@@ -301,13 +381,24 @@ fn moment(word: &Word<'_>) -> Result<u32, String> {
     let text = std::str::from_utf8(word.text).map_err(|_| wrong())?;
     let time = DateTime::strptime("%Y%m%d%H%M%S", text).ok();
     let time = time.and_then(|time| time.to_zoned(TimeZone::UTC).ok());
-    time.and_then(|time| u32::try_from(time.timestamp().as_second()).ok()).ok_or_else(wrong)
+    time.and_then(|time| u32::try_from(time.timestamp().as_second()).ok())
+        .ok_or_else(wrong)
 }
 
 fn identifier<const N: usize>(word: &Word<'_>, out: &mut Vec<u8>) -> Result<(), String> {
     let parts: Vec<_> = word.text.split(|octet| *octet == b'-').collect();
-    let good = parts.len() == N && parts.iter().all(|part| part.len() == 2 && from_hex(part, out));
-    if good { Ok(()) } else { Err(format!("`{}` is not {N} octets like 00-00-5e-00-53-2a", word.shown())) }
+    let good = parts.len() == N
+        && parts
+            .iter()
+            .all(|part| part.len() == 2 && from_hex(part, out));
+    if good {
+        Ok(())
+    } else {
+        Err(format!(
+            "`{}` is not {N} octets like 00-00-5e-00-53-2a",
+            word.shown()
+        ))
+    }
 }
 
 fn locator(word: &Word<'_>, out: &mut Vec<u8>) -> Result<(), String> {
@@ -317,11 +408,18 @@ fn locator(word: &Word<'_>, out: &mut Vec<u8>) -> Result<(), String> {
             let digits = [&b"0000"[group.len().min(4)..], group].concat();
             (1..=4).contains(&group.len()) && from_hex(&digits, out)
         });
-    if good { Ok(()) } else { Err(format!("`{}` is not a locator like 2001:0db8:1140:1000", word.shown())) }
+    if good {
+        Ok(())
+    } else {
+        Err(format!(
+            "`{}` is not a locator like 2001:0db8:1140:1000",
+            word.shown()
+        ))
+    }
 }
 
-/// Prints an uncompressed RDATA as a master file writes it; in the generic form if it is not valid for its
-/// type.
+/// Prints an uncompressed RDATA as a master file writes it; in the generic form if it is not valid
+/// for its type.
 #[derive(Clone, Copy)]
 pub struct ShowRdata<'a> {
     /// The record type.
@@ -340,7 +438,12 @@ impl fmt::Display for ShowRdata<'_> {
             return write_hex(self.rdata, f);
         };
         for (n, (field, part)) in parts.into_iter().enumerate() {
-            if n > 0 && !matches!(field, Field::Types | Field::Params | Field::Key | Field::Names) {
+            if n > 0
+                && !matches!(
+                    field,
+                    Field::Types | Field::Params | Field::Key | Field::Names
+                )
+            {
                 f.write_str(" ")?;
             }
             write_field(field, part, f)?;
@@ -350,7 +453,10 @@ impl fmt::Display for ShowRdata<'_> {
 }
 
 fn write_field(field: Field, part: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let number = || part.iter().fold(0u32, |value, octet| value << 8 | u32::from(*octet));
+    let number = || {
+        part.iter()
+            .fold(0u32, |value, octet| value << 8 | u32::from(*octet))
+    };
     match field {
         Field::Octet | Field::Algorithm | Field::Short | Field::Long | Field::Span => {
             write!(f, "{}", number())
@@ -360,23 +466,31 @@ fn write_field(field: Field, part: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Re
             Err(_) => write!(f, "{}", number()),
         },
         Field::Type => write!(f, "{}", RecordType(number() as u16)),
-        Field::Scheme => match SCHEMES.iter().find(|(value, _)| u32::from(*value) == number()) {
+        Field::Scheme => match SCHEMES
+            .iter()
+            .find(|(value, _)| u32::from(*value) == number())
+        {
             Some((_, name)) => f.write_str(name),
             None => write!(f, "{}", number()),
         },
-        Field::CertType => match CERT_TYPES.iter().find(|(value, _)| u32::from(*value) == number()) {
+        Field::CertType => match CERT_TYPES
+            .iter()
+            .find(|(value, _)| u32::from(*value) == number())
+        {
             Some((_, name)) => f.write_str(name),
             None => write!(f, "{}", number()),
         },
         Field::Ipv4 => write!(f, "{}", Ipv4Addr::from(number())),
-        Field::Ipv6 => part
-            .first_chunk::<16>()
-            .map_or(Err(fmt::Error), |octets| write!(f, "{}", Ipv6Addr::from(*octets))),
+        Field::Ipv6 => part.first_chunk::<16>().map_or(Err(fmt::Error), |octets| {
+            write!(f, "{}", Ipv6Addr::from(*octets))
+        }),
         Field::OldName | Field::Name => write!(f, "{}", ShowName(part)),
         Field::Text | Field::Texts => {
             let mut rest = part;
             while let Some((len, after)) = rest.split_first() {
-                let (text, after) = after.split_at_checked(usize::from(*len)).ok_or(fmt::Error)?;
+                let (text, after) = after
+                    .split_at_checked(usize::from(*len))
+                    .ok_or(fmt::Error)?;
                 write_quoted(text, f)?;
                 rest = after;
                 if !rest.is_empty() {
@@ -386,7 +500,10 @@ fn write_field(field: Field, part: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Re
             Ok(())
         }
         Field::LongText => write_quoted(part, f),
-        Field::Tag => part.iter().skip(1).try_for_each(|octet| write!(f, "{}", char::from(*octet))),
+        Field::Tag => part
+            .iter()
+            .skip(1)
+            .try_for_each(|octet| write!(f, "{}", char::from(*octet))),
         Field::Hex => write_hex(part, f),
         Field::Nsap => {
             f.write_str("0x")?;
@@ -402,7 +519,9 @@ fn write_field(field: Field, part: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Re
         }
         Field::Names => {
             let mut rest = part;
-            while let Some((name, after)) = name_len(rest).and_then(|len| rest.split_at_checked(len)) {
+            while let Some((name, after)) =
+                name_len(rest).and_then(|len| rest.split_at_checked(len))
+            {
                 write!(f, " {}", ShowName(name))?;
                 rest = after;
             }

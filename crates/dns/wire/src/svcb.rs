@@ -16,24 +16,41 @@ const IPV6HINT: u16 = 6;
 const DOHPATH: u16 = 7;
 const OHTTP: u16 = 8;
 
-/// The names of the keys, by number (IANA "DNS Service Bindings"; dohpath is RFC 9461, ohttp RFC 9540).
-const KEYS: [&str; 9] =
-    ["mandatory", "alpn", "no-default-alpn", "port", "ipv4hint", "ech", "ipv6hint", "dohpath", "ohttp"];
+/// The names of the keys, by number (IANA "DNS Service Bindings"; dohpath is RFC 9461, ohttp RFC
+/// 9540).
+const KEYS: [&str; 9] = [
+    "mandatory",
+    "alpn",
+    "no-default-alpn",
+    "port",
+    "ipv4hint",
+    "ech",
+    "ipv6hint",
+    "dohpath",
+    "ohttp",
+];
 
 /// Reads parameters to the end of the record, and appends them in the order of their keys.
 pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result<(), String> {
     let mut params: Vec<(u16, Vec<u8>)> = Vec::new();
     while let Some(word) = words.next_word()? {
         let (name, value) = split(&word)?;
-        let key = key_number(name)
-            .ok_or_else(|| format!("`{}` is not a service parameter", String::from_utf8_lossy(name)))?;
+        let key = key_number(name).ok_or_else(|| {
+            format!(
+                "`{}` is not a service parameter",
+                String::from_utf8_lossy(name)
+            )
+        })?;
         let mut wire = Vec::new();
         parse_value(key, value, &mut wire).map_err(|why| format!("`{}`: {why}", word.shown()))?;
         params.push((key, wire));
     }
     params.sort();
     if let Some(pair) = params.windows(2).find(|pair| pair[0].0 == pair[1].0) {
-        return Err(format!("the parameter {} appears twice", ShowKey(pair[0].0)));
+        return Err(format!(
+            "the parameter {} appears twice",
+            ShowKey(pair[0].0)
+        ));
     }
     let has = |key| params.iter().any(|(known, _)| *known == key);
     if has(NO_DEFAULT_ALPN) && !has(ALPN) {
@@ -42,7 +59,10 @@ pub(super) fn parse<'a>(words: &mut impl Words<'a>, out: &mut Vec<u8>) -> Result
     if let Some((MANDATORY, listed)) = params.first()
         && let Some(missing) = shorts(listed).find(|key| !has(*key))
     {
-        return Err(format!("the mandatory parameter {} is missing", ShowKey(missing)));
+        return Err(format!(
+            "the mandatory parameter {} is missing",
+            ShowKey(missing)
+        ));
     }
     for (key, value) in params {
         let len = u16::try_from(value.len()).map_err(|_| "a parameter is too long")?;
@@ -65,9 +85,12 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
                     let comma = if n > 0 { "," } else { "" };
                     f.write_str(comma)?;
                     for octet in id {
-                        // Escaped once for the list, and once more for the quotes (RFC 9460 appendix A.1).
+                        // Escaped once for the list, and once more for the quotes (RFC 9460
+                        // appendix A.1).
                         match octet {
-                            b',' | b'\\' => write!(f, "\\\\{}", if *octet == b',' { "," } else { "\\\\" })?,
+                            b',' | b'\\' => {
+                                write!(f, "\\\\{}", if *octet == b',' { "," } else { "\\\\" })?
+                            }
                             octet => write_octet(*octet, f)?,
                         }
                     }
@@ -75,9 +98,23 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
                 f.write_str("\"")?;
             }
             PORT => write!(f, "={}", shorts(value).next().unwrap_or_default())?,
-            IPV4HINT => write_list(f, value.as_chunks().0.iter().map(|octets| Ipv4Addr::from(*octets)))?,
+            IPV4HINT => write_list(
+                f,
+                value
+                    .as_chunks()
+                    .0
+                    .iter()
+                    .map(|octets| Ipv4Addr::from(*octets)),
+            )?,
             IPV6HINT => {
-                write_list(f, value.as_chunks::<16>().0.iter().map(|octets| Ipv6Addr::from(*octets)))?;
+                write_list(
+                    f,
+                    value
+                        .as_chunks::<16>()
+                        .0
+                        .iter()
+                        .map(|octets| Ipv6Addr::from(*octets)),
+                )?;
             }
             ECH => {
                 f.write_str("=\"")?;
@@ -95,7 +132,8 @@ pub(super) fn write(octets: &[u8], f: &mut impl fmt::Write) -> fmt::Result {
     Ok(())
 }
 
-/// Whether these octets are valid parameters: keys in order, no duplicates, known values well formed.
+/// Whether these octets are valid parameters: keys in order, no duplicates, known values well
+/// formed.
 pub(super) fn are_params(octets: &[u8]) -> bool {
     let mut last = None;
     let mut len = 0;
@@ -131,29 +169,49 @@ fn is_value(key: u16, value: &[u8]) -> bool {
 
 fn split<'a>(word: &Word<'a>) -> Result<(&'a [u8], Option<&'a [u8]>), String> {
     if word.kind == WordKind::Quoted {
-        return Err(format!("\"{}\" is not a service parameter; write key=\"value\"", word.shown()));
+        return Err(format!(
+            "\"{}\" is not a service parameter; write key=\"value\"",
+            word.shown()
+        ));
     }
     let Some(equals) = word.text.iter().position(|octet| *octet == b'=') else {
         return Ok((word.text, None));
     };
     let name = &word.text[..equals];
     let value = &word.text[equals + 1..];
-    Ok((name, Some(value.strip_prefix(b"\"").and_then(|value| value.strip_suffix(b"\"")).unwrap_or(value))))
+    Ok((
+        name,
+        Some(
+            value
+                .strip_prefix(b"\"")
+                .and_then(|value| value.strip_suffix(b"\""))
+                .unwrap_or(value),
+        ),
+    ))
 }
 
 fn key_number(name: &[u8]) -> Option<u16> {
-    if let Some(known) = KEYS.iter().position(|key| key.as_bytes().eq_ignore_ascii_case(name)) {
+    if let Some(known) = KEYS
+        .iter()
+        .position(|key| key.as_bytes().eq_ignore_ascii_case(name))
+    {
         return Some(known as u16);
     }
     let digits = name.strip_prefix(b"key")?;
     let plain = digits.len() == 1 || digits.first() != Some(&b'0');
-    decimal(digits).filter(|key| plain && *key < u64::from(u16::MAX)).map(|key| key as u16)
+    decimal(digits)
+        .filter(|key| plain && *key < u64::from(u16::MAX))
+        .map(|key| key as u16)
 }
 
 fn parse_value(key: u16, text: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), String> {
     if matches!(key, NO_DEFAULT_ALPN | OHTTP) {
         // Some write `key=""` to say that there is no value.
-        return if text.is_none_or(<[u8]>::is_empty) { Ok(()) } else { Err("takes no value".into()) };
+        return if text.is_none_or(<[u8]>::is_empty) {
+            Ok(())
+        } else {
+            Err("takes no value".into())
+        };
     }
     if key > OHTTP && text.is_none() {
         return Ok(());
@@ -163,13 +221,16 @@ fn parse_value(key: u16, text: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), S
     match key {
         MANDATORY => {
             let keys = value.split(|octet| *octet == b',').map(key_number);
-            let mut keys = keys.collect::<Option<Vec<_>>>().ok_or("is not a list of keys")?;
+            let mut keys = keys
+                .collect::<Option<Vec<_>>>()
+                .ok_or("is not a list of keys")?;
             keys.sort_unstable();
             out.extend(keys.iter().flat_map(|key| key.to_be_bytes()));
         }
         ALPN => {
             for id in list(&value)? {
-                let len = u8::try_from(id.len()).map_err(|_| "a protocol is longer than 255 octets")?;
+                let len =
+                    u8::try_from(id.len()).map_err(|_| "a protocol is longer than 255 octets")?;
                 out.push(len);
                 out.extend(id);
             }
@@ -193,7 +254,11 @@ fn parse_value(key: u16, text: Option<&[u8]>, out: &mut Vec<u8>) -> Result<(), S
         DOHPATH if std::str::from_utf8(&value).is_err() => return Err("is not UTF-8".into()),
         _ => out.extend(value),
     }
-    if is_value(key, out) { Ok(()) } else { Err("does not have the form that its key requires".into()) }
+    if is_value(key, out) {
+        Ok(())
+    } else {
+        Err("does not have the form that its key requires".into())
+    }
 }
 
 /// Splits a list at its commas; `\,` and `\\` are not separators (RFC 9460 appendix A.1).
@@ -220,7 +285,10 @@ fn list(value: &[u8]) -> Result<Vec<Vec<u8>>, String> {
 fn addresses<A: std::str::FromStr>(value: &[u8]) -> Result<Vec<A>, String> {
     let text = std::str::from_utf8(value).map_err(|_| "is not a list of addresses")?;
     text.split(',')
-        .map(|one| one.parse().map_err(|_| format!("`{one}` is not an address of the required family")))
+        .map(|one| {
+            one.parse()
+                .map_err(|_| format!("`{one}` is not an address of the required family"))
+        })
         .collect()
 }
 
@@ -237,7 +305,11 @@ impl<'a> Iterator for Params<'a> {
 }
 
 fn shorts(value: &[u8]) -> impl Iterator<Item = u16> {
-    value.as_chunks().0.iter().map(|two| u16::from_be_bytes(*two))
+    value
+        .as_chunks()
+        .0
+        .iter()
+        .map(|two| u16::from_be_bytes(*two))
 }
 
 fn strings(value: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -261,7 +333,10 @@ impl fmt::Display for ShowKey {
     }
 }
 
-fn write_list<T: fmt::Display>(f: &mut impl fmt::Write, items: impl Iterator<Item = T>) -> fmt::Result {
+fn write_list<T: fmt::Display>(
+    f: &mut impl fmt::Write,
+    items: impl Iterator<Item = T>,
+) -> fmt::Result {
     for (n, item) in items.enumerate() {
         write!(f, "{}{item}", if n == 0 { "=" } else { "," })?;
     }
@@ -285,8 +360,15 @@ mod tests {
         let words: Vec<_> = text
             .split_whitespace()
             .map(|word| {
-                let kind = if word.ends_with('"') { WordKind::Pair } else { WordKind::Plain };
-                Word { text: word.as_bytes(), kind }
+                let kind = if word.ends_with('"') {
+                    WordKind::Pair
+                } else {
+                    WordKind::Plain
+                };
+                Word {
+                    text: word.as_bytes(),
+                    kind,
+                }
             })
             .collect();
         let mut out = Vec::new();
@@ -303,7 +385,10 @@ mod tests {
     fn the_vectors_of_rfc_9460_appendix_d() {
         assert_eq!(read("port=53").unwrap(), b"\x00\x03\x00\x02\x00\x35");
         assert_eq!(read("key667=hello").unwrap(), b"\x02\x9b\x00\x05hello");
-        assert_eq!(read(r#"key667="hello\210qoo""#).unwrap(), b"\x02\x9b\x00\x09hello\xd2qoo");
+        assert_eq!(
+            read(r#"key667="hello\210qoo""#).unwrap(),
+            b"\x02\x9b\x00\x09hello\xd2qoo"
+        );
         assert_eq!(
             read(r#"ipv6hint="2001:db8::1,2001:db8::53:1""#).unwrap(),
             [
@@ -329,8 +414,10 @@ mod tests {
     #[test]
     fn what_is_written_reads_back() {
         for text in [
-            "mandatory=alpn,port alpn=\"h2,h3\" no-default-alpn port=8443 ipv4hint=192.0.2.1,192.0.2.2",
-            "ech=\"AEn+DQ==\" ipv6hint=2001:db8::1 dohpath=\"/dns-query{?dns}\" ohttp key65000=\"a\\255\"",
+            "mandatory=alpn,port alpn=\"h2,h3\" no-default-alpn port=8443 \
+             ipv4hint=192.0.2.1,192.0.2.2",
+            "ech=\"AEn+DQ==\" ipv6hint=2001:db8::1 dohpath=\"/dns-query{?dns}\" ohttp \
+             key65000=\"a\\255\"",
             "key9",
         ] {
             let wire = read(text).unwrap();
@@ -341,7 +428,10 @@ mod tests {
 
     #[test]
     fn an_empty_value_is_none() {
-        assert_eq!(read("no-default-alpn=\"\" alpn=h2"), read("alpn=h2 no-default-alpn"));
+        assert_eq!(
+            read("no-default-alpn=\"\" alpn=h2"),
+            read("alpn=h2 no-default-alpn")
+        );
     }
 
     #[test]
@@ -370,6 +460,8 @@ mod tests {
         }
         assert!(!are_params(b"\x00\x03\x00\x01\x00"));
         assert!(!are_params(b"\x00\x03\x00\x02\x00"));
-        assert!(!are_params(b"\x00\x03\x00\x02\x00\x35\x00\x01\x00\x03\x02h2"));
+        assert!(!are_params(
+            b"\x00\x03\x00\x02\x00\x35\x00\x01\x00\x03\x02h2"
+        ));
     }
 }

@@ -35,12 +35,15 @@ pub struct Tsig {
 pub struct MalformedTsig;
 
 impl Tsig {
-    /// Finds the TSIG record, which must be the last one of its message, and returns it with its offset.
+    /// Finds the TSIG record, which must be the last one of its message, and returns it with its
+    /// offset.
     ///
     /// # Errors
     /// There is a TSIG record in another place or an incomplete one, or the message cannot be read.
     pub fn find(message: &[u8]) -> Result<Option<(usize, Tsig)>, MalformedTsig> {
-        let header = message.first_chunk::<HEADER_OCTETS>().ok_or(MalformedTsig)?;
+        let header = message
+            .first_chunk::<HEADER_OCTETS>()
+            .ok_or(MalformedTsig)?;
         let (shorts, _) = header.as_chunks();
         let &[_, _, questions, answers, authorities, additionals] = shorts else {
             return Err(MalformedTsig);
@@ -54,7 +57,9 @@ impl Tsig {
         for nth in 1..=records {
             let start = at;
             let frame_at = at + message.get(at..).and_then(skip_name).ok_or(MalformedTsig)?;
-            let frame = message.get(frame_at..).and_then(|rest| rest.first_chunk::<FRAME_OCTETS>());
+            let frame = message
+                .get(frame_at..)
+                .and_then(|rest| rest.first_chunk::<FRAME_OCTETS>());
             let [t_high, t_low, class_and_ttl @ .., l_high, l_low] = frame.ok_or(MalformedTsig)?;
             let data_at = frame_at + FRAME_OCTETS;
             let len = usize::from(u16::from_be_bytes([*l_high, *l_low]));
@@ -63,13 +68,15 @@ impl Tsig {
             if RecordType(u16::from_be_bytes([*t_high, *t_low])) != RecordType::TSIG {
                 continue;
             }
-            // Class must be ANY and TTL 0 (§4.2): the signature covers these values, whatever the record
-            // says.
+            // Class must be ANY and TTL 0 (§4.2): the signature covers these values, whatever the
+            // record says.
             let framed = *class_and_ttl == [0, Class::ANY.0 as u8, 0, 0, 0, 0];
             if nth < records || count(additionals) == 0 || at != message.len() || !framed {
                 return Err(MalformedTsig);
             }
-            return Self::read(message, start, data).map(|tsig| Some((start, tsig))).ok_or(MalformedTsig);
+            return Self::read(message, start, data)
+                .map(|tsig| Some((start, tsig)))
+                .ok_or(MalformedTsig);
         }
         Ok(None)
     }
@@ -84,13 +91,17 @@ impl Tsig {
         algorithm.make_ascii_lowercase();
         let (time, rest) = data.get(len..)?.split_first_chunk::<6>()?;
         let ([f_high, f_low, m_high, m_low], rest) = rest.split_first_chunk()?;
-        let (mac, rest) = rest.split_at_checked(usize::from(u16::from_be_bytes([*m_high, *m_low])))?;
+        let (mac, rest) =
+            rest.split_at_checked(usize::from(u16::from_be_bytes([*m_high, *m_low])))?;
         let ([i_high, i_low, e_high, e_low, o_high, o_low], rest) = rest.split_first_chunk()?;
-        let other = (rest.len() == usize::from(u16::from_be_bytes([*o_high, *o_low]))).then_some(rest)?;
+        let other =
+            (rest.len() == usize::from(u16::from_be_bytes([*o_high, *o_low]))).then_some(rest)?;
         Some(Self {
             key,
             algorithm,
-            time: time.iter().fold(0, |time, octet| time << 8 | u64::from(*octet)),
+            time: time
+                .iter()
+                .fold(0, |time, octet| time << 8 | u64::from(*octet)),
             fudge: u16::from_be_bytes([*f_high, *f_low]),
             mac: mac.to_vec(),
             original_id: u16::from_be_bytes([*i_high, *i_low]),
@@ -125,7 +136,8 @@ impl Tsig {
         [a, b, c, d, e, f, g, h]
     }
 
-    /// The message as it was signed: without this record, which starts at `at`, and with its original ID.
+    /// The message as it was signed: without this record, which starts at `at`, and with its
+    /// original ID.
     pub fn stripped(&self, message: &[u8], at: usize) -> Vec<u8> {
         let mut stripped = message.get(..at).unwrap_or_default().to_vec();
         if let Some(id) = stripped.first_chunk_mut() {
@@ -144,7 +156,9 @@ impl Tsig {
 /// Changes the number of additional records in the header.
 fn add_to_count(message: &mut [u8], by: i16) {
     if let Some([high, low]) = message.get_mut(HEADER_OCTETS - 2..HEADER_OCTETS) {
-        [*high, *low] = u16::from_be_bytes([*high, *low]).wrapping_add_signed(by).to_be_bytes();
+        [*high, *low] = u16::from_be_bytes([*high, *low])
+            .wrapping_add_signed(by)
+            .to_be_bytes();
     }
 }
 
@@ -193,7 +207,10 @@ mod tests {
         for len in plain.len()..message.len() {
             assert_eq!(Tsig::find(&message[..len]), Err(MalformedTsig), "{len}");
         }
-        assert_eq!(Tsig::find(&[&message[..], b"x"].concat()), Err(MalformedTsig));
+        assert_eq!(
+            Tsig::find(&[&message[..], b"x"].concat()),
+            Err(MalformedTsig)
+        );
         // A second TSIG record behind the first, and one that is not in the additional section.
         let mut twice = message.clone();
         tsig().append(&mut twice);

@@ -29,8 +29,8 @@ pub fn read_bitmap(bitmap: &[u8]) -> impl Iterator<Item = RecordType> {
     })
 }
 
-/// Whether these octets are a valid bitmap: windows in order, each with 1 to 32 octets, of which the last is
-/// not 0.
+/// Whether these octets are a valid bitmap: windows in order, each with 1 to 32 octets, of which
+/// the last is not 0.
 pub(crate) fn is_bitmap(octets: &[u8]) -> bool {
     let mut last = None;
     let mut len = 0;
@@ -47,7 +47,9 @@ pub(crate) fn is_bitmap(octets: &[u8]) -> bool {
 fn windows(bitmap: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
     let mut rest = bitmap;
     std::iter::from_fn(move || {
-        let [window, len, after @ ..] = rest else { return None };
+        let [window, len, after @ ..] = rest else {
+            return None;
+        };
         let (bits, after) = after.split_at_checked(usize::from(*len))?;
         rest = after;
         Some((*window, bits))
@@ -82,7 +84,14 @@ mod tests {
     #[test]
     fn rejects_invalid_bitmaps() {
         assert!(is_bitmap(&[]));
-        for bad in [&[0][..], &[0, 0], &[0, 1, 0], &[0, 2, 0x40], &[1, 1, 1, 0, 1, 1], &[0, 1, 1, 0, 1, 1]] {
+        for bad in [
+            &[0][..],
+            &[0, 0],
+            &[0, 1, 0],
+            &[0, 2, 0x40],
+            &[1, 1, 1, 0, 1, 1],
+            &[0, 1, 1, 0, 1, 1],
+        ] {
             assert!(!is_bitmap(bad), "{bad:?}");
         }
         assert!(!is_bitmap(&[&[0, 33][..], &[1; 33]].concat()));

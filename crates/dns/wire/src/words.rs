@@ -40,7 +40,10 @@ impl<'a> Words<'a> for std::slice::Iter<'_, Word<'a>> {
 impl<'a> Word<'a> {
     /// A word without quotes.
     pub fn plain(text: &'a [u8]) -> Self {
-        Self { text, kind: WordKind::Plain }
+        Self {
+            text,
+            kind: WordKind::Plain,
+        }
     }
 
     /// The text as written, for messages.
@@ -54,7 +57,10 @@ impl<'a> Word<'a> {
     /// An escape is invalid, or there is a quote in the middle.
     pub fn octets(&self, out: &mut Vec<u8>) -> Result<(), String> {
         if self.kind == WordKind::Pair {
-            return Err(format!("`{}` has a quote in the middle; put all of it in quotes", self.shown()));
+            return Err(format!(
+                "`{}` has a quote in the middle; put all of it in quotes",
+                self.shown()
+            ));
         }
         unescape_all(self.text, out)
     }
@@ -91,8 +97,11 @@ pub fn decimal(text: &[u8]) -> Option<u64> {
     if text.is_empty() || text.len() > 10 {
         return None;
     }
-    text.iter()
-        .try_fold(0, |value, digit| digit.is_ascii_digit().then(|| value * 10 + u64::from(digit - b'0')))
+    text.iter().try_fold(0, |value, digit| {
+        digit
+            .is_ascii_digit()
+            .then(|| value * 10 + u64::from(digit - b'0'))
+    })
 }
 
 /// Seconds, as digits or with units: `3600`, `1h`, `1d12h`, `2W`.
@@ -143,13 +152,25 @@ mod tests {
         assert_eq!(out, b"a\"b \\");
         assert!(Word::plain(b"a\\").octets(&mut out).is_err());
         assert!(Word::plain(b"a\\25").octets(&mut out).is_err());
-        assert!(Word { text: b"a=\"b\"", kind: WordKind::Pair }.octets(&mut out).is_err());
+        assert!(
+            Word {
+                text: b"a=\"b\"",
+                kind: WordKind::Pair
+            }
+            .octets(&mut out)
+            .is_err()
+        );
     }
 
     #[test]
     fn numbers_have_a_range() {
         assert_eq!(Word::plain(b"255").number(u8::MAX), Ok(255));
-        assert!(Word::plain(b"256").number(u8::MAX).unwrap_err().contains("0 to 255"));
+        assert!(
+            Word::plain(b"256")
+                .number(u8::MAX)
+                .unwrap_err()
+                .contains("0 to 255")
+        );
         assert!(Word::plain(b"1h").number(u32::MAX).is_err());
         assert!(Word::plain(b"").number(u32::MAX).is_err());
     }

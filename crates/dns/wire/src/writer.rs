@@ -13,7 +13,11 @@ impl<'a> Writer<'a> {
     #[inline]
     pub fn new(octets: &'a mut [u8], limit: usize) -> Self {
         let limit = limit.min(octets.len());
-        Self { octets, at: 0, limit }
+        Self {
+            octets,
+            at: 0,
+            limit,
+        }
     }
 
     /// Number of octets written.
@@ -40,7 +44,8 @@ impl<'a> Writer<'a> {
         &self.octets[..self.at]
     }
 
-    /// Reserves room at the end for something that is written later; `false` if there is not enough.
+    /// Reserves room at the end for something that is written later; `false` if there is not
+    /// enough.
     #[inline]
     #[must_use]
     pub fn reserve(&mut self, len: usize) -> bool {

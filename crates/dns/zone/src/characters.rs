@@ -1,5 +1,6 @@
-//! Finds characters that look like others, or are invisible: a no-break space copied from a web page,
-//! typographic quotes that an editor has inserted. Between ordinary quotes they are part of a text, and stay.
+//! Finds characters that look like others, or are invisible: a no-break space copied from a web
+//! page, typographic quotes that an editor has inserted. Between ordinary quotes they are part of a
+//! text, and stay.
 
 use std::borrow::Cow;
 
@@ -13,15 +14,20 @@ pub(super) struct MisleadingCharacter {
     pub help: &'static str,
 }
 
-/// Replaces look-alike spaces and quotes with ASCII ones, and returns a warning for each. The text keeps its length,
-/// so that offsets stay valid. Invisible characters inside words stay, because name parsing ignores them.
+/// Replaces look-alike spaces and quotes with ASCII ones, and returns a warning for each. The text
+/// keeps its length, so that offsets stay valid. Invisible characters inside words stay, because
+/// name parsing ignores them.
 pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingCharacter>) {
     let mut found = Vec::new();
     if text.is_ascii() {
         return (Cow::Borrowed(text), found);
     }
     let mut plain = Cow::Borrowed(text);
-    let mut at = if text.starts_with("\u{feff}".as_bytes()) { 3 } else { 0 };
+    let mut at = if text.starts_with("\u{feff}".as_bytes()) {
+        3
+    } else {
+        0
+    };
     // Offset of a typographic quote that has opened a text, until the text is closed.
     let mut open: Option<usize> = None;
     while at < text.len() {
@@ -41,8 +47,14 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
                 };
                 let len = character.len_utf8();
                 let code = format!("U+{:04X}", u32::from(character));
-                let mut say =
-                    |message: String, help| found.push(MisleadingCharacter { at, len, message, help });
+                let mut say = |message: String, help| {
+                    found.push(MisleadingCharacter {
+                        at,
+                        len,
+                        message,
+                        help,
+                    })
+                };
                 match character {
                     '\u{a0}' | '\u{2000}'..='\u{200a}' | '\u{202f}' | '\u{205f}' | '\u{3000}'
                         if open.is_none() =>
@@ -64,14 +76,19 @@ pub(super) fn replace_lookalikes(text: &[u8]) -> (Cow<'_, [u8]>, Vec<MisleadingC
                             None if closes(&text[at + len..]) => open = Some(at),
                             None => {
                                 say(
-                                    format!("a typographic quote ({code}) is not read as a quote here"),
+                                    format!(
+                                        "a typographic quote ({code}) is not read as a quote here"
+                                    ),
                                     "write `\"`",
                                 );
                                 at += len;
                                 continue;
                             }
                             Some(_) => {
-                                say(format!("typographic quotes ({code}) are read as `\"`"), "write `\"`");
+                                say(
+                                    format!("typographic quotes ({code}) are read as `\"`"),
+                                    "write `\"`",
+                                );
                             }
                         }
                         let place = &mut plain.to_mut()[at..at + len];
@@ -95,7 +112,10 @@ fn closes(rest: &[u8]) -> bool {
 }
 
 fn end_of_line(text: &[u8], at: usize) -> usize {
-    text[at..].iter().position(|octet| *octet == b'\n').map_or(text.len(), |more| at + more)
+    text[at..]
+        .iter()
+        .position(|octet| *octet == b'\n')
+        .map_or(text.len(), |more| at + more)
 }
 
 /// The offset after the closing quote; the end of the line if there is none.
@@ -124,7 +144,10 @@ mod tests {
     fn read(text: &str) -> (String, Vec<String>) {
         let (plain, found) = replace_lookalikes(text.as_bytes());
         assert_eq!(plain.len(), text.len(), "places stay what they are");
-        let message = found.iter().map(|one| format!("{} {}", one.at, one.message)).collect();
+        let message = found
+            .iter()
+            .map(|one| format!("{} {}", one.at, one.message))
+            .collect();
         (String::from_utf8(plain.into_owned()).unwrap(), message)
     }
 
@@ -133,13 +156,22 @@ mod tests {
         let (plain, message) = read("www\u{a0}A 192.0.2.1");
         assert_eq!(
             (plain.as_str(), message),
-            ("www  A 192.0.2.1", vec!["3 an unusual space character (U+00A0) is read as a blank".to_owned()])
+            (
+                "www  A 192.0.2.1",
+                vec!["3 an unusual space character (U+00A0) is read as a blank".to_owned()]
+            )
         );
         let (plain, message) = read("@ TXT \u{201c}v=DMARC1; p=none\u{201d}\n");
         assert_eq!(plain, "@ TXT   \"v=DMARC1; p=none\"  \n");
-        assert!(message.len() == 1 && message[0].contains("U+201D"), "{message:?}");
+        assert!(
+            message.len() == 1 && message[0].contains("U+201D"),
+            "{message:?}"
+        );
         let (_, message) = read("w\u{200b}ww A 192.0.2.1");
-        assert!(message[0].contains("invisible character (U+200B)"), "{message:?}");
+        assert!(
+            message[0].contains("invisible character (U+200B)"),
+            "{message:?}"
+        );
     }
 
     #[test]
@@ -154,6 +186,9 @@ mod tests {
         }
         let lost = "@ TXT \u{201c}a";
         let (plain, message) = read(lost);
-        assert!(plain == lost && message[0].contains("not read as a quote"), "{message:?}");
+        assert!(
+            plain == lost && message[0].contains("not read as a quote"),
+            "{message:?}"
+        );
     }
 }

@@ -5,13 +5,15 @@ use std::ops::Range;
 pub(super) const USE_A_SERVICE: &str =
     "configure a service that has this name under `names`; its `policy` chooses the answer";
 
-/// The records whose comment cli53 has marked with a routing policy of Route 53, each with that policy.
+/// The records whose comment cli53 has marked with a routing policy of Route 53, each with that
+/// policy.
 pub(super) fn routed_records(text: &str) -> impl Iterator<Item = (Range<usize>, &str)> {
-    text.match_indices("; AWS routing=\"").filter_map(|(at, mark)| {
-        let start = text[..at].rfind('\n').map_or(0, |it| it + 1);
-        let policy = text[at + mark.len()..].split(['"', '\n']).next()?;
-        (!text[start..].trim_start().starts_with(';')).then_some((start..at, policy))
-    })
+    text.match_indices("; AWS routing=\"")
+        .filter_map(|(at, mark)| {
+            let start = text[..at].rfind('\n').map_or(0, |it| it + 1);
+            let policy = text[at + mark.len()..].split(['"', '\n']).next()?;
+            (!text[start..].trim_start().starts_with(';')).then_some((start..at, policy))
+        })
 }
 
 /// For an unsupported record type: what it means to other servers, and the equivalent in Pointsman.
@@ -27,7 +29,8 @@ pub(super) fn of_type(word: &str) -> Option<(&'static str, &'static str)> {
     })
 }
 
-/// Whether a word is the age that Windows adds to a record, `[AGE:3692440]`. It is not part of the record.
+/// Whether a word is the age that Windows adds to a record, `[AGE:3692440]`. It is not part of the
+/// record.
 pub(super) fn is_age(word: &[u8]) -> bool {
     word.len() > 6 && word[..5].eq_ignore_ascii_case(b"[AGE:") && word.ends_with(b"]")
 }

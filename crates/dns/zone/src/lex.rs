@@ -1,7 +1,7 @@
 //! Splits the text of a master file into entries, and these into words (RFC 1035 §5.1).
 //!
-//! An entry is a line, or several lines that parentheses join. Nothing is copied: a word is a slice of the
-//! text.
+//! An entry is a line, or several lines that parentheses join. Nothing is copied: a word is a slice
+//! of the text.
 
 use std::ops::Range;
 
@@ -57,15 +57,27 @@ fn mark(octet: u8) -> Mark {
 }
 
 impl<'a> Lexer<'a> {
-    /// A master file consists of octets. Those beyond ASCII have no special meaning, and pass unchanged.
+    /// A master file consists of octets. Those beyond ASCII have no special meaning, and pass
+    /// unchanged.
     pub(super) fn new(text: &'a [u8]) -> Self {
         // A byte order mark that an editor has added is not part of the first name.
-        let at = if text.starts_with("\u{feff}".as_bytes()) { '\u{feff}'.len_utf8() } else { 0 };
-        Self { text, at, open: None, ended: true, last: at..at, cut: None }
+        let at = if text.starts_with("\u{feff}".as_bytes()) {
+            '\u{feff}'.len_utf8()
+        } else {
+            0
+        };
+        Self {
+            text,
+            at,
+            open: None,
+            ended: true,
+            last: at..at,
+            cut: None,
+        }
     }
 
-    /// Moves to the next entry that has words. Returns whether it starts with a blank, in which case it has
-    /// the same owner as the record before; `None` at the end of the text.
+    /// Moves to the next entry that has words. Returns whether it starts with a blank, in which
+    /// case it has the same owner as the record before; `None` at the end of the text.
     pub(super) fn next_entry(&mut self) -> Option<bool> {
         self.skip_entry();
         self.cut = None;
@@ -98,27 +110,37 @@ impl<'a> Lexer<'a> {
         self.last.clone()
     }
 
-    /// Where a comment directly follows a word of this entry, if the comment contains letters or digits.
+    /// Where a comment directly follows a word of this entry, if the comment contains letters or
+    /// digits.
     pub(super) fn cut(&self) -> Option<usize> {
         self.cut.filter(|at| {
-            let comment = self.text[at + 1..].iter().take_while(|octet| **octet != b'\n');
+            let comment = self.text[at + 1..]
+                .iter()
+                .take_while(|octet| **octet != b'\n');
             comment.clone().any(|octet| octet.is_ascii_alphanumeric())
         })
     }
 
     fn skip_comment(&mut self) {
         let rest = &self.text[self.at..];
-        self.at += rest.iter().position(|octet| *octet == b'\n').unwrap_or(rest.len());
+        self.at += rest
+            .iter()
+            .position(|octet| *octet == b'\n')
+            .unwrap_or(rest.len());
     }
 
     fn quoted(&mut self) -> Result<Word<'a>, String> {
         let start = self.at;
         let inside = self.through_quotes(start + 1)?;
         self.last = start..self.at;
-        Ok(Word { text: &self.text[inside], kind: WordKind::Quoted })
+        Ok(Word {
+            text: &self.text[inside],
+            kind: WordKind::Quoted,
+        })
     }
 
-    /// Reads a quoted string, starting after the opening quote. Returns the range between the quotes.
+    /// Reads a quoted string, starting after the opening quote. Returns the range between the
+    /// quotes.
     fn through_quotes(&mut self, start: usize) -> Result<Range<usize>, String> {
         let mut at = start;
         loop {
@@ -147,7 +169,11 @@ impl<'a> Lexer<'a> {
                 Mark::Plain => at += 1,
                 // The next character is part of the word, unless it is the end of the line.
                 Mark::Escape => {
-                    at += if self.text.get(at + 1).is_none_or(|next| *next == b'\n') { 1 } else { 2 }
+                    at += if self.text.get(at + 1).is_none_or(|next| *next == b'\n') {
+                        1
+                    } else {
+                        2
+                    }
                 }
                 Mark::Quote if kind == WordKind::Plain && self.text[at - 1] == b'=' => {
                     kind = WordKind::Pair;
@@ -168,7 +194,10 @@ impl<'a> Lexer<'a> {
         }
         self.at = at;
         self.last = start..at;
-        Ok(Word { text: &self.text[start..at], kind })
+        Ok(Word {
+            text: &self.text[start..at],
+            kind,
+        })
     }
 }
 
@@ -276,9 +305,18 @@ mod tests {
         assert_eq!(words("(a\n  b)\n"), ["a", "b"]);
         assert_eq!(words("a(b)c"), ["a", "b", "c"]);
         assert_eq!(words("a \\( \\; b"), ["a", "\\(", "\\;", "b"]);
-        assert_eq!(words("a ( b"), ["a", "b", "! this parenthesis is never closed at 2..3"]);
-        assert_eq!(words("a ) b"), ["a", "! this parenthesis was never opened at 2..3", "b"]);
-        assert_eq!(words("a ( ( b )"), ["a", "! a parenthesis inside parentheses at 4..5", "b"]);
+        assert_eq!(
+            words("a ( b"),
+            ["a", "b", "! this parenthesis is never closed at 2..3"]
+        );
+        assert_eq!(
+            words("a ) b"),
+            ["a", "! this parenthesis was never opened at 2..3", "b"]
+        );
+        assert_eq!(
+            words("a ( ( b )"),
+            ["a", "! a parenthesis inside parentheses at 4..5", "b"]
+        );
     }
 
     #[test]

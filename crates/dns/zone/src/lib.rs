@@ -1,15 +1,15 @@
 //! Parses master files into a [`Zone`] (RFC 1035 §5).
 //!
-//! `lex` splits the text into entries and words, `read` turns these into records, `group` brings the records of a name
-//! together, and `check` examines the whole zone. All errors are reported at once, each with its file, line and
-//! column. The crate does no I/O: the caller provides the texts. A zone is returned only if it has no errors, and its
-//! names are in lower case.
+//! `lex` splits the text into entries and words, `read` turns these into records, `group` brings
+//! the records of a name together, and `check` examines the whole zone. All errors are reported at
+//! once, each with its file, line and column. The crate does no I/O: the caller provides the texts.
+//! A zone is returned only if it has no errors, and its names are in lower case.
 
 mod characters;
 mod check;
-mod hints;
 mod generate;
 mod group;
+mod hints;
 mod lex;
 mod model;
 mod notes;
@@ -26,9 +26,9 @@ pub use single::parse_rdata;
 use pointsman_base::{Diagnostics, SourceSpan, SourceText};
 use pointsman_wire::{Name, RecordType};
 
-/// Parses a zone from its master file. `origin` is the zone's apex, and the first relative names are relative
-/// to it. `include` provides the files that `$INCLUDE` names. It is called only for paths below the zone's
-/// directory, never for absolute ones or those with `..`.
+/// Parses a zone from its master file. `origin` is the zone's apex, and the first relative names
+/// are relative to it. `include` provides the files that `$INCLUDE` names. It is called only for
+/// paths below the zone's directory, never for absolute ones or those with `..`.
 ///
 /// The zone and its warnings keep the texts in memory, because they refer to places in them.
 ///
@@ -39,10 +39,13 @@ pub fn parse(
     origin: &Name,
     include: &mut Include<'_>,
 ) -> Result<(Zone, Diagnostics), Diagnostics> {
-    parse_with(source, origin, include, |zone, notes| check::check(zone, &SourceSpan::whole(source), notes))
+    parse_with(source, origin, include, |zone, notes| {
+        check::check(zone, &SourceSpan::whole(source), notes)
+    })
 }
 
-/// Parses the file of a view: the record sets of a zone that differ for some clients. Otherwise like [`parse`].
+/// Parses the file of a view: the record sets of a zone that differ for some clients. Otherwise
+/// like [`parse`].
 ///
 /// # Errors
 /// All diagnostics for the file. If there are only warnings, they are returned with the records.
@@ -62,7 +65,9 @@ fn parse_with(
 ) -> Result<(Zone, Diagnostics), Diagnostics> {
     let mut reader = read::Reader::new(origin, include);
     reader.file(source, origin.as_wire().to_vec());
-    let read::Reader { builder, mut notes, .. } = reader;
+    let read::Reader {
+        builder, mut notes, ..
+    } = reader;
     let mut zone = None;
     if !notes.has_errors() {
         let grouped = builder.group(&mut notes);
@@ -72,7 +77,8 @@ fn parse_with(
     notes.into_diagnostics().unless_fatal(zone)
 }
 
-/// Builds a zone from records that were parsed before. They must be valid, and none may occur twice.
+/// Builds a zone from records that were parsed before. They must be valid, and none may occur
+/// twice.
 pub fn restore<'r>(
     origin: &Name,
     records: impl Iterator<Item = (&'r [u8], RecordType, u32, &'r [u8])>,

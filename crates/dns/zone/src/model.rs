@@ -1,7 +1,8 @@
-//! The contents of a master file: owners, their record sets, and the place of each record in the file.
+//! The contents of a master file: owners, their record sets, and the place of each record in the
+//! file.
 //!
-//! All of it is stored in a few long vectors, so that each of a million records costs a few dozen octets and
-//! no allocation of its own.
+//! All of it is stored in a few long vectors, so that each of a million records costs a few dozen
+//! octets and no allocation of its own.
 
 use std::fmt;
 use std::fmt::Write as _;
@@ -81,7 +82,8 @@ impl Zone {
         self.records.len()
     }
 
-    /// Whether it has no records, because it is vacant. A zone that was parsed has at least an SOA record.
+    /// Whether it has no records, because it is vacant. A zone that was parsed has at least an SOA
+    /// record.
     pub fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
@@ -93,8 +95,13 @@ impl Zone {
 
     /// A name that has records, by its lower-cased wire form.
     pub fn find(&self, name: &[u8]) -> Option<Owner<'_>> {
-        let owner = |number: u32| Owner { zone: self, number: number as usize };
-        self.index.find(hash_name(name), |number| owner(number).name() == name).map(owner)
+        let owner = |number: u32| Owner {
+            zone: self,
+            number: number as usize,
+        };
+        self.index
+            .find(hash_name(name), |number| owner(number).name() == name)
+            .map(owner)
     }
 
     /// The records of one type at one name.
@@ -102,7 +109,8 @@ impl Zone {
         self.find(name)?.set(rtype)
     }
 
-    /// Removes the records of one type at the apex. Returns the place of the first one, if there were any.
+    /// Removes the records of one type at the apex. Returns the place of the first one, if there
+    /// were any.
     pub fn take_out(&mut self, rtype: RecordType) -> Option<SourceSpan> {
         let owner = self.find(self.apex.as_wire())?;
         let set = owner.set(rtype)?;
@@ -113,8 +121,12 @@ impl Zone {
         let gone = range.len() as u32;
         self.records.drain(range);
         self.sets.remove(number);
-        self.sets[number..].iter_mut().for_each(|set| set.records_at -= gone);
-        self.owners[owner + 1..].iter_mut().for_each(|owner| owner.sets_at -= 1);
+        self.sets[number..]
+            .iter_mut()
+            .for_each(|set| set.records_at -= gone);
+        self.owners[owner + 1..]
+            .iter_mut()
+            .for_each(|owner| owner.sets_at -= 1);
         Some(place)
     }
 
@@ -145,7 +157,10 @@ impl Zone {
     /// Visits the lines of [`Self::text`].
     pub fn each_line(&self, mut visit: impl FnMut(&str)) {
         let mut line = String::new();
-        for (owner, set) in self.owners().flat_map(|owner| owner.sets().map(move |set| (owner, set))) {
+        for (owner, set) in self
+            .owners()
+            .flat_map(|owner| owner.sets().map(move |set| (owner, set)))
+        {
             let name = ShowName(owner.name());
             let ttl = set.ttl();
             let rtype = set.rtype();
@@ -159,7 +174,11 @@ impl Zone {
 
     /// The name of a file that the zone includes and that is empty.
     pub fn empty_file(&self) -> Option<&str> {
-        self.files.iter().skip(1).find(|file| file.text().trim().is_empty()).map(|file| file.name())
+        self.files
+            .iter()
+            .skip(1)
+            .find(|file| file.text().trim().is_empty())
+            .map(|file| file.name())
     }
 
     /// Memory that the zone takes, in octets, without the texts of its files.
@@ -183,7 +202,10 @@ impl<'z> Owner<'z> {
     pub fn sets(&self) -> impl ExactSizeIterator<Item = RecordSet<'z>> + Clone + use<'z> {
         let zone = self.zone;
         let start = zone.owners[self.number].sets_at as usize;
-        let end = zone.owners.get(self.number + 1).map_or(zone.sets.len(), |next| next.sets_at as usize);
+        let end = zone
+            .owners
+            .get(self.number + 1)
+            .map_or(zone.sets.len(), |next| next.sets_at as usize);
         (start..end).map(move |number| RecordSet { zone, number })
     }
 
@@ -207,20 +229,27 @@ impl<'z> RecordSet<'z> {
     /// The data of each record in wire form, with names uncompressed and in lower case.
     pub fn rdatas(&self) -> impl ExactSizeIterator<Item = &'z [u8]> + use<'z> {
         let zone = self.zone;
-        self.range().map(move |number| zone.records[number].data(&zone.data))
+        self.range()
+            .map(move |number| zone.records[number].data(&zone.data))
     }
 
     /// The place of the `nth` record in its file; that of the first one, if there are fewer.
     pub fn place(&self, nth: usize) -> SourceSpan {
         let range = self.range();
-        let number = if nth < range.len() { range.start + nth } else { range.start };
+        let number = if nth < range.len() {
+            range.start + nth
+        } else {
+            range.start
+        };
         let record = &self.zone.records[number];
         place(&self.zone.files[usize::from(record.file)], record.at)
     }
 
     fn range(&self) -> std::ops::Range<usize> {
         let sets = &self.zone.sets;
-        let end = sets.get(self.number + 1).map_or(self.zone.records.len(), |next| next.records_at as usize);
+        let end = sets
+            .get(self.number + 1)
+            .map_or(self.zone.records.len(), |next| next.records_at as usize);
         sets[self.number].records_at as usize..end
     }
 }
@@ -247,18 +276,35 @@ pub(super) fn name_at(names: &[u8], at: u32) -> &[u8] {
 
 impl fmt::Debug for Zone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Zone({}, {} owners, {} records)", self.apex, self.owners.len(), self.records.len())
+        write!(
+            f,
+            "Zone({}, {} owners, {} records)",
+            self.apex,
+            self.owners.len(),
+            self.records.len()
+        )
     }
 }
 
 impl fmt::Debug for Owner<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {:?}", ShowName(self.name()), self.sets().collect::<Vec<_>>())
+        write!(
+            f,
+            "{} {:?}",
+            ShowName(self.name()),
+            self.sets().collect::<Vec<_>>()
+        )
     }
 }
 
 impl fmt::Debug for RecordSet<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} x{}", self.ttl(), self.rtype(), self.rdatas().len())
+        write!(
+            f,
+            "{} {} x{}",
+            self.ttl(),
+            self.rtype(),
+            self.rdatas().len()
+        )
     }
 }

@@ -15,24 +15,36 @@ pub(super) struct ZoneFindings {
 
 impl ZoneFindings {
     /// Reports an error; `help` says how to fix it. Beyond the limit, errors are only counted.
-    pub(super) fn error(&mut self, place: &SourceSpan, message: impl Into<String>, help: Option<String>) {
+    pub(super) fn error(
+        &mut self,
+        place: &SourceSpan,
+        message: impl Into<String>,
+        help: Option<String>,
+    ) {
         self.errors += 1;
         if self.errors <= DIAGNOSTICS_MAX {
             self.diagnostics.error(place, message).maybe_help(help);
         }
         if self.errors == DIAGNOSTICS_MAX {
-            self.diagnostics.error(place, "too many errors; the rest are not shown");
+            self.diagnostics
+                .error(place, "too many errors; the rest are not shown");
         }
     }
 
     /// Reports a warning: the zone loads, but something in it is probably unintended.
-    pub(super) fn warn(&mut self, place: &SourceSpan, message: impl Into<String>, help: Option<String>) {
+    pub(super) fn warn(
+        &mut self,
+        place: &SourceSpan,
+        message: impl Into<String>,
+        help: Option<String>,
+    ) {
         self.warnings += 1;
         if self.warnings <= DIAGNOSTICS_MAX {
             self.diagnostics.warn(place, message).maybe_help(help);
         }
         if self.warnings == DIAGNOSTICS_MAX {
-            self.diagnostics.warn(place, "too many warnings; the rest are not shown");
+            self.diagnostics
+                .warn(place, "too many warnings; the rest are not shown");
         }
     }
 

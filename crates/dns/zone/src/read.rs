@@ -1,12 +1,13 @@
-//! Turns entries into records: directives, owners, TTLs, classes, types (RFC 1035 §5.1, RFC 2308 §4).
+//! Turns entries into records: directives, owners, TTLs, classes, types (RFC 1035 §5.1, RFC 2308
+//! §4).
 
 use std::path::{Component, Path};
 use std::sync::Arc;
 
 use pointsman_base::{SourceSpan, SourceText, nearest};
 use pointsman_wire::{
-    Class, Name, NameError, RecordType, ShowName, Word, WordKind, Words, append_name, is_at_or_under,
-    parse_rdata, seconds,
+    Class, Name, NameError, RecordType, ShowName, Word, WordKind, Words, append_name,
+    is_at_or_under, parse_rdata, seconds,
 };
 
 use super::characters::{MisleadingCharacter, replace_lookalikes};
@@ -42,7 +43,8 @@ pub(super) struct Reader<'i> {
     open: Vec<Arc<SourceText>>,
     /// The TTL from `$TTL`.
     default_ttl: Option<u32>,
-    /// The TTL that was stated last (RFC 1035 §5.1: "omitted … default to the last explicitly stated").
+    /// The TTL that was stated last (RFC 1035 §5.1: "omitted … default to the last explicitly
+    /// stated").
     last_ttl: Option<u32>,
 }
 
@@ -54,12 +56,21 @@ struct EntryError {
 
 impl From<String> for EntryError {
     fn from(message: String) -> Self {
-        Self { message, help: None }
+        Self {
+            message,
+            help: None,
+        }
     }
 }
 
-fn error_with_hint<T>(message: impl Into<String>, help: impl Into<String>) -> Result<T, EntryError> {
-    Err(EntryError { message: message.into(), help: Some(help.into()) })
+fn error_with_hint<T>(
+    message: impl Into<String>,
+    help: impl Into<String>,
+) -> Result<T, EntryError> {
+    Err(EntryError {
+        message: message.into(),
+        help: Some(help.into()),
+    })
 }
 
 const DIRECTIVES: [&str; 4] = ["$ORIGIN", "$TTL", "$INCLUDE", "$GENERATE"];
@@ -92,10 +103,14 @@ impl<'i> Reader<'i> {
             let (what, help) = if line.contains('\0') {
                 (
                     "is full of NULs",
-                    "the file was not written completely, for example because of a power cut: restore it from a backup",
+                    "the file was not written completely, for example because of a power cut: \
+                     restore it from a backup",
                 )
             } else {
-                ("is longer than 1 MiB", "split a long record over several lines in parentheses")
+                (
+                    "is longer than 1 MiB",
+                    "split a long record over several lines in parentheses",
+                )
             };
             self.notes.error(
                 &SourceSpan::new(source, at..at),
@@ -116,20 +131,40 @@ impl<'i> Reader<'i> {
         self.builder.start_file(source);
         let file = (self.builder.files.len() - 1) as u16;
         self.open.push(Arc::clone(source));
-        let mut scope = Scope { file, origin, owner: None };
+        let mut scope = Scope {
+            file,
+            origin,
+            owner: None,
+        };
         let (text, lookalikes) = replace_lookalikes(source.octets());
-        for MisleadingCharacter { at, len, message, help } in lookalikes {
-            self.notes.warn(&SourceSpan::new(source, at..at + len), message, Some(help.to_owned()));
+        for MisleadingCharacter {
+            at,
+            len,
+            message,
+            help,
+        } in lookalikes
+        {
+            self.notes.warn(
+                &SourceSpan::new(source, at..at + len),
+                message,
+                Some(help.to_owned()),
+            );
         }
         for (line, policy) in hints::routed_records(source.text()) {
-            let message =
-                format!("Route 53 chooses this record by a {policy} policy, but here it is always answered");
-            self.notes.warn(&SourceSpan::new(source, line), message, Some(hints::USE_A_SERVICE.to_owned()));
+            let message = format!(
+                "Route 53 chooses this record by a {policy} policy, but here it is always answered"
+            );
+            self.notes.warn(
+                &SourceSpan::new(source, line),
+                message,
+                Some(hints::USE_A_SERVICE.to_owned()),
+            );
         }
         let mut lexer = Lexer::new(&text);
         while let Some(blank) = lexer.next_entry() {
             if let Err(EntryError { message, help }) = self.entry(&mut lexer, blank, &mut scope) {
-                self.notes.error(&SourceSpan::new(source, lexer.last()), message, help);
+                self.notes
+                    .error(&SourceSpan::new(source, lexer.last()), message, help);
             }
             if self.notes.is_at_error_limit() {
                 break;
@@ -138,8 +173,15 @@ impl<'i> Reader<'i> {
         self.open.pop();
     }
 
-    fn entry(&mut self, lexer: &mut Lexer<'_>, blank: bool, scope: &mut Scope) -> Result<(), EntryError> {
-        let Some(first) = lexer.next_word()? else { return Ok(()) };
+    fn entry(
+        &mut self,
+        lexer: &mut Lexer<'_>,
+        blank: bool,
+        scope: &mut Scope,
+    ) -> Result<(), EntryError> {
+        let Some(first) = lexer.next_word()? else {
+            return Ok(());
+        };
         let at = lexer.last().start as u32;
         if blank {
             if first.kind == WordKind::Plain && begins_no_data(first.text) {
@@ -148,12 +190,13 @@ impl<'i> Reader<'i> {
                         "this line begins with a blank, so that `{}` is read as a record type",
                         first.shown()
                     ),
-                    "start names and directives in the first column; a leading blank repeats the previous name",
+                    "start names and directives in the first column; a leading blank repeats the \
+                     previous name",
                 );
             }
-            let owner = scope
-                .owner
-                .ok_or("no owner: this is the first record, so it must start with a name".to_owned())?;
+            let owner = scope.owner.ok_or(
+                "no owner: this is the first record, so it must start with a name".to_owned(),
+            )?;
             return self.record(lexer, first, owner, at, scope);
         }
         if first.kind == WordKind::Plain && first.text.starts_with(b"$") {
@@ -248,7 +291,9 @@ impl<'i> Reader<'i> {
             self.builder.data.truncate(data_at);
             return Err(why.into());
         }
-        if let (RecordType::TXT | RecordType::SPF | RecordType::CAA, Some(cut)) = (rtype, lexer.cut()) {
+        if let (RecordType::TXT | RecordType::SPF | RecordType::CAA, Some(cut)) =
+            (rtype, lexer.cut())
+        {
             let this = &self.builder.files[usize::from(scope.file)];
             let message = "the text ends here: a `;` outside quotes begins a comment";
             self.notes.warn(
@@ -259,19 +304,26 @@ impl<'i> Reader<'i> {
         }
         let mut owner = owner;
         if rtype == RecordType::SOA {
-            let octets = self.builder.data[data_at..].last_chunk().copied().unwrap_or_default();
-            // If no TTL is stated anywhere, the last number of the SOA record applies, as in BIND and NSD
-            // (RFC 1035 §3.3.13).
-            self.last_ttl =
-                self.last_ttl.or(self.default_ttl).or(Some(u32::from_be_bytes(octets).min(TTL_MAX)));
+            let octets = self.builder.data[data_at..]
+                .last_chunk()
+                .copied()
+                .unwrap_or_default();
+            // If no TTL is stated anywhere, the last number of the SOA record applies, as in BIND
+            // and NSD (RFC 1035 §3.3.13).
+            self.last_ttl = self
+                .last_ttl
+                .or(self.default_ttl)
+                .or(Some(u32::from_be_bytes(octets).min(TTL_MAX)));
             owner = self.apex_for(owner)?;
         }
         let ttl = known(self).unwrap_or_default();
-        Ok(self.builder.push(owner, rtype, ttl, data_at, scope.file, at)?)
+        Ok(self
+            .builder
+            .push(owner, rtype, ttl, data_at, scope.file, at)?)
     }
 
-    /// The owner of an SOA record. If the apex was written in full without its final dot, as Cloudflare does,
-    /// this is the apex itself.
+    /// The owner of an SOA record. If the apex was written in full without its final dot, as
+    /// Cloudflare does, this is the apex itself.
     fn apex_for(&mut self, owner: u32) -> Result<u32, EntryError> {
         let apex = self.builder.apex.as_wire().to_vec();
         let twice = [&apex[..apex.len() - 1], &apex].concat();
@@ -296,13 +348,19 @@ impl<'i> Reader<'i> {
         for number in range.numbers() {
             line.clear();
             for word in &words {
-                let quote: &[u8] = if word.kind == WordKind::Quoted { b"\"" } else { b"" };
+                let quote: &[u8] = if word.kind == WordKind::Quoted {
+                    b"\""
+                } else {
+                    b""
+                };
                 line.extend_from_slice(quote);
                 fill(word.text, number, &mut line)?;
                 line.extend_from_slice(quote);
                 line.push(b' ');
             }
-            if let Err(EntryError { message, help }) = self.generated(&line, place.start as u32, scope) {
+            if let Err(EntryError { message, help }) =
+                self.generated(&line, place.start as u32, scope)
+            {
                 let line = String::from_utf8_lossy(&line).trim().to_owned();
                 self.notes.error(
                     &SourceSpan::new(&this, place),
@@ -343,7 +401,8 @@ impl<'i> Reader<'i> {
                 return Err(EntryError {
                     help: nearest(&shown, DIRECTIVES).map(|near| format!("did you mean {near}?")),
                     message: format!(
-                        "{shown} is not a directive; there are $ORIGIN, $TTL, $INCLUDE and $GENERATE"
+                        "{shown} is not a directive; there are $ORIGIN, $TTL, $INCLUDE and \
+                         $GENERATE"
                     ),
                 });
             }
@@ -358,7 +417,9 @@ impl<'i> Reader<'i> {
         word.octets(&mut path)?;
         let path = String::from_utf8(path).map_err(|_| "this path is not UTF-8".to_owned())?;
         let path = Path::new(&path);
-        let inside = path.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
+        let inside = path
+            .components()
+            .all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
         if !inside || path.as_os_str().is_empty() {
             return error_with_hint(
                 format!("`{}` may lead out of the zone's directory", path.display()),
@@ -366,7 +427,9 @@ impl<'i> Reader<'i> {
             );
         }
         if self.open.len() > INCLUDE_DEPTH_MAX {
-            return Err(format!("$INCLUDE is nested more than {INCLUDE_DEPTH_MAX} levels deep").into());
+            return Err(
+                format!("$INCLUDE is nested more than {INCLUDE_DEPTH_MAX} levels deep").into(),
+            );
         }
         let file_place = lexer.last();
         let origin = match lexer.next_word()? {
@@ -384,7 +447,9 @@ impl<'i> Reader<'i> {
         };
         match source {
             Ok(source) => self.file(&source, origin),
-            Err(message) => self.notes.error(&SourceSpan::new(&this, file_place), message, None),
+            Err(message) => self
+                .notes
+                .error(&SourceSpan::new(&this, file_place), message, None),
         }
         Ok(())
     }
@@ -400,7 +465,9 @@ fn begins_no_data(word: &[u8]) -> bool {
 }
 
 fn next<'a>(lexer: &mut Lexer<'a>, what: &str) -> Result<Word<'a>, EntryError> {
-    lexer.next_word()?.ok_or_else(|| format!("{what} must follow").into())
+    lexer
+        .next_word()?
+        .ok_or_else(|| format!("{what} must follow").into())
 }
 
 fn nothing_left(lexer: &mut Lexer<'_>) -> Result<(), EntryError> {
@@ -424,9 +491,10 @@ fn read_ttl(word: Word<'_>) -> Result<u32, EntryError> {
     match seconds(word.text) {
         Some(ttl) if ttl <= TTL_MAX => Ok(ttl),
         Some(_) => Err(format!("a TTL is at most {TTL_MAX}").into()),
-        None => {
-            error_with_hint(format!("`{}` is not a TTL", word.shown()), "write seconds, or units like 1h30m")
-        }
+        None => error_with_hint(
+            format!("`{}` is not a TTL", word.shown()),
+            "write seconds, or units like 1h30m",
+        ),
     }
 }
 
@@ -437,7 +505,11 @@ fn type_named(word: &[u8]) -> Option<RecordType> {
 }
 
 fn record_type(word: Word<'_>) -> Result<RecordType, EntryError> {
-    let named = if word.kind == WordKind::Plain { type_named(word.text) } else { None };
+    let named = if word.kind == WordKind::Plain {
+        type_named(word.text)
+    } else {
+        None
+    };
     match named {
         Some(rtype) if rtype.is_meta() || rtype.0 == 0 => {
             Err(format!("{rtype} exists in messages only, never in a zone").into())

@@ -4,8 +4,8 @@ use pointsman_wire::{self as wire, RecordType};
 
 use super::lex::Lexer;
 
-/// Parses the data of a record as a zone file writes it. Returns its wire form, with names uncompressed and
-/// in lower case.
+/// Parses the data of a record as a zone file writes it. Returns its wire form, with names
+/// uncompressed and in lower case.
 ///
 /// # Errors
 /// A message that describes the syntax error.

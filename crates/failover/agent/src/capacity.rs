@@ -60,17 +60,33 @@ async fn apply(
     }
     let answer = post_json(net, url.clone(), headers.clone(), &body, deadline).await?;
     match answer.status.as_u16() {
-        202 => wait(net, op, &status_url(&url, &answer), headers, retry_after(&answer), deadline).await,
+        202 => {
+            wait(
+                net,
+                op,
+                &status_url(&url, &answer),
+                headers,
+                retry_after(&answer),
+                deadline,
+            )
+            .await
+        }
         200..300 => Ok(there(op, &answer)),
         _ => Err(unexpected(&answer, call.attempt)),
     }
 }
 
-/// URL to ask for the progress: the hook's `Location`, if that has the same origin, else the hook itself.
+/// URL to ask for the progress: the hook's `Location`, if that has the same origin, else the hook
+/// itself.
 fn status_url(url: &Url, answer: &Answer) -> Url {
-    let message =
-        answer.headers.get(LOCATION).and_then(|to| to.to_str().ok()).and_then(|to| url.join(to).ok());
-    message.filter(|message| message.origin() == url.origin()).unwrap_or_else(|| url.clone())
+    let message = answer
+        .headers
+        .get(LOCATION)
+        .and_then(|to| to.to_str().ok())
+        .and_then(|to| url.join(to).ok());
+    message
+        .filter(|message| message.origin() == url.origin())
+        .unwrap_or_else(|| url.clone())
 }
 
 async fn wait(
@@ -89,7 +105,12 @@ async fn wait(
                 "the hook accepted the request but did not finish in time ({last})"
             )));
         }
-        let request = Request { method: Method::GET, url: url.clone(), headers: headers.clone(), body: None };
+        let request = Request {
+            method: Method::GET,
+            url: url.clone(),
+            headers: headers.clone(),
+            body: None,
+        };
         match send(net, request, deadline.within(CHECK_TIME_MAX)).await {
             Ok(answer) => match answer.status.as_u16() {
                 200 => return Ok(there(op, &answer)),
@@ -99,7 +120,9 @@ async fn wait(
                 }
                 status => {
                     let place = place(&answer.url);
-                    return Err(unknown(format!("{place} took the request, and now answers {status}")));
+                    return Err(unknown(format!(
+                        "{place} took the request, and now answers {status}"
+                    )));
                 }
             },
             Err(none) => last = none.to_string(),
@@ -114,18 +137,42 @@ async fn observe(
     hook: &CapacityHook,
     deadline: Deadline,
 ) -> CallResult<Outcome> {
-    let url = url(&hook.url, "the capacity hook").map_err(|_| unknown("the capacity hook is not a URL"))?;
-    let headers = headers(call, &hook.headers, deadline).await.map_err(|outcome| match outcome {
-        Outcome::NotApplied { reason, .. } => unknown(reason),
-        other => other,
-    })?;
-    let request = Request { method: Method::GET, url: url.clone(), headers: headers.clone(), body: None };
-    let answer = send(net, request, deadline).await.map_err(|none| unknown(none.to_string()))?;
+    let url = url(&hook.url, "the capacity hook")
+        .map_err(|_| unknown("the capacity hook is not a URL"))?;
+    let headers =
+        headers(call, &hook.headers, deadline)
+            .await
+            .map_err(|outcome| match outcome {
+                Outcome::NotApplied { reason, .. } => unknown(reason),
+                other => other,
+            })?;
+    let request = Request {
+        method: Method::GET,
+        url: url.clone(),
+        headers: headers.clone(),
+        body: None,
+    };
+    let answer = send(net, request, deadline)
+        .await
+        .map_err(|none| unknown(none.to_string()))?;
     let description = format!("{} answers {}", place(&answer.url), answer.status.as_u16());
     match answer.status.as_u16() {
         200 => Ok(there(op, &answer)),
-        202 => wait(net, op, &status_url(&url, &answer), headers, retry_after(&answer), deadline).await,
-        404 => Ok(not_applied(format!("{description}: it knows of no such request"), RetryAdvice::Backoff)),
+        202 => {
+            wait(
+                net,
+                op,
+                &status_url(&url, &answer),
+                headers,
+                retry_after(&answer),
+                deadline,
+            )
+            .await
+        }
+        404 => Ok(not_applied(
+            format!("{description}: it knows of no such request"),
+            RetryAdvice::Backoff,
+        )),
         _ => Err(unknown(description)),
     }
 }
@@ -133,5 +180,8 @@ async fn observe(
 fn there(op: &CapacityOp, answer: &Answer) -> Outcome {
     let place = place(&answer.url);
     let status = answer.status.as_u16();
-    applied(format!("{} is at {} % of its capacity ({place} answers {status})", op.region, op.percent))
+    applied(format!(
+        "{} is at {} % of its capacity ({place} answers {status})",
+        op.region, op.percent
+    ))
 }

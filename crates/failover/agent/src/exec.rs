@@ -1,9 +1,9 @@
 //! Runs a program: an argument vector, no shell, in a process group of its own that is killed as a
 //! whole at the deadline.
 //!
-//! The program gets a clean environment (see `io::program`), the variables of the workflow file, `TRACEPARENT` (the
-//! stage's span), `POINTSMAN_EXECUTION`, `_STAGE`, `_ATTEMPT`, `_IDEMPOTENCY_KEY`, `_FENCE_TOKEN` (epoch.index) and
-//! `_TIMEOUT` (seconds).
+//! The program gets a clean environment (see `io::program`), the variables of the workflow file,
+//! `TRACEPARENT` (the stage's span), `POINTSMAN_EXECUTION`, `_STAGE`, `_ATTEMPT`,
+//! `_IDEMPOTENCY_KEY`, `_FENCE_TOKEN` (epoch.index) and `_TIMEOUT` (seconds).
 
 use std::io::ErrorKind;
 use std::time::Duration;
@@ -25,7 +25,9 @@ pub(super) async fn perform(call: &Call, op: &ExecOp, deadline: Deadline) -> Out
     let performed = match (call.act, &op.observe) {
         (Act::Apply, _) => apply(call, op, deadline).await,
         (Act::Observe, Some(argv)) => observe(call, op, argv, deadline).await,
-        (Act::Observe, None) => Err(unknown("the stage has no `observe` command to check its outcome")),
+        (Act::Observe, None) => Err(unknown(
+            "the stage has no `observe` command to check its outcome",
+        )),
     };
     performed.unwrap_or_else(|outcome| outcome)
 }
@@ -33,7 +35,11 @@ pub(super) async fn perform(call: &Call, op: &ExecOp, deadline: Deadline) -> Out
 async fn apply(call: &Call, op: &ExecOp, deadline: Deadline) -> CallResult<Outcome> {
     let ended = run(call, op, &op.argv, deadline).await?;
     let detail = success(&ended, call.timeout)?;
-    Ok(Outcome::applied_owing(detail, [("stdout".to_owned(), ended.stdout)].into(), Vec::new()))
+    Ok(Outcome::applied_owing(
+        detail,
+        [("stdout".to_owned(), ended.stdout)].into(),
+        Vec::new(),
+    ))
 }
 
 /// Interprets the exit status of a program that changes something. `limit`: the time that it had.
@@ -47,11 +53,18 @@ pub(super) fn success(ended: &Ended, limit: Duration) -> CallResult<String> {
     }
 }
 
-async fn observe(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> CallResult<Outcome> {
-    let ended = run(call, op, argv, deadline).await.map_err(|outcome| match outcome {
-        Outcome::NotApplied { reason, .. } => unknown(reason),
-        other => other,
-    })?;
+async fn observe(
+    call: &Call,
+    op: &ExecOp,
+    argv: &[String],
+    deadline: Deadline,
+) -> CallResult<Outcome> {
+    let ended = run(call, op, argv, deadline)
+        .await
+        .map_err(|outcome| match outcome {
+            Outcome::NotApplied { reason, .. } => unknown(reason),
+            other => other,
+        })?;
     let description = ended.describe(call.timeout);
     Ok(match ended.status.and_then(|status| status.code()) {
         Some(0) => applied(description),
@@ -62,7 +75,10 @@ async fn observe(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) 
 
 async fn run(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> CallResult<Ended> {
     let Some((program, arguments)) = argv.split_first() else {
-        return Err(not_applied("there is no program to run", RetryAdvice::Never));
+        return Err(not_applied(
+            "there is no program to run",
+            RetryAdvice::Never,
+        ));
     };
     let environment = environment(call, op, deadline).await?;
     let is_secret = |name: &String| matches!(op.env.get(name), Some(Text::Secret(_)));
@@ -89,15 +105,25 @@ async fn run(call: &Call, op: &ExecOp, argv: &[String], deadline: Deadline) -> C
     })
 }
 
-async fn environment(call: &Call, op: &ExecOp, deadline: Deadline) -> CallResult<Vec<(String, String)>> {
+async fn environment(
+    call: &Call,
+    op: &ExecOp,
+    deadline: Deadline,
+) -> CallResult<Vec<(String, String)>> {
     let mut environment = Vec::new();
     for (name, value) in &op.env {
         if name.is_empty() || name.contains(['=', '\0']) {
-            return Err(not_applied(format!("`{name}` is not the name of a variable"), RetryAdvice::Never));
+            return Err(not_applied(
+                format!("`{name}` is not the name of a variable"),
+                RetryAdvice::Never,
+            ));
         }
         environment.push((name.clone(), text(value, deadline).await?));
     }
-    environment.push(("TRACEPARENT".to_owned(), traceparent(&call.execution, &call.stage)));
+    environment.push((
+        "TRACEPARENT".to_owned(),
+        traceparent(&call.execution, &call.stage),
+    ));
     let seconds = call.timeout.as_secs_f64();
     for (name, value) in [
         ("EXECUTION", call.execution.to_string()),

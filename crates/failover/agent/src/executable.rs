@@ -11,7 +11,8 @@ pub(super) fn can_run(program: &str) -> bool {
     if program.contains('/') {
         is_program(Path::new(program))
     } else {
-        path.split(':').any(|directory| is_program(&Path::new(directory).join(program)))
+        path.split(':')
+            .any(|directory| is_program(&Path::new(directory).join(program)))
     }
 }
 
@@ -19,14 +20,21 @@ pub(super) fn can_run(program: &str) -> bool {
 pub(super) fn missing_interpreter(script: &str) -> Option<String> {
     // Linux reads no more of the line.
     let mut head = [0; 256];
-    let length = File::open(Some(script).filter(|path| path.contains('/'))?).ok()?.read(&mut head).ok()?;
+    let length = File::open(Some(script).filter(|path| path.contains('/'))?)
+        .ok()?
+        .read(&mut head)
+        .ok()?;
     let line = String::from_utf8_lossy(head[..length].strip_prefix(b"#!")?);
-    let interpreter = line.trim_start_matches([' ', '\t']).split([' ', '\t', '\n']).next()?;
+    let interpreter = line
+        .trim_start_matches([' ', '\t'])
+        .split([' ', '\t', '\n'])
+        .next()?;
     (!is_program(Path::new(interpreter))).then(|| interpreter.to_owned())
 }
 
 fn is_program(path: &Path) -> bool {
-    path.metadata().is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
+    path.metadata()
+        .is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
 }
 
 #[cfg(test)]
@@ -42,7 +50,10 @@ mod tests {
             ("#!/bin/sh\r\n", Some("/bin/sh\r")),
         ] {
             std::fs::write(&path, text).unwrap();
-            assert_eq!(missing_interpreter(path.to_str().unwrap()).as_deref(), missing);
+            assert_eq!(
+                missing_interpreter(path.to_str().unwrap()).as_deref(),
+                missing
+            );
         }
         std::fs::remove_file(path).unwrap();
     }

@@ -1,9 +1,11 @@
-//! The agents that perform the calls of workflow stages, locally or on other machines, and the guards that stop
-//! unreachable database writers. Each agent has its own module; `update` stages are in [`pointsman_external_zone`].
+//! The agents that perform the calls of workflow stages, locally or on other machines, and the
+//! guards that stop unreachable database writers. Each agent has its own module; `update` stages
+//! are in [`pointsman_external_zone`].
 //!
-//! Invariants: an outcome never claims more than is known. A request that could not be sent is "not applied". A request
-//! that was sent and not answered is "unknown", whatever the target's health. A call ends by its timeout, and is never
-//! repeated here: the engine decides on retries once the outcome is in its journal.
+//! Invariants: an outcome never claims more than is known. A request that could not be sent is "not
+//! applied". A request that was sent and not answered is "unknown", whatever the target's health. A
+//! call ends by its timeout, and is never repeated here: the engine decides on retries once the
+//! outcome is in its journal.
 // The compiler lays out the nested futures of a database move recursively.
 #![recursion_limit = "256"]
 
@@ -12,10 +14,10 @@ mod capacity;
 mod database;
 mod dispatch;
 mod exec;
+mod executable;
 mod guard;
 mod http;
 mod notify;
-mod executable;
 mod pooler;
 mod ready;
 mod remote;
@@ -84,44 +86,70 @@ impl Agents {
     /// A copy that uses the outbound proxy of this configuration.
     #[must_use]
     pub fn with_proxy_of(&self, config: &Config) -> Self {
-        Self { proxy: config.outbound_proxy.clone(), ..self.clone() }
+        Self {
+            proxy: config.outbound_proxy.clone(),
+            ..self.clone()
+        }
     }
 
     /// Databases, remote agents and the conditions of waits are reached directly, like checks.
     fn net_for(&self, op: &Op) -> Net {
-        let uses_proxy = matches!(op, Op::Capacity(_) | Op::Http(_) | Op::Notify(_) | Op::Update(_));
-        let proxy = if uses_proxy { self.proxy.as_ref() } else { None };
+        let uses_proxy = matches!(
+            op,
+            Op::Capacity(_) | Op::Http(_) | Op::Notify(_) | Op::Update(_)
+        );
+        let proxy = if uses_proxy {
+            self.proxy.as_ref()
+        } else {
+            None
+        };
         self.net.through(proxy)
     }
 
-    /// Makes a `database` stage yield while this flag is set, unless it has already changed something.
+    /// Makes a `database` stage yield while this flag is set, unless it has already changed
+    /// something.
     pub fn withdrawn_by(self, is_withdrawn: Arc<AtomicBool>) -> Self {
-        Self { is_withdrawn, ..self }
+        Self {
+            is_withdrawn,
+            ..self
+        }
     }
 
     /// Lets the agents change the files and the service of this database server.
     pub fn on_host(self, host: Option<DatabaseHost>) -> Self {
-        Self { host: host.map(Arc::new), ..self }
+        Self {
+            host: host.map(Arc::new),
+            ..self
+        }
     }
 
-    /// Why this process does not perform an operation. Other stages could run programs or send files as the database's
-    /// user.
+    /// Why this process does not perform an operation. Other stages could run programs or send
+    /// files as the database's user.
     fn refusal(&self, op: &Op) -> Option<String> {
         if self.pooler.is_some() && self.host.is_none() {
             return Some(
-                "this agent only pauses PgBouncer, and performs no stages: use another agent".to_owned(),
+                "this agent only pauses PgBouncer, and performs no stages: use another agent"
+                    .to_owned(),
             );
         }
         let is_restricted = self.host.as_ref().is_some_and(|host| !host.other_stages);
-        let database = if let Op::Rejoin(op) = op { Some(&op.database) } else { op.database() };
+        let database = if let Op::Rejoin(op) = op {
+            Some(&op.database)
+        } else {
+            op.database()
+        };
         if is_restricted && database.is_some_and(|op| op.cloud.is_some()) {
             return Some(
-                "this agent manages a database server, and runs no program of `promote_with`".to_owned(),
+                "this agent manages a database server, and runs no program of `promote_with`"
+                    .to_owned(),
             );
         }
         (is_restricted && !matches!(op, Op::Database(_) | Op::Rejoin(_))).then(|| {
             let hint = "use another agent, or set `other_stages: true` in its file";
-            format!("this agent manages a database server, and refuses `{}` stages: {hint}", op.agent())
+            format!(
+                "this agent manages a database server, and refuses `{}` stages: {hint}",
+                op.agent()
+            )
         })
     }
 
@@ -148,8 +176,8 @@ impl Agents {
         &self.guards
     }
 
-    /// Performs a call. Ends by the call's timeout, plus its [`Call::undo_time`] and a short time for cleanup. Dropping
-    /// the future aborts the call, and the outcome is unknown.
+    /// Performs a call. Ends by the call's timeout, plus its [`Call::undo_time`] and a short time
+    /// for cleanup. Dropping the future aborts the call, and the outcome is unknown.
     pub fn perform<'a>(&'a self, call: &'a Call) -> BoxFuture<'a, Outcome> {
         Box::pin(self.perform_unboxed(call))
     }
@@ -180,9 +208,10 @@ impl Agents {
             Op::Update(op) => pointsman_external_zone::perform(net, call, op, deadline).await,
             Op::Wait(op) => wait::perform(net, call, op, deadline).await,
             Op::Database(op) => database::perform(self, call, op, deadline).await,
-            Op::Dial(_) => {
-                not_applied("the daemon itself sets the shares of traffic; no agent does", RetryAdvice::Never)
-            }
+            Op::Dial(_) => not_applied(
+                "the daemon itself sets the shares of traffic; no agent does",
+                RetryAdvice::Never,
+            ),
         }
     }
 }
@@ -191,7 +220,12 @@ impl Agents {
 type CallResult<T> = Result<T, Outcome>;
 
 fn applied(detail: impl Into<String>) -> Outcome {
-    Outcome::Applied { detail: detail.into(), outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }
+    Outcome::Applied {
+        detail: detail.into(),
+        outputs: BTreeMap::new(),
+        owed: None,
+        also_owed: Vec::new(),
+    }
 }
 
 fn not_applied(reason: impl Into<String>, retry: RetryAdvice) -> Outcome {
@@ -199,5 +233,8 @@ fn not_applied(reason: impl Into<String>, retry: RetryAdvice) -> Outcome {
 }
 
 fn unknown(reason: impl Into<String>) -> Outcome {
-    Outcome::Unknown { reason: reason.into(), shut: None }
+    Outcome::Unknown {
+        reason: reason.into(),
+        shut: None,
+    }
 }

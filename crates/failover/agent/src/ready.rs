@@ -1,8 +1,8 @@
 //! Checks whether a stage could be carried out now, without doing any of it.
 //!
-//! For a hook or a channel, a connection is opened, over TLS if the URL says so, but no request is sent, because any
-//! request might trigger its action. Secrets are read, a program is searched for, and a database is inspected
-//! (`database/ready`).
+//! For a hook or a channel, a connection is opened, over TLS if the URL says so, but no request is
+//! sent, because any request might trigger its action. Secrets are read, a program is searched for,
+//! and a database is inspected (`database/ready`).
 
 use std::time::Duration;
 
@@ -50,7 +50,14 @@ impl Agents {
             Op::Capacity(op) => match &op.from {
                 Provider::Hook(hook) => {
                     let url = Text::Plain(hook.url.clone());
-                    answers(net, "the capacity hook", &url, hook.headers.values(), deadline).await
+                    answers(
+                        net,
+                        "the capacity hook",
+                        &url,
+                        hook.headers.values(),
+                        deadline,
+                    )
+                    .await
                 }
                 Provider::Kubernetes { kubernetes } => {
                     return scale::ready(net, op, kubernetes, deadline).await;
@@ -61,7 +68,14 @@ impl Agents {
                 let url = Text::Plain(op.url.clone());
                 answers(net, "the target", &url, op.headers.values(), deadline).await
             }
-            Op::Exec(op) => runs(op.argv.first().map_or("", String::as_str), op.env.values(), deadline).await,
+            Op::Exec(op) => {
+                runs(
+                    op.argv.first().map_or("", String::as_str),
+                    op.env.values(),
+                    deadline,
+                )
+                .await
+            }
             Op::Remote(op) => return self.remote_ready(op, deadline).await,
             Op::Update(op) => pointsman_external_zone::ready(net, op, deadline).await,
             // A wait's condition need not hold yet, and a dial changes only the daemon's own table.
@@ -78,7 +92,9 @@ impl Agents {
 async fn receives(net: &Net, op: &NotifyOp, deadline: Deadline) -> CallResult<()> {
     let what = format!("channel `{}`", op.channel);
     match &op.to {
-        Receiver::Webhook { url, headers } => answers(net, &what, url, headers.values(), deadline).await,
+        Receiver::Webhook { url, headers } => {
+            answers(net, &what, url, headers.values(), deadline).await
+        }
         Receiver::Traces { traces } => {
             answers(net, &what, &traces.url, traces.headers.values(), deadline).await
         }
@@ -91,9 +107,15 @@ async fn receives(net: &Net, op: &NotifyOp, deadline: Deadline) -> CallResult<()
             if let Some((_, password)) = &mail.login {
                 text(password, deadline).await?;
             }
-            crate::notify::mail::connect(net, mail, deadline).await.map(drop).map_err(|failure| {
-                not_applied(format!("{what} does not answer: {}", failure.description), RetryAdvice::Backoff)
-            })
+            crate::notify::mail::connect(net, mail, deadline)
+                .await
+                .map(drop)
+                .map_err(|failure| {
+                    not_applied(
+                        format!("{what} does not answer: {}", failure.description),
+                        RetryAdvice::Backoff,
+                    )
+                })
         }
     }
 }
@@ -110,13 +132,20 @@ async fn answers(
         text(header, deadline).await?;
     }
     let url = url(&text(place, deadline).await?, what)?;
-    web::reach(net, &url, deadline)
-        .await
-        .map_err(|why| not_applied(format!("{what} does not answer: {why}"), RetryAdvice::Backoff))
+    web::reach(net, &url, deadline).await.map_err(|why| {
+        not_applied(
+            format!("{what} does not answer: {why}"),
+            RetryAdvice::Backoff,
+        )
+    })
 }
 
 /// Whether a program exists and is executable, and the secrets of its environment can be read.
-async fn runs(program: &str, environment: impl Iterator<Item = &Text>, deadline: Deadline) -> CallResult<()> {
+async fn runs(
+    program: &str,
+    environment: impl Iterator<Item = &Text>,
+    deadline: Deadline,
+) -> CallResult<()> {
     for value in environment {
         text(value, deadline).await?;
     }

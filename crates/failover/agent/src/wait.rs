@@ -1,4 +1,5 @@
-//! Waits for a time, in which a condition may have to stay true, or until a condition holds. Changes nothing.
+//! Waits for a time, in which a condition may have to stay true, or until a condition holds.
+//! Changes nothing.
 
 use std::time::Duration;
 
@@ -30,17 +31,26 @@ pub(super) async fn perform(net: &Net, call: &Call, op: &WaitOp, deadline: Deadl
 /// The time counts from the stage's first call, so that a restart does not reset it.
 async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> CallResult<Outcome> {
     let description = show_span(span);
-    let passed = call.began.map(|began| Clock.now().wall.duration_since(began));
-    let passed = passed.and_then(|passed| Duration::try_from(passed).ok()).unwrap_or_default();
+    let passed = call
+        .began
+        .map(|began| Clock.now().wall.duration_since(began));
+    let passed = passed
+        .and_then(|passed| Duration::try_from(passed).ok())
+        .unwrap_or_default();
     let left = span.saturating_sub(passed);
     if call.act == Act::Observe && !left.is_zero() {
         let left = show_span(Duration::from_secs(left.as_secs()));
-        return Err(not_applied(format!("{left} of {description} are left"), RetryAdvice::Backoff));
+        return Err(not_applied(
+            format!("{left} of {description} are left"),
+            RetryAdvice::Backoff,
+        ));
     }
     if left > call.timeout {
         let most = show_span(call.timeout);
-        let why =
-            format!("an attempt ends after {most}, and never waits for {description}: raise attempt_timeout");
+        let why = format!(
+            "an attempt ends after {most}, and never waits for {description}: raise \
+             attempt_timeout"
+        );
         return Err(not_applied(why, RetryAdvice::Never));
     }
     let Some(holds) = &op.holds else {
@@ -51,8 +61,8 @@ async fn elapsed(net: &Net, call: &Call, op: &WaitOp, span: Duration) -> CallRes
     Ok(applied(format!("waited for {description}; {last}")))
 }
 
-/// Checks that a condition holds until `end`, and beyond that until failed checks are either confirmed or cleared.
-/// Returns the result of the last check.
+/// Checks that a condition holds until `end`, and beyond that until failed checks are either
+/// confirmed or cleared. Returns the result of the last check.
 async fn poll_while(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> CallResult<String> {
     let allowed = op.consecutive.max(1);
     let mut failed = 0;
@@ -66,8 +76,9 @@ async fn poll_while(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Cal
             Err(description) => {
                 failed += 1;
                 if failed >= allowed {
-                    let why =
-                        format!("the condition stopped holding: {description} ({failed} times in a row)");
+                    let why = format!(
+                        "the condition stopped holding: {description} ({failed} times in a row)"
+                    );
                     return Err(not_applied(why, RetryAdvice::Never));
                 }
                 description
@@ -84,7 +95,12 @@ async fn poll_while(net: &Net, op: &WaitOp, holds: &Until, end: Deadline) -> Cal
 }
 
 /// Checks until the condition has held often enough in a row.
-async fn poll_until(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -> CallResult<Outcome> {
+async fn poll_until(
+    net: &Net,
+    op: &WaitOp,
+    until: &Until,
+    deadline: Deadline,
+) -> CallResult<Outcome> {
     let needed = op.consecutive.max(1);
     let mut in_a_row = 0;
     let mut last = String::new();
@@ -114,7 +130,11 @@ async fn poll_until(net: &Net, op: &WaitOp, until: &Until, deadline: Deadline) -
 }
 
 /// One check: `Ok` with a description if the condition holds, else `Err` with what was found.
-async fn check_once(net: &Net, until: &Until, deadline: Deadline) -> CallResult<Result<String, String>> {
+async fn check_once(
+    net: &Net,
+    until: &Until,
+    deadline: Deadline,
+) -> CallResult<Result<String, String>> {
     let mut contact = Contact::new(deadline.left());
     match until {
         Until::Elapsed(_) => Ok(Ok(String::new())),
@@ -129,8 +149,14 @@ async fn check_once(net: &Net, until: &Until, deadline: Deadline) -> CallResult<
                 Ok(answer) => {
                     let code = answer.status.as_u16();
                     let description = format!("{} answers {code}", place(&url));
-                    let passes = status.iter().any(|(first, last)| (*first..=*last).contains(&code));
-                    Ok(if passes { Ok(description) } else { Err(description) })
+                    let passes = status
+                        .iter()
+                        .any(|(first, last)| (*first..=*last).contains(&code));
+                    Ok(if passes {
+                        Ok(description)
+                    } else {
+                        Err(description)
+                    })
                 }
                 Err(Failure { description, .. }) => Ok(Err(description)),
             }
@@ -141,8 +167,10 @@ async fn check_once(net: &Net, until: &Until, deadline: Deadline) -> CallResult<
             url.set_path(&path);
             url.query_pairs_mut().append_pair("query", query);
             let trust = TrustFiles::default();
-            let request =
-                Request { body_bytes_max: RESULT_BYTES_MAX, ..Request::new(Method::GET, &url, &trust) };
+            let request = Request {
+                body_bytes_max: RESULT_BYTES_MAX,
+                ..Request::new(Method::GET, &url, &trust)
+            };
             match exchange(&mut contact, net, request).await {
                 Ok(answer) => Ok(result(&answer.body, query)),
                 Err(Failure { description, .. }) => Ok(Err(description)),

@@ -44,13 +44,15 @@ pub(super) async fn text(text: &Text, deadline: Deadline) -> CallResult<String> 
 pub(super) fn url(text: &str, what: &str) -> CallResult<Url> {
     match Url::parse(text) {
         Ok(url) if matches!(url.scheme(), "http" | "https") && url.has_host() => Ok(url),
-        _ => {
-            Err(not_applied(format!("{what} is not a URL of the form https://host/path"), RetryAdvice::Never))
-        }
+        _ => Err(not_applied(
+            format!("{what} is not a URL of the form https://host/path"),
+            RetryAdvice::Never,
+        )),
     }
 }
 
-/// The headers of a request: those of the workflow file, and those that let the target deduplicate and order calls.
+/// The headers of a request: those of the workflow file, and those that let the target deduplicate
+/// and order calls.
 pub(super) async fn headers(
     call: &Call,
     further: &BTreeMap<String, Text>,
@@ -59,7 +61,10 @@ pub(super) async fn headers(
     let mut headers = HeaderMap::new();
     for (name, value) in further {
         let unfit = |what: &str| {
-            not_applied(format!("{what} cannot be sent as the header `{name}`"), RetryAdvice::Never)
+            not_applied(
+                format!("{what} cannot be sent as the header `{name}`"),
+                RetryAdvice::Never,
+            )
         };
         let name = HeaderName::try_from(name.as_str()).map_err(|_| unfit("this name"))?;
         let secret = matches!(value, Text::Secret(_));
@@ -74,7 +79,10 @@ pub(super) async fn headers(
         ("traceparent", traceparent(&call.execution, &call.stage)),
     ] {
         let value = HeaderValue::from_str(&value).map_err(|_| {
-            not_applied(format!("the names in `{value}` cannot be sent as a header"), RetryAdvice::Never)
+            not_applied(
+                format!("the names in `{value}` cannot be sent as a header"),
+                RetryAdvice::Never,
+            )
         })?;
         headers.entry(name).or_insert(value);
     }
@@ -89,16 +97,32 @@ pub(super) async fn post_json(
     body: &serde_json::Value,
     deadline: Deadline,
 ) -> CallResult<Answer> {
-    headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
-    ask(net, Request { method: Method::POST, url, headers, body: Some(body.to_string()) }, deadline).await
+    headers
+        .entry(CONTENT_TYPE)
+        .or_insert(HeaderValue::from_static("application/json"));
+    ask(
+        net,
+        Request {
+            method: Method::POST,
+            url,
+            headers,
+            body: Some(body.to_string()),
+        },
+        deadline,
+    )
+    .await
 }
 
 /// Sends a request that changes something.
 pub(super) async fn ask(net: &Net, request: Request, deadline: Deadline) -> CallResult<Answer> {
-    send(net, request, deadline).await.map_err(|none| match none {
-        NoAnswer::NotSent(Failure { description, .. }) => not_applied(description, RetryAdvice::Backoff),
-        NoAnswer::Lost(Failure { description, .. }) => unknown(description),
-    })
+    send(net, request, deadline)
+        .await
+        .map_err(|none| match none {
+            NoAnswer::NotSent(Failure { description, .. }) => {
+                not_applied(description, RetryAdvice::Backoff)
+            }
+            NoAnswer::Lost(Failure { description, .. }) => unknown(description),
+        })
 }
 
 /// The outcome for an answer other than the expected one.
@@ -107,17 +131,33 @@ pub(super) fn unexpected(answer: &Answer, attempt: u32) -> Outcome {
     let message = excerpt(answer);
     let description = format!("{} answers {status}{message}", place(&answer.url));
     match status {
-        412 if is_stale_token(answer) => Outcome::Stale { reason: description },
-        409 if attempt > 1 => unknown(format!("{description}; an earlier attempt may still be running")),
+        412 if is_stale_token(answer) => Outcome::Stale {
+            reason: description,
+        },
+        409 if attempt > 1 => unknown(format!(
+            "{description}; an earlier attempt may still be running"
+        )),
         408 | 425 => not_applied(description, RetryAdvice::Backoff),
-        429 | 503 => {
-            not_applied(description, retry_after(answer).map_or(RetryAdvice::Backoff, RetryAdvice::After))
-        }
+        429 | 503 => not_applied(
+            description,
+            retry_after(answer).map_or(RetryAdvice::Backoff, RetryAdvice::After),
+        ),
         300..=399 => {
-            let to = answer.headers.get(LOCATION).and_then(|to| to.to_str().ok()).unwrap_or_default();
-            let to = answer.url.join(to).map_or_else(|_| "elsewhere".to_owned(), |url| place(&url));
-            let hint = "a request that changes something does not follow redirects; give the final URL";
-            not_applied(format!("{description}, a redirect to {to}: {hint}"), RetryAdvice::Never)
+            let to = answer
+                .headers
+                .get(LOCATION)
+                .and_then(|to| to.to_str().ok())
+                .unwrap_or_default();
+            let to = answer
+                .url
+                .join(to)
+                .map_or_else(|_| "elsewhere".to_owned(), |url| place(&url));
+            let hint =
+                "a request that changes something does not follow redirects; give the final URL";
+            not_applied(
+                format!("{description}, a redirect to {to}: {hint}"),
+                RetryAdvice::Never,
+            )
         }
         400..=499 | 501 | 505 => not_applied(description, RetryAdvice::Never),
         200..=299 => unknown(format!(
@@ -129,9 +169,20 @@ pub(super) fn unexpected(answer: &Answer, attempt: u32) -> Outcome {
 
 /// The beginning of the body, on one line, after a colon; empty if there is none.
 fn excerpt(answer: &Answer) -> String {
-    let one_line = masked(&answer.body, &answer.secrets).split_whitespace().collect::<Vec<_>>().join(" ");
-    let text: String = one_line.chars().filter(|c| !c.is_control()).take(EXCERPT_CHARS_MAX).collect();
-    if text.is_empty() { text } else { format!(": {text}") }
+    let one_line = masked(&answer.body, &answer.secrets)
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .join(" ");
+    let text: String = one_line
+        .chars()
+        .filter(|c| !c.is_control())
+        .take(EXCERPT_CHARS_MAX)
+        .collect();
+    if text.is_empty() {
+        text
+    } else {
+        format!(": {text}")
+    }
 }
 
 fn is_stale_token(answer: &Answer) -> bool {
@@ -139,10 +190,15 @@ fn is_stale_token(answer: &Answer) -> bool {
     struct Problem {
         r#type: String,
     }
-    let kind = answer.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
+    let kind = answer
+        .headers
+        .get(CONTENT_TYPE)
+        .and_then(|kind| kind.to_str().ok())
+        .unwrap_or_default();
     kind.starts_with("application/problem+json")
-        && serde_json::from_str::<Problem>(&answer.body)
-            .is_ok_and(|problem| problem.r#type.rsplit(['/', ':', '#']).next() == Some("stale-token"))
+        && serde_json::from_str::<Problem>(&answer.body).is_ok_and(|problem| {
+            problem.r#type.rsplit(['/', ':', '#']).next() == Some("stale-token")
+        })
 }
 
 /// `Retry-After` (RFC 9110 §10.2.3): seconds, or a date.
@@ -169,7 +225,12 @@ mod tests {
             status: StatusCode::from_u16(status).unwrap(),
             headers: headers
                 .iter()
-                .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)))
+                .map(|(name, value)| {
+                    (
+                        HeaderName::from_static(name),
+                        HeaderValue::from_static(value),
+                    )
+                })
                 .collect(),
             body: body.to_owned(),
             url: Url::parse("https://user.example.com/path?key=secret").unwrap(),
@@ -188,7 +249,10 @@ mod tests {
 
     #[test]
     fn a_credential_that_the_server_repeats_is_masked() {
-        assert_eq!(excerpt(&answer(401, &[], "bad token:0123456789abcdef.")), ": bad token:***.");
+        assert_eq!(
+            excerpt(&answer(401, &[], "bad token:0123456789abcdef.")),
+            ": bad token:***."
+        );
     }
 
     #[test]
@@ -213,7 +277,11 @@ mod tests {
             (504, "Unknown"),
             (507, "Unknown"),
         ] {
-            assert_eq!(kind(&unexpected(&answer(status, &[], ""), 1)), expected, "{status}");
+            assert_eq!(
+                kind(&unexpected(&answer(status, &[], ""), 1)),
+                expected,
+                "{status}"
+            );
         }
         // The first attempt may still be running.
         assert_eq!(kind(&unexpected(&answer(409, &[], ""), 2)), "Unknown");
@@ -224,7 +292,13 @@ mod tests {
         let problem = [("content-type", "application/problem+json")];
         let stale = r#"{"type":"https://example.com/problems/stale-token","highest":"8.420"}"#;
         assert_eq!(kind(&unexpected(&answer(412, &problem, stale), 1)), "Stale");
-        assert_eq!(kind(&unexpected(&answer(412, &problem, r#"{"type":"about:blank"}"#), 1)), "Never");
+        assert_eq!(
+            kind(&unexpected(
+                &answer(412, &problem, r#"{"type":"about:blank"}"#),
+                1
+            )),
+            "Never"
+        );
         assert_eq!(kind(&unexpected(&answer(412, &[], stale), 1)), "Never");
         assert_eq!(kind(&unexpected(&answer(400, &problem, stale), 1)), "Never");
     }
@@ -235,7 +309,10 @@ mod tests {
         assert_eq!(after("7"), Some(Duration::from_secs(7)));
         assert_eq!(after("999999"), Some(RETRY_AFTER_MAX));
         assert_eq!(after("Sun, 06 Nov 1994 08:49:37 GMT"), Some(Duration::ZERO));
-        assert_eq!(after("Thu, 31 Dec 2099 23:59:59 GMT"), Some(RETRY_AFTER_MAX));
+        assert_eq!(
+            after("Thu, 31 Dec 2099 23:59:59 GMT"),
+            Some(RETRY_AFTER_MAX)
+        );
         assert_eq!(after("soon"), None);
         let outcome = unexpected(&answer(429, &[("retry-after", "7")], ""), 1);
         assert_eq!(kind(&outcome), "After(7s)");
@@ -244,7 +321,10 @@ mod tests {
     #[test]
     fn messages_never_show_a_path_or_query() {
         let outcome = format!("{:?}", unexpected(&answer(404, &[], "not\n here"), 1));
-        assert!(outcome.contains("https://user.example.com answers 404: not here"), "{outcome}");
+        assert!(
+            outcome.contains("https://user.example.com answers 404: not here"),
+            "{outcome}"
+        );
         assert!(!outcome.contains("secret"), "{outcome}");
     }
 }

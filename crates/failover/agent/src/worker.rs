@@ -9,7 +9,9 @@ use std::time::Duration;
 use pointsman_base::{Timestamp, Token};
 use pointsman_config::DatabaseHost;
 use pointsman_io::{Clock, Net};
-use pointsman_workflow::{Act, Call, Op, Outcome, ReadinessFinding, Recovery, RetryAdvice, recovery};
+use pointsman_workflow::{
+    Act, Call, Op, Outcome, ReadinessFinding, Recovery, RetryAdvice, recovery,
+};
 use tokio::sync::{Mutex, Notify, watch};
 
 use crate::remote::host::{HostAnswer, HostFailure, HostOrder};
@@ -25,7 +27,8 @@ const TIDY_EVERY: Duration = Duration::from_secs(5);
 pub struct Worker {
     agents: Agents,
     ledger: CallLog,
-    /// Whether programs may keep running if this process is killed. Under systemd they are ended with it.
+    /// Whether programs may keep running if this process is killed. Under systemd they are ended
+    /// with it.
     leaves_orphans: bool,
     /// The running stages, each with the channel for its outcome.
     under_way: Mutex<BTreeMap<String, watch::Receiver<Option<Outcome>>>>,
@@ -51,7 +54,10 @@ impl Worker {
         host: Option<DatabaseHost>,
         pooler: Option<Pooler>,
     ) -> io::Result<Arc<Self>> {
-        let agents = Agents { pooler, ..Agents::new(Net::new()).on_host(host) };
+        let agents = Agents {
+            pooler,
+            ..Agents::new(Net::new()).on_host(host)
+        };
         let ledger = CallLog::open(directory)?;
         let leaves_orphans = std::env::var_os("INVOCATION_ID").is_none();
         Ok(Arc::new(Self {
@@ -63,10 +69,12 @@ impl Worker {
         }))
     }
 
-    /// Removes the spare copies of the database server's old data when they are due, and starts the server as a standby
-    /// after a move has shut it down. Ends only if there is no such server.
+    /// Removes the spare copies of the database server's old data when they are due, and starts the
+    /// server as a standby after a move has shut it down. Ends only if there is no such server.
     pub async fn tend(self: Arc<Self>) {
-        let Some(host) = &self.agents.host else { return };
+        let Some(host) = &self.agents.host else {
+            return;
+        };
         let tidying = async {
             loop {
                 database::tidy(host).await;
@@ -75,7 +83,9 @@ impl Worker {
         };
         let starting = async {
             loop {
-                let pause = Box::pin(database::tend_retired(&self.agents)).await.unwrap_or(TIDY_EVERY);
+                let pause = Box::pin(database::tend_retired(&self.agents))
+                    .await
+                    .unwrap_or(TIDY_EVERY);
                 let _ = tokio::time::timeout(pause, self.host_changed.notified()).await;
             }
         };
@@ -90,8 +100,15 @@ impl Worker {
             worker.host_changed.notify_one();
             answer
         });
-        let stopping = |_| HostFailure { why: "the agent is stopping".to_owned(), may_take_effect: true };
-        answer.await.map_err(stopping).and_then(|answer| answer).unwrap_or_else(HostAnswer::Failed)
+        let stopping = |_| HostFailure {
+            why: "the agent is stopping".to_owned(),
+            may_take_effect: true,
+        };
+        answer
+            .await
+            .map_err(stopping)
+            .and_then(|answer| answer)
+            .unwrap_or_else(HostAnswer::Failed)
     }
 
     /// Performs a request about PgBouncer. It continues if the caller disconnects.
@@ -125,21 +142,34 @@ impl Worker {
             // From now on, an earlier call that is still on its way comes too late.
             Next::Answer(outcome) => {
                 let state = known.map_or(State::NeverCame, |entry| entry.state);
-                return match self.ledger.write(&Entry { key, token: call.token, state }) {
+                return match self.ledger.write(&Entry {
+                    key,
+                    token: call.token,
+                    state,
+                }) {
                     Ok(()) => outcome,
                     Err(why) => ledger_failed(&why, call.act),
                 };
             }
             Next::Join => match under_way.get(&key) {
                 Some(outcome) => outcome.clone(),
-                None => return Outcome::Unknown { reason: "it has just ended".to_owned(), shut: None },
+                None => {
+                    return Outcome::Unknown {
+                        reason: "it has just ended".to_owned(),
+                        shut: None,
+                    };
+                }
             },
             Next::Act | Next::Check => {
                 let state = match (call.act, known) {
                     (Act::Observe, Some(entry)) => entry.state,
                     _ => State::Begun(now + call.aborted_after()),
                 };
-                if let Err(why) = self.ledger.write(&Entry { key: key.clone(), token: call.token, state }) {
+                if let Err(why) = self.ledger.write(&Entry {
+                    key: key.clone(),
+                    token: call.token,
+                    state,
+                }) {
                     return ledger_failed(&why, call.act);
                 }
                 let (sender, outcome) = watch::channel(None);
@@ -165,8 +195,8 @@ impl Worker {
         }
     }
 
-    /// Waits, within this call's timeout, until an earlier call of the same stage has ended. Otherwise the daemon would
-    /// use up its attempts while the earlier call is still running.
+    /// Waits, within this call's timeout, until an earlier call of the same stage has ended.
+    /// Otherwise the daemon would use up its attempts while the earlier call is still running.
     async fn wait_for_earlier(&self, call: &mut Call) {
         let key = call.idempotency_key();
         let deadline = Clock.deadline(call.timeout);
@@ -176,7 +206,10 @@ impl Worker {
         if let Some(mut earlier) = earlier.filter(|outcome| outcome.borrow().is_none()) {
             let _ = patience.bound(earlier.wait_for(Option::is_some)).await;
         } else if self.may_have_orphans(call)
-            && let Ok(Some(Entry { state: State::Begun(until), .. })) = self.ledger.read(&key)
+            && let Ok(Some(Entry {
+                state: State::Begun(until),
+                ..
+            })) = self.ledger.read(&key)
             && let Ok(left) = until.duration_since(Clock.now().wall).try_into()
         {
             let _ = patience.bound(tokio::time::sleep(left)).await;
@@ -198,13 +231,18 @@ impl Worker {
         now: Option<Timestamp>,
     ) -> io::Result<(Option<Entry>, Next)> {
         let known = self.ledger.read(&call.idempotency_key())?;
-        let next = match (next(known.as_ref(), (call.token, call.act), under_way, now), &known) {
+        let next = match (
+            next(known.as_ref(), (call.token, call.act), under_way, now),
+            &known,
+        ) {
             // The operation has no check, so the operator needs to know how the call ended.
-            (Next::Check, Some(Entry { state: State::Ended(outcome), .. }))
-                if recovery(&call.op) == Recovery::Ask =>
-            {
-                Next::Answer(outcome.clone())
-            }
+            (
+                Next::Check,
+                Some(Entry {
+                    state: State::Ended(outcome),
+                    ..
+                }),
+            ) if recovery(&call.op) == Recovery::Ask => Next::Answer(outcome.clone()),
             (next, _) => next,
         };
         Ok((known, next))
@@ -220,9 +258,10 @@ impl Worker {
         match self.next(&call, is_under_way, None) {
             Ok((_, Next::Act | Next::Check)) => None,
             Ok((_, Next::Answer(outcome))) => Some(outcome),
-            Ok((_, Next::Join)) => {
-                Some(Outcome::Unknown { reason: "it is still running".to_owned(), shut: None })
-            }
+            Ok((_, Next::Join)) => Some(Outcome::Unknown {
+                reason: "it is still running".to_owned(),
+                shut: None,
+            }),
             Err(why) => Some(ledger_failed(&why, call.act)),
         }
     }
@@ -230,24 +269,42 @@ impl Worker {
     /// Records that another agent has started a stage, and can no longer be running it.
     pub(crate) async fn learn(&self, key: &str, token: Token) -> io::Result<()> {
         let _alone = self.under_way.lock().await;
-        if self.ledger.read(key)?.is_some_and(|known| known.token >= token) {
+        if self
+            .ledger
+            .read(key)?
+            .is_some_and(|known| known.token >= token)
+        {
             return Ok(());
         }
         let state = State::Begun(Clock.now().wall);
-        self.ledger.write(&Entry { key: key.to_owned(), token, state })
+        self.ledger.write(&Entry {
+            key: key.to_owned(),
+            token,
+            state,
+        })
     }
 
     async fn remember(&self, key: &str, token: Token, outcome: &Outcome) -> io::Result<()> {
         let _alone = self.under_way.lock().await;
         // A check with a newer token may have arrived in the meantime.
-        let newest = self.ledger.read(key)?.map_or(token, |known| known.token.max(token));
+        let newest = self
+            .ledger
+            .read(key)?
+            .map_or(token, |known| known.token.max(token));
         let state = State::Ended(outcome.clone());
-        self.ledger.write(&Entry { key: key.to_owned(), token: newest, state })
+        self.ledger.write(&Entry {
+            key: key.to_owned(),
+            token: newest,
+            state,
+        })
     }
 }
 
 fn ended() -> Outcome {
-    Outcome::Unknown { reason: "the agent is stopping".to_owned(), shut: None }
+    Outcome::Unknown {
+        reason: "the agent is stopping".to_owned(),
+        shut: None,
+    }
 }
 
 /// The outcome if the ledger is unusable. Without the ledger, a call could take effect twice.
@@ -259,11 +316,14 @@ fn ledger_failed(why: &io::Error, act: Act) -> Outcome {
     }
 }
 
-/// Turns an inconclusive check into an unknown outcome. Any other outcome would be recorded as that of the call, and
-/// later treated as "not applied".
+/// Turns an inconclusive check into an unknown outcome. Any other outcome would be recorded as that
+/// of the call, and later treated as "not applied".
 fn conclusive(outcome: Outcome, act: Act) -> Outcome {
     match (&outcome, act) {
         (Outcome::Applied { .. } | Outcome::NotApplied { .. }, _) | (_, Act::Apply) => outcome,
-        (_, Act::Observe) => Outcome::Unknown { reason: outcome.kind_and_text().1.to_owned(), shut: None },
+        (_, Act::Observe) => Outcome::Unknown {
+            reason: outcome.kind_and_text().1.to_owned(),
+            shut: None,
+        },
     }
 }

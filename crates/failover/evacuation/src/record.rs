@@ -115,7 +115,12 @@ impl EvacuationStep {
         let name = self.name.clone();
         let even_if = EvenIf::default();
         match self.shares.clone() {
-            Some(shares) => OrderKind::Dial { service: name, shares, expires: None, even_if },
+            Some(shares) => OrderKind::Dial {
+                service: name,
+                shares,
+                expires: None,
+                even_if,
+            },
             None => OrderKind::Run {
                 workflow: name,
                 activate: Some(self.to.clone()),
@@ -135,7 +140,9 @@ impl Evacuation {
         let even_if_overloaded = self.even_if_overloaded;
         match self.goal {
             Goal::DrainFor(seconds) => {
-                let expires = now.checked_add(Duration::from_secs(seconds)).unwrap_or(Timestamp::MAX);
+                let expires = now
+                    .checked_add(Duration::from_secs(seconds))
+                    .unwrap_or(Timestamp::MAX);
                 Some(OrderKind::Override {
                     region,
                     kind: OverrideKind::Drain,
@@ -151,27 +158,44 @@ impl Evacuation {
 
     /// One of its orders, with its owner and reason.
     pub fn signed(&self, what: OrderKind) -> Order {
-        Order { owner: self.owner.clone(), reason: self.reason.clone(), what }
+        Order {
+            owner: self.owner.clone(),
+            reason: self.reason.clone(),
+            what,
+        }
     }
 
     /// Whether another order with this region and goal only repeats it.
     pub fn is_like(&self, region: &str, goal: &Goal) -> bool {
         self.region == region
-            && (self.goal == *goal || matches!((&self.goal, goal), (Goal::DrainFor(_), Goal::DrainFor(_))))
+            && (self.goal == *goal
+                || matches!((&self.goal, goal), (Goal::DrainFor(_), Goal::DrainFor(_))))
     }
 
     /// Identifies its moves at all sites.
     pub fn digest(&self) -> String {
         let hashes = self.steps.iter().map(|it| {
-            stable_hash(format!("{} {} {} {}", it.name, it.from, it.to, it.shares.is_some()).as_bytes())
+            stable_hash(
+                format!("{} {} {} {}", it.name, it.from, it.to, it.shares.is_some()).as_bytes(),
+            )
         });
         format!("{:016x}", hashes.fold(0, u64::wrapping_add))
     }
 
     /// Ends it, and keeps these states of its steps for the report.
-    pub fn finish(&mut self, state: EvacuationState, result: String, steps: Vec<StepState>, at: Timestamp) {
-        let mut unfinished =
-            BTreeMap::from_iter(steps.into_iter().enumerate().filter(|(_, it)| *it != StepState::Moved));
+    pub fn finish(
+        &mut self,
+        state: EvacuationState,
+        result: String,
+        steps: Vec<StepState>,
+        at: Timestamp,
+    ) {
+        let mut unfinished = BTreeMap::from_iter(
+            steps
+                .into_iter()
+                .enumerate()
+                .filter(|(_, it)| *it != StepState::Moved),
+        );
         let reasons = unfinished.values_mut().filter_map(|it| match it {
             StepState::Failed(why) | StepState::Refused(why) => Some(why),
             _ => None,
@@ -180,7 +204,12 @@ impl Evacuation {
         if (&self.goal, state) == (&Goal::Return, EvacuationState::Succeeded) {
             self.departed = Departed::default();
         }
-        self.end = Some(EvacuationEnd { at, state, result, unfinished });
+        self.end = Some(EvacuationEnd {
+            at,
+            state,
+            result,
+            unfinished,
+        });
     }
 }
 

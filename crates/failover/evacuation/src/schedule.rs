@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{Evacuation, EvacuationStep, StepState};
 
 impl EvacuationStep {
-    /// Puts the steps with the longest chains of dependants first, which also puts each after its dependencies.
-    /// The dependencies must have no cycle.
+    /// Puts the steps with the longest chains of dependants first, which also puts each after its
+    /// dependencies. The dependencies must have no cycle.
     pub fn sorted(steps: Vec<Self>) -> Vec<Self> {
         let mut heights = vec![0_usize; steps.len()];
         let mut ahead = Vec::from_iter(0..steps.len());
@@ -21,7 +21,8 @@ impl EvacuationStep {
         }
         let mut sorted = Vec::from_iter(steps.into_iter().enumerate());
         sorted.sort_by_key(|(at, _)| Reverse(heights[*at]));
-        let positions = BTreeMap::from_iter(sorted.iter().enumerate().map(|(new, (old, _))| (*old, new)));
+        let positions =
+            BTreeMap::from_iter(sorted.iter().enumerate().map(|(new, (old, _))| (*old, new)));
         let renumbered = |(_, step): (usize, Self)| Self {
             after: step.after.iter().map(|old| positions[old]).collect(),
             ..step
@@ -47,14 +48,20 @@ impl StepState {
 }
 
 impl Evacuation {
-    /// The state of each step. `observe` says what the journal shows; this adds the steps that failures hold.
+    /// The state of each step. `observe` says what the journal shows; this adds the steps that
+    /// failures hold.
     pub fn states(&self, observe: impl Fn(usize, &EvacuationStep) -> StepState) -> Vec<StepState> {
         if let Some(end) = &self.end {
             return (0..self.steps.len())
                 .map(|at| end.unfinished.get(&at).cloned().unwrap_or(StepState::Moved))
                 .collect();
         }
-        let mut states = Vec::from_iter(self.steps.iter().enumerate().map(|(at, step)| observe(at, step)));
+        let mut states = Vec::from_iter(
+            self.steps
+                .iter()
+                .enumerate()
+                .map(|(at, step)| observe(at, step)),
+        );
         let mut broken_groups: BTreeMap<&String, String> = BTreeMap::new();
         loop {
             let known = broken_groups.len();
@@ -65,7 +72,11 @@ impl Evacuation {
                     }
                     broken_groups.get(step.group.as_ref()?).cloned()
                 };
-                let culprit = step.after.iter().find_map(|it| self.culprit(&states, *it)).or_else(of_group);
+                let culprit = step
+                    .after
+                    .iter()
+                    .find_map(|it| self.culprit(&states, *it))
+                    .or_else(of_group);
                 if let Some(culprit) = culprit
                     && states[at].is_unstarted()
                 {
@@ -96,21 +107,35 @@ impl Evacuation {
         }
         let has_moved = |at: &usize| states[*at] == StepState::Moved;
         let ready = |state: StepState| {
-            (0..states.len())
-                .filter(move |at| states[*at] == state && self.steps[*at].after.iter().all(has_moved))
+            (0..states.len()).filter(move |at| {
+                states[*at] == state && self.steps[*at].after.iter().all(has_moved)
+            })
         };
-        // A group's services cannot write from its promotion until their turn, so it waits for the dependencies of all.
+        // A group's services cannot write from its promotion until their turn, so it waits for the
+        // dependencies of all.
         let not_due = self.steps.iter().zip(states).filter(|(step, state)| {
             state.is_open()
-                || step.after.iter().any(|it| !has_moved(it) && self.steps[*it].group != step.group)
+                || step
+                    .after
+                    .iter()
+                    .any(|it| !has_moved(it) && self.steps[*it].group != step.group)
         });
         let mut not_due = BTreeSet::from_iter(not_due.filter_map(|(step, _)| step.group.as_ref()));
         // For the same reason, no further database moves while services wait for a place.
-        let due = ready(StepState::Pending)
-            .filter(|at| self.steps[*at].group.as_ref().is_none_or(|it| not_due.insert(it)));
-        let running = states.iter().filter(|it| **it == StepState::Running).count();
+        let due = ready(StepState::Pending).filter(|at| {
+            self.steps[*at]
+                .group
+                .as_ref()
+                .is_none_or(|it| not_due.insert(it))
+        });
+        let running = states
+            .iter()
+            .filter(|it| **it == StepState::Running)
+            .count();
         let next = Vec::from_iter(
-            ready(StepState::Stranded).chain(due).take((self.parallel as usize).saturating_sub(running)),
+            ready(StepState::Stranded)
+                .chain(due)
+                .take((self.parallel as usize).saturating_sub(running)),
         );
         if next.is_empty() && !states.iter().any(StepState::is_open) {
             // Groups wait for each other, although no single steps do.

@@ -66,9 +66,13 @@ impl StepState {
     pub fn trouble(&self) -> Option<String> {
         match self {
             Self::Pending | Self::Running | Self::Moved => None,
-            Self::Stranded => Some("its database has moved, so its clients cannot write".to_owned()),
+            Self::Stranded => {
+                Some("its database has moved, so its clients cannot write".to_owned())
+            }
             Self::Refused(why) | Self::Failed(why) => Some(why.clone()),
-            Self::Waiting(id) => Some(format!("`pointsman workflow show {id}` shows what it waits for")),
+            Self::Waiting(id) => Some(format!(
+                "`pointsman workflow show {id}` shows what it waits for"
+            )),
             Self::Held(culprit) => Some(format!("{culprit} has failed")),
         }
     }
@@ -76,10 +80,9 @@ impl StepState {
 
 impl EvacuationStep {
     fn target(&self) -> String {
-        let dial = self
-            .shares
-            .as_ref()
-            .map(|it| Vec::from_iter(it.iter().map(|(region, share)| format!("{region}={share}"))).join(" "));
+        let dial = self.shares.as_ref().map(|it| {
+            Vec::from_iter(it.iter().map(|(region, share)| format!("{region}={share}"))).join(" ")
+        });
         dial.unwrap_or_else(|| self.to.clone())
     }
 }
@@ -96,10 +99,18 @@ impl Evacuation {
 
     /// A line for each step, and the warnings.
     pub fn preview(&self) -> Vec<String> {
-        let mut lines = vec![format!("{} makes these moves, {} at a time:", self.title(), self.parallel)];
+        let mut lines = vec![format!(
+            "{} makes these moves, {} at a time:",
+            self.title(),
+            self.parallel
+        )];
         for step in &self.steps {
             let after = Vec::from_iter(step.after.iter().map(|at| &self.steps[*at].name));
-            let after = if after.is_empty() { String::new() } else { format!(", after {}", listed(&after)) };
+            let after = if after.is_empty() {
+                String::new()
+            } else {
+                format!(", after {}", listed(&after))
+            };
             let verb = if step.shares.is_some() { "dial" } else { "run" };
             lines.push(format!("{verb} {} to {}{after}", step.name, step.target()));
         }
@@ -117,28 +128,41 @@ impl Evacuation {
             .iter()
             .filter_map(|it| it.group.as_ref())
             .for_each(|it| *sizes.entry(it).or_default() += 1);
-        sizes.into_iter().filter(|(_, size)| *size > self.parallel).map(|(group, size)| {
-            format!(
-                "{size} workflows share `{group}`, and their clients cannot write until their turn; \
-                 `--parallel {size}` shortens that"
-            )
-        })
+        sizes
+            .into_iter()
+            .filter(|(_, size)| *size > self.parallel)
+            .map(|(group, size)| {
+                format!(
+                    "{size} workflows share `{group}`, and their clients cannot write until their \
+                     turn; `--parallel {size}` shortens that"
+                )
+            })
     }
 
     /// `obstacle`: why no step can start now.
     pub fn view(&self, states: Vec<StepState>, obstacle: Option<String>) -> EvacuationView {
         let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-        states.iter().for_each(|it| *counts.entry(it.as_str()).or_default() += 1);
+        states
+            .iter()
+            .for_each(|it| *counts.entry(it.as_str()).or_default() += 1);
         let moved = counts.remove("moved").unwrap_or_default();
-        let others = String::from_iter(counts.iter().map(|(state, count)| format!(", {count} {state}")));
+        let others = String::from_iter(
+            counts
+                .iter()
+                .map(|(state, count)| format!(", {count} {state}")),
+        );
         let (state, why) = match (&self.end, self.awaited(&states).or(obstacle)) {
             (Some(end), _) => (end.state, end.result.clone()),
             (None, Some(why)) => (EvacuationState::Waiting, why),
             (None, None) => (EvacuationState::Running, String::new()),
         };
         let ended = self.end.as_ref().map(|end| end.at);
-        let took = ended
-            .map(|at| format!(" after {}", rounded_span(at.duration_since(self.started).unsigned_abs())));
+        let took = ended.map(|at| {
+            format!(
+                " after {}",
+                rounded_span(at.duration_since(self.started).unsigned_abs())
+            )
+        });
         let verb = match state {
             EvacuationState::Running => "is running",
             EvacuationState::Waiting => "waits for an operator",
@@ -165,7 +189,11 @@ impl Evacuation {
                 .steps
                 .iter()
                 .zip(states)
-                .map(|(step, state)| StepView { name: step.name.clone(), to: step.target(), state })
+                .map(|(step, state)| StepView {
+                    name: step.name.clone(),
+                    to: step.target(),
+                    state,
+                })
                 .collect(),
         }
     }
@@ -177,7 +205,9 @@ impl Evacuation {
                 self.region
             ));
         }
-        let waiting = states.iter().find(|it| matches!(it, StepState::Waiting(_)))?;
+        let waiting = states
+            .iter()
+            .find(|it| matches!(it, StepState::Waiting(_)))?;
         if !states.contains(&StepState::Running) && self.next(states).is_empty() {
             waiting.trouble()
         } else {

@@ -56,9 +56,11 @@ pub struct SourceRegion<'a> {
     pub health: Health,
     /// An operator's override.
     pub order: Option<&'a Override>,
-    /// The parts of the scope that are there; `None` if the workflow moves nothing whose place is known.
+    /// The parts of the scope that are there; `None` if the workflow moves nothing whose place is
+    /// known.
     pub holds: Option<Vec<String>>,
-    /// A database that works there, and that the move would take along only because another one has failed.
+    /// A database that works there, and that the move would take along only because another one has
+    /// failed.
     pub bystander: Option<&'a str>,
 }
 

@@ -36,9 +36,11 @@ pub enum Stay<'a> {
 pub enum Wait<'a> {
     /// The region was already failing when the scope arrived, and may recover because of that move.
     Arrived,
-    /// Both regions were down, and the target recovered at this time. The source may be about to follow.
+    /// Both regions were down, and the target recovered at this time. The source may be about to
+    /// follow.
     TargetRecovered(Mono),
-    /// The target may be used again at this time. The source still serves, so no client suffers until then.
+    /// The target may be used again at this time. The source still serves, so no client suffers
+    /// until then.
     Cooldown(Timestamp),
     /// Another workflow comes first, and reports its own problems.
     Behind(String),
@@ -57,7 +59,10 @@ pub enum Blocker<'a> {
     /// The workflow cannot choose its regions, for this reason.
     NoTarget(String),
     /// An operator has forced the source region into service.
-    KeptInService { source: &'a str, order: &'a Override },
+    KeptInService {
+        source: &'a str,
+        order: &'a Override,
+    },
     /// A workflow that comes first is stuck.
     Dependency(String),
     /// The target cannot take over.
@@ -69,15 +74,35 @@ pub enum Blocker<'a> {
 #[expect(missing_docs, reason = "the variants explain their fields")]
 pub enum FailoverQuestion<'a> {
     /// Whether the loss is real. The workflow starts, and asks before its first stage.
-    Confirm { doubt: LossDoubt, region: &'a str, target: &'a str, why: &'a Why },
+    Confirm {
+        doubt: LossDoubt,
+        region: &'a str,
+        target: &'a str,
+        why: &'a Why,
+    },
     /// The configured sites can never agree on the loss.
-    TooFewVoters { region: &'a str, health: Health, why: String },
+    TooFewVoters {
+        region: &'a str,
+        health: Health,
+        why: String,
+    },
     /// The move would include a database that works.
     Bystander { source: &'a str, database: &'a str },
     /// The source is drained, so its failure may be planned.
-    Drained { source: &'a str, health: Health, order: &'a Override, holds: Option<Vec<String>> },
+    Drained {
+        source: &'a str,
+        health: Health,
+        order: &'a Override,
+        holds: Option<Vec<String>>,
+    },
     /// The scope would move back to a region that it has left recently.
-    Cooldown { source: &'a str, health: Health, target: &'a str, left: Timestamp, until: Timestamp },
+    Cooldown {
+        source: &'a str,
+        health: Health,
+        target: &'a str,
+        left: Timestamp,
+        until: Timestamp,
+    },
 }
 
 /// Why a loss may not be real.
@@ -105,7 +130,9 @@ impl fmt::Display for Wait<'_> {
         match self {
             Self::Arrived => f.write_str("the region has only just taken over"),
             Self::TargetRecovered(_) => f.write_str("the target region has only just recovered"),
-            Self::Cooldown(until) => write!(f, "the target region is in its cooldown until {until:.0}"),
+            Self::Cooldown(until) => {
+                write!(f, "the target region is in its cooldown until {until:.0}")
+            }
             Self::Behind(why) => f.write_str(why),
             Self::Blocked(blocker) => blocker.fmt(f),
         }
@@ -116,15 +143,23 @@ impl fmt::Display for Blocker<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NeverHealthy { region } => {
-                write!(f, "{region} was never seen healthy: role changes are not armed for it")
+                write!(
+                    f,
+                    "{region} was never seen healthy: role changes are not armed for it"
+                )
             }
             Self::WholeClusterLost { region, why } => {
-                write!(f, "a whole cluster is lost ({why}), not just {region}: a failover would not fix it")
+                write!(
+                    f,
+                    "a whole cluster is lost ({why}), not just {region}: a failover would not fix \
+                     it"
+                )
             }
             Self::NoTarget(why) | Self::Dependency(why) => f.write_str(why),
             Self::KeptInService { source, order } => write!(
                 f,
-                "{source} is kept in service ({order}); `pointsman region release {source}` allows the workflow to start"
+                "{source} is kept in service ({order}); `pointsman region release {source}` allows \
+                 the workflow to start"
             ),
             Self::UnfitTarget(unfit) => unfit.fmt(f),
         }
@@ -134,30 +169,65 @@ impl fmt::Display for Blocker<'_> {
 impl fmt::Display for FailoverQuestion<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Confirm { doubt: LossDoubt::SilentWriter, region, target, why } => write!(
+            Self::Confirm {
+                doubt: LossDoubt::SilentWriter,
+                region,
+                target,
+                why,
+            } => write!(
                 f,
-                "The writer in {region} is probably lost ({}), but it may still serve its own region. Nothing has been \
-                 changed yet; `silent_means: no_quorum` omits this question. Fail over to {target}?",
+                "The writer in {region} is probably lost ({}), but it may still serve its own \
+                 region. Nothing has been changed yet; `silent_means: no_quorum` omits this \
+                 question. Fail over to {target}?",
                 why.description
             ),
-            Self::Confirm { doubt: LossDoubt::UnprovenCheck, region, target, why } => write!(
+            Self::Confirm {
+                doubt: LossDoubt::UnprovenCheck,
+                region,
+                target,
+                why,
+            } => write!(
                 f,
-                "Clients may be unaffected: {region} fails by a new or changed check that has never passed ({why}). \
-                 Nothing has been changed yet. If the check is wrong, correct it and reload. Fail over to {target}?"
+                "Clients may be unaffected: {region} fails by a new or changed check that has \
+                 never passed ({why}). Nothing has been changed yet. If the check is wrong, \
+                 correct it and reload. Fail over to {target}?"
             ),
             Self::Bystander { source, database } => {
-                write!(f, "it would also move `{database}`, which works in {source}")
+                write!(
+                    f,
+                    "it would also move `{database}`, which works in {source}"
+                )
             }
-            Self::TooFewVoters { region, health, why } => write!(f, "{region} is {health}, and {why}"),
-            Self::Drained { source, health, order, holds } => {
+            Self::TooFewVoters {
+                region,
+                health,
+                why,
+            } => write!(f, "{region} is {health}, and {why}"),
+            Self::Drained {
+                source,
+                health,
+                order,
+                holds,
+            } => {
                 let holds = holds.as_ref().map(|holds| holds.join(" and "));
-                let holds = holds.as_deref().unwrap_or("the workflow's services and writers");
-                write!(f, "{source} is {health} and drained ({order}), with {holds} still there")
+                let holds = holds
+                    .as_deref()
+                    .unwrap_or("the workflow's services and writers");
+                write!(
+                    f,
+                    "{source} is {health} and drained ({order}), with {holds} still there"
+                )
             }
-            Self::Cooldown { source, health, target, left, until } => write!(
+            Self::Cooldown {
+                source,
+                health,
+                target,
+                left,
+                until,
+            } => write!(
                 f,
-                "{source} is {health}, and {target} was left at {left:.0}: the cooldown prevents an automatic move back \
-                 until {until:.0}"
+                "{source} is {health}, and {target} was left at {left:.0}: the cooldown prevents \
+                 an automatic move back until {until:.0}"
             ),
         }
     }

@@ -6,12 +6,13 @@
 //!  Target ────────┘             ├─► Ask
 //!                               └─► Move
 //! ```
-//! The question is about a workflow's *scope*: the services that it dials and the databases that it moves. A trigger asks
-//! it from the region's flip onwards, and its execution asks again until the first step that may fence or move
-//! something. An operator has answered it by giving an order, so orders apply only the rules for the target.
+//! The question is about a workflow's *scope*: the services that it dials and the databases that it
+//! moves. A trigger asks it from the region's flip onwards, and its execution asks again until the
+//! first step that may fence or move something. An operator has answered it by giving an order, so
+//! orders apply only the rules for the target.
 //!
-//! Invariants: the crate has no state, no I/O and no clock. An unknown health never ends an execution. Whether a
-//! promotion is safe is not decided here, but by the crate `promotion`.
+//! Invariants: the crate has no state, no I/O and no clock. An unknown health never ends an
+//! execution. Whether a promotion is safe is not decided here, but by the crate `promotion`.
 
 mod case;
 mod decision;

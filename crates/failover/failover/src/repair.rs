@@ -12,7 +12,8 @@ use crate::LossDoubt;
 pub enum Repair {
     /// Only the checks of the promoted databases do not pass.
     Database,
-    /// The application has replied with errors since the writer was lost. Holds the doubt about that loss.
+    /// The application has replied with errors since the writer was lost. Holds the doubt about
+    /// that loss.
     Application(Option<LossDoubt>),
 }
 
@@ -49,15 +50,20 @@ impl TargetFailure<'_> {
             CheckKind::Cluster(cluster) => promotions.iter().any(|it| it.cluster == cluster),
             _ => false,
         };
-        let blamed = self.agreed.and_then(|why| config.checks.id(why.check.as_ref()?));
+        let blamed = self
+            .agreed
+            .and_then(|why| config.checks.id(why.check.as_ref()?));
         let mut checks = self.layers.iter().flat_map(|(_, it)| it.deciding());
         if !promotions.is_empty()
             && blamed.is_none_or(is_promoted)
-            && checks.all(|check| is_promoted(check) || self.checks[check].verdict() == Verdict::Pass)
+            && checks
+                .all(|check| is_promoted(check) || self.checks[check].verdict() == Verdict::Pass)
         {
             return Some(Repair::Database);
         }
-        let mut causes = promotions.iter().filter(|it| self.began_with_loss(config, it));
+        let mut causes = promotions
+            .iter()
+            .filter(|it| self.began_with_loss(config, it));
         let doubt = causes.find_map(|promotion| match promotion.loss? {
             Loss::Regional => Some(None),
             Loss::Presumed => Some(Some(LossDoubt::SilentWriter)),
@@ -67,7 +73,8 @@ impl TargetFailure<'_> {
         self.is_by_replies().then_some(Repair::Application(doubt))
     }
 
-    /// The more lenient rule for a service in a region that serves: its check may also hang while it waits for the writer.
+    /// The more lenient rule for a service in a region that serves: its check may also hang while
+    /// it waits for the writer.
     pub fn may_end_with(&self, config: &Config, promotions: &[NeededPromotion]) -> bool {
         promotions.iter().any(|it| self.began_with_loss(config, it))
             || self.repair(config, promotions).is_some()
@@ -75,7 +82,11 @@ impl TargetFailure<'_> {
 
     fn is_by_replies(&self) -> bool {
         // A region whose replication fails still serves.
-        let mut layers = self.layers.iter().copied().filter(|(layer, _)| **layer != Layer::Replication);
+        let mut layers = self
+            .layers
+            .iter()
+            .copied()
+            .filter(|(layer, _)| **layer != Layer::Replication);
         self.agreed.is_none_or(|why| why.replies)
             && layers.all(|(layer, votes)| {
                 let verdict = |check: CheckId| match self.checks[check].fault() {
@@ -87,11 +98,17 @@ impl TargetFailure<'_> {
     }
 
     fn began_with_loss(&self, config: &Config, promotion: &NeededPromotion) -> bool {
-        // The application notices the loss at once, and the database's probe only at the end of its next round.
-        let Cluster { schedule, time_to_truth, .. } = config.clusters[promotion.cluster];
+        // The application notices the loss at once, and the database's probe only at the end of its
+        // next round.
+        let Cluster {
+            schedule,
+            time_to_truth,
+            ..
+        } = config.clusters[promotion.cluster];
         let mut delay = 2 * schedule.interval + schedule.timeout;
         if promotion.is_stuck {
-            // One heartbeat must hang, a later one must find it, and the next round brings that result.
+            // One heartbeat must hang, a later one must find it, and the next round brings that
+            // result.
             delay = 2 * delay + time_to_truth;
         }
         let earliest = promotion.lost_at.and_then(|at| at.checked_sub(delay).ok());

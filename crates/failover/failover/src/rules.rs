@@ -8,30 +8,39 @@ use pointsman_policy::OverrideKind;
 use pointsman_region::Known;
 
 use crate::{
-    Blocker, Case, FailoverProgress, FailoverQuestion, LossDoubt, MoveDecision, Precedent, Proposal, Repair,
-    SourceRegion, Stay, TargetRegion, Wait, unfit,
+    Blocker, Case, FailoverProgress, FailoverQuestion, LossDoubt, MoveDecision, Precedent,
+    Proposal, Repair, SourceRegion, Stay, TargetRegion, Wait, unfit,
 };
 
 /// Decides whether to fail over.
 pub fn decide<'a>(case: &Case<'a>) -> MoveDecision<'a> {
     match &case.progress {
         FailoverProgress::Triggered(proposal) => before_start(case, proposal),
-        // The source also passes its checks as a standby, and the clients must then follow the writer.
-        FailoverProgress::Started { has_writer_elsewhere: true, .. } => MoveDecision::Move,
+        // The source also passes its checks as a standby, and the clients must then follow the
+        // writer.
+        FailoverProgress::Started {
+            has_writer_elsewhere: true,
+            ..
+        } => MoveDecision::Move,
         FailoverProgress::Started { trigger, .. } => {
             recovery(case, trigger).map_or(MoveDecision::Move, MoveDecision::Stay)
         }
     }
 }
 
-/// The health must be one that ends the trigger's turn, or the trigger could not fire for the next outage.
+/// The health must be one that ends the trigger's turn, or the trigger could not fire for the next
+/// outage.
 fn recovery<'a>(case: &Case<'a>, trigger: &Trigger) -> Option<Stay<'a>> {
     let known = case.agreed.known()?;
     if !case.agreed.is_current() {
         return None;
     }
-    let has_recovered = trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health);
-    has_recovered.then_some(Stay::Recovered { region: case.region, since: known.since })
+    let has_recovered =
+        trigger.leaves() && known.health.serves() && !trigger.turns.contains(&known.health);
+    has_recovered.then_some(Stay::Recovered {
+        region: case.region,
+        since: known.since,
+    })
 }
 
 fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a> {
@@ -41,14 +50,19 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
         return blocked(Blocker::NeverHealthy { region });
     };
     if known.why.cluster_loss {
-        return blocked(Blocker::WholeClusterLost { region, why: &known.why });
+        return blocked(Blocker::WholeClusterLost {
+            region,
+            why: &known.why,
+        });
     }
     let (source, target) = match &proposal.ends {
         Ok(ends) => ends,
         Err(why) => return blocked(Blocker::NoTarget(why.clone())),
     };
     if source.holds.as_ref().is_some_and(Vec::is_empty) {
-        return MoveDecision::Stay(Stay::NothingToMove { source: source.name });
+        return MoveDecision::Stay(Stay::NothingToMove {
+            source: source.name,
+        });
     }
     match proposal.precedent.clone() {
         Some(Precedent::Awaited(why)) => return MoveDecision::Wait(Wait::Behind(why)),
@@ -61,16 +75,29 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
     }
     // Questions precede the remaining blockers, because waiting would not answer them.
     if let Some(why) = proposal.too_few_voters.clone() {
-        return MoveDecision::Ask(FailoverQuestion::TooFewVoters { region, health: known.health, why });
+        return MoveDecision::Ask(FailoverQuestion::TooFewVoters {
+            region,
+            health: known.health,
+            why,
+        });
     }
     if let Some(decision) = drain(trigger, source).or_else(|| cooldown(trigger, source, target)) {
         return decision;
     }
     if let Some(database) = source.bystander {
-        return MoveDecision::Ask(FailoverQuestion::Bystander { source: source.name, database });
+        return MoveDecision::Ask(FailoverQuestion::Bystander {
+            source: source.name,
+            database,
+        });
     }
-    if let Some(order) = source.order.filter(|order| order.kind == OverrideKind::Force) {
-        return blocked(Blocker::KeptInService { source: source.name, order });
+    if let Some(order) = source
+        .order
+        .filter(|order| order.kind == OverrideKind::Force)
+    {
+        return blocked(Blocker::KeptInService {
+            source: source.name,
+            order,
+        });
     }
     // Only an operator may promote a server whose own check fails.
     let repair = target.repair.filter(|repair| *repair != Repair::Database);
@@ -78,8 +105,9 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
     if let Some(unfit) = unfit.filter(|unfit| repair.is_none() || !unfit.is_by_health()) {
         return blocked(Blocker::UnfitTarget(unfit));
     }
-    if let Some(at) =
-        target.recovered.filter(|at| source.health.is_bad() && now.mono.since(*at) < trigger.hold)
+    if let Some(at) = target
+        .recovered
+        .filter(|at| source.health.is_bad() && now.mono.since(*at) < trigger.hold)
     {
         return MoveDecision::Wait(Wait::TargetRecovered(at));
     }
@@ -96,7 +124,9 @@ fn before_start<'a>(case: &Case<'a>, proposal: &Proposal<'a>) -> MoveDecision<'a
 }
 
 fn drain<'a>(trigger: &Trigger, source: &SourceRegion<'a>) -> Option<MoveDecision<'a>> {
-    let order = source.order.filter(|order| trigger.leaves() && order.kind == OverrideKind::Drain)?;
+    let order = source
+        .order
+        .filter(|order| trigger.leaves() && order.kind == OverrideKind::Drain)?;
     let holds = source.holds.clone();
     Some(MoveDecision::Ask(FailoverQuestion::Drained {
         source: source.name,
@@ -128,7 +158,9 @@ fn cooldown<'a>(
 }
 
 fn left_within(target: &TargetRegion<'_>, span: Duration, now: Timestamp) -> Option<Timestamp> {
-    target.left.filter(|left| now.duration_since(*left).unsigned_abs() < span)
+    target
+        .left
+        .filter(|left| now.duration_since(*left).unsigned_abs() < span)
 }
 
 /// `repair`: what the target needs in order to be fit.

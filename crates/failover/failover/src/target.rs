@@ -12,17 +12,26 @@ pub struct Unfit<'a> {
     eligibility: Eligibility,
 }
 
-/// Why nothing may be moved to a region; `None` if it is known to serve now, even if it is degraded.
+/// Why nothing may be moved to a region; `None` if it is known to serve now, even if it is
+/// degraded.
 pub fn unfit<'a>(region: &'a str, eligibility: &Eligibility) -> Option<Unfit<'a>> {
     let is_known = !eligibility.unmeasured && eligibility.known.is_some();
     let serves = eligibility.fully_fit() || (eligibility.fit() && is_known);
-    (eligibility.held || !serves).then_some(Unfit { region, eligibility: *eligibility })
+    (eligibility.held || !serves).then_some(Unfit {
+        region,
+        eligibility: *eligibility,
+    })
 }
 
 impl Unfit<'_> {
     /// Whether the region would be fit if its checks passed.
     pub fn is_by_health(&self) -> bool {
-        let Eligibility { quarantined, drained, held, .. } = self.eligibility;
+        let Eligibility {
+            quarantined,
+            drained,
+            held,
+            ..
+        } = self.eligibility;
         !(quarantined || drained || held)
     }
 }
@@ -30,13 +39,23 @@ impl Unfit<'_> {
 impl fmt::Display for Unfit<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} is not fit to take over: ", self.region)?;
-        let health = self.eligibility.known.map_or("not measured yet", |health| health.as_str());
+        let health = self
+            .eligibility
+            .known
+            .map_or("not measured yet", |health| health.as_str());
         match self.eligibility {
-            Eligibility { quarantined: true, .. } => f.write_str("quarantined"),
+            Eligibility {
+                quarantined: true, ..
+            } => f.write_str("quarantined"),
             Eligibility { drained: true, .. } => f.write_str("drained"),
             Eligibility { held: true, .. } => f.write_str("held out by an operator"),
-            Eligibility { unmeasured: true, .. } => write!(f, "unknown, last known {health}"),
-            Eligibility { readiness: EndpointReadiness::Unready, .. } => {
+            Eligibility {
+                unmeasured: true, ..
+            } => write!(f, "unknown, last known {health}"),
+            Eligibility {
+                readiness: EndpointReadiness::Unready,
+                ..
+            } => {
                 write!(f, "{health}, without ready endpoints")
             }
             _ => f.write_str(health),
@@ -55,11 +74,15 @@ pub struct ServiceHealth<'a> {
     pub failure_in_target: Option<Why>,
 }
 
-/// The service because of which a move would not make things better: it works now and would fail, or no service would
-/// work. So one broken service does not keep the others in a lost region.
+/// The service because of which a move would not make things better: it works now and would fail,
+/// or no service would work. So one broken service does not keep the others in a lost region.
 pub fn service_against_move<'a>(services: &'a [ServiceHealth<'a>]) -> Option<(&'a str, &'a Why)> {
-    let helps_none = services.iter().all(|service| service.failure_in_target.is_some());
-    let mut decisive = services.iter().filter(|service| helps_none || service.works_in_source);
+    let helps_none = services
+        .iter()
+        .all(|service| service.failure_in_target.is_some());
+    let mut decisive = services
+        .iter()
+        .filter(|service| helps_none || service.works_in_source);
     decisive.find_map(|service| Some((service.name, service.failure_in_target.as_ref()?)))
 }
 
@@ -72,25 +95,68 @@ mod tests {
     #[test]
     fn the_target_must_be_known_to_serve() {
         let good = Eligibility::HEALTHY;
-        let why = |eligibility: Eligibility| unfit("us-east", &eligibility).map(|it| it.to_string());
+        let why =
+            |eligibility: Eligibility| unfit("us-east", &eligibility).map(|it| it.to_string());
         assert_eq!(why(good), None);
         assert_eq!(
-            why(Eligibility { known: Some(Health::Degraded), ..good }),
+            why(Eligibility {
+                known: Some(Health::Degraded),
+                ..good
+            }),
             None,
             "if no healthy one is left"
         );
         assert_eq!(
-            why(Eligibility { known: Some(Health::NoQuorum), forced: true, ..good }),
+            why(Eligibility {
+                known: Some(Health::NoQuorum),
+                forced: true,
+                ..good
+            }),
             None,
             "a person vouches"
         );
-        let not = |description: &str| Some(format!("us-east is not fit to take over: {description}"));
-        assert_eq!(why(Eligibility { known: Some(Health::NoQuorum), ..good }), not("no_quorum"));
-        assert_eq!(why(Eligibility { known: None, ..good }), not("not measured yet"));
-        assert_eq!(why(Eligibility { unmeasured: true, ..good }), not("unknown, last known healthy"));
-        assert_eq!(why(Eligibility { drained: true, ..good }), not("drained"));
-        assert_eq!(why(Eligibility { held: true, ..good }), not("held out by an operator"));
-        assert_eq!(why(Eligibility { quarantined: true, forced: true, ..good }), not("quarantined"));
+        let not =
+            |description: &str| Some(format!("us-east is not fit to take over: {description}"));
+        assert_eq!(
+            why(Eligibility {
+                known: Some(Health::NoQuorum),
+                ..good
+            }),
+            not("no_quorum")
+        );
+        assert_eq!(
+            why(Eligibility {
+                known: None,
+                ..good
+            }),
+            not("not measured yet")
+        );
+        assert_eq!(
+            why(Eligibility {
+                unmeasured: true,
+                ..good
+            }),
+            not("unknown, last known healthy")
+        );
+        assert_eq!(
+            why(Eligibility {
+                drained: true,
+                ..good
+            }),
+            not("drained")
+        );
+        assert_eq!(
+            why(Eligibility { held: true, ..good }),
+            not("held out by an operator")
+        );
+        assert_eq!(
+            why(Eligibility {
+                quarantined: true,
+                forced: true,
+                ..good
+            }),
+            not("quarantined")
+        );
     }
 
     #[test]
@@ -100,9 +166,15 @@ mod tests {
             works_in_source,
             failure_in_target: (!works_in_target).then(Why::default),
         };
-        let all =
-            [service("broken", false, false), service("helped", false, true), service("harmed", true, false)];
+        let all = [
+            service("broken", false, false),
+            service("helped", false, true),
+            service("harmed", true, false),
+        ];
         let against = |count: usize| service_against_move(&all[..count]).map(|(name, _)| name);
-        assert_eq!([0, 1, 2, 3].map(against), [None, Some("broken"), None, Some("harmed")]);
+        assert_eq!(
+            [0, 1, 2, 3].map(against),
+            [None, Some("broken"), None, Some("harmed")]
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! The rules for a cloud service, whose provider promotes a replica minutes after it was asked to.
 //!
-//! All rules of a promotion apply before the request. The request cannot be withdrawn, so none of them asks or refuses
-//! afterwards: every other writer is fenced, and the candidate is admitted once it is a primary.
+//! All rules of a promotion apply before the request. The request cannot be withdrawn, so none of
+//! them asks or refuses afterwards: every other writer is fenced, and the candidate is admitted
+//! once it is a primary.
 
 use pointsman_workflow::{DatabaseOp, PromotionRequest, RequestState, RetryAdvice, TookOver};
 use serde::Deserialize as _;
@@ -20,7 +21,10 @@ impl RequestTerms {
 
     /// The request as the journal keeps it.
     pub fn request(&self, state: RequestState) -> PromotionRequest {
-        PromotionRequest { state, terms: serde_json::json!(self) }
+        PromotionRequest {
+            state,
+            terms: serde_json::json!(self),
+        }
     }
 
     /// Whether a new leader that knows only `announced` would fence and count the same servers.
@@ -37,10 +41,17 @@ pub(super) fn replace_promotion(case: Case<'_>, plan: &mut AttemptPlan) {
     if case.op().cloud.is_none() {
         return;
     }
-    let ahead = plan.steps.split_off(at).into_iter().filter_map(|step| match step {
-        Step::Count { server, against: None } => Some(server),
-        _ => None,
-    });
+    let ahead = plan
+        .steps
+        .split_off(at)
+        .into_iter()
+        .filter_map(|step| match step {
+            Step::Count {
+                server,
+                against: None,
+            } => Some(server),
+            _ => None,
+        });
     let terms = Box::new(RequestTerms {
         token: case.request.token,
         unfenced: plan.unfenced.clone(),
@@ -50,15 +61,21 @@ pub(super) fn replace_promotion(case: Case<'_>, plan: &mut AttemptPlan) {
         remarks: plan.remarks.clone(),
         took_over: TookOver::default(),
     });
-    let is_announced = RequestTerms::of(case.op()).is_some_and(|announced| terms.is_covered_by(&announced));
-    plan.steps.push(if is_announced { Step::Request(terms) } else { Step::Announce(terms) });
+    let is_announced =
+        RequestTerms::of(case.op()).is_some_and(|announced| terms.is_covered_by(&announced));
+    plan.steps.push(if is_announced {
+        Step::Request(terms)
+    } else {
+        Step::Announce(terms)
+    });
 }
 
-/// Decides what to do while the provider may be performing a request. A fence that fails counts as done, and becomes an
-/// obligation, because it must not keep applications from the new writer.
+/// Decides what to do while the provider may be performing a request. A fence that fails counts as
+/// done, and becomes an obligation, because it must not keep applications from the new writer.
 pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     let refuse = |why: String| AttemptVerdict::refuse(why, RetryAdvice::Never);
-    let terms = RequestTerms::of(case.op()).ok_or_else(|| refuse("the request cannot be read".to_owned()))?;
+    let terms = RequestTerms::of(case.op())
+        .ok_or_else(|| refuse("the request cannot be read".to_owned()))?;
     let is_later = |state: &ReportedState| state.promotion() > Some(terms.token);
     // A restored journal can hold a request that has long been settled.
     let has_moved_on = |(_, state): &Reachable<'_>| {
@@ -71,30 +88,51 @@ pub(super) fn complete(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict>
         )));
     }
     let others = case.snapshot.reachable().filter(|(id, state)| {
-        case.op().candidate() != Some(&case.op().nodes[*id]) && state.is_primary() && !is_later(state)
+        case.op().candidate() != Some(&case.op().nodes[*id])
+            && state.is_primary()
+            && !is_later(state)
     });
-    let writers = others.clone().filter(|(_, state)| state.role == WriteRole::Writer);
-    let mut steps =
-        Vec::from_iter(writers.map(|(server, _)| Step::Fence { server, record: true, was_writer: false }));
+    let writers = others
+        .clone()
+        .filter(|(_, state)| state.role == WriteRole::Writer);
+    let mut steps = Vec::from_iter(writers.map(|(server, _)| Step::Fence {
+        server,
+        record: true,
+        was_writer: false,
+    }));
     steps.retain(|step| !case.request.done.contains(step));
     if !steps.is_empty() {
         steps.push(Step::Recheck);
-        return Ok(AttemptVerdict::Go(AttemptPlan { steps, ..AttemptPlan::default() }.into()));
+        return Ok(AttemptVerdict::Go(
+            AttemptPlan {
+                steps,
+                ..AttemptPlan::default()
+            }
+            .into(),
+        ));
     }
     let why = match case.candidate() {
         Ok(candidate) if candidate.1.is_primary() => {
             let has_written = |(_, state): &Reachable<'_>| {
                 state.role == WriteRole::Writer
-                    || state.record.as_ref().is_some_and(|it| it.token > terms.token)
+                    || state
+                        .record
+                        .as_ref()
+                        .is_some_and(|it| it.token > terms.token)
             };
             let returned = Vec::from_iter(others.filter(has_written).map(|(id, _)| id));
-            return Ok(AttemptVerdict::Go(admission(case, terms, candidate, returned).into()));
+            return Ok(AttemptVerdict::Go(
+                admission(case, terms, candidate, returned).into(),
+            ));
         }
         Ok((id, _)) => format!("{} is still a replica", case.name(id)),
         Err(AttemptVerdict::Unreachable(why)) => why,
         Err(verdict) => return Err(verdict),
     };
-    Err(AttemptVerdict::Wait { awaited: Awaited::Provider, why })
+    Err(AttemptVerdict::Wait {
+        awaited: Awaited::Provider,
+        why,
+    })
 }
 
 /// `returned`: the servers that have accepted writes since the request.
@@ -104,10 +142,17 @@ fn admission(
     (id, own): Reachable<'_>,
     returned: Vec<ServerId>,
 ) -> AttemptPlan {
-    let how = if terms.is_handover && returned.is_empty() { How::Handover } else { How::Takeover };
+    let how = if terms.is_handover && returned.is_empty() {
+        How::Handover
+    } else {
+        How::Takeover
+    };
     let admission = match case.promotion_of((id, own)) {
         Some(_) => Admission::Repeated,
-        None => Admission::New { number: own.timeline(), after: own.promotion().unwrap_or_default() },
+        None => Admission::New {
+            number: own.timeline(),
+            after: own.promotion().unwrap_or_default(),
+        },
     };
     // Their obligations also count their commits.
     let mut unfenced = [terms.unfenced, terms.ahead, returned].concat();
@@ -132,23 +177,31 @@ fn admission(
 /// The steps with which an operator replaces a server. No provider can rewind one.
 pub fn replicas_follow(snapshot: &Snapshot, request: &Request<'_>) -> Result<(), AttemptVerdict> {
     let case = Case { snapshot, request };
-    let writer = newest_primary(snapshot)
-        .filter(|(id, it)| it.role == WriteRole::Writer && !case.is_own(*id) && !case.is_outdated(it));
+    let writer = newest_primary(snapshot).filter(|(id, it)| {
+        it.role == WriteRole::Writer && !case.is_own(*id) && !case.is_outdated(it)
+    });
     let (writer, writers) = writer.ok_or_else(|| {
-        AttemptVerdict::refuse("no other region has the writer".to_owned(), RetryAdvice::Backoff)
+        AttemptVerdict::refuse(
+            "no other region has the writer".to_owned(),
+            RetryAdvice::Backoff,
+        )
     })?;
-    let follows =
-        |it: &ReportedState| !it.is_primary() && it.stalled.is_none() && by_history(it, writers).is_eq();
+    let follows = |it: &ReportedState| {
+        !it.is_primary() && it.stalled.is_none() && by_history(it, writers).is_eq()
+    };
     let mut own = (0..snapshot.servers.len()).filter(|id| case.is_own(*id));
-    let Some(id) = own.find(|id| !snapshot.state(*id).is_some_and(follows)) else { return Ok(()) };
+    let Some(id) = own.find(|id| !snapshot.state(*id).is_some_and(follows)) else {
+        return Ok(());
+    };
     let old = case.address(id);
     let region = case.region(id);
     let writer = case.address(writer);
     let steps = format!(
-        "{old} does not replicate the writer, and must be replaced. 1. Keep that instance or a snapshot of it, because \
-         it may hold the only copy of some commits. 2. Create a read replica of {writer} in {region}. 3. Replace {old} \
-         by the replica's address in the cluster and in the services' `answers`, and reload. 4. Cancel this execution. 5. If \
-         the old instance is gone for good, resolve the obligation that `pointsman status` lists for it"
+        "{old} does not replicate the writer, and must be replaced. 1. Keep that instance or a \
+         snapshot of it, because it may hold the only copy of some commits. 2. Create a read \
+         replica of {writer} in {region}. 3. Replace {old} by the replica's address in the cluster \
+         and in the services' `answers`, and reload. 4. Cancel this execution. 5. If the old \
+         instance is gone for good, resolve the obligation that `pointsman status` lists for it"
     );
     Err(AttemptVerdict::refuse(steps, RetryAdvice::Never))
 }

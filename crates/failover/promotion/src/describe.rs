@@ -19,30 +19,44 @@ pub(super) fn stream(case: Case<'_>, id: ServerId, stream: &Stream) -> String {
     let setting = stream.setting;
     let timeout = show_span(stream.timeout);
     match stream.closes_in() {
-        _ if stream.is_alive() => format!("{connected} and receives messages, the last one {last}."),
+        _ if stream.is_alive() => {
+            format!("{connected} and receives messages, the last one {last}.")
+        }
         Some(left) => format!(
-            "{connected} and received its last message {last}; it gives up in {} ({setting} is {timeout}).",
+            "{connected} and received its last message {last}; it gives up in {} ({setting} is \
+             {timeout}).",
             show_span(whole_seconds(left) + Duration::from_secs(1))
         ),
         None => format!(
-            "{connected} and received its last message {last}; {setting} is 0 there, so the connection stays open \
-             even if the writer is dead."
+            "{connected} and received its last message {last}; {setting} is 0 there, so the \
+             connection stays open even if the writer is dead."
         ),
     }
 }
 
 /// What a reachable server has that `new` lacks.
-pub(super) fn more(case: Case<'_>, (id, state): Reachable<'_>, surplus: Surplus, new: &str) -> String {
+pub(super) fn more(
+    case: Case<'_>,
+    (id, state): Reachable<'_>,
+    surplus: Surplus,
+    new: &str,
+) -> String {
     let name = case.name(id);
     let has = match (surplus, &state.log) {
         (Surplus::None, _) => format!("{name} does not replicate to {new}"),
-        (Surplus::Known(more), Log::Wal { .. }) => format!("{name} has {more} bytes of log that {new} lacks"),
+        (Surplus::Known(more), Log::Wal { .. }) => {
+            format!("{name} has {more} bytes of log that {new} lacks")
+        }
         (Surplus::Known(more), _) => {
-            format!("{name} has {} that {new} lacks", amount(more, case.op().unit()))
+            format!(
+                "{name} has {} that {new} lacks",
+                amount(more, case.op().unit())
+            )
         }
         (Surplus::Unknown, Log::Offsets(_)) => {
             format!(
-                "{name} shares no replication ID with {new}, as after a restart, and may have data that {new} lacks"
+                "{name} shares no replication ID with {new}, as after a restart, and may have data \
+                 that {new} lacks"
             )
         }
         (Surplus::Unknown, _) if !case.op().context.branches.is_empty() => {
@@ -56,17 +70,20 @@ pub(super) fn more(case: Case<'_>, (id, state): Reachable<'_>, surplus: Surplus,
     };
     match state.role {
         WriteRole::Writer if state.has_unfinished_fence() => format!(
-            "{has}: the commits in that part are lost. Its fence was interrupted, so sessions that are still open can \
-             commit more"
+            "{has}: the commits in that part are lost. Its fence was interrupted, so sessions that \
+             are still open can commit more"
         ),
         WriteRole::Writer => {
             format!("{has}, and accepts writes: all that it commits until it is fenced is lost")
         }
         _ if case.snapshot.gains_commits((id, state)) => {
             format!(
-                "{has}: the commits in that part are lost, as are all that it still receives from its writer"
+                "{has}: the commits in that part are lost, as are all that it still receives from \
+                 its writer"
             )
         }
-        WriteRole::Fenced | WriteRole::Standby => format!("{has}: the commits in that part are lost"),
+        WriteRole::Fenced | WriteRole::Standby => {
+            format!("{has}: the commits in that part are lost")
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! Predicts whether the commits of a new writer will be acknowledged if they wait for synchronous standbys.
+//! Predicts whether the commits of a new writer will be acknowledged if they wait for synchronous
+//! standbys.
 
 use std::time::Duration;
 
@@ -26,7 +27,10 @@ pub(super) struct Forecast {
 impl<'a> Case<'a> {
     /// The record of this execution's promotion of a server.
     pub(super) fn promotion_of(self, (_, state): Reachable<'a>) -> Option<&'a FenceRecord> {
-        let record = state.record.as_ref().filter(|record| !record.is_fence() && self.wrote(record));
+        let record = state
+            .record
+            .as_ref()
+            .filter(|record| !record.is_fence() && self.wrote(record));
         record.filter(|record| state.is_primary() && record.region == self.op().region)
     }
 
@@ -34,9 +38,16 @@ impl<'a> Case<'a> {
         self.op().may_commit_alone || self.request.approval.covers(&Hazard::LowersDurability)
     }
 
-    /// The names under which other servers will connect to a new writer. `has_source`: its writer still runs.
-    pub(super) fn followers(self, writer: Reachable<'a>, has_source: bool) -> Vec<(Reachable<'a>, &'a str)> {
-        let able = self.others(writer.0).filter(|standby| self.cannot_follow(*standby, writer).is_none());
+    /// The names under which other servers will connect to a new writer. `has_source`: its writer
+    /// still runs.
+    pub(super) fn followers(
+        self,
+        writer: Reachable<'a>,
+        has_source: bool,
+    ) -> Vec<(Reachable<'a>, &'a str)> {
+        let able = self
+            .others(writer.0)
+            .filter(|standby| self.cannot_follow(*standby, writer).is_none());
         let named = able.filter_map(|standby @ (id, state)| {
             // No trigger rejoins the servers in the writer's own region.
             let rejoins = if self.region(id) == self.region(writer.0) {
@@ -44,8 +55,15 @@ impl<'a> Case<'a> {
             } else {
                 state.profile.rejoins_as.as_deref()
             };
-            let is_connected = self.snapshot.upstream(state).is_some_and(|(source, _)| source == writer.0);
-            let reconnects = if has_source { None } else { state.profile.reconnects_as.as_deref() };
+            let is_connected = self
+                .snapshot
+                .upstream(state)
+                .is_some_and(|(source, _)| source == writer.0);
+            let reconnects = if has_source {
+                None
+            } else {
+                state.profile.reconnects_as.as_deref()
+            };
             let name = rejoins.or(reconnects);
             if is_connected {
                 return None;
@@ -56,23 +74,43 @@ impl<'a> Case<'a> {
     }
 
     /// `is_planned`: the current writer works, so the move can be refused.
-    pub(super) fn forecast(self, candidate @ (id, own): Reachable<'a>, is_planned: bool) -> Forecast {
-        let Some(waits) = own.profile.synchronous.as_ref().filter(|waits| !waits.is_met()) else {
+    pub(super) fn forecast(
+        self,
+        candidate @ (id, own): Reachable<'a>,
+        is_planned: bool,
+    ) -> Forecast {
+        let Some(waits) = own
+            .profile
+            .synchronous
+            .as_ref()
+            .filter(|waits| !waits.is_met())
+        else {
             return Forecast::default();
         };
-        let with = |commits| Forecast { commits, ..Forecast::default() };
-        let lowered =
-            Commits::Alone(Lowered { setting: waits.setting.clone(), was_altered: waits.was_altered });
+        let with = |commits| Forecast {
+            commits,
+            ..Forecast::default()
+        };
+        let lowered = Commits::Alone(Lowered {
+            setting: waits.setting.clone(),
+            was_altered: waits.was_altered,
+        });
         let name = self.name(id);
         let awaited = || Commits::Awaited(waiting(&name, waits));
-        if let Some(record) = self.promotion_of(candidate).filter(|record| record.notes.awaits_standby) {
-            let waited =
-                Duration::try_from(self.snapshot.at.duration_since(record.since)).unwrap_or_default();
+        if let Some(record) = self
+            .promotion_of(candidate)
+            .filter(|record| record.notes.awaits_standby)
+        {
+            let waited = Duration::try_from(self.snapshot.at.duration_since(record.since))
+                .unwrap_or_default();
             let gives_up = waits.can_change && self.may_commit_alone() && waited >= FOLLOWS_WITHIN;
             return with(if gives_up { lowered } else { awaited() });
         }
-        let followers: Vec<&str> =
-            self.followers(candidate, is_planned).into_iter().map(|(_, it)| it).collect();
+        let followers: Vec<&str> = self
+            .followers(candidate, is_planned)
+            .into_iter()
+            .map(|(_, it)| it)
+            .collect();
         if waits.is_met_with(&followers) {
             return with(awaited());
         }
@@ -80,24 +118,37 @@ impl<'a> Case<'a> {
         if waits.can_change && self.op().may_commit_alone {
             with(lowered)
         } else if waits.can_change && !is_planned {
-            let obstacle = Some(Defect { concern: Concern::Note, ..obstacle });
-            Forecast { commits: lowered, obstacle, hazard: Some(Hazard::LowersDurability) }
+            let obstacle = Some(Defect {
+                concern: Concern::Note,
+                ..obstacle
+            });
+            Forecast {
+                commits: lowered,
+                obstacle,
+                hazard: Some(Hazard::LowersDurability),
+            }
         } else if !waits.can_change && own.role == WriteRole::Writer {
             // The test commit reports the same, and an approval would change nothing.
             Forecast::default()
         } else {
-            Forecast { obstacle: Some(obstacle), ..Forecast::default() }
+            Forecast {
+                obstacle: Some(obstacle),
+                ..Forecast::default()
+            }
         }
     }
 }
 
-/// Why an attempt must wait, without any lock, before it verifies its execution's promotion. The standbys that it waits
-/// for cannot rejoin while the writer is locked.
+/// Why an attempt must wait, without any lock, before it verifies its execution's promotion. The
+/// standbys that it waits for cannot rejoin while the writer is locked.
 pub fn awaited_standby(snapshot: &Snapshot, request: &Request<'_>) -> Option<String> {
     let case = Case { snapshot, request };
     let candidate = case.candidate().ok()?;
-    case.promotion_of(candidate).filter(|record| record.notes.awaits_standby)?;
-    let must_fence = case.others(candidate.0).any(|(_, state)| state.role == WriteRole::Writer);
+    case.promotion_of(candidate)
+        .filter(|record| record.notes.awaits_standby)?;
+    let must_fence = case
+        .others(candidate.0)
+        .any(|(_, state)| state.role == WriteRole::Writer);
     match case.forecast(candidate, false).commits {
         Commits::Awaited(why) if !must_fence => Some(why),
         _ => None,
@@ -106,28 +157,37 @@ pub fn awaited_standby(snapshot: &Snapshot, request: &Request<'_>) -> Option<Str
 
 fn waiting(name: &str, waits: &Synchronous) -> String {
     format!(
-        "{name} is the writer, but its commits wait until a synchronous standby has rejoined: synchronous_standby_names \
-         is {}. To commit without one, on {name}: {}",
+        "{name} is the writer, but its commits wait until a synchronous standby has rejoined: \
+         synchronous_standby_names is {}. To commit without one, on {name}: {}",
         waits.literal(),
         switch_off().join(" ")
     )
 }
 
 fn switch_off() -> [String; 2] {
-    ["ALTER SYSTEM SET synchronous_standby_names = '';", "SELECT pg_reload_conf();"].map(str::to_owned)
+    [
+        "ALTER SYSTEM SET synchronous_standby_names = '';",
+        "SELECT pg_reload_conf();",
+    ]
+    .map(str::to_owned)
 }
 
 /// The defect of a server whose commits would wait for ever, although these standbys follow it too.
 pub fn hang(name: &str, waits: &Synchronous, followers: &[&str]) -> Defect {
-    let all: Vec<&str> =
-        waits.connected.iter().map(String::as_str).chain(followers.iter().copied()).collect();
+    let all: Vec<&str> = waits
+        .connected
+        .iter()
+        .map(String::as_str)
+        .chain(followers.iter().copied())
+        .collect();
     let followers = match all.as_slice() {
         [] => "nobody follows".to_owned(),
         [one] => format!("only {one} follows"),
         several => format!("only {} follow", several.join(", ")),
     };
     let what = format!(
-        "once {name} is the writer its commits wait for ever: synchronous_standby_names is {} there, and {followers} {name}",
+        "once {name} is the writer its commits wait for ever: synchronous_standby_names is {} \
+         there, and {followers} {name}",
         waits.literal()
     );
     Defect::unfit("synchronous_standby_names", what).fix(switch_off())

@@ -1,5 +1,6 @@
-//! The fence record, which is stored in the database itself: which attempt acted last, and how far it got. The record
-//! is replicated with the log, so a standby has it exactly if it has the changes that the record describes.
+//! The fence record, which is stored in the database itself: which attempt acted last, and how far
+//! it got. The record is replicated with the log, so a standby has it exactly if it has the changes
+//! that the record describes.
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Lowered, TookOver};
@@ -30,7 +31,10 @@ impl RejoinStage {
 
     /// Reads a stored name. A stage of a later release counts as the furthest one.
     pub fn named(name: &str) -> Self {
-        [Self::Fencing, Self::Fenced].into_iter().find(|stage| stage.name() == name).unwrap_or(Self::Writer)
+        [Self::Fencing, Self::Fenced]
+            .into_iter()
+            .find(|stage| stage.name() == name)
+            .unwrap_or(Self::Writer)
     }
 }
 
@@ -47,7 +51,8 @@ pub struct FenceRecord {
     pub region: String,
     /// The timeline of that server. With MySQL: the number of promotions.
     pub timeline: u32,
-    /// The first region whose old writer could not be fenced. Release 0.1 reads this instead of [`Notes::unfenced`].
+    /// The first region whose old writer could not be fenced. Release 0.1 reads this instead of
+    /// [`Notes::unfenced`].
     pub owed: Option<String>,
     /// Since when there has been no writer, or since when the server has been the writer.
     pub since: Timestamp,
@@ -55,13 +60,15 @@ pub struct FenceRecord {
     pub notes: Notes,
 }
 
-/// Details of a record. A later record of the same execution adds to them; one of another execution replaces them.
+/// Details of a record. A later record of the same execution adds to them; one of another execution
+/// replaces them.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Notes {
     /// The execution that wrote them.
     pub of: String,
-    /// Fence: whether the server was the current writer when it was fenced. Release 0.1 does not note that.
+    /// Fence: whether the server was the current writer when it was fenced. Release 0.1 does not
+    /// note that.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub was_writer: Option<bool>,
     /// Writer: a commit with the applications' settings was acknowledged.
@@ -70,7 +77,8 @@ pub struct Notes {
     /// Writer: standbys were expected to rejoin before a commit would be acknowledged.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub awaits_standby: bool,
-    /// Writer: the setting that is emptied so that it can commit. This is recorded before the change.
+    /// Writer: the setting that is emptied so that it can commit. This is recorded before the
+    /// change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lowered: Option<Lowered>,
     /// Writer: the estimated loss.
@@ -82,7 +90,8 @@ pub struct Notes {
     /// Writer: host and port of the servers that could not be fenced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unfenced: Option<Vec<String>>,
-    /// The token of the last promotion in the server's history. Unlike other notes, every later record repeats it.
+    /// The token of the last promotion in the server's history. Unlike other notes, every later
+    /// record repeats it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promoted: Option<Token>,
     /// PostgreSQL: the transactions that wrote this record, and the fences that it continues.
@@ -91,7 +100,8 @@ pub struct Notes {
 }
 
 impl Notes {
-    /// Reads stored notes. Release 0.1 may have replaced the record and left the notes of another execution.
+    /// Reads stored notes. Release 0.1 may have replaced the record and left the notes of another
+    /// execution.
     pub fn read(stored: &str, key: &str) -> Self {
         serde_json::from_str(stored)
             .ok()
@@ -138,9 +148,12 @@ impl FenceRecord {
         self.stage != RejoinStage::Writer
     }
 
-    /// The token of the last promotion. `None` if release 0.1 has written a fence without noting it.
+    /// The token of the last promotion. `None` if release 0.1 has written a fence without noting
+    /// it.
     pub fn promotion(&self) -> Option<Token> {
-        self.notes.promoted.or((!self.is_fence()).then_some(self.token))
+        self.notes
+            .promoted
+            .or((!self.is_fence()).then_some(self.token))
     }
 }
 

@@ -1,7 +1,8 @@
 //! Decides which regions are barred from having the writer after the sites' etcd has lost its bars.
 //!
-//! The bars are not part of the sites' copies, so they are derived from the last promotion. A bar makes a guard stop a
-//! running primary, so a region is barred only if that stops no server which may be in use.
+//! The bars are not part of the sites' copies, so they are derived from the last promotion. A bar
+//! makes a guard stop a running primary, so a region is barred only if that stops no server which
+//! may be in use.
 
 use std::collections::BTreeSet;
 
@@ -62,7 +63,8 @@ enum Lift {
 }
 
 impl BarPlan {
-    /// Whether a bar of the writer's region is out of date. `by`: the execution and the stage that it names.
+    /// Whether a bar of the writer's region is out of date. `by`: the execution and the stage that
+    /// it names.
     pub fn lifts(&self, by: &str) -> bool {
         let number = ExecutionId(execution_of(by).to_owned()).number();
         match self.lift {
@@ -76,27 +78,42 @@ impl BarPlan {
 impl WriterHistory {
     /// Plans the bars; `None` if the writer has never been moved, or its place is unknown.
     ///
-    /// `memories`: the records in this cluster's servers. `spares_read_only`: a guard lets a barred primary run while it
-    /// is read-only, as with MySQL.
+    /// `memories`: the records in this cluster's servers. `spares_read_only`: a guard lets a barred
+    /// primary run while it is read-only, as with MySQL.
     pub fn plan_bars(
         &self,
         servers: &[ObservedServer],
         memories: &[NodeMemory],
         spares_read_only: bool,
     ) -> Option<BarPlan> {
-        let has = |region: &str, role| servers.iter().any(|it| it.region == region && it.role == role);
+        let has = |region: &str, role| {
+            servers
+                .iter()
+                .any(|it| it.region == region && it.role == role)
+        };
         let writes = |region: &str| has(region, Some(WriteRole::Writer));
         let may_be_promoted = |region: &str| {
-            servers.iter().any(|it| it.region == region && it.role != Some(WriteRole::Standby))
+            servers
+                .iter()
+                .any(|it| it.region == region && it.role != Some(WriteRole::Standby))
         };
-        let in_doubt = self.open.iter().rfind(|open| open.attempted && may_be_promoted(&open.region));
+        let in_doubt = self
+            .open
+            .iter()
+            .rfind(|open| open.attempted && may_be_promoted(&open.region));
         let (writer, by, lift) = match in_doubt {
             Some(open) => {
-                let lift = if writes(&open.region) { before(&open.by) } else { Lift::None };
+                let lift = if writes(&open.region) {
+                    before(&open.by)
+                } else {
+                    Lift::None
+                };
                 (open.region.clone(), open.by.clone(), lift)
             }
             None => match self.last_writer(servers, memories)? {
-                (writer, by, _) if self.open.is_empty() && writes(&writer) => (writer, by, Lift::Any),
+                (writer, by, _) if self.open.is_empty() && writes(&writer) => {
+                    (writer, by, Lift::Any)
+                }
                 other => other,
             },
         };
@@ -107,27 +124,47 @@ impl WriterHistory {
             } else {
                 // An open execution may give the role back to a fenced server.
                 has(region, None)
-                    || (spares_read_only && self.open.is_empty() && has(region, Some(WriteRole::Fenced)))
+                    || (spares_read_only
+                        && self.open.is_empty()
+                        && has(region, Some(WriteRole::Fenced)))
             }
         };
         let regions = servers.iter().map(|server| &server.region);
-        let barred = regions.filter(|region| **region != writer && needs_bar(region)).cloned().collect();
-        Some(BarPlan { writer, by, barred, lift })
+        let barred = regions
+            .filter(|region| **region != writer && needs_bar(region))
+            .cloned()
+            .collect();
+        Some(BarPlan {
+            writer,
+            by,
+            barred,
+            lift,
+        })
     }
 
-    /// The region of the last promotion, and the stage that made it. The servers' records take precedence if the
-    /// daemon's state is behind.
+    /// The region of the last promotion, and the stage that made it. The servers' records take
+    /// precedence if the daemon's state is behind.
     fn last_writer(
         &self,
         servers: &[ObservedServer],
         memories: &[NodeMemory],
     ) -> Option<(String, String, Lift)> {
-        let records = memories.iter().filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
-        let newest = records.filter_map(|it| Some((it.token, it.writer.as_ref()?, &it.by))).max();
+        let records = memories
+            .iter()
+            .filter_map(|memory| memory.says.as_ref().ok()?.as_ref());
+        let newest = records
+            .filter_map(|it| Some((it.token, it.writer.as_ref()?, &it.by)))
+            .max();
         let newer = newest.filter(|(token, ..)| {
-            self.promotion.as_ref().is_none_or(|known| known.token.is_some_and(|known| known < *token))
+            self.promotion
+                .as_ref()
+                .is_none_or(|known| known.token.is_some_and(|known| known < *token))
         });
-        let current = if self.superseded { None } else { self.promotion.as_ref() };
+        let current = if self.superseded {
+            None
+        } else {
+            self.promotion.as_ref()
+        };
         match (current, newer) {
             (Some(known), _) if newer.is_none_or(|(_, region, _)| *region == known.region) => {
                 let by = format!("{}/{}", known.execution, known.stage);
@@ -135,8 +172,11 @@ impl WriterHistory {
             }
             (_, Some((_, region, by))) => Some((region.clone(), by.clone(), Lift::None)),
             _ => {
-                let writers = servers.iter().filter(|server| server.role == Some(WriteRole::Writer));
-                let mut regions: BTreeSet<_> = writers.map(|server| server.region.clone()).collect();
+                let writers = servers
+                    .iter()
+                    .filter(|server| server.role == Some(WriteRole::Writer));
+                let mut regions: BTreeSet<_> =
+                    writers.map(|server| server.region.clone()).collect();
                 let only = regions.pop_first()?;
                 if !self.superseded || !regions.is_empty() {
                     return None;
@@ -148,7 +188,9 @@ impl WriterHistory {
 }
 
 fn before(by: &str) -> Lift {
-    ExecutionId(execution_of(by).to_owned()).number().map_or(Lift::None, Lift::Before)
+    ExecutionId(execution_of(by).to_owned())
+        .number()
+        .map_or(Lift::None, Lift::Before)
 }
 
 #[cfg(test)]
@@ -158,14 +200,28 @@ mod tests {
 
     use super::*;
 
-    /// One group of letters for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `f` is
-    /// fenced, `s` is a standby, `-` is silent.
+    /// One group of letters for each of the regions `a`, `b`, `c`, and one letter for each server:
+    /// `w` writes, `f` is fenced, `s` is a standby, `-` is silent.
     fn servers(letters: &str) -> Vec<ObservedServer> {
-        let roles = [('w', WriteRole::Writer), ('f', WriteRole::Fenced), ('s', WriteRole::Standby)];
-        let role = move |letter| roles.iter().find(|(known, _)| *known == letter).map(|(_, role)| *role);
+        let roles = [
+            ('w', WriteRole::Writer),
+            ('f', WriteRole::Fenced),
+            ('s', WriteRole::Standby),
+        ];
+        let role = move |letter| {
+            roles
+                .iter()
+                .find(|(known, _)| *known == letter)
+                .map(|(_, role)| *role)
+        };
         let regions = letters.split(' ').zip(["a", "b", "c"]);
-        let each = regions.flat_map(|(word, region)| word.chars().map(move |letter| (region, role(letter))));
-        each.map(|(region, role)| ObservedServer { region: region.to_owned(), role }).collect()
+        let each = regions
+            .flat_map(|(word, region)| word.chars().map(move |letter| (region, role(letter))));
+        each.map(|(region, role)| ObservedServer {
+            region: region.to_owned(),
+            role,
+        })
+        .collect()
     }
 
     /// Execution 20 has promoted `b`.
@@ -176,15 +232,28 @@ mod tests {
             stage: "promote".to_owned(),
             region: "b".to_owned(),
             server: None,
-            token: Some(Token { epoch: 2, index: 21 }),
+            token: Some(Token {
+                epoch: 2,
+                index: 21,
+            }),
         };
-        WriterHistory { promotion: Some(promotion), ..WriterHistory::default() }
+        WriterHistory {
+            promotion: Some(promotion),
+            ..WriterHistory::default()
+        }
     }
 
     /// Execution 30 is moving the writer on to `c`.
     fn moving(attempted: bool) -> WriterHistory {
-        let open = OpenPromotion { region: "c".to_owned(), by: "move-30-abcd/promote".to_owned(), attempted };
-        WriterHistory { open: vec![open], ..promoted() }
+        let open = OpenPromotion {
+            region: "c".to_owned(),
+            by: "move-30-abcd/promote".to_owned(),
+            attempted,
+        };
+        WriterHistory {
+            open: vec![open],
+            ..promoted()
+        }
     }
 
     fn barred(plan: Option<BarPlan>) -> String {
@@ -193,7 +262,10 @@ mod tests {
 
     #[test]
     fn a_bar_stops_no_server_that_may_be_in_use() {
-        let superseded = WriterHistory { superseded: true, ..promoted() };
+        let superseded = WriterHistory {
+            superseded: true,
+            ..promoted()
+        };
         // History, servers → barred regions with PostgreSQL, and with MySQL.
         let table = [
             (WriterHistory::default(), "w - -", ["", ""]),
@@ -214,7 +286,8 @@ mod tests {
             (moving(true), "s f -", ["", ""]),
         ];
         for (history, letters, expected) in table {
-            let plans = [false, true].map(|mysql| barred(history.plan_bars(&servers(letters), &[], mysql)));
+            let plans =
+                [false, true].map(|mysql| barred(history.plan_bars(&servers(letters), &[], mysql)));
             assert_eq!(plans, expected, "{letters}: {history:?}");
         }
     }
@@ -224,16 +297,32 @@ mod tests {
         let plan = |history: WriterHistory, epoch| {
             let token = Token { epoch, index: 5 };
             let writer = Some("c".to_owned());
-            let fence =
-                Fence { token, by: "move-4-abcd/promote".to_owned(), writer, since: Timestamp::UNIX_EPOCH };
-            let memory =
-                NodeMemory { cluster: "db".to_owned(), region: "a".to_owned(), says: Ok(Some(fence)) };
+            let fence = Fence {
+                token,
+                by: "move-4-abcd/promote".to_owned(),
+                writer,
+                since: Timestamp::UNIX_EPOCH,
+            };
+            let memory = NodeMemory {
+                cluster: "db".to_owned(),
+                region: "a".to_owned(),
+                says: Ok(Some(fence)),
+            };
             barred(history.plan_bars(&servers("s - -"), &[memory], false))
         };
         assert_eq!(plan(promoted(), 1), "c");
         assert_eq!(plan(promoted(), 3), "b");
         assert_eq!(plan(WriterHistory::default(), 1), "b");
-        assert_eq!(plan(WriterHistory { superseded: true, ..promoted() }, 1), "");
+        assert_eq!(
+            plan(
+                WriterHistory {
+                    superseded: true,
+                    ..promoted()
+                },
+                1
+            ),
+            ""
+        );
     }
 
     #[test]

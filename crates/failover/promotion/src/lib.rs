@@ -6,16 +6,19 @@
 //!  Request ──┘            └─► Wait, Refuse, Unreachable, Stale
 //! ```
 //!
-//! A [`Snapshot`] holds what all servers reported. A [`Request`] holds the policy, the recorded history and the
-//! operator's approval. Moves, readiness tests and the simulator call [`assess`] and decide nothing themselves.
+//! A [`Snapshot`] holds what all servers reported. A [`Request`] holds the policy, the recorded
+//! history and the operator's approval. Moves, readiness tests and the simulator call [`assess`]
+//! and decide nothing themselves.
 //!
-//! Invariants: the crate performs no I/O and reads no clock, so equal inputs give equal verdicts. A plan that fences or
-//! stops a server ends with [`Step::Recheck`]. The caller then observes all servers again, and calls [`assess`] again
-//! with the steps that it has performed. Only the second plan promotes, so every rule is checked twice: before the
-//! fence, and immediately before the promotion.
+//! Invariants: the crate performs no I/O and reads no clock, so equal inputs give equal verdicts. A
+//! plan that fences or stops a server ends with [`Step::Recheck`]. The caller then observes all
+//! servers again, and calls [`assess`] again with the steps that it has performed. Only the second
+//! plan promotes, so every rule is checked twice: before the fence, and immediately before the
+//! promotion.
 
 mod cloud;
 mod compare_histories;
+mod describe;
 mod durability;
 mod fence_record;
 mod fencing;
@@ -34,7 +37,6 @@ mod promote;
 pub mod provider;
 mod provider_declaration;
 mod question;
-mod describe;
 mod ready;
 mod rehearsal;
 pub mod rejoin;
@@ -69,13 +71,15 @@ pub use rehearsal::{RegionGuards, takeovers};
 pub use request::Request;
 pub use server_compatibility::cannot_follow;
 pub use snapshot::{
-    Absence, Concern, Defect, LatePosition, Log, ReportedState, Server, ServerId, Snapshot, Stream, Stuck,
-    WriteRole,
+    Absence, Concern, Defect, LatePosition, Log, ReportedState, Server, ServerId, Snapshot, Stream,
+    Stuck, WriteRole,
 };
 pub use synchronous::Synchronous;
 pub use timelines::{Kinship, Timelines};
 pub use verdict::RequestTerms;
-pub use verdict::{Admission, AttemptPlan, AttemptVerdict, Awaited, ChangeRefusal, Commits, How, Step};
+pub use verdict::{
+    Admission, AttemptPlan, AttemptVerdict, Awaited, ChangeRefusal, Commits, How, Step,
+};
 pub use writer_role::superseded_slots;
 
 use pointsman_workflow::{Act, DatabaseRole, Promoted, RetryAdvice};
@@ -107,16 +111,22 @@ fn decide(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         (DatabaseRole::Writer, Act::Apply) => promote::assess(case),
         (DatabaseRole::Reader, Act::Apply) => provider::reader(case, fencing::assess(case)),
         (DatabaseRole::Writer, Act::Observe) => unknown_outcome::writer(case),
-        (DatabaseRole::Reader, Act::Observe) => provider::reader(case, unknown_outcome::reader(case)),
+        (DatabaseRole::Reader, Act::Observe) => {
+            provider::reader(case, unknown_outcome::reader(case))
+        }
     }
 }
 
-/// The verdict if a server has recorded a newer token. An attempt checks this before it takes any lock.
+/// The verdict if a server has recorded a newer token. An attempt checks this before it takes any
+/// lock.
 pub fn superseded(snapshot: &Snapshot, request: &Request<'_>) -> Option<AttemptVerdict> {
     let case = Case { snapshot, request };
     snapshot.reachable().find_map(|(id, state)| {
-        let token =
-            state.record.as_ref().map(|record| record.token).filter(|token| *token > request.token)?;
+        let token = state
+            .record
+            .as_ref()
+            .map(|record| record.token)
+            .filter(|token| *token > request.token)?;
         let name = case.name(id);
         Some(AttemptVerdict::Stale(format!(
             "{name} has seen {token}: another attempt owns `pointsman.fence` there"
@@ -124,21 +134,30 @@ pub fn superseded(snapshot: &Snapshot, request: &Request<'_>) -> Option<AttemptV
     })
 }
 
-/// Why an attempt that has changed nothing should yield: the writer that it takes for lost is back, and has no rival.
+/// Why an attempt that has changed nothing should yield: the writer that it takes for lost is back,
+/// and has no rival.
 pub fn reason_to_yield(snapshot: &Snapshot, request: &Request<'_>) -> Option<String> {
     let case = Case { snapshot, request };
     let lost = request.op.lost_writer.as_deref()?;
-    let mut writers = snapshot.reachable().filter(|(_, state)| state.role == WriteRole::Writer);
-    let (id, _) = writers.next().filter(|(id, _)| case.region(*id) == lost && writers.next().is_none())?;
+    let mut writers = snapshot
+        .reachable()
+        .filter(|(_, state)| state.role == WriteRole::Writer);
+    let (id, _) = writers
+        .next()
+        .filter(|(id, _)| case.region(*id) == lost && writers.next().is_none())?;
     Some(format!(
         "{} accepts writes again; the move continues only if its region stays unhealthy",
         case.name(id)
     ))
 }
 
-/// The server that a `writer` stage promotes, if it answers. An attempt locks it before it trusts its snapshot.
+/// The server that a `writer` stage promotes, if it answers. An attempt locks it before it trusts
+/// its snapshot.
 pub fn candidate(snapshot: &Snapshot, request: &Request<'_>) -> Option<ServerId> {
-    Case { snapshot, request }.candidate().ok().map(|(id, _)| id)
+    Case { snapshot, request }
+        .candidate()
+        .ok()
+        .map(|(id, _)| id)
 }
 
 /// The promotion of this execution, as far as the candidate shows it.
@@ -147,11 +166,19 @@ pub fn promoted(snapshot: &Snapshot, request: &Request<'_>) -> Option<Promoted> 
     let candidate @ (_, state) = case.candidate().ok()?;
     let Some(record) = case.promotion_of(candidate) else {
         // Only an attempt may decide which servers to fence, because it asks for the approvals.
-        return (request.act == Act::Observe && state.role == WriteRole::Writer).then(Promoted::default);
+        return (request.act == Act::Observe && state.role == WriteRole::Writer)
+            .then(Promoted::default);
     };
     let unfenced = unknown_outcome::unfenced(case, state)
         .into_iter()
         .map(|id| request.op.nodes[id].target.address.clone());
-    let Notes { took_over, lowered, .. } = record.notes.clone();
-    Some(Promoted { token: record.promotion(), unfenced: unfenced.collect(), took_over, lowered })
+    let Notes {
+        took_over, lowered, ..
+    } = record.notes.clone();
+    Some(Promoted {
+        token: record.promotion(),
+        unfenced: unfenced.collect(),
+        took_over,
+        lowered,
+    })
 }

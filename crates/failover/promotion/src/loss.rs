@@ -1,4 +1,5 @@
-//! What a promotion loses: a lower bound while the old writer is unreachable, and the count once it can be read.
+//! What a promotion loses: a lower bound while the old writer is unreachable, and the count once it
+//! can be read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +27,12 @@ impl KnownLoss {
     /// What a server that has the log up to `received` lacks of it.
     pub(super) fn since(log: &WriterLog, received: u64, is_offset: bool) -> Self {
         let last = log.last();
-        Self { lack: log.lacked_by(received), known: last.position, at: last.at, is_offset }
+        Self {
+            lack: log.lacked_by(received),
+            known: last.position,
+            at: last.at,
+            is_offset,
+        }
     }
 
     /// The amount, in the unit of the log.
@@ -50,38 +56,65 @@ impl KnownLoss {
         let age = show_span(self.age(now));
         let (lost, position) = match unit {
             LagUnit::Bytes => {
-                let size = if bytes < 10_240 { String::new() } else { format!(" ({})", Lag::Bytes(bytes)) };
-                let position =
-                    if self.is_offset { format!("offset {}", self.known) } else { lsn(self.known) };
-                (format!("{bytes} bytes{size} of the old writer's log"), position)
+                let size = if bytes < 10_240 {
+                    String::new()
+                } else {
+                    format!(" ({})", Lag::Bytes(bytes))
+                };
+                let position = if self.is_offset {
+                    format!("offset {}", self.known)
+                } else {
+                    lsn(self.known)
+                };
+                (
+                    format!("{bytes} bytes{size} of the old writer's log"),
+                    position,
+                )
             }
-            _ => (format!("{} of the old writer", amount(bytes, unit)), amount(self.known, unit)),
+            _ => (
+                format!("{} of the old writer", amount(bytes, unit)),
+                amount(self.known, unit),
+            ),
         };
         // "At least 0 bytes" would read as no loss.
         if bytes == 0 {
             return format!(
-                "commits may be lost: {new} has everything up to the old writer's last known position, {position}, \
-                 but that is {age} old, and later commits are unknown"
+                "commits may be lost: {new} has everything up to the old writer's last known \
+                 position, {position}, but that is {age} old, and later commits are unknown"
             );
         }
         format!(
-            "at least {lost} are lost, and {new} is at least {behind} behind; the old writer's last known position, \
-             {position}, is {age} old, and later commits are unknown"
+            "at least {lost} are lost, and {new} is at least {behind} behind; the old writer's \
+             last known position, {position}, is {age} old, and later commits are unknown"
         )
     }
 
     /// The figures, as outputs of the stage.
     pub fn outputs(&self, unit: LagUnit, now: Timestamp) -> BTreeMap<String, String> {
         let (lost, known, position) = match unit {
-            _ if self.is_offset => ("lost_bytes_at_least", "old_writer_offset", self.known.to_string()),
+            _ if self.is_offset => (
+                "lost_bytes_at_least",
+                "old_writer_offset",
+                self.known.to_string(),
+            ),
             LagUnit::Bytes => ("lost_bytes_at_least", "old_writer_lsn", lsn(self.known)),
-            _ => ("lost_transactions_at_least", "old_writer_transactions", self.known.to_string()),
+            _ => (
+                "lost_transactions_at_least",
+                "old_writer_transactions",
+                self.known.to_string(),
+            ),
         };
         BTreeMap::from([
             (lost.to_owned(), self.lack.bytes.to_string()),
-            ("lost_seconds_at_least".to_owned(), self.lack.behind.as_secs().to_string()),
+            (
+                "lost_seconds_at_least".to_owned(),
+                self.lack.behind.as_secs().to_string(),
+            ),
             (known.to_owned(), position),
-            (format!("{known}_age_seconds"), self.age(now).as_secs().to_string()),
+            (
+                format!("{known}_age_seconds"),
+                self.age(now).as_secs().to_string(),
+            ),
         ])
     }
 }
@@ -98,32 +131,54 @@ pub struct Counted {
 }
 
 impl Counted {
-    /// Marks a count by transaction ids as a lower bound, unless the server continues the log of the cut. A server on
-    /// another timeline, or a primary that was restored, has given the same ids to other transactions.
+    /// Marks a count by transaction ids as a lower bound, unless the server continues the log of
+    /// the cut. A server on another timeline, or a primary that was restored, has given the same
+    /// ids to other transactions.
     ///
     /// `has_all_ids`: the server has used every transaction id within the cut.
     #[must_use]
-    pub fn by_ids(self, cut: &TookOver, timeline: u32, is_primary: bool, has_all_ids: bool) -> Self {
-        let continues = cut.timeline.is_none_or(|own| own == timeline) && (has_all_ids || !is_primary);
-        Self { exact: self.exact && continues, ..self }
+    pub fn by_ids(
+        self,
+        cut: &TookOver,
+        timeline: u32,
+        is_primary: bool,
+        has_all_ids: bool,
+    ) -> Self {
+        let continues =
+            cut.timeline.is_none_or(|own| own == timeline) && (has_all_ids || !is_primary);
+        Self {
+            exact: self.exact && continues,
+            ..self
+        }
     }
 
-    /// Marks the count of a server as a lower bound if a rewind separates it from the writer, or from any server if the
-    /// writer is not known.
+    /// Marks the count of a server as a lower bound if a rewind separates it from the writer, or
+    /// from any server if the writer is not known.
     #[must_use]
     pub fn unless_diverged(self, op: &DatabaseOp, server: usize, writer: Option<usize>) -> Self {
         let mut others = writer.map_or(0..op.nodes.len(), |writer| writer..writer + 1);
-        Self { exact: self.exact && !others.any(|other| op.have_diverged(server, other)), ..self }
+        Self {
+            exact: self.exact && !others.any(|other| op.have_diverged(server, other)),
+            ..self
+        }
     }
 
-    /// What a Redis server has beyond `cut`. Redis does not count its writes, so only "nothing" is exact.
+    /// What a Redis server has beyond `cut`. Redis does not count its writes, so only "nothing" is
+    /// exact.
     pub fn by_offsets(own: &Offsets, is_primary: bool, cut: &Offsets) -> Self {
         let bytes = cut.lacks(own);
-        // A primary that restarted from an older snapshot has lost writes itself, which may be missing everywhere.
+        // A primary that restarted from an older snapshot has lost writes itself, which may be
+        // missing everywhere.
         let is_whole = !is_primary
-            || cut.streams().any(|end| end.id == own.current.id && end.offset <= own.current.offset);
+            || cut
+                .streams()
+                .any(|end| end.id == own.current.id && end.offset <= own.current.offset);
         let exact = bytes == Some(0) && is_whole;
-        Self { transactions: 0, bytes: bytes.filter(|bytes| exact || *bytes > 0), exact }
+        Self {
+            transactions: 0,
+            bytes: bytes.filter(|bytes| exact || *bytes > 0),
+            exact,
+        }
     }
 
     /// Whether the server may be overwritten without a loss.
@@ -147,10 +202,12 @@ impl Counted {
         }
         let count = self.quantity();
         format!(
-            "{count} that {server} had committed {} missing in {writer}{}; {server} may hold the only copy, so save \
-             what you need before you change its data",
+            "{count} that {server} had committed {} missing in {writer}{}; {server} may hold the \
+             only copy, so save what you need before you change its data",
             if self.transactions == 1 { "is" } else { "are" },
-            self.bytes.map_or_else(String::new, |bytes| format!(", in {bytes} bytes of its log")),
+            self.bytes.map_or_else(String::new, |bytes| format!(
+                ", in {bytes} bytes of its log"
+            )),
         )
     }
 }

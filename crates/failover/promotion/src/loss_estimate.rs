@@ -30,7 +30,8 @@ pub(super) enum Doubt {
     NoPosition,
     /// The writer's log went backwards, and the standbys have not followed it since.
     Rewound,
-    /// The candidate has no part of the last writer's replication stream, so their offsets cannot be compared.
+    /// The candidate has no part of the last writer's replication stream, so their offsets cannot
+    /// be compared.
     OtherStream,
     /// The writer acknowledges commits that reach neither its disk nor its standbys.
     Unflushed,
@@ -38,14 +39,24 @@ pub(super) enum Doubt {
     Unobserved(Duration),
 }
 
-/// Estimates what is lost if `candidate` becomes the writer. `position`: how much of the log is not lost.
-pub(super) fn estimate(case: Case<'_>, candidate: &ReportedState, timeline: u32, position: u64) -> Estimate {
+/// Estimates what is lost if `candidate` becomes the writer. `position`: how much of the log is not
+/// lost.
+pub(super) fn estimate(
+    case: Case<'_>,
+    candidate: &ReportedState,
+    timeline: u32,
+    position: u64,
+) -> Estimate {
     let system = match candidate.log {
         Log::Wal { system, .. } => system,
         Log::Gtids { .. } | Log::Offsets(_) => 0,
     };
     let is_offset = matches!(candidate.log, Log::Offsets(_));
-    let recorded = case.op().writer_log.as_deref().filter(|log| log.system == system);
+    let recorded = case
+        .op()
+        .writer_log
+        .as_deref()
+        .filter(|log| log.system == system);
     if case.is_outdated(candidate) {
         let newer = recorded.filter(|log| log.timeline > timeline);
         return Estimate {
@@ -57,40 +68,71 @@ pub(super) fn estimate(case: Case<'_>, candidate: &ReportedState, timeline: u32,
     if let (Log::Offsets(offsets), Some(log)) = (&candidate.log, recorded)
         && log.is_of_other_than(std::slice::from_ref(&offsets.current.id))
     {
-        return Estimate { at_least: None, doubt: Some(Doubt::OtherStream) };
+        return Estimate {
+            at_least: None,
+            doubt: Some(Doubt::OtherStream),
+        };
     }
     let now = case.snapshot.at;
     let before = |age: Duration| now.saturating_sub(age).unwrap_or(now);
     let standbys = case.snapshot.reachable().map(|(_, state)| state);
     let standbys = standbys.filter(|state| !state.is_primary() && state.timeline() == timeline);
-    let standbys = standbys.filter(|state| crate::compare_histories::by_promotion(state, candidate).is_eq());
+    let standbys =
+        standbys.filter(|state| crate::compare_histories::by_promotion(state, candidate).is_eq());
     // A cascading standby's stream says nothing about the writer.
-    let streams = standbys.clone().filter(|state| case.snapshot.upstream(state).is_none());
+    let streams = standbys
+        .clone()
+        .filter(|state| case.snapshot.upstream(state).is_none());
     let heard: Vec<LogMark> = streams
         .filter_map(|state| {
             let stream = state.stream.as_ref()?;
-            Some(LogMark { position: stream.position?, at: before(stream.silent_for?) })
+            Some(LogMark {
+                position: stream.position?,
+                at: before(stream.silent_for?),
+            })
         })
         .collect();
-    let first = || heard.first().map(|mark| WriterLog::new(system, timeline, *mark));
+    let first = || {
+        heard
+            .first()
+            .map(|mark| WriterLog::new(system, timeline, *mark))
+    };
     let Some(mut log) = recorded.cloned().or_else(first) else {
-        return Estimate { at_least: None, doubt: Some(Doubt::NoPosition) };
+        return Estimate {
+            at_least: None,
+            doubt: Some(Doubt::NoPosition),
+        };
     };
     heard.iter().for_each(|mark| log.note(*mark));
-    for late in case.snapshot.late_positions.iter().filter(|late| late.timeline == timeline) {
+    for late in case
+        .snapshot
+        .late_positions
+        .iter()
+        .filter(|late| late.timeline == timeline)
+    {
         log.note(late.mark);
     }
     // The writer has got at least as far as any standby, at an unknown time.
     for standby in standbys.clone() {
-        log.note(LogMark { position: standby.log.position(), at: log.last().at });
+        log.note(LogMark {
+            position: standby.log.position(),
+            at: log.last().at,
+        });
     }
 
     // If several servers are unreachable, the sender of a stream may be a standby.
-    let from_writer =
-        if case.snapshot.absent().count() == 1 { heard.iter().map(|mark| mark.at).max() } else { None };
-    let newest = standbys.filter_map(|state| state.last_commit).map(before).chain(from_writer).max();
-    let by_stream =
-        newest.map(|at| Duration::try_from(case.request.began.duration_since(at)).unwrap_or_default());
+    let from_writer = if case.snapshot.absent().count() == 1 {
+        heard.iter().map(|mark| mark.at).max()
+    } else {
+        None
+    };
+    let newest = standbys
+        .filter_map(|state| state.last_commit)
+        .map(before)
+        .chain(from_writer)
+        .max();
+    let by_stream = newest
+        .map(|at| Duration::try_from(case.request.began.duration_since(at)).unwrap_or_default());
     let unobserved = recorded
         .map(|log| log.unobserved(case.request.began))
         .into_iter()
@@ -102,5 +144,8 @@ pub(super) fn estimate(case: Case<'_>, candidate: &ReportedState, timeline: u32,
     } else {
         (unobserved > case.op().maximum_lag.time).then_some(Doubt::Unobserved(unobserved))
     };
-    Estimate { at_least: Some(KnownLoss::since(&log, position, is_offset)), doubt }
+    Estimate {
+        at_least: Some(KnownLoss::since(&log, position, is_offset)),
+        doubt,
+    }
 }

@@ -1,6 +1,7 @@
 //! Decides what is wrong with a database's writers, and which fences may be restored.
 //!
-//! [`assess`] evaluates one moment. How long a problem must last before it is reported is decided by the daemon.
+//! [`assess`] evaluates one moment. How long a problem must last before it is reported is decided
+//! by the daemon.
 
 use pointsman_workflow::NodeRole;
 
@@ -13,7 +14,8 @@ pub struct KnownRoles {
     pub successor: Option<Successor>,
     /// Where DNS sends the clients of the services that move together with this cluster.
     pub routes: Vec<Route>,
-    /// A standby streams from a server that does not answer our probes, so that server may still accept writes.
+    /// A standby streams from a server that does not answer our probes, so that server may still
+    /// accept writes.
     pub hidden_writer: bool,
     /// The standbys that do not get the writer's log, and that no rejoin is about to repair.
     pub stranded: Vec<usize>,
@@ -45,9 +47,11 @@ pub struct Server {
 /// The writer that a promotion has made.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Successor {
-    /// The promoted server; or all servers of its region, if the record does not name one or Patroni runs them.
+    /// The promoted server; or all servers of its region, if the record does not name one or
+    /// Patroni runs them.
     pub servers: Vec<usize>,
-    /// The promotion's token is known. Without it an agent cannot tell which servers the promotion has replaced.
+    /// The promotion's token is known. Without it an agent cannot tell which servers the promotion
+    /// has replaced.
     pub has_token: bool,
 }
 
@@ -65,23 +69,27 @@ pub struct Route {
 pub enum Problem {
     /// No server that answers accepts writes.
     NoWriter,
-    /// No site reaches a writer, but a standby is connected to one. [`assess`] knows only one site, so the daemon adds this.
+    /// No site reaches a writer, but a standby is connected to one. [`assess`] knows only one site,
+    /// so the daemon adds this.
     UnreachableWriter,
     /// The writer has been down repeatedly.
     CrashingWriter,
     /// These servers all accept writes.
     SeveralWriters(Vec<usize>),
-    /// This server accepts writes in place of the recorded successor, which is down, fenced or unreachable.
+    /// This server accepts writes in place of the recorded successor, which is down, fenced or
+    /// unreachable.
     ReplacedWriter(usize),
     /// Clients are sent to regions that cannot write, while another region can.
     MisdirectedClients(Vec<Route>),
-    /// These servers in the successor's region do not answer, may be writers, and are not fenced yet.
+    /// These servers in the successor's region do not answer, may be writers, and are not fenced
+    /// yet.
     UnfencedServers(Vec<usize>),
     /// These standbys do not get the writer's log.
     StrandedStandbys(Vec<usize>),
     /// This server acknowledges commits without its synchronous standby.
     LoweredDurability(usize),
-    /// This MySQL writer lacks the semi-synchronous replication that it is meant to have. The statements restore it.
+    /// This MySQL writer lacks the semi-synchronous replication that it is meant to have. The
+    /// statements restore it.
     Asynchronous(usize, Vec<String>),
     /// These servers may have other data than the writer, because a log went backwards.
     DivergedStandbys(Vec<usize>),
@@ -92,7 +100,8 @@ pub enum Problem {
 /// The result of [`assess`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Assessment {
-    /// At least one server answers or refuses connections. Otherwise nothing is known, and no alert starts or ends.
+    /// At least one server answers or refuses connections. Otherwise nothing is known, and no alert
+    /// starts or ends.
     pub conclusive: bool,
     /// What is wrong.
     pub problems: Vec<Problem>,
@@ -100,8 +109,8 @@ pub struct Assessment {
     pub may_restore: bool,
     /// The servers that need a new obligation to restore their fence.
     pub restore: Vec<usize>,
-    /// All servers answer, and the only writer is not the successor. If that lasts, an operator has moved the writer,
-    /// and the record of the promotion is dropped.
+    /// All servers answer, and the only writer is not the successor. If that lasts, an operator has
+    /// moved the writer, and the record of the promotion is dropped.
     pub superseded: bool,
 }
 
@@ -109,28 +118,51 @@ pub struct Assessment {
 pub fn assess(snapshot: &KnownRoles) -> Assessment {
     let KnownRoles { servers, .. } = snapshot;
     let role = |at: &usize| servers[*at].role;
-    let having = |is: fn(NodeRole) -> bool| (0..servers.len()).filter(|at| is(role(at))).collect::<Vec<_>>();
+    let having = |is: fn(NodeRole) -> bool| {
+        (0..servers.len())
+            .filter(|at| is(role(at)))
+            .collect::<Vec<_>>()
+    };
     let writers = having(|role| role == NodeRole::Writer);
-    // A primary whose commits hang, or that is read-only by default, lets applications in and may commit at any time.
+    // A primary whose commits hang, or that is read-only by default, lets applications in and may
+    // commit at any time.
     let mut unfenced = having(|role| matches!(role, NodeRole::Writer | NodeRole::Stuck));
     let absent = having(|role| matches!(role, NodeRole::Silent | NodeRole::Refuses));
     if servers.iter().all(|server| server.role == NodeRole::Silent) {
         return Assessment::default();
     }
 
-    let successor = if snapshot.spanning_patroni { None } else { snapshot.successor.as_ref() };
+    let successor = if snapshot.spanning_patroni {
+        None
+    } else {
+        snapshot.successor.as_ref()
+    };
     let promoted = successor.map_or(&[][..], |successor| &successor.servers);
     // A provider's fence leaves a standby. If that is a primary again, the fence was reverted.
-    if snapshot.has_provider && !snapshot.changing_roles && promoted.iter().any(|at| writers.contains(at)) {
+    if snapshot.has_provider
+        && !snapshot.changing_roles
+        && promoted.iter().any(|at| writers.contains(at))
+    {
         let fenced = having(|role| role == NodeRole::Fenced).into_iter();
         unfenced.extend(fenced.filter(|at| !promoted.contains(at) && !servers[*at].fence_owed));
         unfenced.sort_unstable();
     }
-    let replaced = unfenced.iter().copied().filter(|at| successor.is_some() && !promoted.contains(at));
+    let replaced = unfenced
+        .iter()
+        .copied()
+        .filter(|at| successor.is_some() && !promoted.contains(at));
     let replaced: Vec<usize> = replaced.collect();
-    let only_replaced = if unfenced.len() == 1 { replaced.first().copied() } else { None };
+    let only_replaced = if unfenced.len() == 1 {
+        replaced.first().copied()
+    } else {
+        None
+    };
     // A successor that has become a standby has handed the role over.
-    let usurper = if promoted.iter().any(|at| role(at) != NodeRole::Standby) { only_replaced } else { None };
+    let usurper = if promoted.iter().any(|at| role(at) != NodeRole::Standby) {
+        only_replaced
+    } else {
+        None
+    };
 
     let mut problems = Vec::new();
     if writers.is_empty() && !(snapshot.hidden_writer && unfenced.is_empty()) {
@@ -146,7 +178,9 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
         _ => false,
     };
     let misdirected = snapshot.routes.iter().filter(|route| {
-        let own: Vec<usize> = (0..servers.len()).filter(|at| servers[*at].region == route.region).collect();
+        let own: Vec<usize> = (0..servers.len())
+            .filter(|at| servers[*at].region == route.region)
+            .collect();
         // Applications in a region without a server connect to another region.
         !writers.is_empty() && !own.is_empty() && !own.iter().any(may_write)
     });
@@ -154,9 +188,16 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
     if !misdirected.is_empty() {
         problems.push(Problem::MisdirectedClients(misdirected));
     }
-    let beside = |at: &usize| promoted.iter().any(|own| servers[*own].region == servers[*at].region);
-    let owed: Vec<usize> =
-        absent.iter().copied().filter(|at| servers[*at].fence_owed && beside(at)).collect();
+    let beside = |at: &usize| {
+        promoted
+            .iter()
+            .any(|own| servers[*own].region == servers[*at].region)
+    };
+    let owed: Vec<usize> = absent
+        .iter()
+        .copied()
+        .filter(|at| servers[*at].fence_owed && beside(at))
+        .collect();
     if !owed.is_empty() {
         problems.push(Problem::UnfencedServers(owed));
     }
@@ -169,7 +210,8 @@ pub fn assess(snapshot: &KnownRoles) -> Assessment {
         && promoted.iter().any(|at| role(at) == NodeRole::Writer)
         && snapshot.armed
         && snapshot.automation;
-    let needs_obligation = |at: &usize| may_restore && !snapshot.changing_roles && !servers[*at].fence_owed;
+    let needs_obligation =
+        |at: &usize| may_restore && !snapshot.changing_roles && !servers[*at].fence_owed;
     Assessment {
         conclusive: true,
         problems,
@@ -184,13 +226,14 @@ mod tests {
     use super::Problem::*;
     use super::*;
 
-    /// One group of letters for each of the regions `a`, `b`, `c`, and one letter for each server: `w` writes, `h`
-    /// hangs, `f` is fenced, `s` is a standby, `x` refuses, `-` is silent. A capital letter, or `=` for a silent
-    /// server, marks the successor.
+    /// One group of letters for each of the regions `a`, `b`, `c`, and one letter for each server:
+    /// `w` writes, `h` hangs, `f` is fenced, `s` is a standby, `x` refuses, `-` is silent. A
+    /// capital letter, or `=` for a silent server, marks the successor.
     fn cluster(letters: &str) -> KnownRoles {
         let regions = letters.split(' ').zip(["a", "b", "c"]);
-        let each: Vec<_> =
-            regions.flat_map(|(group, region)| group.chars().map(move |it| (it, region))).collect();
+        let each: Vec<_> = regions
+            .flat_map(|(group, region)| group.chars().map(move |it| (it, region)))
+            .collect();
         let servers = each.iter().map(|(letter, region)| {
             let role = match letter.to_ascii_lowercase() {
                 'w' => NodeRole::Writer,
@@ -200,13 +243,21 @@ mod tests {
                 'x' => NodeRole::Refuses,
                 _ => NodeRole::Silent,
             };
-            Server { region: (*region).to_owned(), role, fence_owed: false }
+            Server {
+                region: (*region).to_owned(),
+                role,
+                fence_owed: false,
+            }
         });
-        let promoted = (0..each.len()).filter(|at| each[*at].0.is_uppercase() || each[*at].0 == '=');
+        let promoted =
+            (0..each.len()).filter(|at| each[*at].0.is_uppercase() || each[*at].0 == '=');
         let promoted: Vec<usize> = promoted.collect();
         KnownRoles {
             servers: servers.collect(),
-            successor: (!promoted.is_empty()).then_some(Successor { servers: promoted, has_token: true }),
+            successor: (!promoted.is_empty()).then_some(Successor {
+                servers: promoted,
+                has_token: true,
+            }),
             armed: true,
             automation: true,
             ..KnownRoles::default()
@@ -236,14 +287,24 @@ mod tests {
 
     #[test]
     fn a_writer_that_only_the_probes_cannot_reach_is_no_problem() {
-        assert_eq!(assess(&KnownRoles { hidden_writer: true, ..cluster("- s") }).problems, []);
+        assert_eq!(
+            assess(&KnownRoles {
+                hidden_writer: true,
+                ..cluster("- s")
+            })
+            .problems,
+            []
+        );
         assert!(!assess(&cluster("- -")).conclusive);
         assert!(assess(&cluster("x -")).conclusive);
     }
 
     #[test]
     fn clients_are_misdirected_if_another_region_has_the_writer() {
-        let route = Route { service: "shop".to_owned(), region: "b".to_owned() };
+        let route = Route {
+            service: "shop".to_owned(),
+            region: "b".to_owned(),
+        };
         for (letters, misdirected) in [
             ("w s", true),
             ("w f", true),
@@ -254,8 +315,16 @@ mod tests {
             ("f s", false),
             ("w", false),
         ] {
-            let found = assess(&KnownRoles { routes: vec![route.clone()], ..cluster(letters) }).problems;
-            assert_eq!(found.contains(&MisdirectedClients(vec![route.clone()])), misdirected, "{letters}");
+            let found = assess(&KnownRoles {
+                routes: vec![route.clone()],
+                ..cluster(letters)
+            })
+            .problems;
+            assert_eq!(
+                found.contains(&MisdirectedClients(vec![route.clone()])),
+                misdirected,
+                "{letters}"
+            );
         }
     }
 
@@ -283,7 +352,15 @@ mod tests {
             (|it| it.armed = false, false),
             (|it| it.automation = false, false),
             (|it| it.spanning_patroni = true, false),
-            (|it| it.successor = Some(Successor { servers: vec![1], has_token: false }), false),
+            (
+                |it| {
+                    it.successor = Some(Successor {
+                        servers: vec![1],
+                        has_token: false,
+                    })
+                },
+                false,
+            ),
             (|it| it.changing_roles = true, true),
             (|it| it.servers[0].fence_owed = true, true),
         ];
@@ -291,7 +368,12 @@ mod tests {
             let mut snapshot = cluster("w W");
             change(&mut snapshot);
             let problems = vec![SeveralWriters(vec![0, 1])];
-            let expected = Assessment { conclusive: true, problems, may_restore, ..Assessment::default() };
+            let expected = Assessment {
+                conclusive: true,
+                problems,
+                may_restore,
+                ..Assessment::default()
+            };
             assert_eq!(assess(&snapshot), expected, "{snapshot:?}");
         }
     }
@@ -306,25 +388,54 @@ mod tests {
 
     #[test]
     fn the_record_is_superseded_only_if_all_servers_answer() {
-        for (letters, superseded) in
-            [("w S", true), ("w F", true), ("w S -", false), ("w X", false), ("w W", false), ("s W", false)]
-        {
-            assert_eq!(assess(&cluster(letters)).superseded, superseded, "{letters}");
+        for (letters, superseded) in [
+            ("w S", true),
+            ("w F", true),
+            ("w S -", false),
+            ("w X", false),
+            ("w W", false),
+            ("s W", false),
+        ] {
+            assert_eq!(
+                assess(&cluster(letters)).superseded,
+                superseded,
+                "{letters}"
+            );
         }
     }
 
     #[test]
     fn a_replaced_server_that_a_provider_promotes_again_is_a_second_writer() {
-        let mut snapshot = KnownRoles { has_provider: true, ..cluster("f W") };
+        let mut snapshot = KnownRoles {
+            has_provider: true,
+            ..cluster("f W")
+        };
         let reverted = assess(&snapshot);
-        assert_eq!((reverted.problems, reverted.restore), (vec![SeveralWriters(vec![0, 1])], vec![0]));
+        assert_eq!(
+            (reverted.problems, reverted.restore),
+            (vec![SeveralWriters(vec![0, 1])], vec![0])
+        );
         snapshot.servers[0].fence_owed = true;
         assert_eq!(assess(&snapshot).problems, []);
-        assert_eq!(assess(&KnownRoles { has_provider: true, ..cluster("f F") }).problems, [NoWriter]);
+        assert_eq!(
+            assess(&KnownRoles {
+                has_provider: true,
+                ..cluster("f F")
+            })
+            .problems,
+            [NoWriter]
+        );
     }
 
     #[test]
     fn patroni_may_replace_the_successor() {
-        assert_eq!(assess(&KnownRoles { spanning_patroni: true, ..cluster("w X") }).problems, []);
+        assert_eq!(
+            assess(&KnownRoles {
+                spanning_patroni: true,
+                ..cluster("w X")
+            })
+            .problems,
+            []
+        );
     }
 }

@@ -1,20 +1,23 @@
-//! Role `standby` under Patroni: the order in which Patroni is asked. [`rejoin::method`] decides what may be given up.
+//! Role `standby` under Patroni: the order in which Patroni is asked. [`rejoin::method`] decides
+//! what may be given up.
 //!
 //! ```text
 //!  leader apart ──► Detached ──repoint, rewind─────────────► Attached ──leader has caught up──► no phase
 //!                    ▲   └──copy──► Gathered ──► Copying ─────▲  │
 //!                    └────────Patroni's rewind has failed────────┘
 //! ```
-//! Patroni rewinds every member as soon as `standby_cluster` names a host, so a host is named last. Patroni never
-//! reinitialises a leader, and takes equal timeline numbers for equal histories, so the agent makes that copy itself.
-//! Other members, and those of a cluster that spans regions, are reinitialised by Patroni.
+//! Patroni rewinds every member as soon as `standby_cluster` names a host, so a host is named last.
+//! Patroni never reinitialises a leader, and takes equal timeline numbers for equal histories, so
+//! the agent makes that copy itself. Other members, and those of a cluster that spans regions, are
+//! reinitialised by Patroni.
 
 use serde::{Deserialize, Serialize};
 
 use super::rejoin::{self, Method, Replacement};
 use super::snapshot::{ReportedState, ServerId};
 
-/// How far the rejoin of a region has come. Patroni's configuration holds it, and no promotion runs while it does.
+/// How far the rejoin of a region has come. Patroni's configuration holds it, and no promotion runs
+/// while it does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "phase", rename_all = "snake_case")]
 pub enum Phase {
@@ -23,8 +26,9 @@ pub enum Phase {
         /// No rewind has failed.
         may_rewind: bool,
     },
-    /// The same, and the agent's server has the log of all members. It becomes the leader, and the others are no longer
-    /// needed: a former leader that has seen the writer's timeline may not start again.
+    /// The same, and the agent's server has the log of all members. It becomes the leader, and the
+    /// others are no longer needed: a former leader that has seen the writer's timeline may not
+    /// start again.
     Gathered,
     /// Patroni is paused, and the agent's server gets or has a copy.
     Copying {
@@ -70,7 +74,8 @@ pub enum Standing {
 pub struct Situation {
     /// What Patroni reports.
     pub patroni: Patroni,
-    /// The servers that must follow: those of the region, or only the agent's if one cluster spans the regions.
+    /// The servers that must follow: those of the region, or only the agent's if one cluster spans
+    /// the regions.
     pub members: Vec<(ServerId, Standing)>,
     /// The agent's server.
     pub local: ServerId,
@@ -82,7 +87,8 @@ pub struct Situation {
     pub is_stopped: bool,
     /// The copy that this directory holds.
     pub copy: Option<u32>,
-    /// This directory has the history of a timeline that it cannot follow, so PostgreSQL refuses to start.
+    /// This directory has the history of a timeline that it cannot follow, so PostgreSQL refuses to
+    /// start.
     pub has_foreign_history: bool,
     /// Patroni has had enough time to act, and nothing has changed.
     pub is_stalled: bool,
@@ -114,15 +120,18 @@ pub enum Next {
     Wait(Awaited),
     /// Compare this leader with the writer, and call [`for_leader`].
     ExamineLeader(ServerId),
-    /// Compare this member with the writer, and reinitialise it if [`rejoin::method`] replaces its data.
+    /// Compare this member with the writer, and reinitialise it if [`rejoin::method`] replaces its
+    /// data.
     ExamineMember(ServerId),
     /// Return to [`Phase::Gathered`], because the copy was not installed.
     AbandonCopy,
     /// Start the agent's server.
     Start,
-    /// Let the agent's server start on its own timeline, so that its commits can be counted and saved.
+    /// Let the agent's server start on its own timeline, so that its commits can be counted and
+    /// saved.
     Unblock {
-        /// Enter [`Phase::Detached`] first, without a rewind: an interrupted one may have left the directory so.
+        /// Enter [`Phase::Detached`] first, without a rewind: an interrupted one may have left the
+        /// directory so.
         detaches: bool,
     },
     /// Make the agent's server the standby leader.
@@ -150,12 +159,17 @@ pub enum LeaderStep {
 
 /// Whether a server seems to follow the writer. Only a comparison of the logs proves it.
 pub fn seems_to_follow(own: &ReportedState, writer: &ReportedState) -> bool {
-    own.stream.is_some() && own.timeline() == writer.timeline() && own.promotion() == writer.promotion()
+    own.stream.is_some()
+        && own.timeline() == writer.timeline()
+        && own.promotion() == writer.promotion()
 }
 
 impl Situation {
     fn standing(&self, id: ServerId) -> Standing {
-        self.members.iter().find(|(member, _)| *member == id).map_or(Standing::Silent, |(_, it)| *it)
+        self.members
+            .iter()
+            .find(|(member, _)| *member == id)
+            .map_or(Standing::Silent, |(_, it)| *it)
     }
 
     /// Whether Patroni may be left to rewind the region.
@@ -170,14 +184,26 @@ impl Situation {
 
     /// The next step, as far as it does not depend on a comparison.
     pub fn next(&self) -> Next {
-        let Patroni { leader, is_paused, is_standby_cluster, phase, .. } = self.patroni;
-        if phase.is_none() && self.members.iter().all(|(_, standing)| *standing == Standing::CaughtUp) {
+        let Patroni {
+            leader,
+            is_paused,
+            is_standby_cluster,
+            phase,
+            ..
+        } = self.patroni;
+        if phase.is_none()
+            && self
+                .members
+                .iter()
+                .all(|(_, standing)| *standing == Standing::CaughtUp)
+        {
             return Next::Done;
         }
         if let (Some(Phase::Copying { copy }), true) = (phase, is_standby_cluster) {
             return self.while_copying(copy);
         }
-        let is_gathered = phase == Some(Phase::Gathered) && is_standby_cluster && !self.spans_regions;
+        let is_gathered =
+            phase == Some(Phase::Gathered) && is_standby_cluster && !self.spans_regions;
         let leader = match leader {
             _ if is_paused => return Next::Wait(Awaited::Resumption),
             _ if self.is_stalled
@@ -185,7 +211,9 @@ impl Situation {
                 && self.standing(self.local) == Standing::Silent =>
             {
                 let leads = leader.is_none_or(|leader| leader == self.local) && !self.spans_regions;
-                return Next::Unblock { detaches: leads && is_standby_cluster && !is_gathered };
+                return Next::Unblock {
+                    detaches: leads && is_standby_cluster && !is_gathered,
+                };
             }
             _ if is_gathered => return self.while_gathered(),
             Some(leader) if self.spans_regions == (leader == self.writer) => leader,
@@ -207,8 +235,13 @@ impl Situation {
             Standing::Apart if phase == Some(Phase::Attached) && !self.is_stalled => {
                 Next::Wait(Awaited::Stream(leader))
             }
-            // A member that is down may have commits of its own, and Patroni would rewind it on its return.
-            _ => match self.members.iter().find(|(_, standing)| *standing == Standing::Silent) {
+            // A member that is down may have commits of its own, and Patroni would rewind it on its
+            // return.
+            _ => match self
+                .members
+                .iter()
+                .find(|(_, standing)| *standing == Standing::Silent)
+            {
                 Some((silent, _)) => Next::Wait(Awaited::Answer(*silent)),
                 None => Next::ExamineLeader(leader),
             },
@@ -251,7 +284,8 @@ impl Situation {
     }
 }
 
-/// The step for a leader, given the result of [`rejoin::method`] and whether the leader is a standby without a source.
+/// The step for a leader, given the result of [`rejoin::method`] and whether the leader is a
+/// standby without a source.
 pub fn for_leader(
     situation: &Situation,
     leader: ServerId,
@@ -264,7 +298,11 @@ pub fn for_leader(
         _ => return LeaderStep::Wait(Awaited::Answer(leader)),
     };
     // If an operator has promoted the region meanwhile, the phase says nothing about its data.
-    let phase = if situation.patroni.is_standby_cluster { situation.patroni.phase } else { None };
+    let phase = if situation.patroni.is_standby_cluster {
+        situation.patroni.phase
+    } else {
+        None
+    };
     match (phase, plan) {
         // Neither its data nor its source is wrong, so another round would change nothing.
         (Some(Phase::Attached), None) if situation.patroni.names_writer => {
@@ -272,7 +310,9 @@ pub fn for_leader(
         }
         (None | Some(Phase::Attached | Phase::Copying { .. }), _) => LeaderStep::Detach(plan),
         _ if !has_no_source => LeaderStep::Wait(Awaited::Role(leader)),
-        (_, Some(plan)) if plan.method == Method::Copy && leader == situation.local => LeaderStep::Copy(plan),
+        (_, Some(plan)) if plan.method == Method::Copy && leader == situation.local => {
+            LeaderStep::Copy(plan)
+        }
         (_, Some(plan)) if plan.method == Method::Copy => LeaderStep::Gather,
         _ => LeaderStep::Attach(plan),
     }
@@ -327,8 +367,20 @@ mod tests {
     #[test]
     fn members_are_overwritten_only_from_a_leader_that_has_the_writers_data() {
         for it in situations() {
-            let Patroni { leader, is_paused, is_standby_cluster, phase, .. } = it.patroni;
-            let is_sound = |id| if it.spans_regions { id == WRITER } else { it.standing(id) == CaughtUp };
+            let Patroni {
+                leader,
+                is_paused,
+                is_standby_cluster,
+                phase,
+                ..
+            } = it.patroni;
+            let is_sound = |id| {
+                if it.spans_regions {
+                    id == WRITER
+                } else {
+                    it.standing(id) == CaughtUp
+                }
+            };
             let has_copy = phase == Some(Phase::Copying { copy: 7 }) && it.copy == Some(7);
             let is_gathered = phase == Some(Phase::Gathered) && is_standby_cluster;
             let holds = match it.next() {
@@ -338,12 +390,16 @@ mod tests {
                 }
                 Next::Done => phase.is_none() && it.members.iter().all(|(_, it)| *it == CaughtUp),
                 Next::ExamineMember(id) => {
-                    it.standing(id) == Apart && it.is_stalled && !is_paused && leader.is_some_and(is_sound)
+                    it.standing(id) == Apart
+                        && it.is_stalled
+                        && !is_paused
+                        && leader.is_some_and(is_sound)
                 }
                 Next::ExamineLeader(id) => {
                     (leader, is_paused, it.spans_regions) == (Some(id), false, false)
                         && (it.standing(id) == Primary) != is_standby_cluster
-                        && (is_gathered && id == 0 || it.members.iter().all(|(_, it)| *it != Silent))
+                        && (is_gathered && id == 0
+                            || it.members.iter().all(|(_, it)| *it != Silent))
                 }
                 Next::Spread => has_copy && is_standby_cluster && leader == Some(0),
                 Next::Lead => (has_copy || is_gathered) && is_standby_cluster,
@@ -357,17 +413,30 @@ mod tests {
 
     #[test]
     fn patroni_learns_the_writer_only_after_the_final_count_and_never_before_a_copy() {
-        let lost = Counted { transactions: 1, bytes: None, exact: true };
-        let [rewind, copy] =
-            [Method::Rewind, Method::Copy].map(|method| Replacement { method, is_compared: true, lost });
+        let lost = Counted {
+            transactions: 1,
+            bytes: None,
+            exact: true,
+        };
+        let [rewind, copy] = [Method::Rewind, Method::Copy].map(|method| Replacement {
+            method,
+            is_compared: true,
+            lost,
+        });
         for it in situations() {
-            let Next::ExamineLeader(leader) = it.next() else { continue };
-            for (plan, has_no_source) in
-                [None, Some(rewind), Some(copy)].into_iter().flat_map(|plan| [(plan, true), (plan, false)])
+            let Next::ExamineLeader(leader) = it.next() else {
+                continue;
+            };
+            for (plan, has_no_source) in [None, Some(rewind), Some(copy)]
+                .into_iter()
+                .flat_map(|plan| [(plan, true), (plan, false)])
             {
                 let is_frozen = has_no_source
                     && it.patroni.is_standby_cluster
-                    && matches!(it.patroni.phase, Some(Phase::Detached { .. } | Phase::Gathered));
+                    && matches!(
+                        it.patroni.phase,
+                        Some(Phase::Detached { .. } | Phase::Gathered)
+                    );
                 let method = plan.map_or(rejoin::Next::Repoint, rejoin::Next::Replace);
                 let holds = match for_leader(&it, leader, method, has_no_source) {
                     LeaderStep::Attach(own) => is_frozen && own == plan && plan != Some(copy),

@@ -1,9 +1,9 @@
 //! One Patroni cluster that spans regions.
 //!
-//! Patroni's leader key prevents a second writer, and Patroni replaces a lost writer. Pointsman waits until a leader is
-//! reachable, and requests a switchover if the leader is in another region. Patroni shuts the leader down first, so no
-//! commit is lost. No obligation is opened, because Patroni may give the role back to the region before the fence is
-//! set.
+//! Patroni's leader key prevents a second writer, and Patroni replaces a lost writer. Pointsman
+//! waits until a leader is reachable, and requests a switchover if the leader is in another region.
+//! Patroni shuts the leader down first, so no commit is lost. No obligation is opened, because
+//! Patroni may give the role back to the region before the fence is set.
 
 use pointsman_workflow::{Act, DatabaseRole, Hazard, RetryAdvice};
 
@@ -25,13 +25,28 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     let members = match &case.snapshot.members {
         Some(Ok(members)) => members,
         Some(Err(why)) => {
-            return Err(AttemptVerdict::Unreachable(format!("Patroni does not list its members: {why}")));
+            return Err(AttemptVerdict::Unreachable(format!(
+                "Patroni does not list its members: {why}"
+            )));
         }
-        None => return Err(AttemptVerdict::Unreachable("Patroni was not asked for its members".to_owned())),
+        None => {
+            return Err(AttemptVerdict::Unreachable(
+                "Patroni was not asked for its members".to_owned(),
+            ));
+        }
     };
     let server = |member: &Member| own().find(|(_, state)| state.names.contains(&member.place()));
-    let wait = |why: String| Err(AttemptVerdict::Wait { awaited: Awaited::Patroni, why });
-    let asked = case.request.done.iter().any(|step| matches!(step, Step::Switchover { .. }));
+    let wait = |why: String| {
+        Err(AttemptVerdict::Wait {
+            awaited: Awaited::Patroni,
+            why,
+        })
+    };
+    let asked = case
+        .request
+        .done
+        .iter()
+        .any(|step| matches!(step, Step::Switchover { .. }));
     match members.next(&case.op().region, |member| server(member).is_some()) {
         Next::Leads(member) => match server(member).filter(|(_, state)| state.is_primary()) {
             Some(leader) if case.request.act == Act::Observe => unknown_outcome::promoted(case, leader),
@@ -39,7 +54,8 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             None => wait(format!("Patroni has yet to promote {}", member.name)),
         },
         Next::Wait => wait(
-            "Patroni has no leader; `patronictl list` shows its members, and `patronictl failover` promotes one that lags"
+            "Patroni has no leader; `patronictl list` shows its members, and `patronictl failover` \
+             promotes one that lags"
                 .to_owned(),
         ),
         Next::Not(why) => Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff)),
@@ -59,7 +75,8 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             let hazards = vec![Hazard::Ahead { server: case.address(old.0), by: None }];
             if case.op().have_diverged(old.0, new.0) && case.needs_approval(&hazards) {
                 let question = format!(
-                    "{} may lack commits of {}, because the leader's log went backwards. Switch over, and lose them?",
+                    "{} may lack commits of {}, because the leader's log went backwards. Switch \
+                     over, and lose them?",
                     candidate.name, leader.name
                 );
                 return Err(AttemptVerdict::Ask { question, hazards });
@@ -73,7 +90,11 @@ pub(super) fn assess(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
 
 fn switched(case: Case<'_>, (id, _): Reachable<'_>) -> How {
     let has_diverged = (0..case.op().nodes.len()).any(|other| case.op().have_diverged(id, other));
-    if has_diverged { How::Takeover } else { How::Handover }
+    if has_diverged {
+        How::Takeover
+    } else {
+        How::Handover
+    }
 }
 
 /// The primary in another region that holds the leader key.
@@ -92,27 +113,57 @@ fn admit(
     asked: bool,
 ) -> Result<AttemptVerdict, AttemptVerdict> {
     none_of(case.defects(leader, &[Concern::Access]))?;
-    let before = case.op().writer_log.as_deref().filter(|log| !asked && log.timeline + 1 == state.timeline());
+    let before = case
+        .op()
+        .writer_log
+        .as_deref()
+        .filter(|log| !asked && log.timeline + 1 == state.timeline());
     let loss = match (before, &state.log) {
-        (Some(log), Log::Wal { forked_at: Some(fork), .. }) => Some(KnownLoss::since(log, *fork, false)),
+        (
+            Some(log),
+            Log::Wal {
+                forked_at: Some(fork),
+                ..
+            },
+        ) => Some(KnownLoss::since(log, *fork, false)),
         _ => None,
     };
-    let how = if asked { "Patroni has switched over to" } else { "Patroni had chosen" };
-    let admission = Admission::New { number: state.timeline(), after: state.promotion().unwrap_or_default() };
+    let how = if asked {
+        "Patroni has switched over to"
+    } else {
+        "Patroni had chosen"
+    };
+    let admission = Admission::New {
+        number: state.timeline(),
+        after: state.promotion().unwrap_or_default(),
+    };
     Ok(AttemptVerdict::Already(Box::new(AttemptPlan {
         steps: vec![Step::Admit(admission)],
         writer: Some(id),
-        how: if asked { switched(case, leader) } else { How::Unchanged },
+        how: if asked {
+            switched(case, leader)
+        } else {
+            How::Unchanged
+        },
         loss,
-        remarks: vec![format!("{how} {}, on timeline {}", member.name, state.timeline())],
+        remarks: vec![format!(
+            "{how} {}, on timeline {}",
+            member.name,
+            state.timeline()
+        )],
         ..AttemptPlan::default()
     })))
 }
 
-/// Role `reader`: another region must have the leader. A primary that keeps running without its Patroni is fenced.
+/// Role `reader`: another region must have the leader. A primary that keeps running without its
+/// Patroni is fenced.
 fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
     let region = &case.op().region;
-    let own = || case.snapshot.reachable().filter(|(id, state)| case.is_own(*id) && state.is_primary());
+    let own = || {
+        case.snapshot
+            .reachable()
+            .filter(|(id, state)| case.is_own(*id) && state.is_primary())
+    };
     let leader = leader_elsewhere(case)
         .filter(|(_, leader)| own().all(|(_, own)| own.timeline() <= leader.timeline()));
     let Some((leader, _)) = leader else {
@@ -121,8 +172,12 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             RetryAdvice::Backoff,
         ));
     };
-    let mut plan = AttemptPlan { writer: Some(leader), ..AttemptPlan::default() };
-    plan.remarks.push(format!("Patroni's leader is in {}", case.region(leader)));
+    let mut plan = AttemptPlan {
+        writer: Some(leader),
+        ..AttemptPlan::default()
+    };
+    plan.remarks
+        .push(format!("Patroni's leader is in {}", case.region(leader)));
     for server @ (id, _) in own().filter(|(_, state)| state.role == WriteRole::Writer) {
         if case.request.act == Act::Observe {
             return Err(AttemptVerdict::refuse(
@@ -131,11 +186,16 @@ fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
             ));
         }
         none_of(case.defects(server, &[Concern::Access, Concern::Fence]))?;
-        plan.steps.push(Step::Fence { server: id, record: false, was_writer: false });
+        plan.steps.push(Step::Fence {
+            server: id,
+            record: false,
+            was_writer: false,
+        });
     }
     let absent = case.snapshot.absent().filter(|(id, _)| case.is_own(*id));
-    plan.remarks
-        .extend(absent.map(|(id, _)| format!("{} does not answer, and is left to Patroni", case.name(id))));
+    plan.remarks.extend(
+        absent.map(|(id, _)| format!("{} does not answer, and is left to Patroni", case.name(id))),
+    );
     Ok(if plan.steps.is_empty() {
         AttemptVerdict::Already(plan.into())
     } else {

@@ -2,20 +2,24 @@
 
 use crate::synchronous::Synchronous;
 
-/// The settings in which the servers of a cluster may differ, and what the agent on a server's host can do.
+/// The settings in which the servers of a cluster may differ, and what the agent on a server's host
+/// can do.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ServerProfile {
     /// PostgreSQL's limits.
     pub limits: Vec<SettingLimit>,
     /// Redis's memory.
     pub memory: Option<RedisMemory>,
-    /// It is promoted only if its region has no other standby, because of its priority or its delay.
+    /// It is promoted only if its region has no other standby, because of its priority or its
+    /// delay.
     pub is_last_choice: bool,
     /// PostgreSQL without Patroni: the standbys that its commits wait for.
     pub synchronous: Option<Synchronous>,
-    /// The name under which it connects to a new writer once its current source is gone, because it lists several hosts.
+    /// The name under which it connects to a new writer once its current source is gone, because it
+    /// lists several hosts.
     pub reconnects_as: Option<String>,
-    /// The name under which a rejoin connects it to a new writer, even while that writer's commits wait.
+    /// The name under which a rejoin connects it to a new writer, even while that writer's commits
+    /// wait.
     pub rejoins_as: Option<String>,
     /// Its agent can shut it down for a planned move, and a rejoin will follow.
     pub can_retire: bool,
@@ -23,8 +27,8 @@ pub struct ServerProfile {
     pub role: RoleParts,
 }
 
-/// A PostgreSQL setting that must be at least as high on a standby as on its primary. Otherwise the standby refuses to
-/// start, or pauses its replay.
+/// A PostgreSQL setting that must be at least as high on a standby as on its primary. Otherwise the
+/// standby refuses to start, or pauses its replay.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SettingLimit {
     /// The name of the setting.

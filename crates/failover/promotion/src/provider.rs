@@ -1,12 +1,13 @@
-//! What a provider adds to the rules. SQL still shows the state, fences applications, and records the promotion.
+//! What a provider adds to the rules. SQL still shows the state, fences applications, and records
+//! the promotion.
 //!
 //! ```text
 //!  planned:  SQL fence ─► SwitchOver ─► token ─► Promote
 //!  forced:   Fence, if the API answers ─► Force ─► obligation: Fence, SQL fence, count
 //! ```
 //!
-//! The declarations show how far a move has got, so an attempt needs no memory of earlier ones. An accepted change
-//! proves nothing: each rule waits until the server reports its new role.
+//! The declarations show how far a move has got, so an attempt needs no memory of earlier ones. An
+//! accepted change proves nothing: each rule waits until the server reports its new role.
 
 mod replaced;
 mod transfer;

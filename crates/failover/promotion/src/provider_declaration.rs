@@ -1,6 +1,8 @@
-//! The interface to a provider, as plain data: the role that it declares for a region, and how that can be changed.
+//! The interface to a provider, as plain data: the role that it declares for a region, and how that
+//! can be changed.
 
-/// A provider's record of one region. The provider brings the region's server into the declared role some time later.
+/// A provider's record of one region. The provider brings the region's server into the declared
+/// role some time later.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Declaration {
     /// The region's name in the provider's topology.
@@ -27,7 +29,8 @@ pub struct Declaration {
     pub unpromotable: Option<String>,
     /// Why it would issue no demotion token.
     pub undemotable: Option<String>,
-    /// The number of instances that it restarts, one after the other, to complete a promotion. The primary is the last.
+    /// The number of instances that it restarts, one after the other, to complete a promotion. The
+    /// primary is the last.
     pub restarts: u32,
     /// What a readiness test reports.
     pub notes: Vec<String>,
@@ -53,8 +56,9 @@ pub enum ProviderChange {
     Promote(String),
     /// Become the primary now.
     Force,
-    /// Give way to the primary with this name, and become a standby of no server. That server accepts no writes, keeps
-    /// its commits and lets them be counted. With a source, it might replay another timeline over them.
+    /// Give way to the primary with this name, and become a standby of no server. That server
+    /// accepts no writes, keeps its commits and lets them be counted. With a source, it might
+    /// replay another timeline over them.
     Fence(String),
     /// Replicate from the primary with this name.
     Rejoin(String),

@@ -13,7 +13,8 @@ use crate::compare_histories::Surplus;
 use crate::loss_estimate::{Doubt, Estimate};
 use crate::unreachable_writer::UnreachableRisks;
 
-/// The question before a promotion. `ahead`: the reachable servers with commits that the candidate lacks.
+/// The question before a promotion. `ahead`: the reachable servers with commits that the candidate
+/// lacks.
 pub(super) fn promotion(
     case: Case<'_>,
     (id, candidate): Reachable<'_>,
@@ -23,25 +24,50 @@ pub(super) fn promotion(
     prospect: impl Fn(Reachable<'_>) -> Prospect,
 ) -> String {
     let new = case.name(id);
-    let warning = "The old writer is alive, so approve only if applications cannot reach it either.";
+    let warning =
+        "The old writer is alive, so approve only if applications cannot reach it either.";
     let mut text = Vec::from_iter(unseen.writer_is_alive().then(|| warning.to_owned()));
     text.extend(suspects(case, &new, unseen));
     text.extend(unseen.sighted.iter().map(|(region, sites)| {
-        format!("The writer in {region} accepts writes, as seen from {}.", sites.join(", "))
+        format!(
+            "The writer in {region} accepts writes, as seen from {}.",
+            sites.join(", ")
+        )
     }));
-    text.extend(unseen.connected.iter().map(|(id, connected)| stream(case, *id, connected)));
+    text.extend(
+        unseen
+            .connected
+            .iter()
+            .map(|(id, connected)| stream(case, *id, connected)),
+    );
     if let Some(fence) = candidate.record.as_ref().filter(|record| record.is_fence()) {
         let region = &fence.region;
         let since = fence.since;
         let key = &fence.key;
-        text.push(format!("The last record on {new} says that {region} was fenced at {since}, by {key}."));
+        text.push(format!(
+            "The last record on {new} says that {region} was fenced at {since}, by {key}."
+        ));
     }
-    text.extend(unseen.estimate.iter().flat_map(|estimate| loss(case, &new, estimate)));
-    text.extend(ahead.iter().map(|(server, surplus)| format!("{}.", more(case, *server, *surplus, &new))));
+    text.extend(
+        unseen
+            .estimate
+            .iter()
+            .flat_map(|estimate| loss(case, &new, estimate)),
+    );
+    text.extend(
+        ahead
+            .iter()
+            .map(|(server, surplus)| format!("{}.", more(case, *server, *surplus, &new))),
+    );
     let is_better = |((other, state), surplus): &&(Reachable<'_>, Surplus)| {
-        state.role == WriteRole::Standby && matches!(surplus, Surplus::Known(_)) && !case.is_own(*other)
+        state.role == WriteRole::Standby
+            && matches!(surplus, Surplus::Known(_))
+            && !case.is_own(*other)
     };
-    let best = ahead.iter().filter(is_better).max_by_key(|(_, surplus)| *surplus);
+    let best = ahead
+        .iter()
+        .filter(is_better)
+        .max_by_key(|(_, surplus)| *surplus);
     text.extend(best.map(|(other, _)| alternative(case, other.0, prospect(*other))));
     text.extend(unfit.iter().map(|defect| {
         let why = case.refusal(id, defect).to_string();
@@ -52,7 +78,8 @@ pub(super) fn promotion(
     }));
     if let (Some(obstacle), Some(_)) = (&forecast.obstacle, &forecast.hazard) {
         text.push(format!(
-            "With an approval, {new} commits without a synchronous standby until one has caught up. Otherwise, {}.",
+            "With an approval, {new} commits without a synchronous standby until one has caught \
+             up. Otherwise, {}.",
             obstacle.what
         ));
     }
@@ -61,8 +88,8 @@ pub(super) fn promotion(
     text.join(" ")
 }
 
-/// What a move to a standby with more commits would do instead. It is recommended only if it is possible, and loses
-/// nothing that another reachable server has.
+/// What a move to a standby with more commits would do instead. It is recommended only if it is
+/// possible, and loses nothing that another reachable server has.
 fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
     let name = case.name(id);
     let region = case.region(id);
@@ -70,11 +97,12 @@ fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
     match prospect {
         Prospect::Complete => format!("To keep the commits of {name}, {command}."),
         Prospect::Loses(others) => format!(
-            "A move to {name} would lose the commits that only {others} has, so either choice loses commits. To \
-             choose {name}, {command}."
+            "A move to {name} would lose the commits that only {others} has, so either choice \
+             loses commits. To choose {name}, {command}."
         ),
         Prospect::Blocked(why) => format!(
-            "A move to {name} is not possible now ({why}). To keep its commits, let {} replicate from {}, and retry.",
+            "A move to {name} is not possible now ({why}). To keep its commits, let {} replicate \
+             from {}, and retry.",
             case.op().region,
             case.op().nodes[id].target.address
         ),
@@ -82,27 +110,43 @@ fn alternative(case: Case<'_>, id: ServerId, prospect: Prospect) -> String {
 }
 
 fn suspects(case: Case<'_>, new: &str, unseen: &UnreachableRisks<'_>) -> Vec<String> {
-    let absent = || case.snapshot.absent().filter(|(id, _)| unseen.suspects.contains(id));
+    let absent = || {
+        case.snapshot
+            .absent()
+            .filter(|(id, _)| unseen.suspects.contains(id))
+    };
     let mut text: Vec<String> = absent()
         .map(|(id, absence)| match absence.stuck {
-            Some(_) => format!("{} answers, but cannot be fenced: {}.", case.name(id), absence.why),
-            None => format!("{} cannot be reached to be fenced: {}.", case.name(id), absence.why),
+            Some(_) => format!(
+                "{} answers, but cannot be fenced: {}.",
+                case.name(id),
+                absence.why
+            ),
+            None => format!(
+                "{} cannot be reached to be fenced: {}.",
+                case.name(id),
+                absence.why
+            ),
         })
         .collect();
-    let Some((first, _)) = absent().next() else { return text };
+    let Some((first, _)) = absent().next() else {
+        return text;
+    };
     text.push(if unseen.guarded && !absent().any(|(id, _)| case.is_own(id)) {
         format!("Its guard stops it before {new} is promoted.")
     } else if absent().all(|(_, absence)| absence.stuck.is_some()) {
-        "Stop that server first if you can, because some commits may still succeed there, and they are lost."
+        "Stop that server first if you can, because some commits may still succeed there, and they \
+         are lost."
             .to_owned()
     } else {
-        "If it is alive, applications that reach it can write there until it is fenced, and what they \
-                  write is lost."
+        "If it is alive, applications that reach it can write there until it is fenced, and what \
+         they write is lost."
             .to_owned()
     });
     if absent().any(|(id, _)| case.region(id) != case.region(first)) {
         text.push(
-            "Servers in more than one region cannot be reached: this site itself may be cut off.".to_owned(),
+            "Servers in more than one region cannot be reached: this site itself may be cut off."
+                .to_owned(),
         );
     }
     text
@@ -115,26 +159,41 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
     if let Some(doubt) = estimate.doubt {
         let why = match doubt {
             Doubt::NeverFollowed => {
-                format!("{new} never followed the last writer, and lacks everything that was committed there")
+                format!(
+                    "{new} never followed the last writer, and lacks everything that was committed \
+                     there"
+                )
             }
             Doubt::UnfinishedMove => {
                 format!(
-                    "an earlier move may have promoted an unreachable server, which {new} has not followed"
+                    "an earlier move may have promoted an unreachable server, which {new} has not \
+                     followed"
                 )
             }
             Doubt::Usurped => {
-                format!("a server that does not answer has accepted writes, and {new} has another history")
+                format!(
+                    "a server that does not answer has accepted writes, and {new} has another \
+                     history"
+                )
             }
             Doubt::NoPosition => "no position of the old writer's log is known".to_owned(),
-            Doubt::Rewound => format!("the writer's log went backwards, and {new} may not have followed it"),
+            Doubt::Rewound => {
+                format!("the writer's log went backwards, and {new} may not have followed it")
+            }
             Doubt::OtherStream => {
-                format!("{new} has another replication ID than the last writer, as after a restart of either")
+                format!(
+                    "{new} has another replication ID than the last writer, as after a restart of \
+                     either"
+                )
             }
             Doubt::Unflushed => {
-                "with synchronous_commit = off, the old writer acknowledges commits that it cannot send"
+                "with synchronous_commit = off, the old writer acknowledges commits that it cannot \
+                 send"
                     .to_owned()
             }
-            Doubt::Unobserved(Duration::MAX) => "this site has never observed the old writer".to_owned(),
+            Doubt::Unobserved(Duration::MAX) => {
+                "this site has never observed the old writer".to_owned()
+            }
             Doubt::Unobserved(span) => format!(
                 "the old writer was not observed for {}, and may have accepted writes in that time \
                  (maximum_lag_time_on_failover is {time})",
@@ -144,7 +203,10 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
         text.push(format!("The loss is unknown: {why}."));
     }
     if let Some(loss) = estimate.at_least {
-        text.push(format!("If {new} is promoted, {}.", loss.describe(op.unit(), new, case.snapshot.at)));
+        text.push(format!(
+            "If {new} is promoted, {}.",
+            loss.describe(op.unit(), new, case.snapshot.at)
+        ));
         if loss.exceeds(op.maximum_lag) {
             text.push(format!(
                 "That exceeds what may be lost without an approval (maximum_lag_on_failover is {}, \
@@ -159,9 +221,15 @@ fn loss(case: Case<'_>, new: &str, estimate: &Estimate) -> Vec<String> {
 /// Describes the candidate's role and log position.
 fn standing(case: Case<'_>, new: &str, candidate: &ReportedState) -> String {
     let (waiting, position) = match &candidate.log {
-        Log::Wal { received, replayed, timeline, .. } => {
-            (received.saturating_sub(*replayed), format!("timeline {timeline}, position {}", lsn(*received)))
-        }
+        Log::Wal {
+            received,
+            replayed,
+            timeline,
+            ..
+        } => (
+            received.saturating_sub(*replayed),
+            format!("timeline {timeline}, position {}", lsn(*received)),
+        ),
         Log::Gtids { executed, received } => (executed.lacks(received), received.to_string()),
         Log::Offsets(offsets) => (0, format!("offset {}", offsets.current.offset)),
     };
@@ -173,14 +241,21 @@ fn standing(case: Case<'_>, new: &str, candidate: &ReportedState) -> String {
         (WriteRole::Fenced, _) => "follows no server and accepts no writes".to_owned(),
         (WriteRole::Standby, 0) => "has replayed everything it received".to_owned(),
         (WriteRole::Standby, _) => {
-            format!("has yet to replay {} that it received", amount(waiting, case.op().unit()))
+            format!(
+                "has yet to replay {} that it received",
+                amount(waiting, case.op().unit())
+            )
         }
     };
     let commit = candidate
         .last_commit
         .map(|age| format!("; its last commit is {} old", show_span(whole_seconds(age))));
     let stalled = candidate.stalled.as_ref().map(|why| format!("; {why}"));
-    format!("{new} {state} ({position}){}{}.", commit.unwrap_or_default(), stalled.unwrap_or_default())
+    format!(
+        "{new} {state} ({position}){}{}.",
+        commit.unwrap_or_default(),
+        stalled.unwrap_or_default()
+    )
 }
 
 /// The result that a move to another server would have, considering only the reachable servers.

@@ -1,5 +1,5 @@
-//! Whether the writer could be moved now: the verdict of a move to each region, and the problems that a failover would
-//! have.
+//! Whether the writer could be moved now: the verdict of a move to each region, and the problems
+//! that a failover would have.
 
 use std::time::Duration;
 
@@ -25,12 +25,14 @@ impl Stream {
         let timeout = show_span(self.timeout);
         let defect = if self.timeout.is_zero() {
             let what = format!(
-                "{name} never gives up on a silent writer, so an operator is asked each time: {setting} is 0 there"
+                "{name} never gives up on a silent writer, so an operator is asked each time: \
+                 {setting} is 0 there"
             );
             Defect::new(Concern::Readiness, what)
         } else if self.timeout > TIMEOUT_ADVISED {
             let what = format!(
-                "a promotion past a writer that falls silent waits until {name} gives up on it, for up to {timeout}: {setting}"
+                "a promotion past a writer that falls silent waits until {name} gives up on it, \
+                 for up to {timeout}: {setting}"
             );
             Defect::new(Concern::Note, what)
         } else {
@@ -47,21 +49,40 @@ impl Defect {
             "{name} replays the log {} late, and a promotion waits for it: {setting}",
             show_span(delay)
         );
-        (!delay.is_zero())
-            .then(|| Self::new(if delay > DELAY_MAX { Concern::Readiness } else { Concern::Note }, what))
+        (!delay.is_zero()).then(|| {
+            Self::new(
+                if delay > DELAY_MAX {
+                    Concern::Readiness
+                } else {
+                    Concern::Note
+                },
+                what,
+            )
+        })
     }
 }
 
 /// Everything that would stop a move, and what a move would leave behind.
 ///
-/// `earlier` was taken shortly before `snapshot`. Lag is measured against it, so that what a busy writer commits
-/// between two queries does not count.
-pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Vec<ReadinessFinding> {
+/// `earlier` was taken shortly before `snapshot`. Lag is measured against it, so that what a busy
+/// writer commits between two queries does not count.
+pub fn readiness(
+    snapshot: &Snapshot,
+    earlier: &Snapshot,
+    op: &DatabaseOp,
+) -> Vec<ReadinessFinding> {
     let request = trial(op, snapshot);
-    let case = Case { snapshot, request: &request };
+    let case = Case {
+        snapshot,
+        request: &request,
+    };
     let mut found = Findings::default();
     for (id, absence) in snapshot.absent() {
-        found.add(ReadinessFinding::stops(format!("{} cannot be inspected: {}", case.name(id), absence.why)));
+        found.add(ReadinessFinding::stops(format!(
+            "{} cannot be inspected: {}",
+            case.name(id),
+            absence.why
+        )));
     }
     let writer = newest_primary(snapshot).filter(|(_, state)| state.role == WriteRole::Writer);
     if writer.is_none() && case.all_answer() {
@@ -69,13 +90,23 @@ pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Ve
     }
     let spans = op.spanning_patroni().is_some();
     if let Some(writer) = writer {
-        let concerns =
-            [Concern::Cluster, Concern::Access, Concern::Fence, Concern::Handover, Concern::Readiness];
-        found.refusals(case.defects(writer, &concerns[..if spans { 3 } else { 5 }]), true, None);
+        let concerns = [
+            Concern::Cluster,
+            Concern::Access,
+            Concern::Fence,
+            Concern::Handover,
+            Concern::Readiness,
+        ];
+        found.refusals(
+            case.defects(writer, &concerns[..if spans { 3 } else { 5 }]),
+            true,
+            None,
+        );
     }
     let writer_region = writer.map(|(id, _)| case.region(id));
-    for server @ (id, state) in
-        snapshot.reachable().filter(|(id, _)| writer.is_none_or(|(writer, _)| writer != *id))
+    for server @ (id, state) in snapshot
+        .reachable()
+        .filter(|(id, _)| writer.is_none_or(|(writer, _)| writer != *id))
     {
         let region = case.region(id);
         // The other servers of a region take over only if its candidate cannot.
@@ -102,7 +133,11 @@ pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Ve
         let stalled = if stops { None } else { state.stalled.as_ref() };
         let stalled = stalled.map(|why| format!("{} does not replicate: {why}", case.name(id)));
         for what in lag.into_iter().chain(stalled) {
-            found.add(ReadinessFinding { stops, to: to.clone(), ..ReadinessFinding::advice(what) });
+            found.add(ReadinessFinding {
+                stops,
+                to: to.clone(),
+                ..ReadinessFinding::advice(what)
+            });
         }
     }
     for server in snapshot.reachable() {
@@ -110,7 +145,12 @@ pub fn readiness(snapshot: &Snapshot, earlier: &Snapshot, op: &DatabaseOp) -> Ve
     }
     for id in 0..snapshot.declarations.len() {
         let notes = case.declaration(id).into_iter().flat_map(|it| &it.notes);
-        notes.for_each(|note| found.add(ReadinessFinding::advice(format!("{}: {note}", case.name(id)))));
+        notes.for_each(|note| {
+            found.add(ReadinessFinding::advice(format!(
+                "{}: {note}",
+                case.name(id)
+            )))
+        });
     }
     if let Some(what) = left_standbys(case, writer) {
         found.add(ReadinessFinding::advice(what));
@@ -124,7 +164,10 @@ pub(super) fn trial<'a>(op: &'a DatabaseOp, snapshot: &Snapshot) -> Request<'a> 
         op,
         act: Act::Apply,
         key: "",
-        token: Token { epoch: u64::MAX, index: u64::MAX },
+        token: Token {
+            epoch: u64::MAX,
+            index: u64::MAX,
+        },
         approval: Approval::None,
         began: snapshot.at,
         done: &[],
@@ -132,21 +175,42 @@ pub(super) fn trial<'a>(op: &'a DatabaseOp, snapshot: &Snapshot) -> Request<'a> 
     }
 }
 
-/// The server of a region that an execution would choose now: the first standby that replicates and can be promoted.
+/// The server of a region that an execution would choose now: the first standby that replicates and
+/// can be promoted.
 pub(super) fn candidate(case: Case<'_>, region: &str) -> Option<ServerId> {
-    let servers = case.snapshot.reachable().filter(|(id, _)| case.region(*id) == region);
+    let servers = case
+        .snapshot
+        .reachable()
+        .filter(|(id, _)| case.region(*id) == region);
     let rank = |(id, state): &Reachable<'_>| {
-        let is_unfit = state.defects.iter().any(|defect| defect.concern == Concern::Promotion);
-        (state.is_primary(), is_unfit, state.profile.is_last_choice, state.stalled.is_some(), *id)
+        let is_unfit = state
+            .defects
+            .iter()
+            .any(|defect| defect.concern == Concern::Promotion);
+        (
+            state.is_primary(),
+            is_unfit,
+            state.profile.is_last_choice,
+            state.stalled.is_some(),
+            *id,
+        )
     };
     servers.min_by_key(rank).map(|(id, _)| id)
 }
 
 /// The verdict of a move to this server.
 pub(super) fn move_to(snapshot: &Snapshot, op: &DatabaseOp, id: ServerId) -> AttemptVerdict {
-    let mut op = DatabaseOp { role: DatabaseRole::Writer, region: op.nodes[id].region.clone(), ..op.clone() };
+    let mut op = DatabaseOp {
+        role: DatabaseRole::Writer,
+        region: op.nodes[id].region.clone(),
+        ..op.clone()
+    };
     let mut snapshot = snapshot.clone();
-    let first = op.nodes.iter().position(|node| node.region == op.region).unwrap_or(id);
+    let first = op
+        .nodes
+        .iter()
+        .position(|node| node.region == op.region)
+        .unwrap_or(id);
     op.nodes.swap(first, id);
     snapshot.servers.swap(first, id);
     assess(&snapshot, &trial(&op, &snapshot))
@@ -155,37 +219,59 @@ pub(super) fn move_to(snapshot: &Snapshot, op: &DatabaseOp, id: ServerId) -> Att
 fn lag(case: Case<'_>, (id, standby): Reachable<'_>, writer: &Log) -> Option<String> {
     let op = case.op();
     let behind = writer.position().saturating_sub(standby.log.position());
-    let size =
-        if op.unit() == LagUnit::Bytes { Lag::Bytes(behind).to_string() } else { amount(behind, op.unit()) };
+    let size = if op.unit() == LagUnit::Bytes {
+        Lag::Bytes(behind).to_string()
+    } else {
+        amount(behind, op.unit())
+    };
     (!standby.is_primary() && behind > op.maximum_lag.log).then(|| {
         format!(
-            "{} is {size} behind: if the writer were lost now, an operator would be asked (maximum_lag_on_failover)",
+            "{} is {size} behind: if the writer were lost now, an operator would be asked \
+             (maximum_lag_on_failover)",
             case.name(id)
         )
     })
 }
 
-/// The finding if a standby would have no synchronous standby of its own after the loss of a region.
-fn without_region(case: Case<'_>, own @ (id, state): Reachable<'_>, lost: &str) -> Option<ReadinessFinding> {
+/// The finding if a standby would have no synchronous standby of its own after the loss of a
+/// region.
+fn without_region(
+    case: Case<'_>,
+    own @ (id, state): Reachable<'_>,
+    lost: &str,
+) -> Option<ReadinessFinding> {
     let waits = state.profile.synchronous.as_ref()?;
     let op = case.op();
-    let left = case.followers(own, false).into_iter().filter(|((other, _), _)| case.region(*other) != lost);
+    let left = case
+        .followers(own, false)
+        .into_iter()
+        .filter(|((other, _), _)| case.region(*other) != lost);
     if waits.is_met_with(&left.map(|(_, name)| name).collect::<Vec<_>>()) {
         return None;
     }
-    let alone = format!("if {lost} is lost, {} has no synchronous standby", case.name(id));
+    let alone = format!(
+        "if {lost} is lost, {} has no synchronous standby",
+        case.name(id)
+    );
     if waits.can_change {
-        let what = format!("{alone}, and commits alone only after an approval (without_synchronous_standby)");
+        let what = format!(
+            "{alone}, and commits alone only after an approval (without_synchronous_standby)"
+        );
         return (!op.may_commit_alone).then(|| ReadinessFinding::advice(what));
     }
     let user = op.nodes[id].target.user.replace('"', "\"\"");
-    let what = format!("{alone}, and its commits wait until an operator changes synchronous_standby_names");
+    let what = format!(
+        "{alone}, and its commits wait until an operator changes synchronous_standby_names"
+    );
     let defect = Defect::new(Concern::Note, what).fix_on_writer(format!(
         "GRANT ALTER SYSTEM ON PARAMETER synchronous_standby_names TO \"{user}\"; \
          GRANT EXECUTE ON FUNCTION pg_reload_conf() TO \"{user}\";"
     ));
     let ChangeRefusal { what, fix, .. } = case.refusal(id, &defect);
-    Some(ReadinessFinding { stops: op.may_commit_alone, ..ReadinessFinding::advice(what).with_fix(fix) })
+    Some(ReadinessFinding {
+        stops: op.may_commit_alone,
+        ..ReadinessFinding::advice(what).with_fix(fix)
+    })
 }
 
 /// The standbys that a move leaves at the old writer.
@@ -195,24 +281,44 @@ fn left_standbys(case: Case<'_>, writer: Option<Reachable<'_>>) -> Option<String
     let is_repointed = op.spanning_patroni().is_some()
         || op.provider.is_some()
         || op.redis
-        || op.mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
+        || op
+            .mysql
+            .as_ref()
+            .is_some_and(|mysql| mysql.replication.is_some());
     let direct = case.others(writer).filter(|(_, state)| {
-        !state.is_primary() && case.snapshot.upstream(state).is_none_or(|(upstream, _)| upstream == writer)
+        !state.is_primary()
+            && case
+                .snapshot
+                .upstream(state)
+                .is_none_or(|(upstream, _)| upstream == writer)
     });
-    let is_repointed = is_repointed || direct.clone().all(|(_, state)| state.profile.rejoins_as.is_some());
+    let is_repointed = is_repointed
+        || direct
+            .clone()
+            .all(|(_, state)| state.profile.rejoins_as.is_some());
     let names: Vec<String> = direct.map(|(id, _)| case.name(id)).collect();
     if op.cloud.is_some() {
-        let advice = "after the promotion of one of them, the others must be replaced by new replicas";
-        return (names.len() > 1)
-            .then(|| format!("{} replicate from {}: {advice}", names.join(" and "), case.name(writer)));
+        let advice =
+            "after the promotion of one of them, the others must be replaced by new replicas";
+        return (names.len() > 1).then(|| {
+            format!(
+                "{} replicate from {}: {advice}",
+                names.join(" and "),
+                case.name(writer)
+            )
+        });
     }
     (!is_repointed && names.len() > 1).then(|| {
         format!(
-            "{} replicate from {}: after a move to one of them the other standbys cannot follow the new writer until \
-             you or a `role: standby` stage repoint them{}",
+            "{} replicate from {}: after a move to one of them the other standbys cannot follow \
+             the new writer until you or a `role: standby` stage repoint them{}",
             names.join(" and "),
             case.name(writer),
-            if op.mysql.is_some() { "" } else { ", and may need pg_rewind" }
+            if op.mysql.is_some() {
+                ""
+            } else {
+                ", and may need pg_rewind"
+            }
         )
     })
 }
@@ -243,7 +349,8 @@ impl Findings {
         }
     }
 
-    /// What a comparison with the other servers finds about a standby as the next writer. `stops`: a move would choose it.
+    /// What a comparison with the other servers finds about a standby as the next writer. `stops`:
+    /// a move would choose it.
     fn compare(
         &mut self,
         case: Case<'_>,
@@ -256,19 +363,33 @@ impl Findings {
             if matches!(defect.concern, Concern::Unfit | Concern::Note) {
                 let is_unfit = defect.concern == Concern::Unfit;
                 let unfit_target = if is_unfit { to.clone() } else { None };
-                self.refusals(vec![case.refusal(id, &defect)], stops && is_unfit, unfit_target);
+                self.refusals(
+                    vec![case.refusal(id, &defect)],
+                    stops && is_unfit,
+                    unfit_target,
+                );
             }
         }
         if !stops {
             return;
         }
-        for defect in writer.into_iter().flat_map(|writer| case.lost_with_role(writer, own)) {
-            self.refusals(vec![case.refusal(id, &defect)], defect.concern != Concern::Note, to.clone());
+        for defect in writer
+            .into_iter()
+            .flat_map(|writer| case.lost_with_role(writer, own))
+        {
+            self.refusals(
+                vec![case.refusal(id, &defect)],
+                defect.concern != Concern::Note,
+                to.clone(),
+            );
         }
-        let unable =
-            case.others(id).filter_map(|other| Some(case.refusal(other.0, &case.cannot_follow(other, own)?)));
+        let unable = case
+            .others(id)
+            .filter_map(|other| Some(case.refusal(other.0, &case.cannot_follow(other, own)?)));
         self.refusals(unable.collect(), true, to.clone());
-        if let Some(finding) = writer.and_then(|(writer, _)| without_region(case, own, case.region(writer))) {
+        if let Some(finding) =
+            writer.and_then(|(writer, _)| without_region(case, own, case.region(writer)))
+        {
             self.add(ReadinessFinding { to, ..finding });
         }
     }
@@ -284,6 +405,9 @@ impl Findings {
             | AttemptVerdict::Unreachable(why)
             | AttemptVerdict::Stale(why) => why,
         };
-        self.add(ReadinessFinding { to, ..ReadinessFinding::stops(what) });
+        self.add(ReadinessFinding {
+            to,
+            ..ReadinessFinding::stops(what)
+        });
     }
 }

@@ -1,8 +1,8 @@
 //! Role `standby`: makes one server follow the writer, by the cheapest safe method.
 //!
-//! Every product's rejoin runs in a [`Course`], and can be interrupted anywhere. A server whose data
-//! will be replaced is first *detached*: restarted as a standby of no server. Its commits cannot change after that, so
-//! the count that decides on approval and saving is final.
+//! Every product's rejoin runs in a [`Course`], and can be interrupted anywhere. A server whose
+//! data will be replaced is first *detached*: restarted as a standby of no server. Its commits
+//! cannot change after that, so the count that decides on approval and saving is final.
 
 mod course;
 pub mod gtids;
@@ -36,7 +36,8 @@ pub enum Installation {
 pub enum Lineage {
     /// The logs are equal up to the fork, or up to the end of the server's log if that comes first.
     Shared(Kinship),
-    /// The server has log that was never in the writer's history, even if the timelines have the same numbers.
+    /// The server has log that was never in the writer's history, even if the timelines have the
+    /// same numbers.
     Differs,
     /// One of them no longer has the log file to compare.
     Unknown,
@@ -96,18 +97,24 @@ pub enum Next {
     Replace(Replacement),
 }
 
-/// The writer that the server must follow. The caller asks again after it has stopped the server, immediately before it
-/// changes any data.
+/// The writer that the server must follow. The caller asks again after it has stopped the server,
+/// immediately before it changes any data.
 ///
 /// # Errors
 /// The server accepts writes, or no other server is the undisputed writer.
-pub fn source(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Result<ServerId, AttemptVerdict> {
+pub fn source(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    id: ServerId,
+) -> Result<ServerId, AttemptVerdict> {
     let case = Case { snapshot, request };
     let name = case.name(id);
     let own = snapshot.state(id);
     let refuse = |why: String| Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
-    let writers: Vec<Reachable<'_>> =
-        case.others(id).filter(|(_, state)| state.role == WriteRole::Writer).collect();
+    let writers: Vec<Reachable<'_>> = case
+        .others(id)
+        .filter(|(_, state)| state.role == WriteRole::Writer)
+        .collect();
     if own.is_some_and(|own| own.role == WriteRole::Writer) {
         return if writers.is_empty() {
             Err(AttemptVerdict::refuse(
@@ -115,31 +122,50 @@ pub fn source(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
                 RetryAdvice::Never,
             ))
         } else {
-            refuse(format!("{name} accepts writes: fence it first, with a `role: reader` stage"))
+            refuse(format!(
+                "{name} accepts writes: fence it first, with a `role: reader` stage"
+            ))
         };
     }
     let [(writer, state)] = writers[..] else {
         return refuse(match writers.len() {
-            0 => format!("no server that answers accepts writes, so {name} has no writer to follow"),
-            _ => format!("several servers accept writes: fence all but one before {name} follows it"),
+            0 => {
+                format!("no server that answers accepts writes, so {name} has no writer to follow")
+            }
+            _ => {
+                format!("several servers accept writes: fence all but one before {name} follows it")
+            }
         });
     };
     let writer_name = case.name(writer);
-    let is_replaced = case.op().promoted.is_some_and(|promotion| state.predates(promotion))
-        || snapshot.reachable().any(|(_, other)| by_promotion(other, state).is_gt());
+    let is_replaced = case
+        .op()
+        .promoted
+        .is_some_and(|promotion| state.predates(promotion))
+        || snapshot
+            .reachable()
+            .any(|(_, other)| by_promotion(other, state).is_gt());
     if is_replaced {
-        return refuse(format!("{writer_name} accepts writes, but a later promotion has replaced it"));
+        return refuse(format!(
+            "{writer_name} accepts writes, but a later promotion has replaced it"
+        ));
     }
-    // The attempt that has waited for a synchronous standby locks the writer as soon as that standby streams.
-    let is_verifying =
-        state.record.as_ref().is_some_and(|record| !record.is_fence() && record.notes.awaits_standby)
-            && own.and_then(|own| snapshot.upstream(own)).is_some_and(|(upstream, _)| upstream == writer);
+    // The attempt that has waited for a synchronous standby locks the writer as soon as that
+    // standby streams.
+    let is_verifying = state
+        .record
+        .as_ref()
+        .is_some_and(|record| !record.is_fence() && record.notes.awaits_standby)
+        && own
+            .and_then(|own| snapshot.upstream(own))
+            .is_some_and(|(upstream, _)| upstream == writer);
     if (state.busy && !is_verifying) || state.has_unfinished_fence() {
         return refuse(format!("the writer is being moved away from {writer_name}"));
     }
     if own.is_some_and(|own| system(own) != system(state)) {
-        let why =
-            format!("{name} holds another database than {writer_name}: their system identifiers differ");
+        let why = format!(
+            "{name} holds another database than {writer_name}: their system identifiers differ"
+        );
         return Err(AttemptVerdict::refuse(why, RetryAdvice::Never));
     }
     Ok(writer)
@@ -148,7 +174,11 @@ pub fn source(snapshot: &Snapshot, request: &Request<'_>, id: ServerId) -> Resul
 /// The reason for waiting for a server that runs.
 fn await_answer(case: Case<'_>, id: ServerId) -> String {
     let absence = case.snapshot.absent().find(|(absent, _)| *absent == id);
-    format!("{} runs, but does not answer: {}", case.name(id), absence.map_or("", |(_, it)| &it.why))
+    format!(
+        "{} runs, but does not answer: {}",
+        case.name(id),
+        absence.map_or("", |(_, it)| &it.why)
+    )
 }
 
 fn system(state: &ReportedState) -> Option<u64> {
@@ -159,27 +189,49 @@ fn system(state: &ReportedState) -> Option<u64> {
 }
 
 /// The next step, as far as it does not depend on a [`Comparison`].
-pub fn next(snapshot: &Snapshot, id: ServerId, writer: ServerId, installation: Installation) -> Next {
+pub fn next(
+    snapshot: &Snapshot,
+    id: ServerId,
+    writer: ServerId,
+    installation: Installation,
+) -> Next {
     match (installation, snapshot.state(id), snapshot.state(writer)) {
         (Installation::StoppedStandby, ..) => Next::Start,
         (Installation::StoppedPrimary, ..) => Next::StartDetached,
         (Installation::Running, Some(own), Some(state)) => {
-            // A standby that has diverged connects too, briefly and again and again, but never replays the promotion.
-            // One that is ahead of a restored writer has that promotion, and would seem to have caught up.
-            let follows = snapshot.chain((id, own)).any(|(upstream, _)| upstream == writer)
+            // A standby that has diverged connects too, briefly and again and again, but never
+            // replays the promotion. One that is ahead of a restored writer has that promotion, and
+            // would seem to have caught up.
+            let follows = snapshot
+                .chain((id, own))
+                .any(|(upstream, _)| upstream == writer)
                 && own.timeline() == state.timeline()
                 && own.promotion() == state.promotion()
                 && own.log.position() <= state.log.position();
-            if follows { Next::CatchUp } else { Next::Compare }
+            if follows {
+                Next::CatchUp
+            } else {
+                Next::Compare
+            }
         }
         (Installation::Running, ..) => Next::AwaitAnswer,
     }
 }
 
-/// What the server's commits are counted against; `None` if no recorded promotion has replaced its history.
-pub fn cut(snapshot: &Snapshot, request: &Request<'_>, id: ServerId, writer: ServerId) -> Option<TookOver> {
+/// What the server's commits are counted against; `None` if no recorded promotion has replaced its
+/// history.
+pub fn cut(
+    snapshot: &Snapshot,
+    request: &Request<'_>,
+    id: ServerId,
+    writer: ServerId,
+) -> Option<TookOver> {
     let writer = (writer, snapshot.state(writer)?);
-    fencing::cut(Case { snapshot, request }, snapshot.state(id)?, Some(writer))
+    fencing::cut(
+        Case { snapshot, request },
+        snapshot.state(id)?,
+        Some(writer),
+    )
 }
 
 /// The next step for a server that runs and does not follow the writer.
@@ -206,23 +258,42 @@ pub fn method(
         Lineage::Shared(Kinship::ForkedAt(fork)) if !own.is_primary() && end <= fork => {
             return Ok(Next::Repoint);
         }
-        // A primary that ends before the fork writes other log there when it stops, which a rewind would not notice.
-        Lineage::Shared(Kinship::ForkedAt(fork)) if end >= fork && comparison.can_rewind => Method::Rewind,
+        // A primary that ends before the fork writes other log there when it stops, which a rewind
+        // would not notice.
+        Lineage::Shared(Kinship::ForkedAt(fork)) if end >= fork && comparison.can_rewind => {
+            Method::Rewind
+        }
         Lineage::Shared(_) | Lineage::Differs | Lineage::Unknown => Method::Copy,
     };
-    let has_only_fallen_behind =
-        !own.is_primary() && by_promotion(own, state).is_eq() && surplus(own, state) == Surplus::None;
-    let lost =
-        comparison.counted.unwrap_or(Counted { transactions: 0, bytes: None, exact: has_only_fallen_behind });
+    let has_only_fallen_behind = !own.is_primary()
+        && by_promotion(own, state).is_eq()
+        && surplus(own, state) == Surplus::None;
+    let lost = comparison.counted.unwrap_or(Counted {
+        transactions: 0,
+        bytes: None,
+        exact: has_only_fallen_behind,
+    });
     // Transaction ids mean nothing across different histories.
-    let lost = Counted { exact: lost.exact && comparison.lineage != Lineage::Differs, ..lost };
+    let lost = Counted {
+        exact: lost.exact && comparison.lineage != Lineage::Differs,
+        ..lost
+    };
     approved(case, (id, writer), lost, policy)?;
-    let replacement = Replacement { method, is_compared: comparison.lineage != Lineage::Unknown, lost };
-    Ok(if comparison.is_detached { Next::Replace(replacement) } else { Next::Detach(replacement) })
+    let replacement = Replacement {
+        method,
+        is_compared: comparison.lineage != Lineage::Unknown,
+        lost,
+    };
+    Ok(if comparison.is_detached {
+        Next::Replace(replacement)
+    } else {
+        Next::Detach(replacement)
+    })
 }
 
-/// The next step for a server that a rewind separates from the writer. A standby fetches its last log file again whenever
-/// it connects, so even equal logs prove nothing, and a restart may replay the writer's log over its own commits.
+/// The next step for a server that a rewind separates from the writer. A standby fetches its last
+/// log file again whenever it connects, so even equal logs prove nothing, and a restart may replay
+/// the writer's log over its own commits.
 fn after_rewind(
     case: Case<'_>,
     (id, own): Reachable<'_>,
@@ -235,19 +306,31 @@ fn after_rewind(
         bytes: None,
         exact: false,
     };
-    let hazards = vec![Hazard::Discards { server: case.address(id), commits: None }];
+    let hazards = vec![Hazard::Discards {
+        server: case.address(id),
+        commits: None,
+    }];
     if !own.is_primary() && !comparison.is_detached && case.needs_approval(&hazards) {
         let name = case.name(id);
         let writer = case.name(writer);
         let question = format!(
-            "{name} may have commits that {writer} lacks, because the writer's log went backwards. Its data directory is \
-             saved, but may not show them after a restart, so dump what you need while {name} runs. Rebuild {name}?"
+            "{name} may have commits that {writer} lacks, because the writer's log went backwards. \
+             Its data directory is saved, but may not show them after a restart, so dump what you \
+             need while {name} runs. Rebuild {name}?"
         );
         return Err(AttemptVerdict::Ask { question, hazards });
     }
     approved(case, (id, writer), lost, policy)?;
-    let replacement = Replacement { method: Method::Copy, is_compared: false, lost };
-    Ok(if own.is_primary() { Next::Detach(replacement) } else { Next::Replace(replacement) })
+    let replacement = Replacement {
+        method: Method::Copy,
+        is_compared: false,
+        lost,
+    };
+    Ok(if own.is_primary() {
+        Next::Detach(replacement)
+    } else {
+        Next::Replace(replacement)
+    })
 }
 
 /// Asks an operator before a server gives up commits, unless that is approved or waived.
@@ -257,14 +340,16 @@ fn approved(
     lost: Counted,
     policy: LostCommits,
 ) -> Result<(), AttemptVerdict> {
-    let hazards =
-        vec![Hazard::Discards { server: case.address(id), commits: lost.exact.then_some(lost.transactions) }];
+    let hazards = vec![Hazard::Discards {
+        server: case.address(id),
+        commits: lost.exact.then_some(lost.transactions),
+    }];
     if !lost.is_nothing() && policy == LostCommits::Ask && case.needs_approval(&hazards) {
         let name = case.name(id);
         let writer = case.name(writer);
         let question = format!(
-            "{name} has {} that {writer} lacks. To follow {writer}, it must give them up. Its data directory is saved \
-             first, so that you can still read them. Make {name} a standby?",
+            "{name} has {} that {writer} lacks. To follow {writer}, it must give them up. Its data \
+             directory is saved first, so that you can still read them. Make {name} a standby?",
             lost.quantity()
         );
         return Err(AttemptVerdict::Ask { question, hazards });

@@ -5,7 +5,9 @@ use std::cmp::Reverse;
 use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Approval, DatabaseOp, Hazard, RetryAdvice, Statement};
 
-use super::snapshot::{Absence, Concern, Defect, Reachable, ReportedState, ServerId, Snapshot, WriteRole};
+use super::snapshot::{
+    Absence, Concern, Defect, Reachable, ReportedState, ServerId, Snapshot, WriteRole,
+};
 use super::verdict::{AttemptVerdict, ChangeRefusal, Step};
 use crate::fence_record::FenceRecord;
 use crate::provider_declaration::{Declaration, ProviderChange};
@@ -49,14 +51,20 @@ impl<'a> Case<'a> {
 
     /// What operators call a server.
     pub fn name(self, id: ServerId) -> String {
-        if self.op().patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions) {
+        if self
+            .op()
+            .patroni
+            .as_ref()
+            .is_some_and(|patroni| !patroni.spans_regions)
+        {
             self.region(id).to_owned()
         } else {
             self.op().name_of(&self.op().nodes[id])
         }
     }
 
-    /// The name of a server in hazards. Under Patroni this is the region, because any of its servers may be the leader.
+    /// The name of a server in hazards. Under Patroni this is the region, because any of its
+    /// servers may be the leader.
     pub fn address(self, id: ServerId) -> String {
         match self.op().patroni {
             Some(_) => self.region(id).to_owned(),
@@ -80,21 +88,30 @@ impl<'a> Case<'a> {
 
     /// All other servers that answer.
     pub fn others(self, id: ServerId) -> impl Iterator<Item = Reachable<'a>> + Clone {
-        self.snapshot.reachable().filter(move |(other, _)| *other != id)
+        self.snapshot
+            .reachable()
+            .filter(move |(other, _)| *other != id)
     }
 
-    /// The server to promote: the one that the plan has fixed, or the one that Patroni has chosen in the region.
+    /// The server to promote: the one that the plan has fixed, or the one that Patroni has chosen
+    /// in the region.
     pub fn candidate(self) -> Result<Reachable<'a>, AttemptVerdict> {
         let op = self.op();
-        let is_meant =
-            |id: ServerId| self.is_own(id) && (op.patroni.is_some() || op.candidate() == Some(&op.nodes[id]));
+        let is_meant = |id: ServerId| {
+            self.is_own(id) && (op.patroni.is_some() || op.candidate() == Some(&op.nodes[id]))
+        };
         if let Some((id, absence)) = self.snapshot.absent().find(|(id, _)| is_meant(*id)) {
             return Err(self.unreachable(id, absence));
         }
         let answering = self.snapshot.reachable().filter(|(id, _)| is_meant(*id));
         answering
             .max_by_key(|(id, state)| {
-                (state.is_primary(), state.timeline(), state.log.position(), Reverse(*id))
+                (
+                    state.is_primary(),
+                    state.timeline(),
+                    state.log.position(),
+                    Reverse(*id),
+                )
             })
             .ok_or_else(|| {
                 AttemptVerdict::refuse(
@@ -117,44 +134,63 @@ impl<'a> Case<'a> {
     /// Whether the daemon has recorded a writer that came after this server's history.
     pub fn is_outdated(self, state: &ReportedState) -> bool {
         let op = self.op();
-        op.promoted.is_some_and(|promotion| state.predates(promotion))
+        op.promoted
+            .is_some_and(|promotion| state.predates(promotion))
             || op.writer_log.as_ref().is_some_and(|log| {
                 let claims_role = state.role == WriteRole::Writer || self.has_fenced_writer(state);
                 log.timeline > state.timeline()
-                    || (claims_role && log.timeline == state.timeline() && log.is_of_other_than(&state.names))
+                    || (claims_role
+                        && log.timeline == state.timeline()
+                        && log.is_of_other_than(&state.names))
             })
     }
 
     /// Whether an operator has yet to accept any of these hazards.
     pub fn needs_approval(self, hazards: &[Hazard]) -> bool {
-        !hazards.iter().all(|hazard| self.request.approval.covers(hazard))
+        !hazards
+            .iter()
+            .all(|hazard| self.request.approval.covers(hazard))
     }
 
     /// The defects of a server with any of these concerns.
     pub fn defects(self, (id, state): Reachable<'_>, concerns: &[Concern]) -> Vec<ChangeRefusal> {
-        let defects = state.defects.iter().filter(|defect| concerns.contains(&defect.concern));
+        let defects = state
+            .defects
+            .iter()
+            .filter(|defect| concerns.contains(&defect.concern));
         defects.map(|defect| self.refusal(id, defect)).collect()
     }
 
     /// A defect of a server, with the server on which to fix it.
     pub fn refusal(self, id: ServerId, defect: &Defect) -> ChangeRefusal {
         let op = self.op();
-        let writer =
-            if defect.fix_on_writer { crate::compare_histories::newest_primary(self.snapshot) } else { None };
+        let writer = if defect.fix_on_writer {
+            crate::compare_histories::newest_primary(self.snapshot)
+        } else {
+            None
+        };
         let at = &op.nodes[writer.map_or(id, |(writer, _)| writer)];
         let statement = |sql: &String| Statement {
             region: at.region.clone(),
             address: at.target.address.to_string(),
             // A privilege may concern this server's own database.
-            database: if op.mysql.is_some() { String::new() } else { op.nodes[id].target.database.clone() },
+            database: if op.mysql.is_some() {
+                String::new()
+            } else {
+                op.nodes[id].target.database.clone()
+            },
             sql: sql.clone(),
             redis: op.redis,
         };
-        let on_subscribers =
-            defect.fix_on_subscribers.iter().map(|sql| Statement::on_subscribers(&at.target.database, sql));
+        let on_subscribers = defect
+            .fix_on_subscribers
+            .iter()
+            .map(|sql| Statement::on_subscribers(&at.target.database, sql));
         ChangeRefusal {
             what: defect.what.clone(),
-            fix: on_subscribers.chain(defect.fix.iter().map(statement)).collect(),
+            fix: on_subscribers
+                .chain(defect.fix.iter().map(statement))
+                .collect(),
             retry: defect.retry,
         }
     }
@@ -162,12 +198,21 @@ impl<'a> Case<'a> {
 
 /// Refuses if the list is not empty.
 pub(super) fn none_of(refusals: Vec<ChangeRefusal>) -> Result<(), AttemptVerdict> {
-    if refusals.is_empty() { Ok(()) } else { Err(AttemptVerdict::Refuse(refusals)) }
+    if refusals.is_empty() {
+        Ok(())
+    } else {
+        Err(AttemptVerdict::Refuse(refusals))
+    }
 }
 
 impl Case<'_> {
-    /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none is known.
-    pub fn detachment(self, standby: Reachable<'_>, primary: ServerId) -> Option<(ServerId, String)> {
+    /// The standby at which the log of `primary` fails to reach `standby`, and why; `None` if none
+    /// is known.
+    pub fn detachment(
+        self,
+        standby: Reachable<'_>,
+        primary: ServerId,
+    ) -> Option<(ServerId, String)> {
         let mut chain = self.snapshot.chain(standby);
         if let Some(stalled) = chain.find_map(|(id, state)| Some((id, state.stalled.clone()?))) {
             return Some(stalled);
@@ -180,37 +225,53 @@ impl Case<'_> {
 
     /// Whether this execution has fenced a primary while it was the current writer.
     pub fn has_fenced_writer(self, state: &ReportedState) -> bool {
-        let fence = state.record.as_ref().filter(|record| record.is_fence() && self.wrote(record));
+        let fence = state
+            .record
+            .as_ref()
+            .filter(|record| record.is_fence() && self.wrote(record));
         state.is_primary() && fence.is_some_and(|fence| fence.notes.was_writer != Some(false))
     }
 
-    /// Whether the newest record of a server is the fence of a move whose end this execution cannot know.
+    /// Whether the newest record of a server is the fence of a move whose end this execution cannot
+    /// know.
     pub fn has_foreign_fence(self, state: &ReportedState) -> bool {
         let fence = state.record.as_ref().filter(|record| record.is_fence());
         fence.is_some_and(|fence| !self.wrote(fence) || fence.notes.was_writer == Some(false))
     }
 
-    /// Whether a server that does not answer, and is not in `region`, was the last one that the daemon saw accept writes.
+    /// Whether a server that does not answer, and is not in `region`, was the last one that the
+    /// daemon saw accept writes.
     pub fn has_lost_writer_outside(self, region: &str) -> bool {
-        let Some(last) = self.op().writer_log.as_ref().and_then(|log| log.server()) else { return false };
+        let Some(last) = self.op().writer_log.as_ref().and_then(|log| log.server()) else {
+            return false;
+        };
         // An operation reorders the servers of its own region.
         let may_be_last = |id: ServerId| {
             id == last
                 || (self.is_own(id)
-                    && self.op().nodes.get(last).is_some_and(|it| it.region == self.region(id)))
+                    && self
+                        .op()
+                        .nodes
+                        .get(last)
+                        .is_some_and(|it| it.region == self.region(id)))
         };
-        self.snapshot.absent().any(|(id, _)| self.region(id) != region && may_be_last(id))
+        self.snapshot
+            .absent()
+            .any(|(id, _)| self.region(id) != region && may_be_last(id))
     }
 
-    /// Whether a server accepts writes while the daemon knows of another writer, and no promotion decides between them.
+    /// Whether a server accepts writes while the daemon knows of another writer, and no promotion
+    /// decides between them.
     pub fn is_usurper(self, (id, state): Reachable<'_>) -> bool {
         let is_recorded = state.record.as_ref().is_some_and(|record| {
-            !record.is_fence() && record.region == self.region(id) && record.timeline == state.timeline()
+            !record.is_fence()
+                && record.region == self.region(id)
+                && record.timeline == state.timeline()
         });
         let knows_another = self.op().writer_log.as_ref().is_some_and(|log| {
             if is_recorded {
-                // The server that this promotion replaced is no reason for doubt, but a server that has accepted writes
-                // since then is.
+                // The server that this promotion replaced is no reason for doubt, but a server that
+                // has accepted writes since then is.
                 log.has_rival() && log.was_rewound()
             } else {
                 {
@@ -225,21 +286,27 @@ impl Case<'_> {
         });
         // The checks miss a promoted server that becomes unreachable at once.
         let misses_promoted = state.record.as_ref().is_some_and(|record| {
-            let is_absent = self.snapshot.absent().any(|(absent, _)| self.region(absent) == record.region);
+            let is_absent = self
+                .snapshot
+                .absent()
+                .any(|(absent, _)| self.region(absent) == record.region);
             !record.is_fence() && record.region != self.region(id) && is_absent
         });
         state.role == WriteRole::Writer && (knows_another || misses_promoted)
     }
 
-    /// Whether a primary is the current writer, or was until this execution fenced it. If so, the servers that do not
-    /// answer are its standbys.
+    /// Whether a primary is the current writer, or was until this execution fenced it. If so, the
+    /// servers that do not answer are its standbys.
     pub fn is_current_writer(self, (id, state): Reachable<'_>) -> bool {
         let undisputed = self.all_answer()
-            || !(self.is_outdated(state) || self.has_foreign_fence(state) || self.is_usurper((id, state)));
+            || !(self.is_outdated(state)
+                || self.has_foreign_fence(state)
+                || self.is_usurper((id, state)));
         undisputed && (state.role == WriteRole::Writer || self.is_last_fenced((id, state)))
     }
 
-    /// Whether this execution has fenced a primary as the current writer, and no unreachable server has written since.
+    /// Whether this execution has fenced a primary as the current writer, and no unreachable server
+    /// has written since.
     pub fn is_last_fenced(self, (id, state): Reachable<'_>) -> bool {
         self.has_fenced_writer(state) && !self.has_lost_writer_outside(self.region(id))
     }
@@ -253,20 +320,36 @@ impl<'a> Case<'a> {
 
     /// That declaration, or why it cannot be changed.
     pub fn changeable(self, id: ServerId) -> Result<&'a Declaration, String> {
-        let declared = self.snapshot.declarations.get(id).ok_or("the provider was not asked")?.as_ref()?;
+        let declared = self
+            .snapshot
+            .declarations
+            .get(id)
+            .ok_or("the provider was not asked")?
+            .as_ref()?;
         declared.unchangeable.clone().map_or(Ok(declared), Err)
     }
 
     /// The step that has the provider fence a server, if that is needed and possible.
     pub fn provider_fence(self, id: ServerId, writer: Option<ServerId>) -> Option<Step> {
-        // A demotion that was overtaken by a forced promotion has left a source that the server must not follow.
-        let is_primary = self.snapshot.state(id).is_some_and(ReportedState::is_primary);
-        let own =
-            self.changeable(id).ok().filter(|own| own.is_primary() || (is_primary && !own.is_fenced()))?;
+        // A demotion that was overtaken by a forced promotion has left a source that the server
+        // must not follow.
+        let is_primary = self
+            .snapshot
+            .state(id)
+            .is_some_and(ReportedState::is_primary);
+        let own = self
+            .changeable(id)
+            .ok()
+            .filter(|own| own.is_primary() || (is_primary && !own.is_fenced()))?;
         // Any other name fences the server, so the writer's API need not answer.
-        let successor = writer.and_then(|writer| self.declaration(writer)).map(|it| &it.name);
-        let name =
-            own.peers.iter().filter(|peer| **peer != own.name).max_by_key(|peer| Some(*peer) == successor)?;
+        let successor = writer
+            .and_then(|writer| self.declaration(writer))
+            .map(|it| &it.name);
+        let name = own
+            .peers
+            .iter()
+            .filter(|peer| **peer != own.name)
+            .max_by_key(|peer| Some(*peer) == successor)?;
         Some(Step::Provider(id, ProviderChange::Fence(name.clone())))
     }
 }

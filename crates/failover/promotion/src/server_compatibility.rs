@@ -20,20 +20,28 @@ pub fn cannot_follow(
     let (values, mut fix): (Vec<_>, Vec<_>) = lower
         .map(|(own, theirs)| {
             (
-                format!("{} is {} there and {} on {writer}", own.name, own.value, theirs.value),
+                format!(
+                    "{} is {} there and {} on {writer}",
+                    own.name, own.value, theirs.value
+                ),
                 format!("ALTER SYSTEM SET {} = {};", own.name, theirs.value),
             )
         })
         .unzip();
     fix.push("SELECT pg_reload_conf();".to_owned());
-    let what = format!("{name} cannot start as a standby of {writer}: {}", values.join(", "));
+    let what = format!(
+        "{name} cannot start as a standby of {writer}: {}",
+        values.join(", ")
+    );
     (!values.is_empty()).then(|| Defect::new(Concern::Readiness, what).fix(fix))
 }
 
-/// The defect if a replica would evict keys or refuse writes as the writer, because its limit is lower than the writer's.
+/// The defect if a replica would evict keys or refuse writes as the writer, because its limit is
+/// lower than the writer's.
 fn cannot_hold(name: &str, own: RedisMemory, writers: Option<RedisMemory>) -> Option<Defect> {
     let limit = own.limit?;
-    // A cache is always at its limit, so without the writer's limit only a clear excess shows a difference.
+    // A cache is always at its limit, so without the writer's limit only a clear excess shows a
+    // difference.
     let (is_too_small, wanted) = match writers {
         Some(writers) if writers.limit.is_some_and(|writers| writers <= limit) => return None,
         Some(writers) => (own.used > limit - limit / 10, writers.limit.unwrap_or(0)),
@@ -46,23 +54,38 @@ fn cannot_hold(name: &str, own: RedisMemory, writers: Option<RedisMemory>) -> Op
         Defect::unfit(
             "maxmemory",
             format!(
-                "as the writer, {name} would evict keys or refuse writes: it holds {used}, and its maxmemory is {limit}"
+                "as the writer, {name} would evict keys or refuse writes: it holds {used}, and its \
+                 maxmemory is {limit}"
             ),
         )
     } else {
-        Defect::new(Concern::Note, format!("{name} has a lower maxmemory than the writer: {limit}"))
+        Defect::new(
+            Concern::Note,
+            format!("{name} has a lower maxmemory than the writer: {limit}"),
+        )
     };
-    Some(defect.fix([format!("CONFIG SET maxmemory {wanted};"), "CONFIG REWRITE;".to_owned()]))
+    Some(defect.fix([
+        format!("CONFIG SET maxmemory {wanted};"),
+        "CONFIG REWRITE;".to_owned(),
+    ]))
 }
 
 impl Case<'_> {
-    /// The defects of a server that is to become the writer, including those that only a comparison shows.
+    /// The defects of a server that is to become the writer, including those that only a comparison
+    /// shows.
     pub(super) fn defects_as_writer(self, (id, own): Reachable<'_>) -> Vec<Defect> {
-        let is_source =
-            |state: &ReportedState| state.role == WriteRole::Writer || self.has_fenced_writer(state);
-        let writers =
-            self.others(id).find(|(_, state)| is_source(state)).and_then(|(_, it)| it.profile.memory);
-        let memory = if own.role == WriteRole::Standby { own.profile.memory } else { None };
+        let is_source = |state: &ReportedState| {
+            state.role == WriteRole::Writer || self.has_fenced_writer(state)
+        };
+        let writers = self
+            .others(id)
+            .find(|(_, state)| is_source(state))
+            .and_then(|(_, it)| it.profile.memory);
+        let memory = if own.role == WriteRole::Standby {
+            own.profile.memory
+        } else {
+            None
+        };
         own.defects
             .iter()
             .cloned()
@@ -71,7 +94,11 @@ impl Case<'_> {
     }
 
     /// The defect if `standby` could not follow `writer`.
-    pub(super) fn cannot_follow(self, standby: Reachable<'_>, writer: Reachable<'_>) -> Option<Defect> {
+    pub(super) fn cannot_follow(
+        self,
+        standby: Reachable<'_>,
+        writer: Reachable<'_>,
+    ) -> Option<Defect> {
         cannot_follow(
             (&self.name(standby.0), &standby.1.profile.limits),
             (&self.name(writer.0), &writer.1.profile.limits),
@@ -87,9 +114,21 @@ mod tests {
     fn only_a_limit_below_the_writers_is_an_obstacle() {
         let memory = |used, limit| RedisMemory { used, limit };
         for (own, writers, concern) in [
-            (memory(200, Some(100)), Some(memory(200, Some(1000))), Some(Concern::Unfit)),
-            (memory(95, Some(100)), Some(memory(95, None)), Some(Concern::Unfit)),
-            (memory(50, Some(100)), Some(memory(50, Some(1000))), Some(Concern::Note)),
+            (
+                memory(200, Some(100)),
+                Some(memory(200, Some(1000))),
+                Some(Concern::Unfit),
+            ),
+            (
+                memory(95, Some(100)),
+                Some(memory(95, None)),
+                Some(Concern::Unfit),
+            ),
+            (
+                memory(50, Some(100)),
+                Some(memory(50, Some(1000))),
+                Some(Concern::Note),
+            ),
             (memory(105, Some(100)), Some(memory(100, Some(100))), None),
             (memory(900, None), Some(memory(900, Some(1000))), None),
             (memory(105, Some(100)), None, None),

@@ -11,24 +11,27 @@ use crate::patroni_members::Members;
 use crate::profile::ServerProfile;
 use crate::provider_declaration::Declaration;
 
-/// The position of a server in [`pointsman_workflow::DatabaseOp::nodes`] and in [`Snapshot::servers`].
+/// The position of a server in [`pointsman_workflow::DatabaseOp::nodes`] and in
+/// [`Snapshot::servers`].
 pub type ServerId = usize;
 
 /// All servers of a database.
 ///
-/// Standbys are read before primaries, so a standby never has anything that its primary committed after it was read.
+/// Standbys are read before primaries, so a standby never has anything that its primary committed
+/// after it was read.
 #[derive(Clone, Debug)]
 pub struct Snapshot {
     /// One entry for each configured server.
     pub servers: Vec<Server>,
-    /// A Patroni cluster in each region: the regions without a leader, each named by one of its servers. They may get
-    /// a writer at any time, and count as absent even if that server answers.
+    /// A Patroni cluster in each region: the regions without a leader, each named by one of its
+    /// servers. They may get a writer at any time, and count as absent even if that server answers.
     pub leaderless: Vec<(ServerId, Absence)>,
     /// One Patroni cluster over all regions: its members, or why Patroni does not list them.
     pub members: Option<Result<Members, String>>,
     /// Under a provider: what it declares for each server, or why that is unknown. Otherwise empty.
     pub declarations: Vec<Result<Declaration, String>>,
-    /// How far the old writer's log was seen to get after this stage had barred its region, oldest first.
+    /// How far the old writer's log was seen to get after this stage had barred its region, oldest
+    /// first.
     pub late_positions: Vec<LatePosition>,
     /// When it was taken.
     pub at: Timestamp,
@@ -60,7 +63,8 @@ pub enum Server {
 pub struct Absence {
     /// The failure, for operators.
     pub why: String,
-    /// The server refused the connection or did not respond. Otherwise the fault may be at this site.
+    /// The server refused the connection or did not respond. Otherwise the fault may be at this
+    /// site.
     pub down: bool,
     /// It refused the login, so it is alive.
     pub denied: bool,
@@ -90,7 +94,9 @@ impl From<Stuck> for Absence {
         let why = match stuck {
             Stuck::Crowded => "it has no free connection",
             Stuck::DiskFails => "it cannot commit, because its disk is full or fails",
-            Stuck::Hangs | Stuck::HangsAndAcknowledges => "it cannot commit, because writes to its log hang",
+            Stuck::Hangs | Stuck::HangsAndAcknowledges => {
+                "it cannot commit, because writes to its log hang"
+            }
         };
         // It is not down, so `unreachable_writer: promote` does not apply.
         Self {
@@ -140,7 +146,8 @@ pub struct ReportedState {
     pub busy: bool,
     /// This server holds Patroni's leader key, or Patroni was asked to promote it.
     pub chosen: bool,
-    /// Redis: the lowest offset from which a replica can safely continue without a full resynchronisation.
+    /// Redis: the lowest offset from which a replica can safely continue without a full
+    /// resynchronisation.
     pub backlog_from: Option<u64>,
     /// What is wrong with its privileges, settings and sessions.
     pub defects: Vec<Defect>,
@@ -222,10 +229,11 @@ pub enum Concern {
     Fence,
     /// The server cannot be promoted.
     Promotion,
-    /// A planned move from or to this server would lose commits, or leave the cluster without a writer.
+    /// A planned move from or to this server would lose commits, or leave the cluster without a
+    /// writer.
     Handover,
-    /// As the writer, the server would destroy data or accept no writes. A planned move is refused, and a failover needs
-    /// an approval.
+    /// As the writer, the server would destroy data or accept no writes. A planned move is refused,
+    /// and a failover needs an approval.
     Unfit,
     /// A move is possible, but the cluster is not ready for a failure.
     Readiness,
@@ -249,25 +257,38 @@ impl Defect {
 
     /// A defect with [`Concern::Unfit`].
     pub fn unfit(setting: &'static str, what: String) -> Self {
-        Self { setting, ..Self::new(Concern::Unfit, what) }
+        Self {
+            setting,
+            ..Self::new(Concern::Unfit, what)
+        }
     }
 
     /// Adds statements that fix it on this server.
     #[must_use]
     pub fn fix(self, statements: impl IntoIterator<Item = String>) -> Self {
-        Self { fix: statements.into_iter().collect(), ..self }
+        Self {
+            fix: statements.into_iter().collect(),
+            ..self
+        }
     }
 
     /// Adds a statement that fixes it on the writer.
     #[must_use]
     pub fn fix_on_writer(self, statement: String) -> Self {
-        Self { fix: vec![statement], fix_on_writer: true, ..self }
+        Self {
+            fix: vec![statement],
+            fix_on_writer: true,
+            ..self
+        }
     }
 
     /// Marks the defect as one that a retry cannot fix.
     #[must_use]
     pub fn permanent(self) -> Self {
-        Self { retry: RetryAdvice::Never, ..self }
+        Self {
+            retry: RetryAdvice::Never,
+            ..self
+        }
     }
 }
 
@@ -299,22 +320,28 @@ impl Snapshot {
 
     /// The servers that do not answer.
     pub fn absent(&self) -> impl Iterator<Item = (ServerId, &Absence)> + Clone {
-        let silent = self.servers.iter().enumerate().filter_map(|(id, server)| match server {
-            Server::Absent(absence) => Some((id, absence)),
-            Server::Answers(_) | Server::Passive => None,
-        });
+        let silent = self
+            .servers
+            .iter()
+            .enumerate()
+            .filter_map(|(id, server)| match server {
+                Server::Absent(absence) => Some((id, absence)),
+                Server::Answers(_) | Server::Passive => None,
+            });
         silent.chain(self.leaderless.iter().map(|(id, absence)| (*id, absence)))
     }
 
     /// The server that a standby is connected to, if that is known and answers.
     pub fn upstream(&self, standby: &ReportedState) -> Option<(ServerId, &ReportedState)> {
         let from = standby.stream.as_ref()?.from.as_ref()?;
-        self.reachable().find(|(_, state)| state.names.contains(from))
+        self.reachable()
+            .find(|(_, state)| state.names.contains(from))
     }
 
     /// Whether a server accepts writes, or replicates from one that does.
     pub(crate) fn gains_commits(&self, server: (ServerId, &ReportedState)) -> bool {
-        self.chain(server).any(|(_, state)| state.role == WriteRole::Writer)
+        self.chain(server)
+            .any(|(_, state)| state.role == WriteRole::Writer)
     }
 
     /// A server, followed by its known upstream servers. A cycle is cut short.
@@ -353,43 +380,64 @@ impl ReportedState {
         self.role != WriteRole::Standby
     }
 
-    /// Whether a primary may have commits that it made after it left the log of other servers: it accepts writes, it
-    /// was fenced after that, or a privileged client has written there. Its transaction ids then do not show what those
-    /// servers have in addition.
+    /// Whether a primary may have commits that it made after it left the log of other servers: it
+    /// accepts writes, it was fenced after that, or a privileged client has written there. Its
+    /// transaction ids then do not show what those servers have in addition.
     pub fn may_have_own_commits(&self) -> bool {
-        let is_fenced_since = |record: &FenceRecord| record.is_fence() && record.timeline == self.timeline();
-        let has_forked = matches!(self.log, Log::Wal { forked_at: Some(_), .. });
+        let is_fenced_since =
+            |record: &FenceRecord| record.is_fence() && record.timeline == self.timeline();
+        let has_forked = matches!(
+            self.log,
+            Log::Wal {
+                forked_at: Some(_),
+                ..
+            }
+        );
         let is_written_since =
             |record: &FenceRecord| self.late_commits > 0 && record.timeline < self.timeline();
-        let has_own =
-            |record: &FenceRecord| (has_forked && is_fenced_since(record)) || is_written_since(record);
+        let has_own = |record: &FenceRecord| {
+            (has_forked && is_fenced_since(record)) || is_written_since(record)
+        };
         self.role == WriteRole::Writer || self.record.as_ref().is_some_and(has_own)
     }
 
-    /// Whether a fence has taken logins and was interrupted before its proof. The server counts as a writer, because
-    /// sessions may be left.
+    /// Whether a fence has taken logins and was interrupted before its proof. The server counts as
+    /// a writer, because sessions may be left.
     pub(crate) fn has_unfinished_fence(&self) -> bool {
         self.role == WriteRole::Writer
             && !self.shut_out.is_empty()
-            && self.record.as_ref().is_some_and(|record| record.stage == RejoinStage::Fencing)
+            && self
+                .record
+                .as_ref()
+                .is_some_and(|record| record.stage == RejoinStage::Fencing)
     }
 
     /// Its timeline. MySQL and Redis have none, so the fence record counts the promotions.
     pub fn timeline(&self) -> u32 {
         match self.log {
             Log::Wal { timeline, .. } => timeline,
-            Log::Gtids { .. } | Log::Offsets(_) => self.record.as_ref().map_or(0, |record| record.timeline),
+            Log::Gtids { .. } | Log::Offsets(_) => {
+                self.record.as_ref().map_or(0, |record| record.timeline)
+            }
         }
     }
 
-    /// The token of the last promotion in its history; see [`FenceRecord::promotion`]. The lowest token if there was none.
+    /// The token of the last promotion in its history; see [`FenceRecord::promotion`]. The lowest
+    /// token if there was none.
     pub fn promotion(&self) -> Option<Token> {
-        self.record.as_ref().map_or(Some(Token::default()), FenceRecord::promotion)
+        self.record
+            .as_ref()
+            .map_or(Some(Token::default()), FenceRecord::promotion)
     }
 
     /// Whether `other` has commits of this server that replication will not bring back.
     pub fn lacks_own(&self, other: &Self) -> bool {
-        let (Log::Gtids { executed, .. }, Log::Gtids { executed: others, .. }) = (&self.log, &other.log)
+        let (
+            Log::Gtids { executed, .. },
+            Log::Gtids {
+                executed: others, ..
+            },
+        ) = (&self.log, &other.log)
         else {
             return false;
         };
@@ -401,7 +449,9 @@ impl ReportedState {
         match (self.promotion(), &self.record) {
             (Some(own), _) => own < promotion,
             // The last promotion came before the fence.
-            (None, record) => record.as_ref().is_some_and(|fence| fence.token <= promotion),
+            (None, record) => record
+                .as_ref()
+                .is_some_and(|fence| fence.token <= promotion),
         }
     }
 }
@@ -409,7 +459,13 @@ impl ReportedState {
 impl Log {
     /// A write-ahead log of which only the end is known.
     pub fn wal_until(end: u64) -> Self {
-        Self::Wal { system: 0, timeline: 0, received: end, replayed: end, forked_at: None }
+        Self::Wal {
+            system: 0,
+            timeline: 0,
+            received: end,
+            replayed: end,
+            forked_at: None,
+        }
     }
 
     /// How far the server has the log, in bytes or transactions.
@@ -428,7 +484,11 @@ impl Log {
             Self::Gtids { executed, .. } => (executed.count(), executed.to_string()),
             Self::Offsets(offsets) => (offsets.current.offset, offsets.to_string()),
         };
-        Some(TookOver { position, snapshot, ..TookOver::default() })
+        Some(TookOver {
+            position,
+            snapshot,
+            ..TookOver::default()
+        })
     }
 }
 

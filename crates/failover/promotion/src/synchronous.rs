@@ -1,6 +1,7 @@
 //! PostgreSQL's `synchronous_standby_names`: which standbys a commit waits for.
 
-/// The standbys that the commits of applications wait for on a server, or would wait for if it were the writer.
+/// The standbys that the commits of applications wait for on a server, or would wait for if it were
+/// the writer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Synchronous {
     /// The value of `synchronous_standby_names`, which is not empty.
@@ -18,7 +19,10 @@ impl Synchronous {
     fn demand(&self) -> (usize, Vec<String>) {
         // `[FIRST] 2 (a, b)`, `ANY 2 (a, b)`, or `a, b`, which asks for one.
         let counted = self.setting.split_once('(').and_then(|(head, list)| {
-            Some((head.split_whitespace().last()?.parse().ok()?, list.trim_end().strip_suffix(')')?))
+            Some((
+                head.split_whitespace().last()?.parse().ok()?,
+                list.trim_end().strip_suffix(')')?,
+            ))
         });
         let (wanted, list) = counted.unwrap_or((1, &self.setting));
         (wanted, names(list))
@@ -26,7 +30,10 @@ impl Synchronous {
 
     /// Whether a standby with this `application_name` can confirm commits.
     pub fn counts(&self, standby: &str) -> bool {
-        self.demand().1.iter().any(|name| name == "*" || name.eq_ignore_ascii_case(standby))
+        self.demand()
+            .1
+            .iter()
+            .any(|name| name == "*" || name.eq_ignore_ascii_case(standby))
     }
 
     /// Whether the connected standbys are enough.
@@ -36,7 +43,11 @@ impl Synchronous {
 
     /// Whether the connected standbys and these are enough.
     pub fn is_met_with(&self, more: &[&str]) -> bool {
-        let standbys = self.connected.iter().map(String::as_str).chain(more.iter().copied());
+        let standbys = self
+            .connected
+            .iter()
+            .map(String::as_str)
+            .chain(more.iter().copied());
         standbys.filter(|standby| self.counts(standby)).count() >= self.demand().0
     }
 
@@ -46,7 +57,8 @@ impl Synchronous {
     }
 }
 
-/// The names of a list. Within double quotes a name may have commas and spaces, and `""` for a quote.
+/// The names of a list. Within double quotes a name may have commas and spaces, and `""` for a
+/// quote.
 fn names(list: &str) -> Vec<String> {
     let mut names = Vec::new();
     let mut name = String::new();
@@ -84,8 +96,12 @@ mod tests {
             ("\"w (b)\"", &["w (b)"], true),
         ] {
             let connected: Vec<String> = connected.iter().map(|name| (*name).to_owned()).collect();
-            let waits =
-                Synchronous { setting: setting.to_owned(), connected, can_change: true, was_altered: true };
+            let waits = Synchronous {
+                setting: setting.to_owned(),
+                connected,
+                can_change: true,
+                was_altered: true,
+            };
             assert_eq!(waits.is_met(), met, "{waits:?}");
         }
     }

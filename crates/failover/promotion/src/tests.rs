@@ -33,7 +33,10 @@ fn op(regions: &str) -> DatabaseOp {
     let node = |(n, region): (usize, char)| DatabaseNode {
         region: region.to_string(),
         target: DatabaseTarget {
-            address: HostPort { host: format!("db{n}"), port: 1 },
+            address: HostPort {
+                host: format!("db{n}"),
+                port: 1,
+            },
             user: String::new(),
             database: String::new(),
             tls: PostgresTls::Disable,
@@ -73,20 +76,45 @@ fn op(regions: &str) -> DatabaseOp {
 
 /// Like `op`, but checks saw the writer at a position this many seconds ago.
 fn seen(regions: &str, timeline: u32, position: u64, ago: i64) -> DatabaseOp {
-    let mut log = WriterLog::new(7, timeline, LogMark { position, at: at(-ago) });
+    let mut log = WriterLog::new(
+        7,
+        timeline,
+        LogMark {
+            position,
+            at: at(-ago),
+        },
+    );
     log.resume_watch();
-    DatabaseOp { writer_log: Some(Box::new(log)), ..op(regions) }
+    DatabaseOp {
+        writer_log: Some(Box::new(log)),
+        ..op(regions)
+    }
 }
 
 fn wal(role: WriteRole, timeline: u32, received: u64) -> ReportedState {
-    ReportedState::new(role, Log::Wal { system: 7, timeline, received, replayed: received, forked_at: None })
+    ReportedState::new(
+        role,
+        Log::Wal {
+            system: 7,
+            timeline,
+            received,
+            replayed: received,
+            forked_at: None,
+        },
+    )
 }
 
 fn gtids(role: WriteRole, id: &str, set: &str) -> ReportedState {
     let set = GtidSet::mariadb(set).unwrap();
     ReportedState {
         names: vec![id.to_owned()],
-        ..ReportedState::new(role, Log::Gtids { executed: set.clone(), received: set })
+        ..ReportedState::new(
+            role,
+            Log::Gtids {
+                executed: set.clone(),
+                received: set,
+            },
+        )
     }
 }
 
@@ -106,11 +134,18 @@ fn recorded(
         owed: None,
         since: at(-5),
         notes: Notes {
-            promoted: Some(if promoted == 0 { Token::default() } else { token(promoted) }),
+            promoted: Some(if promoted == 0 {
+                Token::default()
+            } else {
+                token(promoted)
+            }),
             ..Notes::default()
         },
     };
-    ReportedState { record: Some(record), ..state }
+    ReportedState {
+        record: Some(record),
+        ..state
+    }
 }
 
 /// `None`: the server is down.
@@ -124,7 +159,9 @@ fn snapshot<const N: usize>(servers: [Option<ReportedState>; N]) -> Snapshot {
         guarded: false,
     };
     Snapshot::new(
-        servers.map(|state| state.map_or_else(|| Server::Absent(down()), Server::Answers)).into(),
+        servers
+            .map(|state| state.map_or_else(|| Server::Absent(down()), Server::Answers))
+            .into(),
         at(0),
     )
 }
@@ -144,24 +181,36 @@ fn request(op: &DatabaseOp) -> Request<'_> {
 
 #[track_caller]
 fn hazards(verdict: AttemptVerdict) -> Vec<Hazard> {
-    let AttemptVerdict::Ask { hazards, .. } = verdict else { panic!("{verdict:?}") };
+    let AttemptVerdict::Ask { hazards, .. } = verdict else {
+        panic!("{verdict:?}")
+    };
     hazards
 }
 
 #[track_caller]
 fn plan(verdict: AttemptVerdict) -> AttemptPlan {
-    let (AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan)) = verdict else { panic!("{verdict:?}") };
+    let (AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan)) = verdict else {
+        panic!("{verdict:?}")
+    };
     *plan
 }
 
 #[track_caller]
 fn refusal(verdict: AttemptVerdict) -> String {
-    let AttemptVerdict::Refuse(refusals) = verdict else { panic!("{verdict:?}") };
+    let AttemptVerdict::Refuse(refusals) = verdict else {
+        panic!("{verdict:?}")
+    };
     refusals[0].to_string()
 }
 
 fn fences(plan: &AttemptPlan) -> Vec<ServerId> {
-    let fence = |step: &Step| if let Step::Fence { server, .. } = step { Some(*server) } else { None };
+    let fence = |step: &Step| {
+        if let Step::Fence { server, .. } = step {
+            Some(*server)
+        } else {
+            None
+        }
+    };
     plan.steps.iter().filter_map(fence).collect()
 }
 
@@ -169,44 +218,107 @@ fn fences(plan: &AttemptPlan) -> Vec<ServerId> {
 fn a_planned_move_promotes_only_after_the_fence_was_replayed_and_has_held() {
     let op = op("ab");
     let first = plan(assess(
-        &snapshot([Some(wal(WriteRole::Writer, 1, 50)), Some(wal(WriteRole::Standby, 1, 40))]),
+        &snapshot([
+            Some(wal(WriteRole::Writer, 1, 50)),
+            Some(wal(WriteRole::Standby, 1, 40)),
+        ]),
         &request(&op),
     ));
-    let fence = Step::Fence { server: 0, record: true, was_writer: true };
-    assert_eq!(first.steps, [Step::AllowWriter, Step::CatchUp(0), fence, Step::Replay(0), Step::Recheck]);
+    let fence = Step::Fence {
+        server: 0,
+        record: true,
+        was_writer: true,
+    };
+    assert_eq!(
+        first.steps,
+        [
+            Step::AllowWriter,
+            Step::CatchUp(0),
+            fence,
+            Step::Replay(0),
+            Step::Recheck
+        ]
+    );
 
-    let again = Request { done: &first.steps, ..request(&op) };
-    let fenced = |role, position| recorded(wal(role, 1, position), RejoinStage::Fenced, (KEY, "a"), 99, 0);
-    let recheck = |old: ReportedState, new: ReportedState| assess(&snapshot([Some(old), Some(new)]), &again);
-    let second = plan(recheck(fenced(WriteRole::Fenced, 70), fenced(WriteRole::Standby, 60)));
-    assert!(second.steps.contains(&Step::Promote) && second.how == How::Handover, "{second:?}");
+    let again = Request {
+        done: &first.steps,
+        ..request(&op)
+    };
+    let fenced = |role, position| {
+        recorded(
+            wal(role, 1, position),
+            RejoinStage::Fenced,
+            (KEY, "a"),
+            99,
+            0,
+        )
+    };
+    let recheck =
+        |old: ReportedState, new: ReportedState| assess(&snapshot([Some(old), Some(new)]), &again);
+    let second = plan(recheck(
+        fenced(WriteRole::Fenced, 70),
+        fenced(WriteRole::Standby, 60),
+    ));
+    assert!(
+        second.steps.contains(&Step::Promote) && second.how == How::Handover,
+        "{second:?}"
+    );
 
-    let leaks = ReportedState { late_commits: 1, ..fenced(WriteRole::Fenced, 70) };
+    let leaks = ReportedState {
+        late_commits: 1,
+        ..fenced(WriteRole::Fenced, 70)
+    };
     assert!(refusal(recheck(leaks, fenced(WriteRole::Standby, 70))).contains("after its fence"));
     assert!(
-        refusal(recheck(fenced(WriteRole::Writer, 70), fenced(WriteRole::Standby, 70)))
-            .contains("let applications in")
+        refusal(recheck(
+            fenced(WriteRole::Writer, 70),
+            fenced(WriteRole::Standby, 70)
+        ))
+        .contains("let applications in")
     );
     assert!(
-        refusal(recheck(fenced(WriteRole::Fenced, 70), wal(WriteRole::Standby, 1, 70)))
-            .contains("has not replayed")
+        refusal(recheck(
+            fenced(WriteRole::Fenced, 70),
+            wal(WriteRole::Standby, 1, 70)
+        ))
+        .contains("has not replayed")
     );
 }
 
 #[test]
 fn a_writer_outside_the_fence_prevents_a_planned_move_and_no_failover() {
-    let defects = vec![Defect::new(Concern::Handover, "a superuser writes".to_owned())];
+    let defects = vec![Defect::new(
+        Concern::Handover,
+        "a superuser writes".to_owned(),
+    )];
     let servers = snapshot([
-        Some(ReportedState { defects, ..wal(WriteRole::Writer, 1, 50) }),
+        Some(ReportedState {
+            defects,
+            ..wal(WriteRole::Writer, 1, 50)
+        }),
         Some(wal(WriteRole::Standby, 1, 50)),
     ]);
     let promote = op("ab");
-    let demote = DatabaseOp { role: DatabaseRole::Reader, region: "a".to_owned(), ..op("ab") };
+    let demote = DatabaseOp {
+        role: DatabaseRole::Reader,
+        region: "a".to_owned(),
+        ..op("ab")
+    };
     for op in [&promote, &demote] {
-        assert_eq!(refusal(assess(&servers, &request(op))), "a superuser writes");
+        assert_eq!(
+            refusal(assess(&servers, &request(op))),
+            "a superuser writes"
+        );
     }
-    assert!(readiness(&servers, &servers, &promote).iter().any(|found| found.stops));
-    let owed = DatabaseOp { owed: Some(Box::default()), ..demote };
+    assert!(
+        readiness(&servers, &servers, &promote)
+            .iter()
+            .any(|found| found.stops)
+    );
+    let owed = DatabaseOp {
+        owed: Some(Box::default()),
+        ..demote
+    };
     assert_eq!(fences(&plan(assess(&servers, &request(&owed)))), [0]);
 }
 
@@ -214,7 +326,10 @@ fn a_writer_outside_the_fence_prevents_a_planned_move_and_no_failover() {
 fn a_stuck_writer_is_left_only_after_its_guard_or_an_approval() {
     let mut op = seen("ab", 1, 80, 5);
     op.maximum_lag.time = Duration::from_secs(6);
-    op.writer_log.as_mut().unwrap().note(LogMark { position: 80, at: at(2) });
+    op.writer_log.as_mut().unwrap().note(LogMark {
+        position: 80,
+        at: at(2),
+    });
     let stream = Stream {
         from: None,
         position: None,
@@ -224,34 +339,69 @@ fn a_stuck_writer_is_left_only_after_its_guard_or_an_approval() {
         setting: "",
     };
     let verdict = |op: &DatabaseOp, stuck: Stuck, guarded, stream: Option<&Stream>| {
-        let standby = ReportedState { stream: stream.cloned(), ..wal(WriteRole::Standby, 1, 50) };
-        let servers = vec![Server::Absent(Absence { guarded, ..stuck.into() }), Server::Answers(standby)];
+        let standby = ReportedState {
+            stream: stream.cloned(),
+            ..wal(WriteRole::Standby, 1, 50)
+        };
+        let servers = vec![
+            Server::Absent(Absence {
+                guarded,
+                ..stuck.into()
+            }),
+            Server::Answers(standby),
+        ];
         assess(&Snapshot::new(servers, at(0)), &request(op))
     };
-    assert!(plan(verdict(&op, Stuck::Hangs, true, Some(&stream))).steps.contains(&Step::StopByGuard(0)));
+    assert!(
+        plan(verdict(&op, Stuck::Hangs, true, Some(&stream)))
+            .steps
+            .contains(&Step::StopByGuard(0))
+    );
     assert!(matches!(
         hazards(verdict(&op, Stuck::Hangs, false, Some(&stream)))[..],
         [Hazard::Unfenced { .. }]
     ));
-    assert_eq!(hazards(verdict(&op, Stuck::Hangs, true, None)), [Hazard::Loss { at_least: Some(30) }]);
     assert_eq!(
-        hazards(verdict(&op, Stuck::HangsAndAcknowledges, true, Some(&stream))),
+        hazards(verdict(&op, Stuck::Hangs, true, None)),
+        [Hazard::Loss { at_least: Some(30) }]
+    );
+    assert_eq!(
+        hazards(verdict(
+            &op,
+            Stuck::HangsAndAcknowledges,
+            true,
+            Some(&stream)
+        )),
         [Hazard::UnknownLoss]
     );
 
     assert!(hazards(verdict(&op, Stuck::Crowded, true, None)).contains(&Hazard::WriterAlive));
-    let with = |health| DatabaseOp { writer_health: Some(health), ..seen("ab", 1, 50, 0) };
+    let with = |health| DatabaseOp {
+        writer_health: Some(health),
+        ..seen("ab", 1, 50, 0)
+    };
     assert_eq!(
-        hazards(verdict(&with(WriterHealth::Serves), Stuck::Hangs, true, None)),
+        hazards(verdict(
+            &with(WriterHealth::Serves),
+            Stuck::Hangs,
+            true,
+            None
+        )),
         [Hazard::WriterAlive]
     );
     let slow_login = snapshot([None, Some(wal(WriteRole::Standby, 1, 50))]);
     assert!(matches!(
-        hazards(assess(&slow_login, &request(&with(WriterHealth::CannotCommit))))[..],
+        hazards(assess(
+            &slow_login,
+            &request(&with(WriterHealth::CannotCommit))
+        ))[..],
         [Hazard::Unfenced { .. }]
     ));
     // The standby was behind before the writer began to hang.
-    op.writer_log.as_mut().unwrap().note(LogMark { position: 90, at: at(2) });
+    op.writer_log.as_mut().unwrap().note(LogMark {
+        position: 90,
+        at: at(2),
+    });
     assert_eq!(
         hazards(verdict(&op, Stuck::Hangs, true, Some(&stream))),
         [Hazard::Loss { at_least: Some(40) }]
@@ -265,31 +415,62 @@ fn an_unattended_promotion_needs_recent_evidence_of_a_small_loss() {
         assess(&snapshot([None, Some(standby.clone())]), &request(&op))
     };
     let ordinary = plan(verdict(seen("ab", 1, 80, 5), &standby));
-    assert_eq!((ordinary.loss.map(|loss| loss.amount()), ordinary.unfenced), (Some(30), vec![0]));
+    assert_eq!(
+        (ordinary.loss.map(|loss| loss.amount()), ordinary.unfenced),
+        (Some(30), vec![0])
+    );
 
     assert_eq!(
         hazards(verdict(seen("ab", 1, 2_000_050, 5), &standby)),
-        [Hazard::Loss { at_least: Some(2_000_000) }]
+        [Hazard::Loss {
+            at_least: Some(2_000_000)
+        }]
     );
     assert_eq!(hazards(verdict(op("ab"), &standby)), [Hazard::UnknownLoss]);
     // The daemon was down. Only the standby can show that it followed until the end.
-    assert_eq!(hazards(verdict(seen("ab", 1, 50, 60), &standby)), [Hazard::UnknownLoss]);
-    let followed = ReportedState { last_commit: Some(Duration::from_secs(4)), ..standby.clone() };
+    assert_eq!(
+        hazards(verdict(seen("ab", 1, 50, 60), &standby)),
+        [Hazard::UnknownLoss]
+    );
+    let followed = ReportedState {
+        last_commit: Some(Duration::from_secs(4)),
+        ..standby.clone()
+    };
     plan(verdict(seen("ab", 1, 50, 60), &followed));
 }
 
 #[test]
 fn loss_is_measured_against_the_last_writer_and_never_against_a_fenced_one() {
-    let fenced = |role| recorded(wal(role, 1, 50), RejoinStage::Fenced, ("move-1-aaaa/promote", "a"), 5, 0);
-    let servers = snapshot([Some(fenced(WriteRole::Fenced)), Some(fenced(WriteRole::Standby)), None]);
+    let fenced = |role| {
+        recorded(
+            wal(role, 1, 50),
+            RejoinStage::Fenced,
+            ("move-1-aaaa/promote", "a"),
+            5,
+            0,
+        )
+    };
+    let servers = snapshot([
+        Some(fenced(WriteRole::Fenced)),
+        Some(fenced(WriteRole::Standby)),
+        None,
+    ]);
     // Each kind of history is enough: the checks, the journal, or the fence record alone.
-    for op in
-        [seen("abc", 2, 900, 1), DatabaseOp { promoted: Some(token(5)), ..op("abc") }, seen("abc", 1, 50, 1)]
-    {
+    for op in [
+        seen("abc", 2, 900, 1),
+        DatabaseOp {
+            promoted: Some(token(5)),
+            ..op("abc")
+        },
+        seen("abc", 1, 50, 1),
+    ] {
         let AttemptVerdict::Ask { question, hazards } = assess(&servers, &request(&op)) else {
             panic!("{op:?}")
         };
-        assert!(hazards == [Hazard::UnknownLoss] && !question.contains("nothing is lost"), "{question}");
+        assert!(
+            hazards == [Hazard::UnknownLoss] && !question.contains("nothing is lost"),
+            "{question}"
+        );
     }
 }
 
@@ -300,31 +481,67 @@ fn every_unreachable_server_is_asked_about_and_owed_a_fence() {
     let asked = hazards(assess(&servers, &request(&op)));
     assert_eq!(
         asked,
-        ["db0:1", "db2:1", "db3:1"].map(|server| Hazard::Unfenced { server: server.to_owned() })
+        ["db0:1", "db2:1", "db3:1"].map(|server| Hazard::Unfenced {
+            server: server.to_owned()
+        })
     );
     assert_eq!(
-        hazards(assess(&servers, &Request { approval: Approval::Hazards(&asked[..2]), ..request(&op) })),
+        hazards(assess(
+            &servers,
+            &Request {
+                approval: Approval::Hazards(&asked[..2]),
+                ..request(&op)
+            }
+        )),
         asked
     );
-    let approved = plan(assess(&servers, &Request { approval: Approval::Hazards(&asked), ..request(&op) }));
+    let approved = plan(assess(
+        &servers,
+        &Request {
+            approval: Approval::Hazards(&asked),
+            ..request(&op)
+        },
+    ));
     assert_eq!(approved.unfenced, [0, 2, 3]);
 
     let regions = [0, 2].map(|id| op.fence_of(&op.nodes[id], OwedFence::default()).region);
-    assert_eq!(regions, ["a", "b (db2:1)"], "the new writer's region is not quarantined");
+    assert_eq!(
+        regions,
+        ["a", "b (db2:1)"],
+        "the new writer's region is not quarantined"
+    );
 }
 
 #[test]
 fn a_standby_that_was_promoted_by_hand_does_not_win_unasked() {
-    let log = Log::Wal { system: 7, timeline: 2, received: 60, replayed: 60, forked_at: Some(40) };
-    let servers =
-        snapshot([Some(wal(WriteRole::Writer, 1, 90)), Some(ReportedState::new(WriteRole::Writer, log))]);
-    let demote = DatabaseOp { role: DatabaseRole::Reader, region: "a".to_owned(), ..op("ab") };
+    let log = Log::Wal {
+        system: 7,
+        timeline: 2,
+        received: 60,
+        replayed: 60,
+        forked_at: Some(40),
+    };
+    let servers = snapshot([
+        Some(wal(WriteRole::Writer, 1, 90)),
+        Some(ReportedState::new(WriteRole::Writer, log)),
+    ]);
+    let demote = DatabaseOp {
+        role: DatabaseRole::Reader,
+        region: "a".to_owned(),
+        ..op("ab")
+    };
     for op in [op("ab"), demote] {
         let AttemptVerdict::Ask { question, hazards } = assess(&servers, &request(&op)) else {
             panic!("{op:?}")
         };
-        assert!(question.contains("a has 50 bytes of log that b lacks"), "{question}");
-        let approved = Request { approval: Approval::Hazards(&hazards), ..request(&op) };
+        assert!(
+            question.contains("a has 50 bytes of log that b lacks"),
+            "{question}"
+        );
+        let approved = Request {
+            approval: Approval::Hazards(&hazards),
+            ..request(&op)
+        };
         assert_eq!(fences(&plan(assess(&servers, &approved))), [0]);
     }
 }
@@ -332,30 +549,64 @@ fn a_standby_that_was_promoted_by_hand_does_not_win_unasked() {
 #[test]
 fn an_approval_covers_a_standby_that_still_follows_the_rival_writer() {
     let servers = |position: u64| {
-        let rival = ReportedState { names: vec!["a".to_owned()], ..wal(WriteRole::Writer, 1, position) };
-        let log = Log::Wal { system: 7, timeline: 2, received: 60, replayed: 60, forked_at: Some(40) };
+        let rival = ReportedState {
+            names: vec!["a".to_owned()],
+            ..wal(WriteRole::Writer, 1, position)
+        };
+        let log = Log::Wal {
+            system: 7,
+            timeline: 2,
+            received: 60,
+            replayed: 60,
+            forked_at: Some(40),
+        };
         let from = Some("a".to_owned());
         let timeout = Duration::from_secs(60);
-        let stream = Stream { from, position: None, silent_for: None, active: true, timeout, setting: "" };
-        let standby = ReportedState { stream: Some(stream), ..wal(WriteRole::Standby, 1, position) };
-        snapshot([Some(rival), Some(ReportedState::new(WriteRole::Writer, log)), Some(standby)])
+        let stream = Stream {
+            from,
+            position: None,
+            silent_for: None,
+            active: true,
+            timeout,
+            setting: "",
+        };
+        let standby = ReportedState {
+            stream: Some(stream),
+            ..wal(WriteRole::Standby, 1, position)
+        };
+        snapshot([
+            Some(rival),
+            Some(ReportedState::new(WriteRole::Writer, log)),
+            Some(standby),
+        ])
     };
     let op = op("abc");
     let asked = hazards(assess(&servers(90), &request(&op)));
-    let approved = Request { approval: Approval::Hazards(&asked), ..request(&op) };
+    let approved = Request {
+        approval: Approval::Hazards(&asked),
+        ..request(&op)
+    };
     assert_eq!(fences(&plan(assess(&servers(120), &approved))), [0]);
 }
 
 #[track_caller]
 fn question(verdict: AttemptVerdict) -> String {
-    let AttemptVerdict::Ask { question, .. } = verdict else { panic!("{verdict:?}") };
+    let AttemptVerdict::Ask { question, .. } = verdict else {
+        panic!("{verdict:?}")
+    };
     question
 }
 
 #[test]
 fn a_question_recommends_only_a_move_that_is_possible() {
-    let to_b = DatabaseOp { mysql: Some(Box::default()), ..op("abc") };
-    let to_c = DatabaseOp { region: "c".to_owned(), ..to_b.clone() };
+    let to_b = DatabaseOp {
+        mysql: Some(Box::default()),
+        ..op("abc")
+    };
+    let to_c = DatabaseOp {
+        region: "c".to_owned(),
+        ..to_b.clone()
+    };
     let servers = |b: ReportedState| {
         snapshot([
             Some(gtids(WriteRole::Fenced, "1", "0-1-10")),
@@ -366,36 +617,69 @@ fn a_question_recommends_only_a_move_that_is_possible() {
 
     let behind = servers(gtids(WriteRole::Standby, "2", "0-1-20"));
     let asked = question(assess(&behind, &request(&to_b)));
-    assert!(asked.contains("To keep the commits of c") && asked.contains("`--to c`"), "{asked}");
+    assert!(
+        asked.contains("To keep the commits of c") && asked.contains("`--to c`"),
+        "{asked}"
+    );
     plan(assess(&behind, &request(&to_c)));
 
     // b was promoted by hand, and has commits of its own.
     let promoted = servers(gtids(WriteRole::Writer, "2", "0-1-20,1-2-5"));
     let asked = question(assess(&promoted, &request(&to_b)));
     let refused = refusal(assess(&promoted, &request(&to_c)));
-    assert!(!asked.contains("--to c") && asked.contains(&refused), "{asked}");
+    assert!(
+        !asked.contains("--to c") && asked.contains(&refused),
+        "{asked}"
+    );
 
     let stopped = servers(gtids(WriteRole::Standby, "2", "0-1-20,1-2-5"));
     let asked = question(assess(&stopped, &request(&to_b)));
-    assert!(asked.contains("would lose the commits that only b has"), "{asked}");
+    assert!(
+        asked.contains("would lose the commits that only b has"),
+        "{asked}"
+    );
 }
 
 #[test]
 fn a_server_whose_fence_was_interrupted_is_not_said_to_accept_writes() {
-    let old = recorded(wal(WriteRole::Writer, 1, 90), RejoinStage::Fencing, (KEY, "a"), 98, 0);
-    let log = Log::Wal { system: 7, timeline: 2, received: 60, replayed: 60, forked_at: Some(40) };
+    let old = recorded(
+        wal(WriteRole::Writer, 1, 90),
+        RejoinStage::Fencing,
+        (KEY, "a"),
+        98,
+        0,
+    );
+    let log = Log::Wal {
+        system: 7,
+        timeline: 2,
+        received: 60,
+        replayed: 60,
+        forked_at: Some(40),
+    };
     let ask = |op: &DatabaseOp, shut_out: &[&str]| {
-        let old =
-            ReportedState { shut_out: shut_out.iter().map(ToString::to_string).collect(), ..old.clone() };
+        let old = ReportedState {
+            shut_out: shut_out.iter().map(ToString::to_string).collect(),
+            ..old.clone()
+        };
         question(assess(
-            &snapshot([Some(old), Some(ReportedState::new(WriteRole::Writer, log.clone()))]),
+            &snapshot([
+                Some(old),
+                Some(ReportedState::new(WriteRole::Writer, log.clone())),
+            ]),
             &request(op),
         ))
     };
-    let demote = DatabaseOp { role: DatabaseRole::Reader, region: "a".to_owned(), ..op("ab") };
+    let demote = DatabaseOp {
+        role: DatabaseRole::Reader,
+        region: "a".to_owned(),
+        ..op("ab")
+    };
     for op in [op("ab"), demote] {
         let asked = ask(&op, &["app"]);
-        assert!(asked.contains("fence was interrupted") && !asked.contains("and accepts writes"), "{asked}");
+        assert!(
+            asked.contains("fence was interrupted") && !asked.contains("and accepts writes"),
+            "{asked}"
+        );
         // An operator has given the logins back.
         assert!(ask(&op, &[]).contains("and accepts writes"));
     }
@@ -403,28 +687,50 @@ fn a_server_whose_fence_was_interrupted_is_not_said_to_accept_writes() {
 
 #[test]
 fn a_completed_promotion_stands_against_the_server_that_it_replaced() {
-    let writer =
-        recorded(wal(WriteRole::Writer, 2, 60), RejoinStage::Writer, ("move-1-aaaa/promote", "b"), 5, 5);
+    let writer = recorded(
+        wal(WriteRole::Writer, 2, 60),
+        RejoinStage::Writer,
+        ("move-1-aaaa/promote", "b"),
+        5,
+        5,
+    );
     // The old writer has more of its log, and even a newer timeline.
     let servers = snapshot([Some(wal(WriteRole::Writer, 3, 900)), Some(writer)]);
     assert_eq!(fences(&plan(assess(&servers, &request(&op("ab"))))), [0]);
-    let back = DatabaseOp { region: "a".to_owned(), ..op("ab") };
-    let anything = Request { approval: Approval::Text(""), ..request(&back) };
+    let back = DatabaseOp {
+        region: "a".to_owned(),
+        ..op("ab")
+    };
+    let anything = Request {
+        approval: Approval::Text(""),
+        ..request(&back)
+    };
     assert!(refusal(assess(&servers, &anything)).contains("a later promotion"));
 }
 
 #[test]
 fn a_writer_that_has_lost_its_tail_never_overrules_its_replica() {
-    let op = DatabaseOp { mysql: Some(Box::default()), ..op("ab") };
+    let op = DatabaseOp {
+        mysql: Some(Box::default()),
+        ..op("ab")
+    };
     let replica = || Some(gtids(WriteRole::Standby, "2", "0-1-40"));
-    let restarted =
-        plan(assess(&snapshot([Some(gtids(WriteRole::Fenced, "1", "0-1-10")), replica()]), &request(&op)));
+    let restarted = plan(assess(
+        &snapshot([Some(gtids(WriteRole::Fenced, "1", "0-1-10")), replica()]),
+        &request(&op),
+    ));
     assert!(
-        restarted.steps.contains(&Step::Fence { server: 0, record: false, was_writer: false }),
+        restarted.steps.contains(&Step::Fence {
+            server: 0,
+            record: false,
+            was_writer: false
+        }),
         "{restarted:?}"
     );
-    let writable =
-        refusal(assess(&snapshot([Some(gtids(WriteRole::Writer, "1", "0-1-10")), replica()]), &request(&op)));
+    let writable = refusal(assess(
+        &snapshot([Some(gtids(WriteRole::Writer, "1", "0-1-10")), replica()]),
+        &request(&op),
+    ));
     assert!(
         writable.contains("b has 30 transactions that a lacks") && !writable.contains("a copy of"),
         "{writable}"
@@ -434,26 +740,57 @@ fn a_writer_that_has_lost_its_tail_never_overrules_its_replica() {
 #[test]
 fn an_undone_fence_is_restored_only_while_the_successor_accepts_writes() {
     let promotion = op("ab");
-    let undone = OwedFence { undone: true, promotion: Some(token(5)), ..OwedFence::default() };
+    let undone = OwedFence {
+        undone: true,
+        promotion: Some(token(5)),
+        ..OwedFence::default()
+    };
     let owed = promotion.fence_of(&promotion.nodes[0], undone).op;
-    let successor =
-        |role| Some(recorded(wal(role, 2, 60), RejoinStage::Writer, ("move-1-aaaa/promote", "b"), 5, 5));
-    for (successor, fenced) in
-        [(successor(WriteRole::Writer), vec![0]), (successor(WriteRole::Fenced), vec![]), (None, vec![])]
-    {
+    let successor = |role| {
+        Some(recorded(
+            wal(role, 2, 60),
+            RejoinStage::Writer,
+            ("move-1-aaaa/promote", "b"),
+            5,
+            5,
+        ))
+    };
+    for (successor, fenced) in [
+        (successor(WriteRole::Writer), vec![0]),
+        (successor(WriteRole::Fenced), vec![]),
+        (None, vec![]),
+    ] {
         let servers = snapshot([Some(wal(WriteRole::Writer, 1, 90)), successor]);
-        assert_eq!(fences(&plan(assess(&servers, &request(owed.database().unwrap())))), fenced);
+        assert_eq!(
+            fences(&plan(assess(&servers, &request(owed.database().unwrap())))),
+            fenced
+        );
     }
 }
 
 #[test]
 fn the_role_is_given_back_only_if_no_other_server_can_have_it() {
     let op = op("abc");
-    let fenced = Some(recorded(wal(WriteRole::Fenced, 1, 50), RejoinStage::Fenced, (KEY, "a"), 99, 0));
+    let fenced = Some(recorded(
+        wal(WriteRole::Fenced, 1, 50),
+        RejoinStage::Fenced,
+        (KEY, "a"),
+        99,
+        0,
+    ));
     let standby = || Some(wal(WriteRole::Standby, 1, 40));
     let back = |new, third| give_back(&snapshot([fenced.clone(), new, third]), &request(&op)).ok();
     assert_eq!(back(standby(), standby()), Some(0));
     assert_eq!(back(standby(), None), None);
     assert_eq!(back(Some(wal(WriteRole::Fenced, 2, 50)), standby()), None);
-    assert_eq!(back(Some(ReportedState { chosen: true, ..wal(WriteRole::Standby, 1, 40) }), standby()), None);
+    assert_eq!(
+        back(
+            Some(ReportedState {
+                chosen: true,
+                ..wal(WriteRole::Standby, 1, 40)
+            }),
+            standby()
+        ),
+        None
+    );
 }

@@ -34,19 +34,30 @@ impl Timelines {
             let half = |digits| u32::from_str_radix(digits, 16).ok().map(u64::from);
             Some((timeline, half(high)? << 32 | half(low)?))
         };
-        let lines = history.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+        let lines = history
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'));
         let ancestors: Vec<(u32, u64)> = lines.map(entry).collect::<Option<_>>()?;
-        let numbers = ancestors.iter().map(|(timeline, _)| *timeline).chain([current]);
-        let is_valid = numbers.is_sorted_by(|one, next| one < next) && ancestors.is_empty() == (current == 1);
+        let numbers = ancestors
+            .iter()
+            .map(|(timeline, _)| *timeline)
+            .chain([current]);
+        let is_valid =
+            numbers.is_sorted_by(|one, next| one < next) && ancestors.is_empty() == (current == 1);
         is_valid.then_some(Self { ancestors, current })
     }
 
     /// How the history of `other` continues this one; `None` if it does not.
     ///
-    /// This is only a claim. Two servers that are promoted at the same position write equal history files, so the caller
-    /// must also compare the log itself.
+    /// This is only a claim. Two servers that are promoted at the same position write equal history
+    /// files, so the caller must also compare the log itself.
     pub fn within(&self, other: &Self) -> Option<Kinship> {
-        match other.ancestors.strip_prefix(self.ancestors.as_slice())?.first() {
+        match other
+            .ancestors
+            .strip_prefix(self.ancestors.as_slice())?
+            .first()
+        {
             None => (other.current == self.current).then_some(Kinship::Same),
             Some((timeline, end)) => (*timeline == self.current).then_some(Kinship::ForkedAt(*end)),
         }
@@ -54,39 +65,65 @@ impl Timelines {
 
     /// Whether an ancestor has this number, and reaches at least to `end`.
     pub fn continues(&self, timeline: u32, end: u64) -> bool {
-        self.ancestors.iter().any(|(ancestor, ends)| *ancestor == timeline && end <= *ends)
+        self.ancestors
+            .iter()
+            .any(|(ancestor, ends)| *ancestor == timeline && end <= *ends)
     }
 
     /// The log file that holds the byte before `end`, and the number of its bytes up to `end`.
     pub fn segment(&self, end: u64, segment_size: u64) -> (String, u64) {
         let number = end.saturating_sub(1) / segment_size;
-        // The file in which a timeline ends is copied to the next timeline, and only the copy is certain to be kept.
-        let ancestor = self.ancestors.iter().find(|(_, ends)| ends / segment_size > number);
+        // The file in which a timeline ends is copied to the next timeline, and only the copy is
+        // certain to be kept.
+        let ancestor = self
+            .ancestors
+            .iter()
+            .find(|(_, ends)| ends / segment_size > number);
         let timeline = ancestor.map_or(self.current, |(timeline, _)| *timeline);
-        (file_name(timeline, number, segment_size), end - number * segment_size)
+        (
+            file_name(timeline, number, segment_size),
+            end - number * segment_size,
+        )
     }
 
-    /// The first log file of each ancestor that began at `end` or later. A standby at `end` streams the previous
-    /// timeline from it, but a second promotion within the file renames it.
+    /// The first log file of each ancestor that began at `end` or later. A standby at `end` streams
+    /// the previous timeline from it, but a second promotion within the file renames it.
     pub fn first_files_from(&self, end: u64, segment_size: u64) -> Vec<String> {
         let later = self.ancestors.windows(2).filter(|pair| pair[0].1 >= end);
-        later.map(|pair| file_name(pair[1].0, pair[0].1 / segment_size, segment_size)).collect()
+        later
+            .map(|pair| file_name(pair[1].0, pair[0].1 / segment_size, segment_size))
+            .collect()
     }
 
     /// The name and content of the history file of each timeline after `known`.
     pub fn history_files_after(&self, known: u32) -> Vec<(String, String)> {
-        let numbers = self.ancestors.iter().map(|(timeline, _)| *timeline).chain([self.current]);
+        let numbers = self
+            .ancestors
+            .iter()
+            .map(|(timeline, _)| *timeline)
+            .chain([self.current]);
         let line = |(timeline, end): &(u32, u64)| format!("{timeline}\t{}\tpromoted\n", lsn(*end));
         let file = |(nth, timeline): (usize, u32)| {
-            Some((Self::history_file(timeline)?, self.ancestors[..nth].iter().map(line).collect()))
+            Some((
+                Self::history_file(timeline)?,
+                self.ancestors[..nth].iter().map(line).collect(),
+            ))
         };
-        numbers.enumerate().filter(|(_, timeline)| *timeline > known).filter_map(file).collect()
+        numbers
+            .enumerate()
+            .filter(|(_, timeline)| *timeline > known)
+            .filter_map(file)
+            .collect()
     }
 }
 
 fn file_name(timeline: u32, number: u64, segment_size: u64) -> String {
     let per_name = (1 << 32) / segment_size;
-    format!("{timeline:08X}{:08X}{:08X}", number / per_name, number % per_name)
+    format!(
+        "{timeline:08X}{:08X}{:08X}",
+        number / per_name,
+        number % per_name
+    )
 }
 
 #[cfg(test)]
@@ -94,7 +131,8 @@ mod tests {
     use super::*;
 
     const TWO: &str = "1\t0/3000060\tno recovery target specified\n";
-    const FOUR: &str = "1\t0/3000060\tno recovery target specified\n\n2\t1/5000000\tat restore point \"a\"\n";
+    const FOUR: &str =
+        "1\t0/3000060\tno recovery target specified\n\n2\t1/5000000\tat restore point \"a\"\n";
 
     fn of(current: u32, history: &str) -> Timelines {
         Timelines::parse(current, history).unwrap()
@@ -109,7 +147,12 @@ mod tests {
         assert_eq!(two.within(&four), Some(Kinship::ForkedAt(0x1_0500_0000)));
         assert_eq!(two.within(&two), Some(Kinship::Same));
         let other_two = of(2, "1\t0/3000100\tx");
-        for (own, other) in [(&other_two, &two), (&other_two, &four), (&four, &two), (&of(3, TWO), &four)] {
+        for (own, other) in [
+            (&other_two, &two),
+            (&other_two, &four),
+            (&four, &two),
+            (&of(3, TWO), &four),
+        ] {
             assert_eq!(own.within(other), None, "{own:?} {other:?}");
         }
     }
@@ -123,18 +166,40 @@ mod tests {
 
     #[test]
     fn invalid_files_are_refused() {
-        for (current, history) in [(2, ""), (1, TWO), (2, FOUR), (2, "1\tnowhere"), (2, "1\t0/100000000")] {
-            assert_eq!(Timelines::parse(current, history), None, "{current} {history}");
+        for (current, history) in [
+            (2, ""),
+            (1, TWO),
+            (2, FOUR),
+            (2, "1\tnowhere"),
+            (2, "1\t0/100000000"),
+        ] {
+            assert_eq!(
+                Timelines::parse(current, history),
+                None,
+                "{current} {history}"
+            );
         }
     }
 
     #[test]
     fn a_position_is_read_from_the_newest_file_that_has_it() {
         let segment = |end| of(4, FOUR).segment(end, 16 << 20);
-        assert_eq!(segment(0x300_0000), ("000000010000000000000002".to_owned(), 16 << 20));
-        assert_eq!(segment(0x300_0060), ("000000020000000000000003".to_owned(), 0x60));
-        assert_eq!(segment(0x1_0500_0000), ("000000020000000100000004".to_owned(), 16 << 20));
-        assert_eq!(segment(0x1_0500_0001), ("000000040000000100000005".to_owned(), 1));
+        assert_eq!(
+            segment(0x300_0000),
+            ("000000010000000000000002".to_owned(), 16 << 20)
+        );
+        assert_eq!(
+            segment(0x300_0060),
+            ("000000020000000000000003".to_owned(), 0x60)
+        );
+        assert_eq!(
+            segment(0x1_0500_0000),
+            ("000000020000000100000004".to_owned(), 16 << 20)
+        );
+        assert_eq!(
+            segment(0x1_0500_0001),
+            ("000000040000000100000005".to_owned(), 1)
+        );
     }
 
     #[test]
@@ -142,6 +207,9 @@ mod tests {
         let files = of(4, FOUR).history_files_after(1);
         let names: Vec<&str> = files.iter().map(|(name, _)| name.as_str()).collect();
         assert_eq!(names, ["00000002.history", "00000004.history"]);
-        assert_eq!((of(2, &files[0].1), of(4, &files[1].1)), (of(2, TWO), of(4, FOUR)));
+        assert_eq!(
+            (of(2, &files[0].1), of(4, &files[1].1)),
+            (of(2, TWO), of(4, FOUR))
+        );
     }
 }

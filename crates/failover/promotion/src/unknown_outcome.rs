@@ -1,4 +1,5 @@
-//! Checks whether an earlier attempt, whose outcome is unknown, has completed its stage. The plans change nothing.
+//! Checks whether an earlier attempt, whose outcome is unknown, has completed its stage. The plans
+//! change nothing.
 
 use pointsman_workflow::RetryAdvice;
 
@@ -19,20 +20,41 @@ pub(super) fn writer(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         return promoted(case, candidate);
     }
     if !state.is_primary() && state.chosen {
-        let why = format!("{name} was asked to become the writer, and Patroni has yet to promote it");
-        return Err(AttemptVerdict::Wait { awaited: Awaited::EarlierAttempt, why });
+        let why =
+            format!("{name} was asked to become the writer, and Patroni has yet to promote it");
+        return Err(AttemptVerdict::Wait {
+            awaited: Awaited::EarlierAttempt,
+            why,
+        });
     }
     if case.request.patient {
         let why = format!("{name} may still be promoted by an earlier attempt");
-        return Err(AttemptVerdict::Wait { awaited: Awaited::EarlierAttempt, why });
+        return Err(AttemptVerdict::Wait {
+            awaited: Awaited::EarlierAttempt,
+            why,
+        });
     }
-    let stands = if state.is_primary() { "accepts no writes yet" } else { "is still a standby" };
-    let fence = state.record.as_ref().filter(|record| record.is_fence()).map_or_else(String::new, |fence| {
-        let region = &fence.region;
-        let since = fence.since;
-        format!("; applications are without a writer: {region} was fenced at {since}, and the next attempt continues")
-    });
-    Err(AttemptVerdict::refuse(format!("{name} {stands}{fence}"), RetryAdvice::Backoff))
+    let stands = if state.is_primary() {
+        "accepts no writes yet"
+    } else {
+        "is still a standby"
+    };
+    let fence = state
+        .record
+        .as_ref()
+        .filter(|record| record.is_fence())
+        .map_or_else(String::new, |fence| {
+            let region = &fence.region;
+            let since = fence.since;
+            format!(
+                "; applications are without a writer: {region} was fenced at {since}, and the next \
+                 attempt continues"
+            )
+        });
+    Err(AttemptVerdict::refuse(
+        format!("{name} {stands}{fence}"),
+        RetryAdvice::Backoff,
+    ))
 }
 
 /// Checks whether every step of a promotion is complete on a server that accepts writes.
@@ -42,9 +64,14 @@ pub(super) fn promoted(
 ) -> Result<AttemptVerdict, AttemptVerdict> {
     let name = case.name(id);
     let unfinished = |what: &str| {
-        Err(AttemptVerdict::refuse(format!("{name} is a primary, but {what}"), RetryAdvice::Backoff))
+        Err(AttemptVerdict::refuse(
+            format!("{name} is a primary, but {what}"),
+            RetryAdvice::Backoff,
+        ))
     };
-    let Some(record) = &state.record else { return unfinished("it has no fence record yet") };
+    let Some(record) = &state.record else {
+        return unfinished("it has no fence record yet");
+    };
     if record.key != case.request.key && record.token > case.request.token {
         return Err(AttemptVerdict::Stale(format!(
             "{name} was taken over by {} ({})",
@@ -82,9 +109,17 @@ pub(super) fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
         return Err(case.unreachable(id, absence));
     }
     let writer = fencing::writer(case);
-    let mut plan = AttemptPlan { writer: writer.map(|(id, _)| id), ..AttemptPlan::default() };
-    plan.remarks.push(format!("no application can write in {}", case.op().region));
-    for target @ (id, state) in case.snapshot.reachable().filter(|(id, _)| is_target(case, *id)) {
+    let mut plan = AttemptPlan {
+        writer: writer.map(|(id, _)| id),
+        ..AttemptPlan::default()
+    };
+    plan.remarks
+        .push(format!("no application can write in {}", case.op().region));
+    for target @ (id, state) in case
+        .snapshot
+        .reachable()
+        .filter(|(id, _)| is_target(case, *id))
+    {
         idle(case, target)?;
         if state.role == WriteRole::Writer {
             let why = format!("{} accepts writes and is not fenced", case.name(id));
@@ -99,7 +134,9 @@ pub(super) fn reader(case: Case<'_>) -> Result<AttemptVerdict, AttemptVerdict> {
 
 /// The servers that the promotion in a server's record could not fence.
 pub(super) fn unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> {
-    let Some(record) = &writer.record else { return Vec::new() };
+    let Some(record) = &writer.record else {
+        return Vec::new();
+    };
     let is_named = |id: &ServerId| match &record.notes.unfenced {
         Some(servers) => servers.contains(&case.op().nodes[*id].target.address.to_string()),
         None => record.owed.as_deref() == Some(case.region(*id)),
@@ -112,20 +149,38 @@ pub(super) fn unfenced(case: Case<'_>, writer: &ReportedState) -> Vec<ServerId> 
 }
 
 fn idle(case: Case<'_>, (id, state): Reachable<'_>) -> Result<(), AttemptVerdict> {
-    let why = format!("{}: a session of an earlier attempt is still running", case.name(id));
-    if state.busy { Err(AttemptVerdict::Wait { awaited: Awaited::EarlierAttempt, why }) } else { Ok(()) }
+    let why = format!(
+        "{}: a session of an earlier attempt is still running",
+        case.name(id)
+    );
+    if state.busy {
+        Err(AttemptVerdict::Wait {
+            awaited: Awaited::EarlierAttempt,
+            why,
+        })
+    } else {
+        Ok(())
+    }
 }
 
-/// The last step of both roles lets Redis servers follow the writer, and MySQL servers with a user for replication.
+/// The last step of both roles lets Redis servers follow the writer, and MySQL servers with a user
+/// for replication.
 fn follows(
     case: Case<'_>,
     (id, state): Reachable<'_>,
     (writer, writers): Reachable<'_>,
 ) -> Result<(), AttemptVerdict> {
-    let is_meant_to =
-        case.op().redis || case.op().mysql.as_ref().is_some_and(|mysql| mysql.replication.is_some());
+    let is_meant_to = case.op().redis
+        || case
+            .op()
+            .mysql
+            .as_ref()
+            .is_some_and(|mysql| mysql.replication.is_some());
     let does = state.stalled.is_none()
-        && case.snapshot.upstream(state).is_some_and(|(upstream, _)| upstream == writer);
+        && case
+            .snapshot
+            .upstream(state)
+            .is_some_and(|(upstream, _)| upstream == writer);
     if !is_meant_to
         || does
         || case.op().have_diverged(id, writer)
@@ -135,7 +190,11 @@ fn follows(
         return Ok(());
     }
     Err(AttemptVerdict::refuse(
-        format!("{} does not follow {} yet", case.name(id), case.name(writer)),
+        format!(
+            "{} does not follow {} yet",
+            case.name(id),
+            case.name(writer)
+        ),
         RetryAdvice::Backoff,
     ))
 }

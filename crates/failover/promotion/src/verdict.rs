@@ -44,8 +44,8 @@ pub enum AttemptVerdict {
 pub enum Awaited {
     /// This standby must replicate from the writer.
     Stream(ServerId),
-    /// A message that would show that an unreachable writer is alive. After the timeout, the attempt is assessed again
-    /// with [`super::Request::patient`] unset.
+    /// A message that would show that an unreachable writer is alive. After the timeout, the
+    /// attempt is assessed again with [`super::Request::patient`] unset.
     SignOfLife,
     /// Standbys must close their connections to an unreachable writer, which takes this long.
     Disconnect(Duration),
@@ -74,15 +74,18 @@ pub struct ChangeRefusal {
 pub enum Step {
     /// Make sure that no guard would stop the new writer.
     AllowWriter,
-    /// Have this server write its changed pages now, so that it shuts down sooner. A failure is ignored.
+    /// Have this server write its changed pages now, so that it shuts down sooner. A failure is
+    /// ignored.
     Checkpoint(ServerId),
-    /// Wait briefly until the new writer has replayed what this server has now. Nothing is fenced yet.
+    /// Wait briefly until the new writer has replayed what this server has now. Nothing is fenced
+    /// yet.
     CatchUp(ServerId),
     /// Make sure that no application can write at a server.
     Fence {
         /// The server.
         server: ServerId,
-        /// Write a new fence record even if the fence is up, because the next writer will replicate it.
+        /// Write a new fence record even if the fence is up, because the next writer will replicate
+        /// it.
         record: bool,
         /// The server is the current writer.
         was_writer: bool,
@@ -100,22 +103,25 @@ pub enum Step {
         /// Patroni's names of the leader and of the new writer.
         names: (String, String),
     },
-    /// Ask the provider to change a server's role. If a [`ProviderChange::Fence`] fails, the plan continues.
+    /// Ask the provider to change a server's role. If a [`ProviderChange::Fence`] fails, the plan
+    /// continues.
     Provider(ServerId, ProviderChange),
     /// Observe all servers and assess them again.
     Recheck,
-    /// Make the fenced writer unable to start as a primary, shut it down, and let the new writer replay its last record.
-    /// If that fails, the move continues, and the server needs a rewind.
+    /// Make the fenced writer unable to start as a primary, shut it down, and let the new writer
+    /// replay its last record. If that fails, the move continues, and the server needs a rewind.
     Retire(ServerId),
     /// End the new writer's replication.
     Promote,
-    /// End the attempt, so that the daemon journals that the next one may ask a cloud provider for the promotion.
+    /// End the attempt, so that the daemon journals that the next one may ask a cloud provider for
+    /// the promotion.
     Announce(Box<RequestTerms>),
     /// Ask the cloud provider for the promotion, and end the attempt.
     Request(Box<RequestTerms>),
     /// Record the promotion, let applications write, and prove that they can.
     Admit(Admission),
-    /// Count the commits of a server that the writer lacks. If there are none, continue as for [`Step::Follow`].
+    /// Count the commits of a server that the writer lacks. If there are none, continue as for
+    /// [`Step::Follow`].
     Count {
         /// The server.
         server: ServerId,
@@ -127,8 +133,9 @@ pub enum Step {
 }
 
 impl Step {
-    /// Whether the step forbids a region to have the writer. Immediately before such a step, the caller tries the absent
-    /// servers again. If one has returned, it drops the plan and assesses a new snapshot.
+    /// Whether the step forbids a region to have the writer. Immediately before such a step, the
+    /// caller tries the absent servers again. If one has returned, it drops the plan and assesses a
+    /// new snapshot.
     pub fn bars_region(&self) -> bool {
         matches!(self, Self::StopByGuard(_) | Self::Bar(_))
     }
@@ -137,7 +144,11 @@ impl Step {
     pub fn is_preparation(&self) -> bool {
         matches!(
             self,
-            Self::AllowWriter | Self::Checkpoint(_) | Self::CatchUp(_) | Self::Replay(_) | Self::Recheck
+            Self::AllowWriter
+                | Self::Checkpoint(_)
+                | Self::CatchUp(_)
+                | Self::Replay(_)
+                | Self::Recheck
         )
     }
 }
@@ -176,7 +187,8 @@ pub enum Commits {
     /// Nothing is known to keep them waiting.
     #[default]
     Acknowledged,
-    /// They wait until a standby has rejoined. The attempt ends with this reason, and the next one verifies them.
+    /// They wait until a standby has rejoined. The attempt ends with this reason, and the next one
+    /// verifies them.
     Awaited(String),
     /// The promotion empties this setting.
     Alone(Lowered),
@@ -203,18 +215,34 @@ pub struct AttemptPlan {
 
 impl AttemptVerdict {
     pub(super) fn refuse(what: String, retry: RetryAdvice) -> Self {
-        Self::Refuse(vec![ChangeRefusal { what, fix: Vec::new(), retry }])
+        Self::Refuse(vec![ChangeRefusal {
+            what,
+            fix: Vec::new(),
+            retry,
+        }])
     }
 }
 
 impl std::fmt::Display for ChangeRefusal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.what)?;
-        if let Some(Statement { region, address, database, .. }) = self.fix.first() {
-            let database = if database.is_empty() { String::new() } else { format!(", database {database}") };
+        if let Some(Statement {
+            region,
+            address,
+            database,
+            ..
+        }) = self.fix.first()
+        {
+            let database = if database.is_empty() {
+                String::new()
+            } else {
+                format!(", database {database}")
+            };
             write!(f, "; on {region} ({address}{database}):")?;
         }
-        self.fix.iter().try_for_each(|statement| write!(f, " {}", statement.sql))
+        self.fix
+            .iter()
+            .try_for_each(|statement| write!(f, " {}", statement.sql))
     }
 }
 
@@ -229,6 +257,7 @@ pub struct RequestTerms {
     pub(crate) is_handover: bool,
     pub(crate) loss: Option<KnownLoss>,
     pub(crate) remarks: Vec<String>,
-    /// What the candidate had when it was last seen as a standby. Its restart erases the branch point.
+    /// What the candidate had when it was last seen as a standby. Its restart erases the branch
+    /// point.
     pub took_over: TookOver,
 }

@@ -28,8 +28,16 @@ impl Execution {
             headline: String::new(),
             why,
             strands: None,
-            stays_because: if state.is_over() { None } else { self.stays_because.clone() },
-            decisions: if state.is_over() { Vec::new() } else { self.decisions() },
+            stays_because: if state.is_over() {
+                None
+            } else {
+                self.stays_because.clone()
+            },
+            decisions: if state.is_over() {
+                Vec::new()
+            } else {
+                self.decisions()
+            },
             started: self.started,
             ended: None,
             stages: self
@@ -53,7 +61,13 @@ impl Execution {
         match (&self.ending, self.is_over()) {
             (Some(Ending::Failed { stage, why, .. }), over) => {
                 let state = if over { State::Failed } else { State::Failing };
-                (state, Some(format!("stage `{stage}` failed: {why}{}", self.describe_rollback())))
+                (
+                    state,
+                    Some(format!(
+                        "stage `{stage}` failed: {why}{}",
+                        self.describe_rollback()
+                    )),
+                )
             }
             (Some(Ending::Cancelled(by)), true) => (State::Cancelled, Some(by.to_string())),
             (Some(Ending::Cancelled(by)), false) => (State::Cancelling, Some(by.to_string())),
@@ -87,24 +101,38 @@ impl Execution {
         let names = |done: bool| {
             let each = self.stages.iter().enumerate();
             let each = each.filter(|(at, _)| {
-                self.stages
-                    .iter()
-                    .any(|stage| stage.part == Part::Undoes(*at) && self.shows(stage) && stage.is_settled())
+                self.stages.iter().any(|stage| {
+                    stage.part == Part::Undoes(*at) && self.shows(stage) && stage.is_settled()
+                })
             });
             let names = each.filter(|(at, _)| self.was_undone(*at) == done);
-            names.map(|(_, stage)| format!("`{}`", stage.plan.name)).collect::<Vec<_>>().join(", ")
+            names
+                .map(|(_, stage)| format!("`{}`", stage.plan.name))
+                .collect::<Vec<_>>()
+                .join(", ")
         };
         let undone = names(true);
         let left = names(false);
-        let undone = if undone.is_empty() { undone } else { format!("; undone: {undone}") };
-        let left = if left.is_empty() { left } else { format!("; not undone: {left}") };
+        let undone = if undone.is_empty() {
+            undone
+        } else {
+            format!("; undone: {undone}")
+        };
+        let left = if left.is_empty() {
+            left
+        } else {
+            format!("; not undone: {left}")
+        };
         undone + &left
     }
 
     fn decisions(&self) -> Vec<Decision> {
         let whole = self.hold.as_ref().map(|hold| {
             let choices = vec![OrderVerb::Resume, OrderVerb::Cancel];
-            let commands = choices.iter().map(|order| command(*order, &self.id.0, None)).collect();
+            let commands = choices
+                .iter()
+                .map(|order| command(*order, &self.id.0, None))
+                .collect();
             Decision {
                 stage: None,
                 what: format!("paused ({hold})"),
@@ -116,12 +144,20 @@ impl Execution {
             }
         });
         let ending = self.ending.is_some() || self.main_is_over();
-        // In a part that is no longer active, only a stage with an unknown outcome still needs an order.
-        let stages = self.stages.iter().filter(|stage| stage.waits_for_operator() && self.concerns(stage));
+        // In a part that is no longer active, only a stage with an unknown outcome still needs an
+        // order.
+        let stages = self
+            .stages
+            .iter()
+            .filter(|stage| stage.waits_for_operator() && self.concerns(stage));
         let stages = stages.map(|stage| {
             let mut choices: Vec<OrderVerb> = stage.choices().to_vec();
             choices.retain(|order| *order != OrderVerb::Skip || !stage.needs_several_approvers());
-            let mut what = format!("{}: {}", stage.state(), stage.request.question().unwrap_or(&stage.description));
+            let mut what = format!(
+                "{}: {}",
+                stage.state(),
+                stage.request.question().unwrap_or(&stage.description)
+            );
             if let Some(why) = &stage.obsolete_question {
                 // There is nothing left to approve: the first choice is to check again.
                 choices.retain(|order| *order != OrderVerb::Approve);
@@ -130,16 +166,23 @@ impl Execution {
             }
             if stage.cannot_be_checked() {
                 what.push_str(
-                    ". Check at its target whether the call has taken effect: `not-applied` repeats it, and `applied` \
-                     continues with the next stage",
+                    ". Check at its target whether the call has taken effect: `not-applied` \
+                     repeats it, and `applied` continues with the next stage",
                 );
             }
             // A cancelled execution would still wait for the outcome of this stage.
             if !ending && !stage.is_open() {
                 choices.push(OrderVerb::Cancel);
             }
-            let commands = choices.iter().map(|order| self.command(*order, stage)).collect();
-            let hazards = if matches!(stage.phase, Phase::Asking { .. }) { stage.hazards.clone() } else { None };
+            let commands = choices
+                .iter()
+                .map(|order| self.command(*order, stage))
+                .collect();
+            let hazards = if matches!(stage.phase, Phase::Asking { .. }) {
+                stage.hazards.clone()
+            } else {
+                None
+            };
             Decision {
                 stage: Some(stage.plan.name.clone()),
                 what,
@@ -153,16 +196,27 @@ impl Execution {
         whole.into_iter().chain(stages).collect()
     }
 
-    /// The command that gives this order to a stage. It names the stage only where that is necessary.
+    /// The command that gives this order to a stage. It names the stage only where that is
+    /// necessary.
     pub fn command(&self, order: OrderVerb, stage: &Stage) -> String {
-        let plain = order == OrderVerb::Cancel || self.meant(order).is_ok_and(|of| of == self.subject(stage));
+        let plain = order == OrderVerb::Cancel
+            || self.meant(order).is_ok_and(|of| of == self.subject(stage));
         self.command_naming(order, stage, !plain)
     }
 
     /// Like [`Self::command`], but the caller decides whether the stage is named.
     pub fn command_naming(&self, order: OrderVerb, stage: &Stage, names_stage: bool) -> String {
-        let question = if order.answers_a_question() { self.question(stage) } else { None };
-        command_on(order, &self.id.0, names_stage.then_some(&stage.plan.name), question)
+        let question = if order.answers_a_question() {
+            self.question(stage)
+        } else {
+            None
+        };
+        command_on(
+            order,
+            &self.id.0,
+            names_stage.then_some(&stage.plan.name),
+            question,
+        )
     }
 
     fn stage_view(&self, stage: &Stage, now: Option<Now>) -> StageView {
@@ -170,9 +224,14 @@ impl Execution {
             Phase::Backoff { until } | Phase::Uncertain { until, .. } => Some(*until),
             _ => None,
         };
-        let next = now.zip(until).map(|(now, until)| now.after(until.since(now.mono)).wall);
+        let next = now
+            .zip(until)
+            .map(|(now, until)| now.after(until.since(now.mono)).wall);
         let waits_for = match stage.phase {
-            Phase::Waiting => self.unsettled_before(stage).map(|need| need.plan.name.clone()).collect(),
+            Phase::Waiting => self
+                .unsettled_before(stage)
+                .map(|need| need.plan.name.clone())
+                .collect(),
             _ => Vec::new(),
         };
         StageView {
@@ -184,7 +243,12 @@ impl Execution {
                 .describe_ttl_wait(stage, now.map(|now| now.mono))
                 .unwrap_or_else(|| stage.description.clone()),
             waits_for,
-            needs: stage.plan.needs.iter().map(|need| self.stages[*need].plan.name.clone()).collect(),
+            needs: stage
+                .plan
+                .needs
+                .iter()
+                .map(|need| self.stages[*need].plan.name.clone())
+                .collect(),
             approved_by: stage.approved_by.clone(),
             runs_last: stage.part != Part::Main,
             began: stage.began,
@@ -197,14 +261,20 @@ impl Execution {
 
 /// Describes a stage that ended without being done.
 fn exception(stage: &Stage) -> String {
-    let later = if stage.doubtful { ", and may still take effect" } else { "" };
+    let later = if stage.doubtful {
+        ", and may still take effect"
+    } else {
+        ""
+    };
     format!("`{}` {}{later}", stage.plan.name, stage.state())
 }
 
 impl Obligation {
     /// The obligation as shown.
     pub fn view(&self, now: Now) -> ObligationView {
-        let next = self.next_try().map(|until| now.after(until.since(now.mono)).wall);
+        let next = self
+            .next_try()
+            .map(|until| now.after(until.since(now.mono)).wall);
         ObligationView {
             id: self.id,
             region: self.owed.region.clone(),

@@ -8,7 +8,9 @@ use pointsman_base::Timestamp;
 use pointsman_config::HostPort;
 use serde::{Deserialize, Serialize};
 
-use super::{Approval, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence, PromotionRequest};
+use super::{
+    Approval, DatabaseNode, DatabaseOp, DatabaseRole, Hazard, Op, OwedFence, PromotionRequest,
+};
 use crate::TookOver;
 use crate::agents::approval::ApprovalOp;
 use crate::agents::database::op::Lowered;
@@ -67,13 +69,14 @@ pub struct Call {
     pub approved: bool,
     /// The text of the agent's last question.
     pub asked: String,
-    /// The hazards of that question. `None` if the question or the call comes from release 0.1, which has none.
+    /// The hazards of that question. `None` if the question or the call comes from release 0.1,
+    /// which has none.
     pub hazards: Option<Vec<Hazard>>,
 }
 
 impl Call {
-    /// Whether the call continues if its site stops leading. The next leader must wait for its timeout anyway, and an
-    /// interrupted hook would leave the outcome unknown.
+    /// Whether the call continues if its site stops leading. The next leader must wait for its
+    /// timeout anyway, and an interrupted hook would leave the outcome unknown.
     pub fn outlasts_leadership(&self) -> bool {
         self.act == Act::Apply && !self.op.refuses_old_tokens()
     }
@@ -92,10 +95,12 @@ impl Call {
         format!("{}/{}", self.execution, self.stage)
     }
 
-    /// Time beyond the timeout in which a promotion that has failed may undo its fence. The timeout may be the very cause
-    /// of the failure, and applications have no writer until the fence is undone.
+    /// Time beyond the timeout in which a promotion that has failed may undo its fence. The timeout
+    /// may be the very cause of the failure, and applications have no writer until the fence is
+    /// undone.
     pub fn undo_time(&self) -> Duration {
-        let promotes = |op: &DatabaseOp| op.role == DatabaseRole::Writer && op.spanning_patroni().is_none();
+        let promotes =
+            |op: &DatabaseOp| op.role == DatabaseRole::Writer && op.spanning_patroni().is_none();
         match self.op.database() {
             Some(op) if self.act == Act::Apply && promotes(op) => UNDO_TIME,
             _ => Duration::ZERO,
@@ -109,7 +114,8 @@ impl Call {
     }
 }
 
-/// Enough to log in at all servers again, lock them, and wait until an earlier promotion would show.
+/// Enough to log in at all servers again, lock them, and wait until an earlier promotion would
+/// show.
 const UNDO_TIME: Duration = Duration::from_secs(15);
 
 /// The time that an agent has, after its timeout, to close what it has opened.
@@ -121,8 +127,8 @@ pub(super) const CLOSE_MAX: Duration = Duration::from_secs(3);
 pub enum Act {
     /// Perform the operation.
     Apply,
-    /// Check whether an earlier call with an unknown outcome took effect. Changes nothing, except that it completes a
-    /// [`PromotionRequest`].
+    /// Check whether an earlier call with an unknown outcome took effect. Changes nothing, except
+    /// that it completes a [`PromotionRequest`].
     Observe,
 }
 
@@ -157,8 +163,8 @@ pub enum Outcome {
         #[serde(default, skip_serializing_if = "Effect::is_possible")]
         effect: Effect,
     },
-    /// The target is unreachable, and nothing was sent. A stage that can become an obligation is deferred; any other
-    /// stage is retried.
+    /// The target is unreachable, and nothing was sent. A stage that can become an obligation is
+    /// deferred; any other stage is retried.
     Unreachable {
         /// Reason shown to operators.
         reason: String,
@@ -166,7 +172,8 @@ pub enum Outcome {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         shut: Option<Box<Shut>>,
     },
-    /// The operation may have taken effect, or may still do so. Only a check or an operator can resolve this.
+    /// The operation may have taken effect, or may still do so. Only a check or an operator can
+    /// resolve this.
     Unknown {
         /// Reason shown to operators.
         reason: String,
@@ -213,26 +220,55 @@ impl Effect {
 
 impl Outcome {
     /// Every kind of outcome, as a metric label.
-    pub const KINDS: [&str; 6] = ["applied", "not_applied", "unreachable", "unknown", "stale", "ask"];
+    pub const KINDS: [&str; 6] = [
+        "applied",
+        "not_applied",
+        "unreachable",
+        "unknown",
+        "stale",
+        "ask",
+    ];
 
     /// A failure that says nothing about fences.
     pub fn not_applied(reason: impl Into<String>, retry: RetryAdvice) -> Self {
-        Self::NotApplied { reason: reason.into(), retry, shut: None, effect: Effect::Possible }
+        Self::NotApplied {
+            reason: reason.into(),
+            retry,
+            shut: None,
+            effect: Effect::Possible,
+        }
     }
 
     /// The outcome of an attempt that has changed nothing, because the outage may be over.
     pub fn yielded(reason: String) -> Self {
-        Self::NotApplied { reason, retry: RetryAdvice::Backoff, shut: None, effect: Effect::Yielded }
+        Self::NotApplied {
+            reason,
+            retry: RetryAdvice::Backoff,
+            shut: None,
+            effect: Effect::Yielded,
+        }
     }
 
     pub(super) fn has_yielded(&self) -> bool {
-        matches!(self, Self::NotApplied { effect: Effect::Yielded, .. })
+        matches!(
+            self,
+            Self::NotApplied {
+                effect: Effect::Yielded,
+                ..
+            }
+        )
     }
 
-    /// A successful outcome that leaves these obligations. An obligation within the new writer's region is never put
-    /// first, because release 0.1 sees only the first obligation.
-    pub fn applied_owing(detail: String, outputs: BTreeMap<String, String>, mut owed: Vec<Owed>) -> Self {
-        let first = owed.iter().position(|owed| owed.fence().is_none_or(|fence| fence.within.is_none()));
+    /// A successful outcome that leaves these obligations. An obligation within the new writer's
+    /// region is never put first, because release 0.1 sees only the first obligation.
+    pub fn applied_owing(
+        detail: String,
+        outputs: BTreeMap<String, String>,
+        mut owed: Vec<Owed>,
+    ) -> Self {
+        let first = owed
+            .iter()
+            .position(|owed| owed.fence().is_none_or(|fence| fence.within.is_none()));
         Self::Applied {
             detail,
             outputs,
@@ -323,11 +359,12 @@ pub struct Shut {
     /// SQL statements that let the applications write again, if the agent reported them.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub way_back: String,
-    /// The agent has confirmed that applications can write again. An answer that merely mentions no fence does not
-    /// prove that.
+    /// The agent has confirmed that applications can write again. An answer that merely mentions no
+    /// fence does not prove that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub lifted: bool,
-    /// The new writer is promoted, and the attempt could not verify it. The other fields then mean nothing.
+    /// The new writer is promoted, and the attempt could not verify it. The other fields then mean
+    /// nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub promoted: Option<Promoted>,
     /// The request to a provider that the attempt leaves. Without a `region`, it reports no fence.
@@ -338,29 +375,54 @@ pub struct Shut {
 impl Shut {
     /// A report without details.
     pub fn since(since: Timestamp) -> Self {
-        Self { since, region: None, way_back: String::new(), lifted: false, promoted: None, request: None }
+        Self {
+            since,
+            region: None,
+            way_back: String::new(),
+            lifted: false,
+            promoted: None,
+            request: None,
+        }
     }
 }
 
 impl DatabaseOp {
-    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers the whole region,
-    /// because any of its servers may become the leader.
+    /// The obligation to fence `node`, which this promotion has replaced. Under Patroni it covers
+    /// the whole region, because any of its servers may become the leader.
     ///
-    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of that region. So a
-    /// server in the new writer's region is given a region of its own, named after the server.
+    /// An obligation quarantines the region that it names, and release 0.1 fences all servers of
+    /// that region. So a server in the new writer's region is given a region of its own, named
+    /// after the server.
     pub fn fence_of(&self, node: &DatabaseNode, mut fence: OwedFence) -> Owed {
-        let name = if self.patroni.is_some() { node.region.clone() } else { self.name_of(node) };
-        let mut op = Self { role: DatabaseRole::Reader, ..self.planned() };
+        let name = if self.patroni.is_some() {
+            node.region.clone()
+        } else {
+            self.name_of(node)
+        };
+        let mut op = Self {
+            role: DatabaseRole::Reader,
+            ..self.planned()
+        };
         fence.server = self.patroni.is_none().then(|| node.target.address.clone());
         fence.within = (node.region == self.region).then(|| node.region.clone());
-        op.region = if fence.within.is_some() { name.clone() } else { node.region.clone() };
+        op.region = if fence.within.is_some() {
+            name.clone()
+        } else {
+            node.region.clone()
+        };
         for own in op.nodes.iter_mut().filter(|own| *own == node) {
             own.region.clone_from(&op.region);
         }
         op.owed = Some(Box::new(fence));
-        let what =
-            format!("fence the old writer of `{}` in {name}, which {} has replaced", op.cluster, self.region);
-        Owed { region: op.region.clone(), what, op: Op::Database(op) }
+        let what = format!(
+            "fence the old writer of `{}` in {name}, which {} has replaced",
+            op.cluster, self.region
+        );
+        Owed {
+            region: op.region.clone(),
+            what,
+            op: Op::Database(op),
+        }
     }
 }
 
@@ -396,8 +458,11 @@ pub struct Promoted {
 impl ApprovalOp {
     /// The outcome of the stage: it asks until it is approved.
     pub fn outcome(&self, approved: bool) -> Outcome {
-        let more =
-            if self.persons > 1 { format!(" {} persons must approve", self.persons) } else { String::new() };
+        let more = if self.persons > 1 {
+            format!(" {} persons must approve", self.persons)
+        } else {
+            String::new()
+        };
         if approved {
             Outcome::Applied {
                 detail: "it was approved".to_owned(),
@@ -406,7 +471,11 @@ impl ApprovalOp {
                 also_owed: Vec::new(),
             }
         } else {
-            Outcome::Ask { question: format!("{}{more}", self.question), hazards: Vec::new(), shut: None }
+            Outcome::Ask {
+                question: format!("{}{more}", self.question),
+                hazards: Vec::new(),
+                shut: None,
+            }
         }
     }
 }

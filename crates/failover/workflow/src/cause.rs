@@ -38,12 +38,18 @@ pub struct By {
 impl By {
     /// The daemon itself gives the order, because of what it observes.
     pub fn daemon(why: &str) -> Self {
-        Self { who: "pointsman".to_owned(), why: why.to_owned() }
+        Self {
+            who: "pointsman".to_owned(),
+            why: why.to_owned(),
+        }
     }
 
     /// A return or a promotion has started the execution.
     pub fn trigger(why: String) -> Self {
-        Self { who: TRIGGER.to_owned(), why }
+        Self {
+            who: TRIGGER.to_owned(),
+            why,
+        }
     }
 
     /// Who gave the order.
@@ -70,8 +76,16 @@ impl fmt::Display for By {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Flip { region, health, generation, why } => {
-                write!(f, "{region} turned {health} (generation {generation}): {why}")
+            Self::Flip {
+                region,
+                health,
+                generation,
+                why,
+            } => {
+                write!(
+                    f,
+                    "{region} turned {health} (generation {generation}): {why}"
+                )
             }
             Self::Person(by) => by.fmt(f),
         }
@@ -92,8 +106,8 @@ pub enum OrderVerb {
     Resume,
     /// To an execution: end as soon as no call is in flight.
     Cancel,
-    /// To a failed stage: try again. To a stage with an unknown outcome: check again. To a stage that asks: check again
-    /// whether approval is needed.
+    /// To a failed stage: try again. To a stage with an unknown outcome: check again. To a stage
+    /// that asks: check again whether approval is needed.
     Retry,
     /// To a stage: continue without it.
     Skip,

@@ -26,7 +26,10 @@ pub(super) fn command_on(
     };
     let stage = stage.map_or_else(String::new, |stage| format!(" {}", quoted(stage)));
     let question = question.map_or_else(String::new, |question| format!(" --question {question}"));
-    format!("pointsman workflow {verb} {}{stage}{resolution}{question} {REASON}", quoted(of))
+    format!(
+        "pointsman workflow {verb} {}{stage}{resolution}{question} {REASON}",
+        quoted(of)
+    )
 }
 
 /// The command that starts a workflow.
@@ -40,9 +43,20 @@ pub(super) fn run(workflow: &str, from: &str, to: &str) -> String {
 /// Adds options to every `pointsman` command in a text.
 pub fn with_options(description: &str, options: &str) -> String {
     /// Subcommands that talk to the daemon.
-    const VERBS: [&str; 7] = ["workflow", "store", "dial", "region", "address", "automation", "channel"];
+    const VERBS: [&str; 7] = [
+        "workflow",
+        "store",
+        "dial",
+        "region",
+        "address",
+        "automation",
+        "channel",
+    ];
     let with = |description: String, verb: &&str| {
-        description.replace(&format!("pointsman {verb} "), &format!("pointsman {options}{verb} "))
+        description.replace(
+            &format!("pointsman {verb} "),
+            &format!("pointsman {options}{verb} "),
+        )
     };
     VERBS.iter().fold(description.to_owned(), with)
 }
@@ -69,9 +83,13 @@ mod tests {
         );
         assert_eq!(
             command(OrderVerb::NotApplied, "move-7-k3fq", Some("stop the jobs")),
-            "pointsman workflow resolve move-7-k3fq 'stop the jobs' --as not-applied --reason \"…\""
+            "pointsman workflow resolve move-7-k3fq 'stop the jobs' --as not-applied --reason \
+             \"…\""
         );
-        assert_eq!(run("move", "eu", "us"), "pointsman workflow run move --from eu --to us --reason \"…\"");
+        assert_eq!(
+            run("move", "eu", "us"),
+            "pointsman workflow run move --from eu --to us --reason \"…\""
+        );
         assert_eq!(quoted("it's; rm -rf /"), r"'it'\''s; rm -rf /'");
         assert_eq!(quoted(""), "''");
     }

@@ -1,7 +1,7 @@
 //! The condition under which a stage runs: `when` in a workflow file.
 //!
-//! The part that depends only on the move is evaluated when an execution is admitted ([`Condition::left_out`]). The
-//! rest ([`Only`]) is evaluated when the stage is about to start.
+//! The part that depends only on the move is evaluated when an execution is admitted
+//! ([`Condition::left_out`]). The rest ([`Only`]) is evaluated when the stage is about to start.
 
 use pointsman_base::{Health, RegionId};
 use pointsman_config::Config;
@@ -11,7 +11,8 @@ use super::Ends;
 
 /// The condition under which a stage runs. All parts must hold; an empty list always holds.
 ///
-/// The `Debug` output is part of the workflow's hash, so the field names and the text of `parameter` must not change.
+/// The `Debug` output is part of the workflow's hash, so the field names and the text of
+/// `parameter` must not change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Condition {
     /// The source region is one of these.
@@ -65,7 +66,10 @@ impl Condition {
     /// Why this move skips the stage; `None` if the move alone does not rule the stage out.
     pub fn left_out(&self, config: &Config, ends: Ends) -> Option<String> {
         let names = |regions: &[RegionId]| {
-            let names: Vec<&str> = regions.iter().map(|region| &**config.regions.name(*region)).collect();
+            let names: Vec<&str> = regions
+                .iter()
+                .map(|region| &**config.regions.name(*region))
+                .collect();
             names.join(" or ")
         };
         if !self.from.is_empty() && !self.from.contains(&ends.deactivate) {
@@ -87,17 +91,29 @@ impl Only {
     /// Why the stage is skipped if the source region has this health; `None` if the stage runs.
     pub fn unless(&self, region: &str, health: Health) -> Option<String> {
         let wanted = self.health.is_empty() || self.health.contains(&health);
-        (!wanted).then(|| format!("only if {region} is {}, and it is {health}", self.describe_health()))
+        (!wanted).then(|| {
+            format!(
+                "only if {region} is {}, and it is {health}",
+                self.describe_health()
+            )
+        })
     }
 
     /// Describes the condition. `stage` returns the name of the stage at a position.
     pub fn describe(&self, stage: impl Fn(usize) -> String) -> String {
         let mut description = Vec::new();
         if !self.health.is_empty() {
-            description.push(format!("the region that is left is {}", self.describe_health()));
+            description.push(format!(
+                "the region that is left is {}",
+                self.describe_health()
+            ));
         }
         if !self.failed.is_empty() {
-            let names: Vec<String> = self.failed.iter().map(|at| format!("`{}`", stage(*at))).collect();
+            let names: Vec<String> = self
+                .failed
+                .iter()
+                .map(|at| format!("`{}`", stage(*at)))
+                .collect();
             description.push(format!("{} has failed", names.join(" or ")));
         }
         if !self.ended.is_empty() {
@@ -119,10 +135,20 @@ mod tests {
 
     #[test]
     fn describes_a_condition() {
-        let only = Only { failed: vec![0, 2], ended: vec![End::Failed, End::Cancelled], ..Only::default() };
+        let only = Only {
+            failed: vec![0, 2],
+            ended: vec![End::Failed, End::Cancelled],
+            ..Only::default()
+        };
         let description = only.describe(|at| format!("s{at}"));
-        assert_eq!(description, "only if `s0` or `s2` has failed and the execution has failed or cancelled");
-        let only = Only { health: vec![Health::Unreachable], ..Only::default() };
+        assert_eq!(
+            description,
+            "only if `s0` or `s2` has failed and the execution has failed or cancelled"
+        );
+        let only = Only {
+            health: vec![Health::Unreachable],
+            ..Only::default()
+        };
         assert_eq!(only.unless("fra", Health::Unreachable), None);
         assert_eq!(
             only.unless("fra", Health::Healthy).unwrap(),

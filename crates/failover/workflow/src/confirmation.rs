@@ -1,6 +1,7 @@
 //! The stage in which an operator confirms that a region is lost.
 //!
-//! It is an ordinary `approval`, so a leader site of an earlier release reads the journal and asks too.
+//! It is an ordinary `approval`, so a leader site of an earlier release reads the journal and asks
+//! too.
 
 use std::time::Duration;
 
@@ -19,11 +20,21 @@ impl Plan {
             retry: RetryPolicy::DEFAULT,
             on_failure: OnFailure::Pause,
         };
-        let op = Op::Approval(ApprovalOp { question, persons: 1 });
+        let op = Op::Approval(ApprovalOp {
+            question,
+            persons: 1,
+        });
         let stage = PlannedStage::new(self.unused_name("confirm", ".loss"), Vec::new(), policy, op);
         self.make_room(0);
         // Not only the first stages, because those can be skipped.
         self.stages.iter_mut().for_each(|stage| stage.needs.push(0));
-        self.stages.insert(0, PlannedStage { confirms_loss: true, confirms_after, ..stage });
+        self.stages.insert(
+            0,
+            PlannedStage {
+                confirms_loss: true,
+                confirms_after,
+                ..stage
+            },
+        );
     }
 }

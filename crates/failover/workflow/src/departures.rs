@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 pub struct Departures {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     left: BTreeMap<String, Timestamp>,
-    /// The regions that were left in a [routine move](crate::Occasion::Routine). An earlier release ignores this, and
-    /// applies its cooldown to them.
+    /// The regions that were left in a [routine move](crate::Occasion::Routine). An earlier release
+    /// ignores this, and applies its cooldown to them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     left_routinely: BTreeSet<String>,
 }
@@ -29,7 +29,8 @@ impl Departures {
     pub fn mark_routine(&mut self, at: Timestamp) -> bool {
         let before = self.left_routinely.len();
         let regions = self.left.iter().filter(|(_, left)| **left == at);
-        self.left_routinely.extend(regions.map(|(region, _)| region.clone()));
+        self.left_routinely
+            .extend(regions.map(|(region, _)| region.clone()));
         self.left_routinely.len() > before
     }
 
@@ -52,16 +53,22 @@ impl Departures {
     }
 
     /// When a region was left, if that still keeps this trigger from moving back.
-    pub fn cooldown_since(&self, region: &str, trigger: &Trigger, now: Timestamp) -> Option<Timestamp> {
+    pub fn cooldown_since(
+        &self,
+        region: &str,
+        trigger: &Trigger,
+        now: Timestamp,
+    ) -> Option<Timestamp> {
         if self.left_routinely.contains(region) && !trigger.has_own_cooldown {
             return None;
         }
         self.left_within(region, trigger.cooldown, now)
     }
 
-    /// When a region was left, if that is less than `span` away from now. Either direction counts, so that a clock that
-    /// was set back cannot extend the span for long.
+    /// When a region was left, if that is less than `span` away from now. Either direction counts,
+    /// so that a clock that was set back cannot extend the span for long.
     pub fn left_within(&self, region: &str, span: Duration, now: Timestamp) -> Option<Timestamp> {
-        self.left(region).filter(|left| now.duration_since(*left).unsigned_abs() < span)
+        self.left(region)
+            .filter(|left| now.duration_since(*left).unsigned_abs() < span)
     }
 }

@@ -1,7 +1,7 @@
 //! Finds stages that contradict the direction of a plan.
 //!
-//! A stage that names no region follows the move in either direction. A stage that names a region acts on that region
-//! in both directions, which is wrong in one of them.
+//! A stage that names no region follows the move in either direction. A stage that names a region
+//! acts on that region in both directions, which is wrong in one of them.
 
 use pointsman_config::Config;
 
@@ -26,16 +26,31 @@ impl Contradiction {
 }
 
 impl Plan {
-    /// Stages that work against the move: they promote the source region, demote the target region, or send clients or
-    /// capacity to the source region.
+    /// Stages that work against the move: they promote the source region, demote the target region,
+    /// or send clients or capacity to the source region.
     pub fn contradictions(&self, config: &Config) -> Vec<Contradiction> {
         let all: Vec<&Op> = self.stages.iter().map(|stage| &stage.op).collect();
-        let each = self.stages.iter().enumerate().filter_map(|(position, stage)| {
-            let later = &all[position + 1..];
-            let plan = PlanContext { config, from: &self.deactivate, to: &self.activate, all: &all, later };
-            let Objection { what, harms } = stage.op.operation().directed()?.objection(&plan)?;
-            Some(Contradiction { stage: position, description: format!("`{}` {what}", stage.name), harms })
-        });
+        let each = self
+            .stages
+            .iter()
+            .enumerate()
+            .filter_map(|(position, stage)| {
+                let later = &all[position + 1..];
+                let plan = PlanContext {
+                    config,
+                    from: &self.deactivate,
+                    to: &self.activate,
+                    all: &all,
+                    later,
+                };
+                let Objection { what, harms } =
+                    stage.op.operation().directed()?.objection(&plan)?;
+                Some(Contradiction {
+                    stage: position,
+                    description: format!("`{}` {what}", stage.name),
+                    harms,
+                })
+            });
         each.collect()
     }
 }

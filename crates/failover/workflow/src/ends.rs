@@ -22,8 +22,8 @@ pub struct Wish {
 }
 
 impl Wish {
-    /// The move that a trigger starts, as far as the configuration defines it: away from a lost region, or to a
-    /// recovered region.
+    /// The move that a trigger starts, as far as the configuration defines it: away from a lost
+    /// region, or to a recovered region.
     pub fn of(trigger: &Trigger) -> Self {
         let leaves = trigger.leaves();
         Self {

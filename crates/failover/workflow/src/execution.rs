@@ -12,9 +12,10 @@
 //!                                                     Failed, or Cancelled
 //! ```
 //!
-//! `part` defines what follows the last stage or a failure. A paused execution makes no new calls. Calls in flight
-//! finish, and checks of unknown outcomes continue because they change nothing. The next actions are computed from this
-//! state each time and are never stored. `automatic_orders` checks continuously whether the reason for waiting still holds.
+//! `part` defines what follows the last stage or a failure. A paused execution makes no new calls.
+//! Calls in flight finish, and checks of unknown outcomes continue because they change nothing. The
+//! next actions are computed from this state each time and are never stored. `automatic_orders`
+//! checks continuously whether the reason for waiting still holds.
 
 use std::time::Duration;
 
@@ -73,7 +74,11 @@ pub(super) enum Hold {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Ending {
     /// This stage failed. `undone`: the other stages are rolled back first.
-    Failed { stage: String, why: String, undone: bool },
+    Failed {
+        stage: String,
+        why: String,
+        undone: bool,
+    },
     /// An operator cancelled it.
     Cancelled(By),
 }
@@ -117,7 +122,12 @@ impl Next {
 
 impl Execution {
     pub fn new(started: Started, stamp: Stamp, now: Mono) -> Self {
-        let Started { cause, mut plan, tag, returned } = started;
+        let Started {
+            cause,
+            mut plan,
+            tag,
+            returned,
+        } = started;
         let id = ExecutionId::new(&plan.workflow, stamp.token.index, &tag);
         plan.name(&id);
         let stages = plan.staged(stamp.at);
@@ -146,13 +156,20 @@ impl Execution {
 
     /// Whether no stage may start anything new until an operator decides.
     pub fn held(&self) -> bool {
-        self.hold.is_some() || self.stages.iter().any(|stage| stage.holds_all() && self.concerns(stage))
+        self.hold.is_some()
+            || self
+                .stages
+                .iter()
+                .any(|stage| stage.holds_all() && self.concerns(stage))
     }
 
     /// Whether the execution or one of its stages waits for an operator.
     pub fn waits_for_operator(&self) -> bool {
         self.hold.is_some()
-            || self.stages.iter().any(|stage| stage.waits_for_operator() && self.concerns(stage))
+            || self
+                .stages
+                .iter()
+                .any(|stage| stage.waits_for_operator() && self.concerns(stage))
     }
 
     /// Whether a cloud provider may be promoting a server for it.
@@ -161,18 +178,23 @@ impl Execution {
     }
 
     pub fn position(&self, stage: &str) -> Option<usize> {
-        self.stages.iter().position(|candidate| candidate.plan.name == stage)
+        self.stages
+            .iter()
+            .position(|candidate| candidate.plan.name == stage)
     }
 
     pub fn subject(&self, stage: &Stage) -> Subject {
-        Subject::Stage { execution: self.id.clone(), stage: stage.plan.name.clone() }
+        Subject::Stage {
+            execution: self.id.clone(),
+            stage: stage.plan.name.clone(),
+        }
     }
 
     // ── next actions ──
 
-    /// Computes the next actions from the state alone. Records come in this order: answers, timeouts, the end, new
-    /// calls. Each kind is applied before the next kind is computed, so that no record depends on a record that may not
-    /// become durable.
+    /// Computes the next actions from the state alone. Records come in this order: answers,
+    /// timeouts, the end, new calls. Each kind is applied before the next kind is computed, so that
+    /// no record depends on a record that may not become durable.
     pub fn next(&self, context: &mut Context<'_>) -> Next {
         let mut next = Next::default();
         self.record_answers(context, &mut next);
@@ -181,17 +203,22 @@ impl Execution {
             // An ending execution skips no more stages, but still gives up those whose outcome is
             // unknown, because its end waits for them.
             let mut given_up = self.stages.iter().filter(|stage| self.concerns(stage));
-            next.records.extend(given_up.find_map(|stage| stage.give_up(self.subject(stage))));
+            next.records
+                .extend(given_up.find_map(|stage| stage.give_up(self.subject(stage))));
         }
         if next.records.is_empty() {
-            let order = self.giving_way_record().or_else(|| self.withdrawal_record());
-            next.records.extend(order.or_else(|| self.automatic_order_record()));
+            let order = self
+                .giving_way_record()
+                .or_else(|| self.withdrawal_record());
+            next.records
+                .extend(order.or_else(|| self.automatic_order_record()));
         }
         if next.records.is_empty() && context.open {
             self.expire(context, &mut next);
         }
         if next.records.is_empty() && self.is_over() {
-            next.records.push(Record::Settled(Box::new(self.view(None))));
+            next.records
+                .push(Record::Settled(Box::new(self.view(None))));
         }
         if next.records.is_empty() && context.plan {
             self.intend(context, &mut next);
@@ -237,12 +264,22 @@ impl Execution {
                 _ => continue,
             };
             if let Some(outcome) = stage.in_flight.answer(intent.index) {
-                next.records.push(self.answer(stage, intent.index, act, outcome.clone(), false, context));
+                next.records.push(self.answer(
+                    stage,
+                    intent.index,
+                    act,
+                    outcome.clone(),
+                    false,
+                    context,
+                ));
             } else if intent.epoch != context.epoch {
-                // Another site may still be making this call, so it counts as lost only after it must have been
-                // aborted.
-                let inherited = context.inherited.filter(|it| it.ended != Some(intent.epoch));
-                let over = inherited.map(|it| it.since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
+                // Another site may still be making this call, so it counts as lost only after it
+                // must have been aborted.
+                let inherited = context
+                    .inherited
+                    .filter(|it| it.ended != Some(intent.epoch));
+                let over =
+                    inherited.map(|it| it.since + stage.plan.policy.attempt_timeout + CLOSE_MAX);
                 if let Some(over) = over.filter(|over| {
                     act == Act::Apply && context.now < *over && !stage.plan.op.refuses_old_tokens()
                 }) {
@@ -251,21 +288,34 @@ impl Execution {
                 }
                 let reason = "the daemon was restarted before the answer came".to_owned();
                 let outcome = Outcome::Unknown { reason, shut: None };
-                next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
+                next.records
+                    .push(self.answer(stage, intent.index, act, outcome, true, context));
             } else if let Some(overdue) = stage.in_flight.overdue(intent.index) {
                 if context.now >= overdue {
-                    let outcome =
-                        Outcome::Unknown { reason: "the agent never answered".to_owned(), shut: None };
-                    next.records.push(self.answer(stage, intent.index, act, outcome, false, context));
+                    let outcome = Outcome::Unknown {
+                        reason: "the agent never answered".to_owned(),
+                        shut: None,
+                    };
+                    next.records.push(self.answer(
+                        stage,
+                        intent.index,
+                        act,
+                        outcome,
+                        false,
+                        context,
+                    ));
                 } else {
                     next.wake(overdue);
                 }
             } else if let Some(why) = self.why_not_attempted(stage, context)
                 && act == Act::Apply
             {
-                // The call was certainly never dispatched: only this process could have dispatched it.
-                let outcome = Outcome::not_applied(format!("not started: {why}"), RetryAdvice::Backoff);
-                next.records.push(self.answer(stage, intent.index, act, outcome, true, context));
+                // The call was certainly never dispatched: only this process could have dispatched
+                // it.
+                let outcome =
+                    Outcome::not_applied(format!("not started: {why}"), RetryAdvice::Backoff);
+                next.records
+                    .push(self.answer(stage, intent.index, act, outcome, true, context));
             }
         }
     }
@@ -287,7 +337,10 @@ impl Execution {
     fn owe(&self, next: &mut Next) {
         for stage in &self.stages {
             for owed in stage.unfenced.iter().cloned() {
-                next.records.push(Record::Owes(Box::new(Owes { of: self.subject(stage), owed })));
+                next.records.push(Record::Owes(Box::new(Owes {
+                    of: self.subject(stage),
+                    owed,
+                })));
             }
         }
     }
@@ -303,54 +356,81 @@ impl Execution {
     ) -> Record {
         let outcome = stage.without_repeats(outcome);
         let then = stage.judge(act, &outcome, lost, context.now, context.rng);
-        Record::Answer(Box::new(Answer { of: self.subject(stage), intent, outcome, then, lost }))
+        Record::Answer(Box::new(Answer {
+            of: self.subject(stage),
+            intent,
+            outcome,
+            then,
+            lost,
+        }))
     }
 
-    /// Records timeouts that have expired. Timeouts do not run while the execution waits for an operator.
+    /// Records timeouts that have expired. Timeouts do not run while the execution waits for an
+    /// operator.
     fn expire(&self, context: &Context<'_>, next: &mut Next) {
         let disarmed = !context.armed && self.stages.iter().any(changes_role);
         if self.held() || disarmed || self.awaits_provider() {
             return;
         }
-        for stage in self.stages.iter().filter(|stage| self.is_in_active_part(stage)) {
+        for stage in self
+            .stages
+            .iter()
+            .filter(|stage| self.is_in_active_part(stage))
+        {
             let expires = stage.can_expire() && !stage.timeout_would_overrule();
-            let Some(deadline) = stage.deadline() else { continue };
+            let Some(deadline) = stage.deadline() else {
+                continue;
+            };
             if !expires {
                 continue;
             }
             if context.now >= deadline {
-                next.records.push(Record::Expired(Expired { of: self.subject(stage) }));
+                next.records.push(Record::Expired(Expired {
+                    of: self.subject(stage),
+                }));
             } else {
                 next.wake(deadline);
             }
         }
-        if !next.records.is_empty() || self.waits_for_operator() || self.ending.is_some() || self.is_over() {
+        if !next.records.is_empty()
+            || self.waits_for_operator()
+            || self.ending.is_some()
+            || self.is_over()
+        {
             return;
         }
         let deadline = self.clock + self.plan.timeout;
         if context.now >= deadline {
-            next.records.push(Record::Expired(Expired { of: Subject::Execution(self.id.clone()) }));
+            next.records.push(Record::Expired(Expired {
+                of: Subject::Execution(self.id.clone()),
+            }));
         } else {
             next.wake(deadline);
         }
     }
 
-    /// Records the intents of calls that may be made now. A call is made once its intent is durable.
+    /// Records the intents of calls that may be made now. A call is made once its intent is
+    /// durable.
     fn intend(&self, context: &Context<'_>, next: &mut Next) {
         let held = self.held();
         for stage in &self.stages {
             let act = match &stage.phase {
-                Phase::Waiting | Phase::Backoff { .. } if !context.armed && changes_role(stage) => continue,
+                Phase::Waiting | Phase::Backoff { .. } if !context.armed && changes_role(stage) => {
+                    continue;
+                }
                 Phase::Waiting | Phase::Backoff { .. } if self.withdrawn.is_some() => continue,
                 Phase::Waiting if !held && self.may_start(stage) => {
                     if let Some(why) = self.not_needed(stage) {
                         let of = self.subject(stage);
                         let what = OrderVerb::Skip;
                         let by = By::daemon(&why);
-                        next.records.push(Record::Order(ExecutionOrder { of, what, by }));
+                        next.records
+                            .push(Record::Order(ExecutionOrder { of, what, by }));
                         continue;
                     }
-                    if stage.plan.awaits_ttls && stage.ttl_wait.is_none_or(|wait| context.now < wait.ends()) {
+                    if stage.plan.awaits_ttls
+                        && stage.ttl_wait.is_none_or(|wait| context.now < wait.ends())
+                    {
                         stage.ttl_wait.inspect(|wait| next.wake(wait.ends()));
                         continue;
                     }
@@ -377,7 +457,12 @@ impl Execution {
             let attempt = stage.attempt_of(act);
             let of = self.subject(stage);
             let heard = String::new();
-            next.records.push(Record::Intent(Intent { of, act, attempt, heard }));
+            next.records.push(Record::Intent(Intent {
+                of,
+                act,
+                attempt,
+                heard,
+            }));
         }
     }
 
@@ -422,7 +507,13 @@ impl Execution {
             Record::Intent(intent) => {
                 let token = stamp.token;
                 self.may_intend(intent, token)?;
-                self.stage_mut(&intent.of)?.intend(intent.act, intent.attempt, token, stamp.at, now)?;
+                self.stage_mut(&intent.of)?.intend(
+                    intent.act,
+                    intent.attempt,
+                    token,
+                    stamp.at,
+                    now,
+                )?;
             }
             Record::Answer(answer) => {
                 self.stage_mut(&answer.of)?.answer(answer, stamp.at, now)?;
@@ -431,7 +522,9 @@ impl Execution {
                 }
             }
             Record::Order(order) => self.order(order, stamp.at, now)?,
-            Record::Expired(Expired { of: Subject::Execution(_) }) => {
+            Record::Expired(Expired {
+                of: Subject::Execution(_),
+            }) => {
                 if self.hold.is_some() || self.ending.is_some() {
                     return Err(Illegal(format!("the time of `{}` cannot be up", self.id)));
                 }
@@ -442,16 +535,23 @@ impl Execution {
                 self.failed(of);
             }
             Record::Owes(owes) => {
-                self.stage_mut(&owes.of)?.unfenced.retain(|owed| !owed.is_met_by(&owes.owed));
+                self.stage_mut(&owes.of)?
+                    .unfenced
+                    .retain(|owed| !owed.is_met_by(&owes.owed));
             }
             Record::Started(_) | Record::Settled(_) => {
                 return Err(Illegal(format!("`{}` is under way", self.id)));
             }
         }
         Turn::note(&mut self.turns, record, stamp.at);
-        if before.into_iter().zip(suspensions(self)).any(|(was, is)| was && !is) {
-            // Timeouts are suspended while the execution waits for an operator or a provider. The length of that wait is
-            // unknown after a restart, so the timeouts start again from zero.
+        if before
+            .into_iter()
+            .zip(suspensions(self))
+            .any(|(was, is)| was && !is)
+        {
+            // Timeouts are suspended while the execution waits for an operator or a provider. The
+            // length of that wait is unknown after a restart, so the timeouts start again from
+            // zero.
             self.restart_clocks(now);
         }
         for stage in &mut self.stages {
@@ -474,20 +574,34 @@ impl Execution {
         let stage = self.position(name).map(|at| &self.stages[at]);
         let stage = stage.ok_or_else(|| Illegal(format!("`{}` has no stage `{name}`", self.id)))?;
         if intent.act == Act::Apply {
-            if let Some(need) = stage.plan.needs.iter().find(|need| !self.stages[**need].is_settled()) {
+            if let Some(need) = stage
+                .plan
+                .needs
+                .iter()
+                .find(|need| !self.stages[**need].is_settled())
+            {
                 let need = &self.stages[*need].plan.name;
-                return Err(Illegal(format!("`{name}` cannot begin before `{need}` is settled")));
+                return Err(Illegal(format!(
+                    "`{name}` cannot begin before `{need}` is settled"
+                )));
             }
             if !self.is_in_active_part(stage) {
-                return Err(Illegal(format!("`{name}` cannot begin: `{}` is not at it", self.id)));
+                return Err(Illegal(format!(
+                    "`{name}` cannot begin: `{}` is not at it",
+                    self.id
+                )));
             }
         }
         Ok(())
     }
 
     fn failed(&mut self, of: &Subject) {
-        let Subject::Stage { stage, .. } = of else { return };
-        let Some(failed) = self.position(stage) else { return };
+        let Subject::Stage { stage, .. } = of else {
+            return;
+        };
+        let Some(failed) = self.position(stage) else {
+            return;
+        };
         let undone = match self.stages[failed].plan.policy.on_failure {
             OnFailure::Abort => false,
             OnFailure::Rollback => true,
@@ -497,12 +611,19 @@ impl Execution {
             && undone
             && self.ending.is_none()
         {
-            let why = format!("nothing is undone, because `{}` may have moved a writer", moved.plan.name);
+            let why = format!(
+                "nothing is undone, because `{}` may have moved a writer",
+                moved.plan.name
+            );
             self.stages[failed].needs_operator(&why);
             return;
         }
         let why = self.stages[failed].description.clone();
-        self.ending.get_or_insert(Ending::Failed { stage: stage.clone(), why, undone });
+        self.ending.get_or_insert(Ending::Failed {
+            stage: stage.clone(),
+            why,
+            undone,
+        });
     }
 
     pub fn stage_mut(&mut self, of: &Subject) -> Result<&mut Stage, Illegal> {
@@ -533,7 +654,10 @@ impl Execution {
     /// Stages that were skipped, deferred or given up.
     pub fn exceptions(&self) -> impl Iterator<Item = &Stage> {
         self.stages.iter().filter(|stage| {
-            matches!(stage.phase, Phase::Settled(Settled::Skipped | Settled::Deferred | Settled::Failed))
+            matches!(
+                stage.phase,
+                Phase::Settled(Settled::Skipped | Settled::Deferred | Settled::Failed)
+            )
         })
     }
 }
@@ -560,6 +684,7 @@ pub(super) enum AutomaticOrder {
     AsksAgain(usize, String),
     /// A stage's unknown outcome is clear now: it was not done. Holds its position and the reason.
     NotDone(usize, String),
-    /// A presumed loss has become certain. Holds the position of the stage that asks, and the reason.
+    /// A presumed loss has become certain. Holds the position of the stage that asks, and the
+    /// reason.
     Confirmed(usize, String),
 }

@@ -1,5 +1,5 @@
-//! The fence records in which database nodes store the last move of their writer. They survive the loss of a state
-//! directory.
+//! The fence records in which database nodes store the last move of their writer. They survive the
+//! loss of a state directory.
 
 use pointsman_base::{Timestamp, Token};
 
@@ -10,7 +10,8 @@ pub struct NodeMemory {
     pub cluster: String,
     /// The region of the node.
     pub region: String,
-    /// The last move, `None` if the writer was never moved, or the reason why the node could not be read.
+    /// The last move, `None` if the writer was never moved, or the reason why the node could not be
+    /// read.
     pub says: Result<Option<Fence>, String>,
 }
 

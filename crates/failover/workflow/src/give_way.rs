@@ -21,9 +21,13 @@ impl Execution {
     pub fn giving_way_record(&self) -> Option<Record> {
         let GivingWay { why, awaits_calls } = self.giving_way.as_ref()?;
         let order = |of: Subject, what| {
-            self.may(&of, what)
-                .is_ok()
-                .then(|| Record::Order(ExecutionOrder { of, what, by: By::daemon(why) }))
+            self.may(&of, what).is_ok().then(|| {
+                Record::Order(ExecutionOrder {
+                    of,
+                    what,
+                    by: By::daemon(why),
+                })
+            })
         };
         let give_up = |stage: &Stage| {
             let intent = match stage.phase {
@@ -35,9 +39,13 @@ impl Execution {
                 | Phase::Unresolved { apply } => apply,
                 _ => return None,
             };
-            let outcome =
-                Outcome::Unknown { reason: "its answer is no longer awaited".to_owned(), shut: None };
-            let then = Then::Fail { why: format!("given up, and may still take effect: {why}") };
+            let outcome = Outcome::Unknown {
+                reason: "its answer is no longer awaited".to_owned(),
+                shut: None,
+            };
+            let then = Then::Fail {
+                why: format!("given up, and may still take effect: {why}"),
+            };
             Some(Record::Answer(Box::new(Answer {
                 of: self.subject(stage),
                 intent,
@@ -46,7 +54,10 @@ impl Execution {
                 lost: false,
             })))
         };
-        let mut active = self.stages.iter().filter(|stage| self.is_in_active_part(stage));
+        let mut active = self
+            .stages
+            .iter()
+            .filter(|stage| self.is_in_active_part(stage));
         order(Subject::Execution(self.id.clone()), OrderVerb::Cancel)
             .or_else(|| self.stages.iter().find_map(give_up))
             .or_else(|| active.find_map(|stage| order(self.subject(stage), OrderVerb::Skip)))

@@ -13,7 +13,8 @@ pub enum Hazard {
     },
     /// A standby still receives messages from the unreachable writer.
     WriterAlive,
-    /// A standby has not closed its connection to the unreachable writer, which may therefore be alive.
+    /// A standby has not closed its connection to the unreachable writer, which may therefore be
+    /// alive.
     StillConnected,
     /// More would be lost than the configuration allows without an approval.
     Loss {
@@ -50,9 +51,11 @@ pub enum Hazard {
         /// The name of the setting.
         setting: String,
     },
-    /// The new writer acknowledges commits without the synchronous standby that its settings ask for.
+    /// The new writer acknowledges commits without the synchronous standby that its settings ask
+    /// for.
     LowersDurability,
-    /// A planned move continues although the provider has not confirmed that the old writer is demoted.
+    /// A planned move continues although the provider has not confirmed that the old writer is
+    /// demoted.
     WithoutDemotion,
     /// A kind that a later release has introduced.
     #[serde(other)]
@@ -87,13 +90,32 @@ impl Hazard {
             approved.is_none_or(|approved| now.is_some_and(|now| now <= approved))
         };
         match (self, other) {
-            (Self::Loss { at_least: approved }, Self::Loss { at_least: now }) => within(*approved, *now),
-            (Self::Ahead { server, by: approved }, Self::Ahead { server: other, by: now })
+            (Self::Loss { at_least: approved }, Self::Loss { at_least: now }) => {
+                within(*approved, *now)
+            }
+            (
+                Self::Ahead {
+                    server,
+                    by: approved,
+                },
+                Self::Ahead {
+                    server: other,
+                    by: now,
+                },
+            )
             | (
-                Self::Discards { server, commits: approved },
-                Self::Discards { server: other, commits: now },
+                Self::Discards {
+                    server,
+                    commits: approved,
+                },
+                Self::Discards {
+                    server: other,
+                    commits: now,
+                },
             ) => server == other && within(*approved, *now),
-            (Self::UnknownLoss, Self::Loss { .. }) | (Self::WriterAlive, Self::StillConnected) => true,
+            (Self::UnknownLoss, Self::Loss { .. }) | (Self::WriterAlive, Self::StillConnected) => {
+                true
+            }
             // This is how a daemon that predates these kinds sends them back.
             (Self::Other, other) => matches!(other, Self::Unfit { .. } | Self::LowersDurability),
             _ => self == other,
@@ -101,8 +123,9 @@ impl Hazard {
     }
 }
 
-/// Daemons and agents of release 0.1 pass on only the text of a question, and search it for fixed phrases. These
-/// phrases, and ` at MEMBER?` in the question before a bootstrap, must therefore never change.
+/// Daemons and agents of release 0.1 pass on only the text of a question, and search it for fixed
+/// phrases. These phrases, and ` at MEMBER?` in the question before a bootstrap, must therefore
+/// never change.
 pub mod text {
     use super::Hazard;
 
@@ -150,7 +173,9 @@ pub mod text {
                     && stopped.iter().all(|stopped| question.contains(stopped))
             }
             Hazard::Discards { .. } | Hazard::WithoutDemotion | Hazard::Other => false,
-            _ => phrases(hazard).iter().all(|phrase| question.contains(phrase)),
+            _ => phrases(hazard)
+                .iter()
+                .all(|phrase| question.contains(phrase)),
         }
     }
 }
@@ -160,11 +185,16 @@ mod tests {
     use super::*;
 
     fn ahead(server: &str, by: Option<u64>) -> Hazard {
-        Hazard::Ahead { server: server.to_owned(), by }
+        Hazard::Ahead {
+            server: server.to_owned(),
+            by,
+        }
     }
 
     fn unfenced(server: &str) -> Hazard {
-        Hazard::Unfenced { server: server.to_owned() }
+        Hazard::Unfenced {
+            server: server.to_owned(),
+        }
     }
 
     #[test]
@@ -189,25 +219,38 @@ mod tests {
             (Hazard::UnknownLoss, Hazard::LowersDurability, false),
         ] {
             let approved = [approved];
-            assert_eq!(Approval::Hazards(&approved).covers(&now), covered, "{approved:?} {now:?}");
+            assert_eq!(
+                Approval::Hazards(&approved).covers(&now),
+                covered,
+                "{approved:?} {now:?}"
+            );
             assert!(!Approval::None.covers(&now));
         }
     }
 
     #[test]
     fn the_text_for_an_earlier_release_carries_exactly_the_hazards() {
-        let all = [Hazard::WriterAlive, Hazard::UnknownLoss, ahead("a", Some(3))];
+        let all = [
+            Hazard::WriterAlive,
+            Hazard::UnknownLoss,
+            ahead("a", Some(3)),
+        ];
         for approved in &all {
             let question = text::with_phrases("Promote?", std::slice::from_ref(approved));
             for hazard in &all {
-                assert_eq!(Approval::Text(&question).covers(hazard), hazard == approved, "{question}");
+                assert_eq!(
+                    Approval::Text(&question).covers(hazard),
+                    hazard == approved,
+                    "{question}"
+                );
             }
         }
     }
 
     #[test]
     fn a_kind_of_a_later_release_can_be_read() {
-        let read: Hazard = serde_json::from_str(r#"{"kind": "overwrites", "server": "a"}"#).unwrap();
+        let read: Hazard =
+            serde_json::from_str(r#"{"kind": "overwrites", "server": "a"}"#).unwrap();
         assert_eq!(read, Hazard::Other);
     }
 }

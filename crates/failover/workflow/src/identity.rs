@@ -1,4 +1,5 @@
-//! Who gives an order. The journal stores an identity as text, and only this file knows the forms of that text.
+//! Who gives an order. The journal stores an identity as text, and only this file knows the forms
+//! of that text.
 
 use std::fmt;
 
@@ -48,19 +49,31 @@ impl Identity {
         format!("{SSO}{}", percent_encoded(subject, b"@"))
     }
 
-    /// Reads a stored owner. Only the last parenthesis counts: the daemon appends it, so a name cannot imitate it.
+    /// Reads a stored owner. Only the last parenthesis counts: the daemon appends it, so a name
+    /// cannot imitate it.
     pub fn parse(owner: &str) -> Self {
-        let known =
-            owner.strip_suffix(')').and_then(|rest| rest.rsplit_once(" (")).and_then(|(name, proof)| {
+        let known = owner
+            .strip_suffix(')')
+            .and_then(|rest| rest.rsplit_once(" ("))
+            .and_then(|(name, proof)| {
                 let name = name.to_owned();
                 if let Some(uid) = proof.strip_prefix("uid ") {
-                    return Some(Self::Local { name, uid: uid.parse().ok()? });
+                    return Some(Self::Local {
+                        name,
+                        uid: uid.parse().ok()?,
+                    });
                 }
                 if let Some(credential) = proof.strip_prefix("credential ") {
-                    return Some(Self::Person { name, credential: credential.to_owned() });
+                    return Some(Self::Person {
+                        name,
+                        credential: credential.to_owned(),
+                    });
                 }
                 if let Some(credential) = proof.strip_prefix("unlinked, ") {
-                    return Some(Self::Unlinked { name, credential: credential.to_owned() });
+                    return Some(Self::Unlinked {
+                        name,
+                        credential: credential.to_owned(),
+                    });
                 }
                 Some(Self::Program {
                     name,
@@ -96,14 +109,19 @@ impl Identity {
     }
 
     fn sso(&self) -> Option<&str> {
-        self.credential().filter(|credential| credential.starts_with(SSO))
+        self.credential()
+            .filter(|credential| credential.starts_with(SSO))
     }
 
     /// Why this identity cannot add its approval to these, where several persons must approve.
     pub fn objection_to_approving(&self, approvers: &[Self]) -> Option<NotAnotherPerson> {
-        let may_be_same =
-            |one: &Self, other: &Self| matches!(one, Self::Unlinked { .. }) && other.sso().is_none();
-        if approvers.iter().any(|other| may_be_same(self, other) || may_be_same(other, self)) {
+        let may_be_same = |one: &Self, other: &Self| {
+            matches!(one, Self::Unlinked { .. }) && other.sso().is_none()
+        };
+        if approvers
+            .iter()
+            .any(|other| may_be_same(self, other) || may_be_same(other, self))
+        {
             Some(NotAnotherPerson::Unproven)
         } else if approvers.iter().any(|other| self.is_same_person(other)) {
             Some(NotAnotherPerson::Same)
@@ -114,8 +132,9 @@ impl Identity {
 
     /// Whether two approvals must count as one.
     ///
-    /// Users of the control socket can claim any name, so between them the uid counts. Root is trusted to give orders
-    /// on behalf of others, as with sudo. A credential has no uid, so it is compared by name.
+    /// Users of the control socket can claim any name, so between them the uid counts. Root is
+    /// trusted to give orders on behalf of others, as with sudo. A credential has no uid, so it is
+    /// compared by name.
     fn is_same_person(&self, other: &Self) -> bool {
         match (self, other) {
             _ if self.sso().is_some() && self.sso() == other.sso() => true,
@@ -140,8 +159,8 @@ pub enum NotAnotherPerson {
     Program,
 }
 
-/// What tells two approvals in a journal apart: the user ID unless it is root's, and otherwise the whole text. All
-/// releases count by this rule, so it must not change.
+/// What tells two approvals in a journal apart: the user ID unless it is root's, and otherwise the
+/// whole text. All releases count by this rule, so it must not change.
 pub(super) fn approver_key(owner: &str) -> &str {
     match owner.rfind(" (uid ") {
         Some(uid) if !owner.ends_with(" (uid 0)") => &owner[uid..],
@@ -154,7 +173,9 @@ impl fmt::Display for Identity {
         match self {
             Self::Local { name, uid } => write!(f, "{name} (uid {uid})"),
             Self::Person { name, credential } => write!(f, "{name} (credential {credential})"),
-            Self::Program { name, credential } => write!(f, "{name} (program, credential {credential})"),
+            Self::Program { name, credential } => {
+                write!(f, "{name} (program, credential {credential})")
+            }
             Self::Unlinked { name, credential } => write!(f, "{name} (unlinked, {credential})"),
             Self::Named(name) => f.write_str(name),
         }
@@ -170,13 +191,31 @@ mod tests {
         let name = "alice".to_owned();
         let credential = "phone".to_owned();
         for (text, identity) in [
-            ("alice (uid 1000)", Identity::Local { name: name.clone(), uid: 1000 }),
+            (
+                "alice (uid 1000)",
+                Identity::Local {
+                    name: name.clone(),
+                    uid: 1000,
+                },
+            ),
             (
                 "alice (credential phone)",
-                Identity::Person { name: name.clone(), credential: credential.clone() },
+                Identity::Person {
+                    name: name.clone(),
+                    credential: credential.clone(),
+                },
             ),
-            ("alice (program, credential phone)", Identity::Program { name, credential }),
-            ("bob (credential x) (uid 7)", Identity::Local { name: "bob (credential x)".to_owned(), uid: 7 }),
+            (
+                "alice (program, credential phone)",
+                Identity::Program { name, credential },
+            ),
+            (
+                "bob (credential x) (uid 7)",
+                Identity::Local {
+                    name: "bob (credential x)".to_owned(),
+                    uid: 7,
+                },
+            ),
             ("webhook", Identity::Named("webhook".to_owned())),
             ("bob (on call)", Identity::Named("bob (on call)".to_owned())),
         ] {
@@ -198,8 +237,16 @@ mod tests {
             ("bob (uid 1000)", Some(Unproven)),
         ] {
             let pair = [unlinked.clone(), Identity::parse(other)];
-            assert_eq!(pair[0].objection_to_approving(&pair[1..]), objection, "{other}");
-            assert_eq!(pair[1].objection_to_approving(&pair[..1]), objection, "{other}");
+            assert_eq!(
+                pair[0].objection_to_approving(&pair[1..]),
+                objection,
+                "{other}"
+            );
+            assert_eq!(
+                pair[1].objection_to_approving(&pair[..1]),
+                objection,
+                "{other}"
+            );
         }
     }
 
@@ -211,7 +258,11 @@ mod tests {
             ("alice (uid 0)", "bob (uid 0)", false),
             ("alice (uid 0)", "alice (uid 0)", true),
             ("alice (uid 0)", "alice (uid 1000)", false),
-            ("alice (credential phone)", "alice (credential laptop)", true),
+            (
+                "alice (credential phone)",
+                "alice (credential laptop)",
+                true,
+            ),
             ("Alice (credential phone)", "alice (uid 1000)", true),
             ("alice (credential phone)", "alice (uid 0)", true),
             ("alice (credential phone)", "bob (credential laptop)", false),

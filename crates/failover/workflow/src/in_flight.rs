@@ -30,17 +30,25 @@ impl InFlight {
 
     /// When the answer to this intent is overdue; `None` if its call was not dispatched.
     pub fn overdue(&self, intent: u64) -> Option<Mono> {
-        self.sent.filter(|(sent, _)| *sent == intent).map(|(_, overdue)| overdue)
+        self.sent
+            .filter(|(sent, _)| *sent == intent)
+            .map(|(_, overdue)| overdue)
     }
 
     /// The answer to this intent, if it has come.
     pub fn answer(&self, intent: u64) -> Option<&Outcome> {
-        self.received.as_ref().filter(|(received, _)| *received == intent).map(|(_, outcome)| outcome)
+        self.received
+            .as_ref()
+            .filter(|(received, _)| *received == intent)
+            .map(|(_, outcome)| outcome)
     }
 
     /// Keeps the first answer to an awaited intent. Returns whether it was kept.
     pub fn accept_answer(&mut self, intent: u64, outcome: &Outcome) -> bool {
-        let certain = matches!(outcome, Outcome::Applied { .. } | Outcome::NotApplied { .. });
+        let certain = matches!(
+            outcome,
+            Outcome::Applied { .. } | Outcome::NotApplied { .. }
+        );
         // A late answer to a call that was given up counts only if it is certain.
         if self.answer(intent).is_some() || (self.overdue(intent).is_none() && !certain) {
             return false;
@@ -61,7 +69,9 @@ impl InFlight {
 
     /// Whether a call to act was given up without an answer. Returns `true` only once.
     pub fn take_given_up(&mut self, intent: u64) -> bool {
-        self.given_up.take_if(|given_up| *given_up == intent).is_some()
+        self.given_up
+            .take_if(|given_up| *given_up == intent)
+            .is_some()
     }
 
     /// Forgets all calls: their answers are in the journal.

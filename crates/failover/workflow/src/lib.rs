@@ -1,16 +1,19 @@
 //! Workflow files, and the engine that runs their executions.
 //!
-//! [`parse`] turns a file into a [`Workflow`]. A workflow and two regions resolve to a [`Plan`], which becomes an
-//! execution in the [`Engine`]. The engine folds the journal's [`Record`]s and returns the records to write and the
-//! calls to make. `retry_rules` decides what follows from an outcome; `stage`, `execution` and `obligation` are the state
-//! machines; `view` is what operators see. `agents` has a module for each kind of stage.
+//! [`parse`] turns a file into a [`Workflow`]. A workflow and two regions resolve to a [`Plan`],
+//! which becomes an execution in the [`Engine`]. The engine folds the journal's [`Record`]s and
+//! returns the records to write and the calls to make. `retry_rules` decides what follows from an
+//! outcome; `stage`, `execution` and `obligation` are the state machines; `view` is what operators
+//! see. `agents` has a module for each kind of stage.
 //!
-//! Invariants: the crate performs no I/O and reads no clock. A call is dispatched only after its intent is durable. A
-//! plan never changes after admission, and replaying a journal never repeats a decision. Records, workflow hashes and
-//! the phrases in `hazard` stay compatible with earlier releases.
+//! Invariants: the crate performs no I/O and reads no clock. A call is dispatched only after its
+//! intent is durable. A plan never changes after admission, and replaying a journal never repeats a
+//! decision. Records, workflow hashes and the phrases in `hazard` stay compatible with earlier
+//! releases.
 
 mod agents;
 mod automatic_orders;
+mod build_views;
 mod call;
 mod cause;
 mod command_lines;
@@ -49,7 +52,6 @@ mod rejoins;
 mod retry_rules;
 mod returned_writer;
 mod seen;
-mod build_views;
 mod stage;
 mod subject;
 mod template;
@@ -61,7 +63,9 @@ mod unplannable;
 mod view;
 
 pub use agents::approval::ApprovalOp;
-pub use agents::capacity::{CapacityHook, CapacityNeed, CapacityOp, CapacitySize, Provider, Workloads};
+pub use agents::capacity::{
+    CapacityHook, CapacityNeed, CapacityOp, CapacitySize, Provider, Workloads,
+};
 pub use agents::database::bootstrap::BootstrapOp;
 pub use agents::database::op::Lowered;
 pub use agents::database::op::{
@@ -81,7 +85,9 @@ pub use agents::update::{AwsCredentials, HostedZone, UpdateKey, UpdateOp, Weight
 pub use agents::wait::{Until, WaitOp};
 pub use agents::{Op, Spec, recovery};
 pub use call::Promoted;
-pub use call::{Act, Call, Effect, ExecutionId, ObligationId, Outcome, Owed, RetryAdvice, Shut, Token};
+pub use call::{
+    Act, Call, Effect, ExecutionId, ObligationId, Outcome, Owed, RetryAdvice, Shut, Token,
+};
 pub use cause::{By, Cause, OrderVerb};
 pub use command_lines::{quoted, with_options};
 pub use condition::{Condition, End, Only};
@@ -99,7 +105,9 @@ pub use hazard::{Approval, Hazard};
 pub use headline::headline;
 pub use identity::{Identity, NotAnotherPerson};
 pub use loss::CountedLoss;
-pub use model::{Form, OnFailure, RetryJitter, RetryPolicy, Stage, StagePolicy, TargetChoice, Workflow};
+pub use model::{
+    Form, OnFailure, RetryJitter, RetryPolicy, Stage, StagePolicy, TargetChoice, Workflow,
+};
 pub use moves::Occasion;
 pub use moves::{Move, Moved, Promotion};
 pub use outputs::{
@@ -110,7 +118,9 @@ pub use plan::Ties;
 pub use plan::{Drill, Plan, PlannedStage, Undo};
 pub use planner::databases;
 pub use ready::{KeptCopy, Readiness, ReadinessFinding, Statement, script};
-pub use record::{Answer, ExecutionOrder, Expired, Intent, Owes, Record, Replayed, Stamp, Started, Then};
+pub use record::{
+    Answer, ExecutionOrder, Expired, Intent, Owes, Record, Replayed, Stamp, Started, Then,
+};
 pub use rehearsal::{
     AssumedLoss, Rehearsal, Rehearsals, StageObstacle, StageTests, Survival, Takeover, Takeovers,
 };

@@ -27,7 +27,8 @@ pub struct CountedLoss {
 }
 
 impl CountedLoss {
-    /// Whether this count duplicates an earlier one. A stage and an obligation may both count at the same server.
+    /// Whether this count duplicates an earlier one. A stage and an obligation may both count at
+    /// the same server.
     pub fn repeats(&self, earlier: &Self) -> bool {
         fn overlap<T: PartialEq>(one: &Option<T>, other: &Option<T>) -> bool {
             one.is_none() || other.is_none() || one == other
@@ -44,14 +45,20 @@ impl CountedLoss {
         let place = self.region.as_deref().unwrap_or("the replaced servers");
         match self.transactions {
             0 if self.at_least => format!(
-                "An unknown number of transactions of `{cluster}` may be lost: they exist only in {place}"
+                "An unknown number of transactions of `{cluster}` may be lost: they exist only in \
+                 {place}"
             ),
             count if self.at_least => {
-                format!("{count} or more transactions of `{cluster}` are lost: they exist only in {place}")
+                format!(
+                    "{count} or more transactions of `{cluster}` are lost: they exist only in \
+                     {place}"
+                )
             }
             0 => format!("No transaction of `{cluster}` was lost in {place}"),
             1 => format!("1 transaction of `{cluster}` is lost: it exists only in {place}"),
-            count => format!("{count} transactions of `{cluster}` are lost: they exist only in {place}"),
+            count => {
+                format!("{count} transactions of `{cluster}` are lost: they exist only in {place}")
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
-//! A parsed workflow that was validated against the configuration: names are resolved to ids, defaults are applied, and
-//! the stages form an acyclic graph.
+//! A parsed workflow that was validated against the configuration: names are resolved to ids,
+//! defaults are applied, and the stages form an acyclic graph.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,9 +37,13 @@ pub struct Workflow {
 }
 
 impl Workflow {
-    /// The clusters whose roles the workflow changes. Two executions that change the same cluster never run at once.
+    /// The clusters whose roles the workflow changes. Two executions that change the same cluster
+    /// never run at once.
     pub fn clusters(&self) -> BTreeSet<ClusterId> {
-        self.stages.iter().filter_map(|stage| stage.spec.cluster()).collect()
+        self.stages
+            .iter()
+            .filter_map(|stage| stage.spec.cluster())
+            .collect()
     }
 
     /// Like [`Self::clusters`], including those of rollbacks and `finally` stages.
@@ -47,10 +51,13 @@ impl Workflow {
         self.all_specs().filter_map(Spec::cluster).collect()
     }
 
-    /// Whether the same file with other parameters names the same services and databases, stage by stage.
+    /// Whether the same file with other parameters names the same services and databases, stage by
+    /// stage.
     pub fn selects_like(&self, other: &Self) -> bool {
         let mut pairs = self.all_specs().zip(other.all_specs());
-        pairs.all(|(own, other)| own.services() == other.services() && own.cluster() == other.cluster())
+        pairs.all(|(own, other)| {
+            own.services() == other.services() && own.cluster() == other.cluster()
+        })
     }
 
     fn all_specs(&self) -> impl Iterator<Item = &Spec> {
@@ -60,16 +67,27 @@ impl Workflow {
 
     /// The clusters in which the workflow promotes a server.
     pub fn promoted(&self) -> BTreeSet<ClusterId> {
-        let promotions = self
-            .stages
-            .iter()
-            .filter(|it| matches!(it.spec, Spec::Database { role: DatabaseRole::Writer, .. }));
-        promotions.filter_map(|stage| stage.spec.cluster()).collect()
+        let promotions = self.stages.iter().filter(|it| {
+            matches!(
+                it.spec,
+                Spec::Database {
+                    role: DatabaseRole::Writer,
+                    ..
+                }
+            )
+        });
+        promotions
+            .filter_map(|stage| stage.spec.cluster())
+            .collect()
     }
 
     /// The services that the workflow dials.
     pub fn services(&self) -> BTreeSet<ServiceId> {
-        self.stages.iter().flat_map(|stage| stage.spec.services()).copied().collect()
+        self.stages
+            .iter()
+            .flat_map(|stage| stage.spec.services())
+            .copied()
+            .collect()
     }
 
     /// The positions of the stages, in dependency order.
@@ -78,7 +96,11 @@ impl Workflow {
         // The needs form no cycle, so that each round places at least one stage.
         while order.len() < self.stages.len() {
             let next = (0..self.stages.len()).find(|at| {
-                !order.contains(at) && self.stages[*at].needs.iter().all(|need| order.contains(need))
+                !order.contains(at)
+                    && self.stages[*at]
+                        .needs
+                        .iter()
+                        .all(|need| order.contains(need))
             });
             match next {
                 Some(next) => order.push(next),
@@ -141,7 +163,8 @@ pub struct Stage {
     pub runs_on: Option<String>,
     /// The condition under which the stage runs.
     pub when: Condition,
-    /// The rollback that the file defines. Without one, only the agent's built-in rollback applies, if there is one.
+    /// The rollback that the file defines. Without one, only the agent's built-in rollback applies,
+    /// if there is one.
     pub rollback: Option<Spec>,
     /// Where the file defines it.
     pub place: SourceSpan,
@@ -183,7 +206,8 @@ pub struct RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// The default: exponential backoff with full jitter, so that retries do not all hit a recovering region at once.
+    /// The default: exponential backoff with full jitter, so that retries do not all hit a
+    /// recovering region at once.
     pub const DEFAULT: Self = Self {
         max_attempts: 5,
         initial_interval: Duration::from_secs(1),
@@ -197,7 +221,8 @@ impl RetryPolicy {
         let steps = attempts.saturating_sub(1).min(i32::MAX as u32) as i32;
         let seconds = self.initial_interval.as_secs_f64() * self.multiplier.powi(steps);
         // Past the range of a Duration it is past `max_interval` as well.
-        Duration::try_from_secs_f64(seconds).map_or(self.max_interval, |wait| wait.min(self.max_interval))
+        Duration::try_from_secs_f64(seconds)
+            .map_or(self.max_interval, |wait| wait.min(self.max_interval))
     }
 
     /// The wait after this many attempts.
@@ -226,12 +251,13 @@ pub enum RetryJitter {
 pub enum OnFailure {
     /// The execution fails, once no call is in flight.
     Abort,
-    /// The remaining stages run as if the stage had succeeded, and the execution ends with an exception.
+    /// The remaining stages run as if the stage had succeeded, and the execution ends with an
+    /// exception.
     Continue,
     /// The execution waits for an operator: retry, skip or cancel.
     Pause,
-    /// The stages are rolled back in reverse order, and the execution fails. If a database may already have a new
-    /// writer, nothing is rolled back and the execution waits for an operator.
+    /// The stages are rolled back in reverse order, and the execution fails. If a database may
+    /// already have a new writer, nothing is rolled back and the execution waits for an operator.
     Rollback,
 }
 
@@ -241,7 +267,10 @@ mod tests {
 
     #[test]
     fn waits_grow_to_a_ceiling_and_stay_below_it() {
-        let policy = RetryPolicy { max_interval: Duration::from_secs(5), ..RetryPolicy::DEFAULT };
+        let policy = RetryPolicy {
+            max_interval: Duration::from_secs(5),
+            ..RetryPolicy::DEFAULT
+        };
         let ceilings: Vec<_> = (1..=5).map(|n| policy.ceiling(n).as_secs()).collect();
         assert_eq!(ceilings, [1, 2, 4, 5, 5]);
         assert_eq!(policy.ceiling(u32::MAX), Duration::from_secs(5));
@@ -249,8 +278,14 @@ mod tests {
         let waits: Vec<_> = (0..1000).map(|_| policy.wait(3, &mut rng)).collect();
         assert!(waits.iter().all(|wait| *wait <= Duration::from_secs(4)));
         let mean = waits.iter().sum::<Duration>() / 1000;
-        assert!(mean > Duration::from_millis(1800) && mean < Duration::from_millis(2200), "{mean:?}");
-        let plain = RetryPolicy { jitter: RetryJitter::None, ..policy };
+        assert!(
+            mean > Duration::from_millis(1800) && mean < Duration::from_millis(2200),
+            "{mean:?}"
+        );
+        let plain = RetryPolicy {
+            jitter: RetryJitter::None,
+            ..policy
+        };
         assert_eq!(plain.wait(3, &mut rng), Duration::from_secs(4));
     }
 }

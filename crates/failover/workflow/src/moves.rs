@@ -41,7 +41,8 @@ pub enum Moved {
     Service(String),
 }
 
-/// A completed promotion. For a promotion by release 0.1, only the execution and the region are known.
+/// A completed promotion. For a promotion by release 0.1, only the execution and the region are
+/// known.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Promotion {
     /// The execution that made it.
@@ -63,7 +64,8 @@ pub struct Promotion {
 }
 
 impl Promotion {
-    /// Whether this is a later promotion of the same cluster. Executions hold a cluster one after the other.
+    /// Whether this is a later promotion of the same cluster. Executions hold a cluster one after
+    /// the other.
     pub fn follows(&self, other: &Self) -> bool {
         if self.execution == other.execution {
             self.stage != other.stage
@@ -79,7 +81,8 @@ impl Promotion {
 pub enum Occasion {
     /// A trigger has fired, or the source region had failed.
     Failover,
-    /// An operator or a schedule has moved the writer out of a healthy region. Earlier releases read this as `Planned`.
+    /// An operator or a schedule has moved the writer out of a healthy region. Earlier releases
+    /// read this as `Planned`.
     Routine,
     /// Any other move of a writer that worked.
     #[serde(other)]

@@ -1,6 +1,6 @@
-//! An obligation: work that could not be done and must be done later. Most often it is the fence of an old writer whose
-//! region was down when the database moved. An obligation is retried until it is met, also across restarts, and its
-//! region must not serve until then.
+//! An obligation: work that could not be done and must be done later. Most often it is the fence of
+//! an old writer whose region was down when the database moved. An obligation is retried until it
+//! is met, also across restarts, and its region must not serve until then.
 //!
 //! ```text
 //!  opened ──► Idle ──intent──► Running ──applied──► settled
@@ -56,7 +56,13 @@ pub(super) struct Obligation {
 
 impl Obligation {
     /// Opens an obligation. `stamp` is that of the record that opens it.
-    pub fn new(owed: &Owed, execution: ExecutionId, stage: String, stamp: Stamp, now: Mono) -> Self {
+    pub fn new(
+        owed: &Owed,
+        execution: ExecutionId,
+        stage: String,
+        stamp: Stamp,
+        now: Mono,
+    ) -> Self {
         Self {
             id: ObligationId(stamp.token.index),
             owed: owed.clone(),
@@ -65,7 +71,10 @@ impl Obligation {
             since: stamp.at,
             attempts: 0,
             description: String::new(),
-            phase: Phase::Idle { act: Act::Apply, until: now },
+            phase: Phase::Idle {
+                act: Act::Apply,
+                until: now,
+            },
             skip_backoff: false,
             in_flight: InFlight::default(),
             evaluate_at: now,
@@ -102,7 +111,12 @@ impl Obligation {
                     let attempt = self.attempts + u32::from(*act == Act::Apply);
                     let of = self.subject();
                     let heard = self.description.clone();
-                    next.records.push(Record::Intent(Intent { of, act: *act, attempt, heard }));
+                    next.records.push(Record::Intent(Intent {
+                        of,
+                        act: *act,
+                        attempt,
+                        heard,
+                    }));
                 }
             }
             Phase::Running { act, intent } => {
@@ -116,7 +130,13 @@ impl Obligation {
                         context,
                     ));
                 } else if let Some(outcome) = self.in_flight.answer(intent.index) {
-                    next.records.push(self.answer(*act, intent.index, outcome.clone(), false, context));
+                    next.records.push(self.answer(
+                        *act,
+                        intent.index,
+                        outcome.clone(),
+                        false,
+                        context,
+                    ));
                 } else if let Some(overdue) = self.in_flight.overdue(intent.index) {
                     if context.now >= overdue {
                         let reason = "the agent never answered".to_owned();
@@ -148,19 +168,26 @@ impl Obligation {
         context: &mut Context<'_>,
     ) -> Record {
         let then = judge_owed(&self.owed.op, act, self.attempts, &outcome, context.rng);
-        Record::Answer(Box::new(Answer { of: self.subject(), intent, outcome, then, lost }))
+        Record::Answer(Box::new(Answer {
+            of: self.subject(),
+            intent,
+            outcome,
+            then,
+            lost,
+        }))
     }
 
     fn call(&self, act: Act, token: Token) -> Call {
         let mut op = self.owed.op.clone();
         if let Op::Database(fence) = &mut op {
-            // An obligation cannot wait for an approval, so the agent must be able to distinguish it from a stage.
+            // An obligation cannot wait for an approval, so the agent must be able to distinguish
+            // it from a stage.
             fence.owed.get_or_insert_default();
         }
         Call {
             execution: self.execution.clone(),
-            // The key differs from the stage's key, so that a target which remembers idempotency keys does not treat
-            // this call as a repetition.
+            // The key differs from the stage's key, so that a target which remembers idempotency
+            // keys does not treat this call as a repetition.
             stage: format!("{}/owed-{}", self.stage, self.id),
             attempt: self.attempts,
             act,
@@ -194,9 +221,10 @@ impl Obligation {
     /// Whether an operator may give this order now, and if not, why not.
     pub fn may(&self, what: OrderVerb) -> Result<(), String> {
         match (what, &self.phase) {
-            (OrderVerb::Retry | OrderVerb::Applied, Phase::Running { .. }) => {
-                Err(format!("obligation {} is being tried right now: wait for its answer", self.id))
-            }
+            (OrderVerb::Retry | OrderVerb::Applied, Phase::Running { .. }) => Err(format!(
+                "obligation {} is being tried right now: wait for its answer",
+                self.id
+            )),
             (OrderVerb::Retry | OrderVerb::Applied, _) => Ok(()),
             _ => Err(format!(
                 "obligation {} takes `{}` or `{}`",
@@ -212,30 +240,47 @@ impl Obligation {
         self.evaluate_at = Mono::default();
         match record {
             Record::Intent(intent) => {
-                // Earlier records are not read back after a restart, so this one carries the whole state.
+                // Earlier records are not read back after a restart, so this one carries the whole
+                // state.
                 let Phase::Idle { .. } = self.phase else {
                     return Err(Illegal(format!("{} is not idle", self.subject())));
                 };
                 self.attempts = intent.attempt;
                 intent.heard.clone_into(&mut self.description);
-                self.phase = Phase::Running { act: intent.act, intent: stamp.token };
+                self.phase = Phase::Running {
+                    act: intent.act,
+                    intent: stamp.token,
+                };
             }
             Record::Answer(answer) => {
                 let Phase::Running { intent, .. } = self.phase else {
                     return Err(Illegal(format!("{} awaits no answer", self.subject())));
                 };
                 if intent.index != answer.intent {
-                    return Err(Illegal(format!("{} awaits no answer to {}", self.subject(), answer.intent)));
+                    return Err(Illegal(format!(
+                        "{} awaits no answer to {}",
+                        self.subject(),
+                        answer.intent
+                    )));
                 }
                 outcome_text(&answer.outcome).clone_into(&mut self.description);
                 self.in_flight.settle();
                 self.phase = match &answer.then {
                     Then::Done => return Ok(true),
-                    Then::Again { after } => Phase::Idle { act: Act::Apply, until: now + *after },
-                    Then::Look { after } => Phase::Idle { act: Act::Observe, until: now + *after },
+                    Then::Again { after } => Phase::Idle {
+                        act: Act::Apply,
+                        until: now + *after,
+                    },
+                    Then::Look { after } => Phase::Idle {
+                        act: Act::Observe,
+                        until: now + *after,
+                    },
                     Then::Unresolved => Phase::Unresolved,
                     Then::Ask | Then::Fenced | Then::Fail { .. } | Then::Defer(_) => {
-                        return Err(Illegal(format!("{} is only ever tried again", self.subject())));
+                        return Err(Illegal(format!(
+                            "{} is only ever tried again",
+                            self.subject()
+                        )));
                     }
                 };
                 if std::mem::take(&mut self.skip_backoff) {

@@ -7,8 +7,8 @@
 //!    └──one fails, `rollback`──► what undoes the others ────┘
 //! ```
 //!
-//! Nothing is rolled back once a database may have a new writer, because clients would be sent to a server that accepts
-//! no writes. The failed stage then waits for an operator, as with `pause`.
+//! Nothing is rolled back once a database may have a new writer, because clients would be sent to a
+//! server that accepts no writes. The failed stage then waits for an operator, as with `pause`.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -23,11 +23,20 @@ impl Plan {
     /// All stages of an execution that was admitted at this time.
     pub(super) fn staged(&self, at: Timestamp) -> Vec<Stage> {
         let main = self.stages.iter().map(|stage| (Part::Main, stage.clone()));
-        let undoes = self.rollback.iter().map(|undo| (Part::Undoes(undo.of), undo.stage.clone()));
+        let undoes = self
+            .rollback
+            .iter()
+            .map(|undo| (Part::Undoes(undo.of), undo.stage.clone()));
         let ahead = self.stages.len() + self.rollback.len();
         let last = self.finally.iter().map(|stage| {
             let needs = stage.needs.iter().map(|need| ahead + need).collect();
-            (Part::Finally, PlannedStage { needs, ..stage.clone() })
+            (
+                Part::Finally,
+                PlannedStage {
+                    needs,
+                    ..stage.clone()
+                },
+            )
         });
         let stages = main.chain(undoes).chain(last).map(|(part, plan)| {
             let left_out = plan.left_out.clone();
@@ -55,7 +64,8 @@ impl Execution {
     /// Whether no main stage will do anything more.
     pub fn main_is_over(&self) -> bool {
         let ending = self.ending.is_some();
-        self.main().all(|stage| stage.is_settled() || (ending && !stage.is_open()))
+        self.main()
+            .all(|stage| stage.is_settled() || (ending && !stage.is_open()))
     }
 
     /// Whether the stages are being rolled back, or are about to be.
@@ -79,7 +89,9 @@ impl Execution {
     pub fn is_over(&self) -> bool {
         self.main_is_over()
             && self.is_undone()
-            && self.part(|part| *part == Part::Finally).all(Stage::is_settled)
+            && self
+                .part(|part| *part == Part::Finally)
+                .all(Stage::is_settled)
             && self.stages.iter().all(|stage| stage.unfenced.is_empty())
     }
 
@@ -103,10 +115,13 @@ impl Execution {
             }
             Part::Main | Part::Finally => true,
         };
-        after_others && self.is_in_active_part(stage) && self.unsettled_before(stage).next().is_none()
+        after_others
+            && self.is_in_active_part(stage)
+            && self.unsettled_before(stage).next().is_none()
     }
 
-    /// The stages that one waits for. A skipped stage is settled ahead of its turn, so its predecessors count instead.
+    /// The stages that one waits for. A skipped stage is settled ahead of its turn, so its
+    /// predecessors count instead.
     pub fn unsettled_before<'a>(&'a self, stage: &Stage) -> impl Iterator<Item = &'a Stage> {
         let mut ahead = VecDeque::from(stage.plan.needs.clone());
         let mut seen = BTreeSet::new();
@@ -138,8 +153,12 @@ impl Execution {
     /// Why a stage that could begin now is not needed; `None` if it is.
     pub fn not_needed(&self, stage: &Stage) -> Option<String> {
         let only = &stage.plan.only;
-        let failed =
-            |at: &usize| matches!(self.stages[*at].phase, Phase::Failed | Phase::Settled(Settled::Failed));
+        let failed = |at: &usize| {
+            matches!(
+                self.stages[*at].phase,
+                Phase::Failed | Phase::Settled(Settled::Failed)
+            )
+        };
         let end = match &self.ending {
             None => End::Succeeded,
             Some(Ending::Failed { .. }) => End::Failed,
@@ -152,13 +171,21 @@ impl Execution {
 
     /// The stage that may have moved the writer of a database, which rules out a rollback.
     pub fn irreversible_stage(&self) -> Option<&Stage> {
-        self.main().find(|stage| stage.plan.op.database().is_some() && stage.may_have_moved_a_writer())
+        self.main()
+            .find(|stage| stage.plan.op.database().is_some() && stage.may_have_moved_a_writer())
     }
 
     /// Whether a stage was rolled back.
     pub fn was_undone(&self, position: usize) -> bool {
-        let done =
-            |stage: &&Stage| matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
-        self.stages.iter().filter(done).any(|stage| stage.part == Part::Undoes(position))
+        let done = |stage: &&Stage| {
+            matches!(
+                stage.phase,
+                Phase::Settled(Settled::Applied | Settled::Vouched)
+            )
+        };
+        self.stages
+            .iter()
+            .filter(done)
+            .any(|stage| stage.part == Part::Undoes(position))
     }
 }

@@ -1,8 +1,9 @@
 //! The plan of an execution: its operations and their targets.
 //!
-//! A plan is made once, when an execution is admitted, and stored in the journal, so that every attempt of every
-//! process addresses the same targets. If two processes chose different candidates, a database could get two writers
-//! despite fencing tokens, because each token would be checked at a different node.
+//! A plan is made once, when an execution is admitted, and stored in the journal, so that every
+//! attempt of every process addresses the same targets. If two processes chose different
+//! candidates, a database could get two writers despite fencing tokens, because each token would be
+//! checked at a different node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +29,8 @@ pub struct Plan {
     pub timeout: Duration,
     /// In the order of the file.
     pub stages: Vec<PlannedStage>,
-    /// The rollback stages, in reverse order. They run if a stage with `on_failure: rollback` fails.
+    /// The rollback stages, in reverse order. They run if a stage with `on_failure: rollback`
+    /// fails.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback: Vec<Undo>,
     /// Stages that run after all others have ended. Their `needs` are positions in this list.
@@ -64,7 +66,8 @@ pub enum Drill {
 }
 
 impl Drill {
-    /// Ends the workflow's name in a partial drill, so that the drill never blocks the real workflow.
+    /// Ends the workflow's name in a partial drill, so that the drill never blocks the real
+    /// workflow.
     pub const SUFFIX: &str = "-drill";
     /// The stages of a partial drill.
     pub const STAGES: [&str; 2] = ["send", "watch"];
@@ -128,28 +131,49 @@ impl PlannedStage {
 impl Plan {
     /// The database operations, so that the caller can add what is known at admission.
     pub fn databases_mut(&mut self) -> impl Iterator<Item = &mut DatabaseOp> {
-        self.stages.iter_mut().filter_map(|stage| match stage.op.inner_mut() {
-            Op::Database(database) => Some(database),
-            _ => None,
-        })
+        self.stages
+            .iter_mut()
+            .filter_map(|stage| match stage.op.inner_mut() {
+                Op::Database(database) => Some(database),
+                _ => None,
+            })
     }
 
     /// Every stage, including rollbacks and `finally`.
     pub fn all_stages(&self) -> impl Iterator<Item = &PlannedStage> {
-        self.stages.iter().chain(self.rollback.iter().map(|undo| &undo.stage)).chain(&self.finally)
+        self.stages
+            .iter()
+            .chain(self.rollback.iter().map(|undo| &undo.stage))
+            .chain(&self.finally)
     }
 
     pub(super) fn all_stages_mut(&mut self) -> impl Iterator<Item = &mut PlannedStage> {
-        let Self { stages, rollback, finally, .. } = self;
-        stages.iter_mut().chain(rollback.iter_mut().map(|undo| &mut undo.stage)).chain(finally)
+        let Self {
+            stages,
+            rollback,
+            finally,
+            ..
+        } = self;
+        stages
+            .iter_mut()
+            .chain(rollback.iter_mut().map(|undo| &mut undo.stage))
+            .chain(finally)
     }
 
     /// Updates all references to stages for a new one at this position.
     pub(super) fn make_room(&mut self, at: usize) {
         let shift = |position: &mut usize| *position += usize::from(*position >= at);
-        self.stages.iter_mut().flat_map(|stage| &mut stage.needs).for_each(shift);
-        self.all_stages_mut().flat_map(|stage| &mut stage.only.failed).for_each(shift);
-        self.rollback.iter_mut().map(|undo| &mut undo.of).for_each(shift);
+        self.stages
+            .iter_mut()
+            .flat_map(|stage| &mut stage.needs)
+            .for_each(shift);
+        self.all_stages_mut()
+            .flat_map(|stage| &mut stage.only.failed)
+            .for_each(shift);
+        self.rollback
+            .iter_mut()
+            .map(|undo| &mut undo.of)
+            .for_each(shift);
     }
 
     /// Extends a name by a suffix until no stage has it.
@@ -164,13 +188,17 @@ impl Plan {
     /// Skips the stages whose condition excludes this health of the source region.
     pub fn note_health(&mut self, health: Health) {
         let region = self.deactivate.clone();
-        for stage in self.all_stages_mut().filter(|stage| stage.left_out.is_none()) {
+        for stage in self
+            .all_stages_mut()
+            .filter(|stage| stage.left_out.is_none())
+        {
             stage.left_out = stage.only.unless(&region, health);
             stage.only.health.clear();
         }
     }
 
-    /// Records that an operator or a schedule moves out of a healthy region, which begins no default cooldown.
+    /// Records that an operator or a schedule moves out of a healthy region, which begins no
+    /// default cooldown.
     pub fn mark_routine(&mut self) {
         self.incident.get_or_insert_default().is_routine = true;
         for stage in &mut self.stages {
@@ -183,33 +211,49 @@ impl Plan {
     /// The region that the plan promotes, or else its target region.
     pub fn writer_target(&self) -> &str {
         let mut ops = self.stages.iter().filter_map(|stage| stage.op.database());
-        ops.find(|op| op.role == DatabaseRole::Writer).map_or(&self.activate, |op| &op.region)
+        ops.find(|op| op.role == DatabaseRole::Writer)
+            .map_or(&self.activate, |op| &op.region)
     }
 
     /// The clusters whose roles it changes.
     pub fn clusters(&self) -> impl Iterator<Item = &str> {
-        self.stages.iter().filter_map(|stage| Some(stage.op.database()?.cluster.as_str()))
+        self.stages
+            .iter()
+            .filter_map(|stage| Some(stage.op.database()?.cluster.as_str()))
     }
 
-    /// Whether the plan makes a server a standby, and moves nothing. Its target region is then expected to be unfit.
+    /// Whether the plan makes a server a standby, and moves nothing. Its target region is then
+    /// expected to be unfit.
     pub fn only_rejoins(&self) -> bool {
         self.moving_stage().is_none()
-            && self.stages.iter().any(|stage| matches!(stage.op.inner(), Op::Rejoin(_)))
+            && self
+                .stages
+                .iter()
+                .any(|stage| matches!(stage.op.inner(), Op::Rejoin(_)))
     }
 
     /// The regions that the plan uses: the target region, and those that get a writer or traffic.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
-        let directed = self.stages.iter().filter_map(|stage| stage.op.operation().directed());
+        let directed = self
+            .stages
+            .iter()
+            .filter_map(|stage| stage.op.operation().directed());
         let by_stage = directed.flat_map(|op| op.uses());
-        (!self.only_rejoins()).then_some(self.activate.as_str()).into_iter().chain(by_stage)
+        (!self.only_rejoins())
+            .then_some(self.activate.as_str())
+            .into_iter()
+            .chain(by_stage)
     }
 
-    /// Puts the execution's id into the texts that refer to it. The id is known only once the journal has taken the
-    /// plan, because it contains the index of that record.
+    /// Puts the execution's id into the texts that refer to it. The id is known only once the
+    /// journal has taken the plan, because it contains the index of that record.
     pub(super) fn name(&mut self, execution: &ExecutionId) {
         let value = |placeholder: &str| (placeholder == "execution").then(|| execution.to_string());
         for stage in self.all_stages_mut() {
-            stage.op.operation_mut().each_text(&mut |text| *text = template::fill(text, &value));
+            stage
+                .op
+                .operation_mut()
+                .each_text(&mut |text| *text = template::fill(text, &value));
         }
     }
 }
@@ -221,10 +265,12 @@ pub struct Ties {
     /// The scope whose health stands for that of its regions.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scope: Option<String>,
-    /// The databases that another execution has promoted for it, each with the number of that execution.
+    /// The databases that another execution has promoted for it, each with the number of that
+    /// execution.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub follows: BTreeMap<String, u64>,
-    /// The region and the generation of a [`Mark`](crate::Mark) that is stored with its start, so that it starts only once.
+    /// The region and the generation of a [`Mark`](crate::Mark) that is stored with its start, so
+    /// that it starts only once.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub once: Option<(String, u64)>,
 }

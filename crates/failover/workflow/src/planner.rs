@@ -10,14 +10,14 @@ use super::agents::remote::named_agents;
 use super::ends::{Ends, Wish, other};
 use super::plan::{Plan, PlannedStage, Undo};
 use super::{
-    DatabaseOp, DatabaseRole, OnFailure, Op, PlannedAgent, RemoteOp, Spec, Stage, StagePolicy, TargetChoice,
-    Unplannable, Workflow, template,
+    DatabaseOp, DatabaseRole, OnFailure, Op, PlannedAgent, RemoteOp, Spec, Stage, StagePolicy,
+    TargetChoice, Unplannable, Workflow, template,
 };
 
 impl Workflow {
-    /// Completes the source and the target of a move. Regions that `wish` names take precedence. A default that equals
-    /// the opposite end is ignored, so that the same file can also move back. `fit` returns whether a region may be the
-    /// target.
+    /// Completes the source and the target of a move. Regions that `wish` names take precedence. A
+    /// default that equals the opposite end is ignored, so that the same file can also move back.
+    /// `fit` returns whether a region may be the target.
     ///
     /// # Errors
     /// An end cannot be determined, or both ends are the same region.
@@ -28,7 +28,9 @@ impl Workflow {
         fit: &dyn Fn(RegionId) -> bool,
     ) -> Result<Ends, Unplannable> {
         let named = match &self.activate {
-            TargetChoice::Named(region) => Some(*region).filter(|region| Some(*region) != wish.deactivate),
+            TargetChoice::Named(region) => {
+                Some(*region).filter(|region| Some(*region) != wish.deactivate)
+            }
             _ => None,
         };
         let activate = wish.activate.or(named);
@@ -54,9 +56,14 @@ impl Workflow {
         };
         if activate == deactivate {
             let name = config.regions.name(activate);
-            return Err(Unplannable::new(format!("`{name}` cannot be both the source and the target")));
+            return Err(Unplannable::new(format!(
+                "`{name}` cannot be both the source and the target"
+            )));
         }
-        Ok(Ends { activate, deactivate })
+        Ok(Ends {
+            activate,
+            deactivate,
+        })
     }
 
     /// Resolves every stage for a move.
@@ -70,11 +77,20 @@ impl Workflow {
             let only = stage.when.only.clone();
             let name = stage.name.clone();
             let needs = stage.needs.clone();
-            Ok(PlannedStage { left_out, only, ..PlannedStage::new(name, needs, stage.policy, op) })
+            Ok(PlannedStage {
+                left_out,
+                only,
+                ..PlannedStage::new(name, needs, stage.policy, op)
+            })
         };
         let each = self.stages.iter().enumerate();
         let stages: Vec<PlannedStage> = each
-            .map(|(at, stage)| planned(stage).map_err(|why| Unplannable { stage: Some(at), ..why }))
+            .map(|(at, stage)| {
+                planned(stage).map_err(|why| Unplannable {
+                    stage: Some(at),
+                    ..why
+                })
+            })
             .collect::<Result<_, _>>()?;
         let finally = self.finally.iter().map(planned).collect::<Result<_, _>>()?;
         let rollback = self.rollback(config, ends, &stages)?;
@@ -100,31 +116,54 @@ impl Workflow {
         ends: Ends,
         planned: &[PlannedStage],
     ) -> Result<Vec<Undo>, Unplannable> {
-        if self.stages.iter().all(|stage| stage.policy.on_failure != OnFailure::Rollback) {
+        if self
+            .stages
+            .iter()
+            .all(|stage| stage.policy.on_failure != OnFailure::Rollback)
+        {
             return Ok(Vec::new());
         }
         let mut undos = Vec::new();
         for of in self.in_order().into_iter().rev() {
             let stage = &self.stages[of];
             let op = match (&stage.rollback, &planned[of].op) {
-                (Some(spec), _) => self
-                    .op(config, stage, spec, ends)
-                    .map_err(|why| Unplannable { stage: Some(of), ..why })?,
+                (Some(spec), _) => {
+                    self.op(config, stage, spec, ends)
+                        .map_err(|why| Unplannable {
+                            stage: Some(of),
+                            ..why
+                        })?
+                }
                 (None, op) => {
-                    match op.operation().undone(&stage.name, config.regions.name(ends.deactivate)) {
+                    match op
+                        .operation()
+                        .undone(&stage.name, config.regions.name(ends.deactivate))
+                    {
                         Some(op) => op,
                         None => continue,
                     }
                 }
             };
             // A failed rollback must not go unnoticed.
-            let policy = StagePolicy { on_failure: OnFailure::Pause, ..stage.policy };
-            undos.push(Undo { of, stage: PlannedStage::new(stage.undone_by(), Vec::new(), policy, op) });
+            let policy = StagePolicy {
+                on_failure: OnFailure::Pause,
+                ..stage.policy
+            };
+            undos.push(Undo {
+                of,
+                stage: PlannedStage::new(stage.undone_by(), Vec::new(), policy, op),
+            });
         }
         Ok(undos)
     }
 
-    fn op(&self, config: &Config, stage: &Stage, spec: &Spec, ends: Ends) -> Result<Op, Unplannable> {
+    fn op(
+        &self,
+        config: &Config,
+        stage: &Stage,
+        spec: &Spec,
+        ends: Ends,
+    ) -> Result<Op, Unplannable> {
         let mut op = spec.plan(config, ends, stage.runs_on.as_deref())?;
         let value = |placeholder: &str| match placeholder {
             "activate" => Some(config.regions.name(ends.activate).to_string()),
@@ -133,20 +172,37 @@ impl Workflow {
             "workflow" => Some(self.name.clone()),
             _ => None,
         };
-        op.operation_mut().each_text(&mut |text| *text = template::fill(text, &value));
+        op.operation_mut()
+            .each_text(&mut |text| *text = template::fill(text, &value));
         op.operation().check_filled()?;
-        let Some(agent) = stage.runs_on.as_deref().or_else(|| config.carrier(op.agent())) else {
+        let Some(agent) = stage
+            .runs_on
+            .as_deref()
+            .or_else(|| config.carrier(op.agent()))
+        else {
             return Ok(op);
         };
         let agent = template::fill(agent, &value);
         let mut agents = named_agents(config, &agent);
         let Some(PlannedAgent { name, reached }) = agents.next() else {
             let names: Vec<&str> = config.agents.keys().map(String::as_str).collect();
-            let there_are = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-            return Err(Unplannable::new(format!("there is no agent `{agent}`"))
-                .help(format!("`agents` in the configuration lists them; there are {there_are}")));
+            let there_are = if names.is_empty() {
+                "none".to_owned()
+            } else {
+                names.join(", ")
+            };
+            return Err(
+                Unplannable::new(format!("there is no agent `{agent}`")).help(format!(
+                    "`agents` in the configuration lists them; there are {there_are}"
+                )),
+            );
         };
-        Ok(Op::Remote(RemoteOp { agent: name, reached, op: Box::new(op), also: agents.collect() }))
+        Ok(Op::Remote(RemoteOp {
+            agent: name,
+            reached,
+            op: Box::new(op),
+            also: agents.collect(),
+        }))
     }
 }
 
@@ -154,7 +210,10 @@ impl Workflow {
 pub fn databases(config: &Config, workflows: &[Workflow]) -> Vec<DatabaseOp> {
     let clusters: BTreeSet<ClusterId> = workflows.iter().flat_map(Workflow::clusters).collect();
     let ops = clusters.into_iter().filter_map(|id| {
-        let groups = config.clusters[id].groups.iter().map(|group| &config.groups[*group]);
+        let groups = config.clusters[id]
+            .groups
+            .iter()
+            .map(|group| &config.groups[*group]);
         let region = groups.flat_map(|group| &group.members).next()?.region;
         database::plan(config, id, DatabaseRole::Reader, region).ok()
     });

@@ -10,22 +10,37 @@ use super::stage::{Phase, Settled, Stage};
 use super::{DatabaseRole, ExecutionView, Moved, Op, PROMOTION, Token};
 
 impl Execution {
-    /// Its promotions that are completed or recorded in the database, in order, each with its cluster.
+    /// Its promotions that are completed or recorded in the database, in order, each with its
+    /// cluster.
     pub(super) fn promotions(&self) -> Vec<(&str, Promotion)> {
         let done = self.main().filter(|it| {
-            it.promotion.is_some() || matches!(it.phase, Phase::Settled(Settled::Applied | Settled::Vouched))
+            it.promotion.is_some()
+                || matches!(
+                    it.phase,
+                    Phase::Settled(Settled::Applied | Settled::Vouched)
+                )
         });
-        let mut done: Vec<_> = done.filter_map(|stage| Some((stage, stage.plan.op.database()?))).collect();
+        let mut done: Vec<_> = done
+            .filter_map(|stage| Some((stage, stage.plan.op.database()?)))
+            .collect();
         done.retain(|(_, op)| op.role == DatabaseRole::Writer);
         done.sort_by_key(|(stage, _)| stage.ended.unwrap_or(Timestamp::MAX));
         let each = done.into_iter().map(|(stage, op)| {
-            let candidate = if op.patroni.is_none() { op.candidate() } else { None };
+            let candidate = if op.patroni.is_none() {
+                op.candidate()
+            } else {
+                None
+            };
             let promotion = Promotion {
                 execution: self.id.clone(),
                 stage: stage.plan.name.clone(),
                 region: op.region.clone(),
                 server: candidate.map(|node| node.target.address.clone()),
-                token: stage.outputs.get(PROMOTION).and_then(|token| Token::parse(token)).or(stage.promotion),
+                token: stage
+                    .outputs
+                    .get(PROMOTION)
+                    .and_then(|token| Token::parse(token))
+                    .or(stage.promotion),
                 occasion: self.occasion(),
             };
             (op.cluster.as_str(), promotion)
@@ -38,7 +53,9 @@ impl ExecutionView {
     /// The last promotion of each cluster that it has completed.
     pub(super) fn promotions(&self) -> impl Iterator<Item = (&str, Promotion)> {
         self.moves.iter().filter_map(|each| {
-            let Moved::Database(cluster) = &each.what else { return None };
+            let Moved::Database(cluster) = &each.what else {
+                return None;
+            };
             let of_earlier_release = || {
                 let execution = self.id.clone();
                 let region = each.done.and(each.to.first())?.clone();
@@ -51,7 +68,10 @@ impl ExecutionView {
                     occasion: None,
                 })
             };
-            Some((cluster.as_str(), each.promotion.clone().or_else(of_earlier_release)?))
+            Some((
+                cluster.as_str(),
+                each.promotion.clone().or_else(of_earlier_release)?,
+            ))
         })
     }
 }
@@ -61,8 +81,15 @@ impl Execution {
     pub fn moves(&self) -> Vec<Move> {
         let mut moves: Vec<Move> = Vec::new();
         for (position, stage) in self.main().enumerate() {
-            let done = matches!(stage.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
-            let done = if done && !self.was_undone(position) { stage.ended } else { None };
+            let done = matches!(
+                stage.phase,
+                Phase::Settled(Settled::Applied | Settled::Vouched)
+            );
+            let done = if done && !self.was_undone(position) {
+                stage.ended
+            } else {
+                None
+            };
             match stage.plan.op.inner() {
                 Op::Database(op) => {
                     let what = Moved::Database(op.cluster.clone());
@@ -102,9 +129,11 @@ impl Execution {
             }
         }
         for (cluster, promotion) in self.promotions() {
-            let own =
-                moves.iter_mut().find(|each| matches!(&each.what, Moved::Database(name) if name == cluster));
-            own.into_iter().for_each(|each| each.promotion = Some(promotion.clone()));
+            let own = moves
+                .iter_mut()
+                .find(|each| matches!(&each.what, Moved::Database(name) if name == cluster));
+            own.into_iter()
+                .for_each(|each| each.promotion = Some(promotion.clone()));
         }
         moves
     }
@@ -117,11 +146,18 @@ impl Move {
             self.done = done;
             self.gap = stage.outputs.get(GAP).cloned();
             let unfenced = stage.left_unfenced.clone();
-            self.unfenced = if stage.outputs.contains_key(STOPPED_BY_GUARD) { None } else { unfenced };
+            self.unfenced = if stage.outputs.contains_key(STOPPED_BY_GUARD) {
+                None
+            } else {
+                unfenced
+            };
         }
         let earlier = self.shut.take();
         self.shut = match (earlier, stage.shut.clone()) {
-            (Some(earlier), Some(later)) => Some(Shut { since: earlier.since.min(later.since), ..later }),
+            (Some(earlier), Some(later)) => Some(Shut {
+                since: earlier.since.min(later.since),
+                ..later
+            }),
             (earlier, later) => earlier.or(later),
         };
         // The promotion lets applications in at the new writer.

@@ -1,4 +1,5 @@
-//! A promotion that has happened, whether or not its stage has completed, and the obligations that follow from it.
+//! A promotion that has happened, whether or not its stage has completed, and the obligations that
+//! follow from it.
 
 use pointsman_config::HostPort;
 
@@ -7,21 +8,33 @@ use crate::agents::database::op::Lowered;
 use crate::call::Promoted;
 
 impl DatabaseOp {
-    /// The obligations that this promotion leaves. They are built from this operation, so an agent can only name servers.
+    /// The obligations that this promotion leaves. They are built from this operation, so an agent
+    /// can only name servers.
     pub fn obligations(&self, promoted: &Promoted) -> Vec<Owed> {
         let fence = OwedFence {
             promotion: promoted.token,
             took_over: promoted.took_over.clone(),
             ..OwedFence::default()
         };
-        let unfenced = self.nodes.iter().filter(|node| promoted.unfenced.contains(&node.target.address));
+        let unfenced = self
+            .nodes
+            .iter()
+            .filter(|node| promoted.unfenced.contains(&node.target.address));
         let fences = unfenced.map(|node| self.fence_of(node, fence.clone()));
-        fences.chain(promoted.lowered.clone().and_then(|lowered| self.restoration(lowered))).collect()
+        fences
+            .chain(
+                promoted
+                    .lowered
+                    .clone()
+                    .and_then(|lowered| self.restoration(lowered)),
+            )
+            .collect()
     }
 
     /// The obligation to restore the durability that this promotion has lowered.
     ///
-    /// Earlier releases read it as the fence of a region that has no server, so they keep it open and change nothing.
+    /// Earlier releases read it as the fence of a region that has no server, so they keep it open
+    /// and change nothing.
     pub fn restoration(&self, lowered: Lowered) -> Option<Owed> {
         let node = self.candidate()?;
         let name = self.name_of(node);
@@ -41,7 +54,11 @@ impl DatabaseOp {
             "restore synchronous replication of `{}` on {name} once a standby has caught up",
             self.cluster
         );
-        Some(Owed { region, what, op: Op::Database(op) })
+        Some(Owed {
+            region,
+            what,
+            op: Op::Database(op),
+        })
     }
 }
 

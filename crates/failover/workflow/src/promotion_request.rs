@@ -7,9 +7,10 @@
 //!                        no request                                   no request
 //! ```
 //!
-//! Only an attempt that follows a journaled announcement runs the program, so a new leader knows whether a request may
-//! exist. From then on the stage's outcome counts as unknown. Such a stage keeps its execution open, and the execution
-//! holds the cluster, even after `cancel`. Its checks fence the old writer and admit the new one.
+//! Only an attempt that follows a journaled announcement runs the program, so a new leader knows
+//! whether a request may exist. From then on the stage's outcome counts as unknown. Such a stage
+//! keeps its execution open, and the execution holds the cluster, even after `cancel`. Its checks
+//! fence the old writer and admit the new one.
 
 use std::time::Duration;
 
@@ -50,7 +51,10 @@ impl RequestProgress {
 
     /// Whether an attempt has ended only so that its announcement is journaled.
     pub fn is_announced_by(&self, outcome: &Outcome) -> bool {
-        self.request.is_none() && outcome.request().is_some_and(|it| it.state == RequestState::Announced)
+        self.request.is_none()
+            && outcome
+                .request()
+                .is_some_and(|it| it.state == RequestState::Announced)
     }
 
     fn after(&self, act: Act, outcome: &Outcome) -> Option<PromotionRequest> {
@@ -59,7 +63,10 @@ impl RequestProgress {
             (Some(reported), ..) => Some(reported.clone()),
             (None, _, Act::Observe) => self.request.clone(),
             (None, Outcome::Unknown { .. }, Act::Apply) => {
-                self.request.clone().map(|it| PromotionRequest { state: RequestState::Unconfirmed, ..it })
+                self.request.clone().map(|it| PromotionRequest {
+                    state: RequestState::Unconfirmed,
+                    ..it
+                })
             }
             (None, _, Act::Apply) => None,
         }
@@ -68,43 +75,65 @@ impl RequestProgress {
     /// What follows from an outcome; `None` if the stage's own policy decides.
     pub fn judge(&self, act: Act, outcome: &Outcome) -> Option<Then> {
         match (self.after(act, outcome)?.state, outcome) {
-            (RequestState::Announced, _) => {
-                self.is_announced_by(outcome).then_some(Then::Again { after: Duration::ZERO })
-            }
-            (_, Outcome::Unknown { .. }) => Some(Then::Look { after: Duration::ZERO }),
-            _ => Some(Then::Look { after: CHECK_AGAIN_AFTER }),
+            (RequestState::Announced, _) => self.is_announced_by(outcome).then_some(Then::Again {
+                after: Duration::ZERO,
+            }),
+            (_, Outcome::Unknown { .. }) => Some(Then::Look {
+                after: Duration::ZERO,
+            }),
+            _ => Some(Then::Look {
+                after: CHECK_AGAIN_AFTER,
+            }),
         }
     }
 
-    /// Outwaits a provider that is busy, for example with a backup. That takes longer than a stage's usual attempts.
+    /// Outwaits a provider that is busy, for example with a backup. That takes longer than a
+    /// stage's usual attempts.
     pub fn outwait(&self, outcome: &Outcome, tries: u32, timeout: Duration) -> Option<Then> {
         let is_busy = self.request.is_some()
-            && matches!(outcome, Outcome::NotApplied { retry: RetryAdvice::Backoff, .. });
-        (is_busy && REQUEST_AGAIN_AFTER * tries < timeout)
-            .then_some(Then::Again { after: REQUEST_AGAIN_AFTER })
+            && matches!(
+                outcome,
+                Outcome::NotApplied {
+                    retry: RetryAdvice::Backoff,
+                    ..
+                }
+            );
+        (is_busy && REQUEST_AGAIN_AFTER * tries < timeout).then_some(Then::Again {
+            after: REQUEST_AGAIN_AFTER,
+        })
     }
 
-    /// Applies a journaled outcome. `timeout`: how long an accepted request may take before an operator is asked.
+    /// Applies a journaled outcome. `timeout`: how long an accepted request may take before an
+    /// operator is asked.
     pub fn note(&mut self, act: Act, outcome: &Outcome, at: Timestamp, timeout: Duration) {
         let request = self.after(act, outcome);
-        let Some(state) = request.as_ref().map(|it| it.state).filter(|it| *it != RequestState::Announced)
+        let Some(state) = request
+            .as_ref()
+            .map(|it| it.state)
+            .filter(|it| *it != RequestState::Announced)
         else {
-            return *self = Self { request, ..Self::default() };
+            return *self = Self {
+                request,
+                ..Self::default()
+            };
         };
         self.request = request;
-        let taken =
-            Duration::try_from(at.duration_since(*self.sent_at.get_or_insert(at))).unwrap_or_default();
+        let taken = Duration::try_from(at.duration_since(*self.sent_at.get_or_insert(at)))
+            .unwrap_or_default();
         let doubt = match state {
             _ if self.question.is_some() => return,
             RequestState::Unconfirmed => {
                 "it is unknown whether the provider has accepted the promotion".to_owned()
             }
-            _ if taken >= timeout => format!("the promotion is not complete after {}", show_span(timeout)),
+            _ if taken >= timeout => {
+                format!("the promotion is not complete after {}", show_span(timeout))
+            }
             _ => return,
         };
         self.question = Some(format!(
-            "{doubt} ({}). The stage continues automatically once the replica is promoted, also if you promote it \
-             yourself. Resolve it as `not-applied` only if the provider shows that no promotion is under way",
+            "{doubt} ({}). The stage continues automatically once the replica is promoted, also if \
+             you promote it yourself. Resolve it as `not-applied` only if the provider shows that \
+             no promotion is under way",
             outcome.kind_and_text().1
         ));
     }

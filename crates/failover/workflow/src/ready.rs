@@ -1,5 +1,5 @@
-//! Readiness: whether a workflow could run now. Everything that it needs is checked continuously, without changing
-//! anything, so that problems are found before an outage.
+//! Readiness: whether a workflow could run now. Everything that it needs is checked continuously,
+//! without changing anything, so that problems are found before an outage.
 
 use std::collections::BTreeSet;
 
@@ -21,8 +21,8 @@ pub struct Readiness {
     /// What was found; empty if it is ready and nothing can be improved.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<ReadinessFinding>,
-    /// Findings about regions that the workflow's configuration never moves to. They concern only a move that an
-    /// operator directs there.
+    /// Findings about regions that the workflow's configuration never moves to. They concern only a
+    /// move that an operator directs there.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_targets: Vec<ReadinessFinding>,
     /// Why the check cannot be repeated now, so that the findings may be out of date.
@@ -88,8 +88,9 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// A statement for each logical subscriber of a database. It has no field of its own, because an earlier release
-    /// would ignore that field, and tell the operator to run the statement on the publisher.
+    /// A statement for each logical subscriber of a database. It has no field of its own, because
+    /// an earlier release would ignore that field, and tell the operator to run the statement on
+    /// the publisher.
     pub fn on_subscribers(published_database: &str, sql: &str) -> Self {
         Self {
             region: format!("each subscriber of database {published_database}"),
@@ -102,21 +103,34 @@ impl Statement {
 
     /// The comment that says where to paste it.
     fn heading(&self) -> String {
-        let Self { region, address, database, .. } = self;
+        let Self {
+            region,
+            address,
+            database,
+            ..
+        } = self;
         if self.redis {
             return format!("# {region}, in a shell; add your login\n");
         }
         if address.is_empty() {
             return format!("-- {region}, as the owner of its subscription\n");
         }
-        let database = if database.is_empty() { String::new() } else { format!(", database {database}") };
+        let database = if database.is_empty() {
+            String::new()
+        } else {
+            format!(", database {database}")
+        };
         format!("-- {region}, {address}{database}, as a superuser\n")
     }
 
     /// `redis-cli` accepts neither comments nor semicolons, so its commands are for a shell.
     fn line(&self) -> String {
         if self.redis {
-            format!("redis-cli -u redis://{} {}\n", self.address, self.sql.trim_end_matches(';'))
+            format!(
+                "redis-cli -u redis://{} {}\n",
+                self.address,
+                self.sql.trim_end_matches(';')
+            )
         } else {
             format!("{}\n", self.sql)
         }
@@ -132,9 +146,17 @@ impl Readiness {
         targets: &BTreeSet<String>,
     ) -> Self {
         findings.sort_by_key(|finding| !finding.stops);
-        let concerns = |finding: &ReadinessFinding| finding.to.as_ref().is_none_or(|to| targets.contains(to));
+        let concerns =
+            |finding: &ReadinessFinding| finding.to.as_ref().is_none_or(|to| targets.contains(to));
         let (findings, other_targets) = findings.into_iter().partition(concerns);
-        Self { workflow, at, findings, other_targets, postponed: None, rehearsals: Vec::new() }
+        Self {
+            workflow,
+            at,
+            findings,
+            other_targets,
+            postponed: None,
+            rehearsals: Vec::new(),
+        }
     }
 
     /// The findings that concern a move to this region.
@@ -177,19 +199,39 @@ impl ReadinessFinding {
 
     /// A finding that is only advice.
     pub fn advice(what: impl Into<String>) -> Self {
-        Self { stops: false, ..Self::stops(what) }
+        Self {
+            stops: false,
+            ..Self::stops(what)
+        }
     }
 
     /// The advice about a kept copy.
     pub fn of_copy(copy: KeptCopy) -> Self {
-        let KeptCopy { server, path, bytes, contents, expires } = &copy;
-        let contents = contents.as_ref().map_or_else(String::new, |what| format!(", which alone has {what}"));
+        let KeptCopy {
+            server,
+            path,
+            bytes,
+            contents,
+            expires,
+        } = &copy;
+        let contents = contents
+            .as_ref()
+            .map_or_else(String::new, |what| format!(", which alone has {what}"));
         let end = match expires {
             Some(at) => format!("It is removed by {}", moment(*at)),
-            None => format!("To remove it, run on that host: pointsman agent discard {}", quoted(path)),
+            None => format!(
+                "To remove it, run on that host: pointsman agent discard {}",
+                quoted(path)
+            ),
         };
-        let what = format!("{server} keeps {} of old data in {path}{contents}. {end}", Lag::Bytes(*bytes));
-        Self { kept: Some(Box::new(copy)), ..Self::advice(what) }
+        let what = format!(
+            "{server} keeps {} of old data in {path}{contents}. {end}",
+            Lag::Bytes(*bytes)
+        );
+        Self {
+            kept: Some(Box::new(copy)),
+            ..Self::advice(what)
+        }
     }
 
     /// Adds statements that fix it.
@@ -217,8 +259,12 @@ pub fn script<'a>(findings: impl IntoIterator<Item = &'a ReadinessFinding>) -> S
         }
     }
     let block = |at: &String| {
-        let here = statements.iter().filter(|statement| statement.heading() == *at);
-        std::iter::once(at.clone()).chain(here.map(|statement| statement.line())).collect::<String>()
+        let here = statements
+            .iter()
+            .filter(|statement| statement.heading() == *at);
+        std::iter::once(at.clone())
+            .chain(here.map(|statement| statement.line()))
+            .collect::<String>()
     };
     places.iter().map(block).collect()
 }
@@ -236,12 +282,16 @@ mod tests {
             sql: sql.into(),
             redis: false,
         };
-        let of_redis = ReadinessFinding::stops("memory")
-            .with_fix([Statement { redis: true, ..say("eu", "CONFIG REWRITE;") }]);
+        let of_redis = ReadinessFinding::stops("memory").with_fix([Statement {
+            redis: true,
+            ..say("eu", "CONFIG REWRITE;")
+        }]);
         assert!(script([&of_redis]).ends_with("\nredis-cli -u redis://db:5432 CONFIG REWRITE\n"));
         let findings = [
-            ReadinessFinding::stops("privileges").with_fix([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
-            ReadinessFinding::advice("slow").with_fix([say("us", "ALTER c;"), say("eu", "GRANT a;")]),
+            ReadinessFinding::stops("privileges")
+                .with_fix([say("eu", "GRANT a;"), say("eu", "GRANT b;")]),
+            ReadinessFinding::advice("slow")
+                .with_fix([say("us", "ALTER c;"), say("eu", "GRANT a;")]),
         ];
         assert_eq!(
             script(&findings),
@@ -251,18 +301,40 @@ mod tests {
         let at = Timestamp::UNIX_EPOCH;
         let all = Readiness::new("w".into(), at, findings.to_vec(), &BTreeSet::new());
         assert!(!all.is_ready() && all.describe_obstacles() == "privileges");
-        assert!(Readiness { findings: findings[1..].to_vec(), ..all }.is_ready());
+        assert!(
+            Readiness {
+                findings: findings[1..].to_vec(),
+                ..all
+            }
+            .is_ready()
+        );
     }
 
     #[test]
     fn a_finding_about_one_target_concerns_only_moves_there() {
-        let only = |to: &str| ReadinessFinding { to: Some(to.to_owned()), ..ReadinessFinding::stops(to) };
+        let only = |to: &str| ReadinessFinding {
+            to: Some(to.to_owned()),
+            ..ReadinessFinding::stops(to)
+        };
         let findings = vec![only("eu"), only("asia"), ReadinessFinding::advice("all")];
         let of = |target: &str| {
-            Readiness::new("w".into(), Timestamp::UNIX_EPOCH, findings.clone(), &[target.to_owned()].into())
+            Readiness::new(
+                "w".into(),
+                Timestamp::UNIX_EPOCH,
+                findings.clone(),
+                &[target.to_owned()].into(),
+            )
         };
         assert!(of("us").is_ready() && !of("eu").is_ready());
-        let towards = |region| of("eu").towards(region).map(|it| it.what.clone()).collect::<Vec<_>>();
-        assert_eq!((towards("us"), towards("asia")), (vec!["all".into()], vec!["all".into(), "asia".into()]));
+        let towards = |region| {
+            of("eu")
+                .towards(region)
+                .map(|it| it.what.clone())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(
+            (towards("us"), towards("asia")),
+            (vec!["all".into()], vec!["all".into(), "asia".into()])
+        );
     }
 }

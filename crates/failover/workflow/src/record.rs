@@ -1,10 +1,11 @@
 //! The journal records of executions, which are the only state that outlives the process.
 //!
-//! A record states a fact and the decision that was taken on it, and replay never decides again. A later release, other
-//! random numbers or a slower clock therefore cannot change the meaning of an old journal.
+//! A record states a fact and the decision that was taken on it, and replay never decides again. A
+//! later release, other random numbers or a slower clock therefore cannot change the meaning of an
+//! old journal.
 //!
-//! The records of one execution form a *thread*, which its first record opens. A restart reads open threads in full,
-//! and only the last record of each closed thread.
+//! The records of one execution form a *thread*, which its first record opens. A restart reads open
+//! threads in full, and only the last record of each closed thread.
 
 use std::time::Duration;
 
@@ -52,10 +53,11 @@ pub struct Started {
     pub cause: Cause,
     /// What it will do, with every target chosen.
     pub plan: Plan,
-    /// The random part of the id. A lost or restored store reuses journal indices, and a target that remembers
-    /// idempotency keys must not confuse this execution with an older one.
+    /// The random part of the id. A lost or restored store reuses journal indices, and a target
+    /// that remembers idempotency keys must not confuse this execution with an older one.
     pub tag: String,
-    /// The return that has started it. Earlier releases ignore this, and see an execution that an operator started.
+    /// The return that has started it. Earlier releases ignore this, and see an execution that an
+    /// operator started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned: Option<super::Return>,
 }
@@ -69,7 +71,8 @@ pub struct Intent {
     pub act: Act,
     /// Number of the attempt, from 1; a check has the number of the attempt that it asks about.
     pub attempt: u32,
-    /// The latest status message of an obligation, whose earlier records are not replayed. Empty for stages.
+    /// The latest status message of an obligation, whose earlier records are not replayed. Empty
+    /// for stages.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub heard: String,
 }
@@ -139,8 +142,8 @@ pub struct Expired {
     pub of: Subject,
 }
 
-/// An obligation that no awaited answer has reported: the answer arrived after the call was abandoned, or an operator
-/// has vouched for a promotion whose fences are unconfirmed.
+/// An obligation that no awaited answer has reported: the answer arrived after the call was
+/// abandoned, or an operator has vouched for a promotion whose fences are unconfirmed.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Owes {
     /// The stage that opened the obligation.
@@ -214,7 +217,12 @@ impl Record {
     pub(super) fn owed(&self) -> Option<(&Owed, &Subject)> {
         match self {
             Self::Answer(answer) => match (&answer.outcome, &answer.then) {
-                (Outcome::Applied { owed: Some(owed), .. }, Then::Done) => Some((owed, &answer.of)),
+                (
+                    Outcome::Applied {
+                        owed: Some(owed), ..
+                    },
+                    Then::Done,
+                ) => Some((owed, &answer.of)),
                 (_, Then::Defer(owed)) => Some((owed, &answer.of)),
                 _ => None,
             },
@@ -229,7 +237,10 @@ impl Record {
         let mut threads = match self {
             Self::Started(_) => vec![Thread::Opens],
             Self::Settled(view) => view.id.number().map(Thread::Closes).into_iter().collect(),
-            Self::Intent(Intent { of: Subject::Obligation(id), .. }) => {
+            Self::Intent(Intent {
+                of: Subject::Obligation(id),
+                ..
+            }) => {
                 vec![Thread::Replaces(obligation(id))]
             }
             Self::Answer(answer) => match (&answer.of, &answer.then) {

@@ -1,4 +1,5 @@
-//! What a workflow would achieve in the next outage, and the test results from which that is predicted.
+//! What a workflow would achieve in the next outage, and the test results from which that is
+//! predicted.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,13 +19,15 @@ pub struct Rehearsal {
     pub lost: AssumedLoss,
     /// Whether clients reach a writer again.
     pub result: Survival,
-    /// The time from the loss until the last client that honours TTLs has recovered, if no operator is needed.
+    /// The time from the loss until the last client that honours TTLs has recovered, if no operator
+    /// is needed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub within_seconds: Option<u64>,
     /// Why it does not recover unattended.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
-    /// The configuration asks for this result, as with an approval stage, or a loss for which there is no trigger.
+    /// The configuration asks for this result, as with an approval stage, or a loss for which there
+    /// is no trigger.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_design: bool,
     /// The result is unknown only until a move, an outage or an upgrade is over.
@@ -78,7 +81,10 @@ impl Rehearsal {
 
     /// An unknown result that is [`Self::pending`].
     pub fn pending(lost: AssumedLoss, why: impl Into<String>) -> Self {
-        Self { pending: true, ..Self::new(lost, Survival::Unknown, why) }
+        Self {
+            pending: true,
+            ..Self::new(lost, Survival::Unknown, why)
+        }
     }
 
     /// Replaces a better result.
@@ -124,7 +130,10 @@ impl Rehearsal {
     pub fn summary(&self) -> String {
         match self.result {
             Survival::Recovers => {
-                format!("recovers unattended within {} s", self.within_seconds.unwrap_or_default())
+                format!(
+                    "recovers unattended within {} s",
+                    self.within_seconds.unwrap_or_default()
+                )
             }
             Survival::Asks => "will ask".to_owned(),
             Survival::Unknown => "unknown".to_owned(),
@@ -136,7 +145,11 @@ impl Rehearsal {
 impl fmt::Display for Rehearsal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "if {} is lost: {}", self.lost, self.summary())?;
-        if self.why.is_empty() { Ok(()) } else { write!(f, ", because {}", self.why) }
+        if self.why.is_empty() {
+            Ok(())
+        } else {
+            write!(f, ", because {}", self.why)
+        }
     }
 }
 
@@ -149,7 +162,8 @@ impl fmt::Display for AssumedLoss {
     }
 }
 
-/// What the promotion rules would decide about a database's servers as they are now, after each loss.
+/// What the promotion rules would decide about a database's servers as they are now, after each
+/// loss.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct Takeovers {
     /// The lease of the writer's guard; `None` unless every server of its region has one.
@@ -180,7 +194,8 @@ pub struct Takeover {
 pub struct StageTests {
     /// By workflow.
     pub obstacles: BTreeMap<String, Vec<StageObstacle>>,
-    /// By database, and by the remote agent that has tested it. An agent of an earlier release reports none.
+    /// By database, and by the remote agent that has tested it. An agent of an earlier release
+    /// reports none.
     takeovers: BTreeMap<String, BTreeMap<Option<String>, Takeovers>>,
 }
 
@@ -188,13 +203,19 @@ impl StageTests {
     /// Keeps what the test of a `database` operation has reported.
     pub fn add_takeovers(&mut self, op: &Op, takeovers: Takeovers) {
         if let Some(database) = op.database() {
-            self.takeovers.entry(database.cluster.clone()).or_default().insert(remote_agent(op), takeovers);
+            self.takeovers
+                .entry(database.cluster.clone())
+                .or_default()
+                .insert(remote_agent(op), takeovers);
         }
     }
 
-    /// What the agent of this operation has reported. Another one may have other passwords and routes.
+    /// What the agent of this operation has reported. Another one may have other passwords and
+    /// routes.
     pub fn takeovers_for(&self, op: &Op) -> Option<&Takeovers> {
-        self.takeovers.get(&op.database()?.cluster)?.get(&remote_agent(op))
+        self.takeovers
+            .get(&op.database()?.cluster)?
+            .get(&remote_agent(op))
     }
 
     /// What any agent has reported on a database.
@@ -204,7 +225,11 @@ impl StageTests {
 }
 
 fn remote_agent(op: &Op) -> Option<String> {
-    if let Op::Remote(remote) = op { Some(remote.agent.clone()) } else { None }
+    if let Op::Remote(remote) = op {
+        Some(remote.agent.clone())
+    } else {
+        None
+    }
 }
 
 /// Why a stage would fail in one direction of its workflow.
@@ -218,6 +243,7 @@ pub struct StageObstacle {
     pub stage: String,
     /// What its test has found.
     pub what: String,
-    /// The test has also reported [`Takeovers`], which decide instead: the obstacle may stop only a planned move.
+    /// The test has also reported [`Takeovers`], which decide instead: the obstacle may stop only a
+    /// planned move.
     pub is_ruled: bool,
 }

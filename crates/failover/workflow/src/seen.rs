@@ -1,8 +1,8 @@
-//! What the daemon itself observes about the regions, database nodes and services of executions, independently of what
-//! agents have reported.
+//! What the daemon itself observes about the regions, database nodes and services of executions,
+//! independently of what agents have reported.
 //!
-//! A question to an operator depends on the situation in which it was asked. Observations show whether that situation
-//! still holds, and where applications can write now.
+//! A question to an operator depends on the situation in which it was asked. Observations show
+//! whether that situation still holds, and where applications can write now.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ pub struct SeenRegion {
     pub episode: Option<u64>,
     /// Whether the newest results contradict its health.
     pub wavers: bool,
-    /// Its loss starts nothing unattended: a writer may still work, a check may be mistyped, or a whole cluster is lost.
+    /// Its loss starts nothing unattended: a writer may still work, a check may be mistyped, or a
+    /// whole cluster is lost.
     pub presumed: bool,
     /// It fails only because a writer is lost, so it can take over.
     pub lacks_only_writer: bool,
@@ -65,8 +66,8 @@ pub struct SeenNode {
     pub seen: Mono,
 }
 
-/// A node's role for applications. If a region has several nodes, the variant that is listed last counts: a node that
-/// does not respond may be the writer, whatever the standbys report.
+/// A node's role for applications. If a region has several nodes, the variant that is listed last
+/// counts: a node that does not respond may be the writer, whatever the standbys report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum NodeRole {
@@ -111,7 +112,10 @@ impl NodeRole {
 impl SeenDatabase {
     /// The regions whose nodes accept writes, with those nodes.
     pub fn writers(&self) -> impl Iterator<Item = (&str, &SeenNode)> {
-        let nodes = self.nodes.iter().map(|(region, node)| (region.as_str(), node));
+        let nodes = self
+            .nodes
+            .iter()
+            .map(|(region, node)| (region.as_str(), node));
         nodes.filter(|(_, node)| node.role == NodeRole::Writer)
     }
 }

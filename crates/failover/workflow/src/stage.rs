@@ -33,7 +33,8 @@ use super::outputs::has_fenced;
 use super::promotion_request::RequestProgress;
 use super::view::QuestionId;
 use super::{
-    Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, RetryAdvice, StageState, Token,
+    Act, DatabaseRole, Hazard, OnFailure, Op, Outcome, Owed, PlannedStage, RetryAdvice, StageState,
+    Token,
 };
 use crate::record::{Answer, ExecutionOrder, Record, Then};
 use crate::retry_rules;
@@ -235,10 +236,18 @@ impl Stage {
         self.touched || self.is_open()
     }
 
-    /// For a stage that changes roles of a database: whether another server may be its writer now, or none.
+    /// For a stage that changes roles of a database: whether another server may be its writer now,
+    /// or none.
     pub fn may_have_moved_a_writer(&self) -> bool {
-        let done = matches!(self.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
-        (done && self.touched) || self.is_promoted || self.is_open() || self.doubtful || self.shut.is_some()
+        let done = matches!(
+            self.phase,
+            Phase::Settled(Settled::Applied | Settled::Vouched)
+        );
+        (done && self.touched)
+            || self.is_promoted
+            || self.is_open()
+            || self.doubtful
+            || self.shut.is_some()
     }
 
     /// Whether the whole execution starts nothing new until an operator decides.
@@ -279,7 +288,9 @@ impl Stage {
     pub fn call_timeout(&self, act: Act, now: Mono) -> Duration {
         const CALL_MIN: Duration = Duration::from_secs(1);
         let whole = self.plan.policy.attempt_timeout;
-        let Some(clock) = self.clock else { return whole };
+        let Some(clock) = self.clock else {
+            return whole;
+        };
         let elapsed = now.since(clock);
         let mut timeout = match act {
             Act::Apply => whole.min(self.plan.policy.timeout.saturating_sub(elapsed)),
@@ -293,26 +304,40 @@ impl Stage {
     }
 
     /// Decides what follows from an outcome.
-    pub fn judge(&self, act: Act, outcome: &Outcome, lost: bool, now: Mono, rng: &mut fastrand::Rng) -> Then {
+    pub fn judge(
+        &self,
+        act: Act,
+        outcome: &Outcome,
+        lost: bool,
+        now: Mono,
+        rng: &mut fastrand::Rng,
+    ) -> Then {
         if let Some(then) = self.request.judge(act, outcome) {
             return then;
         }
         // Each attempt of a planned move would fence the writer again.
         if self.shut.is_none()
-            && let Some(then) = self.request.outwait(outcome, self.tries, self.plan.policy.timeout)
+            && let Some(then) = self
+                .request
+                .outwait(outcome, self.tries, self.plan.policy.timeout)
         {
             return then;
         }
-        // The attempt has ended early, so that obligations and rejoins need not wait for the verification.
+        // The attempt has ended early, so that obligations and rejoins need not wait for the
+        // verification.
         let may_continue =
             matches!(outcome, Outcome::NotApplied { retry, .. } if *retry != RetryAdvice::Never);
         if may_continue && outcome.promoted().is_some() && !self.is_promoted {
-            return Then::Again { after: Duration::ZERO };
+            return Then::Again {
+                after: Duration::ZERO,
+            };
         }
         let elapsed = self.clock.map_or(Duration::ZERO, |clock| now.since(clock));
         let left = self.plan.policy.timeout.saturating_sub(elapsed);
         if outcome.has_yielded() {
-            return Then::Again { after: LASTING_IN_A_LOST_REGION.min(left / 2) };
+            return Then::Again {
+                after: LASTING_IN_A_LOST_REGION.min(left / 2),
+            };
         }
         let case = Case {
             op: &self.plan.op,
@@ -328,8 +353,11 @@ impl Stage {
         let checked_enough =
             act == Act::Observe && !lost && self.inconclusive_checks + 1 >= retry_rules::CHECKS_MIN;
         let then = match then {
-            // Further checks would only avoid paging an operator, and this stage never waits for one.
-            Then::Look { .. } if checked_enough && self.plan.policy.on_failure == OnFailure::Continue => {
+            // Further checks would only avoid paging an operator, and this stage never waits for
+            // one.
+            Then::Look { .. }
+                if checked_enough && self.plan.policy.on_failure == OnFailure::Continue =>
+            {
                 Then::Unresolved
             }
             then => then,
@@ -337,41 +365,61 @@ impl Stage {
         self.without_waiting(then, retry_rules::outcome_text(outcome))
     }
 
-    /// With `on_failure: continue` a stage never waits for an operator, so a decision that needs one becomes a failure.
+    /// With `on_failure: continue` a stage never waits for an operator, so a decision that needs
+    /// one becomes a failure.
     fn without_waiting(&self, then: Then, heard: &str) -> Then {
         if self.plan.policy.on_failure != OnFailure::Continue {
             return then;
         }
         match then {
-            Then::Unresolved => {
-                Then::Fail { why: format!("it is unknown whether the stage took effect: {heard}") }
-            }
-            Then::Fenced => Then::Fail { why: format!("someone else owns its target now: {heard}") },
+            Then::Unresolved => Then::Fail {
+                why: format!("it is unknown whether the stage took effect: {heard}"),
+            },
+            Then::Fenced => Then::Fail {
+                why: format!("someone else owns its target now: {heard}"),
+            },
             // An approval stage exists only to ask.
             Then::Ask if matches!(self.plan.op, Op::Approval(_)) => then,
             Then::Ask => Then::Fail {
-                why: format!("it asked for a decision, and `on_failure: continue` waits for none: {heard}"),
+                why: format!(
+                    "it asked for a decision, and `on_failure: continue` waits for none: {heard}"
+                ),
             },
             then => then,
         }
     }
 
-    /// The record that gives up a stage which waits for an operator although `on_failure` is `continue`, as it can in
-    /// the journal of an earlier release. An approval is exempt: it waits until its timeout, and indefinitely once it
-    /// is declined.
+    /// The record that gives up a stage which waits for an operator although `on_failure` is
+    /// `continue`, as it can in the journal of an earlier release. An approval is exempt: it waits
+    /// until its timeout, and indefinitely once it is declined.
     pub fn give_up(&self, of: Subject) -> Option<Record> {
-        if self.plan.policy.on_failure != OnFailure::Continue || matches!(self.plan.op, Op::Approval(_)) {
+        if self.plan.policy.on_failure != OnFailure::Continue
+            || matches!(self.plan.op, Op::Approval(_))
+        {
             return None;
         }
         match &self.phase {
             Phase::Unresolved { apply } => {
-                let outcome = Outcome::Unknown { reason: self.description.clone(), shut: None };
+                let outcome = Outcome::Unknown {
+                    reason: self.description.clone(),
+                    shut: None,
+                };
                 let then = self.without_waiting(Then::Unresolved, &self.description);
-                Some(Record::Answer(Box::new(Answer { of, intent: *apply, outcome, then, lost: false })))
+                Some(Record::Answer(Box::new(Answer {
+                    of,
+                    intent: *apply,
+                    outcome,
+                    then,
+                    lost: false,
+                })))
             }
             Phase::Asking { .. } | Phase::Declined | Phase::Fenced => {
                 let by = By::daemon("`on_failure` is `continue`");
-                Some(Record::Order(ExecutionOrder { of, what: OrderVerb::Skip, by }))
+                Some(Record::Order(ExecutionOrder {
+                    of,
+                    what: OrderVerb::Skip,
+                    by,
+                }))
             }
             _ => None,
         }
@@ -389,7 +437,10 @@ impl Stage {
         now: Mono,
     ) -> Result<(), Illegal> {
         if attempt != self.attempt_of(act) {
-            return Err(self.illegal(&format!("attempt {attempt} of it cannot come after {}", self.attempts)));
+            return Err(self.illegal(&format!(
+                "attempt {attempt} of it cannot come after {}",
+                self.attempts
+            )));
         }
         match (act, &self.phase) {
             (Act::Apply, Phase::Waiting | Phase::Backoff { .. }) => {
@@ -400,7 +451,10 @@ impl Stage {
                 self.phase = Phase::Running { intent: token };
             }
             (Act::Observe, Phase::Uncertain { apply, .. }) => {
-                self.phase = Phase::Checking { apply: *apply, intent: token };
+                self.phase = Phase::Checking {
+                    apply: *apply,
+                    intent: token,
+                };
             }
             _ => return Err(self.illegal("no call can follow")),
         }
@@ -413,7 +467,9 @@ impl Stage {
             Phase::Running { intent: running } if running.index == intent => Some(Act::Apply),
             Phase::Checking { intent: check, .. } if check.index == intent => Some(Act::Observe),
             // The agent that made the attempt may still report how it ended.
-            Phase::Uncertain { apply, .. } | Phase::Checking { apply, .. } | Phase::Unresolved { apply }
+            Phase::Uncertain { apply, .. }
+            | Phase::Checking { apply, .. }
+            | Phase::Unresolved { apply }
                 if *apply == intent =>
             {
                 Some(Act::Apply)
@@ -429,14 +485,17 @@ impl Stage {
         };
         let fits = match (&answer.outcome, &answer.then) {
             (Outcome::Applied { .. }, then) | (_, then @ Then::Done) => {
-                matches!((&answer.outcome, then), (Outcome::Applied { .. }, Then::Done))
+                matches!(
+                    (&answer.outcome, then),
+                    (Outcome::Applied { .. }, Then::Done)
+                )
             }
             (Outcome::Ask { .. }, Then::Ask) => true,
             (_, Then::Ask) => false,
             (Outcome::Unreachable { .. }, Then::Defer(_)) => true,
             (_, Then::Defer(_)) => false,
-            // `retry_rules` guarantees the rest: it gives up an unknown outcome only if repeating is safe or nothing waits
-            // for the stage.
+            // `retry_rules` guarantees the rest: it gives up an unknown outcome only if repeating
+            // is safe or nothing waits for the stage.
             _ => true,
         };
         if !fits {
@@ -444,9 +503,9 @@ impl Stage {
         }
         let apply = match &self.phase {
             Phase::Running { intent } => intent.index,
-            Phase::Uncertain { apply, .. } | Phase::Checking { apply, .. } | Phase::Unresolved { apply } => {
-                *apply
-            }
+            Phase::Uncertain { apply, .. }
+            | Phase::Checking { apply, .. }
+            | Phase::Unresolved { apply } => *apply,
             _ => answer.intent,
         };
         retry_rules::outcome_text(&answer.outcome).clone_into(&mut self.description);
@@ -458,9 +517,10 @@ impl Stage {
             // The writer may be fenced now, so the timeout must not prevent the request.
             self.clock = Some(now);
         }
-        self.request.note(act, &answer.outcome, at, self.plan.policy.timeout);
-        // An attempt does not count if a restart interrupted it, if it yielded or announced a request, or if it reached no
-        // target and the stage can be deferred.
+        self.request
+            .note(act, &answer.outcome, at, self.plan.policy.timeout);
+        // An attempt does not count if a restart interrupted it, if it yielded or announced a
+        // request, or if it reached no target and the stage can be deferred.
         let free = answer.lost
             || announces
             || answer.outcome.has_yielded()
@@ -468,36 +528,54 @@ impl Stage {
         if act == Act::Apply && free {
             self.tries = self.tries.saturating_sub(1);
         }
-        let is_conclusive = act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
+        let is_conclusive =
+            act == Act::Apply || matches!(answer.outcome, Outcome::NotApplied { .. });
         self.inconclusive_checks = match (is_conclusive, answer.lost) {
             (true, _) => 0,
             (false, true) => self.inconclusive_checks,
             (false, false) => self.inconclusive_checks + 1,
         };
-        if let Outcome::Applied { outputs, owed, also_owed, .. } = &answer.outcome {
+        if let Outcome::Applied {
+            outputs,
+            owed,
+            also_owed,
+            ..
+        } = &answer.outcome
+        {
             self.unfenced.clone_from(also_owed);
             self.outputs.clone_from(outputs);
             let mut all = owed.as_deref().into_iter().chain(also_owed);
-            let region = all.find(|owed| owed.within().is_none()).map(|owed| owed.region.clone());
+            let region = all
+                .find(|owed| owed.within().is_none())
+                .map(|owed| owed.region.clone());
             self.left_unfenced = region.or(self.left_unfenced.take());
         }
         self.note_promotion(&answer.outcome);
         self.touched = match (&answer.outcome, self.plan.op.inner()) {
             // A node that already was a reader has not changed, unless it was fenced.
-            (Outcome::Applied { outputs, .. }, Op::Database(op)) if op.role == DatabaseRole::Reader => {
+            (Outcome::Applied { outputs, .. }, Op::Database(op))
+                if op.role == DatabaseRole::Reader =>
+            {
                 self.touched || has_fenced(outputs)
             }
             (Outcome::Applied { .. } | Outcome::Unknown { .. }, _) => true,
             // A server may be fenced although the promotion has not happened.
-            (Outcome::NotApplied { effect, .. }, Op::Database(_)) => self.touched || effect.is_possible(),
+            (Outcome::NotApplied { effect, .. }, Op::Database(_)) => {
+                self.touched || effect.is_possible()
+            }
             // A check covers all earlier attempts; an attempt covers only itself.
             (Outcome::NotApplied { .. }, _) => self.touched && act == Act::Apply,
-            (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => self.touched,
+            (Outcome::Unreachable { .. } | Outcome::Stale { .. } | Outcome::Ask { .. }, _) => {
+                self.touched
+            }
         };
         let reported = Shut::reported(&answer.outcome, &self.plan.op, &self.description, at);
         self.shut = match (self.shut.take(), reported) {
             (_, Some(Shut { lifted: true, .. })) => None,
-            (Some(earlier), Some(later)) => Some(Shut { since: earlier.since, ..later }),
+            (Some(earlier), Some(later)) => Some(Shut {
+                since: earlier.since,
+                ..later
+            }),
             (earlier, later) => later.or(earlier),
         };
         if let Some(shut) = self.shut.as_mut()
@@ -507,8 +585,17 @@ impl Stage {
         }
         match &answer.then {
             Then::Done => self.settle(Settled::Applied, at),
-            Then::Again { after } => self.phase = Phase::Backoff { until: now + *after },
-            Then::Look { after } => self.phase = Phase::Uncertain { apply, until: now + *after },
+            Then::Again { after } => {
+                self.phase = Phase::Backoff {
+                    until: now + *after,
+                }
+            }
+            Then::Look { after } => {
+                self.phase = Phase::Uncertain {
+                    apply,
+                    until: now + *after,
+                }
+            }
             Then::Ask => {
                 self.questions += 1;
                 self.approvers.clear();
@@ -518,7 +605,9 @@ impl Stage {
                     Outcome::Ask { hazards, .. } if !hazards.is_empty() => Some(hazards.clone()),
                     _ => None,
                 };
-                self.phase = Phase::Asking { question: self.description.clone() };
+                self.phase = Phase::Asking {
+                    question: self.description.clone(),
+                };
             }
             Then::Unresolved => self.phase = Phase::Unresolved { apply },
             Then::Fenced => self.phase = Phase::Fenced,
@@ -541,14 +630,21 @@ impl Stage {
 
     /// Takes over the promotion that an unfinished attempt has seen, and its obligations.
     fn note_promotion(&mut self, outcome: &Outcome) {
-        let writer = self.plan.op.database().filter(|op| op.role == DatabaseRole::Writer);
-        let Some((op, promoted)) = writer.zip(outcome.promoted()) else { return };
+        let writer = self
+            .plan
+            .op
+            .database()
+            .filter(|op| op.role == DatabaseRole::Writer);
+        let Some((op, promoted)) = writer.zip(outcome.promoted()) else {
+            return;
+        };
         self.is_promoted = true;
         self.promotion = promoted.token.or(self.promotion);
         for owed in op.obligations(promoted) {
             if !self.has_left(&owed) {
                 if owed.within().is_none() {
-                    self.left_unfenced.get_or_insert_with(|| owed.region.clone());
+                    self.left_unfenced
+                        .get_or_insert_with(|| owed.region.clone());
                 }
                 self.unfenced.push(owed.clone());
                 self.owed.push(owed);
@@ -563,9 +659,18 @@ impl Stage {
     /// The outcome without the obligations that an earlier attempt has left.
     pub fn without_repeats(&self, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::Applied { detail, outputs, owed, also_owed } if !self.owed.is_empty() => {
+            Outcome::Applied {
+                detail,
+                outputs,
+                owed,
+                also_owed,
+            } if !self.owed.is_empty() => {
                 let all = owed.map(|owed| *owed).into_iter().chain(also_owed);
-                Outcome::applied_owing(detail, outputs, all.filter(|owed| !self.has_left(owed)).collect())
+                Outcome::applied_owing(
+                    detail,
+                    outputs,
+                    all.filter(|owed| !self.has_left(owed)).collect(),
+                )
             }
             outcome => outcome,
         }
@@ -590,8 +695,8 @@ impl Stage {
         }
     }
 
-    /// Whether a timeout would count as an approval although an operator has declined. No such timeout is recorded, but
-    /// the journal of an earlier release can hold one.
+    /// Whether a timeout would count as an approval although an operator has declined. No such
+    /// timeout is recorded, but the journal of an earlier release can hold one.
     pub fn timeout_would_overrule(&self) -> bool {
         self.was_declined
             && self.plan.policy.on_failure == OnFailure::Continue
@@ -617,7 +722,9 @@ impl Stage {
     fn fail(&mut self, at: Timestamp) {
         match self.plan.policy.on_failure {
             OnFailure::Pause => self.phase = Phase::Failed,
-            OnFailure::Continue | OnFailure::Abort | OnFailure::Rollback => self.settle(Settled::Failed, at),
+            OnFailure::Continue | OnFailure::Abort | OnFailure::Rollback => {
+                self.settle(Settled::Failed, at)
+            }
         }
     }
 
@@ -655,7 +762,11 @@ impl Stage {
     }
 
     fn illegal(&self, what: &str) -> Illegal {
-        Illegal(format!("stage `{}` is {}: {what}", self.plan.name, self.state()))
+        Illegal(format!(
+            "stage `{}` is {}: {what}",
+            self.plan.name,
+            self.state()
+        ))
     }
 }
 
@@ -670,7 +781,8 @@ pub(super) enum Part {
     Finally,
 }
 
-/// How long an old writer must be reachable while its region counts as lost. It leaves time to measure the region again.
+/// How long an old writer must be reachable while its region counts as lost. It leaves time to
+/// measure the region again.
 pub(super) const LASTING_IN_A_LOST_REGION: Duration = Duration::from_secs(30);
 
 /// The times of a wait. They are not journaled.

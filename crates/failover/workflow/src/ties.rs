@@ -24,8 +24,9 @@ impl Plan {
         self.ties.once = Some((mark.region, mark.generation));
     }
 
-    /// Leaves out the stages for a database that another execution has promoted. Their operations are replaced, so
-    /// that the plan does not hold the database, and all of its services can follow at once.
+    /// Leaves out the stages for a database that another execution has promoted. Their operations
+    /// are replaced, so that the plan does not hold the database, and all of its services can
+    /// follow at once.
     pub fn follow(&mut self, cluster: &str, promotion: &super::Promotion) {
         for stage in self.all_stages_mut() {
             let op = match stage.op.inner() {
@@ -35,10 +36,16 @@ impl Plan {
             };
             if op.cluster == cluster {
                 stage.op = Op::Wait(WaitOp::instant());
-                stage.left_out = Some(format!("{} has moved `{cluster}` already", promotion.execution));
+                stage.left_out = Some(format!(
+                    "{} has moved `{cluster}` already",
+                    promotion.execution
+                ));
             }
         }
-        self.ties.follows.insert(cluster.to_owned(), promotion.execution.number().unwrap_or_default());
+        self.ties.follows.insert(
+            cluster.to_owned(),
+            promotion.execution.number().unwrap_or_default(),
+        );
     }
 }
 
@@ -46,12 +53,14 @@ impl Execution {
     /// `None` if a release has started it that did not record the health of the source.
     pub(super) fn occasion(&self) -> Option<Occasion> {
         let incident = self.plan.incident.as_ref()?;
-        Some(if incident.known.is_some() || matches!(self.cause, Cause::Flip { .. }) {
-            Occasion::Failover
-        } else if incident.is_routine {
-            Occasion::Routine
-        } else {
-            Occasion::Planned
-        })
+        Some(
+            if incident.known.is_some() || matches!(self.cause, Cause::Flip { .. }) {
+                Occasion::Failover
+            } else if incident.is_routine {
+                Occasion::Routine
+            } else {
+                Occasion::Planned
+            },
+        )
     }
 }

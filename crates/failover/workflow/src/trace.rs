@@ -1,7 +1,7 @@
 //! An execution as an OpenTelemetry trace: one span for the execution, and one for each stage.
 //!
-//! The ids are derived from the execution's id. An agent can therefore be given its span while the stage runs, also
-//! after a restart, without any stored state.
+//! The ids are derived from the execution's id. An agent can therefore be given its span while the
+//! stage runs, also after a restart, without any stored state.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,11 @@ use super::{ExecutionId, ExecutionView, StageState, StageView, State};
 
 /// The trace context of a stage, for its agent (W3C Trace Context, `traceparent`).
 pub fn traceparent(execution: &ExecutionId, stage: &str) -> String {
-    format!("00-{}-{}-01", trace_id(execution), span_id(execution, stage))
+    format!(
+        "00-{}-{}-01",
+        trace_id(execution),
+        span_id(execution, stage)
+    )
 }
 
 fn trace_id(execution: &ExecutionId) -> String {
@@ -22,7 +26,10 @@ fn trace_id(execution: &ExecutionId) -> String {
 
 /// The id of a stage's span; the whole execution's has an empty name.
 fn span_id(execution: &ExecutionId, stage: &str) -> String {
-    format!("{:016x}", stable_hash(format!("span {stage} of {execution}").as_bytes()))
+    format!(
+        "{:016x}",
+        stable_hash(format!("span {stage} of {execution}").as_bytes())
+    )
 }
 
 /// A finished execution as the body of a request to a collector (OTLP over HTTP, JSON).
@@ -59,8 +66,11 @@ pub fn spans(view: &ExecutionView, site: &str) -> Value {
 }
 
 fn of_stage(stage: &StageView) -> Vec<Value> {
-    let outputs: BTreeMap<String, &String> =
-        stage.outputs.iter().map(|(name, value)| (format!("pointsman.output.{name}"), value)).collect();
+    let outputs: BTreeMap<String, &String> = stage
+        .outputs
+        .iter()
+        .map(|(name, value)| (format!("pointsman.output.{name}"), value))
+        .collect();
     let mut attributes = vec![
         text("pointsman.agent", &stage.agent),
         text("pointsman.state", stage.state.as_str()),
@@ -112,10 +122,17 @@ mod tests {
         let context = traceparent(&execution, "promote");
         assert_eq!(context, traceparent(&execution, "promote"));
         let parts: Vec<&str> = context.split('-').collect();
-        assert_eq!(parts.iter().map(|part| part.len()).collect::<Vec<_>>(), [2, 32, 16, 2], "{context}");
+        assert_eq!(
+            parts.iter().map(|part| part.len()).collect::<Vec<_>>(),
+            [2, 32, 16, 2],
+            "{context}"
+        );
         let other = traceparent(&execution, "dial");
         assert_eq!(other.split('-').nth(1), Some(parts[1]), "one trace");
         assert_ne!(other.split('-').nth(2), Some(parts[2]));
-        assert_ne!(traceparent(&ExecutionId("failover-8-abcd".to_owned()), "promote"), context);
+        assert_ne!(
+            traceparent(&ExecutionId("failover-8-abcd".to_owned()), "promote"),
+            context
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! What a trigger has handled already.
 
-/// The newest flip of a region that a workflow has run for. It outlives the execution, so that no flip is ever acted on
-/// twice.
+/// The newest flip of a region that a workflow has run for. It outlives the execution, so that no
+/// flip is ever acted on twice.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Mark {
     /// The workflow's name.
@@ -24,6 +24,10 @@ impl Mark {
     /// Reads a mark back from its key and value; `None` if the key belongs to something else.
     pub fn read(key: &str, value: u64) -> Option<Self> {
         let (workflow, region) = key.strip_prefix(Self::PREFIX)?.split_once('/')?;
-        Some(Self { workflow: workflow.to_owned(), region: region.to_owned(), generation: value })
+        Some(Self {
+            workflow: workflow.to_owned(),
+            region: region.to_owned(),
+            generation: value,
+        })
     }
 }

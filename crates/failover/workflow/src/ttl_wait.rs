@@ -1,7 +1,8 @@
 //! The stage in which a planned move lets cached DNS answers expire before it fences the writer.
 //!
-//! It is a `wait` of no length whose start the engine delays. Operators can therefore skip it like any stage that has not
-//! begun, no stage's timeout runs meanwhile, and an earlier release reads the journal and merely does not wait.
+//! It is a `wait` of no length whose start the engine delays. Operators can therefore skip it like
+//! any stage that has not begun, no stage's timeout runs meanwhile, and an earlier release reads
+//! the journal and merely does not wait.
 
 use std::time::Duration;
 
@@ -9,7 +10,9 @@ use pointsman_base::{Mono, rounded_up_span};
 
 use super::execution::Execution;
 use super::stage::{Phase, Settled, Stage};
-use super::{OnFailure, Op, OrderVerb, Plan, PlannedStage, RetryPolicy, StagePolicy, Until, WaitOp};
+use super::{
+    OnFailure, Op, OrderVerb, Plan, PlannedStage, RetryPolicy, StagePolicy, Until, WaitOp,
+};
 use crate::stage::TtlWait;
 
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -18,7 +21,10 @@ impl TtlWait {
     /// Begins or continues a wait for answers that expire at this time.
     pub fn until(earlier: Option<Self>, expiry: Mono, now: Mono) -> Self {
         let began = earlier.map_or(now, |wait| wait.began);
-        Self { began, ends: expiry.min(began + WAIT_MAX) }
+        Self {
+            began,
+            ends: expiry.min(began + WAIT_MAX),
+        }
     }
 
     pub fn ends(self) -> Mono {
@@ -42,7 +48,13 @@ impl Plan {
     /// The services that the plan dials.
     pub fn dialled(&self) -> impl Iterator<Item = &str> {
         let stages = self.stages.iter().filter(|stage| stage.left_out.is_none());
-        let dials = stages.filter_map(|stage| if let Op::Dial(dial) = &stage.op { Some(dial) } else { None });
+        let dials = stages.filter_map(|stage| {
+            if let Op::Dial(dial) = &stage.op {
+                Some(dial)
+            } else {
+                None
+            }
+        });
         dials.flat_map(|dial| dial.services())
     }
 
@@ -83,7 +95,11 @@ impl Plan {
         let name = self.unused_name(&self.stages[at].name, ".ttl");
         let fence = &mut self.stages[at];
         let wait = PlannedStage::new(name, fence.needs.clone(), policy, op);
-        let wait = PlannedStage { only: fence.only.clone(), awaits_ttls: true, ..wait };
+        let wait = PlannedStage {
+            only: fence.only.clone(),
+            awaits_ttls: true,
+            ..wait
+        };
         // The fence keeps its own needs, because the wait can be skipped before they are met.
         fence.needs.push(at);
         self.stages.insert(at, wait);
@@ -97,7 +113,10 @@ fn fences(stage: &PlannedStage) -> bool {
 impl Execution {
     /// Whether only cached answers keep a stage from starting.
     pub fn awaits_ttls(&self, stage: &Stage) -> bool {
-        stage.plan.awaits_ttls && stage.phase == Phase::Waiting && self.may_start(stage) && !self.held()
+        stage.plan.awaits_ttls
+            && stage.phase == Phase::Waiting
+            && self.may_start(stage)
+            && !self.held()
     }
 
     /// The text of a stage that waits for cached answers, or has done so.
@@ -110,7 +129,10 @@ impl Execution {
         }
         let left = stage.ttl_wait?.ends.since(now?);
         let skip = self.command_naming(OrderVerb::Skip, stage, true);
-        Some(format!("waits {} for cached DNS answers to expire; to move now: {skip}", rounded_up_span(left)))
+        Some(format!(
+            "waits {} for cached DNS answers to expire; to move now: {skip}",
+            rounded_up_span(left)
+        ))
     }
 }
 
@@ -123,6 +145,9 @@ mod tests {
         let at = |seconds| Mono(Duration::from_secs(seconds));
         let first = TtlWait::until(None, at(109), at(100));
         assert_eq!(first.ends(), at(109));
-        assert_eq!(TtlWait::until(Some(first), at(3600), at(105)).ends(), at(160));
+        assert_eq!(
+            TtlWait::until(Some(first), at(3600), at(105)).ends(),
+            at(160)
+        );
     }
 }

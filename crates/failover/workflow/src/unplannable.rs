@@ -14,7 +14,11 @@ pub struct Unplannable {
 
 impl Unplannable {
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self { message: message.into(), help: None, stage: None }
+        Self {
+            message: message.into(),
+            help: None,
+            stage: None,
+        }
     }
 
     pub(crate) fn help(mut self, help: impl Into<String>) -> Self {

@@ -64,7 +64,10 @@ impl State {
 
     /// Whether the execution has ended.
     pub fn is_over(self) -> bool {
-        matches!(self, Self::Succeeded | Self::SucceededWithExceptions | Self::Failed | Self::Cancelled)
+        matches!(
+            self,
+            Self::Succeeded | Self::SucceededWithExceptions | Self::Failed | Self::Cancelled
+        )
     }
 }
 
@@ -88,8 +91,8 @@ pub struct ExecutionView {
     pub deactivate: String,
     /// The state of the execution.
     pub state: State,
-    /// Where applications can write or where clients are sent, since when writes have been unavailable, and the command
-    /// that recovers.
+    /// Where applications can write or where clients are sent, since when writes have been
+    /// unavailable, and the command that recovers.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub headline: String,
     /// The reason for the state, unless it is obvious.
@@ -158,14 +161,18 @@ impl Decision {
         if self.question.is_none() || !self.choices.contains(&OrderVerb::Approve) {
             return None;
         }
-        let text = self.declined_question.as_deref().or_else(|| Some(self.what.split_once(": ")?.1))?;
+        let text = self
+            .declined_question
+            .as_deref()
+            .or_else(|| Some(self.what.split_once(": ")?.1))?;
         match text.rfind('?') {
             Some(end) => text[..=end].rsplit(". ").next(),
             None => text.lines().next(),
         }
     }
 
-    /// All that an operator must read before deciding: `what`, and a declined question on a line of its own.
+    /// All that an operator must read before deciding: `what`, and a declined question on a line of
+    /// its own.
     pub fn describe(&self) -> String {
         match &self.declined_question {
             Some(question) => format!("{}\nIts question: {question}", self.what),
@@ -285,7 +292,8 @@ pub struct StageView {
 pub struct ObligationView {
     /// Number of the obligation.
     pub id: ObligationId,
-    /// The region that is quarantined until the obligation is met; with `within`, the name of a server.
+    /// The region that is quarantined until the obligation is met; with `within`, the name of a
+    /// server.
     pub region: String,
     /// The region of that server, if it is the new writer's region. That region is not quarantined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -322,7 +330,10 @@ impl ExecutionView {
     /// One of its stages as the subject of an order; without a stage, the execution itself.
     pub fn subject(&self, stage: Option<&str>) -> Subject {
         match stage {
-            Some(stage) => Subject::Stage { execution: self.id.clone(), stage: stage.to_owned() },
+            Some(stage) => Subject::Stage {
+                execution: self.id.clone(),
+                stage: stage.to_owned(),
+            },
             None => Subject::Execution(self.id.clone()),
         }
     }
@@ -330,7 +341,11 @@ impl ExecutionView {
     /// Whether it sends a share of the clients to another region for a while.
     pub fn is_partial_drill(&self) -> bool {
         self.workflow.ends_with(Drill::SUFFIX)
-            && self.stages.iter().map(|stage| stage.name.as_str()).eq(Drill::STAGES)
+            && self
+                .stages
+                .iter()
+                .map(|stage| stage.name.as_str())
+                .eq(Drill::STAGES)
     }
 
     /// Whether the two executions are the moves of one whole drill.
@@ -341,8 +356,13 @@ impl ExecutionView {
 
     /// Describes when and why the execution ended.
     pub(super) fn describe_end(&self) -> String {
-        let ended = self.ended.map_or_else(String::new, |ended| format!(" since {}", moment(ended)));
-        let why = self.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+        let ended = self
+            .ended
+            .map_or_else(String::new, |ended| format!(" since {}", moment(ended)));
+        let why = self
+            .why
+            .as_ref()
+            .map_or_else(String::new, |why| format!(": {why}"));
         format!("`{}` has been over{ended}{why}", self.id)
     }
 

@@ -1,12 +1,13 @@
-//! Turns the results of probes (samples) into verdicts: a check passes or fails after enough equal results in a row.
+//! Turns the results of probes (samples) into verdicts: a check passes or fails after enough equal
+//! results in a row.
 //!
-//! The crate does no I/O and reads no clock; callers pass the time in. A result that could not be measured never
-//! counts as a pass or as a failure.
+//! The crate does no I/O and reads no clock; callers pass the time in. A result that could not be
+//! measured never counts as a pass or as a failure.
 
 mod dates;
 mod load;
-mod target;
 mod sample;
+mod target;
 mod window;
 
 pub use dates::Dates;

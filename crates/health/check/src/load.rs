@@ -22,9 +22,15 @@ impl Reading {
         // The upper limit keeps sums of loads finite.
         if (0.0..=1e15).contains(&self.value) {
             // Without the sign of -0.
-            Ok(Self { value: self.value.abs(), ..self })
+            Ok(Self {
+                value: self.value.abs(),
+                ..self
+            })
         } else {
-            Err(format!("{} is not a load: it must be a number from 0 to 1e15", self.value))
+            Err(format!(
+                "{} is not a load: it must be a number from 0 to 1e15",
+                self.value
+            ))
         }
     }
 }

@@ -11,7 +11,8 @@ pub struct Sample {
     pub check: CheckId,
     /// What the probe found.
     pub finding: Finding,
-    /// The target sent something back, even if only a refusal. If it did not, our own network may be at fault.
+    /// The target sent something back, even if only a refusal. If it did not, our own network may
+    /// be at fault.
     pub heard: bool,
     /// The failure depends on the validity dates of a certificate, and thus on our own clock.
     pub dated: bool,
@@ -28,8 +29,8 @@ pub enum Finding {
     Pass(String),
     /// The target does not work.
     Fail(String),
-    /// The target could not be measured, which is not a failure: our own network failed, a credential was refused, or
-    /// the response was invalid.
+    /// The target could not be measured, which is not a failure: our own network failed, a
+    /// credential was refused, or the response was invalid.
     Unknown(String),
     /// The target is recovering and not ready yet: the previous verdict stands.
     Hold(String),

@@ -7,12 +7,12 @@
 //!      └──────┘ ◄─────────── └──────┘
 //!              rise × Pass
 //! ```
-//! `fall` Unknown results in a row make the verdict `Unknown`. The conclusion from before is kept and applies
-//! again as soon as a result confirms it. Unknown results neither add to a streak nor break one, so that
-//! what could not be measured changes nothing.
+//! `fall` Unknown results in a row make the verdict `Unknown`. The conclusion from before is kept
+//! and applies again as soon as a result confirms it. Unknown results neither add to a streak nor
+//! break one, so that what could not be measured changes nothing.
 //!
-//! What an earlier process or configuration concluded is presumed: the verdict is `Unknown` until a result
-//! confirms it, and refuting it takes as many results as if it had been measured here.
+//! What an earlier process or configuration concluded is presumed: the verdict is `Unknown` until a
+//! result confirms it, and refuting it takes as many results as if it had been measured here.
 
 use std::time::Duration;
 
@@ -22,7 +22,9 @@ use pointsman_config::Schedule;
 use super::Finding;
 
 /// The verdict on a check.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
     /// The target works.
@@ -53,15 +55,16 @@ pub struct Window {
     rise: u32,
     fall: u32,
     interval: Duration,
-    /// Gaps between probes while results contradict the verdict: `rising` if they would make it pass,
-    /// `falling` if they would make it fail.
+    /// Gaps between probes while results contradict the verdict: `rising` if they would make it
+    /// pass, `falling` if they would make it fail.
     rising: Duration,
     falling: Duration,
     /// The last conclusion: `true` is Pass, `false` is Fail; `None` before the first known result.
     known: Option<bool>,
     /// The conclusion of an earlier process or configuration.
     presumed: Option<bool>,
-    /// Enough results have arrived for a first verdict, or to say that the target cannot be measured.
+    /// Enough results have arrived for a first verdict, or to say that the target cannot be
+    /// measured.
     seen: bool,
     /// Results in a row that contradict `known`, or `presumed` if nothing is known yet.
     against: u32,
@@ -119,7 +122,8 @@ impl Window {
                 description.clone_into(&mut self.reason);
             }
         }
-        self.seen |= self.known.is_some() || matches!(finding, Finding::Unknown(_) | Finding::Hold(_));
+        self.seen |=
+            self.known.is_some() || matches!(finding, Finding::Unknown(_) | Finding::Hold(_));
         self.verdict() != before
     }
 
@@ -168,7 +172,8 @@ impl Window {
         }
     }
 
-    /// Whether enough results have arrived for a first verdict, or to say that the target cannot be measured.
+    /// Whether enough results have arrived for a first verdict, or to say that the target cannot be
+    /// measured.
     pub fn seen(&self) -> bool {
         self.seen
     }
@@ -183,17 +188,22 @@ impl Window {
         self.against > 0 || self.unknown > 0
     }
 
-    /// How soon to probe again, if a few more results would change the verdict; `None` if the regular
-    /// interval is enough. Such early probes end soon: each result either confirms the verdict or brings the
-    /// other one nearer.
+    /// How soon to probe again, if a few more results would change the verdict; `None` if the
+    /// regular interval is enough. Such early probes end soon: each result either confirms the
+    /// verdict or brings the other one nearer.
     pub fn again_in(&self) -> Option<Duration> {
         let hides = self.known.is_some() && (1..self.fall).contains(&self.unknown);
-        let gap = if self.known.or(self.presumed)? { self.falling } else { self.rising };
+        let gap = if self.known.or(self.presumed)? {
+            self.falling
+        } else {
+            self.rising
+        };
         (gap < self.interval && (self.against > 0 || hides)).then_some(gap)
     }
 
-    /// Like [`again_in`](Self::again_in), while `waiting` failures are held back until the self-check has ruled out a
-    /// fault of our own site. `None` once there are enough of them to change the verdict.
+    /// Like [`again_in`](Self::again_in), while `waiting` failures are held back until the
+    /// self-check has ruled out a fault of our own site. `None` once there are enough of them to
+    /// change the verdict.
     pub fn doubted_in(&self, waiting: u32) -> Option<Duration> {
         let falls = self.known.or(self.presumed)? && self.against + waiting < self.fall;
         (falls && self.falling < self.interval).then_some(self.falling)
@@ -204,10 +214,14 @@ impl Window {
         self.unknown_since.map(|since| now.since(since))
     }
 
-    /// How soon the verdict could change if every coming result contradicted it. Counts regular intervals only: early
-    /// probes ([`again_in`](Self::again_in)) can be faster.
+    /// How soon the verdict could change if every coming result contradicted it. Counts regular
+    /// intervals only: early probes ([`again_in`](Self::again_in)) can be faster.
     pub fn could_change_in(&self) -> Duration {
-        let needed = if self.known == Some(true) { self.fall } else { self.rise };
+        let needed = if self.known == Some(true) {
+            self.fall
+        } else {
+            self.rise
+        };
         self.interval * needed.saturating_sub(self.against).max(1)
     }
 
@@ -231,10 +245,17 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn window() -> Window {
-        Window::new(&Schedule { interval: SECOND, timeout: SECOND, rise: 3, fall: 2, ..Schedule::DEFAULT })
+        Window::new(&Schedule {
+            interval: SECOND,
+            timeout: SECOND,
+            rise: 3,
+            fall: 2,
+            ..Schedule::DEFAULT
+        })
     }
 
-    /// Feeds `p`ass, `f`ail, `u`nknown and `h`old; returns the verdict after each as a capital letter.
+    /// Feeds `p`ass, `f`ail, `u`nknown and `h`old; returns the verdict after each as a capital
+    /// letter.
     fn run(window: &mut Window, results: &str) -> String {
         let mut verdicts = String::new();
         for (n, result) in results.chars().enumerate() {
@@ -265,7 +286,8 @@ mod tests {
     fn unknown_neither_adds_nor_breaks() {
         // One unknown between two failures: still two failures in a row.
         assert_eq!(run(&mut window(), "pfuf"), "PPPF");
-        // Two unknown results in a row show as unknown until a result confirms the conclusion, or enough refute it.
+        // Two unknown results in a row show as unknown until a result confirms the conclusion, or
+        // enough refute it.
         assert_eq!(run(&mut window(), "puup"), "PPUP");
         assert_eq!(run(&mut window(), "puuff"), "PPUUF");
         assert_eq!(run(&mut window(), "puufp"), "PPUUP");
@@ -311,8 +333,18 @@ mod tests {
     fn probes_early_until_the_verdict_is_decided() {
         let rise = Duration::from_millis(100);
         let fall = Duration::from_millis(200);
-        let retry = Retry { rise, fall, asked: false };
-        let schedule = Schedule { interval: SECOND, rise: 3, fall: 2, retry, ..Schedule::DEFAULT };
+        let retry = Retry {
+            rise,
+            fall,
+            asked: false,
+        };
+        let schedule = Schedule {
+            interval: SECOND,
+            rise: 3,
+            fall: 2,
+            retry,
+            ..Schedule::DEFAULT
+        };
         let early_probes = |schedule: &Schedule, results: &str| {
             let mut window = Window::new(schedule);
             let each = results.split_inclusive(|_| true).map(|result| {
@@ -328,8 +360,15 @@ mod tests {
         // Whatever the results are, the window soon returns to the regular interval.
         assert_eq!(early_probes(&schedule, "ppfpffppfppp"), "..f.f.rr.rr.");
         assert_eq!(early_probes(&schedule, "pupuuup"), ".f.f...");
-        assert_eq!(early_probes(&schedule, "uuu"), "...", "of what was never known nothing can change");
-        let patient = Schedule { retry: Retry::NEVER, ..schedule };
+        assert_eq!(
+            early_probes(&schedule, "uuu"),
+            "...",
+            "of what was never known nothing can change"
+        );
+        let patient = Schedule {
+            retry: Retry::NEVER,
+            ..schedule
+        };
         assert_eq!(early_probes(&patient, "ppfpffpppp"), "..........");
     }
 
@@ -342,7 +381,10 @@ mod tests {
         assert_eq!(window.could_change_in(), SECOND);
         assert!(window.may_change_soon());
         run(&mut window, "f");
-        assert_eq!((window.could_change_in(), window.may_change_soon()), (SECOND * 3, false));
+        assert_eq!(
+            (window.could_change_in(), window.may_change_soon()),
+            (SECOND * 3, false)
+        );
         run(&mut window, "pp");
         assert_eq!(window.could_change_in(), SECOND);
     }

@@ -12,7 +12,13 @@ pub(super) fn cluster(kind: ClusterKind) -> Cluster {
     Cluster {
         kind,
         groups: vec![GroupId(0)],
-        schedule: Schedule { interval: SECOND, timeout: SECOND, rise: 2, fall: 2, ..Schedule::DEFAULT },
+        schedule: Schedule {
+            interval: SECOND,
+            timeout: SECOND,
+            rise: 2,
+            fall: 2,
+            ..Schedule::DEFAULT
+        },
         time_to_truth: 5 * SECOND,
         silent_means: None,
         lag: None,
@@ -23,5 +29,9 @@ pub(super) fn cluster(kind: ClusterKind) -> Cluster {
 /// The cluster's only group: inside the first region, or spread over the regions of its members.
 pub(super) fn group(members: impl IntoIterator<Item = Member>, inside: bool) -> Group {
     let inside = inside.then_some(RegionId(0));
-    Group { cluster: ClusterId(0), inside, members: members.into_iter().collect() }
+    Group {
+        cluster: ClusterId(0),
+        inside,
+        members: members.into_iter().collect(),
+    }
 }

@@ -49,10 +49,14 @@ impl<'a> Case<'a> {
     /// The newest result of the probe that needs a quorum, if it is at most `rounds` intervals old.
     pub(super) fn proof(&self, rounds: u32) -> Option<&'a Linearizable> {
         let within = self.cluster.schedule.interval * rounds;
-        self.round.linearizable.as_ref().filter(|proof| self.ended().since(proof.at) <= within)
+        self.round
+            .linearizable
+            .as_ref()
+            .filter(|proof| self.ended().since(proof.at) <= within)
     }
 
-    /// Whether a state that began at `since` has outlasted the time to truth, so that it is no election.
+    /// Whether a state that began at `since` has outlasted the time to truth, so that it is no
+    /// election.
     pub(super) fn has_lasted(&self, since: Mono) -> bool {
         let lasted = self.now.since(since) > self.cluster.time_to_truth;
         if !lasted {
@@ -63,11 +67,15 @@ impl<'a> Case<'a> {
 
     /// Records that the same facts would be judged differently from this moment on.
     pub(super) fn waits_for(&self, moment: Mono) {
-        let soonest = self.decides_at.get().map_or(moment, |known| known.min(moment));
+        let soonest = self
+            .decides_at
+            .get()
+            .map_or(moment, |known| known.min(moment));
         self.decides_at.set(Some(soonest));
     }
 
-    /// Standing of a state that has lasted for `lasting`: `electing` within the time to truth, `then` afterwards.
+    /// Standing of a state that has lasted for `lasting`: `electing` within the time to truth,
+    /// `then` afterwards.
     pub(super) fn in_time(
         &self,
         lasting: Duration,
@@ -76,7 +84,10 @@ impl<'a> Case<'a> {
     ) -> (Standing, String) {
         if lasting <= self.cluster.time_to_truth {
             self.waits_for(self.now + (self.cluster.time_to_truth - lasting));
-            (Standing::Electing, format!("{description}, for {}", rounded_span(lasting)))
+            (
+                Standing::Electing,
+                format!("{description}, for {}", rounded_span(lasting)),
+            )
         } else {
             (then, description)
         }

@@ -88,9 +88,13 @@ impl Facts {
                 some("term", facts.term),
                 some("index", facts.index),
                 some("applied", facts.applied),
-                facts.committed.map(|committed| format!("a majority has {committed}")),
+                facts
+                    .committed
+                    .map(|committed| format!("a majority has {committed}")),
                 facts.arbiter.then(|| "arbiter".to_owned()),
-                facts.syncing.then(|| "is being brought up to date".to_owned()),
+                facts
+                    .syncing
+                    .then(|| "is being brought up to date".to_owned()),
                 facts.refuses_writes.then(|| "takes no writes".to_owned()),
                 (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
             ],
@@ -99,12 +103,21 @@ impl Facts {
                 some("received", facts.received),
                 some("replayed", facts.replayed),
                 facts.read_only.then(|| "read only".to_owned()),
-                Some(if facts.streaming { "streaming" } else { "not streaming" }.to_owned()),
+                Some(
+                    if facts.streaming {
+                        "streaming"
+                    } else {
+                        "not streaming"
+                    }
+                    .to_owned(),
+                ),
                 some("system", facts.system),
                 facts.trouble.clone(),
             ],
             Self::Canary(CanaryFacts::Passed) => vec![Some("a write was read back".to_owned())],
-            Self::Canary(CanaryFacts::Failed(why) | CanaryFacts::ReadOnly(why)) => vec![Some(why.clone())],
+            Self::Canary(CanaryFacts::Failed(why) | CanaryFacts::ReadOnly(why)) => {
+                vec![Some(why.clone())]
+            }
             Self::Canary(CanaryFacts::Hung) => vec![Some("a write or its read hangs".to_owned())],
             Self::Peer(facts) => vec![
                 Some(format!("is {}", facts.member)),
@@ -112,7 +125,10 @@ impl Facts {
                     Some(0) => "is not live".to_owned(),
                     Some(live) => format!("knows of {live} that are live"),
                     None => {
-                        format!("sees {}", facts.sees.iter().cloned().collect::<Vec<_>>().join(", "))
+                        format!(
+                            "sees {}",
+                            facts.sees.iter().cloned().collect::<Vec<_>>().join(", ")
+                        )
                     }
                 }),
                 (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
@@ -124,7 +140,10 @@ impl Facts {
                 }),
                 Some(facts.state.clone()).filter(|state| !state.is_empty()),
                 (!facts.ready).then(|| "accepts no statements".to_owned()),
-                facts.primary.as_ref().map(|primary| format!("primary {primary}")),
+                facts
+                    .primary
+                    .as_ref()
+                    .map(|primary| format!("primary {primary}")),
                 facts.read_only.then(|| "read only".to_owned()),
                 facts.stalled.then(|| "held up by flow control".to_owned()),
                 some("committed", facts.committed),
@@ -137,8 +156,11 @@ impl Facts {
                 facts.down.then(|| "considers the master down".to_owned()),
             ],
             Self::Redis(facts) => vec![
-                facts.master.then(|| format!("{} replicas heard from", facts.good_replicas)),
-                (!facts.master).then(|| if facts.linked { "linked" } else { "not linked" }.to_owned()),
+                facts
+                    .master
+                    .then(|| format!("{} replicas heard from", facts.good_replicas)),
+                (!facts.master)
+                    .then(|| if facts.linked { "linked" } else { "not linked" }.to_owned()),
                 facts.refuses_writes.then(|| "refuses writes".to_owned()),
                 facts.loading.then(|| "loading".to_owned()),
                 some("offset", facts.offset),
@@ -150,18 +172,30 @@ impl Facts {
                 facts.paused.then(|| "paused".to_owned()),
                 some("timeline", facts.timeline),
                 some("position", facts.position),
-                facts.primary.then(|| format!("{} replicas stream", facts.streaming)),
-                facts.commits_wait.then(|| "commits wait for a synchronous standby".to_owned()),
+                facts
+                    .primary
+                    .then(|| format!("{} replicas stream", facts.streaming)),
+                facts
+                    .commits_wait
+                    .then(|| "commits wait for a synchronous standby".to_owned()),
             ],
             Self::Replica(facts) => vec![
                 (!facts.datacenter.is_empty()).then(|| format!("in {}", facts.datacenter)),
-                facts.locked_out.as_ref().map(|why| format!("accepts no logins: {why}")),
-                facts.ring.as_ref().map(|ring| format!("knows {} hosts", ring.hosts.len())),
+                facts
+                    .locked_out
+                    .as_ref()
+                    .map(|why| format!("accepts no logins: {why}")),
+                facts
+                    .ring
+                    .as_ref()
+                    .map(|ring| format!("knows {} hosts", ring.hosts.len())),
                 some("hint files for other nodes", facts.hints.values().sum()),
                 (!facts.errors.is_empty()).then(|| format!("errors: {}", facts.errors.join("; "))),
             ],
         };
-        let parts = parts.into_iter().chain([self.shards().map(Shards::describe)]);
+        let parts = parts
+            .into_iter()
+            .chain([self.shards().map(Shards::describe)]);
         parts.flatten().collect::<Vec<_>>().join(", ")
     }
 }

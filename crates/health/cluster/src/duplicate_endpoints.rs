@@ -1,12 +1,13 @@
 //! Members that are one server under several names.
 //!
-//! Causes are a virtual address beside the member that holds it, an alias, or a name that was pointed at the
-//! new writer. One server then answers for two members, which looks like two leaders or two votes. The server
-//! is judged once, by a name that answers, and the group has that many voters fewer.
+//! Causes are a virtual address beside the member that holds it, an alias, or a name that was
+//! pointed at the new writer. One server then answers for two members, which looks like two leaders
+//! or two votes. The server is judged once, by a name that answers, and the group has that many
+//! voters fewer.
 //!
-//! Names that once led to the same server stay grouped until one of them answers for another server, because
-//! all of them fall silent together when the server dies. A silent name still decides the standing of its own
-//! region, since it may have been pointed elsewhere.
+//! Names that once led to the same server stay grouped until one of them answers for another
+//! server, because all of them fall silent together when the server dies. A silent name still
+//! decides the standing of its own region, since it may have been pointed elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +46,9 @@ impl DuplicateEndpoints {
             }
         }
         names.retain(|_, places| places.len() > 1);
-        names.values_mut().for_each(|places| places.sort_by_key(|place| !answers(*place)));
+        names
+            .values_mut()
+            .for_each(|places| places.sort_by_key(|place| !answers(*place)));
         self.0 = names;
         before != extra(&self.0).collect()
     }
@@ -56,28 +59,57 @@ impl DuplicateEndpoints {
             return None;
         }
         let extra: BTreeSet<usize> = extra(&self.0).collect();
-        let kept: Vec<usize> = (0..group.members.len()).filter(|place| !extra.contains(place)).collect();
+        let kept: Vec<usize> = (0..group.members.len())
+            .filter(|place| !extra.contains(place))
+            .collect();
         let linearizable = round.linearizable.clone().and_then(|mut proof| {
-            let named = self.0.values().find(|places| places.contains(&proof.member));
+            let named = self
+                .0
+                .values()
+                .find(|places| places.contains(&proof.member));
             let counts = named.map_or(proof.member, |places| places[0]);
             proof.member = kept.iter().position(|place| *place == counts)?;
             Some(proof)
         });
-        let members = kept.iter().map(|place| group.members[*place].clone()).collect();
-        let views = kept.iter().map(|place| round.views[*place].clone()).collect();
-        Some((Group { members, ..*group }, Round { views, linearizable, ..*round }))
+        let members = kept
+            .iter()
+            .map(|place| group.members[*place].clone())
+            .collect();
+        let views = kept
+            .iter()
+            .map(|place| round.views[*place].clone())
+            .collect();
+        Some((
+            Group { members, ..*group },
+            Round {
+                views,
+                linearizable,
+                ..*round
+            },
+        ))
     }
 
-    /// Adds the regions that only have duplicates of servers elsewhere, and a hint to list each server once.
+    /// Adds the regions that only have duplicates of servers elsewhere, and a hint to list each
+    /// server once.
     pub(super) fn add_to(&self, judgement: &mut Judgement, case: &Case<'_>, once: &Group) {
-        let commits =
-            matches!(judgement.verdict, Standing::Quorum | Standing::Degraded | Standing::Recovering);
+        let commits = matches!(
+            judgement.verdict,
+            Standing::Quorum | Standing::Degraded | Standing::Recovering
+        );
         for places in self.0.values() {
             let region = |place: usize| case.group.members[place].region;
             let whole = (judgement.verdict, judgement.reason.clone());
-            let server = judgement.regions.get(&region(places[0])).cloned().unwrap_or(whole);
+            let server = judgement
+                .regions
+                .get(&region(places[0]))
+                .cloned()
+                .unwrap_or(whole);
             for place in places.iter().copied() {
-                if once.members.iter().any(|member| member.region == region(place)) {
+                if once
+                    .members
+                    .iter()
+                    .any(|member| member.region == region(place))
+                {
                     continue;
                 }
                 let view = &case.round.views[place];
@@ -90,10 +122,19 @@ impl DuplicateEndpoints {
             }
         }
         for places in self.0.values() {
-            let names: Vec<String> = places.iter().map(|place| case.place(*place).to_string()).collect();
-            let description = format!("; {} are the same server: list it once", names.join(" and "));
+            let names: Vec<String> = places
+                .iter()
+                .map(|place| case.place(*place).to_string())
+                .collect();
+            let description = format!(
+                "; {} are the same server: list it once",
+                names.join(" and ")
+            );
             judgement.reason.push_str(&description);
-            let regions: BTreeSet<_> = places.iter().map(|place| case.group.members[*place].region).collect();
+            let regions: BTreeSet<_> = places
+                .iter()
+                .map(|place| case.group.members[*place].region)
+                .collect();
             for region in regions {
                 if let Some((_, reason)) = judgement.regions.get_mut(&region) {
                     reason.push_str(&description);
@@ -105,15 +146,17 @@ impl DuplicateEndpoints {
 
 /// Positions of members whose server is already judged under another name.
 fn extra(names: &BTreeMap<String, Vec<usize>>) -> impl Iterator<Item = usize> {
-    names.values().flat_map(|places| places.iter().skip(1).copied())
+    names
+        .values()
+        .flat_map(|places| places.iter().skip(1).copied())
 }
 
 #[cfg(test)]
 mod tests {
     use pointsman_base::{GroupId, Mono, RegionId};
     use pointsman_config::{
-        Application, Cluster, ClusterKind, Endpoint, EtcdOptions, MaximumLag, Member, PostgresOptions,
-        UnreachableWriter,
+        Application, Cluster, ClusterKind, Endpoint, EtcdOptions, MaximumLag, Member,
+        PostgresOptions, UnreachableWriter,
     };
 
     use super::*;
@@ -136,10 +179,16 @@ mod tests {
             });
             let cluster = bench::cluster(kind);
             let group = bench::group(members, false);
-            Self { cluster, group, memory: Memory::default(), now: Mono(100 * SECOND) }
+            Self {
+                cluster,
+                group,
+                memory: Memory::default(),
+                now: Mono(100 * SECOND),
+            }
         }
 
-        /// One round. A letter per member: the server that answers there, or `x` refused, `-` silent.
+        /// One round. A letter per member: the server that answers there, or `x` refused, `-`
+        /// silent.
         fn round(&mut self, servers: &str, facts: impl Fn(char) -> Facts) -> Judgement {
             self.now = self.now + SECOND;
             let view = |server| match server {
@@ -148,8 +197,17 @@ mod tests {
                 _ => NodeView::Answered(facts(server)),
             };
             let views = servers.chars().map(view).collect();
-            let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
-            judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+            let round = Round {
+                took: SECOND,
+                ..Round::of(GroupId(0), views)
+            };
+            judge(
+                &self.cluster,
+                &self.group,
+                &round,
+                &mut self.memory,
+                self.now,
+            )
         }
     }
 
@@ -169,7 +227,11 @@ mod tests {
     }
 
     fn standings(judged: &Judgement) -> Vec<Standing> {
-        judged.regions.values().map(|(standing, _)| *standing).collect()
+        judged
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect()
     }
 
     #[test]
@@ -188,13 +250,21 @@ mod tests {
         // Server `a` is down: half of the names, but only one voter of three.
         assert_eq!(bench.round("xxbc", etcd(None, 4)).verdict, Electing);
         let judged = bench.round("xxbc", etcd(Some('b'), 4));
-        assert_eq!((judged.verdict, judged.evidence.voters), (Degraded, 3), "{judged:?}");
+        assert_eq!(
+            (judged.verdict, judged.evidence.voters),
+            (Degraded, 3),
+            "{judged:?}"
+        );
         // A silent name affects its own region alone, whichever of the two it is.
         for (servers, silent) in [("a-bc", 1), ("-abc", 0)] {
             let judged = bench.round(servers, etcd(Some('a'), 5));
             let mut expected = [Quorum; 4];
             expected[silent] = Unknown;
-            assert_eq!((judged.verdict, standings(&judged)), (Quorum, expected.to_vec()), "{servers}");
+            assert_eq!(
+                (judged.verdict, standings(&judged)),
+                (Quorum, expected.to_vec()),
+                "{servers}"
+            );
         }
         // The second name now leads to a server of its own, which is a voter again.
         let judged = bench.round("adbc", etcd(Some('a'), 5));
@@ -229,13 +299,26 @@ mod tests {
             move |server: char| {
                 let standby = server != writer;
                 let started = u64::from(server);
-                let facts = DatabaseFacts { system: 7, started, standby, ..DatabaseFacts::default() };
-                Facts::Database(DatabaseFacts { streaming: true, timeline: 1, ..facts })
+                let facts = DatabaseFacts {
+                    system: 7,
+                    started,
+                    standby,
+                    ..DatabaseFacts::default()
+                };
+                Facts::Database(DatabaseFacts {
+                    streaming: true,
+                    timeline: 1,
+                    ..facts
+                })
             }
         };
         assert_eq!(bench.round("abc", writes('a')).verdict, Standing::Quorum);
         let judged = bench.round("bbc", writes('b'));
-        assert_eq!((judged.verdict, judged.evidence.voters), (Standing::Quorum, 2), "{judged:?}");
+        assert_eq!(
+            (judged.verdict, judged.evidence.voters),
+            (Standing::Quorum, 2),
+            "{judged:?}"
+        );
         // All names lead to the writer, so that no standby follows it.
         let judged = bench.round("bbb", writes('b'));
         assert_eq!(standings(&judged), [Standing::Degraded; 3], "{judged:?}");
@@ -246,9 +329,18 @@ mod tests {
     #[test]
     fn a_server_without_an_identity_is_no_duplicate() {
         let nameless = [
-            Facts::Raft(RaftFacts { cluster: "dc1".to_owned(), ..RaftFacts::default() }),
-            Facts::Database(DatabaseFacts { system: 7, ..DatabaseFacts::default() }),
-            Facts::Patroni(PatroniFacts { system: "7".to_owned(), ..PatroniFacts::default() }),
+            Facts::Raft(RaftFacts {
+                cluster: "dc1".to_owned(),
+                ..RaftFacts::default()
+            }),
+            Facts::Database(DatabaseFacts {
+                system: 7,
+                ..DatabaseFacts::default()
+            }),
+            Facts::Patroni(PatroniFacts {
+                system: "7".to_owned(),
+                ..PatroniFacts::default()
+            }),
             Facts::Redis(RedisFacts::default()),
         ];
         assert!(nameless.iter().all(|facts| facts.server().is_none()));

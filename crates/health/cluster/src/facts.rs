@@ -48,11 +48,15 @@ impl Facts {
     /// Identifies the server, whatever name it was reached by; `None` if it does not report it.
     pub(super) fn server(&self) -> Option<String> {
         match self {
-            Self::Raft(RaftFacts { cluster, member, .. }) if !cluster.is_empty() && !member.is_empty() => {
-                Some(format!("{cluster} {member}"))
+            Self::Raft(RaftFacts {
+                cluster, member, ..
+            }) if !cluster.is_empty() && !member.is_empty() => Some(format!("{cluster} {member}")),
+            Self::Database(facts) if !facts.name.is_empty() => {
+                Some(format!("{} {}", facts.name, facts.host))
             }
-            Self::Database(facts) if !facts.name.is_empty() => Some(format!("{} {}", facts.name, facts.host)),
-            Self::Database(facts) if facts.started > 0 => Some(format!("{} {}", facts.system, facts.started)),
+            Self::Database(facts) if facts.started > 0 => {
+                Some(format!("{} {}", facts.system, facts.started))
+            }
             Self::Patroni(facts) if !facts.started.is_empty() => {
                 Some(format!("{} {}", facts.system, facts.started))
             }
@@ -83,12 +87,17 @@ impl Facts {
 
     /// The member's position in the log that all members share.
     pub(super) fn log(&self) -> LogPlace<'_> {
-        let place =
-            |term: u64, position: u64, has: u64| LogPlace { term, position, has, ..LogPlace::default() };
+        let place = |term: u64, position: u64, has: u64| LogPlace {
+            term,
+            position,
+            has,
+            ..LogPlace::default()
+        };
         match self {
             Self::Raft(facts) => LogPlace {
                 leader: facts.leader.as_deref(),
-                // A member without a vote may have been cut off with entries that the others never saw.
+                // A member without a vote may have been cut off with entries that the others never
+                // saw.
                 ends: !facts.learner,
                 counts: facts.reports_log(),
                 ..place(facts.term, facts.index.max(facts.applied), facts.applied)
@@ -109,7 +118,10 @@ impl Facts {
                     facts.committed.saturating_sub(facts.queue),
                 )
             },
-            Self::Sentinel(facts) => LogPlace { leader: Some(&facts.master), ..place(facts.epoch, 0, 0) },
+            Self::Sentinel(facts) => LogPlace {
+                leader: Some(&facts.master),
+                ..place(facts.epoch, 0, 0)
+            },
             Self::Redis(facts) => LogPlace {
                 ends: facts.master,
                 counts: !facts.loading,
@@ -151,19 +163,21 @@ pub enum CanaryFacts {
     Failed(String),
     /// A definite answer: the member says that it takes no writes.
     ReadOnly(String),
-    /// The member accepted the request and did not answer; the write may have been done all the same.
+    /// The member accepted the request and did not answer; the write may have been done all the
+    /// same.
     Hung,
 }
 
-/// What a member of a group that elects one leader per term reports about itself. Names are those that the
-/// system itself uses for its members.
+/// What a member of a group that elects one leader per term reports about itself. Names are those
+/// that the system itself uses for its members.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RaftFacts {
     /// Cluster that it belongs to; empty where the system does not report it.
     pub cluster: String,
     /// Its own name; empty where it does not report it.
     pub member: String,
-    /// The leader that it follows in `term`. Empty: it follows one without naming it. `None`: it knows of no leader.
+    /// The leader that it follows in `term`. Empty: it follows one without naming it. `None`: it
+    /// knows of no leader.
     pub leader: Option<String>,
     /// Its term, epoch or view: grows with every election; 0 where the system does not report it.
     pub term: u64,
@@ -175,34 +189,39 @@ pub struct RaftFacts {
     pub learner: bool,
     /// In its present state it does not report whether it has a vote, so its earlier report holds.
     pub vote_unknown: bool,
-    /// Names of the voters, as the system last decided. The list counts only once a majority of it confirms
-    /// it. Empty where the system does not report it.
+    /// Names of the voters, as the system last decided. The list counts only once a majority of it
+    /// confirms it. Empty where the system does not report it.
     pub electorate: BTreeSet<String>,
     /// It belongs to no group: it was removed, or has not joined yet.
     pub outside: bool,
-    /// Names of the members that may lead, in an order that all members share, where a member has several
-    /// names and reports the one that fits the asking client. Empty where each member has one name.
+    /// Names of the members that may lead, in an order that all members share, where a member has
+    /// several names and reports the one that fits the asking client. Empty where each member has
+    /// one name.
     pub electable: Vec<String>,
     /// Errors that it reports.
     pub errors: Vec<String>,
-    /// The leader itself answered through this member, so that the answer counts as the leader's own.
+    /// The leader itself answered through this member, so that the answer counts as the leader's
+    /// own.
     pub relayed: bool,
     /// `term` is that of its last log entry; its leader's may be later.
     pub term_of_log: bool,
-    /// The last index that a majority has, as reported by a leader that may lead without a majority of copies.
+    /// The last index that a majority has, as reported by a leader that may lead without a majority
+    /// of copies.
     pub committed: Option<u64>,
     /// None of the members has a vote: they only pass on what their leader reports.
     pub voters_elsewhere: bool,
-    /// The group takes no writes, though it may have a leader; `errors` name the alarm or the block.
+    /// The group takes no writes, though it may have a leader; `errors` name the alarm or the
+    /// block.
     pub refuses_writes: bool,
     /// The key of this server in `heard` of other members.
     pub server: String,
-    /// Number of messages received from each other server, for systems where a follower may keep naming a
-    /// leader that it has lost.
+    /// Number of messages received from each other server, for systems where a follower may keep
+    /// naming a leader that it has lost.
     pub heard: BTreeMap<String, u64>,
     /// The probe that needs a quorum works only at the leader, and this member is not the leader.
     pub cannot_prove: bool,
-    /// How many members its own configuration has, apart from hidden ones; 0 where the system does not report it.
+    /// How many members its own configuration has, apart from hidden ones; 0 where the system does
+    /// not report it.
     pub listed: usize,
     /// The other members do not list it.
     pub hidden: bool,
@@ -220,8 +239,8 @@ impl RaftFacts {
         !self.arbiter && !self.syncing
     }
 
-    /// Whether it has a log and reports its position. A member that reports not even a term may have a log
-    /// all the same.
+    /// Whether it has a log and reports its position. A member that reports not even a term may
+    /// have a log all the same.
     pub(crate) fn reports_log(&self) -> bool {
         !self.arbiter && (self.syncing || (self.term, self.index, self.applied) != (0, 0, 0))
     }
@@ -241,8 +260,8 @@ pub struct PeerFacts {
     pub member: String,
     /// Names of the members that it considers alive and reachable, itself included.
     pub sees: BTreeSet<String>,
-    /// Number of live members, where being alive is proved by something that needs a majority; 0 if this
-    /// member is not live itself. `None` for other systems.
+    /// Number of live members, where being alive is proved by something that needs a majority; 0 if
+    /// this member is not live itself. `None` for other systems.
     pub live: Option<u64>,
     /// Errors that it reports.
     pub errors: Vec<String>,
@@ -250,23 +269,27 @@ pub struct PeerFacts {
     pub shards: Option<Shards>,
 }
 
-/// What a server of a database with one writer reports about itself: PostgreSQL, MySQL, MariaDB, Redis.
+/// What a server of a database with one writer reports about itself: PostgreSQL, MySQL, MariaDB,
+/// Redis.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DatabaseFacts {
-    /// The database system identifier: equal on a primary and its standbys; 0 where the system has none.
+    /// The database system identifier: equal on a primary and its standbys; 0 where the system has
+    /// none.
     pub system: u64,
-    /// When this server was started, in microseconds since 1970, which tells it from other servers of its
-    /// system; 0 if unknown.
+    /// When this server was started, in microseconds since 1970, which tells it from other servers
+    /// of its system; 0 if unknown.
     pub started: u64,
     /// What its standbys call it; empty where the system has no such names.
     pub name: String,
-    /// The host and port that it gives itself, or the run ID of a Redis server; empty if it does not report it.
+    /// The host and port that it gives itself, or the run ID of a Redis server; empty if it does
+    /// not report it.
     pub host: String,
     /// A standby, or still in recovery after a crash.
     pub standby: bool,
     /// `default_transaction_read_only` is on.
     pub read_only: bool,
-    /// It is no standby, and lets no application write: a promotion elsewhere has fenced it, or a restart has.
+    /// It is no standby, and lets no application write: a promotion elsewhere has fenced it, or a
+    /// restart has.
     pub fenced: bool,
     /// Its commits wait for synchronous standbys, too few of which are connected.
     pub commits_wait: bool,
@@ -274,19 +297,23 @@ pub struct DatabaseFacts {
     pub heartbeat: Option<LinearizableResult>,
     /// The timeline it is on: grows with every promotion.
     pub timeline: u32,
-    /// Writer: the end of its log. Standby: how far it has received the log. In bytes or transactions.
+    /// Writer: the end of its log. Standby: how far it has received the log. In bytes or
+    /// transactions.
     pub received: u64,
     /// Standby: how far it has replayed the log. Writer: the end of its log.
     pub replayed: u64,
-    /// Standby: it streams from its writer. Writer: at least one standby streams from it, if it can tell.
+    /// Standby: it streams from its writer. Writer: at least one standby streams from it, if it can
+    /// tell.
     pub streaming: bool,
-    /// Standby: it receives the log, but does not count as streaming, because it has stopped applying it.
+    /// Standby: it receives the log, but does not count as streaming, because it has stopped
+    /// applying it.
     pub only_receives: bool,
     /// The `name` of the server that it replicates from, where the system has such names.
     pub source: Option<String>,
     /// The host and port that it replicates from, where the system has no such names.
     pub sender: Option<(String, u16)>,
-    /// Standby: its replay is paused, delayed or filtered on purpose, so that it is a poor choice for a promotion.
+    /// Standby: its replay is paused, delayed or filtered on purpose, so that it is a poor choice
+    /// for a promotion.
     pub replays_late: bool,
     /// Standby: an operator has marked it as not to be promoted.
     pub no_failover: bool,
@@ -315,8 +342,9 @@ pub struct LogEnd {
     pub ago: Duration,
 }
 
-/// The report of a member whose group agrees on its own membership, and lets only the part with a majority of
-/// the previous membership continue: Galera's primary component, a view of MySQL Group Replication.
+/// The report of a member whose group agrees on its own membership, and lets only the part with a
+/// majority of the previous membership continue: Galera's primary component, a view of MySQL Group
+/// Replication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ComponentFacts {
     /// Cluster that it belongs to; empty while it belongs to none.
@@ -401,23 +429,25 @@ pub struct PatroniFacts {
     pub state: String,
     /// It reports that nobody holds the leader's lease.
     pub unlocked: bool,
-    /// REST API address, as `host:port`, of the member that holds the leader's lease according to the store.
-    /// A member that is cut off from the store keeps reporting the last holder it knew.
+    /// REST API address, as `host:port`, of the member that holds the leader's lease according to
+    /// the store. A member that is cut off from the store keeps reporting the last holder it knew.
     pub holder: Option<String>,
-    /// Failsafe mode: it continues without its store, because every member still reaches the primary.
+    /// Failsafe mode: it continues without its store, because every member still reaches the
+    /// primary.
     pub failsafe: bool,
     /// Patroni is paused: it leaves PostgreSQL alone.
     pub paused: bool,
     /// The database system identifier.
     pub system: String,
-    /// When PostgreSQL was started, to the microsecond, which tells this server from the others; empty while
-    /// it does not run.
+    /// When PostgreSQL was started, to the microsecond, which tells this server from the others;
+    /// empty while it does not run.
     pub started: String,
     /// The timeline it is on.
     pub timeline: u64,
     /// Number of replicas that stream from it.
     pub streaming: usize,
-    /// It is a primary whose commits wait for a synchronous standby while there is none (`synchronous_mode_strict`).
+    /// It is a primary whose commits wait for a synchronous standby while there is none
+    /// (`synchronous_mode_strict`).
     pub commits_wait: bool,
     /// It is a primary without a synchronous standby, and its configuration could not be read.
     pub commits_may_wait: bool,
@@ -449,19 +479,21 @@ pub struct ReplicaFacts {
     pub ring: Option<Ring>,
     /// Address of each host of the ring, as this node reports it.
     pub places: BTreeMap<HostId, String>,
-    /// The newest heartbeat that has reached it from each host, as generation and number. Only the host
-    /// itself can produce one, so this is evidence and no opinion. `None`: the node does not report it.
+    /// The newest heartbeat that has reached it from each host, as generation and number. Only the
+    /// host itself can produce one, so this is evidence and no opinion. `None`: the node does not
+    /// report it.
     pub beats: Option<BTreeMap<HostId, (i64, i64)>>,
     /// Number of hint files that it keeps for each other host: writes that the host has missed.
     pub hints: BTreeMap<HostId, u64>,
-    /// The node answers, but cannot authenticate us because replicas of the roles are missing; the error text.
+    /// The node answers, but cannot authenticate us because replicas of the roles are missing; the
+    /// error text.
     pub locked_out: Option<String>,
     /// Errors that it reports.
     pub errors: Vec<String>,
 }
 
-/// Whether applications can write there. Timelines are no help: while the new writer does not answer, a
-/// fenced old one would be on the newest known timeline, and would hide the loss.
+/// Whether applications can write there. Timelines are no help: while the new writer does not
+/// answer, a fenced old one would be on the newest known timeline, and would hide the loss.
 pub(super) fn accepts_writes(facts: &DatabaseFacts) -> bool {
     !facts.standby && !facts.fenced
 }

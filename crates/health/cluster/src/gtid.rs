@@ -2,11 +2,12 @@
 //!
 //! The two products number transactions differently:
 //!
-//! * MySQL numbers those of each server separately, and lists intervals: `UUID:1-100:105`. Since 8.3 a server may
-//!   have several series, told apart by a tag: `UUID:tag:1-7`.
-//! * MariaDB numbers those of a whole domain, whichever server commits them, and lists the last one of each server:
-//!   `0-1-100,0-2-120` are domain, server and number. Up to the last transaction that two servers have in common they
-//!   have the same ones; everything after it only one of them has.
+//! * MySQL numbers those of each server separately, and lists intervals: `UUID:1-100:105`. Since
+//!   8.3 a server may have several series, told apart by a tag: `UUID:tag:1-7`.
+//! * MariaDB numbers those of a whole domain, whichever server commits them, and lists the last one
+//!   of each server: `0-1-100,0-2-120` are domain, server and number. Up to the last transaction
+//!   that two servers have in common they have the same ones; everything after it only one of them
+//!   has.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,7 +33,10 @@ impl GtidSet {
         let mut series: BTreeMap<String, Vec<Interval>> = BTreeMap::new();
         for part in parts(text) {
             let mut fields = part.split(':').map(str::trim);
-            let uuid = fields.next().filter(|uuid| uuid.len() == UUID_CHARS)?.to_ascii_lowercase();
+            let uuid = fields
+                .next()
+                .filter(|uuid| uuid.len() == UUID_CHARS)?
+                .to_ascii_lowercase();
             let mut name = uuid.clone();
             for field in fields {
                 if field.starts_with(|c: char| c.is_ascii_digit()) {
@@ -59,7 +63,11 @@ impl GtidSet {
             let domain = fields.next()?.parse().ok()?;
             let server = fields.next()?.parse().ok()?;
             let number: u64 = fields.next()?.parse().ok()?;
-            let last = domains.entry(domain).or_default().entry(server).or_default();
+            let last = domains
+                .entry(domain)
+                .or_default()
+                .entry(server)
+                .or_default();
             *last = number.max(*last);
         }
         Some(Self::Mariadb(domains))
@@ -96,16 +104,21 @@ impl GtidSet {
         self
     }
 
-    /// How many GTIDs of `other` the server with this set and this ID would give to new transactions.
+    /// How many GTIDs of `other` the server with this set and this ID would give to new
+    /// transactions.
     pub fn would_reuse(&self, server: &str, other: &Self) -> u64 {
         match (self, other) {
             (Self::Mysql(own), Self::Mysql(others)) => {
-                let [own, others] = [own, others].map(|it| it.get(server).map_or(0, |it| length(it)));
+                let [own, others] =
+                    [own, others].map(|it| it.get(server).map_or(0, |it| length(it)));
                 others.saturating_sub(own)
             }
-            (Self::Mariadb(own), Self::Mariadb(others)) => sum(others.iter().filter_map(|(domain, last)| {
-                last.get(&server.parse().ok()?)?.checked_sub(end(own.get(domain)?))
-            })),
+            (Self::Mariadb(own), Self::Mariadb(others)) => {
+                sum(others.iter().filter_map(|(domain, last)| {
+                    last.get(&server.parse().ok()?)?
+                        .checked_sub(end(own.get(domain)?))
+                }))
+            }
             _ => 0,
         }
     }
@@ -118,16 +131,20 @@ impl GtidSet {
         }
     }
 
-    /// Whether the MariaDB server with this set and this `server_id` lacks transactions of `other` that it committed
-    /// itself, as after a restore. A replica skips those without an error, and its position then hides the gap.
+    /// Whether the MariaDB server with this set and this `server_id` lacks transactions of `other`
+    /// that it committed itself, as after a restore. A replica skips those without an error, and
+    /// its position then hides the gap.
     pub fn lacks_own(&self, server_id: &str, other: &Self) -> bool {
-        let (Self::Mariadb(own), Self::Mariadb(others), Ok(id)) = (self, other, server_id.parse::<u32>())
+        let (Self::Mariadb(own), Self::Mariadb(others), Ok(id)) =
+            (self, other, server_id.parse::<u32>())
         else {
             return false;
         };
         others.iter().any(|(domain, theirs)| {
             // A server that was rebuilt from a copy has only a position.
-            let has = own.get(domain).map_or(0, |ours| ours.get(&id).copied().unwrap_or_else(|| end(ours)));
+            let has = own.get(domain).map_or(0, |ours| {
+                ours.get(&id).copied().unwrap_or_else(|| end(ours))
+            });
             theirs.get(&id).is_some_and(|number| *number > has)
         })
     }
@@ -145,8 +162,9 @@ impl GtidSet {
             (Self::Mariadb(own), Self::Mariadb(others)) => {
                 let missing = others.iter().map(|(domain, theirs)| {
                     let ours = own.get(domain);
-                    let shared =
-                        theirs.iter().filter_map(|(server, number)| Some((*number).min(*ours?.get(server)?)));
+                    let shared = theirs
+                        .iter()
+                        .filter_map(|(server, number)| Some((*number).min(*ours?.get(server)?)));
                     end(theirs) - shared.max().unwrap_or_default()
                 });
                 sum(missing)
@@ -158,7 +176,9 @@ impl GtidSet {
 
 /// The parts between commas; MySQL breaks the line after each of them.
 fn parts(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|part| !part.is_empty())
+    text.split(',')
+        .map(str::trim)
+        .filter(|part| !part.is_empty())
 }
 
 /// The number of the last transaction of a domain.
@@ -191,12 +211,17 @@ fn common(one: &[Interval], other: &[Interval]) -> u64 {
     let mut one = one.iter().peekable();
     let mut other = other.iter().peekable();
     let mut both = 0;
-    while let (Some((first, last)), Some((others_first, others_last))) = (one.peek(), other.peek()) {
+    while let (Some((first, last)), Some((others_first, others_last))) = (one.peek(), other.peek())
+    {
         let from = first.max(others_first);
         let to = last.min(others_last);
         both += to.saturating_add(1).saturating_sub(*from);
         // The one that ends first has nothing more in common with the rest of the other.
-        let _ = if last < others_last { one.next() } else { other.next() };
+        let _ = if last < others_last {
+            one.next()
+        } else {
+            other.next()
+        };
     }
     both
 }
@@ -208,7 +233,11 @@ impl fmt::Display for GtidSet {
             Self::Mysql(series) => {
                 let each = series.iter().map(|(name, intervals)| {
                     let intervals = intervals.iter().map(|(first, last)| {
-                        if first == last { format!(":{first}") } else { format!(":{first}-{last}") }
+                        if first == last {
+                            format!(":{first}")
+                        } else {
+                            format!(":{first}-{last}")
+                        }
                     });
                     format!("{name}{}", intervals.collect::<String>())
                 });
@@ -218,7 +247,8 @@ impl fmt::Display for GtidSet {
                 let all = domains
                     .iter()
                     .flat_map(|(domain, servers)| servers.iter().map(move |last| (domain, last)));
-                all.map(|(domain, (server, number))| format!("{domain}-{server}-{number}")).collect()
+                all.map(|(domain, (server, number))| format!("{domain}-{server}-{number}"))
+                    .collect()
             }
         };
         f.write_str(&each.join(","))
@@ -254,7 +284,10 @@ mod tests {
     #[test]
     fn reads_what_mysql_writes() {
         let set = mysql("A:1-5:7:9-10,\nB:3");
-        assert_eq!((set.count(), set.to_string()), (9, format!("{A}:1-5:7:9-10,{B}:3")));
+        assert_eq!(
+            (set.count(), set.to_string()),
+            (9, format!("{A}:1-5:7:9-10,{B}:3"))
+        );
         assert_eq!(mysql("A:4-6:1-3"), mysql("A:1-6"));
         assert_eq!(mysql(""), GtidSet::Mysql(BTreeMap::new()));
         // MySQL 8.3 and later: series with a tag.
@@ -262,7 +295,10 @@ mod tests {
         assert_eq!((tagged.count(), tagged.lacks(&mysql("A:1-9"))), (6, 6));
         for odd in ["x:1", "A", "A:0", "A:5-3", "A:1-x", "0-1-5"] {
             let text = odd.replace('A', A);
-            assert!(GtidSet::mysql(&text).is_none_or(|set| set.count() == 0), "{odd}");
+            assert!(
+                GtidSet::mysql(&text).is_none_or(|set| set.count() == 0),
+                "{odd}"
+            );
         }
     }
 
@@ -270,14 +306,20 @@ mod tests {
     fn a_mysql_server_lacks_what_lies_in_no_interval_of_its_own() {
         let one = mysql("A:1-100,B:1-5");
         let other = mysql("A:1-90:95-105");
-        assert_eq!((one.lacks(&other), other.lacks(&one), one.lacks(&one)), (5, 4 + 5, 0));
+        assert_eq!(
+            (one.lacks(&other), other.lacks(&one), one.lacks(&one)),
+            (5, 4 + 5, 0)
+        );
         assert_eq!(one.clone().and(other.clone()), mysql("A:1-105,B:1-5"));
     }
 
     #[test]
     fn reads_what_mariadb_writes() {
         let set = mariadb("0-1-100,0-2-120,7-1-3");
-        assert_eq!((set.count(), set.to_string().as_str()), (123, "0-1-100,0-2-120,7-1-3"));
+        assert_eq!(
+            (set.count(), set.to_string().as_str()),
+            (123, "0-1-100,0-2-120,7-1-3")
+        );
         assert_eq!(mariadb("").count(), 0);
         for odd in ["0-1", "0-1-x", "1-2-3-4", "-1-2-3"] {
             assert_eq!(GtidSet::mariadb(odd), None, "{odd}");
@@ -294,7 +336,8 @@ mod tests {
         let writer = mariadb("0-1-150,0-2-120");
         let standby = mariadb("0-1-140,0-2-120");
         assert_eq!((standby.lacks(&writer), writer.lacks(&standby)), (10, 0));
-        // A standby that began from a copy never saw the transactions before it, but has what they did.
+        // A standby that began from a copy never saw the transactions before it, but has what they
+        // did.
         let copy = mariadb("0-1-150");
         assert_eq!((copy.lacks(&writer), writer.lacks(&copy)), (0, 0));
         // Without anything in common everything is missing.
@@ -304,23 +347,37 @@ mod tests {
 
     fn of(numbers: &BTreeSet<u64>) -> GtidSet {
         let each: String = numbers.iter().map(|number| format!(":{number}")).collect();
-        if each.is_empty() { mysql("") } else { mysql(&format!("A{each}")) }
+        if each.is_empty() {
+            mysql("")
+        } else {
+            mysql(&format!("A{each}"))
+        }
     }
 
     proptest! {
         #[test]
         fn sets_of_mysql_are_sets(one: BTreeSet<u8>, other: BTreeSet<u8>) {
-            let wide = |set: BTreeSet<u8>| set.into_iter().map(|n| u64::from(n) + 1).collect::<BTreeSet<u64>>();
+            let wide = |set: BTreeSet<u8>| {
+                set.into_iter()
+                    .map(|n| u64::from(n) + 1)
+                    .collect::<BTreeSet<u64>>()
+            };
             let one = wide(one);
             let other = wide(other);
-            prop_assert_eq!(of(&one).lacks(&of(&other)), other.difference(&one).count() as u64);
-            prop_assert_eq!(of(&one).and(of(&other)), of(&one.union(&other).copied().collect()));
+            prop_assert_eq!(
+                of(&one).lacks(&of(&other)),
+                other.difference(&one).count() as u64
+            );
+            prop_assert_eq!(
+                of(&one).and(of(&other)),
+                of(&one.union(&other).copied().collect())
+            );
             prop_assert_eq!(of(&one).count(), one.len() as u64);
             prop_assert_eq!(GtidSet::mysql(&of(&one).to_string()), Some(of(&one)));
         }
 
-        /// One writer after the other commits some transactions; two servers leave the common history at some point,
-        /// and continue as writers of their own.
+        /// One writer after the other commits some transactions; two servers leave the common
+        /// history at some point, and continue as writers of their own.
         #[test]
         fn positions_of_mariadb_count_what_came_since(
             turns in prop::collection::vec((1_u32..4, 1_u64..50), 1..8),

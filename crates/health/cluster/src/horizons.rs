@@ -1,9 +1,9 @@
 //! MongoDB members that report different names to different networks.
 //!
-//! MongoDB tells a client the names that lead to the members from the client's own network: its horizon,
-//! chosen by the host name that the client asked for over TLS. If the members of a group are asked from
-//! several horizons, each reports another name for the same primary. All members list one another in the same
-//! order, so a name is identified by its position in that list.
+//! MongoDB tells a client the names that lead to the members from the client's own network: its
+//! horizon, chosen by the host name that the client asked for over TLS. If the members of a group
+//! are asked from several horizons, each reports another name for the same primary. All members
+//! list one another in the same order, so a name is identified by its position in that list.
 
 use super::{Facts, NodeView, RaftFacts, Round};
 
@@ -16,8 +16,12 @@ pub(super) fn unified(round: &Round) -> Option<Round> {
     }
     let mut unified = round.clone();
     for view in &mut unified.views {
-        let NodeView::Answered(Facts::Raft(facts)) = view else { continue };
-        let Some(common) = elsewhere(facts) else { continue };
+        let NodeView::Answered(Facts::Raft(facts)) = view else {
+            continue;
+        };
+        let Some(common) = elsewhere(facts) else {
+            continue;
+        };
         let names = std::mem::replace(&mut facts.electable, common.to_vec());
         for name in std::iter::once(&mut facts.member).chain(&mut facts.leader) {
             if let Some(place) = names.iter().position(|known| known == name) {
@@ -28,15 +32,17 @@ pub(super) fn unified(round: &Round) -> Option<Round> {
     Some(unified)
 }
 
-/// The list of names that is used for this whole cluster: the alphabetically first one, which stays the same
-/// for as long as any member reports it.
+/// The list of names that is used for this whole cluster: the alphabetically first one, which stays
+/// the same for as long as any member reports it.
 fn common<'a>(round: &'a Round, of: &RaftFacts) -> Option<&'a [String]> {
-    let lists = reported(round).filter(|facts| facts.cluster == of.cluster).map(|facts| &*facts.electable);
+    let lists = reported(round)
+        .filter(|facts| facts.cluster == of.cluster)
+        .map(|facts| &*facts.electable);
     lists.filter(|list| !list.is_empty()).min()
 }
 
-/// Whether `names` are other names for the same members. Two horizons have no name in common; if some names
-/// match, the configuration is being changed.
+/// Whether `names` are other names for the same members. Two horizons have no name in common; if
+/// some names match, the configuration is being changed.
 fn differs(common: &[String], names: &[String]) -> bool {
     names.len() == common.len() && !names.iter().any(|name| common.contains(name))
 }
@@ -57,7 +63,8 @@ mod tests {
     use crate::bench::{self, SECOND};
     use crate::{Judgement, Memory, Standing, judge};
 
-    /// Judges members, given by the horizon that they are asked from and their number there; number 0 leads.
+    /// Judges members, given by the horizon that they are asked from and their number there; number
+    /// 0 leads.
     fn judged(members: &[(&str, usize)]) -> Judgement {
         let name = |horizon: &str, n: usize| format!("db{n}.{horizon}:27017");
         let view = |(horizon, n): &(&str, usize)| {
@@ -71,12 +78,29 @@ mod tests {
             }))
         };
         let views: Vec<NodeView> = members.iter().map(view).collect();
-        let place = |n: usize| Endpoint::Port(HostPort { host: format!("m{n}"), port: 27017 });
-        let members = (0..views.len()).map(|n| Member { region: RegionId(n as u16), endpoint: place(n) });
+        let place = |n: usize| {
+            Endpoint::Port(HostPort {
+                host: format!("m{n}"),
+                port: 27017,
+            })
+        };
+        let members = (0..views.len()).map(|n| Member {
+            region: RegionId(n as u16),
+            endpoint: place(n),
+        });
         let group = bench::group(members, false);
         let cluster = bench::cluster(ClusterKind::Etcd(EtcdOptions::default()));
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
-        judge(&cluster, &group, &round, &mut Memory::default(), Mono(100 * SECOND))
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views)
+        };
+        judge(
+            &cluster,
+            &group,
+            &round,
+            &mut Memory::default(),
+            Mono(100 * SECOND),
+        )
     }
 
     #[test]
@@ -88,12 +112,24 @@ mod tests {
             [("inside", 1), ("outside", 0), ("third", 2)],
         ] {
             let judged = judged(&members);
-            assert_eq!((judged.verdict, judged.evidence.agreeing), (Standing::Quorum, 3), "{judged:?}");
+            assert_eq!(
+                (judged.verdict, judged.evidence.agreeing),
+                (Standing::Quorum, 3),
+                "{judged:?}"
+            );
         }
         // One member is configured twice, by two of its names.
         let judged = judged(&[("inside", 0), ("outside", 0), ("outside", 1), ("inside", 2)]);
-        assert_eq!((judged.verdict, judged.evidence.voters), (Standing::Quorum, 3), "{judged:?}");
-        assert!(judged.reason.ends_with("are the same server: list it once"), "{}", judged.reason);
+        assert_eq!(
+            (judged.verdict, judged.evidence.voters),
+            (Standing::Quorum, 3),
+            "{judged:?}"
+        );
+        assert!(
+            judged.reason.ends_with("are the same server: list it once"),
+            "{}",
+            judged.reason
+        );
     }
 
     #[test]

@@ -10,13 +10,26 @@ use super::case::Case;
 use super::memory::{Family, Memory};
 use super::past::CatchUp;
 use super::{
-    Judgement, Round, Standing, canary, component, database, horizons, member_report, patroni, peers, raft,
-    replicas, sentinel, shards,
+    Judgement, Round, Standing, canary, component, database, horizons, member_report, patroni,
+    peers, raft, replicas, sentinel, shards,
 };
 
-/// Judges a group by the results of one round. The evidence omits the report of each voter: see [`Memory::member_reports`].
-pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memory, now: Mono) -> Judgement {
-    let Memory { past, family, parts, duplicates, clues } = memory;
+/// Judges a group by the results of one round. The evidence omits the report of each voter: see
+/// [`Memory::member_reports`].
+pub fn judge(
+    cluster: &Cluster,
+    group: &Group,
+    round: &Round,
+    memory: &mut Memory,
+    now: Mono,
+) -> Judgement {
+    let Memory {
+        past,
+        family,
+        parts,
+        duplicates,
+        clues,
+    } = memory;
     let unified = horizons::unified(round);
     let round = unified.as_ref().unwrap_or(round);
     if duplicates.note(round) {
@@ -24,10 +37,20 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
         *family = Family::default();
     }
     let decides_at = Cell::new(None);
-    let all = Case { cluster, group, round, now: now - round.waited, decides_at: &decides_at };
+    let all = Case {
+        cluster,
+        group,
+        round,
+        now: now - round.waited,
+        decides_at: &decides_at,
+    };
     let once = duplicates.once(group, round);
     let case = match &once {
-        Some((group, round)) => Case { group, round, ..all },
+        Some((group, round)) => Case {
+            group,
+            round,
+            ..all
+        },
         None => all,
     };
     let mut judgement = match cluster.kind.profile().family {
@@ -35,9 +58,12 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
         SystemFamily::Peers => peers::judge(&case, past, family.peers()),
         SystemFamily::Component => component::judge(&case, past, family.component()),
         SystemFamily::Patroni => patroni::judge(&case, past, family.patroni()),
-        SystemFamily::Database => {
-            database::judge(&case, past, family.writer(), &clues.among(group, case.group))
-        }
+        SystemFamily::Database => database::judge(
+            &case,
+            past,
+            family.writer(),
+            &clues.among(group, case.group),
+        ),
         SystemFamily::Sentinel => sentinel::judge(&case, past, family.sentinel()),
         SystemFamily::Replicas(options) => replicas::judge(options, &case, past, family.replicas()),
         SystemFamily::Canary => canary::judge(&case, past),
@@ -67,7 +93,10 @@ pub fn judge(cluster: &Cluster, group: &Group, round: &Round, memory: &mut Memor
 /// Escapes text that comes from the members: leader names, states and errors.
 fn legible_judgement(mut judgement: Judgement) -> Judgement {
     let regions = judgement.regions.values_mut().map(|(_, reason)| reason);
-    for description in regions.chain([&mut judgement.reason]).chain(&mut judgement.evidence.leader) {
+    for description in regions
+        .chain([&mut judgement.reason])
+        .chain(&mut judgement.evidence.leader)
+    {
         if let Cow::Owned(fit) = legible(description) {
             *description = fit;
         }

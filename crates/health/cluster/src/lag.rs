@@ -1,8 +1,8 @@
 //! Whether the data of a region is kept up to date.
 //!
-//! A judgement tells which members belong to a group that can commit. A member that belongs to it may still
-//! be hours of writes behind, and a failover would lose them. So for a cluster in a `replication` layer the
-//! lag is held against a bound of its own.
+//! A judgement tells which members belong to a group that can commit. A member that belongs to it
+//! may still be hours of writes behind, and a failover would lose them. So for a cluster in a
+//! `replication` layer the lag is held against a bound of its own.
 //!
 //! ```text
 //!              further behind than `max`, or the group was lost
@@ -36,11 +36,20 @@ pub struct LagHistory {
 impl LagHistory {
     /// A region that is already known to be behind.
     pub fn behind() -> Self {
-        Self { behind: true, within_since: None }
+        Self {
+            behind: true,
+            within_since: None,
+        }
     }
 
     /// Combines the region's standing in the group with its lag.
-    pub fn weigh(&mut self, standing: Finding, bound: LagBound, lag: Option<Lag>, now: Mono) -> Finding {
+    pub fn weigh(
+        &mut self,
+        standing: Finding,
+        bound: LagBound,
+        lag: Option<Lag>,
+        now: Mono,
+    ) -> Finding {
         let description = match &standing {
             Finding::Unknown(_) => return standing,
             Finding::Fail(_) => {
@@ -64,27 +73,39 @@ impl LagHistory {
                 }
                 let lasting = rounded_span(lasting);
                 let needed = rounded_span(bound.lasting);
-                Finding::Hold(format!("{lag} behind, within {} for {lasting} of {needed}", bound.max))
+                Finding::Hold(format!(
+                    "{lag} behind, within {} for {lasting} of {needed}",
+                    bound.max
+                ))
             }
         }
     }
 }
 
-/// Whether a lag bound applies to a region. It does not if all answering members are of a kind that never reports
-/// lag, such as arbiters.
+/// Whether a lag bound applies to a region. It does not if all answering members are of a kind that
+/// never reports lag, such as arbiters.
 pub fn reports_lag(group: &Group, round: &Round, region: RegionId) -> bool {
-    let local = group.members.iter().zip(&round.views).filter(|(member, _)| member.region == region);
+    let local = group
+        .members
+        .iter()
+        .zip(&round.views)
+        .filter(|(member, _)| member.region == region);
     let mut answers = local.filter_map(|(_, view)| match view {
         NodeView::Answered(facts) => Some(facts.reports_log()),
         _ => None,
     });
     // That no member answers is a passing state: the bound stays.
-    answers.next().is_none_or(|first| first || answers.any(|tells| tells))
+    answers
+        .next()
+        .is_none_or(|first| first || answers.any(|tells| tells))
 }
 
-/// Lag of each region, as far as its members report it. The best member counts, as it does for the region's standing.
+/// Lag of each region, as far as its members report it. The best member counts, as it does for the
+/// region's standing.
 pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionId, Lag> {
-    let Some(unit) = cluster.kind.lag() else { return BTreeMap::new() };
+    let Some(unit) = cluster.kind.lag() else {
+        return BTreeMap::new();
+    };
     let mut answers: Vec<(RegionId, &Facts)> = group
         .members
         .iter()
@@ -94,7 +115,8 @@ pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionI
             _ => None,
         })
         .collect();
-    // Lag is not measured against another cluster, nor against a master that was left behind and keeps writing.
+    // Lag is not measured against another cluster, nor against a master that was left behind and
+    // keeps writing.
     of_one_cluster(&mut answers, |(_, facts)| facts.cluster());
     let master = sentinel::master_named(round);
     let left_behind = |facts: &Facts| match facts {
@@ -108,13 +130,19 @@ pub fn lags(cluster: &Cluster, group: &Group, round: &Round) -> BTreeMap<RegionI
         .filter(|(_, log)| log.counts)
         .collect();
     let ends = reported.iter().filter(|(_, log)| log.ends);
-    let Some(end) = ends.map(|(_, log)| log.position).max() else { return BTreeMap::new() };
+    let Some(end) = ends.map(|(_, log)| log.position).max() else {
+        return BTreeMap::new();
+    };
     let mut lags: BTreeMap<RegionId, u64> = BTreeMap::new();
     for (region, log) in reported {
         let lag = end.saturating_sub(log.has);
-        lags.entry(region).and_modify(|least| *least = lag.min(*least)).or_insert(lag);
+        lags.entry(region)
+            .and_modify(|least| *least = lag.min(*least))
+            .or_insert(lag);
     }
-    lags.into_iter().map(|(region, lag)| (region, unit.of(lag))).collect()
+    lags.into_iter()
+        .map(|(region, lag)| (region, unit.of(lag)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -123,8 +151,8 @@ mod tests {
 
     use pointsman_base::GroupId;
     use pointsman_config::{
-        Application, ClusterKind, Endpoint, EtcdOptions, HostPort, MaximumLag, Member, PostgresOptions,
-        RedisSentinelOptions, UnreachableWriter,
+        Application, ClusterKind, Endpoint, EtcdOptions, HostPort, MaximumLag, Member,
+        PostgresOptions, RedisSentinelOptions, UnreachableWriter,
     };
 
     use super::*;
@@ -139,16 +167,26 @@ mod tests {
             'h' => Finding::Hold(description()),
             _ => Finding::Unknown(description()),
         };
-        let bound = LagBound { max: Lag::Bytes(100), lasting: Duration::from_secs(3) };
-        let found = keeping.weigh(standing, bound, lag.map(Lag::Bytes), Mono(Duration::from_secs(second)));
+        let bound = LagBound {
+            max: Lag::Bytes(100),
+            lasting: Duration::from_secs(3),
+        };
+        let found = keeping.weigh(
+            standing,
+            bound,
+            lag.map(Lag::Bytes),
+            Mono(Duration::from_secs(second)),
+        );
         found.as_str().chars().next().expect("a word has letters")
     }
 
     /// Takes the standing and the lag of each second; returns a letter for each: what they come to.
     fn run(seconds: &[(char, Option<u64>)]) -> String {
         let mut keeping = LagHistory::default();
-        let found =
-            seconds.iter().zip(1..).map(|((standing, lag), n)| finds(&mut keeping, *standing, *lag, n));
+        let found = seconds
+            .iter()
+            .zip(1..)
+            .map(|((standing, lag), n)| finds(&mut keeping, *standing, *lag, n));
         found.collect()
     }
 
@@ -157,27 +195,56 @@ mod tests {
         let near = Some(100);
         let far = Some(101);
         assert_eq!(
-            run(&[('p', near), ('p', far), ('p', near), ('p', near), ('p', near), ('p', near)]),
+            run(&[
+                ('p', near),
+                ('p', far),
+                ('p', near),
+                ('p', near),
+                ('p', near),
+                ('p', near)
+            ]),
             "pfhhhp"
         );
         assert_eq!(
-            run(&[('p', far), ('p', near), ('p', near), ('p', far), ('p', near)]),
+            run(&[
+                ('p', far),
+                ('p', near),
+                ('p', near),
+                ('p', far),
+                ('p', near)
+            ]),
             "fhhfh",
             "the timer restarts"
         );
-        assert_eq!(run(&[('p', near), ('h', near), ('h', far)]), "phf", "out of the group it is behind, too");
+        assert_eq!(
+            run(&[('p', near), ('h', near), ('h', far)]),
+            "phf",
+            "out of the group it is behind, too"
+        );
     }
 
     #[test]
     fn a_lost_group_must_show_that_it_has_kept_up() {
         let near = Some(0);
-        assert_eq!(run(&[('f', None), ('p', near), ('p', near), ('p', near), ('p', near)]), "fhhhp");
+        assert_eq!(
+            run(&[
+                ('f', None),
+                ('p', near),
+                ('p', near),
+                ('p', near),
+                ('p', near)
+            ]),
+            "fhhhp"
+        );
     }
 
     #[test]
     fn unknown_lag_changes_nothing() {
         assert_eq!(run(&[('p', None), ('u', Some(500)), ('p', None)]), "pup");
-        assert_eq!(run(&[('p', Some(500)), ('p', None), ('u', None), ('p', Some(1))]), "fhuh");
+        assert_eq!(
+            run(&[('p', Some(500)), ('p', None), ('u', None), ('p', Some(1))]),
+            "fhuh"
+        );
     }
 
     #[test]
@@ -185,28 +252,56 @@ mod tests {
         let cluster = cluster(ClusterKind::Etcd(EtcdOptions::default()));
         let members = (0..4).map(|region| Member {
             region: RegionId(region),
-            endpoint: Endpoint::Port(HostPort { host: "db".to_owned(), port: region }),
+            endpoint: Endpoint::Port(HostPort {
+                host: "db".to_owned(),
+                port: region,
+            }),
         });
         let group = group(members, false);
         let view = |learner: bool, arbiter: bool, term: u64, applied: u64| {
-            let facts = RaftFacts { learner, arbiter, term, index: applied, applied, ..RaftFacts::default() };
+            let facts = RaftFacts {
+                learner,
+                arbiter,
+                term,
+                index: applied,
+                applied,
+                ..RaftFacts::default()
+            };
             NodeView::Answered(Facts::Raft(facts))
         };
         let round = |learner| {
             // A voter, a learner, an arbiter, and a member that reports no more than its leader.
-            let views =
-                vec![view(false, false, 5, 1000), learner, view(false, true, 5, 0), view(false, false, 0, 0)];
+            let views = vec![
+                view(false, false, 5, 1000),
+                learner,
+                view(false, true, 5, 0),
+                view(false, false, 0, 0),
+            ];
             Round::of(GroupId(0), views)
         };
         let reported = |applied| lags(&cluster, &group, &round(view(true, false, 5, applied)));
-        assert_eq!(reported(10), [(RegionId(0), Lag::Entries(0)), (RegionId(1), Lag::Entries(990))].into());
-        assert_eq!(reported(1001)[&RegionId(0)], Lag::Entries(0), "the log ends where voters say");
+        assert_eq!(
+            reported(10),
+            [
+                (RegionId(0), Lag::Entries(0)),
+                (RegionId(1), Lag::Entries(990))
+            ]
+            .into()
+        );
+        assert_eq!(
+            reported(1001)[&RegionId(0)],
+            Lag::Entries(0),
+            "the log ends where voters say"
+        );
         let can = |learner| {
             let round = round(learner);
             [0, 1, 2, 3].map(|region| reports_lag(&group, &round, RegionId(region)))
         };
         assert_eq!(can(view(true, false, 5, 0)), [true, true, false, false]);
-        assert_eq!(can(NodeView::Silent("no answer".to_owned())), [true, true, false, false]);
+        assert_eq!(
+            can(NodeView::Silent("no answer".to_owned())),
+            [true, true, false, false]
+        );
     }
 
     #[test]
@@ -214,7 +309,10 @@ mod tests {
         let group = group(
             (0..4).map(|region| Member {
                 region: RegionId(region),
-                endpoint: Endpoint::Port(HostPort { host: "db".to_owned(), port: region }),
+                endpoint: Endpoint::Port(HostPort {
+                    host: "db".to_owned(),
+                    port: region,
+                }),
             }),
             false,
         );
@@ -225,15 +323,36 @@ mod tests {
         };
         let voter = |cluster: &str, applied| {
             let cluster = cluster.to_owned();
-            Facts::Raft(RaftFacts { cluster, term: 5, index: applied, applied, ..RaftFacts::default() })
+            Facts::Raft(RaftFacts {
+                cluster,
+                term: 5,
+                index: applied,
+                applied,
+                ..RaftFacts::default()
+            })
         };
         let voters = vec![voter("theirs", 9000), voter("ours", 100), voter("ours", 90)];
-        let expected = [(RegionId(1), Lag::Entries(0)), (RegionId(2), Lag::Entries(10))];
-        assert_eq!(reported(ClusterKind::Etcd(EtcdOptions::default()), voters), expected.into());
+        let expected = [
+            (RegionId(1), Lag::Entries(0)),
+            (RegionId(2), Lag::Entries(10)),
+        ];
+        assert_eq!(
+            reported(ClusterKind::Etcd(EtcdOptions::default()), voters),
+            expected.into()
+        );
         let server = |run_id: &str, master, offset| {
-            Facts::Redis(RedisFacts { run_id: run_id.to_owned(), master, offset, ..RedisFacts::default() })
+            Facts::Redis(RedisFacts {
+                run_id: run_id.to_owned(),
+                master,
+                offset,
+                ..RedisFacts::default()
+            })
         };
-        let sentinel = SentinelFacts { reaches: true, run_id: "new".to_owned(), ..SentinelFacts::default() };
+        let sentinel = SentinelFacts {
+            reaches: true,
+            run_id: "new".to_owned(),
+            ..SentinelFacts::default()
+        };
         let servers = vec![
             Facts::Sentinel(sentinel),
             server("old", true, 9000),
@@ -242,7 +361,10 @@ mod tests {
         ];
         let expected = [(RegionId(2), Lag::Bytes(0)), (RegionId(3), Lag::Bytes(10))];
         assert_eq!(
-            reported(ClusterKind::RedisSentinel(RedisSentinelOptions::default()), servers),
+            reported(
+                ClusterKind::RedisSentinel(RedisSentinelOptions::default()),
+                servers
+            ),
             expected.into()
         );
     }
@@ -268,19 +390,35 @@ mod tests {
         let cluster = cluster(ClusterKind::Postgres(options));
         let member = |(region, port): (u16, u16)| Member {
             region: RegionId(region),
-            endpoint: Endpoint::Port(HostPort { host: "db".to_owned(), port }),
+            endpoint: Endpoint::Port(HostPort {
+                host: "db".to_owned(),
+                port,
+            }),
         };
         let group = group([(0, 1), (1, 2), (1, 3), (2, 4)].map(member), false);
         let view = |standby: bool, replayed: u64| {
-            let facts = DatabaseFacts { standby, received: 1000, replayed, ..DatabaseFacts::default() };
+            let facts = DatabaseFacts {
+                standby,
+                received: 1000,
+                replayed,
+                ..DatabaseFacts::default()
+            };
             NodeView::Answered(Facts::Database(facts))
         };
         let silent = || NodeView::Silent("no answer".to_owned());
         let round = |views| Round::of(GroupId(0), views);
-        let reported = round(vec![view(false, 1000), view(true, 100), view(true, 990), silent()]);
+        let reported = round(vec![
+            view(false, 1000),
+            view(true, 100),
+            view(true, 990),
+            silent(),
+        ]);
         let expected = [(RegionId(0), Lag::Bytes(0)), (RegionId(1), Lag::Bytes(10))];
         assert_eq!(lags(&cluster, &group, &reported), expected.into());
         let without_writer = round(vec![silent(), view(true, 100), view(true, 990), silent()]);
-        assert!(lags(&cluster, &group, &without_writer).is_empty(), "nobody knows where the log ends");
+        assert!(
+            lags(&cluster, &group, &without_writer).is_empty(),
+            "nobody knows where the log ends"
+        );
     }
 }

@@ -1,10 +1,10 @@
-//! Judges clustered systems: turns what each member reported ([`NodeView`]) into a verdict on the group and a
-//! standing for each region.
+//! Judges clustered systems: turns what each member reported ([`NodeView`]) into a verdict on the
+//! group and a standing for each region.
 //!
-//! The crate does no I/O and reads no clock. Probes supply facts, never verdicts. [`judge()`] combines the facts of
-//! all voters, first for the group as a whole and then for each region, because a region that is cut off from a
-//! working group is the only one that is lost. By default, a group is not called lost while voters that we cannot see
-//! could still form a quorum.
+//! The crate does no I/O and reads no clock. Probes supply facts, never verdicts. [`judge()`]
+//! combines the facts of all voters, first for the group as a whole and then for each region,
+//! because a region that is cut off from a working group is the only one that is lost. By default,
+//! a group is not called lost while voters that we cannot see could still form a quorum.
 
 mod absent;
 #[cfg(test)]
@@ -13,13 +13,15 @@ mod canary;
 mod case;
 mod component;
 mod database;
+mod describe;
+mod duplicate_endpoints;
 mod facts;
 mod gtid;
 mod horizons;
 mod judge;
-mod same_cluster;
 mod lag;
 mod losses;
+mod member_report;
 mod memory;
 mod offsets;
 mod past;
@@ -30,23 +32,23 @@ mod quorum_probes;
 mod raft;
 mod replicas;
 mod ring;
+mod same_cluster;
 mod sentinel;
 mod shards;
 mod standing;
 #[cfg(test)]
 mod tests;
-mod member_report;
-mod duplicate_endpoints;
 mod view;
-mod describe;
 
-pub use database::{Branches, Durability, LogGap, LogMark, RewindRecord, Rewinds, WriterClues, WriterLog};
+pub use database::{
+    Branches, Durability, LogGap, LogMark, RewindRecord, Rewinds, WriterClues, WriterLog,
+};
 pub use facts::LinearizableResult;
 pub use facts::SemiSync;
 pub use facts::shards::{Part, ShardScope, Shards};
 pub use facts::{
-    CanaryFacts, ComponentFacts, ComponentView, DatabaseFacts, Facts, LogEnd, PatroniFacts, PatroniMember,
-    PeerFacts, RaftFacts, RedisFacts, ReplicaFacts, SentinelFacts,
+    CanaryFacts, ComponentFacts, ComponentView, DatabaseFacts, Facts, LogEnd, PatroniFacts,
+    PatroniMember, PeerFacts, RaftFacts, RedisFacts, ReplicaFacts, SentinelFacts,
 };
 pub use gtid::GtidSet;
 pub use judge::judge;

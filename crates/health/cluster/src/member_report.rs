@@ -1,5 +1,6 @@
-//! The report of each voter, kept with the verdict, so that an operator can see which reports a verdict is based on
-//! and how old they are. Most verdicts are never inspected, so the reports are built only on request.
+//! The report of each voter, kept with the verdict, so that an operator can see which reports a
+//! verdict is based on and how old they are. Most verdicts are never inspected, so the reports are
+//! built only on request.
 
 use pointsman_base::{Mono, legible};
 
@@ -9,8 +10,8 @@ use super::{MemberReport, NodeView};
 /// Most characters kept of one voter's text: it goes into the journal with each verdict.
 const DESCRIPTION_CHARS_MAX: usize = 300;
 
-/// What is remembered of one voter between rounds: when it last answered, and its place in the log as far as its
-/// system reports it.
+/// What is remembered of one voter between rounds: when it last answered, and its place in the log
+/// as far as its system reports it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct MemberHistory {
     answered: Option<Mono>,
@@ -25,7 +26,9 @@ pub(super) fn record_round(case: &Case<'_>, members: &mut Vec<MemberHistory>) {
     let known = |value: u64| Some(value).filter(|value| *value > 0);
     members.resize_with(case.group.members.len(), MemberHistory::default);
     for (history, view) in members.iter_mut().zip(&case.round.views) {
-        let NodeView::Answered(facts) = view else { continue };
+        let NodeView::Answered(facts) = view else {
+            continue;
+        };
         let log = facts.log();
         let leader = log.leader.filter(|leader| !leader.is_empty());
         let position = known(log.position);
@@ -48,15 +51,27 @@ pub(super) fn reports(case: &Case<'_>, members: &[MemberHistory]) -> Vec<MemberR
     let report = |((history, view), position): ((&MemberHistory, &NodeView), usize)| MemberReport {
         voter: case.place(position).to_string(),
         says: view.as_str().to_owned(),
-        description: view.describe().chars().take(DESCRIPTION_CHARS_MAX).collect(),
+        description: view
+            .describe()
+            .chars()
+            .take(DESCRIPTION_CHARS_MAX)
+            .collect(),
         answered_ago: ago(history.answered),
-        leader: history.leader.as_deref().map(|leader| legible(leader).into_owned()),
+        leader: history
+            .leader
+            .as_deref()
+            .map(|leader| legible(leader).into_owned()),
         term: history.term,
         position: history.position,
         behind: end.zip(history.position).map(|(end, own)| end - own),
         grew_ago: ago(history.grew),
     };
-    members.iter().zip(&case.round.views).zip(0..).map(report).collect()
+    members
+        .iter()
+        .zip(&case.round.views)
+        .zip(0..)
+        .map(report)
+        .collect()
 }
 
 #[cfg(test)]
@@ -83,35 +98,71 @@ mod tests {
         let mut report = |second: u32, views: [NodeView; 2]| {
             let group_id = GroupId(0);
             let took = Duration::ZERO;
-            let round = Round { took, ..Round::of(group_id, views.into()) };
+            let round = Round {
+                took,
+                ..Round::of(group_id, views.into())
+            };
             let now = Mono(SECOND * (100 + second));
-            let case =
-                Case { cluster: &cluster, group: &group, round: &round, now, decides_at: &Cell::new(None) };
+            let case = Case {
+                cluster: &cluster,
+                group: &group,
+                round: &round,
+                now,
+                decides_at: &Cell::new(None),
+            };
             record_round(&case, &mut members);
             super::reports(&case, &members)
         };
         let at = |index| {
             let leader = Some("a\u{1b}[2J".to_owned());
             let term = 7;
-            NodeView::Answered(Facts::Raft(RaftFacts { leader, term, index, ..RaftFacts::default() }))
+            NodeView::Answered(Facts::Raft(RaftFacts {
+                leader,
+                term,
+                index,
+                ..RaftFacts::default()
+            }))
         };
         let reports = report(0, [at(50), NodeView::Silent("no answer".into())]);
         assert_eq!(
-            (reports[0].answered_ago, reports[0].behind, reports[0].grew_ago),
+            (
+                reports[0].answered_ago,
+                reports[0].behind,
+                reports[0].grew_ago
+            ),
             (Some(0), Some(0), None)
         );
-        assert!(reports[0].leader.as_ref().is_some_and(|leader| !leader.contains('\u{1b}')));
+        assert!(
+            reports[0]
+                .leader
+                .as_ref()
+                .is_some_and(|leader| !leader.contains('\u{1b}'))
+        );
         assert_eq!(
-            (reports[1].says.as_str(), reports[1].answered_ago, reports[1].position),
+            (
+                reports[1].says.as_str(),
+                reports[1].answered_ago,
+                reports[1].position
+            ),
             ("silent", None, None)
         );
         report(5, [at(60), at(55)]);
         let reports = report(12, [at(60), NodeView::Refused("refused".into())]);
-        assert_eq!((reports[0].answered_ago, reports[0].grew_ago), (Some(0), Some(7)));
         assert_eq!(
-            (reports[1].says.as_str(), reports[1].answered_ago, reports[1].term),
+            (reports[0].answered_ago, reports[0].grew_ago),
+            (Some(0), Some(7))
+        );
+        assert_eq!(
+            (
+                reports[1].says.as_str(),
+                reports[1].answered_ago,
+                reports[1].term
+            ),
             ("refused", Some(7), Some(7))
         );
-        assert_eq!((reports[1].position, reports[1].behind), (Some(55), Some(5)));
+        assert_eq!(
+            (reports[1].position, reports[1].behind),
+            (Some(55), Some(5))
+        );
     }
 }

@@ -12,7 +12,9 @@ use super::duplicate_endpoints::DuplicateEndpoints;
 use super::losses::LossProof;
 use super::past::Past;
 use super::shards::PartsHistory;
-use super::{MemberReport, Round, component, member_report, patroni, peers, raft, replicas, sentinel};
+use super::{
+    MemberReport, Round, component, member_report, patroni, peers, raft, replicas, sentinel,
+};
 
 /// What judging the next round of a group depends on.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -28,8 +30,8 @@ pub struct Memory {
     pub(super) clues: WriterClues,
 }
 
-/// What the judges of one family remember beside [`Past`]. A cluster is of one family, and is never judged by
-/// the notes of another.
+/// What the judges of one family remember beside [`Past`]. A cluster is of one family, and is never
+/// judged by the notes of another.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) enum Family {
     /// No notes yet.
@@ -47,7 +49,13 @@ pub(super) enum Family {
 impl Memory {
     /// Memory of a group that an earlier process has seen with a quorum.
     pub fn well() -> Self {
-        Self { past: Past { seen_well: true, ..Past::default() }, ..Self::default() }
+        Self {
+            past: Past {
+                seen_well: true,
+                ..Past::default()
+            },
+            ..Self::default()
+        }
     }
 
     /// Whether the group was ever seen with a quorum.
@@ -70,8 +78,8 @@ impl Memory {
         self.clues = clues;
     }
 
-    /// Whether the newest round counts a writer as lost that may still serve its own region, although `silent_means` does
-    /// not accept that risk.
+    /// Whether the newest round counts a writer as lost that may still serve its own region,
+    /// although `silent_means` does not accept that risk.
     pub fn presumes_loss(&self) -> bool {
         matches!(&self.family, Family::Writer(history) if history.presumes_loss)
     }
@@ -95,19 +103,29 @@ impl Memory {
         now: Mono,
     ) -> Vec<MemberReport> {
         member_report::reports(
-            &Case { cluster, group, round, now, decides_at: &Cell::new(None) },
+            &Case {
+                cluster,
+                group,
+                round,
+                now,
+                decides_at: &Cell::new(None),
+            },
             &self.past.members,
         )
     }
 
-    /// When the facts of the newest round would be judged differently; `None` if time alone changes nothing.
+    /// When the facts of the newest round would be judged differently; `None` if time alone changes
+    /// nothing.
     pub fn decides_at(&self) -> Option<Mono> {
         self.past.decides_at
     }
 
     /// The same memory under another configuration, where regions may have other ids.
     pub fn renumbered(&self, id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
-        Self { past: self.past.renumbered(id), ..self.clone() }
+        Self {
+            past: self.past.renumbered(id),
+            ..self.clone()
+        }
     }
 }
 

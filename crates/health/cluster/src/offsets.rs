@@ -1,8 +1,8 @@
 //! The replication history of a Redis or Valkey server.
 //!
-//! A replication ID names one stream of writes, and an offset counts the bytes of that stream. A promotion starts a new
-//! ID and continues the offsets, and the server remembers where the ID before it ended. Servers with the same ID and
-//! offset hold the same data.
+//! A replication ID names one stream of writes, and an offset counts the bytes of that stream. A
+//! promotion starts a new ID and continues the offsets, and the server remembers where the ID
+//! before it ended. Servers with the same ID and offset hold the same data.
 
 use std::fmt;
 
@@ -33,22 +33,34 @@ impl Offsets {
     /// How many bytes of `other` this history lacks; `None` if the two share no stream.
     pub fn lacks(&self, other: &Self) -> Option<u64> {
         let shared = self.streams().flat_map(|own| {
-            other.streams().filter(|its| its.id == own.id).map(|its| its.offset.min(own.offset))
+            other
+                .streams()
+                .filter(|its| its.id == own.id)
+                .map(|its| its.offset.min(own.offset))
         });
-        shared.max().map(|shared| other.current.offset.saturating_sub(shared))
+        shared
+            .max()
+            .map(|shared| other.current.offset.saturating_sub(shared))
     }
 
     /// Reads the text that `Display` writes.
     pub fn parse(text: &str) -> Option<Self> {
         let stream = |text: &str| {
             let (id, offset) = text.split_once(':')?;
-            Some(StreamOffset { id: id.to_owned(), offset: offset.parse().ok()? })
+            Some(StreamOffset {
+                id: id.to_owned(),
+                offset: offset.parse().ok()?,
+            })
         };
         Some(match text.split_once(',') {
-            Some((current, previous)) => {
-                Self { current: stream(current)?, previous: Some(stream(previous)?) }
-            }
-            None => Self { current: stream(text)?, previous: None },
+            Some((current, previous)) => Self {
+                current: stream(current)?,
+                previous: Some(stream(previous)?),
+            },
+            None => Self {
+                current: stream(text)?,
+                previous: None,
+            },
         })
     }
 }
@@ -56,7 +68,9 @@ impl Offsets {
 impl fmt::Display for Offsets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.current.id, self.current.offset)?;
-        self.previous.iter().try_for_each(|previous| write!(f, ",{}:{}", previous.id, previous.offset))
+        self.previous
+            .iter()
+            .try_for_each(|previous| write!(f, ",{}:{}", previous.id, previous.offset))
     }
 }
 
@@ -79,9 +93,16 @@ mod tests {
             ("c:300,b:200", "a:100", None, None),
         ] {
             let [first, second] = [one, other].map(|text| Offsets::parse(text).unwrap());
-            assert_eq!((first.lacks(&second), second.lacks(&first)), (lacks, surplus), "{one} {other}");
+            assert_eq!(
+                (first.lacks(&second), second.lacks(&first)),
+                (lacks, surplus),
+                "{one} {other}"
+            );
             assert_eq!(first.to_string(), one);
         }
-        assert_eq!(["", "a", "a:1,", "a:-1"].map(Offsets::parse), [None, None, None, None]);
+        assert_eq!(
+            ["", "a", "a:1,", "a:-1"].map(Offsets::parse),
+            [None, None, None, None]
+        );
     }
 }

@@ -9,9 +9,9 @@ use super::case::Case;
 use super::past::Past;
 use super::{NodeView, Standing};
 
-/// Judges a group whose answering and refusing voters have no quorum. The group is lost, unless the other voters may
-/// have a quorum that we cannot see. In that case the group is unknown, and only the regions whose own members report
-/// the loss are lost.
+/// Judges a group whose answering and refusing voters have no quorum. The group is lost, unless the
+/// other voters may have a quorum that we cannot see. In that case the group is unknown, and only
+/// the regions whose own members report the loss are lost.
 pub(super) fn without_quorum(
     case: &Case<'_>,
     past: &mut Past,
@@ -22,8 +22,8 @@ pub(super) fn without_quorum(
     without_quorum_among(case, past, absent, turnout, |_| true, description)
 }
 
-/// Like [`without_quorum`], for groups with non-voting members, which may be cut off while the voters keep their
-/// quorum.
+/// Like [`without_quorum`], for groups with non-voting members, which may be cut off while the
+/// voters keep their quorum.
 pub(super) fn without_quorum_among(
     case: &Case<'_>,
     past: &mut Past,
@@ -46,14 +46,20 @@ pub(super) fn without_quorum_among(
             continue;
         }
         let there = Absent::count(case.views_of(&local));
-        let standing = if case.views_of(&local).any(|view| matches!(view, NodeView::Answered(_))) {
+        let standing = if case
+            .views_of(&local)
+            .any(|view| matches!(view, NodeView::Answered(_)))
+        {
             past.cut_off.entry(region).or_insert(case.now);
             lost_unless_hidden(&there, description.clone())
         } else {
             let there = there.describe();
             (
                 Standing::Unknown,
-                format!("its voters: {there}; the voters that answer elsewhere are too few for a majority"),
+                format!(
+                    "its voters: {there}; the voters that answer elsewhere are too few for a \
+                     majority"
+                ),
             )
         };
         regions.insert(region, standing);

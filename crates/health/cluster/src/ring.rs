@@ -31,7 +31,8 @@ pub struct RingHost {
 pub enum Replication {
     /// `SimpleStrategy`: this many hosts along the ring, whatever their datacenter.
     Simple(u32),
-    /// `NetworkTopologyStrategy`: this many replicas in each datacenter, on as many racks as there are.
+    /// `NetworkTopologyStrategy`: this many replicas in each datacenter, on as many racks as there
+    /// are.
     ByDatacenter(BTreeMap<String, u32>),
     /// An unknown strategy, by the name of its class.
     Unknown(String),
@@ -42,9 +43,16 @@ impl Replication {
     pub fn read(options: &BTreeMap<String, String>) -> Self {
         let class = options.get("class").map_or("", String::as_str);
         // Of `3/1` one replica is transient (CASSANDRA-14404): it counts for reads all the same.
-        let count = |text: &str| text.split('/').next().and_then(|count| count.parse::<u32>().ok());
+        let count = |text: &str| {
+            text.split('/')
+                .next()
+                .and_then(|count| count.parse::<u32>().ok())
+        };
         let known = match class.rsplit('.').next().unwrap_or_default() {
-            "SimpleStrategy" => options.get("replication_factor").and_then(|n| count(n)).map(Self::Simple),
+            "SimpleStrategy" => options
+                .get("replication_factor")
+                .and_then(|n| count(n))
+                .map(Self::Simple),
             "NetworkTopologyStrategy" => options
                 .iter()
                 .filter(|(key, _)| *key != "class")
@@ -80,18 +88,27 @@ pub struct Ranges {
 impl Ring {
     /// The ranges of a keyspace, grouped by the hosts that keep them.
     pub fn ranges(&self, replication: &Replication) -> Vec<Ranges> {
-        let mut tokens: Vec<(i128, HostId)> =
-            self.hosts.iter().flat_map(|(id, host)| host.tokens.iter().map(|token| (*token, *id))).collect();
+        let mut tokens: Vec<(i128, HostId)> = self
+            .hosts
+            .iter()
+            .flat_map(|(id, host)| host.tokens.iter().map(|token| (*token, *id)))
+            .collect();
         tokens.sort_unstable();
         let mut racks: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         let mut sizes: BTreeMap<&str, u32> = BTreeMap::new();
         for host in self.hosts.values().filter(|host| !host.tokens.is_empty()) {
-            racks.entry(&host.datacenter).or_default().insert(&host.rack);
+            racks
+                .entry(&host.datacenter)
+                .or_default()
+                .insert(&host.rack);
             *sizes.entry(&host.datacenter).or_default() += 1;
         }
         let mut found: BTreeMap<BTreeSet<HostId>, (i128, u64)> = BTreeMap::new();
         for (start, (token, _)) in tokens.iter().enumerate() {
-            let walk = tokens[start..].iter().chain(&tokens[..start]).map(|(_, id)| *id);
+            let walk = tokens[start..]
+                .iter()
+                .chain(&tokens[..start])
+                .map(|(_, id)| *id);
             let hosts = match replication {
                 Replication::Simple(n) => simple(walk, *n),
                 Replication::ByDatacenter(each) => self.by_datacenter(walk, each, &racks, &sizes),
@@ -99,8 +116,14 @@ impl Ring {
             };
             found.entry(hosts).or_insert((*token, 0)).1 += 1;
         }
-        let mut ranges: Vec<Ranges> =
-            found.into_iter().map(|(hosts, (first, count))| Ranges { hosts, first, count }).collect();
+        let mut ranges: Vec<Ranges> = found
+            .into_iter()
+            .map(|(hosts, (first, count))| Ranges {
+                hosts,
+                first,
+                count,
+            })
+            .collect();
         ranges.sort_unstable_by_key(|range| range.first);
         ranges
     }
@@ -124,7 +147,14 @@ impl Ring {
             let racks = racks.get(datacenter.as_str()).map_or(0, BTreeSet::len);
             // A rack is used twice only where there are fewer racks than replicas.
             let repeats = i64::from(*n) - racks as i64;
-            wanted.insert(datacenter, Wanted { left: (*n).min(size), repeats, racks: BTreeSet::new() });
+            wanted.insert(
+                datacenter,
+                Wanted {
+                    left: (*n).min(size),
+                    repeats,
+                    racks: BTreeSet::new(),
+                },
+            );
         }
         let mut hosts = BTreeSet::new();
         let mut left: u32 = wanted.values().map(|wanted| wanted.left).sum();
@@ -132,11 +162,15 @@ impl Ring {
             if left == 0 {
                 break;
             }
-            let Some(host) = self.hosts.get(&id) else { continue };
+            let Some(host) = self.hosts.get(&id) else {
+                continue;
+            };
             if hosts.contains(&id) {
                 continue;
             }
-            let Some(wanted) = wanted.get_mut(host.datacenter.as_str()).filter(|wanted| wanted.left > 0)
+            let Some(wanted) = wanted
+                .get_mut(host.datacenter.as_str())
+                .filter(|wanted| wanted.left > 0)
             else {
                 continue;
             };
@@ -173,18 +207,41 @@ mod tests {
         let host = |(id, datacenter, rack, tokens): &(HostId, &str, &str, &[i128])| {
             let datacenter = (*datacenter).to_owned();
             let rack = (*rack).to_owned();
-            (*id, RingHost { datacenter, rack, tokens: tokens.to_vec() })
+            (
+                *id,
+                RingHost {
+                    datacenter,
+                    rack,
+                    tokens: tokens.to_vec(),
+                },
+            )
         };
-        Ring { hosts: hosts.iter().map(host).collect(), keyspaces: BTreeMap::new() }
+        Ring {
+            hosts: hosts.iter().map(host).collect(),
+            keyspaces: BTreeMap::new(),
+        }
     }
 
     fn shown(ring: &Ring, replication: &Replication) -> Vec<(i128, Vec<HostId>, u64)> {
         let ranges = ring.ranges(replication);
-        ranges.iter().map(|range| (range.first, range.hosts.iter().copied().collect(), range.count)).collect()
+        ranges
+            .iter()
+            .map(|range| {
+                (
+                    range.first,
+                    range.hosts.iter().copied().collect(),
+                    range.count,
+                )
+            })
+            .collect()
     }
 
     fn by(each: &[(&str, u32)]) -> Replication {
-        Replication::ByDatacenter(each.iter().map(|(name, n)| ((*name).to_owned(), *n)).collect())
+        Replication::ByDatacenter(
+            each.iter()
+                .map(|(name, n)| ((*name).to_owned(), *n))
+                .collect(),
+        )
     }
 
     #[test]
@@ -197,18 +254,31 @@ mod tests {
         ]);
         assert_eq!(
             shown(&four, &Replication::Simple(2)),
-            [(0, vec![1, 2], 2), (10, vec![2, 3], 1), (20, vec![3, 4], 1), (30, vec![1, 4], 1)]
+            [
+                (0, vec![1, 2], 2),
+                (10, vec![2, 3], 1),
+                (20, vec![3, 4], 1),
+                (30, vec![1, 4], 1)
+            ]
         );
         // More replicas than hosts: every host.
-        assert_eq!(shown(&four, &Replication::Simple(9)), [(0, vec![1, 2, 3, 4], 5)]);
+        assert_eq!(
+            shown(&four, &Replication::Simple(9)),
+            [(0, vec![1, 2, 3, 4], 5)]
+        );
         assert_eq!(
             shown(&four, &by(&[("a", 2), ("b", 1)])),
-            [(0, vec![1, 2, 4], 3), (10, vec![2, 3, 4], 1), (20, vec![1, 3, 4], 1)]
+            [
+                (0, vec![1, 2, 4], 3),
+                (10, vec![2, 3, 4], 1),
+                (20, vec![1, 3, 4], 1)
+            ]
         );
         assert_eq!(shown(&four, &by(&[("elsewhere", 3)])), [(0, vec![], 5)]);
     }
 
-    /// Racks come first: two neighbours in one rack are not both chosen while another rack has none.
+    /// Racks come first: two neighbours in one rack are not both chosen while another rack has
+    /// none.
     #[test]
     fn across_racks() {
         let four = ring(&[
@@ -224,22 +294,39 @@ mod tests {
         // Three replicas on two racks: one rack has two.
         assert_eq!(
             shown(&four, &by(&[("a", 3)])),
-            [(0, vec![1, 2, 3], 1), (10, vec![2, 3, 4], 1), (20, vec![1, 3, 4], 1), (30, vec![1, 2, 4], 1)]
+            [
+                (0, vec![1, 2, 3], 1),
+                (10, vec![2, 3, 4], 1),
+                (20, vec![1, 3, 4], 1),
+                (30, vec![1, 2, 4], 1)
+            ]
         );
     }
 
     #[test]
     fn as_the_schema_writes_it() {
         let map = |pairs: &[(&str, &str)]| {
-            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+            pairs
+                .iter()
+                .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+                .collect()
         };
         let class = "org.apache.cassandra.locator.NetworkTopologyStrategy";
-        assert_eq!(Replication::read(&map(&[("class", class), ("dc1", "3")])), by(&[("dc1", 3)]));
-        assert_eq!(Replication::read(&map(&[("class", class), ("dc1", "3/1")])), by(&[("dc1", 3)]));
+        assert_eq!(
+            Replication::read(&map(&[("class", class), ("dc1", "3")])),
+            by(&[("dc1", 3)])
+        );
+        assert_eq!(
+            Replication::read(&map(&[("class", class), ("dc1", "3/1")])),
+            by(&[("dc1", 3)])
+        );
         let class = "org.apache.cassandra.locator.SimpleStrategy";
         let simple = map(&[("class", class), ("replication_factor", "2")]);
         assert_eq!(Replication::read(&simple), Replication::Simple(2));
         let class = "org.apache.cassandra.locator.LocalStrategy";
-        assert_eq!(Replication::read(&map(&[("class", class)])), Replication::Unknown(class.to_owned()));
+        assert_eq!(
+            Replication::read(&map(&[("class", class)])),
+            Replication::Unknown(class.to_owned())
+        );
     }
 }

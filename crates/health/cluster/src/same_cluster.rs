@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// Keeps the answers of the cluster that most of them come from. An answer that names no cluster may belong
-/// to any, and is kept.
+/// Keeps the answers of the cluster that most of them come from. An answer that names no cluster
+/// may belong to any, and is kept.
 pub(super) fn of_one_cluster<T>(answers: &mut Vec<T>, cluster: impl Fn(&T) -> &str) {
     let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
     for name in answers.iter().map(&cluster).filter(|name| !name.is_empty()) {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use pointsman_base::RegionId;
 
 /// The standing of a whole group, or of one region in it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Standing {
     /// It can commit, and can afford to lose a voter.
@@ -106,11 +108,12 @@ pub struct Evidence {
     pub leader: Option<String>,
     /// The term (raft), or the timeline (PostgreSQL).
     pub term: Option<u64>,
-    /// How far the slowest voter that answered is behind the leader: log entries, bytes, or (MongoDB)
-    /// microseconds of its oplog.
+    /// How far the slowest voter that answered is behind the leader: log entries, bytes, or
+    /// (MongoDB) microseconds of its oplog.
     pub lag_max: Option<u64>,
-    /// Number of sides: members that answer and hear one another, but not the members of other sides. If
-    /// there are several, each misses what the others write. `None` where the system does not report it.
+    /// Number of sides: members that answer and hear one another, but not the members of other
+    /// sides. If there are several, each misses what the others write. `None` where the system does
+    /// not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sides: Option<u64>,
     /// Parts of a sharded system: queues, partitions, tablets, ranges.
@@ -122,7 +125,8 @@ pub struct Evidence {
     /// Parts that take writes, and would not after one more loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub parts_critical: Option<u64>,
-    /// What each voter reported; empty until requested ([`Memory::member_reports`](super::Memory::member_reports)).
+    /// What each voter reported; empty until requested
+    /// ([`Memory::member_reports`](super::Memory::member_reports)).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub told: Vec<MemberReport>,
 }

@@ -18,10 +18,11 @@ pub struct Round {
     pub linearizable: Option<Linearizable>,
     /// How long the round took.
     pub took: Duration,
-    /// Time from the last answer or refusal to the end of the round, spent waiting for silent members.
+    /// Time from the last answer or refusal to the end of the round, spent waiting for silent
+    /// members.
     pub waited: Duration,
-    /// It began before the previous round ended, so its answers may be older than those of that round. At most two
-    /// rounds run at once.
+    /// It began before the previous round ended, so its answers may be older than those of that
+    /// round. At most two rounds run at once.
     pub overlaps: bool,
 }
 
@@ -47,8 +48,8 @@ pub enum NodeView {
     Answered(Facts),
     /// Nobody listens there: the connection was refused, or reset before any data came.
     Refused(String),
-    /// No answer within the timeout. A stopped process looks like this too: the kernel keeps accepting connections
-    /// for it.
+    /// No answer within the timeout. A stopped process looks like this too: the kernel keeps
+    /// accepting connections for it.
     Silent(String),
     /// It rejects our login, or throttles us: says nothing about its health.
     Denied(String),

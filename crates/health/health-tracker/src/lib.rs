@@ -6,9 +6,9 @@ mod hints;
 mod pools;
 mod probation;
 mod probe_queue;
-mod scopes;
 #[cfg(test)]
 mod proven_loss_tests;
+mod scopes;
 #[cfg(test)]
 mod tests;
 
@@ -16,21 +16,27 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_base::{CheckId, GroupId, Health, IdSet, Mono, Named, Now, PoolId, RegionId, ServiceId};
+use pointsman_base::{
+    CheckId, GroupId, Health, IdSet, Mono, Named, Now, PoolId, RegionId, ServiceId,
+};
 use pointsman_check::{Dates, Finding, Sample, Target, Verdict};
 use pointsman_cluster::{
-    Evidence, Judgement, Linearizable, LinearizableResult, Memory, Round, Standing, WriterClues, judge, lags,
-    reports_lag,
+    Evidence, Judgement, Linearizable, LinearizableResult, Memory, Round, Standing, WriterClues,
+    judge, lags, reports_lag,
 };
-use pointsman_config::{CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, PoolMember, SilentMeans};
+use pointsman_config::{
+    CheckKind, Config, Group, Lag, Layer, LayerChecks, Layers, PoolMember, SilentMeans,
+};
 use pointsman_policy::PoolHealth;
 use pointsman_region::{
-    Assessment, CheckState, Fault, Flip, Known, Loss, ProbeSource, ProbeTargets, RegionState, SelfCheckState,
-    Why, assess, breaks_in, recovers_in,
+    Assessment, CheckState, Fault, Flip, Known, Loss, ProbeSource, ProbeTargets, RegionState,
+    SelfCheckState, Why, assess, breaks_in, recovers_in,
 };
 
 use self::hint_state::Hints;
-pub use self::probation::{CheckFingerprint, Probation, changed_checks, fingerprint as check_fingerprint};
+pub use self::probation::{
+    CheckFingerprint, Probation, changed_checks, fingerprint as check_fingerprint,
+};
 use self::probe_queue::EarlyProbes;
 pub use self::scopes::ScopeStates;
 
@@ -133,11 +139,15 @@ pub enum HealthChange {
 }
 
 impl GroupState {
-    /// Starts from the endpoints under which an earlier process has seen the group work. If they have changed, the new
-    /// ones may be mistyped, so the group starts without history.
+    /// Starts from the endpoints under which an earlier process has seen the group work. If they
+    /// have changed, the new ones may be mistyped, so the group starts without history.
     fn restored(group: &Group, well: Option<Vec<String>>) -> Self {
         if well.is_some_and(|well| well == endpoints(group)) {
-            Self { memory: Memory::well(), kept: true, ..Self::default() }
+            Self {
+                memory: Memory::well(),
+                kept: true,
+                ..Self::default()
+            }
         } else {
             Self::default()
         }
@@ -148,7 +158,8 @@ impl GroupState {
         self.memory.seen_well()
     }
 
-    /// Whether the group is a database whose writer could not commit, and has not been seen to commit since.
+    /// Whether the group is a database whose writer could not commit, and has not been seen to
+    /// commit since.
     pub fn has_stuck_writer(&self) -> bool {
         self.memory.has_stuck_writer()
     }
@@ -160,14 +171,16 @@ impl GroupState {
 
     /// The endpoints under which the group was seen to work, if the store does not have them yet.
     pub fn take_working_endpoints(&mut self, group: &Group) -> Option<Vec<String>> {
-        let news = self.memory.seen_well() && !std::mem::replace(&mut self.kept, self.memory.seen_well());
+        let news =
+            self.memory.seen_well() && !std::mem::replace(&mut self.kept, self.memory.seen_well());
         news.then(|| endpoints(group))
     }
 
-    /// Records the newest quorum probe. Members are probed in rotation, and not all can prove a quorum, so an
-    /// inconclusive result counts only after a whole rotation without a proof.
+    /// Records the newest quorum probe. Members are probed in rotation, and not all can prove a
+    /// quorum, so an inconclusive result counts only after a whole rotation without a proof.
     fn proven(&mut self, newest: Option<&Linearizable>, turn: Duration, now: Mono) {
-        let says = |proof: &Linearizable| !matches!(proof.result, LinearizableResult::Unmeasured(_));
+        let says =
+            |proof: &Linearizable| !matches!(proof.result, LinearizableResult::Unmeasured(_));
         let stands = |known: &Linearizable| says(known) && now.since(known.at) <= turn;
         if newest.is_none_or(says) || !self.proof.as_ref().is_some_and(stands) {
             self.proof = newest.cloned();
@@ -178,26 +191,50 @@ impl GroupState {
     fn renumbered(&self, id: impl Fn(RegionId) -> Option<RegionId>) -> Self {
         let judgement = self.judgement.as_ref().map(|(judgement, at)| {
             let regions = judgement.regions.iter();
-            let regions = regions.filter_map(|(region, standing)| Some((id(*region)?, standing.clone())));
-            (Judgement { regions: regions.collect(), ..judgement.clone() }, *at)
+            let regions =
+                regions.filter_map(|(region, standing)| Some((id(*region)?, standing.clone())));
+            (
+                Judgement {
+                    regions: regions.collect(),
+                    ..judgement.clone()
+                },
+                *at,
+            )
         });
-        let lags = self.lags.iter().filter_map(|(region, lag)| Some((id(*region)?, *lag))).collect();
-        Self { memory: self.memory.renumbered(id), judgement, lags, ..self.clone() }
+        let lags = self
+            .lags
+            .iter()
+            .filter_map(|(region, lag)| Some((id(*region)?, *lag)))
+            .collect();
+        Self {
+            memory: self.memory.renumbered(id),
+            judgement,
+            lags,
+            ..self.clone()
+        }
     }
 }
 
 fn has_quorum_probe(config: &Config, group: &Group) -> bool {
-    config.clusters[group.cluster].kind.profile().linearizable_timeout.is_some()
+    config.clusters[group.cluster]
+        .kind
+        .profile()
+        .linearizable_timeout
+        .is_some()
 }
 
 fn endpoints(group: &Group) -> Vec<String> {
-    group.members.iter().map(|member| member.endpoint.to_string()).collect()
+    group
+        .members
+        .iter()
+        .map(|member| member.endpoint.to_string())
+        .collect()
 }
 
 impl HealthTracker {
-    /// The state before the first result. The closures give what an earlier process knew: `known` the health of
-    /// regions, `placed` that of services' places in them (by `place_name`), `well` the endpoints under which groups
-    /// were seen to work.
+    /// The state before the first result. The closures give what an earlier process knew: `known`
+    /// the health of regions, `placed` that of services' places in them (by `place_name`), `well`
+    /// the endpoints under which groups were seen to work.
     pub fn new(
         config: &Config,
         mut known: impl FnMut(&str) -> Option<Known>,
@@ -205,7 +242,9 @@ impl HealthTracker {
         mut placed: impl FnMut(&str) -> Option<Known>,
     ) -> Self {
         let mut senses = Self {
-            self_check: SelfCheckState::new(ProbeTargets::of(config), |region| config.regions.name(region)),
+            self_check: SelfCheckState::new(ProbeTargets::of(config), |region| {
+                config.regions.name(region)
+            }),
             dates: Dates::default(),
             scopes: ScopeStates::new(config, |key| {
                 known(key).map_or_else(RegionState::default, RegionState::restored)
@@ -225,19 +264,25 @@ impl HealthTracker {
                     .map_or_else(RegionState::default, RegionState::restored)
             }),
             checks: config.checks.map(|_, check| CheckState::new(check)),
-            groups: config.groups.map(|id, group| GroupState::restored(group, well(config.groups.name(id)))),
+            groups: config
+                .groups
+                .map(|id, group| GroupState::restored(group, well(config.groups.name(id)))),
             regions: config.regions.map(|id, _| {
-                known(config.regions.name(id)).map_or_else(RegionState::default, RegionState::restored)
+                known(config.regions.name(id))
+                    .map_or_else(RegionState::default, RegionState::restored)
             }),
         };
         senses.presume(config);
         senses
     }
 
-    /// Checks that have not been measured yet start with the verdict that fits the region's known health, so that one
-    /// lost packet after a restart counts no more than before it.
+    /// Checks that have not been measured yet start with the verdict that fits the region's known
+    /// health, so that one lost packet after a restart counts no more than before it.
     fn presume(&mut self, config: &Config) {
-        let regions = config.regions.iter().map(|(id, region)| (self.regions[id].known(), &region.layers));
+        let regions = config
+            .regions
+            .iter()
+            .map(|(id, region)| (self.regions[id].known(), &region.layers));
         let places = self.places.iter().filter_map(|((service, region), state)| {
             Some((state.known(), config.services[*service].layers.get(region)?))
         });
@@ -261,26 +306,33 @@ impl HealthTracker {
         self.resume_losses(config);
     }
 
-    /// Passes the losses that checks remember to the groups that start without a history: after a restart, or because
-    /// a reload has changed their members.
+    /// Passes the losses that checks remember to the groups that start without a history: after a
+    /// restart, or because a reload has changed their members.
     fn resume_losses(&mut self, config: &Config) {
         for (check, spec) in config.checks.iter() {
-            let (CheckKind::Cluster(cluster), Some(region)) = (&spec.kind, spec.region) else { continue };
+            let (CheckKind::Cluster(cluster), Some(region)) = (&spec.kind, spec.region) else {
+                continue;
+            };
             if !self.checks[check].window().has_failed() {
                 continue;
             }
             for id in &config.clusters[*cluster].groups {
                 let group = &config.groups[*id];
                 let state = &mut self.groups[*id];
-                if state.judgement.is_none() && group.members.iter().any(|member| member.region == region) {
-                    state.memory.resume_loss(region, self.checks[check].loss_proofs());
+                if state.judgement.is_none()
+                    && group.members.iter().any(|member| member.region == region)
+                {
+                    state
+                        .memory
+                        .resume_loss(region, self.checks[check].loss_proofs());
                 }
             }
         }
     }
 
-    /// Applies a new configuration. Checks, groups and regions with the same name keep their state. `known` and
-    /// `placed`: the stored health of regions and places that the old configuration did not have.
+    /// Applies a new configuration. Checks, groups and regions with the same name keep their state.
+    /// `known` and `placed`: the stored health of regions and places that the old configuration did
+    /// not have.
     pub fn reconfigured(
         &self,
         old: &Config,
@@ -289,20 +341,24 @@ impl HealthTracker {
         mut placed: impl FnMut(&str) -> Option<Known>,
     ) -> Self {
         let same_target = |id: CheckId, name: &str| {
-            old.checks.id(name).filter(|before| match (&old.checks[*before].kind, &new.checks[id].kind) {
-                // The cluster may have another id now.
-                (CheckKind::Cluster(before), CheckKind::Cluster(now)) => {
-                    old.clusters.name(*before) == new.clusters.name(*now)
+            old.checks.id(name).filter(|before| {
+                match (&old.checks[*before].kind, &new.checks[id].kind) {
+                    // The cluster may have another id now.
+                    (CheckKind::Cluster(before), CheckKind::Cluster(now)) => {
+                        old.clusters.name(*before) == new.clusters.name(*now)
+                    }
+                    (before, now) => format!("{before:?}") == format!("{now:?}"),
                 }
-                (before, now) => format!("{before:?}") == format!("{now:?}"),
             })
         };
         let region = |before: RegionId| new.regions.id(old.regions.name(before));
         let mut senses = Self {
-            checks: new.checks.map(|id, check| match same_target(id, new.checks.name(id)) {
-                Some(before) => self.checks[before].clone().rescheduled(&check.schedule),
-                None => CheckState::new(check),
-            }),
+            checks: new
+                .checks
+                .map(|id, check| match same_target(id, new.checks.name(id)) {
+                    Some(before) => self.checks[before].clone().rescheduled(&check.schedule),
+                    None => CheckState::new(check),
+                }),
             groups: new.groups.map(|id, group| {
                 let before = old.groups.id(new.groups.name(id));
                 let same = before.filter(|before| {
@@ -311,7 +367,9 @@ impl HealthTracker {
                     let lost_probe = has_quorum_probe(old, before) && !has_quorum_probe(new, group);
                     endpoints(before) == endpoints(group) && !lost_probe
                 });
-                same.map_or_else(GroupState::default, |before| self.groups[before].renumbered(region))
+                same.map_or_else(GroupState::default, |before| {
+                    self.groups[before].renumbered(region)
+                })
             }),
             regions: new.regions.map(|id, _| {
                 let name = new.regions.name(id);
@@ -320,14 +378,18 @@ impl HealthTracker {
                     None => known(name).map_or_else(RegionState::default, RegionState::restored),
                 }
             }),
-            self_check: SelfCheckState::new(ProbeTargets::of(new), |region| new.regions.name(region))
-                .resumed(&self.self_check, |source| match source {
-                    ProbeSource::Check(id) => same_target(id, new.checks.name(id)).map(ProbeSource::Check),
-                    ProbeSource::Voters(group, region) => Some(ProbeSource::Voters(
-                        old.groups.id(new.groups.name(group))?,
-                        old.regions.id(new.regions.name(region))?,
-                    )),
-                }),
+            self_check: SelfCheckState::new(ProbeTargets::of(new), |region| {
+                new.regions.name(region)
+            })
+            .resumed(&self.self_check, |source| match source {
+                ProbeSource::Check(id) => {
+                    same_target(id, new.checks.name(id)).map(ProbeSource::Check)
+                }
+                ProbeSource::Voters(group, region) => Some(ProbeSource::Voters(
+                    old.groups.id(new.groups.name(group))?,
+                    old.regions.id(new.regions.name(region))?,
+                )),
+            }),
             dates: self.dates.clone(),
             scopes: ScopeStates::new(new, |key| match old.read_health_key(key) {
                 Some((scope, region)) => self.state_in(scope, region).clone(),
@@ -344,8 +406,10 @@ impl HealthTracker {
             probation: Probation::default(),
             spans: new.regions.map(|_, _| Duration::MAX),
             places: places(new, |service, region| {
-                let before =
-                    old.services.id(new.services.name(service)).zip(old.regions.id(new.regions.name(region)));
+                let before = old
+                    .services
+                    .id(new.services.name(service))
+                    .zip(old.regions.id(new.regions.name(region)));
                 match before.and_then(|before| self.places.get(&before)) {
                     Some(before) => before.clone(),
                     None => placed(&place_name(new, service, region))
@@ -359,18 +423,26 @@ impl HealthTracker {
         senses
     }
 
-    /// Records the result of one probe. A failure that may be caused by this site's own network is pending until
-    /// [`Self::settle`] decides whether it counts.
+    /// Records the result of one probe. A failure that may be caused by this site's own network is
+    /// pending until [`Self::settle`] decides whether it counts.
     pub fn sample(&mut self, sample: &Sample, now: Now) -> Option<HealthChange> {
         self.dates.observe(now);
         let check = sample.check;
         let fails_by_date = sample.dated && matches!(sample.finding, Finding::Fail(_));
-        let doubt = if fails_by_date { self.dates.doubt() } else { None };
+        let doubt = if fails_by_date {
+            self.dates.doubt()
+        } else {
+            None
+        };
         let undated = doubt.map(|why| {
             let description = format!("{}; {why}", sample.finding.describe());
-            Sample { finding: Finding::Unknown(description), ..sample.clone() }
+            Sample {
+                finding: Finding::Unknown(description),
+                ..sample.clone()
+            }
         });
-        // An anchor has answered even if its certificate fails, as long as only our own clock is to blame.
+        // An anchor has answered even if its certificate fails, as long as only our own clock is to
+        // blame.
         let passes = matches!(sample.finding, Finding::Pass(_)) || undated.is_some();
         let sample = undated.map_or(Cow::Borrowed(sample), Cow::Owned);
         let settled = is_settled(&self.checks[check], self.self_check.blind().is_some());
@@ -399,7 +471,10 @@ impl HealthTracker {
             self.revision += 1;
         }
         if let Some(gap) = check.again_in() {
-            self.again.want(Target::Check(sample.check), self.hints.retry(sample.check, at + gap));
+            self.again.want(
+                Target::Check(sample.check),
+                self.hints.retry(sample.check, at + gap),
+            );
         } else if check.verdict() == Verdict::Fail
             && let Some(next) = self.hints.recovery_probe(sample.check, at)
         {
@@ -411,13 +486,14 @@ impl HealthTracker {
         }
     }
 
-    /// Whether a result since the last assessment may change what was decided. Otherwise it can wait for the next
-    /// tick, since thousands of checks that pass as before change nothing.
+    /// Whether a result since the last assessment may change what was decided. Otherwise it can
+    /// wait for the next tick, since thousands of checks that pass as before change nothing.
     pub fn has_news(&self) -> bool {
         self.news
     }
 
-    /// Stays the same while results only confirm what is known of checks and places, until the next reload.
+    /// Stays the same while results only confirm what is known of checks and places, until the next
+    /// reload.
     pub fn revision(&self) -> u64 {
         self.revision
     }
@@ -427,8 +503,8 @@ impl HealthTracker {
         (from != to).then_some(HealthChange::Verdict { check, from, to })
     }
 
-    /// Decides whether this site is blind, and which of the pending failures count by now. Returns whether its
-    /// blindness has changed, and what else has.
+    /// Decides whether this site is blind, and which of the pending failures count by now. Returns
+    /// whether its blindness has changed, and what else has.
     pub fn settle(&mut self, now: Mono) -> (bool, Vec<HealthChange>) {
         let turned = self.self_check.update_blindness(now);
         if turned {
@@ -447,7 +523,8 @@ impl HealthTracker {
             changes.extend(self.change(check, from));
         }
         let blind = self.self_check.blind().is_some();
-        self.self_check.await_answers(|check| is_settled(&self.checks[check], blind));
+        self.self_check
+            .await_answers(|check| is_settled(&self.checks[check], blind));
         (turned, changes)
     }
 
@@ -456,17 +533,19 @@ impl HealthTracker {
         self.self_check.pending().map(|(_, pending)| pending).sum()
     }
 
-    /// Whether this site itself may be cut off: a target has timed out twice in a row, and it is not yet known whether
-    /// that counts. An already failed check outside this region is ignored, because it may never respond again.
+    /// Whether this site itself may be cut off: a target has timed out twice in a row, and it is
+    /// not yet known whether that counts. An already failed check outside this region is ignored,
+    /// because it may never respond again.
     pub fn may_be_cut_off(&self, region: RegionId) -> bool {
         self.self_check.pending().any(|(check, pending)| {
-            let counts = self.owners[check] == Some(region) || self.checks[check].verdict() != Verdict::Fail;
+            let counts =
+                self.owners[check] == Some(region) || self.checks[check].verdict() != Verdict::Fail;
             counts && pending > 1
         })
     }
 
-    /// Processes one round of a group: judges the group, then hands each region's standing to the checks of that
-    /// cluster.
+    /// Processes one round of a group: judges the group, then hands each region's standing to the
+    /// checks of that cluster.
     pub fn round(
         &mut self,
         config: &Config,
@@ -480,21 +559,37 @@ impl HealthTracker {
         let state = &mut self.groups[round.group];
         let doubt = self.self_check.round(group, round, now.mono);
         // A group that asks for itself would otherwise be probed without a pause.
-        let is_own =
-            |source: &ProbeSource| matches!(source, ProbeSource::Voters(of, _) if *of == round.group);
+        let is_own = |source: &ProbeSource| matches!(source, ProbeSource::Voters(of, _) if *of == round.group);
         let (own, others) = doubt.ask.into_iter().partition(is_own);
-        self.again.ask(own, now.mono.max(now.mono - round.took + cluster.schedule.falling()));
+        self.again.ask(
+            own,
+            now.mono
+                .max(now.mono - round.took + cluster.schedule.falling()),
+        );
         self.again.ask(others, now.mono);
-        let silent_means =
-            if doubt.silence { SilentMeans::Unknown } else { cluster.silent_means.unwrap_or_default() };
-        state.memory.inform(WriterClues { is_doubtful: clues.is_doubtful || doubt.silence, ..clues });
+        let silent_means = if doubt.silence {
+            SilentMeans::Unknown
+        } else {
+            cluster.silent_means.unwrap_or_default()
+        };
+        state.memory.inform(WriterClues {
+            is_doubtful: clues.is_doubtful || doubt.silence,
+            ..clues
+        });
         let mut judgement = judge(cluster, group, round, &mut state.memory, now.mono);
         if let Some(why) = doubt.why {
             hold_back(&mut judgement, why);
         }
-        let from = state.judgement.as_ref().map(|(judgement, _)| judgement.verdict);
+        let from = state
+            .judgement
+            .as_ref()
+            .map(|(judgement, _)| judgement.verdict);
         if from != Some(judgement.verdict) {
-            changes.push(HealthChange::Standing { group: round.group, from, to: judgement.verdict });
+            changes.push(HealthChange::Standing {
+                group: round.group,
+                from,
+                to: judgement.verdict,
+            });
         }
         state.lags = lags(cluster, group, round);
         state.proven(
@@ -513,11 +608,13 @@ impl HealthTracker {
         } else {
             state.unknown_since.get_or_insert(now.mono);
         }
-        // If a group across regions is lost as a whole, no single region is to blame. It is not lost as long as it
-        // works in some region, which can take over. If one region is lost and nothing is known of the others, that
-        // may be part of such a loss.
+        // If a group across regions is lost as a whole, no single region is to blame. It is not
+        // lost as long as it works in some region, which can take over. If one region is lost and
+        // nothing is known of the others, that may be part of such a loss.
         let lost = match judgement.verdict {
-            Standing::NoQuorum | Standing::ReadOnly | Standing::SplitBrain | Standing::Unknown => true,
+            Standing::NoQuorum | Standing::ReadOnly | Standing::SplitBrain | Standing::Unknown => {
+                true
+            }
             Standing::Unreachable => silent_means == SilentMeans::NoQuorum,
             _ => false,
         };
@@ -536,12 +633,10 @@ impl HealthTracker {
             if group.inside.is_some_and(|inside| inside != region) {
                 continue;
             }
-            let (standing, reason) = judgement
-                .regions
-                .get(&region)
-                .map_or((judgement.verdict, judgement.reason.as_str()), |(standing, reason)| {
-                    (*standing, reason.as_str())
-                });
+            let (standing, reason) = judgement.regions.get(&region).map_or(
+                (judgement.verdict, judgement.reason.as_str()),
+                |(standing, reason)| (*standing, reason.as_str()),
+            );
             let bounded = spec.layer == Layer::Replication && reports_lag(group, round, region);
             let lag = if bounded { cluster.lag } else { None };
             let lag = lag.map(|bound| (bound, self.groups[round.group].lags.get(&region).copied()));
@@ -571,13 +666,18 @@ impl HealthTracker {
         let group = &config.groups[id];
         let (judgement, at) = state.judgement.as_ref()?;
         let cluster = &config.clusters[group.cluster];
-        let told =
-            state.round.as_ref().map(|round| state.memory.member_reports(cluster, group, round, at.mono));
-        Some(Evidence { told: told.unwrap_or_default(), ..judgement.evidence.clone() })
+        let told = state
+            .round
+            .as_ref()
+            .map(|round| state.memory.member_reports(cluster, group, round, at.mono));
+        Some(Evidence {
+            told: told.unwrap_or_default(),
+            ..judgement.evidence.clone()
+        })
     }
 
-    /// Assesses every region with new results, and the services that have layers of their own there. Returns the
-    /// changes.
+    /// Assesses every region with new results, and the services that have layers of their own
+    /// there. Returns the changes.
     pub fn turns(&mut self, config: &Config, now: Now) -> Turns {
         let stale = std::mem::take(&mut self.stale);
         let sampled = std::mem::take(&mut self.sampled);
@@ -590,16 +690,32 @@ impl HealthTracker {
         let blinded = self.blinded();
         for region in stale.iter() {
             let layers = &config.regions[region].layers;
-            let assessment = blinded.clone().unwrap_or_else(|| assess(layers, &self.checks));
-            turns.regions.extend(self.regions[region].take(region, assessment, now));
+            let assessment = blinded
+                .clone()
+                .unwrap_or_else(|| assess(layers, &self.checks));
+            turns
+                .regions
+                .extend(self.regions[region].take(region, assessment, now));
             self.spans[region] = self.turns_in(layers, &self.regions[region]);
         }
-        for ((service, region), state) in self.places.iter_mut().filter(|(it, _)| stale.contains(it.1)) {
-            let Some(layers) = config.services[*service].layers.get(region) else { continue };
+        for ((service, region), state) in self
+            .places
+            .iter_mut()
+            .filter(|(it, _)| stale.contains(it.1))
+        {
+            let Some(layers) = config.services[*service].layers.get(region) else {
+                continue;
+            };
             if !state.measured() || has_any(layers, &sampled) {
                 let before = (state.health(), state.measured());
-                let assessment = blinded.clone().unwrap_or_else(|| assess(layers, &self.checks));
-                turns.places.extend(state.take(*region, assessment, now).map(|turn| (*service, turn)));
+                let assessment = blinded
+                    .clone()
+                    .unwrap_or_else(|| assess(layers, &self.checks));
+                turns.places.extend(
+                    state
+                        .take(*region, assessment, now)
+                        .map(|turn| (*service, turn)),
+                );
                 self.revision += u64::from(before != (state.health(), state.measured()));
             }
         }
@@ -610,46 +726,75 @@ impl HealthTracker {
     fn blinded(&self) -> Option<Assessment> {
         let blind = self.self_check.blind()?;
         let description = format!("this site is blind: {}", blind.description);
-        Some(Assessment { health: Health::Unknown, why: Why { description, ..Why::default() } })
+        Some(Assessment {
+            health: Health::Unknown,
+            why: Why {
+                description,
+                ..Why::default()
+            },
+        })
     }
 
     /// How a region's layers, or a service's own layers there, fail.
     pub fn fault(&self, layers: &Layers) -> Fault {
         let fault = Fault::of(layers, &self.checks);
-        if self.self_check.blind().is_some() { fault.max(Fault::Unclear) } else { fault }
+        if self.self_check.blind().is_some() {
+            fault.max(Fault::Unclear)
+        } else {
+            fault
+        }
     }
 
     /// How long a check could not be measured, or its group could not prove a quorum, and why.
-    pub fn unmeasured(&self, config: &Config, check: CheckId, now: Mono) -> Option<(Duration, String)> {
+    pub fn unmeasured(
+        &self,
+        config: &Config,
+        check: CheckId,
+        now: Mono,
+    ) -> Option<(Duration, String)> {
         let window = self.checks[check].window();
         if let Some(span) = window.unknown_for(now) {
             return Some((span, window.newest().to_owned()));
         }
-        let CheckKind::Cluster(cluster) = config.checks[check].kind else { return None };
+        let CheckKind::Cluster(cluster) = config.checks[check].kind else {
+            return None;
+        };
         let region = config.checks[check].region;
         let groups = config.clusters[cluster].groups.iter();
-        let own =
-            groups.filter(|group| config.groups[**group].inside.is_none_or(|inside| region == Some(inside)));
+        let own = groups.filter(|group| {
+            config.groups[**group]
+                .inside
+                .is_none_or(|inside| region == Some(inside))
+        });
         let unproven = own.filter_map(|group| {
-            let GroupState { proof, unproven_since, .. } = &self.groups[*group];
-            let LinearizableResult::Unmeasured(why) = &proof.as_ref()?.result else { return None };
+            let GroupState {
+                proof,
+                unproven_since,
+                ..
+            } = &self.groups[*group];
+            let LinearizableResult::Unmeasured(why) = &proof.as_ref()?.result else {
+                return None;
+            };
             Some((now.since((*unproven_since)?), format!("{NO_PROOF}: {why}")))
         });
         unproven.max()
     }
 
-    /// Whether every check and every group has brought at least one result, so that the first round is over.
+    /// Whether every check and every group has brought at least one result, so that the first round
+    /// is over.
     pub fn first_round_over(&self) -> bool {
         self.checks.values().all(|check| check.window().seen())
             && self.groups.values().all(|group| group.judgement.is_some())
     }
 
-    /// The shortest time in which a region's health could change, if every coming result contradicted it.
+    /// The shortest time in which a region's health could change, if every coming result
+    /// contradicted it.
     pub fn could_change_in(&self, region: RegionId) -> Duration {
         self.spans[region]
     }
 
-    /// Like [`Self::could_change_in`], for a service's own layers in a region; `None` if it has none there.
+    /// Like [`Self::could_change_in`], for a service's own layers in a region; `None` if it has
+    /// none there.
     pub fn place_could_change_in(
         &self,
         config: &Config,
@@ -664,10 +809,16 @@ impl HealthTracker {
         let verdict = |check: CheckId| self.checks[check].verdict();
         let span = |check: CheckId| self.checks[check].window().could_change_in();
         if state.known_health().is_none_or(|health| !health.is_bad()) {
-            // While the region serves, any layer can break it; otherwise all its broken layers must pass again.
-            layers.values().map(|layer| breaks_in(layer, verdict, span)).min()
+            // While the region serves, any layer can break it; otherwise all its broken layers must
+            // pass again.
+            layers
+                .values()
+                .map(|layer| breaks_in(layer, verdict, span))
+                .min()
         } else {
-            let recovery_times = layers.values().map(|layer| recovers_in(layer, verdict, span));
+            let recovery_times = layers
+                .values()
+                .map(|layer| recovers_in(layer, verdict, span));
             recovery_times.filter(|span| !span.is_zero()).max()
         }
         .unwrap_or(Duration::MAX)
@@ -675,11 +826,14 @@ impl HealthTracker {
 }
 
 fn has_any(layers: &Layers, checks: &IdSet<CheckId>) -> bool {
-    layers.values().flat_map(|it| &it.checks).any(|id| checks.contains(*id))
+    layers
+        .values()
+        .flat_map(|it| &it.checks)
+        .any(|id| checks.contains(*id))
 }
 
-/// Whether another doubtful failure of a check changes nothing: the check is known to fail, or counts as not
-/// measured as long as the site is blind.
+/// Whether another doubtful failure of a check changes nothing: the check is known to fail, or
+/// counts as not measured as long as the site is blind.
 fn is_settled(check: &CheckState, blind: bool) -> bool {
     if blind {
         check.verdict() == Verdict::Unknown
@@ -691,10 +845,16 @@ fn is_settled(check: &CheckState, blind: bool) -> bool {
 /// Treats a loss as unknown if it may be caused by the network path and not by the group.
 fn hold_back(judgement: &mut Judgement, why: &str) {
     let all = std::iter::once((&mut judgement.verdict, &mut judgement.reason));
-    for (standing, reason) in
-        all.chain(judgement.regions.values_mut().map(|(standing, reason)| (standing, reason)))
-    {
-        if matches!(standing, Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain) {
+    for (standing, reason) in all.chain(
+        judgement
+            .regions
+            .values_mut()
+            .map(|(standing, reason)| (standing, reason)),
+    ) {
+        if matches!(
+            standing,
+            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain
+        ) {
             *standing = Standing::Unknown;
             reason.push_str("; ");
             reason.push_str(why);
@@ -708,11 +868,18 @@ fn places(
     mut state: impl FnMut(ServiceId, RegionId) -> RegionState,
 ) -> BTreeMap<(ServiceId, RegionId), RegionState> {
     let services = config.services.iter();
-    let places = services.flat_map(|(id, service)| service.layers.keys().map(move |region| (id, *region)));
-    places.map(|(service, region)| ((service, region), state(service, region))).collect()
+    let places =
+        services.flat_map(|(id, service)| service.layers.keys().map(move |region| (id, *region)));
+    places
+        .map(|(service, region)| ((service, region), state(service, region)))
+        .collect()
 }
 
 /// The name under which a service's place in a region is stored.
 pub fn place_name(config: &Config, service: ServiceId, region: RegionId) -> String {
-    format!("{}/{}", config.services.name(service), config.regions.name(region))
+    format!(
+        "{}/{}",
+        config.services.name(service),
+        config.regions.name(region)
+    )
 }

@@ -1,7 +1,8 @@
-//! Tracks the checks that are new or changed until they have passed. Before that, a failure may be a typing error.
+//! Tracks the checks that are new or changed until they have passed. Before that, a failure may be
+//! a typing error.
 //!
-//! Only changes are recorded, and they are found by comparing two configurations in one process. So an upgrade changes
-//! no check, although fingerprints may differ between releases.
+//! Only changes are recorded, and they are found by comparing two configurations in one process. So
+//! an upgrade changes no check, although fingerprints may differ between releases.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -35,19 +36,30 @@ impl Probation {
     pub const KEY: &str = "probation";
 }
 
-/// The checks that decide the health of a region or a scope, and that `old` lacks or has in another form.
+/// The checks that decide the health of a region or a scope, and that `old` lacks or has in another
+/// form.
 pub fn changed_checks(old: &Config, new: &Config) -> BTreeSet<CheckId> {
-    if new.workflows.iter().all(|workflow| workflow.when.is_empty()) {
+    if new
+        .workflows
+        .iter()
+        .all(|workflow| workflow.when.is_empty())
+    {
         return BTreeSet::new();
     }
     let before: BTreeSet<_> = deciding(old).map(|id| fingerprint(old, id)).collect();
-    deciding(new).filter(|id| !before.contains(&fingerprint(new, *id))).collect()
+    deciding(new)
+        .filter(|id| !before.contains(&fingerprint(new, *id)))
+        .collect()
 }
 
 fn deciding(config: &Config) -> impl Iterator<Item = CheckId> {
     let scopes = config.scopes.all.ids().map(Some).chain([None]);
-    let layers =
-        scopes.flat_map(|scope| config.regions.ids().flat_map(move |id| config.layers_in(scope, id)));
+    let layers = scopes.flat_map(|scope| {
+        config
+            .regions
+            .ids()
+            .flat_map(move |id| config.layers_in(scope, id))
+    });
     BTreeSet::from_iter(layers.flat_map(|(_, it)| it.deciding())).into_iter()
 }
 
@@ -56,7 +68,10 @@ pub fn fingerprint(config: &Config, id: CheckId) -> CheckFingerprint {
     let check = &config.checks[id];
     let target: String = match &check.kind {
         CheckKind::Cluster(cluster) => {
-            let members = config.clusters[*cluster].groups.iter().flat_map(|id| &config.groups[*id].members);
+            let members = config.clusters[*cluster]
+                .groups
+                .iter()
+                .flat_map(|id| &config.groups[*id].members);
             let own = members.filter(|member| Some(member.region) == check.region);
             own.map(|member| member.endpoint.to_string()).collect()
         }
@@ -67,13 +82,25 @@ pub fn fingerprint(config: &Config, id: CheckId) -> CheckFingerprint {
 }
 
 impl HealthTracker {
-    /// Puts the `changed` checks on probation, and those that have not passed since an earlier change.
-    pub fn begin_probation(&mut self, config: &Config, earlier: &Probation, changed: &BTreeSet<CheckId>) {
-        self.probation = Probation { unproven: BTreeMap::new(), ..earlier.clone() };
+    /// Puts the `changed` checks on probation, and those that have not passed since an earlier
+    /// change.
+    pub fn begin_probation(
+        &mut self,
+        config: &Config,
+        earlier: &Probation,
+        changed: &BTreeSet<CheckId>,
+    ) {
+        self.probation = Probation {
+            unproven: BTreeMap::new(),
+            ..earlier.clone()
+        };
         if !earlier.first_passes.is_empty() {
-            // A check that returns to the configuration later must pass again, because its target may be gone by then.
+            // A check that returns to the configuration later must pass again, because its target
+            // may be gone by then.
             let present: BTreeSet<_> = deciding(config).map(|id| fingerprint(config, id)).collect();
-            self.probation.first_passes.retain(|it| present.contains(it));
+            self.probation
+                .first_passes
+                .retain(|it| present.contains(it));
             self.probation.is_unsaved |= self.probation.first_passes != earlier.first_passes;
         }
         if earlier.unproven.is_empty() && changed.is_empty() {
@@ -88,7 +115,8 @@ impl HealthTracker {
                 || earlier.unproven.contains_key(&name)
                 || fingerprints.contains(&fingerprint);
             if is_unproven && self.checks[id].verdict() == Verdict::Pass {
-                // A cluster's check keeps its state when its servers change, and that verdict is about the old servers.
+                // A cluster's check keeps its state when its servers change, and that verdict is
+                // about the old servers.
                 self.checks[id] = CheckState::new(&config.checks[id]);
             }
             self.checks[id].set_unproven(is_unproven);
@@ -99,14 +127,21 @@ impl HealthTracker {
         self.probation.is_unsaved = true;
     }
 
-    /// Ends the probation of the checks that have passed here or elsewhere. Returns the state if it must be stored.
+    /// Ends the probation of the checks that have passed here or elsewhere. Returns the state if it
+    /// must be stored.
     pub fn review_probation(
         &mut self,
         has_passed_elsewhere: &dyn Fn(CheckFingerprint) -> bool,
     ) -> Option<&Probation> {
-        let Probation { unproven, first_passes, is_unsaved } = &mut self.probation;
+        let Probation {
+            unproven,
+            first_passes,
+            is_unsaved,
+        } = &mut self.probation;
         unproven.retain(|name, fingerprint| {
-            let Some(id) = self.checks.id(name) else { return false };
+            let Some(id) = self.checks.id(name) else {
+                return false;
+            };
             if self.checks[id].verdict() != Verdict::Pass && !has_passed_elsewhere(*fingerprint) {
                 return true;
             }

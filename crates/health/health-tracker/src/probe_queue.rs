@@ -26,7 +26,8 @@ impl EarlyProbes {
         *known = (at.min(known.0), cause.min(known.1));
     }
 
-    /// Schedules probes of these targets now. Their results decide what a doubtful result of another target means.
+    /// Schedules probes of these targets now. Their results decide what a doubtful result of
+    /// another target means.
     pub(super) fn ask(&mut self, sources: Vec<ProbeSource>, now: Mono) {
         for source in sources {
             let target = match source {

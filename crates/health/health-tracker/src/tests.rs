@@ -7,15 +7,28 @@ use super::*;
 fn config() -> Config {
     use pointsman_config::{Environment, parse};
     let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
-        defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\nregions:\n  \
-        eu: {layers: {reach: [{tcp: {address: 'a:1', rise: 2}}, {tcp: {address: 'a:2', fall: 3}}]}}\n  \
-        us: {layers: {reach: {any: [{tcp: {address: 'b:1'}}, {tcp: {address: 'b:2', fall: 1}}]}}}\n";
-    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    parse(&pointsman_base::SourceText::new("c.yaml", text.to_owned()), &around).expect("it is in order").0
+         defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\nregions:\n  \
+         eu: {layers: {reach: [{tcp: {address: 'a:1', rise: 2}}, {tcp: {address: 'a:2', fall: \
+         3}}]}}\n  \
+         us: {layers: {reach: {any: [{tcp: {address: 'b:1'}}, {tcp: {address: 'b:2', fall: \
+         1}}]}}}\n";
+    let around = Environment {
+        directory: "/".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    parse(
+        &pointsman_base::SourceText::new("c.yaml", text.to_owned()),
+        &around,
+    )
+    .expect("it is in order")
+    .0
 }
 
-/// Skipping the assessment after unremarkable results, and for regions without new results, gives the same health as
-/// assessing all regions after each result.
+/// Skipping the assessment after unremarkable results, and for regions without new results, gives
+/// the same health as assessing all regions after each result.
 #[test]
 fn skipped_assessments_change_nothing() {
     let config = config();
@@ -24,7 +37,10 @@ fn skipped_assessments_change_nothing() {
     let mut loud = 0;
     for _ in 0..200 {
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
-        let mut now = Now { mono: Mono::default(), wall: pointsman_base::Timestamp::UNIX_EPOCH };
+        let mut now = Now {
+            mono: Mono::default(),
+            wall: pointsman_base::Timestamp::UNIX_EPOCH,
+        };
         for _ in 0..100 {
             let check = CheckId(rng.u32(0..4));
             let description = rng.u32(..).to_string();
@@ -39,12 +55,25 @@ fn skipped_assessments_change_nothing() {
             let took = Duration::from_millis(1);
             // What time alone decides is decided at the next tick.
             senses.settle(now.mono);
-            senses.sample(&Sample { check, finding, heard, dated: false, replied: false, took }, now);
+            senses.sample(
+                &Sample {
+                    check,
+                    finding,
+                    heard,
+                    dated: false,
+                    replied: false,
+                    took,
+                },
+                now,
+            );
             if !senses.has_news() {
                 quiet += 1;
                 let mut eager = senses.clone();
                 eager.stale = config.regions.ids().collect();
-                assert!(eager.settle(now.mono) == (false, Vec::new()), "nothing is decided by it");
+                assert!(
+                    eager.settle(now.mono) == (false, Vec::new()),
+                    "nothing is decided by it"
+                );
                 let turns = eager.turns(&config, now);
                 assert!(turns.regions.is_empty(), "{:?}", turns.regions);
                 assert_eq!(
@@ -61,7 +90,10 @@ fn skipped_assessments_change_nothing() {
                     let health = assess(&spec.layers, &senses.checks).health;
                     assert_eq!(senses.regions[region].health(), health);
                 }
-                assert_eq!(senses.spans[region], senses.turns_in(&spec.layers, &senses.regions[region]));
+                assert_eq!(
+                    senses.spans[region],
+                    senses.turns_in(&spec.layers, &senses.regions[region])
+                );
             }
         }
     }
@@ -74,50 +106,94 @@ fn a_clock_step_withdraws_no_region() {
     let config = config();
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let wall = |days: i64, seconds: i64| {
-        pointsman_base::Timestamp::from_second(1_700_000_000 + days * 86_400 + seconds).expect("a date")
+        pointsman_base::Timestamp::from_second(1_700_000_000 + days * 86_400 + seconds)
+            .expect("a date")
     };
     let mut second = 0;
     let mut see = |finding: Finding, dated: bool, days: i64| {
         second += 5;
-        let now = Now { mono: Mono(Duration::from_secs(second)), wall: wall(days, second as i64) };
-        let sample =
-            Sample { check: CheckId(0), finding, heard: true, dated, replied: false, took: Duration::ZERO };
+        let now = Now {
+            mono: Mono(Duration::from_secs(second)),
+            wall: wall(days, second as i64),
+        };
+        let sample = Sample {
+            check: CheckId(0),
+            finding,
+            heard: true,
+            dated,
+            replied: false,
+            took: Duration::ZERO,
+        };
         senses.sample(&sample, now);
-        (senses.checks[CheckId(0)].verdict(), senses.checks[CheckId(0)].reason().to_owned())
+        (
+            senses.checks[CheckId(0)].verdict(),
+            senses.checks[CheckId(0)].reason().to_owned(),
+        )
     };
     let expired = || Finding::Fail("certificate expired".to_owned());
-    assert_eq!(see(Finding::Pass("fine".to_owned()), false, 0).0, Verdict::Pass);
+    assert_eq!(
+        see(Finding::Pass("fine".to_owned()), false, 0).0,
+        Verdict::Pass
+    );
     let seen: Vec<_> = (0..4).map(|_| see(expired(), true, 60)).collect();
-    assert!(seen.iter().all(|(verdict, _)| *verdict != Verdict::Fail), "{seen:?}");
-    assert!(seen[3].1.contains("certificate expired; our own clock was set ahead by 60 d"), "{seen:?}");
+    assert!(
+        seen.iter().all(|(verdict, _)| *verdict != Verdict::Fail),
+        "{seen:?}"
+    );
+    assert!(
+        seen[3]
+            .1
+            .contains("certificate expired; our own clock was set ahead by 60 d"),
+        "{seen:?}"
+    );
     // Failures that have nothing to do with dates count as usual.
     see(Finding::Fail("status 500".to_owned()), false, 60);
-    assert_eq!(see(Finding::Fail("status 500".to_owned()), false, 60).0, Verdict::Fail);
+    assert_eq!(
+        see(Finding::Fail("status 500".to_owned()), false, 60).0,
+        Verdict::Fail
+    );
     // Once the clock is set back, it is trusted again, and so are the dates.
     (0..2).for_each(|_| drop(see(Finding::Pass("fine".to_owned()), false, 0)));
-    assert_eq!(see(Finding::Pass("fine".to_owned()), false, 0).0, Verdict::Pass);
+    assert_eq!(
+        see(Finding::Pass("fine".to_owned()), false, 0).0,
+        Verdict::Pass
+    );
     see(expired(), true, 0);
     assert_eq!(see(expired(), true, 0).0, Verdict::Fail);
 }
 
-/// Members that answer but refuse the read that would prove a quorum: the verdict stays, and the problem is reported.
+/// Members that answer but refuse the read that would prove a quorum: the verdict stays, and the
+/// problem is reported.
 #[test]
 fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
     use pointsman_cluster::{Facts, RaftFacts};
     use pointsman_config::{Environment, parse};
     let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
-        defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\nclusters:\n  \
-        kv: {etcd: {inside: {eu: ['http://a:1', 'http://a:2', 'http://a:3']}}}\nregions:\n  eu: {layers: {quorum: [kv]}}\n";
-    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let config =
-        parse(&pointsman_base::SourceText::new("c.yaml", text.to_owned()), &around).expect("in order").0;
+         defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\nclusters:\n  \
+         kv: {etcd: {inside: {eu: ['http://a:1', 'http://a:2', 'http://a:3']}}}\nregions:\n  \
+         eu: {layers: {quorum: [kv]}}\n";
+    let around = Environment {
+        directory: "/".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    let config = parse(
+        &pointsman_base::SourceText::new("c.yaml", text.to_owned()),
+        &around,
+    )
+    .expect("in order")
+    .0;
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let check = config.checks.id("eu/quorum/kv").expect("it is there");
     let mut second = 0;
     let mut see = |result: LinearizableResult| {
         second += 5;
-        let now =
-            Now { mono: Mono(Duration::from_secs(second)), wall: pointsman_base::Timestamp::UNIX_EPOCH };
+        let now = Now {
+            mono: Mono(Duration::from_secs(second)),
+            wall: pointsman_base::Timestamp::UNIX_EPOCH,
+        };
         let views = (1..=3).map(|member: u32| {
             NodeView::Answered(Facts::Raft(RaftFacts {
                 cluster: "kv".to_owned(),
@@ -127,8 +203,15 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
                 ..RaftFacts::default()
             }))
         });
-        let linearizable = Some(Linearizable { at: now.mono, member: 0, result });
-        let round = Round { linearizable, ..Round::of(GroupId(0), views.collect()) };
+        let linearizable = Some(Linearizable {
+            at: now.mono,
+            member: 0,
+            result,
+        });
+        let round = Round {
+            linearizable,
+            ..Round::of(GroupId(0), views.collect())
+        };
         senses.round(&config, &round, Default::default(), now);
         assert_eq!(senses.checks[check].verdict(), Verdict::Pass);
         senses.unmeasured(&config, check, now.mono)
@@ -136,35 +219,62 @@ fn a_quorum_probe_that_all_members_deny_counts_as_unknown() {
     let denied = || LinearizableResult::Unmeasured("authentication failed".to_owned());
     assert_eq!(see(LinearizableResult::Passed), None);
     // A single member may refuse for a reason of its own.
-    assert_eq!((see(denied()), see(denied()), see(LinearizableResult::Passed)), (None, None, None));
+    assert_eq!(
+        (
+            see(denied()),
+            see(denied()),
+            see(LinearizableResult::Passed)
+        ),
+        (None, None, None)
+    );
     let reports: Vec<_> = (0..16).map(|_| see(denied())).collect();
     assert!(reports[..4].iter().all(Option::is_none), "{reports:?}");
     let (span, description) = reports[15].as_ref().expect("it has been denied for long");
     assert!(
-        *span > Duration::from_secs(50) && description.ends_with("is inconclusive: authentication failed"),
+        *span > Duration::from_secs(50)
+            && description.ends_with("is inconclusive: authentication failed"),
         "{reports:?}"
     );
     assert_eq!(see(LinearizableResult::Passed), None);
 }
 
-/// A program's report on a canary is indirect. While no other region responds, a failure withdraws no region.
+/// A program's report on a canary is indirect. While no other region responds, a failure withdraws
+/// no region.
 #[test]
 fn a_failed_canary_program_counts_only_while_another_region_responds() {
     use pointsman_config::{Environment, parse};
     let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
-        defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\n\
-        clusters: {parcels: {canary_exec: {inside: {eu: [one]}, argv: [/usr/lib/x], time_to_truth: 5s}}}\n\
-        regions:\n  eu: {layers: {quorum: [parcels]}}\n  us: {layers: {reach: [{tcp: {address: 'b:1'}}]}}\n";
-    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let (config, _) = parse(&pointsman_base::SourceText::new("c.yaml", text.to_owned()), &around)
-        .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
-    let tcp = config.checks.iter().find(|(_, check)| matches!(check.kind, CheckKind::Tcp(_))).unwrap().0;
+                defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\n\
+                clusters: {parcels: {canary_exec: {inside: {eu: [one]}, argv: [/usr/lib/x], \
+                time_to_truth: 5s}}}\n\
+                regions:\n  eu: {layers: {quorum: [parcels]}}\n  \
+                us: {layers: {reach: [{tcp: {address: 'b:1'}}]}}\n";
+    let around = Environment {
+        directory: "/".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    let (config, _) = parse(
+        &pointsman_base::SourceText::new("c.yaml", text.to_owned()),
+        &around,
+    )
+    .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+    let tcp = config
+        .checks
+        .iter()
+        .find(|(_, check)| matches!(check.kind, CheckKind::Tcp(_)))
+        .unwrap()
+        .0;
     let run = |answers: &dyn Fn(u64) -> bool| {
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
         let mut found = Vec::new();
         for second in (100..200).step_by(5) {
-            let now =
-                Now { mono: Mono(Duration::from_secs(second)), wall: pointsman_base::Timestamp::UNIX_EPOCH };
+            let now = Now {
+                mono: Mono(Duration::from_secs(second)),
+                wall: pointsman_base::Timestamp::UNIX_EPOCH,
+            };
             let well = second < 130;
             let (heard, finding) = if well || answers(second) {
                 (true, Finding::Pass("connected".to_owned()))
@@ -172,18 +282,40 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
                 (false, Finding::Fail("no answer".to_owned()))
             };
             senses.sample(
-                &Sample { check: tcp, finding, heard, dated: false, replied: false, took: Duration::ZERO },
+                &Sample {
+                    check: tcp,
+                    finding,
+                    heard,
+                    dated: false,
+                    replied: false,
+                    took: Duration::ZERO,
+                },
                 now,
             );
-            let facts = if well { CanaryFacts::Passed } else { CanaryFacts::Failed("no answer".to_owned()) };
+            let facts = if well {
+                CanaryFacts::Passed
+            } else {
+                CanaryFacts::Failed("no answer".to_owned())
+            };
             let views = vec![NodeView::Answered(Facts::Canary(facts))];
             let round = Round::of(GroupId(0), views);
             senses.round(&config, &round, Default::default(), now);
             senses.settle(now.mono);
-            found.push(senses.groups[GroupId(0)].judgement.as_ref().unwrap().0.verdict);
+            found.push(
+                senses.groups[GroupId(0)]
+                    .judgement
+                    .as_ref()
+                    .unwrap()
+                    .0
+                    .verdict,
+            );
         }
         let is_lost = |standing: &Standing| *standing == Standing::NoQuorum;
-        (found.iter().any(is_lost), found.last().is_some_and(is_lost), senses.blinded().is_some())
+        (
+            found.iter().any(is_lost),
+            found.last().is_some_and(is_lost),
+            senses.blinded().is_some(),
+        )
     };
     assert_eq!(run(&|_| true), (true, true, false), "somebody else answers");
     assert_eq!(run(&|_| false), (false, false, true));
@@ -192,25 +324,40 @@ fn a_failed_canary_program_counts_only_while_another_region_responds() {
         (true, true, false),
         "one lost packet elsewhere takes nothing back"
     );
-    assert_eq!(run(&|second| second != 130), (true, true, false), "nor one at the beginning");
+    assert_eq!(
+        run(&|second| second != 130),
+        (true, true, false),
+        "nor one at the beginning"
+    );
 }
 
-/// A Prometheus without a result, or an Alertmanager in which an alert was silenced, does not show that this site's
-/// network works.
+/// A Prometheus without a result, or an Alertmanager in which an alert was silenced, does not show
+/// that this site's network works.
 #[test]
 fn a_reporter_without_data_does_not_end_blindness() {
     use pointsman_config::{Environment, parse};
     let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
-        defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\nregions:\n  \
-        eu: {layers: {service: [{exec: {argv: [/usr/lib/x, eu]}}]}}\n  \
-        us: {layers: {service: [{exec: {argv: [/usr/lib/x, us]}}]}}\n";
-    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let (config, _) =
-        parse(&pointsman_base::SourceText::new("c.yaml", text.to_owned()), &around).expect("in order");
+                defaults: {check: {interval: 5s, timeout: 2s, fall: 2, rise: 3}}\nregions:\n  \
+                eu: {layers: {service: [{exec: {argv: [/usr/lib/x, eu]}}]}}\n  \
+                us: {layers: {service: [{exec: {argv: [/usr/lib/x, us]}}]}}\n";
+    let around = Environment {
+        directory: "/".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    let (config, _) = parse(
+        &pointsman_base::SourceText::new("c.yaml", text.to_owned()),
+        &around,
+    )
+    .expect("in order");
     let run = |letters: &[&str]| {
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
-        let mut now =
-            Now { mono: Mono(Duration::from_secs(100)), wall: pointsman_base::Timestamp::UNIX_EPOCH };
+        let mut now = Now {
+            mono: Mono(Duration::from_secs(100)),
+            wall: pointsman_base::Timestamp::UNIX_EPOCH,
+        };
         let mut lost = 0;
         for letters in letters {
             now = now.after(Duration::from_secs(5));
@@ -234,7 +381,12 @@ fn a_reporter_without_data_does_not_end_blindness() {
                 );
             }
             senses.settle(now.mono);
-            lost += senses.turns(&config, now).regions.iter().filter(|flip| flip.to.is_bad()).count();
+            lost += senses
+                .turns(&config, now)
+                .regions
+                .iter()
+                .filter(|flip| flip.to.is_bad())
+                .count();
         }
         (senses.self_check.blind().is_some(), lost)
     };
@@ -259,7 +411,12 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
     const IS_DEAD: usize = 1000;
     const ENDS: usize = 2000;
     let tcp = |region: usize, n: usize| format!("{{tcp: {{address: 'r{region}:{}'}}}}", n + 1);
-    let checks = |region: usize| (0..CHECKS).map(|n| tcp(region, n)).collect::<Vec<_>>().join(", ");
+    let checks = |region: usize| {
+        (0..CHECKS)
+            .map(|n| tcp(region, n))
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     let text = format!(
         "version: 1\nmode: act\nsite: {{name: a}}\nlisten: {{dns: ['127.0.0.1:53']}}\n\
          defaults: {{check: {{interval: 10s, timeout: 2s, fall: 2, rise: 3}}}}\nregions:\n  \
@@ -267,16 +424,23 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
         checks(0),
         checks(1)
     );
-    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let (config, _) = parse(&pointsman_base::SourceText::new("c.yaml", text), &around).expect("in order");
+    let around = Environment {
+        directory: "/".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    let (config, _) =
+        parse(&pointsman_base::SourceText::new("c.yaml", text), &around).expect("in order");
     let eu = RegionId(0);
     struct Seen {
         /// Regions that were withdrawn, and at which step.
         left: Vec<(RegionId, usize)>,
         /// The most checks of the first region that failed at the same time.
         failed: usize,
-        /// From step `IS_DEAD` on: `news` counts steps between ticks at which something was decided, `deaf` counts
-        /// ticks at which a workflow would have been held up.
+        /// From step `IS_DEAD` on: `news` counts steps between ticks at which something was
+        /// decided, `deaf` counts ticks at which a workflow would have been held up.
         news: usize,
         deaf: usize,
         blind: bool,
@@ -284,10 +448,18 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
     let run = |is_dead: &dyn Fn(usize, usize) -> bool| {
         let mut rng = fastrand::Rng::with_seed(7);
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
-        let mut now =
-            Now { mono: Mono(Duration::from_secs(100)), wall: pointsman_base::Timestamp::UNIX_EPOCH };
+        let mut now = Now {
+            mono: Mono(Duration::from_secs(100)),
+            wall: pointsman_base::Timestamp::UNIX_EPOCH,
+        };
         let mut late = VecDeque::new();
-        let mut seen = Seen { left: Vec::new(), failed: 0, news: 0, deaf: 0, blind: false };
+        let mut seen = Seen {
+            left: Vec::new(),
+            failed: 0,
+            news: 0,
+            deaf: 0,
+            blind: false,
+        };
         for step in 0..ENDS {
             now = now.after(STEP);
             let mut hear = |check: CheckId, heard: bool| {
@@ -296,7 +468,17 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
                 } else {
                     (Finding::Fail("no answer".to_owned()), STEP * TIMEOUT as u32)
                 };
-                senses.sample(&Sample { check, finding, heard, dated: false, replied: false, took }, now);
+                senses.sample(
+                    &Sample {
+                        check,
+                        finding,
+                        heard,
+                        dated: false,
+                        replied: false,
+                        took,
+                    },
+                    now,
+                );
             };
             for region in 0..2 {
                 let check = CheckId((region * CHECKS + step % CHECKS) as u32);
@@ -315,12 +497,19 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
             if ticks || senses.has_news() {
                 senses.settle(now.mono);
                 let turns = senses.turns(&config, now).regions;
-                seen.left
-                    .extend(turns.iter().filter(|turn| turn.to.is_bad()).map(|turn| (turn.region, step)));
+                seen.left.extend(
+                    turns
+                        .iter()
+                        .filter(|turn| turn.to.is_bad())
+                        .map(|turn| (turn.region, step)),
+                );
                 seen.news += usize::from(!ticks && step >= IS_DEAD);
                 seen.deaf += usize::from(ticks && step >= IS_DEAD && senses.may_be_cut_off(eu));
-                let failed =
-                    senses.checks.values().take(CHECKS).filter(|check| check.verdict() == Verdict::Fail);
+                let failed = senses
+                    .checks
+                    .values()
+                    .take(CHECKS)
+                    .filter(|check| check.verdict() == Verdict::Fail);
                 seen.failed = seen.failed.max(failed.count());
             }
         }
@@ -340,42 +529,81 @@ fn a_dead_region_of_many_checks_leaves_in_time_and_costs_little() {
         seen.deaf
     );
     let seen = run(&|_, step| step >= DIES);
-    assert!(seen.left.is_empty() && seen.blind && seen.news < 100, "{:?}, {}", seen.left, seen.news);
+    assert!(
+        seen.left.is_empty() && seen.blind && seen.news < 100,
+        "{:?}, {}",
+        seen.left,
+        seen.news
+    );
     // This site's network fails repeatedly, for less time than a probe takes to fail.
     let mut rng = fastrand::Rng::with_seed(3);
     let outages: Vec<usize> = (0..ENDS / 100).map(|_| rng.usize(0..70)).collect();
     let seen = run(&|_, step| step >= DIES && (step % 100).wrapping_sub(outages[step / 100]) < 30);
-    assert!(seen.left.is_empty() && seen.failed < 10, "{:?}, {}", seen.left, seen.failed);
+    assert!(
+        seen.left.is_empty() && seen.failed < 10,
+        "{:?}, {}",
+        seen.left,
+        seen.failed
+    );
 }
 
-/// Runs the rounds that the tracker asks for, at most 5 s apart, while two of three voters are frozen and each round
-/// waits 2 s for them. The survivor names its leader for `names_leader_for`. Returns the start of each round until the
-/// group is lost, or for two minutes.
+/// Runs the rounds that the tracker asks for, at most 5 s apart, while two of three voters are
+/// frozen and each round waits 2 s for them. The survivor names its leader for `names_leader_for`.
+/// Returns the start of each round until the group is lost, or for two minutes.
 fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
     use pointsman_cluster::RaftFacts;
     use pointsman_config::{Environment, parse};
-    let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\nclusters:\n  \
-        kv: {etcd: {inside: {eu: ['http://a:1', 'http://a:2', 'http://a:3']}}}\nregions:\n  eu: {layers: {quorum: [kv]}}\n";
-    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around).expect("valid").0;
+    let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
+         clusters:\n  \
+         kv: {etcd: {inside: {eu: ['http://a:1', 'http://a:2', 'http://a:3']}}}\nregions:\n  \
+         eu: {layers: {quorum: [kv]}}\n";
+    let around = Environment {
+        directory: "/".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around)
+        .expect("valid")
+        .0;
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let second = Duration::from_secs(1);
     let mut starts = vec![Duration::ZERO];
     loop {
         let start = starts[starts.len() - 1];
         let leader = (start < names_leader_for).then(|| "2".to_owned());
-        let facts =
-            RaftFacts { cluster: "kv".to_owned(), member: "1".to_owned(), leader, ..RaftFacts::default() };
+        let facts = RaftFacts {
+            cluster: "kv".to_owned(),
+            member: "1".to_owned(),
+            leader,
+            ..RaftFacts::default()
+        };
         let mut views = vec![NodeView::Silent(String::new()); 3];
         views[0] = NodeView::Answered(Facts::Raft(facts));
-        let round = Round { took: second * 2, waited: second * 2, ..Round::of(GroupId(0), views) };
-        let now = Now { mono: Mono(start + round.took), wall: pointsman_base::Timestamp::UNIX_EPOCH };
+        let round = Round {
+            took: second * 2,
+            waited: second * 2,
+            ..Round::of(GroupId(0), views)
+        };
+        let now = Now {
+            mono: Mono(start + round.took),
+            wall: pointsman_base::Timestamp::UNIX_EPOCH,
+        };
         senses.round(&config, &round, Default::default(), now);
-        let verdict = senses.groups[GroupId(0)].judgement.as_ref().unwrap().0.verdict;
+        let verdict = senses.groups[GroupId(0)]
+            .judgement
+            .as_ref()
+            .unwrap()
+            .0
+            .verdict;
         if verdict == Standing::NoQuorum || start > second * 120 {
             return starts;
         }
-        let asked = senses.take_early_probes(&config).into_iter().map(|probe| probe.at.0);
+        let asked = senses
+            .take_early_probes(&config)
+            .into_iter()
+            .map(|probe| probe.at.0);
         starts.push(asked.fold(start + second * 5, Duration::min));
     }
 }
@@ -384,7 +612,10 @@ fn rounds_with_frozen_majority(names_leader_for: Duration) -> Vec<Duration> {
 fn the_time_to_truth_runs_between_the_answers_and_not_between_the_ends_of_rounds() {
     let starts = rounds_with_frozen_majority(Duration::ZERO);
     let deciding = starts[starts.len() - 1];
-    assert!(deciding > Duration::from_secs(5) && deciding < Duration::from_secs(7), "{starts:?}");
+    assert!(
+        deciding > Duration::from_secs(5) && deciding < Duration::from_secs(7),
+        "{starts:?}"
+    );
 }
 
 #[test]
@@ -399,21 +630,47 @@ fn rounds_are_frequent_only_while_the_survivor_may_still_report_the_loss() {
 #[test]
 fn a_retry_waits_for_a_recovering_alternative_within_the_detection_bound() {
     use pointsman_config::{Environment, parse};
-    let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\nregions:\n  \
-        eu: {layers: {service: {any: [{http: {url: 'http://a/'}}, {http: {url: 'http://b/'}}]}}}\n";
-    let around = Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-    let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around).expect("valid").0;
+    let text = "version: 1\nmode: act\nsite: {name: a}\nlisten: {dns: ['127.0.0.1:53']}\n\
+                regions:\n  \
+                eu: {layers: {service: {any: [{http: {url: 'http://a/'}}, {http: {url: \
+                'http://b/'}}]}}}\n";
+    let around = Environment {
+        directory: "/".into(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
+    let config = parse(&pointsman_base::SourceText::new("c.yaml", text), &around)
+        .expect("valid")
+        .0;
     let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
     let at = |millis| Mono(Duration::from_millis(millis));
     let see = |senses: &mut HealthTracker, check, finding: fn(String) -> Finding, millis| {
         let check = CheckId(check);
         let finding = finding(String::new());
-        let sample =
-            Sample { check, finding, heard: true, dated: false, replied: false, took: Duration::ZERO };
-        senses.sample(&sample, Now { mono: at(millis), wall: pointsman_base::Timestamp::UNIX_EPOCH });
+        let sample = Sample {
+            check,
+            finding,
+            heard: true,
+            dated: false,
+            replied: false,
+            took: Duration::ZERO,
+        };
+        senses.sample(
+            &sample,
+            Now {
+                mono: at(millis),
+                wall: pointsman_base::Timestamp::UNIX_EPOCH,
+            },
+        );
     };
     let asked = |senses: &mut HealthTracker| -> Vec<Mono> {
-        senses.take_early_probes(&config).iter().map(|probe| probe.at).collect()
+        senses
+            .take_early_probes(&config)
+            .iter()
+            .map(|probe| probe.at)
+            .collect()
     };
     see(&mut senses, 0, Finding::Fail, 0);
     see(&mut senses, 1, Finding::Pass, 0);

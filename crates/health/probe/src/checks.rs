@@ -11,8 +11,8 @@ use pointsman_io::{Contact, ContactNote, Net};
 use super::holding::Outcome;
 use super::{dns, exec, grpc, http, icmp, kubernetes, prometheus, tcp, tls};
 
-/// Probes the target of one check once. `None` for clusters, which are probed as a group, and for checks that receive
-/// reports ([`Inbox`](crate::Inbox)).
+/// Probes the target of one check once. `None` for clusters, which are probed as a group, and for
+/// checks that receive reports ([`Inbox`](crate::Inbox)).
 pub async fn check(net: &Net, id: CheckId, kind: &CheckKind, timeout: Duration) -> Option<Sample> {
     let mut contact = Contact::new(timeout);
     let finding = probe(net, kind, &mut contact).await?;
@@ -21,16 +21,31 @@ pub async fn check(net: &Net, id: CheckId, kind: &CheckKind, timeout: Duration) 
 
 impl Outcome for Option<Sample> {
     fn passed(&self) -> bool {
-        matches!(self, Some(Sample { finding: Finding::Pass(_), .. }))
+        matches!(
+            self,
+            Some(Sample {
+                finding: Finding::Pass(_),
+                ..
+            })
+        )
     }
 }
 
 fn sample(check: CheckId, finding: Finding, contact: &Contact) -> Sample {
-    let heard = matches!(finding, Finding::Pass(_) | Finding::Hold(_)) || contact.phases.is_answered();
-    Sample { check, finding, heard, dated: contact.dated, replied: contact.replied, took: contact.took() }
+    let heard =
+        matches!(finding, Finding::Pass(_) | Finding::Hold(_)) || contact.phases.is_answered();
+    Sample {
+        check,
+        finding,
+        heard,
+        dated: contact.dated,
+        replied: contact.replied,
+        took: contact.took(),
+    }
 }
 
-/// Does the same as [`check`], and also returns notes on each phase, for an operator who examines a check.
+/// Does the same as [`check`], and also returns notes on each phase, for an operator who examines a
+/// check.
 pub async fn check_with_notes(
     net: &Net,
     id: CheckId,
@@ -45,7 +60,8 @@ pub async fn check_with_notes(
 async fn probe(net: &Net, kind: &CheckKind, contact: &mut Contact) -> Option<Finding> {
     let finding = match kind {
         CheckKind::Tcp(check) => tcp::probe(net, check, contact).await,
-        // Boxed, so that the futures of thousands of TCP checks do not reserve the space that these need.
+        // Boxed, so that the futures of thousands of TCP checks do not reserve the space that these
+        // need.
         CheckKind::Tls(check) => Box::pin(tls::probe(net, check, contact)).await,
         CheckKind::Http(check) => Box::pin(http::probe(net, check, contact)).await,
         CheckKind::Grpc(check) => Box::pin(grpc::probe(net, check, contact)).await,

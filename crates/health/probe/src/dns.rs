@@ -41,37 +41,59 @@ fn judge(check: &DnsCheck, message: &Message) -> Result<String, String> {
         return Err(format!("{}, wanted {}", message.rcode(), expect.rcode));
     }
     let is_authoritative = message.flags & AUTHORITATIVE != 0;
-    if let Some(wanted) = expect.authoritative.filter(|wanted| *wanted != is_authoritative) {
+    if let Some(wanted) = expect
+        .authoritative
+        .filter(|wanted| *wanted != is_authoritative)
+    {
         let not = if wanted { "not " } else { "" };
-        return Err(format!("the answer is {not}authoritative ({found_records})"));
+        return Err(format!(
+            "the answer is {not}authoritative ({found_records})"
+        ));
     }
     let lacks = |wanted: &[ExpectedRecord]| {
-        let missing = wanted.iter().find(|wanted| !records.contains(&wanted.rdata));
-        missing.map_or(Ok(()), |missing| Err(format!("there is no `{}`: {found_records}", missing.text)))
+        let missing = wanted
+            .iter()
+            .find(|wanted| !records.contains(&wanted.rdata));
+        missing.map_or(Ok(()), |missing| {
+            Err(format!("there is no `{}`: {found_records}", missing.text))
+        })
     };
     match &expect.records {
         DnsRecords::Whatever => {}
         DnsRecords::Some if records.is_empty() => {
-            return Err(format!("{} without any {} record", message.rcode(), check.rtype));
+            return Err(format!(
+                "{} without any {} record",
+                message.rcode(),
+                check.rtype
+            ));
         }
         DnsRecords::Some => {}
         DnsRecords::Contains(wanted) => lacks(wanted)?,
         DnsRecords::Equals(wanted) => {
             lacks(wanted)?;
-            if records.iter().any(|record| !wanted.iter().any(|wanted| wanted.rdata == *record)) {
-                return Err(format!("there are more records than expected: {found_records}"));
+            if records
+                .iter()
+                .any(|record| !wanted.iter().any(|wanted| wanted.rdata == *record))
+            {
+                return Err(format!(
+                    "there are more records than expected: {found_records}"
+                ));
             }
         }
     }
     Ok(format!("{}, {found_records}", message.rcode()))
 }
 
-/// Data of the records of the requested type, with names in lower case as in the configuration. The owner
-/// name is not compared: after a CNAME chain it differs from the name in the query.
+/// Data of the records of the requested type, with names in lower case as in the configuration. The
+/// owner name is not compared: after a CNAME chain it differs from the name in the query.
 fn answers(message: &Message, rtype: RecordType) -> Vec<Vec<u8>> {
     let [answer, ..] = &message.sections;
-    let of_type = answer.iter().filter(|record| record.rtype == rtype && record.class == Class::IN);
-    of_type.map(|record| canonical(rtype, &record.rdata)).collect()
+    let of_type = answer
+        .iter()
+        .filter(|record| record.rtype == rtype && record.class == Class::IN);
+    of_type
+        .map(|record| canonical(rtype, &record.rdata))
+        .collect()
 }
 
 fn canonical(rtype: RecordType, rdata: &[u8]) -> Vec<u8> {
@@ -80,10 +102,17 @@ fn canonical(rtype: RecordType, rdata: &[u8]) -> Vec<u8> {
 }
 
 fn describe_records(rtype: RecordType, records: &[Vec<u8>]) -> String {
-    let mut shown: Vec<String> =
-        records.iter().take(SHOWN_RECORDS_MAX).map(|rdata| ShowRdata { rtype, rdata }.to_string()).collect();
+    let mut shown: Vec<String> = records
+        .iter()
+        .take(SHOWN_RECORDS_MAX)
+        .map(|rdata| ShowRdata { rtype, rdata }.to_string())
+        .collect();
     if records.len() > SHOWN_RECORDS_MAX {
         shown.push(format!("{} more", records.len() - SHOWN_RECORDS_MAX));
     }
-    if shown.is_empty() { format!("no {rtype} record") } else { format!("{rtype} {}", shown.join(", ")) }
+    if shown.is_empty() {
+        format!("no {rtype} record")
+    } else {
+        format!("{rtype} {}", shown.join(", "))
+    }
 }

@@ -1,8 +1,8 @@
 //! Runs a program and derives the result from its exit code.
 //!
-//! A program that exceeds the timeout counts as failed, like any target that does not answer: most likely the
-//! service that it tests hangs. A program that was killed by another process, or cannot be started, gives an
-//! unknown result.
+//! A program that exceeds the timeout counts as failed, like any target that does not answer: most
+//! likely the service that it tests hangs. A program that was killed by another process, or cannot
+//! be started, gives an unknown result.
 
 use std::io::ErrorKind;
 
@@ -30,12 +30,17 @@ pub(super) async fn launch(
     let Some((program, arguments)) = check.argv.split_first() else {
         return Err(Failure::unmeasured("there is no program to run"));
     };
-    let mut environment: Vec<(String, String)> =
-        more.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    let mut environment: Vec<(String, String)> = more
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+        .collect();
     for (name, value) in &check.env {
         let value = match value {
             HeaderValue::Plain(text) => text.clone(),
-            HeaderValue::Secret(place) => read_secret(place, contact.deadline()).await?.reveal().to_owned(),
+            HeaderValue::Secret(place) => read_secret(place, contact.deadline())
+                .await?
+                .reveal()
+                .to_owned(),
         };
         environment.push((name.clone(), value));
     }
@@ -44,16 +49,23 @@ pub(super) async fn launch(
     let _turn = turn.map_err(|_| {
         Failure::unmeasured("too many check programs run at once, so this one was not started")
     })?;
-    environment.push(("POINTSMAN_TIMEOUT".to_owned(), contact.deadline().left().as_secs_f64().to_string()));
+    environment.push((
+        "POINTSMAN_TIMEOUT".to_owned(),
+        contact.deadline().left().as_secs_f64().to_string(),
+    ));
     let budget = contact.budget();
     contact.note("run", || check.argv.join(" "));
-    let ended = run(program, arguments, environment, contact.deadline()).await.map_err(|why| match why {
-        NotRun::Start(why) if why.kind() == ErrorKind::NotFound => {
-            Failure::unmeasured(format!("there is no program `{program}`"))
-        }
-        NotRun::Start(why) => Failure::unmeasured(format!("cannot run `{program}`: {why}")),
-        NotRun::Wait(why) => Failure::unmeasured(format!("cannot tell how `{program}` ended: {why}")),
-    })?;
+    let ended = run(program, arguments, environment, contact.deadline())
+        .await
+        .map_err(|why| match why {
+            NotRun::Start(why) if why.kind() == ErrorKind::NotFound => {
+                Failure::unmeasured(format!("there is no program `{program}`"))
+            }
+            NotRun::Start(why) => Failure::unmeasured(format!("cannot run `{program}`: {why}")),
+            NotRun::Wait(why) => {
+                Failure::unmeasured(format!("cannot tell how `{program}` ended: {why}"))
+            }
+        })?;
     contact.note("end", || ended.describe(budget));
     Ok(ended)
 }
@@ -71,8 +83,11 @@ pub(super) fn judge(check: &ExecCheck, ended: &Ended, contact: &Contact) -> Find
     let Some(code) = status.code() else {
         return Finding::Unknown(ended.describe(contact.budget()));
     };
-    let description =
-        format!("`{name}` exited with {code} after {}{}", show(contact.took()), output_summary(ended));
+    let description = format!(
+        "`{name}` exited with {code} after {}{}",
+        show(contact.took()),
+        output_summary(ended)
+    );
     match (check.codes, code) {
         (ExitCodes::Plain, 0) | (ExitCodes::Nagios, 0 | 1) => Finding::Pass(description),
         (ExitCodes::Plain, 1) | (ExitCodes::Nagios, 2) => Finding::Fail(description),
@@ -80,9 +95,14 @@ pub(super) fn judge(check: &ExecCheck, ended: &Ended, contact: &Contact) -> Find
     }
 }
 
-/// The first line of the program's output, without the performance data that Nagios plugins append after a `|`.
+/// The first line of the program's output, without the performance data that Nagios plugins append
+/// after a `|`.
 fn output_summary(ended: &Ended) -> String {
-    let output = if ended.stdout.is_empty() { &ended.stderr } else { &ended.stdout };
+    let output = if ended.stdout.is_empty() {
+        &ended.stderr
+    } else {
+        &ended.stdout
+    };
     let line = output.lines().next().unwrap_or_default();
     match line.split('|').next().unwrap_or_default().trim() {
         "" => String::new(),

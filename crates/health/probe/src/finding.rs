@@ -3,8 +3,8 @@
 use pointsman_check::Finding;
 use pointsman_io::{Failure, FailureClass};
 
-/// What a failed request means for a check. An invalid response counts as a failure, because clients of the service
-/// get it too. (Voters of a cluster are judged more cautiously.)
+/// What a failed request means for a check. An invalid response counts as a failure, because
+/// clients of the service get it too. (Voters of a cluster are judged more cautiously.)
 pub(super) fn finding(failure: Failure) -> Finding {
     match failure.class {
         FailureClass::Refused | FailureClass::Silent | FailureClass::Rubbish => {

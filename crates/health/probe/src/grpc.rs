@@ -1,4 +1,5 @@
-//! Asks a gRPC server for its health (grpc.health.v1.Health/Check, gRPC "Health Checking Protocol").
+//! Asks a gRPC server for its health (grpc.health.v1.Health/Check, gRPC "Health Checking
+//! Protocol").
 //!
 //! Both messages have a single field, so they are encoded and decoded here by hand:
 //! `HealthCheckRequest { service = 1 }` and `HealthCheckResponse { status = 1 }`.
@@ -15,7 +16,8 @@ const PATH: &str = "/grpc.health.v1.Health/Check";
 /// A valid answer has seven octets; a longer one than this is not a health answer.
 const ANSWER_BYTES_MAX: usize = 4096;
 
-/// gRPC status codes that are treated differently from a plain failure ("Status codes and their use in gRPC").
+/// gRPC status codes that are treated differently from a plain failure ("Status codes and their use
+/// in gRPC").
 mod code {
     pub(super) const OK: u16 = 0;
     pub(super) const NOT_FOUND: u16 = 5;
@@ -30,7 +32,10 @@ pub(super) async fn probe(net: &Net, check: &GrpcCheck, contact: &mut Contact) -
 }
 
 async fn ask(net: &Net, check: &GrpcCheck, contact: &mut Contact) -> Result<Finding, Failure> {
-    let trust = TrustFiles { ca: check.ca.clone(), identity: check.identity.clone() };
+    let trust = TrustFiles {
+        ca: check.ca.clone(),
+        identity: check.identity.clone(),
+    };
     let mut url = check.url.clone();
     url.set_path(PATH);
     contact.note("request", || match check.service.as_str() {
@@ -38,13 +43,20 @@ async fn ask(net: &Net, check: &GrpcCheck, contact: &mut Contact) -> Result<Find
         service => format!("{url} for `{service}`"),
     });
     let call = grpc::call(&url, &trust, &request(&check.service), ANSWER_BYTES_MAX);
-    let request = Request { connect: check.connect.as_ref(), ..call };
+    let request = Request {
+        connect: check.connect.as_ref(),
+        ..call
+    };
     let exchange = whole_exchange(contact, net, request).await?;
     contact.note("answer", || {
         let status = grpc::status(&exchange);
         let answer = &exchange.answer;
         let status = status.map_or("none".to_owned(), |(status, _)| status.to_string());
-        format!("status {}, grpc-status {status}, {} bytes", answer.status, answer.body.len())
+        format!(
+            "status {}, grpc-status {status}, {} bytes",
+            answer.status,
+            answer.body.len()
+        )
     });
     contact.check_identity(exchange.answer.status.as_u16())?;
     contact.replied = match grpc::status(&exchange) {
@@ -73,7 +85,12 @@ fn serving(body: &[u8]) -> Option<u64> {
         [0x08, number @ ..] if number.len() <= 9 => {
             let (last, more) = number.split_last()?;
             let valid = *last < 0x80 && more.iter().all(|octet| *octet >= 0x80);
-            valid.then(|| number.iter().rev().fold(0, |value, octet| value << 7 | u64::from(octet & 0x7f)))
+            valid.then(|| {
+                number
+                    .iter()
+                    .rev()
+                    .fold(0, |value, octet| value << 7 | u64::from(octet & 0x7f))
+            })
         }
         _ => None,
     }
@@ -81,13 +98,18 @@ fn serving(body: &[u8]) -> Option<u64> {
 
 fn judge(check: &GrpcCheck, exchange: &Exchange, contact: &Contact) -> Finding {
     let answer = &exchange.answer;
-    let Some((status, message)) = grpc::status(exchange) else { return not_grpc(answer) };
+    let Some((status, message)) = grpc::status(exchange) else {
+        return not_grpc(answer);
+    };
     let detail = match message.as_str() {
         "" => String::new(),
         message => format!(": {}", shown(message.as_bytes())),
     };
-    let service =
-        if check.service.is_empty() { "the server".to_owned() } else { format!("`{}`", check.service) };
+    let service = if check.service.is_empty() {
+        "the server".to_owned()
+    } else {
+        format!("`{}`", check.service)
+    };
     match status {
         code::OK => match serving(&answer.body) {
             Some(1) => {
@@ -103,26 +125,35 @@ fn judge(check: &GrpcCheck, exchange: &Exchange, contact: &Contact) -> Finding {
         },
         code::NOT_FOUND => Finding::Fail(format!("{service} is not registered for health{detail}")),
         // The server may be healthy; it just does not implement the health service.
-        code::UNIMPLEMENTED => Finding::Unknown(format!("it does not offer grpc.health.v1{detail}")),
-        code::PERMISSION_DENIED | code::UNAUTHENTICATED => {
-            Finding::Unknown(format!("the server denies the health request (grpc-status {status}){detail}"))
+        code::UNIMPLEMENTED => {
+            Finding::Unknown(format!("it does not offer grpc.health.v1{detail}"))
         }
-        code::RESOURCE_EXHAUSTED => {
-            Finding::Unknown(format!("the target throttles us (grpc-status {status}){detail}"))
-        }
-        _ => Finding::Fail(format!("the health request failed (grpc-status {status}){detail}")),
+        code::PERMISSION_DENIED | code::UNAUTHENTICATED => Finding::Unknown(format!(
+            "the server denies the health request (grpc-status {status}){detail}"
+        )),
+        code::RESOURCE_EXHAUSTED => Finding::Unknown(format!(
+            "the target throttles us (grpc-status {status}){detail}"
+        )),
+        _ => Finding::Fail(format!(
+            "the health request failed (grpc-status {status}){detail}"
+        )),
     }
 }
 
-/// Judges an answer that is not gRPC, for example from a proxy (gRPC, "HTTP to gRPC Status Code Mapping").
+/// Judges an answer that is not gRPC, for example from a proxy (gRPC, "HTTP to gRPC Status Code
+/// Mapping").
 fn not_grpc(answer: &Answer) -> Finding {
     let status = answer.status.as_u16();
     match answer.status {
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-            Finding::Unknown(format!("the server denies the health request (status {status})"))
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Finding::Unknown(format!(
+            "the server denies the health request (status {status})"
+        )),
+        StatusCode::TOO_MANY_REQUESTS => {
+            Finding::Unknown("status 429: the target throttles us".to_owned())
         }
-        StatusCode::TOO_MANY_REQUESTS => Finding::Unknown("status 429: the target throttles us".to_owned()),
-        StatusCode::NOT_FOUND => Finding::Unknown("it does not offer grpc.health.v1 (status 404)".to_owned()),
+        StatusCode::NOT_FOUND => {
+            Finding::Unknown("it does not offer grpc.health.v1 (status 404)".to_owned())
+        }
         StatusCode::OK => Finding::Fail("the response is not gRPC: no grpc-status".to_owned()),
         _ => Finding::Fail(format!("status {status}, and no gRPC")),
     }
@@ -151,7 +182,9 @@ mod tests {
             &[0, 0, 0, 0, 1, 8],
             &[0, 0, 0, 0, 2, 8, 0x80],
             &[0, 0, 0, 0, 2, 9, 1],
-            &[0, 0, 0, 0, 11, 8, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1],
+            &[
+                0, 0, 0, 0, 11, 8, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1,
+            ],
             b"HTTP/1.1 200 OK",
         ] {
             assert_eq!(serving(rubbish), None, "{rubbish:?}");

@@ -1,10 +1,13 @@
-//! Decides whether holding a connection to a server is harmless, and whether a closed one is worth a probe. Pure.
+//! Decides whether holding a connection to a server is harmless, and whether a closed one is worth
+//! a probe. Pure.
 //!
 //! Two rules protect the server:
-//! 1. A connection is held only after the server has answered a second connection in parallel with it. A server with
-//!    one worker, or without a free one, would otherwise stop answering its clients and the other sites.
-//! 2. Every request that exists only because of holding is paid from a budget, which grows by a tenth of a request
-//!    with each regular probe. A hint that finds the server broken is free, and so is the test after a failure.
+//! 1. A connection is held only after the server has answered a second connection in parallel with
+//!    it. A server with one worker, or without a free one, would otherwise stop answering its
+//!    clients and the other sites.
+//! 2. Every request that exists only because of holding is paid from a budget, which grows by a
+//!    tenth of a request with each regular probe. A hint that finds the server broken is free, and
+//!    so is the test after a failure.
 
 use std::time::Duration;
 
@@ -12,11 +15,13 @@ use std::time::Duration;
 const PROBES_PER_EXTRA: u32 = 10;
 /// Extra requests that can be saved up, and that a new server starts with.
 const EXTRAS_MAX: u32 = 4;
-/// Probes without holding after the server had no room. The pause doubles each time, up to the end of this range.
+/// Probes without holding after the server had no room. The pause doubles each time, up to the end
+/// of this range.
 const PAUSE: std::ops::RangeInclusive<u32> = 10..=640;
 /// The pause halves again after this many probes in a row that a held connection has not delayed.
 const PAUSE_HALVES: u32 = 20;
-/// Closes that are remembered. One at an unusual age, as in a reload, is forgotten after this many others.
+/// Closes that are remembered. One at an unusual age, as in a reload, is forgotten after this many
+/// others.
 const CLOSES_MAX: usize = 4;
 /// Timers of servers are not exact.
 const IDLE_TOLERANCE: Duration = Duration::from_millis(50);
@@ -120,7 +125,8 @@ impl Habits {
         self.closes.retain(|closed| *closed > age);
     }
 
-    /// Pays for the request that tests whether the server has room; `false` if the budget is used up.
+    /// Pays for the request that tests whether the server has room; `false` if the budget is used
+    /// up.
     pub(super) fn begin_test(&mut self) -> bool {
         std::mem::take(&mut self.has_failed) || self.pay(1)
     }
@@ -130,7 +136,8 @@ impl Habits {
         self.has_room = true;
     }
 
-    /// Records that the server failed the test or was slow while a connection was held, or that its answers are too long to finish.
+    /// Records that the server failed the test or was slow while a connection was held, or that its
+    /// answers are too long to finish.
     pub(super) fn back_off(&mut self) {
         self.has_room = false;
         self.prompt = 0;
@@ -138,26 +145,39 @@ impl Habits {
         self.next_pause = (self.next_pause * 2).min(*PAUSE.end());
     }
 
-    /// Records that the server did not agree to keep a connection open. Asking makes a probe more expensive.
+    /// Records that the server did not agree to keep a connection open. Asking makes a probe more
+    /// expensive.
     pub(super) fn declined(&mut self) {
         self.pause = self.pause.max(*PAUSE.start());
     }
 
     /// Records that the server closed a connection of this age.
     pub(super) fn closed(&mut self, age: Duration) -> Closure {
-        let usual = if self.closes.len() >= 2 { self.closes.iter().min() } else { None };
+        let usual = if self.closes.len() >= 2 {
+            self.closes.iter().min()
+        } else {
+            None
+        };
         let is_usual = usual.is_some_and(|usual| age + IDLE_TOLERANCE >= *usual - *usual / 10);
         if self.closes.len() == CLOSES_MAX {
             self.closes.remove(0);
         }
         self.closes.push(age);
-        if is_usual { Closure::IdleTimeout } else { self.hint() }
+        if is_usual {
+            Closure::IdleTimeout
+        } else {
+            self.hint()
+        }
     }
 
     /// Pays for a probe that follows a hint.
     pub(super) fn hint(&mut self) -> Closure {
         self.hinted = self.hinted || self.pay(1);
-        if self.hinted { Closure::Hint } else { Closure::OverBudget }
+        if self.hinted {
+            Closure::Hint
+        } else {
+            Closure::OverBudget
+        }
     }
 
     /// Pays for opening a stream, if that leaves enough for a hint.
@@ -195,10 +215,16 @@ mod tests {
                 habits.probed(true);
                 if habits.may_hold() && !habits.has_room() && habits.begin_test() {
                     extra += 1;
-                    if rng.f64() < crowded { habits.back_off() } else { habits.found_room() }
+                    if rng.f64() < crowded {
+                        habits.back_off()
+                    } else {
+                        habits.found_room()
+                    }
                 }
                 extra += u32::from(rng.f64() < streams && habits.begin_stream());
-                while rng.f64() < closes && habits.closed(SECOND.mul_f64(5.0 * rng.f64())) == Closure::Hint {
+                while rng.f64() < closes
+                    && habits.closed(SECOND.mul_f64(5.0 * rng.f64())) == Closure::Hint
+                {
                     extra += 1;
                     assert!(!habits.probed(true));
                 }
@@ -207,7 +233,10 @@ mod tests {
                 } else {
                     habits.passed_while_holding(SECOND * 5);
                 }
-                assert!(extra <= EXTRAS_MAX + regular / 10, "seed {seed}: {extra} after {regular}");
+                assert!(
+                    extra <= EXTRAS_MAX + regular / 10,
+                    "seed {seed}: {extra} after {regular}"
+                );
             }
         }
     }
@@ -224,7 +253,11 @@ mod tests {
         assert!((0..100).all(|n| close(1950 + n * 9) == Closure::IdleTimeout));
         assert_eq!(close(700), Closure::Hint);
         (0..CLOSES_MAX).for_each(|_| assert_eq!(close(2000), Closure::IdleTimeout));
-        assert_eq!(close(1200), Closure::Hint, "the close after 0.7 s is forgotten");
+        assert_eq!(
+            close(1200),
+            Closure::Hint,
+            "the close after 0.7 s is forgotten"
+        );
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Holds the last probe's connection to a server, and reports a hint when the server closes it.
 //!
-//! A process that dies closes its connections at once. A hint only brings the next probe forward: every probe opens a
-//! new connection, and only probes count for a verdict. [`Habits`] makes the decisions.
+//! A process that dies closes its connections at once. A hint only brings the next probe forward:
+//! every probe opens a new connection, and only probes count for a verdict. [`Habits`] makes the
+//! decisions.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -24,7 +25,8 @@ use super::lock::lock;
 
 /// Connections to one address and port. Many names can lead to one server.
 const PER_PEER_MAX: usize = 8;
-/// Some servers close a connection right after an answer that did not say so. That is no hint, and needs no test.
+/// Some servers close a connection right after an answer that did not say so. That is no hint, and
+/// needs no test.
 const TEST_AFTER: Duration = Duration::from_millis(50);
 
 /// The result of a probe.
@@ -54,7 +56,11 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn new(connections_max: usize, reports: mpsc::Sender<ProbeReport>) -> Arc<Self> {
-        Arc::new(Self { connections_max, open: Mutex::default(), reports })
+        Arc::new(Self {
+            connections_max,
+            open: Mutex::default(),
+            reports,
+        })
     }
 
     fn is_full(&self) -> bool {
@@ -68,14 +74,21 @@ impl Pool {
         task: impl Future<Output = ()> + Send + 'static,
     ) -> Option<Connection> {
         let (total, peers) = &mut *lock(&self.open);
-        if *total >= self.connections_max || peers.get(&peer).is_some_and(|open| *open >= PER_PEER_MAX) {
+        if *total >= self.connections_max
+            || peers.get(&peer).is_some_and(|open| *open >= PER_PEER_MAX)
+        {
             return None;
         }
         *total += 1;
         *peers.entry(peer).or_default() += 1;
         gauge!("pointsman_held_connections").increment(1.0);
         let task = tokio::spawn(task).abort_handle();
-        Some(Connection { pool: Arc::clone(self), peer, since: Clock.mono(), task })
+        Some(Connection {
+            pool: Arc::clone(self),
+            peer,
+            since: Clock.mono(),
+            task,
+        })
     }
 
     fn hint(&self, hints: Vec<Hint>) {
@@ -94,7 +107,8 @@ struct Connection {
 }
 
 impl Connection {
-    /// Whether the calling task is the one that keeps this connection. An aborted task may still be running.
+    /// Whether the calling task is the one that keeps this connection. An aborted task may still be
+    /// running.
     fn is_of_this_task(&self) -> bool {
         tokio::task::try_id() == Some(self.task.id())
     }
@@ -127,7 +141,8 @@ pub(super) struct Server {
 #[derive(Default, Debug)]
 struct State {
     habits: Habits,
-    /// The target whose probe has left the held connection. Only its next probe replaces that connection.
+    /// The target whose probe has left the held connection. Only its next probe replaces that
+    /// connection.
     owner: Option<Hint>,
     /// A probe of the owner is in flight.
     is_probed: bool,
@@ -155,9 +170,22 @@ impl Drop for Turn<'_> {
 }
 
 impl Server {
-    pub(super) fn new(pool: &Arc<Pool>, targets: Vec<Hint>, timeout: Duration, habits: Habits) -> Arc<Self> {
-        let state = Mutex::new(State { habits, ..State::default() });
-        Arc::new(Self { pool: Arc::clone(pool), targets, timeout, state })
+    pub(super) fn new(
+        pool: &Arc<Pool>,
+        targets: Vec<Hint>,
+        timeout: Duration,
+        habits: Habits,
+    ) -> Arc<Self> {
+        let state = Mutex::new(State {
+            habits,
+            ..State::default()
+        });
+        Arc::new(Self {
+            pool: Arc::clone(pool),
+            targets,
+            timeout,
+            state,
+        })
     }
 
     /// Closes the connections, and returns what is known of the server.
@@ -167,8 +195,8 @@ impl Server {
         state.habits.clone()
     }
 
-    /// Runs a probe of a target, and holds its connection if that is harmless. `probe` is called a second time to test
-    /// whether the server has room.
+    /// Runs a probe of a target, and holds its connection if that is harmless. `probe` is called a
+    /// second time to test whether the server has room.
     pub(super) async fn probe<T: Outcome, F: Future<Output = T> + Send + 'static>(
         self: &Arc<Self>,
         target: Hint,
@@ -179,8 +207,14 @@ impl Server {
         let holder = ConnectionHolder::default();
         let holds = turn.is_some() && self.may_hold();
         let started = Clock.mono();
-        let mut probing = pin!(probe(if holds { net.holding(&holder) } else { net.clone() }));
-        let Some((_turn, patience)) = turn else { return probing.await };
+        let mut probing = pin!(probe(if holds {
+            net.holding(&holder)
+        } else {
+            net.clone()
+        }));
+        let Some((_turn, patience)) = turn else {
+            return probing.await;
+        };
         let prompt = match patience {
             Some(patience) => timeout(patience, &mut probing).await.ok(),
             None => Some((&mut probing).await),
@@ -197,13 +231,21 @@ impl Server {
         if let Some(held) = state.held.take()
             && passed
         {
-            state.habits.passed_while_holding(Clock.mono().since(held.since));
+            state
+                .habits
+                .passed_while_holding(Clock.mono().since(held.since));
         }
         if was_delayed && passed {
             state.habits.back_off();
         }
         if state.habits.probed(passed) && self.targets.len() > 1 {
-            self.pool.hint(self.targets.iter().copied().filter(|other| *other != target).collect());
+            self.pool.hint(
+                self.targets
+                    .iter()
+                    .copied()
+                    .filter(|other| *other != target)
+                    .collect(),
+            );
         }
         // A probe that the held connection delays must still have time to finish after the release.
         state.patience = took * 2 + self.timeout / 8;
@@ -211,12 +253,17 @@ impl Server {
         if holds && passed && offered.is_none() {
             state.habits.declined();
         }
-        let held = if passed && !was_delayed && took < self.timeout / 4 { offered } else { None };
+        let held = if passed && !was_delayed && took < self.timeout / 4 {
+            offered
+        } else {
+            None
+        };
         state.owner = held.is_some().then_some(target);
         state.held = held.and_then(|held| {
             // Boxed, so that a held connection does not reserve the memory of a probe.
             let test = (!state.habits.has_room()).then(|| (state.patience, Box::pin(probe(net))));
-            self.pool.open(held.peer, hold(Arc::downgrade(self), held, test))
+            self.pool
+                .open(held.peer, hold(Arc::downgrade(self), held, test))
         });
         if state.held.is_none() {
             state.release();
@@ -224,8 +271,8 @@ impl Server {
         outcome
     }
 
-    /// Starts the turn of a target, unless the connection is another one's or a probe is in flight. Also returns the
-    /// patience, if a connection is held.
+    /// Starts the turn of a target, unless the connection is another one's or a probe is in flight.
+    /// Also returns the patience, if a connection is held.
     fn begin(&self, target: Hint) -> Option<(Turn<'_>, Option<Duration>)> {
         let mut state = lock(&self.state);
         if state.is_probed || (state.held.is_some() && state.owner != Some(target)) {
@@ -240,23 +287,32 @@ impl Server {
         state.habits.may_hold() && (state.held.is_some() || !self.pool.is_full())
     }
 
-    /// Keeps a stream open for as long as connections are held. `hint` is reported if the member loses its leader.
+    /// Keeps a stream open for as long as connections are held. `hint` is reported if the member
+    /// loses its leader.
     pub(super) fn keep_stream(
         self: &Arc<Self>,
         hint: Hint,
         stream: impl Future<Output = StreamEnd> + Send + 'static,
     ) {
         let mut state = lock(&self.state);
-        let Some(peer) = state.held.as_ref().map(|held| held.peer) else { return };
+        let Some(peer) = state.held.as_ref().map(|held| held.peer) else {
+            return;
+        };
         if state.stream.is_some() || !state.habits.begin_stream() {
             return;
         }
         let server = Arc::downgrade(self);
         state.stream = self.pool.open(peer, async move {
             let end = stream.await;
-            let Some(server) = server.upgrade() else { return };
+            let Some(server) = server.upgrade() else {
+                return;
+            };
             let mut state = lock(&server.state);
-            if state.stream.take_if(|stream| stream.is_of_this_task()).is_none() {
+            if state
+                .stream
+                .take_if(|stream| stream.is_of_this_task())
+                .is_none()
+            {
                 return;
             }
             match end {
@@ -268,21 +324,31 @@ impl Server {
     }
 
     fn report(&self, closure: Closure, hint: Hint) {
-        counter!("pointsman_held_connections_closed_total", "outcome" => closure.as_str()).increment(1);
+        counter!("pointsman_held_connections_closed_total", "outcome" => closure.as_str())
+            .increment(1);
         if closure == Closure::Hint {
             self.pool.hint(vec![hint]);
         }
     }
 }
 
-/// Keeps a connection until it ends. `test`: a probe that must first pass in parallel with it, and its time limit.
-async fn hold(server: Weak<Server>, held: Held, test: Option<(Duration, impl Future<Output: Outcome>)>) {
+/// Keeps a connection until it ends. `test`: a probe that must first pass in parallel with it, and
+/// its time limit.
+async fn hold(
+    server: Weak<Server>,
+    held: Held,
+    test: Option<(Duration, impl Future<Output: Outcome>)>,
+) {
     let is_tested = test.is_some();
     let is_harmful = async {
-        let Some((patience, probe)) = test else { return false };
+        let Some((patience, probe)) = test else {
+            return false;
+        };
         sleep(TEST_AFTER).await;
         let has_room = if_held(&server, |_, state| state.habits.begin_test()) == Some(true)
-            && timeout(patience, probe).await.is_ok_and(|outcome| outcome.passed());
+            && timeout(patience, probe)
+                .await
+                .is_ok_and(|outcome| outcome.passed());
         if has_room {
             if_held(&server, |_, state| state.habits.found_room());
         }
@@ -294,7 +360,10 @@ async fn hold(server: Weak<Server>, held: Held, test: Option<(Duration, impl Fut
         true = is_harmful => false,
     };
     if_held(&server, |server, state| {
-        let age = state.held.as_ref().map_or(Duration::ZERO, |held| Clock.mono().since(held.since));
+        let age = state
+            .held
+            .as_ref()
+            .map_or(Duration::ZERO, |held| Clock.mono().since(held.since));
         state.release();
         // A probe in flight fails if the server has died, or leaves a connection that will close.
         let is_news = !(state.is_probed || is_tested && age < TEST_AFTER);
@@ -310,5 +379,9 @@ async fn hold(server: Weak<Server>, held: Held, test: Option<(Duration, impl Fut
 fn if_held<T>(server: &Weak<Server>, then: impl FnOnce(&Server, &mut State) -> T) -> Option<T> {
     let server = server.upgrade()?;
     let mut state = lock(&server.state);
-    state.held.as_ref().is_some_and(Connection::is_of_this_task).then(|| then(&server, &mut state))
+    state
+        .held
+        .as_ref()
+        .is_some_and(Connection::is_of_this_task)
+        .then(|| then(&server, &mut state))
 }

@@ -1,16 +1,17 @@
 //! Sends an HTTP request and judges the answer: first its status, then its body.
 //!
-//! A redirect is an answer like any other, unless the check allows some to be followed. Then each hop is a
-//! request of its own within the same deadline. Credentials and the pinned address are used only for the origin
-//! that they were configured for. No redirect is followed from a more distant host to this machine or its link.
+//! A redirect is an answer like any other, unless the check allows some to be followed. Then each
+//! hop is a request of its own within the same deadline. Credentials and the pinned address are
+//! used only for the origin that they were configured for. No redirect is followed from a more
+//! distant host to this machine or its link.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use hyper::body::Bytes;
 use hyper::header::{
-    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HOST, HeaderMap, HeaderName, HeaderValue as Value,
-    LOCATION,
+    AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HOST, HeaderMap, HeaderName,
+    HeaderValue as Value, LOCATION,
 };
 use hyper::{Method, StatusCode};
 use pointsman_check::Finding;
@@ -26,8 +27,11 @@ pub(super) async fn probe(net: &Net, check: &HttpCheck, contact: &mut Contact) -
 }
 
 async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<Finding, Failure> {
-    let mut hop =
-        Hop { url: Cow::Borrowed(&check.url), method: method(check.method), body: check.body.clone().into() };
+    let mut hop = Hop {
+        url: Cow::Borrowed(&check.url),
+        method: method(check.method),
+        body: check.body.clone().into(),
+    };
     let mut redirects_followed = Vec::new();
     loop {
         let answer = ask(net, check, &hop, contact)
@@ -64,7 +68,9 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
                 Finding::Fail(format!("status {status} to {} {why}", next.url)),
             ));
         }
-        contact.note("redirect", || format!("status {} to {}", answer.status.as_u16(), next.url));
+        contact.note("redirect", || {
+            format!("status {} to {}", answer.status.as_u16(), next.url)
+        });
         redirects_followed.push(hop.url.to_string());
         if redirects_followed.contains(&next.url.to_string()) && next.method == hop.method {
             return Ok(with_redirects(
@@ -76,12 +82,18 @@ async fn follow(net: &Net, check: &HttpCheck, contact: &mut Contact) -> Result<F
             let most = check.redirects;
             return Ok(with_redirects(
                 &redirects_followed,
-                Finding::Fail(format!("more than {most} redirects; the next is {}", next.url)),
+                Finding::Fail(format!(
+                    "more than {most} redirects; the next is {}",
+                    next.url
+                )),
             ));
         }
         hop = next;
         // From here on the phases are those of the next hop.
-        contact.phases = Phases { begun: contact.took(), ..Phases::default() };
+        contact.phases = Phases {
+            begun: contact.took(),
+            ..Phases::default()
+        };
     }
 }
 
@@ -106,10 +118,16 @@ fn method(method: HttpMethod) -> Method {
 
 /// The request that a redirect leads to (RFC 9110 §15.4).
 fn next(hop: &Hop<'_>, answer: &Answer) -> Result<Hop<'static>, String> {
-    let location = answer.headers.get(LOCATION).ok_or("without a target to follow")?;
+    let location = answer
+        .headers
+        .get(LOCATION)
+        .ok_or("without a target to follow")?;
     let text = location.to_str().map_err(|_| "to an invalid URL")?;
     let at = shown(text.as_bytes());
-    let mut url = hop.url.join(text).map_err(|why| format!("to `{at}`, which is not a URL: {why}"))?;
+    let mut url = hop
+        .url
+        .join(text)
+        .map_err(|why| format!("to `{at}`, which is not a URL: {why}"))?;
     if !matches!(url.scheme(), "http" | "https") || url.host_str().is_none_or(str::is_empty) {
         return Err(format!("to `{at}`, which is neither http:// nor https://"));
     }
@@ -117,10 +135,13 @@ fn next(hop: &Hop<'_>, answer: &Answer) -> Result<Hop<'static>, String> {
         return Err("to a URL with credentials in it, which is not followed".to_owned());
     }
     if hop.url.scheme() == "https" && url.scheme() == "http" {
-        return Err(format!("to {at}: from https to plain http, which is not followed"));
+        return Err(format!(
+            "to {at}: from https to plain http, which is not followed"
+        ));
     }
     url.set_fragment(None);
-    // Changing POST to GET is what all clients do, and 303 demands it; 307 and 308 exist to keep the method.
+    // Changing POST to GET is what all clients do, and 303 demands it; 307 and 308 exist to keep
+    // the method.
     let keeps = match answer.status {
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => true,
         StatusCode::SEE_OTHER => hop.method == Method::HEAD,
@@ -128,15 +149,24 @@ fn next(hop: &Hop<'_>, answer: &Answer) -> Result<Hop<'static>, String> {
     };
     let url = Cow::Owned(url);
     Ok(if keeps {
-        Hop { url, method: hop.method.clone(), body: hop.body.clone() }
+        Hop {
+            url,
+            method: hop.method.clone(),
+            body: hop.body.clone(),
+        }
     } else {
-        Hop { url, method: Method::GET, body: Bytes::new() }
+        Hop {
+            url,
+            method: Method::GET,
+            body: Bytes::new(),
+        }
     })
 }
 
-/// Explains why a redirect must not be followed: it leads from a remote host to a loopback or link-local address. A
-/// target could otherwise make us fetch and display data that is not meant for it, such as a cloud's credentials
-/// (169.254.169.254) or a service that listens only on loopback. `None` if the redirect may be followed.
+/// Explains why a redirect must not be followed: it leads from a remote host to a loopback or
+/// link-local address. A target could otherwise make us fetch and display data that is not meant
+/// for it, such as a cloud's credentials (169.254.169.254) or a service that listens only on
+/// loopback. `None` if the redirect may be followed.
 async fn forbidden_redirect(
     net: &Net,
     check: &HttpCheck,
@@ -144,17 +174,37 @@ async fn forbidden_redirect(
     next: &Url,
     contact: &Contact,
 ) -> Option<String> {
-    let pinned = if hop.url.origin() == check.url.origin() { check.connect.as_ref() } else { None };
+    let pinned = if hop.url.origin() == check.url.origin() {
+        check.connect.as_ref()
+    } else {
+        None
+    };
     let from = pinned.cloned().or_else(|| authority(&hop.url))?;
     let to = authority(next)?;
     // If the name does not resolve, the redirect cannot be followed anyway.
-    let addresses = net.resolver().resolve(&to.host, to.port, contact.deadline()).await.ok()?;
-    let near = addresses.iter().map(SocketAddr::ip).find_map(|ip| Some((ip, LocalScope::of(ip)?)));
+    let addresses = net
+        .resolver()
+        .resolve(&to.host, to.port, contact.deadline())
+        .await
+        .ok()?;
+    let near = addresses
+        .iter()
+        .map(SocketAddr::ip)
+        .find_map(|ip| Some((ip, LocalScope::of(ip)?)));
     let (ip, scope) = near?;
-    let before = net.resolver().resolve(&from.host, from.port, contact.deadline()).await.ok()?;
-    let as_near = before.iter().all(|address| LocalScope::of(address.ip()) == Some(scope));
+    let before = net
+        .resolver()
+        .resolve(&from.host, from.port, contact.deadline())
+        .await
+        .ok()?;
+    let as_near = before
+        .iter()
+        .all(|address| LocalScope::of(address.ip()) == Some(scope));
     (!as_near).then(|| {
-        format!("at {ip}, which is a loopback or link-local address: such a redirect from a remote host is not followed")
+        format!(
+            "at {ip}, which is a loopback or link-local address: such a redirect from a remote \
+             host is not followed"
+        )
     })
 }
 
@@ -185,12 +235,21 @@ impl LocalScope {
 /// The AWS instance metadata service over IPv6 (EC2 user guide, "Instance metadata service").
 const METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 
-async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact) -> Result<Answer, Failure> {
+async fn ask(
+    net: &Net,
+    check: &HttpCheck,
+    hop: &Hop<'_>,
+    contact: &mut Contact,
+) -> Result<Answer, Failure> {
     let same_origin = *hop.url == check.url || hop.url.origin() == check.url.origin();
     // Our client certificate is not shown to other origins.
     let trust = TrustFiles {
         ca: check.ca.clone(),
-        identity: if same_origin { check.identity.clone() } else { None },
+        identity: if same_origin {
+            check.identity.clone()
+        } else {
+            None
+        },
     };
     let headers = headers(check, contact, same_origin).await?;
     contact.note("request", || format!("{} {}", hop.method, hop.url));
@@ -198,12 +257,24 @@ async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact)
         version: check.version,
         headers,
         body: hop.body.clone(),
-        connect: if same_origin { check.connect.as_ref() } else { None },
-        body_bytes_max: if check.reads_body() { check.body_bytes_max } else { 0 },
+        connect: if same_origin {
+            check.connect.as_ref()
+        } else {
+            None
+        },
+        body_bytes_max: if check.reads_body() {
+            check.body_bytes_max
+        } else {
+            0
+        },
         ..Request::new(hop.method.clone(), &hop.url, &trust)
     };
-    let Exchange { answer, version, .. } = whole_exchange(contact, net, request).await?;
-    contact.note("answer", || format!("{version:?}, status {}", answer.status));
+    let Exchange {
+        answer, version, ..
+    } = whole_exchange(contact, net, request).await?;
+    contact.note("answer", || {
+        format!("{version:?}, status {}", answer.status)
+    });
     if !answer.body.is_empty() {
         contact.note("body", || {
             let length = answer.body.len();
@@ -214,11 +285,18 @@ async fn ask(net: &Net, check: &HttpCheck, hop: &Hop<'_>, contact: &mut Contact)
     Ok(answer)
 }
 
-/// The check's headers. For other origins than the check's own, secrets, credentials, cookies and `Host` are left out.
-async fn headers(check: &HttpCheck, contact: &Contact, same_origin: bool) -> Result<HeaderMap, Failure> {
+/// The check's headers. For other origins than the check's own, secrets, credentials, cookies and
+/// `Host` are left out.
+async fn headers(
+    check: &HttpCheck,
+    contact: &Contact,
+    same_origin: bool,
+) -> Result<HeaderMap, Failure> {
     let mut headers = HeaderMap::new();
     for (name, value) in &check.headers {
-        let unfit = |what: &str| Failure::unmeasured(format!("{what} cannot be sent as the header `{name}`"));
+        let unfit = |what: &str| {
+            Failure::unmeasured(format!("{what} cannot be sent as the header `{name}`"))
+        };
         let name = HeaderName::try_from(name.as_str()).map_err(|_| unfit("this name"))?;
         if !same_origin && (name == HOST || name == AUTHORIZATION || name == COOKIE) {
             continue;
@@ -228,8 +306,8 @@ async fn headers(check: &HttpCheck, contact: &Contact, same_origin: bool) -> Res
             HeaderValue::Secret(_) if !same_origin => continue,
             HeaderValue::Secret(place) => {
                 let secret = read_secret(place, contact.deadline()).await?;
-                let mut value =
-                    Value::from_str(secret.reveal()).map_err(|_| unfit(&format!("the secret in {place}")))?;
+                let mut value = Value::from_str(secret.reveal())
+                    .map_err(|_| unfit(&format!("the secret in {place}")))?;
                 value.set_sensitive(true);
                 value
             }
@@ -244,26 +322,39 @@ fn passes(check: &HttpCheck, status: StatusCode) -> bool {
 }
 
 fn is_among(ranges: &[StatusRange], status: StatusCode) -> bool {
-    ranges.iter().any(|range| (range.first..=range.last).contains(&status.as_u16()))
+    ranges
+        .iter()
+        .any(|range| (range.first..=range.last).contains(&status.as_u16()))
 }
 
 /// Whether the application has answered, and not a proxy in its place.
 fn is_from_application(check: &HttpCheck, answer: &Answer) -> bool {
     let has_header = |name: &str, part: &str| {
         let mut values = answer.headers.get_all(name).iter();
-        values.any(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase().contains(part))
+        values.any(|value| {
+            String::from_utf8_lossy(value.as_bytes())
+                .to_ascii_lowercase()
+                .contains(part)
+        })
     };
     let Some(marks) = &check.application else {
         return match answer.status {
             StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => false,
-            // Health endpoints use this status too, but rarely with an HTML page as HAProxy and nginx do.
+            // Health endpoints use this status too, but rarely with an HTML page as HAProxy and
+            // nginx do.
             StatusCode::SERVICE_UNAVAILABLE => !has_header(CONTENT_TYPE.as_str(), "text/html"),
             _ => true,
         };
     };
     (marks.status.is_empty() || is_among(&marks.status, answer.status))
-        && marks.header.as_ref().is_none_or(|(name, part)| has_header(name, part))
-        && marks.body.as_ref().is_none_or(|test| test.holds(&answer.body))
+        && marks
+            .header
+            .as_ref()
+            .is_none_or(|(name, part)| has_header(name, part))
+        && marks
+            .body
+            .as_ref()
+            .is_none_or(|test| test.holds(&answer.body))
 }
 
 fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
@@ -276,21 +367,40 @@ fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
             Err(why) => Finding::Fail(format!("status {status}, but {why}")),
         };
     }
-    let secret = check.headers.values().any(|value| matches!(value, HeaderValue::Secret(_)));
+    let secret = check
+        .headers
+        .values()
+        .any(|value| matches!(value, HeaderValue::Secret(_)));
     match answer.status {
-        // We sent a credential and it is not (or no longer) valid, which says nothing about the service. If
-        // the check sends none, a refusal is the service's real answer and is judged like any other status.
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::PROXY_AUTHENTICATION_REQUIRED
+        // We sent a credential and it is not (or no longer) valid, which says nothing about the
+        // service. If the check sends none, a refusal is the service's real answer and is judged
+        // like any other status.
+        StatusCode::UNAUTHORIZED
+        | StatusCode::FORBIDDEN
+        | StatusCode::PROXY_AUTHENTICATION_REQUIRED
             if secret =>
         {
-            Finding::Unknown(format!("status {status}: the credential that the check sends is refused"))
+            Finding::Unknown(format!(
+                "status {status}: the credential that the check sends is refused"
+            ))
         }
         // The service limits our requests; it may well serve others.
-        StatusCode::TOO_MANY_REQUESTS => Finding::Unknown("status 429: the target throttles us".to_owned()),
+        StatusCode::TOO_MANY_REQUESTS => {
+            Finding::Unknown("status 429: the target throttles us".to_owned())
+        }
         _ => {
-            let to = if answer.status.is_redirection() { answer.headers.get(LOCATION) } else { None };
-            let to = to.map_or(String::new(), |to| format!(" (to {})", shown(to.as_bytes())));
-            Finding::Fail(format!("status {status}{to}, expected {}", expected(&check.status)))
+            let to = if answer.status.is_redirection() {
+                answer.headers.get(LOCATION)
+            } else {
+                None
+            };
+            let to = to.map_or(String::new(), |to| {
+                format!(" (to {})", shown(to.as_bytes()))
+            });
+            Finding::Fail(format!(
+                "status {status}{to}, expected {}",
+                expected(&check.status)
+            ))
         }
     }
 }
@@ -298,18 +408,24 @@ fn judge(check: &HttpCheck, answer: &Answer, contact: &Contact) -> Finding {
 /// Checks the body; returns what is wrong with it if it is not as expected.
 fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
     let expect = &check.expect;
-    // We never ask for a compressed body. Unpacking one would let the target choose how much memory we use.
+    // We never ask for a compressed body. Unpacking one would let the target choose how much memory
+    // we use.
     if expect.is_some()
-        && let Some(encoding) =
-            answer.headers.get(CONTENT_ENCODING).filter(|encoding| *encoding != "identity")
+        && let Some(encoding) = answer
+            .headers
+            .get(CONTENT_ENCODING)
+            .filter(|encoding| *encoding != "identity")
     {
         let encoding = shown(encoding.as_bytes());
         return Err(format!(
             "its body is compressed ({encoding}), although the check did not request compression"
         ));
     }
-    let within =
-        if answer.cut { format!(" in the first {} bytes", check.body_bytes_max) } else { String::new() };
+    let within = if answer.cut {
+        format!(" in the first {} bytes", check.body_bytes_max)
+    } else {
+        String::new()
+    };
     if let Some(test) = &expect.body
         && !test.holds(&answer.body)
     {
@@ -318,25 +434,38 @@ fn content(check: &HttpCheck, answer: &Answer) -> Result<(), String> {
         } else {
             format!("begins with `{}`", shown(&answer.body))
         };
-        return Err(format!("there is no {}{within}: the body {found}", test.shown()));
+        return Err(format!(
+            "there is no {}{within}: the body {found}",
+            test.shown()
+        ));
     }
     if expect.json.is_empty() {
         return Ok(());
     }
     if answer.cut {
-        return Err(format!("its body is longer than {} bytes", check.body_bytes_max));
+        return Err(format!(
+            "its body is longer than {} bytes",
+            check.body_bytes_max
+        ));
     }
     let document = serde_json::from_slice(&answer.body)
         .map_err(|why| format!("its body is not JSON ({why}): `{}`", shown(&answer.body)))?;
-    expect.json.iter().try_for_each(|test| test.check(&document))
+    expect
+        .json
+        .iter()
+        .try_for_each(|test| test.check(&document))
 }
 
 /// Adds the chain of redirects that led to the finding.
 fn with_redirects(redirects_followed: &[String], finding: Finding) -> Finding {
-    let Some((first, rest)) = redirects_followed.split_first() else { return finding };
+    let Some((first, rest)) = redirects_followed.split_first() else {
+        return finding;
+    };
     let redirects_followed = rest
         .iter()
-        .fold(format!("from {first}"), |redirects_followed, hop| format!("{redirects_followed} to {hop}"));
+        .fold(format!("from {first}"), |redirects_followed, hop| {
+            format!("{redirects_followed} to {hop}")
+        });
     let description = format!("{} (redirected {redirects_followed})", finding.describe());
     finding.with(description)
 }
@@ -377,10 +506,23 @@ mod tests {
     #[test]
     fn recognizes_local_addresses() {
         let of = |ip: &str| LocalScope::of(ip.parse().unwrap());
-        for own in ["127.0.0.1", "127.9.9.9", "0.0.0.0", "0.1.2.3", "::1", "::", "::ffff:127.0.0.1"] {
+        for own in [
+            "127.0.0.1",
+            "127.9.9.9",
+            "0.0.0.0",
+            "0.1.2.3",
+            "::1",
+            "::",
+            "::ffff:127.0.0.1",
+        ] {
             assert_eq!(of(own), Some(LocalScope::Own), "{own}");
         }
-        for link in ["169.254.169.254", "fe80::1", "::ffff:169.254.169.254", "fd00:ec2::254"] {
+        for link in [
+            "169.254.169.254",
+            "fe80::1",
+            "::ffff:169.254.169.254",
+            "fd00:ec2::254",
+        ] {
             assert_eq!(of(link), Some(LocalScope::Link), "{link}");
         }
         for elsewhere in ["192.0.2.1", "10.0.0.1", "2001:db8::1", "fd00::1"] {
@@ -393,6 +535,9 @@ mod tests {
         let range = |first, last| StatusRange { first, last };
         assert_eq!(expected(&[range(200, 200)]), "200");
         assert_eq!(expected(&[range(200, 299)]), "200-299");
-        assert_eq!(expected(&[range(200, 200), range(204, 204), range(300, 399)]), "200, 204 or 300-399");
+        assert_eq!(
+            expected(&[range(200, 200), range(204, 204), range(300, 399)]),
+            "200, 204 or 300-399"
+        );
     }
 }

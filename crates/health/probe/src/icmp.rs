@@ -13,8 +13,8 @@ use super::finding::finding;
 
 /// Longest gap between two requests; shorter if the timeout requires it.
 const APART_MAX: Duration = Duration::from_millis(100);
-/// Once enough replies have arrived, the probe waits for the missing ones this many times as long as the
-/// slowest reply took, plus `LATE_MIN`.
+/// Once enough replies have arrived, the probe waits for the missing ones this many times as long
+/// as the slowest reply took, plus `LATE_MIN`.
 const LATE_FACTOR: u32 = 2;
 const LATE_MIN: Duration = Duration::from_millis(10);
 
@@ -92,7 +92,8 @@ async fn ping_one(
             },
             () = tokio::time::sleep(next) => {
                 if sent.len() < count {
-                    echo.send(u16::try_from(sent.len()).unwrap_or(u16::MAX)).await?;
+                    echo.send(u16::try_from(sent.len()).unwrap_or(u16::MAX))
+                        .await?;
                     sent.push(Clock.mono());
                 }
             }
@@ -101,11 +102,15 @@ async fn ping_one(
     let back: Vec<Duration> = times.into_iter().flatten().collect();
     let slowest = show(back.iter().max().copied().unwrap_or_default());
     match back.len() {
-        back if back >= needed => Ok(format!("{back} of {count} echoes, the slowest in {slowest}")),
+        back if back >= needed => Ok(format!(
+            "{back} of {count} echoes, the slowest in {slowest}"
+        )),
         0 => Err(closed.unwrap_or_else(|| {
             let took = show(Clock.mono().since(began));
             Failure::silent(format!("no echo from {peer} to {count} requests in {took}"))
         })),
-        back => Err(Failure::silent(format!("only {back} of {count} echoes from {peer}, wanted {needed}"))),
+        back => Err(Failure::silent(format!(
+            "only {back} of {count} echoes from {peer}, wanted {needed}"
+        ))),
     }
 }

@@ -1,6 +1,7 @@
 //! Counts the ready nodes of a Kubernetes cluster in each zone, by their topology labels.
 //!
-//! The API is not the target: pods keep serving without it. So if it cannot answer, the check is unknown, never failed.
+//! The API is not the target: pods keep serving without it. So if it cannot answer, the check is
+//! unknown, never failed.
 
 use std::collections::BTreeMap;
 
@@ -27,10 +28,25 @@ pub(super) async fn probe(net: &Net, check: &KubernetesCheck, contact: &mut Cont
     }
 }
 
-async fn list(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Result<Vec<Node>, ApiError> {
-    let path = format!("/api/v1/nodes?labelSelector={}", form_encoded(&check.selector));
-    // From the API server's cache, so that frequent checks put no load on its etcd. The cache gives no pages.
-    match kubernetes::read(net, &check.cluster, &format!("{path}&resourceVersion=0"), contact).await {
+async fn list(
+    net: &Net,
+    check: &KubernetesCheck,
+    contact: &mut Contact,
+) -> Result<Vec<Node>, ApiError> {
+    let path = format!(
+        "/api/v1/nodes?labelSelector={}",
+        form_encoded(&check.selector)
+    );
+    // From the API server's cache, so that frequent checks put no load on its etcd. The cache gives
+    // no pages.
+    match kubernetes::read(
+        net,
+        &check.cluster,
+        &format!("{path}&resourceVersion=0"),
+        contact,
+    )
+    .await
+    {
         Err(trouble) if trouble.is(StatusCode::PAYLOAD_TOO_LARGE) => {}
         whole => return Ok(nodes(&whole?)),
     }
@@ -49,8 +65,18 @@ async fn list(net: &Net, check: &KubernetesCheck, contact: &mut Contact) -> Resu
 }
 
 fn nodes(list: &Value) -> Vec<Node> {
-    let zone = |node: &Value| node["metadata"]["labels"][ZONE_LABEL].as_str().unwrap_or("no zone").to_owned();
-    list["items"].as_array().into_iter().flatten().map(|node| (zone(node), is_ready(node))).collect()
+    let zone = |node: &Value| {
+        node["metadata"]["labels"][ZONE_LABEL]
+            .as_str()
+            .unwrap_or("no zone")
+            .to_owned()
+    };
+    list["items"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|node| (zone(node), is_ready(node)))
+        .collect()
 }
 
 fn judge(check: &KubernetesCheck, nodes: &[Node]) -> Finding {
@@ -68,11 +94,20 @@ fn judge(check: &KubernetesCheck, nodes: &[Node]) -> Finding {
         *zone = (zone.0 + usize::from(*is_ready), zone.1 + 1);
     }
     let ready: usize = zones.values().map(|(ready, _)| ready).sum();
-    let each: Vec<String> =
-        zones.iter().map(|(zone, (ready, all))| format!("{zone}: {ready} of {all}")).collect();
-    let description = format!("{ready} of {} nodes are ready ({})", nodes.len(), each.join(", "));
+    let each: Vec<String> = zones
+        .iter()
+        .map(|(zone, (ready, all))| format!("{zone}: {ready} of {all}"))
+        .collect();
+    let description = format!(
+        "{ready} of {} nodes are ready ({})",
+        nodes.len(),
+        each.join(", ")
+    );
     if ready * 100 < nodes.len() * usize::from(check.ready_percent) {
-        Finding::Fail(format!("{description}; {} % are needed", check.ready_percent))
+        Finding::Fail(format!(
+            "{description}; {} % are needed",
+            check.ready_percent
+        ))
     } else if zones.values().filter(|(ready, _)| *ready > 0).count() < usize::from(check.zones) {
         Finding::Fail(format!("{description}; {} zones are needed", check.zones))
     } else {
@@ -82,7 +117,10 @@ fn judge(check: &KubernetesCheck, nodes: &[Node]) -> Finding {
 
 /// A cordoned node counts: its pods keep serving, and upgrades cordon whole pools.
 fn is_ready(node: &Value) -> bool {
-    let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+    let mut conditions = node["status"]["conditions"]
+        .as_array()
+        .into_iter()
+        .flatten();
     conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }
 
@@ -96,13 +134,30 @@ mod tests {
     /// One letter for each node: its zone, in upper case if it is ready.
     fn found(nodes: &str, ready_percent: u8, zones: u8) -> Finding {
         let node = |letter: char| {
-            let ready = if letter.is_uppercase() { "True" } else { "Unknown" };
+            let ready = if letter.is_uppercase() {
+                "True"
+            } else {
+                "Unknown"
+            };
             json!({"metadata": {"labels": {ZONE_LABEL: letter.to_ascii_lowercase()}}, "status": {"conditions": [
                 {"type": "DiskPressure", "status": "True"}, {"type": "Ready", "status": ready}]}})
         };
-        let cluster = Kubernetes { kubeconfig: None, context: None, namespace: None, replicas: [].into() };
-        let check = KubernetesCheck { cluster, selector: String::new(), ready_percent, zones };
-        judge(&check, &super::nodes(&json!({"items": nodes.chars().map(node).collect::<Vec<_>>()})))
+        let cluster = Kubernetes {
+            kubeconfig: None,
+            context: None,
+            namespace: None,
+            replicas: [].into(),
+        };
+        let check = KubernetesCheck {
+            cluster,
+            selector: String::new(),
+            ready_percent,
+            zones,
+        };
+        judge(
+            &check,
+            &super::nodes(&json!({"items": nodes.chars().map(node).collect::<Vec<_>>()})),
+        )
     }
 
     #[test]
@@ -111,8 +166,15 @@ mod tests {
             found("AAbb", 50, 1),
             Finding::Pass("2 of 4 nodes are ready (a: 2 of 2, b: 0 of 2)".to_owned())
         );
-        let description =
-            [found("AAbb", 51, 1), found("AAbb", 50, 2), found("AaBb", 50, 2), found("", 50, 1)];
-        assert_eq!(description.map(|found| found.as_str()), ["fail", "fail", "pass", "unknown"]);
+        let description = [
+            found("AAbb", 51, 1),
+            found("AAbb", 50, 2),
+            found("AaBb", 50, 2),
+            found("", 50, 1),
+        ];
+        assert_eq!(
+            description.map(|found| found.as_str()),
+            ["fail", "fail", "pass", "unknown"]
+        );
     }
 }

@@ -1,11 +1,13 @@
-//! Probes targets, and returns a sample for a check or the view of each voter for a group. There is one file per kind
-//! of check, and one per clustered system under `cluster`. [`Probes`] schedules and runs all of them.
+//! Probes targets, and returns a sample for a check or the view of each voter for a group. There is
+//! one file per kind of check, and one per clustered system under `cluster`. [`Probes`] schedules
+//! and runs all of them.
 //!
-//! A probe takes no longer than its timeout, keeps a bounded part of what the target sends, and describes its finding
-//! for people. Probes only collect evidence; other crates turn it into verdicts.
+//! A probe takes no longer than its timeout, keeps a bounded part of what the target sends, and
+//! describes its finding for people. Probes only collect evidence; other crates turn it into
+//! verdicts.
 
-pub mod cluster;
 mod checks;
+pub mod cluster;
 mod dns;
 mod exec;
 mod finding;

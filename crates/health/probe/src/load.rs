@@ -9,8 +9,9 @@ use pointsman_io::{Contact, Net};
 
 use super::prometheus;
 
-/// Queries the load of a region. `None` if it has none, or if a reporter pushes it ([`Inbox`](crate::Inbox)).
-/// `contact` makes the contact for the query's timeout, with or without notes.
+/// Queries the load of a region. `None` if it has none, or if a reporter pushes it
+/// ([`Inbox`](crate::Inbox)). `contact` makes the contact for the query's timeout, with or without
+/// notes.
 pub async fn load(
     net: &Net,
     config: &Config,
@@ -18,10 +19,24 @@ pub async fn load(
     contact: fn(Duration) -> Contact,
 ) -> Option<(LoadSample, Contact)> {
     let load = config.regions[region].load.as_ref()?;
-    let LoadSource::Prometheus(source) = &load.source else { return None };
+    let LoadSource::Prometheus(source) = &load.source else {
+        return None;
+    };
     let net = net.from(source.schedule.source);
     let mut contact = contact(source.schedule.timeout);
-    let result = Box::pin(prometheus::load::query(&net, source, load.stale_after, &mut contact)).await;
+    let result = Box::pin(prometheus::load::query(
+        &net,
+        source,
+        load.stale_after,
+        &mut contact,
+    ))
+    .await;
     // The error may quote the server, so make it safe to print.
-    Some((LoadSample { region, result: result.map_err(|why| legible(&why).into_owned()) }, contact))
+    Some((
+        LoadSample {
+            region,
+            result: result.map_err(|why| legible(&why).into_owned()),
+        },
+        contact,
+    ))
 }

@@ -1,4 +1,5 @@
-//! Probes all members of a group in rounds, and keeps what one round needs to know of the previous ones.
+//! Probes all members of a group in rounds, and keeps what one round needs to know of the previous
+//! ones.
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -17,11 +18,13 @@ use super::holding::{Outcome, Server};
 use super::lock::lock;
 use super::pauses::Pauses;
 
-/// How long a round waits for the linearizable probe and for silent members, once the other members have answered: as
-/// long as those took, within these bounds. A healthy system answers quickly, and the round then has all its evidence;
-/// a request that hangs must not delay the members' answers.
-const GRACE: std::ops::RangeInclusive<Duration> = Duration::from_millis(20)..=Duration::from_millis(250);
-/// Timeouts in a row after which a member is known to be silent. One could be a lost packet, and would count twice.
+/// How long a round waits for the linearizable probe and for silent members, once the other members
+/// have answered: as long as those took, within these bounds. A healthy system answers quickly, and
+/// the round then has all its evidence; a request that hangs must not delay the members' answers.
+const GRACE: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(20)..=Duration::from_millis(250);
+/// Timeouts in a row after which a member is known to be silent. One could be a lost packet, and
+/// would count twice.
 const TIMEOUTS_MIN: u32 = 2;
 /// Keeps the early rounds of an outage from committing several times a second.
 const HEARTBEAT_PAUSE: Duration = Duration::from_secs(1);
@@ -85,7 +88,8 @@ impl Silence {
         if (self.timeouts < TIMEOUTS_MIN) {
             return None;
         }
-        (self.is_probed || now.since(*ended) <= timeout).then(|| NodeView::Silent(description.clone()))
+        (self.is_probed || now.since(*ended) <= timeout)
+            .then(|| NodeView::Silent(description.clone()))
     }
 }
 
@@ -104,27 +108,37 @@ struct LinearizableState {
     turn: usize,
     /// Members that answered in the last round, and at which the probe can pass.
     answered: Vec<usize>,
-    /// The number of members that answered in the last round, without those that missed their leader.
+    /// The number of members that answered in the last round, without those that missed their
+    /// leader.
     following: usize,
 }
 
 impl LinearizableState {
-    /// Records the views of a round. If members have dropped out, a pass from before the round proves nothing any
-    /// more, however recent it is.
+    /// Records the views of a round. If members have dropped out, a pass from before the round
+    /// proves nothing any more, however recent it is.
     fn record(&mut self, views: &[NodeView], started: Mono) {
-        self.answered = (0..views.len()).filter(|position| views[*position].can_prove_quorum()).collect();
+        self.answered = (0..views.len())
+            .filter(|position| views[*position].can_prove_quorum())
+            .collect();
         let following = views.iter().filter(|view| follows(view)).count();
         if following < std::mem::replace(&mut self.following, following) {
-            self.newest.take_if(|proof| proof.result == LinearizableResult::Passed && proof.at < started);
+            self.newest
+                .take_if(|proof| proof.result == LinearizableResult::Passed && proof.at < started);
         }
     }
 
-    /// Picks the next member in turn among those that answer: only for a member that answers local queries does it
-    /// mean something if the linearizable probe hangs.
+    /// Picks the next member in turn among those that answer: only for a member that answers local
+    /// queries does it mean something if the linearizable probe hangs.
     fn next(&mut self, members: usize) -> usize {
-        let candidates: Vec<usize> =
-            if self.answered.is_empty() { (0..members).collect() } else { self.answered.clone() };
-        self.turn = *candidates.iter().find(|member| **member > self.turn).unwrap_or(&candidates[0]);
+        let candidates: Vec<usize> = if self.answered.is_empty() {
+            (0..members).collect()
+        } else {
+            self.answered.clone()
+        };
+        self.turn = *candidates
+            .iter()
+            .find(|member| **member > self.turn)
+            .unwrap_or(&candidates[0]);
         self.turn
     }
 }
@@ -139,8 +153,8 @@ impl<F: FnMut()> Drop for Finally<F> {
 }
 
 impl Rounds {
-    /// `servers`: for each member, the server if its connection is held. `linearizable`: the newest result from before
-    /// a reload.
+    /// `servers`: for each member, the server if its connection is held. `linearizable`: the newest
+    /// result from before a reload.
     pub(super) fn new(
         net: &Net,
         pauses: &Pauses,
@@ -149,9 +163,19 @@ impl Rounds {
         servers: impl Iterator<Item = Option<Arc<Server>>>,
         linearizable: Option<Linearizable>,
     ) -> Arc<Self> {
-        let member = |(position, server)| Arc::new(Member { position, server, silence: Mutex::default() });
+        let member = |(position, server)| {
+            Arc::new(Member {
+                position,
+                server,
+                silence: Mutex::default(),
+            })
+        };
         let members: Vec<_> = servers.enumerate().map(member).collect();
-        let state = LinearizableState { newest: linearizable, turn: members.len(), ..Default::default() };
+        let state = LinearizableState {
+            newest: linearizable,
+            turn: members.len(),
+            ..Default::default()
+        };
         Arc::new(Self {
             members,
             id,
@@ -164,7 +188,8 @@ impl Rounds {
         })
     }
 
-    /// Stops the probes that have outlasted their rounds, and returns the newest result of the linearizable probe.
+    /// Stops the probes that have outlasted their rounds, and returns the newest result of the
+    /// linearizable probe.
     pub(super) async fn retire(&self) -> Option<Linearizable> {
         let mut background = std::mem::take(&mut *lock(&self.background));
         background.shutdown().await;
@@ -173,17 +198,23 @@ impl Rounds {
 
     /// Queries every member once. `None` if a round that started later has already ended.
     ///
-    /// While rounds follow each other closely, they do not wait for members that are known to be silent: each would
-    /// take the whole timeout, and delay what the other members report. Those members are still probed without a gap.
+    /// While rounds follow each other closely, they do not wait for members that are known to be
+    /// silent: each would take the whole timeout, and delay what the other members report. Those
+    /// members are still probed without a gap.
     pub(super) async fn round(&self) -> Option<Round> {
         let started = Clock.mono();
         let cluster = parts(&self.config, self.id).0;
         while lock(&self.background).try_join_next().is_some() {}
         self.linearize();
-        let known = |member: &Arc<Member>| lock(&member.silence).known(started, cluster.schedule.timeout);
+        let known =
+            |member: &Arc<Member>| lock(&member.silence).known(started, cluster.schedule.timeout);
         let mut views: Vec<Option<NodeView>> = self.members.iter().map(known).collect();
-        // Only where the verdict rests on what the remaining members report, and not on the silence itself.
-        let has_witness = self.members.iter().any(|member| lock(&member.silence).has_answered);
+        // Only where the verdict rests on what the remaining members report, and not on the silence
+        // itself.
+        let has_witness = self
+            .members
+            .iter()
+            .any(|member| lock(&member.silence).has_answered);
         if !(has_witness && cluster.kind.profile().family.decides_by_majority()) {
             views.fill(None);
         }
@@ -209,16 +240,22 @@ impl Rounds {
         }
         let took = Clock.mono().since(started);
         let grace = Clock.deadline(took.clamp(*GRACE.start(), *GRACE.end()));
-        let is_pending = |answers: &[oneshot::Receiver<_>]| answers.iter().any(oneshot::Receiver::is_empty);
+        let is_pending =
+            |answers: &[oneshot::Receiver<_>]| answers.iter().any(oneshot::Receiver::is_empty);
         while (lock(&self.linearizable).under_way || is_pending(&unawaited)) && !grace.over() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        for (position, view) in unawaited.iter_mut().filter_map(|answer| answer.try_recv().ok()) {
+        for (position, view) in unawaited
+            .iter_mut()
+            .filter_map(|answer| answer.try_recv().ok())
+        {
             views[position] = Some(view);
             reported_at = None;
         }
-        let views: Vec<NodeView> =
-            views.into_iter().map(|view| view.unwrap_or_else(cluster::crashed)).collect();
+        let views: Vec<NodeView> = views
+            .into_iter()
+            .map(|view| view.unwrap_or_else(cluster::crashed))
+            .collect();
 
         let mut newest = lock(&self.newest);
         if started < newest.start {
@@ -245,10 +282,17 @@ impl Rounds {
         let config = Arc::clone(&self.config);
         let id = self.id;
         let (cluster, group) = parts(&config, id);
-        // A refusal would say that the writer is dead, but it may still serve the clients that are connected.
-        let class =
-            if cluster.kind.failover().is_some() { FailureClass::Silent } else { FailureClass::Refused };
-        let net = self.net.clone().for_region(Some(group.members[member.position].region), class);
+        // A refusal would say that the writer is dead, but it may still serve the clients that are
+        // connected.
+        let class = if cluster.kind.failover().is_some() {
+            FailureClass::Silent
+        } else {
+            FailureClass::Refused
+        };
+        let net = self
+            .net
+            .clone()
+            .for_region(Some(group.members[member.position].region), class);
         let stopwatch = self.pauses.start(Clock.mono());
         async move {
             let position = member.position;
@@ -283,7 +327,10 @@ impl Rounds {
     }
 
     /// Probes a silent member, unless an earlier round's probe is still waiting for it.
-    fn ask_in_background(&self, member: &Arc<Member>) -> Option<oneshot::Receiver<(usize, NodeView)>> {
+    fn ask_in_background(
+        &self,
+        member: &Arc<Member>,
+    ) -> Option<oneshot::Receiver<(usize, NodeView)>> {
         if std::mem::replace(&mut lock(&member.silence).is_probed, true) {
             return None;
         }
@@ -300,7 +347,10 @@ impl Rounds {
 
     /// Starts the linearizable probe, unless one is in flight.
     fn linearize(&self) {
-        let Some(budget) = cluster::linearizable_budget(&parts(&self.config, self.id).0.kind) else { return };
+        let Some(budget) = cluster::linearizable_budget(&parts(&self.config, self.id).0.kind)
+        else {
+            return;
+        };
         let config = Arc::clone(&self.config);
         let id = self.id;
         let net = self.net.clone();
@@ -309,7 +359,8 @@ impl Rounds {
             |state| Some(state.next(self.members.len())),
             move |member| async move {
                 let (cluster, group) = parts(&config, id);
-                let result = cluster::linearizable(&net, &cluster.kind, &group.members[member]).await;
+                let result =
+                    cluster::linearizable(&net, &cluster.kind, &group.members[member]).await;
                 let excuse = if result == LinearizableResult::Hung {
                     stopwatch.excuse(budget, Clock.mono())
                 } else {
@@ -326,7 +377,8 @@ impl Rounds {
         let id = self.id;
         let net = self.net.clone();
         let pause = HEARTBEAT_PAUSE.min(parts(&config, id).0.schedule.interval / 2);
-        let is_recent = |last: &Linearizable| last.member == writer && Clock.mono().since(last.at) < pause;
+        let is_recent =
+            |last: &Linearizable| last.member == writer && Clock.mono().since(last.at) < pause;
         self.start_linearizable(
             |state| (!state.newest.as_ref().is_some_and(is_recent)).then_some(writer),
             move |member| async move {
@@ -348,7 +400,12 @@ impl Rounds {
         probe: impl FnOnce(usize) -> F,
     ) {
         let mut state = lock(&self.linearizable);
-        let Some(member) = (!state.under_way).then(|| choose_member(&mut state)).flatten() else { return };
+        let Some(member) = (!state.under_way)
+            .then(|| choose_member(&mut state))
+            .flatten()
+        else {
+            return;
+        };
         state.under_way = true;
         drop(state);
         let state = Arc::clone(&self.linearizable);
@@ -356,7 +413,11 @@ impl Rounds {
         lock(&self.background).spawn(async move {
             let _finally = Finally(|| lock(&state).under_way = false);
             let result = probe.await;
-            lock(&state).newest = result.map(|result| Linearizable { at: Clock.mono(), member, result });
+            lock(&state).newest = result.map(|result| Linearizable {
+                at: Clock.mono(),
+                member,
+                result,
+            });
         });
     }
 }
@@ -385,23 +446,39 @@ mod tests {
     async fn a_round_says_whether_it_overlaps_the_previous_one() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let text = format!(
-            "version: 1\nmode: observe\nsite: {{name: x}}\nlisten: {{dns: []}}\nregions: {{eu: {{layers: {{quorum: [db]}}}}}}\n\
-             clusters: {{db: {{postgres: {{timeout: 300ms, across: {{eu: ['host=127.0.0.1 port={} user=u']}}}}}}}}",
+            "version: 1\nmode: observe\nsite: {{name: x}}\nlisten: {{dns: []}}\n\
+             regions: {{eu: {{layers: {{quorum: [db]}}}}}}\n\
+             clusters: {{db: {{postgres: {{timeout: 300ms, across: {{eu: ['host=127.0.0.1 port={} \
+             user=u']}}}}}}}}",
             silent.local_addr().unwrap().port()
         );
-        let around =
-            Environment { directory: "/etc".into(), state: None, runtime: None, processors: 2, site: None };
+        let around = Environment {
+            directory: "/etc".into(),
+            state: None,
+            runtime: None,
+            processors: 2,
+            site: None,
+        };
         let (config, _) = parse(&SourceText::new("test.yaml", &text), &around)
             .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let servers = [None].into_iter();
-        let rounds =
-            Rounds::new(&Net::new(), &Pauses::default(), &Arc::new(config), GroupId(0), servers, None);
+        let rounds = Rounds::new(
+            &Net::new(),
+            &Pauses::default(),
+            &Arc::new(config),
+            GroupId(0),
+            servers,
+            None,
+        );
 
         let first = rounds.round();
         let mut second = Box::pin(rounds.round());
         let first = tokio::join!(first, tokio::time::timeout(Duration::ZERO, &mut second)).0;
         let each = [first, second.await, rounds.round().await];
-        assert_eq!(each.map(|round| round.unwrap().overlaps), [false, true, false]);
+        assert_eq!(
+            each.map(|round| round.unwrap().overlaps),
+            [false, true, false]
+        );
     }
 
     #[test]

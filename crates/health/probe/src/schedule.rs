@@ -1,7 +1,7 @@
 //! Runs each probe when it is due and sends the results to the receiver of the reports.
 //!
-//! One task keeps the timetable and starts a short-lived task for each probe that is due. A waiting target
-//! therefore costs only an entry in a heap, and a small future while it is probed.
+//! One task keeps the timetable and starts a short-lived task for each probe that is due. A waiting
+//! target therefore costs only an entry in a heap, and a small future while it is probed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,16 +29,16 @@ use super::{Inbox, ProbeReport, checks, load};
 const REPORTS_MAX: usize = 4096;
 /// Capacity of the channel for requests to probe targets before their turn.
 const EARLY_PROBES_MAX: usize = 64;
-/// How long a probe tries to deliver its report. Then the report is dropped: the next probe brings a newer one, and
-/// nothing is concluded from a missing report.
+/// How long a probe tries to deliver its report. Then the report is dropped: the next probe brings
+/// a newer one, and nothing is concluded from a missing report.
 const REPORT_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Probes of one target that may be in flight at once.
 const PARALLEL_PROBES_MAX: u32 = 3;
 
 /// The timetable is examined at least this often, whether or not a probe is due …
 const ROUND_MAX: Duration = Duration::from_millis(500);
-/// … so a gap of this length means that the process did not run: it or its machine was suspended, or had no
-/// processor time.
+/// … so a gap of this length means that the process did not run: it or its machine was suspended,
+/// or had no processor time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Replaces [`ROUND_MAX`] while probes are in flight, so that shorter pauses are measured too.
 const BUSY_ROUND_MAX: Duration = Duration::from_millis(100);
@@ -58,19 +58,24 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// Starts probing all targets of a configuration. Reports carry the ids of that configuration; the channel
-    /// closes when the probes are stopped.
+    /// Starts probing all targets of a configuration. Reports carry the ids of that configuration;
+    /// the channel closes when the probes are stopped.
     pub fn start(net: &Net, config: &Arc<Config>) -> (Self, mpsc::Receiver<ProbeReport>) {
         Self::start_with(net, &Inbox::default(), config)
     }
 
-    /// Like [`start`](Self::start), and also processes the reports and alerts that arrive in `inbox`.
-    pub fn start_with(net: &Net, inbox: &Inbox, config: &Arc<Config>) -> (Self, mpsc::Receiver<ProbeReport>) {
+    /// Like [`start`](Self::start), and also processes the reports and alerts that arrive in
+    /// `inbox`.
+    pub fn start_with(
+        net: &Net,
+        inbox: &Inbox,
+        config: &Arc<Config>,
+    ) -> (Self, mpsc::Receiver<ProbeReport>) {
         Self::resume(net, inbox, config, Carried::default())
     }
 
-    /// Applies a new configuration; unchanged targets keep their schedule. Discard the old receiver: its reports may
-    /// carry ids of the old configuration.
+    /// Applies a new configuration; unchanged targets keep their schedule. Discard the old
+    /// receiver: its reports may carry ids of the old configuration.
     pub async fn replace(self, config: &Arc<Config>) -> (Self, mpsc::Receiver<ProbeReport>) {
         let net = self.net.clone();
         let inbox = self.inbox.clone();
@@ -78,8 +83,8 @@ impl Probes {
         Self::resume(&net, &inbox, config, carried)
     }
 
-    /// Requests probes of targets before their turn. If too many requests are waiting, these are dropped: each
-    /// target still has its regular turn.
+    /// Requests probes of targets before their turn. If too many requests are waiting, these are
+    /// dropped: each target still has its regular turn.
     pub fn probe_early(&self, early_probes: Vec<EarlyProbe>) {
         if !early_probes.is_empty() {
             let _ = self.early_probes.try_send(early_probes);
@@ -112,20 +117,39 @@ impl Probes {
         let (stop, stopped) = oneshot::channel();
         let (early_probes, wanted) = mpsc::channel(EARLY_PROBES_MAX);
         inbox.open(config, &reports, Clock.mono());
-        let running =
-            Running::new(&net.with_missing_name(config.missing_name), inbox, config, reports, carried);
-        let groups = running.targets.iter().filter_map(|target| match &target.what {
-            TargetKind::Group(id, rounds) => Some((*id, Arc::clone(rounds))),
-            _ => None,
-        });
+        let running = Running::new(
+            &net.with_missing_name(config.missing_name),
+            inbox,
+            config,
+            reports,
+            carried,
+        );
+        let groups = running
+            .targets
+            .iter()
+            .filter_map(|target| match &target.what {
+                TargetKind::Group(id, rounds) => Some((*id, Arc::clone(rounds))),
+                _ => None,
+            });
         let groups = groups.collect();
         let task = tokio::spawn(running.run(stopped, wanted));
-        (Self { net: net.clone(), inbox: inbox.clone(), early_probes, groups, stop, task }, receiver)
+        (
+            Self {
+                net: net.clone(),
+                inbox: inbox.clone(),
+                early_probes,
+                groups,
+                stop,
+                task,
+            },
+            receiver,
+        )
     }
 
     async fn finish(self) -> Carried {
         drop(self.stop);
-        // The task ends when `stop` is dropped. An error can only mean that the runtime is shutting down.
+        // The task ends when `stop` is dropped. An error can only mean that the runtime is shutting
+        // down.
         self.task.await.unwrap_or_default()
     }
 }
@@ -170,7 +194,8 @@ struct Running {
     pauses: Pauses,
     in_flight: usize,
     shown: Gauge,
-    /// The limit on probes in flight delays a probe that is due. The metric counts each such period once.
+    /// The limit on probes in flight delays a probe that is due. The metric counts each such period
+    /// once.
     held_up: bool,
     servers: Servers,
 }
@@ -186,7 +211,10 @@ impl Running {
         let mut rng = fastrand::Rng::new();
         let pauses = Pauses::default();
         let servers = Servers::new(config, &reports, carried.habits);
-        let checks = config.checks.iter().filter(|(_, check)| !matches!(check.kind, CheckKind::Cluster(_)));
+        let checks = config
+            .checks
+            .iter()
+            .filter(|(_, check)| !matches!(check.kind, CheckKind::Cluster(_)));
         let checks = checks.map(|(id, check)| Target {
             what: TargetKind::Check(id, servers.of_check(config, id)),
             timeout: check.schedule.timeout,
@@ -194,7 +222,8 @@ impl Running {
         });
         let groups = config.groups.iter().map(|(id, group)| {
             let newest = carried.linearizable.remove(&describe_group(config, id));
-            let members = (0..group.members.len()).map(|position| servers.of_member(config, id, position));
+            let members =
+                (0..group.members.len()).map(|position| servers.of_member(config, id, position));
             Target {
                 what: TargetKind::Group(id, Rounds::new(net, &pauses, config, id, members, newest)),
                 timeout: config.clusters[group.cluster].schedule.timeout,
@@ -203,11 +232,18 @@ impl Running {
         });
         let loads = config.regions.ids().filter_map(|id| {
             let schedule = queried_load(config, id)?.schedule;
-            Some(Target { what: TargetKind::Load(id, schedule.into()), timeout: schedule.timeout, weight: 1 })
+            Some(Target {
+                what: TargetKind::Load(id, schedule.into()),
+                timeout: schedule.timeout,
+                weight: 1,
+            })
         });
         let targets: Vec<Target> = checks.chain(groups).chain(loads).collect();
         let phases = targets.iter().map(|target| {
-            let phase = carried.phases.get_mut(&describe(config, &target.what)).and_then(Vec::pop);
+            let phase = carried
+                .phases
+                .get_mut(&describe(config, &target.what))
+                .and_then(Vec::pop);
             (pace(config, &target.what), phase)
         });
         let table = Timetable::new(phases.collect::<Vec<_>>(), Clock.mono(), &mut rng);
@@ -242,7 +278,11 @@ impl Running {
                 // The next probe that ends wakes the loop.
                 _ => ROUND_MAX,
             };
-            let wait = wait.min(if self.in_flight > 0 { BUSY_ROUND_MAX } else { ROUND_MAX });
+            let wait = wait.min(if self.in_flight > 0 {
+                BUSY_ROUND_MAX
+            } else {
+                ROUND_MAX
+            });
             self.pauses.run_again_within(wait, Clock.mono());
             tokio::select! {
                 biased;
@@ -299,25 +339,38 @@ impl Running {
                     counter!("pointsman_probe_limit_hits_total").increment(1);
                     pointsman_log::warn!(
                         probes_max,
-                        "the limit of concurrent probes (`probes_max`) is reached: probes that are due are delayed"
+                        "the limit of concurrent probes (`probes_max`) is reached: probes that are \
+                         due are delayed"
                     );
                 }
                 self.held_up = true;
                 break;
             }
             self.held_up = false;
-            let Some(slot) = self.table.take_due(now) else { break };
+            let Some(slot) = self.table.take_due(now) else {
+                break;
+            };
             self.start(slot, now);
         }
         self.shown.set(self.in_flight as f64);
     }
 
     fn start(&mut self, slot: Slot, now: Mono) {
-        let Target { what, timeout, weight } = &self.targets[slot];
+        let Target {
+            what,
+            timeout,
+            weight,
+        } = &self.targets[slot];
         self.in_flight += weight;
-        let region = if let TargetKind::Check(id, _) = what { self.config.checks[*id].region } else { None };
-        let net =
-            self.net.from(schedule(&self.config, what).source).for_region(region, FailureClass::Refused);
+        let region = if let TargetKind::Check(id, _) = what {
+            self.config.checks[*id].region
+        } else {
+            None
+        };
+        let net = self
+            .net
+            .from(schedule(&self.config, what).source)
+            .for_region(region, FailureClass::Refused);
         let config = Arc::clone(&self.config);
         let reports = self.reports.clone();
         let what = what.clone();
@@ -360,16 +413,24 @@ impl Running {
     }
 
     fn ended(&mut self, ended: Result<(Id, Option<Duration>), tokio::task::JoinError>) {
-        let id = ended.as_ref().map_or_else(tokio::task::JoinError::id, |(id, _)| *id);
+        let id = ended
+            .as_ref()
+            .map_or_else(tokio::task::JoinError::id, |(id, _)| *id);
         let answered = ended.as_ref().map_or(None, |(_, answered)| *answered);
-        let Some(slot) = self.slots.remove(&id) else { return };
+        let Some(slot) = self.slots.remove(&id) else {
+            return;
+        };
         let target = &self.targets[slot];
         self.in_flight -= target.weight;
         self.held_up = false;
         self.table.done(slot, answered, Clock.mono(), &mut self.rng);
         if let Err(why) = ended {
             let description = "the probe crashed: this is a bug in Pointsman";
-            pointsman_log::error!(%why, target = describe(&self.config, &target.what), words = description);
+            pointsman_log::error!(
+                %why,
+                target = describe(&self.config, &target.what),
+                words = description
+            );
             if let TargetKind::Check(check, _) = target.what {
                 let finding = Finding::Unknown(description.to_owned());
                 let sample = Sample {
@@ -394,9 +455,16 @@ impl Running {
             {
                 carried.linearizable.insert(described.clone(), newest);
             }
-            carried.phases.entry(described).or_default().push(self.table.phase(slot));
+            carried
+                .phases
+                .entry(described)
+                .or_default()
+                .push(self.table.phase(slot));
         }
-        Carried { habits: self.servers.retire(), ..carried }
+        Carried {
+            habits: self.servers.retire(),
+            ..carried
+        }
     }
 }
 
@@ -421,7 +489,9 @@ async fn deliver_sample(reports: &mpsc::Sender<ProbeReport>, sample: Sample) -> 
 /// Sends a report; drops it if the channel stays full for too long.
 async fn deliver(reports: &mpsc::Sender<ProbeReport>, report: ProbeReport) {
     // Try without a timer first: there is nearly always room.
-    let Err(TrySendError::Full(report)) = reports.try_send(report) else { return };
+    let Err(TrySendError::Full(report)) = reports.try_send(report) else {
+        return;
+    };
     if reports.send_timeout(report, REPORT_WAIT_MAX).await.is_err() && !reports.is_closed() {
         counter!("pointsman_probe_reports_dropped_total").increment(1);
         pointsman_log::warn!(
@@ -455,12 +525,18 @@ fn pace(config: &Config, what: &TargetKind) -> Pace {
             (schedule.timeout / 2, schedule.fall.min(PARALLEL_PROBES_MAX))
         }
         TargetKind::Check(..) | TargetKind::Load(..) => (Duration::ZERO, 1),
-        // A round waits for the slowest member. A second round may start meanwhile, so that a decisive one is not
-        // delayed. `Round::overlaps` relies on there being no third.
+        // A round waits for the slowest member. A second round may start meanwhile, so that a
+        // decisive one is not delayed. `Round::overlaps` relies on there being no third.
         TargetKind::Group(..) => (Duration::ZERO, 2),
     };
     let interval = schedule.interval;
-    Pace { interval, jitter: schedule.jitter.of(interval), retry: schedule.falling(), unanswered, at_once }
+    Pace {
+        interval,
+        jitter: schedule.jitter.of(interval),
+        retry: schedule.falling(),
+        unanswered,
+        at_once,
+    }
 }
 
 /// Describes a target by its content, independent of its name and id.
@@ -474,6 +550,14 @@ fn describe(config: &Config, what: &TargetKind) -> String {
 
 fn describe_group(config: &Config, id: GroupId) -> String {
     let group = &config.groups[id];
-    let endpoints: Vec<String> = group.members.iter().map(|member| member.endpoint.to_string()).collect();
-    format!("{} {}", config.clusters[group.cluster].kind.as_str(), endpoints.join(" "))
+    let endpoints: Vec<String> = group
+        .members
+        .iter()
+        .map(|member| member.endpoint.to_string())
+        .collect();
+    format!(
+        "{} {}",
+        config.clusters[group.cluster].kind.as_str(),
+        endpoints.join(" ")
+    )
 }

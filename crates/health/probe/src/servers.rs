@@ -14,7 +14,8 @@ use super::ProbeReport;
 use super::habits::Habits;
 use super::holding::{Pool, Server};
 
-/// All such servers. The keys do not depend on ids, so that what is known of a server survives a reload.
+/// All such servers. The keys do not depend on ids, so that what is known of a server survives a
+/// reload.
 #[derive(Debug)]
 pub(super) struct Servers(HashMap<String, Arc<Server>>);
 
@@ -25,12 +26,14 @@ impl Servers {
         mut known: HashMap<String, Habits>,
     ) -> Self {
         let checks = config.checks.iter();
-        let checks = checks
-            .filter_map(|(id, check)| Some((check_key(check)?, Hint::Check(id), check.schedule.timeout)));
+        let checks = checks.filter_map(|(id, check)| {
+            Some((check_key(check)?, Hint::Check(id), check.schedule.timeout))
+        });
         let members = config.groups.iter().flat_map(|(id, group)| {
             let timeout = config.clusters[group.cluster].schedule.timeout;
-            (0..group.members.len())
-                .filter_map(move |at| Some((member_key(config, id, at)?, Hint::Member(id), timeout)))
+            (0..group.members.len()).filter_map(move |at| {
+                Some((member_key(config, id, at)?, Hint::Member(id), timeout))
+            })
         });
         let mut targets: HashMap<String, (Vec<Hint>, Duration)> = HashMap::new();
         for (key, hint, timeout) in checks.chain(members) {
@@ -50,13 +53,21 @@ impl Servers {
         self.0.get(&check_key(&config.checks[check])?).cloned()
     }
 
-    pub(super) fn of_member(&self, config: &Config, group: GroupId, position: usize) -> Option<Arc<Server>> {
+    pub(super) fn of_member(
+        &self,
+        config: &Config,
+        group: GroupId,
+        position: usize,
+    ) -> Option<Arc<Server>> {
         self.0.get(&member_key(config, group, position)?).cloned()
     }
 
     /// Closes all connections, and returns what is known of each server.
     pub(super) fn retire(self) -> HashMap<String, Habits> {
-        self.0.into_iter().map(|(key, server)| (key, server.retire())).collect()
+        self.0
+            .into_iter()
+            .map(|(key, server)| (key, server.retire()))
+            .collect()
     }
 }
 
@@ -76,7 +87,11 @@ fn check_key(check: &Check) -> Option<String> {
         | CheckKind::Alertmanager(_)
         | CheckKind::Cluster(_) => return None,
     };
-    Some(format!("{} {:?}", connect.clone().or_else(|| authority(url))?, check.schedule.source))
+    Some(format!(
+        "{} {:?}",
+        connect.clone().or_else(|| authority(url))?,
+        check.schedule.source
+    ))
 }
 
 fn member_key(config: &Config, group: GroupId, position: usize) -> Option<String> {

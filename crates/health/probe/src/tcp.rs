@@ -1,5 +1,5 @@
-//! Opens a TCP connection, optionally with TLS, optionally sends something and waits for the expected reply,
-//! and closes it.
+//! Opens a TCP connection, optionally with TLS, optionally sends something and waits for the
+//! expected reply, and closes it.
 
 use pointsman_check::Finding;
 use pointsman_config::{Match, TcpCheck, TcpTls, shown};
@@ -18,10 +18,12 @@ pub(super) async fn probe(net: &Net, check: &TcpCheck, contact: &mut Contact) ->
     let connected = contact.connect(net, &check.address, Close::Abruptly).await;
     match (connected, &check.tls, &check.expect) {
         (Err(failure), _, _) => finding(failure),
-        (Ok(_), None, None) => {
-            Finding::Pass(format!("connected in {}", show(contact.phases.connected.unwrap_or_default())))
-        }
-        // Boxed, so that the futures of thousands of checks that only connect do not reserve space for it.
+        (Ok(_), None, None) => Finding::Pass(format!(
+            "connected in {}",
+            show(contact.phases.connected.unwrap_or_default())
+        )),
+        // Boxed, so that the futures of thousands of checks that only connect do not reserve space
+        // for it.
         (Ok(stream), None, Some(expect)) => Box::pin(talk(check, expect, stream, contact)).await,
         (Ok(stream), Some(tls), _) => {
             let secured = Box::pin(secure(net, check, tls, stream, contact)).await;
@@ -46,7 +48,10 @@ async fn secure(
     contact: &mut Contact,
 ) -> Result<Box<TlsStream<TcpStream>>, Failure> {
     let name = server_name(&tls.server_name)?;
-    let files = TrustFiles { ca: tls.ca.clone(), identity: tls.identity.clone() };
+    let files = TrustFiles {
+        ca: tls.ca.clone(),
+        identity: tls.identity.clone(),
+    };
     let trust = net.trust(&files, contact.deadline()).await?;
     let mut stream = contact.secure(&trust, name, &check.address, stream).await?;
     // A check that expects a reply notices a refused certificate while it waits for that.
@@ -94,15 +99,26 @@ async fn talk(
             return Finding::Pass(format!("heard {} in {took} ({phases})", expect.shown()));
         }
         if heard.len() == REPLY_BYTES_MAX {
-            return unexpected_reply(expect, &heard, &format!("in the first {REPLY_BYTES_MAX} bytes"));
+            return unexpected_reply(
+                expect,
+                &heard,
+                &format!("in the first {REPLY_BYTES_MAX} bytes"),
+            );
         }
     }
     if heard.is_empty() {
-        return Finding::Fail(format!("{} closed the connection without sending anything", check.address));
+        return Finding::Fail(format!(
+            "{} closed the connection without sending anything",
+            check.address
+        ));
     }
     unexpected_reply(expect, &heard, "before the connection was closed")
 }
 
 fn unexpected_reply(expect: &Match, heard: &[u8], when: &str) -> Finding {
-    Finding::Fail(format!("no {} {when}: received `{}`", expect.shown(), shown(heard)))
+    Finding::Fail(format!(
+        "no {} {when}: received `{}`",
+        expect.shown(),
+        shown(heard)
+    ))
 }

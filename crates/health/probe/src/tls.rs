@@ -5,7 +5,9 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_check::Finding;
 use pointsman_config::{HostPort, TlsCheck, TlsVersion};
-use pointsman_io::{Clock, Close, Contact, Failure, Late, Net, Phases, TrustFiles, not_after, show};
+use pointsman_io::{
+    Clock, Close, Contact, Failure, Late, Net, Phases, TrustFiles, not_after, show,
+};
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ProtocolVersion};
 use tokio::io::AsyncReadExt as _;
@@ -23,10 +25,17 @@ pub(super) async fn probe(net: &Net, check: &TlsCheck, contact: &mut Contact) ->
 
 async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Finding, Failure> {
     let name = server_name(&check.server_name)?;
-    let files = TrustFiles { ca: check.ca.clone(), identity: check.identity.clone() };
+    let files = TrustFiles {
+        ca: check.ca.clone(),
+        identity: check.identity.clone(),
+    };
     let trust = net.trust(&files, contact.deadline()).await?;
-    let stream = contact.connect(net, &check.address, Close::Abruptly).await?;
-    let mut stream = contact.secure(&trust, name.clone(), &check.address, stream).await?;
+    let stream = contact
+        .connect(net, &check.address, Close::Abruptly)
+        .await?;
+    let mut stream = contact
+        .secure(&trust, name.clone(), &check.address, stream)
+        .await?;
     if check.identity.is_some() {
         await_certificate_refusal(&mut stream, &check.address, contact).await?;
     }
@@ -34,7 +43,9 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
     // We offer only TLS 1.2 and 1.3.
     let is_newest = session.protocol_version() == Some(ProtocolVersion::TLSv1_3);
     if check.min_version == TlsVersion::V1_3 && !is_newest {
-        return Ok(Finding::Fail("speaks TLS 1.2 at best, wanted TLS 1.3".to_owned()));
+        return Ok(Finding::Fail(
+            "speaks TLS 1.2 at best, wanted TLS 1.3".to_owned(),
+        ));
     }
     let chain = session.peer_certificates().unwrap_or_default();
     let end = chain.first().and_then(|leaf| not_after(leaf));
@@ -49,20 +60,30 @@ async fn judge(net: &Net, check: &TlsCheck, contact: &mut Contact) -> Result<Fin
     if left < check.min_validity {
         let wanted = coarse(check.min_validity);
         contact.dated = true;
-        return Ok(Finding::Fail(format!("certificate expires in {}, wanted {wanted}", coarse(left))));
+        return Ok(Finding::Fail(format!(
+            "certificate expires in {}, wanted {wanted}",
+            coarse(left)
+        )));
     }
     // The intermediate certificates may expire before the leaf does.
-    let then = now.saturating_add(check.min_validity).unwrap_or(Timestamp::MAX);
+    let then = now
+        .saturating_add(check.min_validity)
+        .unwrap_or(Timestamp::MAX);
     if let Err(CertificateError::Expired | CertificateError::ExpiredContext { .. }) =
         trust.valid_at(chain, &name, then)
     {
         let wanted = coarse(check.min_validity);
         contact.dated = true;
-        return Ok(Finding::Fail(format!("a CA certificate in its chain expires within {wanted}")));
+        return Ok(Finding::Fail(format!(
+            "a CA certificate in its chain expires within {wanted}"
+        )));
     }
     let took = show(contact.took());
     let version = if is_newest { "TLS 1.3" } else { "TLS 1.2" };
-    Ok(Finding::Pass(format!("certificate valid for {} ({version} established in {took})", coarse(left))))
+    Ok(Finding::Pass(format!(
+        "certificate valid for {} ({version} established in {took})",
+        coarse(left)
+    )))
 }
 
 /// Parses the name that the certificate must be valid for.
@@ -71,20 +92,25 @@ pub(super) fn server_name(text: &str) -> Result<ServerName<'static>, Failure> {
         .map_err(|_| Failure::unmeasured(format!("`{text}` is not a name that TLS can verify")))
 }
 
-/// Waits to see whether the peer refuses our client certificate. In TLS 1.3 our side completes the handshake
-/// before the peer has examined the certificate (RFC 8446 §4.4.2.4), so a refusal arrives one round trip
-/// later. If the peer accepts it, nothing needs to arrive at all.
+/// Waits to see whether the peer refuses our client certificate. In TLS 1.3 our side completes the
+/// handshake before the peer has examined the certificate (RFC 8446 §4.4.2.4), so a refusal arrives
+/// one round trip later. If the peer accepts it, nothing needs to arrive at all.
 pub(super) async fn await_certificate_refusal(
     stream: &mut TlsStream<TcpStream>,
     peer: &HostPort,
     contact: &Contact,
 ) -> Result<(), Failure> {
-    let Phases { connected, secured, .. } = contact.phases;
-    let round_trip = secured.unwrap_or_default().saturating_sub(connected.unwrap_or_default());
+    let Phases {
+        connected, secured, ..
+    } = contact.phases;
+    let round_trip = secured
+        .unwrap_or_default()
+        .saturating_sub(connected.unwrap_or_default());
     let deadline = contact.deadline().within(round_trip + REFUSAL_WAIT);
     match deadline.bound(stream.read(&mut [0; 1])).await {
         Ok(Err(error)) => Err(Failure::of_talk(&error, format!("{peer} (TLS)"), false)),
-        // The peer closed the connection without an alert, or sent data: neither concerns our certificate.
+        // The peer closed the connection without an alert, or sent data: neither concerns our
+        // certificate.
         Ok(Ok(_)) | Err(Late) => Ok(()),
     }
 }
@@ -108,6 +134,9 @@ mod tests {
     fn spans_are_coarse() {
         let spans = [0, 119, 120, 7_199, 7_200, 172_799, 172_800, 604_800];
         let description = spans.map(|seconds| coarse(Duration::from_secs(seconds)));
-        assert_eq!(description, ["0s", "119s", "2m", "119m", "2h", "47h", "2d", "7d"]);
+        assert_eq!(
+            description,
+            ["0s", "119s", "2m", "119m", "2h", "47h", "2d", "7d"]
+        );
     }
 }

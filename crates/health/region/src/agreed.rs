@@ -6,8 +6,8 @@ use crate::{Known, RegionState, Why};
 
 /// The health by which triggers start and executions end.
 ///
-/// It is not a [`RegionState`], so that what one site sees cannot be passed in its place. The two also count their flips
-/// separately: their generations and episodes must never be compared.
+/// It is not a [`RegionState`], so that what one site sees cannot be passed in its place. The two
+/// also count their flips separately: their generations and episodes must never be compared.
 #[derive(Clone, Copy, Debug)]
 pub struct Agreed<'a> {
     state: &'a RegionState,
@@ -17,10 +17,14 @@ pub struct Agreed<'a> {
 impl<'a> Agreed<'a> {
     /// The result of the sites' votes. A site whose results waver does not vote.
     pub fn by_vote(state: &'a RegionState) -> Self {
-        Self { state, wavers: false }
+        Self {
+            state,
+            wavers: false,
+        }
     }
 
-    /// The view of a site that shares no store. `wavers`: its newest results contradict the known health.
+    /// The view of a site that shares no store. `wavers`: its newest results contradict the known
+    /// health.
     pub fn by_only_site(state: &'a RegionState, wavers: bool) -> Self {
         Self { state, wavers }
     }
@@ -40,7 +44,8 @@ impl<'a> Agreed<'a> {
         self.state.why()
     }
 
-    /// Whether this process has established the health at some time, and has not only read it from a store.
+    /// Whether this process has established the health at some time, and has not only read it from
+    /// a store.
     pub fn was_measured(self) -> bool {
         self.state.measured()
     }

@@ -11,12 +11,13 @@ use pointsman_config::{Check, CheckKind, Lag, LagBound, Layer, Layers, Schedule,
 use super::Fault;
 use crate::Tally;
 
-/// The state of one check: the window of its newest results, and for a cluster also the grade of its standing.
+/// The state of one check: the window of its newest results, and for a cluster also the grade of
+/// its standing.
 #[derive(Clone, Debug)]
 pub struct CheckState {
     window: Window,
-    /// Damps changes between `quorum` (pass) and `degraded` (fail), as `window` does for pass and fail. Set only for
-    /// clusters.
+    /// Damps changes between `quorum` (pass) and `degraded` (fail), as `window` does for pass and
+    /// fail. Set only for clusters.
     grade: Option<Box<Window>>,
     /// What kind of loss the last failure was.
     loss: Loss,
@@ -41,15 +42,17 @@ pub enum Loss {
     WholeGroup,
     /// A silent writer may still serve its own region, so an operator must confirm the loss.
     Presumed,
-    /// The check is new or changed and has never passed, so it may be mistyped. An operator must confirm the loss.
+    /// The check is new or changed and has never passed, so it may be mistyped. An operator must
+    /// confirm the loss.
     Unproven,
 }
 
-/// After a failure without a reply, this many replies in a row are needed: an application that replies only now and
-/// then is overloaded or restarting.
+/// After a failure without a reply, this many replies in a row are needed: an application that
+/// replies only now and then is overloaded or restarting.
 const REPLIES_NEEDED: u8 = 2;
 
-/// The part of a check's state that can change its region's health, excluding descriptions and cluster state.
+/// The part of a check's state that can change its region's health, excluding descriptions and
+/// cluster state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bearing {
     verdict: Verdict,
@@ -102,7 +105,11 @@ impl CheckState {
     /// What the check's failure means; `None` unless it fails.
     pub fn loss(&self) -> Option<Loss> {
         let is_unproven = self.is_unproven && self.loss != Loss::WholeGroup;
-        (self.verdict() == Verdict::Fail).then_some(if is_unproven { Loss::Unproven } else { self.loss })
+        (self.verdict() == Verdict::Fail).then_some(if is_unproven {
+            Loss::Unproven
+        } else {
+            self.loss
+        })
     }
 
     /// Records a probe's result; returns whether the verdict changed.
@@ -112,14 +119,16 @@ impl CheckState {
             Finding::Fail(_) | Finding::Pass(_) => {
                 self.replies_needed = self.replies_needed.saturating_sub(1);
             }
-            Finding::Unknown(_) | Finding::Hold(_) => return self.window.take(&sample.finding, now),
+            Finding::Unknown(_) | Finding::Hold(_) => {
+                return self.window.take(&sample.finding, now);
+            }
         }
         self.has_just_failed = matches!(sample.finding, Finding::Fail(_));
         self.window.take(&sample.finding, now)
     }
 
-    /// How the check fails. A dead region that begins to pass must not count as one that replies with errors, or the
-    /// floor would give it its clients back before its wait and its ramp.
+    /// How the check fails. A dead region that begins to pass must not count as one that replies
+    /// with errors, or the floor would give it its clients back before its wait and its ramp.
     pub fn fault(&self) -> Fault {
         match self.verdict() {
             Verdict::Pass => Fault::None,
@@ -129,8 +138,8 @@ impl CheckState {
         }
     }
 
-    /// Records the region's standing in a group of voters, and its lag if there is a bound; returns whether the
-    /// verdict or the grade changed.
+    /// Records the region's standing in a group of voters, and its lag if there is a bound; returns
+    /// whether the verdict or the grade changed.
     pub fn standing(
         &mut self,
         standing: Standing,
@@ -144,9 +153,15 @@ impl CheckState {
         let finding = match standing {
             Standing::Quorum | Standing::Degraded => Finding::Pass(description),
             Standing::Recovering => Finding::Hold(description),
-            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => Finding::Fail(description),
-            Standing::Unreachable if silent_means == SilentMeans::NoQuorum => Finding::Fail(description),
-            Standing::Electing | Standing::Unreachable | Standing::Unknown => Finding::Unknown(description),
+            Standing::ReadOnly | Standing::NoQuorum | Standing::SplitBrain => {
+                Finding::Fail(description)
+            }
+            Standing::Unreachable if silent_means == SilentMeans::NoQuorum => {
+                Finding::Fail(description)
+            }
+            Standing::Electing | Standing::Unreachable | Standing::Unknown => {
+                Finding::Unknown(description)
+            }
         };
         let finding = match lag {
             Some((bound, lag)) => self.lag_history.weigh(finding, bound, lag, now),
@@ -160,7 +175,8 @@ impl CheckState {
                 _ => {}
             }
         }
-        // While the region catches up or cannot be measured, the reason of its last failure still holds.
+        // While the region catches up or cannot be measured, the reason of its last failure still
+        // holds.
         if matches!(finding, Finding::Fail(_)) {
             self.loss = loss;
             self.replies_needed = REPLIES_NEEDED;
@@ -175,7 +191,9 @@ impl CheckState {
 
     /// Whether the cluster still has its quorum but cannot afford to lose one more voter.
     pub fn degraded(&self) -> bool {
-        self.grade.as_ref().is_some_and(|grade| grade.verdict() == Verdict::Fail)
+        self.grade
+            .as_ref()
+            .is_some_and(|grade| grade.verdict() == Verdict::Fail)
     }
 
     /// How soon to probe again, if a few more results would change the verdict; else `None`.
@@ -212,14 +230,17 @@ impl CheckState {
     pub fn rescheduled(self, schedule: &Schedule) -> Self {
         Self {
             window: self.window.rescheduled(schedule),
-            grade: self.grade.map(|grade| Box::new(grade.rescheduled(schedule))),
+            grade: self
+                .grade
+                .map(|grade| Box::new(grade.rescheduled(schedule))),
             ..self
         }
     }
 }
 
 impl Fault {
-    /// The fault of a region's layers. Unlike its health, this considers the layers above the first that fails.
+    /// The fault of a region's layers. Unlike its health, this considers the layers above the first
+    /// that fails.
     pub fn of(layers: &Layers, checks: &Named<CheckId, CheckState>) -> Self {
         let faults = layers.iter().map(|(layer, votes)| {
             let excused = |check: CheckId| match checks[check].verdict() {
@@ -234,7 +255,9 @@ impl Fault {
                 Verdict::Fail if *layer == Layer::Quorum => Self::Quorum,
                 Verdict::Fail => Self::Other,
                 Verdict::Unknown => Self::Unclear,
-                Verdict::Pass if Tally::of(votes, |id| checks[id].verdict()).verdict() == Verdict::Pass => {
+                Verdict::Pass
+                    if Tally::of(votes, |id| checks[id].verdict()).verdict() == Verdict::Pass =>
+                {
                     Self::None
                 }
                 Verdict::Pass => Self::Reply,

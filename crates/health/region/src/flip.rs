@@ -27,7 +27,8 @@ pub struct Flip {
     pub at: Timestamp,
     /// Reason for the new health.
     pub why: Why,
-    /// Counts the flips of this region. Kept in the store, so that every process gives the same flip the same number.
+    /// Counts the flips of this region. Kept in the store, so that every process gives the same
+    /// flip the same number.
     pub generation: u64,
 }
 
@@ -42,8 +43,9 @@ pub struct Known {
     pub why: Why,
     /// The number of the flip that led here; 0 before the first.
     pub generation: u64,
-    /// The number of the flip that took the region out of service; `None` while it serves, and if it was never seen
-    /// to serve. A workflow starts once per such episode, however the region's health changes while it is bad.
+    /// The number of the flip that took the region out of service; `None` while it serves, and if
+    /// it was never seen to serve. A workflow starts once per such episode, however the region's
+    /// health changes while it is bad.
     pub episode: Option<u64>,
     /// The region has been seen healthy, so automatic role changes may act on it.
     pub armed: bool,
@@ -69,7 +71,10 @@ pub struct RegionState {
 impl RegionState {
     /// Starts from what an earlier process knew.
     pub fn restored(known: Known) -> Self {
-        Self { known: Some(known), ..Self::default() }
+        Self {
+            known: Some(known),
+            ..Self::default()
+        }
     }
 
     /// Records an assessment; returns the flip, if it causes one.
@@ -107,8 +112,22 @@ impl RegionState {
             (true, false) => Some(generation),
             (false, false) => known.episode,
         };
-        *known = Known { health, since: now.wall, why: why.clone(), generation, episode, armed: known.armed };
-        Some(Flip { region, from, to: health, at: now.wall, why, generation })
+        *known = Known {
+            health,
+            since: now.wall,
+            why: why.clone(),
+            generation,
+            episode,
+            armed: known.armed,
+        };
+        Some(Flip {
+            region,
+            from,
+            to: health,
+            at: now.wall,
+            why,
+            generation,
+        })
     }
 
     /// The present health: the last known one, or `Unknown` while the region cannot be measured.
@@ -134,7 +153,10 @@ impl RegionState {
         match (&self.unmeasured, &self.known) {
             (Some((why, _)), _) => why.clone(),
             (None, Some(known)) => known.why.clone(),
-            (None, None) => Why { description: "not measured yet".to_owned(), ..Why::default() },
+            (None, None) => Why {
+                description: "not measured yet".to_owned(),
+                ..Why::default()
+            },
         }
     }
 
@@ -158,12 +180,18 @@ mod tests {
     use super::*;
 
     fn run(healths: &[Health]) -> (Vec<String>, RegionState) {
-        let mut now = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
+        let mut now = Now {
+            mono: Mono::default(),
+            wall: Timestamp::UNIX_EPOCH,
+        };
         let mut state = RegionState::default();
         let mut flips = Vec::new();
         for health in healths {
             now = now.after(Duration::from_secs(1));
-            let assessment = Assessment { health: *health, why: Why::default() };
+            let assessment = Assessment {
+                health: *health,
+                why: Why::default(),
+            };
             if let Some(flip) = state.take(RegionId(0), assessment, now) {
                 flips.push(format!("{}:{}>{}", flip.generation, flip.from, flip.to));
             }
@@ -177,7 +205,10 @@ mod tests {
     fn unknown_flips_nothing() {
         let (flips, state) = run(&[Healthy, Unknown, NoQuorum, Unknown, NoQuorum, Unknown]);
         assert_eq!(flips, ["1:healthy>no_quorum"]);
-        assert_eq!((state.health(), state.known_health()), (Unknown, Some(NoQuorum)));
+        assert_eq!(
+            (state.health(), state.known_health()),
+            (Unknown, Some(NoQuorum))
+        );
         assert_eq!(run(&[Healthy, Unknown, Unknown, Healthy]).0, [""; 0]);
     }
 
@@ -188,14 +219,22 @@ mod tests {
         let known = state.known().unwrap();
         assert_eq!((known.armed, known.episode), (false, None));
         assert!(run(&[Unknown, NoQuorum]).0.is_empty());
-        assert!(run(&[Degraded, NoQuorum]).1.known().is_some_and(|known| !known.armed));
+        assert!(
+            run(&[Degraded, NoQuorum])
+                .1
+                .known()
+                .is_some_and(|known| !known.armed)
+        );
     }
 
     #[test]
     fn one_episode_from_serving_to_serving() {
         let episode = |healths: &[Health]| run(healths).1.known().unwrap().episode;
         assert_eq!(episode(&[Healthy, NoQuorum]), Some(1));
-        assert_eq!(episode(&[Healthy, NoQuorum, Unreachable, NoQuorum]), Some(1));
+        assert_eq!(
+            episode(&[Healthy, NoQuorum, Unreachable, NoQuorum]),
+            Some(1)
+        );
         assert_eq!(episode(&[Healthy, NoQuorum, Degraded]), None);
         assert_eq!(episode(&[Healthy, NoQuorum, Degraded, NoQuorum]), Some(3));
         assert_eq!(episode(&[Healthy, Degraded]), None);

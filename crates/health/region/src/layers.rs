@@ -1,7 +1,7 @@
 //! The verdict of one layer, from the verdicts of its checks: pass, fail or unknown.
 //!
-//! A layer is a weighted vote: it passes once the weights of its passing checks add up to what is needed.
-//! `all`, `any` and `at_least` are votes too. Unknown checks then need no guessing:
+//! A layer is a weighted vote: it passes once the weights of its passing checks add up to what is
+//! needed. `all`, `any` and `at_least` are votes too. Unknown checks then need no guessing:
 //!
 //! ```text
 //!    passed ≥ needed              pass, whatever the unknown checks are
@@ -31,7 +31,11 @@ pub struct Tally {
 impl Tally {
     /// Counts the votes of a layer.
     pub fn of(layer: &LayerChecks, verdict: impl Fn(CheckId) -> Verdict) -> Self {
-        let mut tally = Self { passed: 0, unknown: 0, needed: layer.needed };
+        let mut tally = Self {
+            passed: 0,
+            unknown: 0,
+            needed: layer.needed,
+        };
         for (check, weight) in &layer.votes {
             match verdict(*check) {
                 Verdict::Pass => tally.passed += u64::from(*weight),
@@ -54,7 +58,8 @@ impl Tally {
     }
 }
 
-/// The minimum time until a layer could stop passing, where `span` is the minimum time until a check can fail.
+/// The minimum time until a layer could stop passing, where `span` is the minimum time until a
+/// check can fail.
 pub fn breaks_in(
     layer: &LayerChecks,
     verdict: impl Fn(CheckId) -> Verdict,
@@ -77,8 +82,8 @@ pub fn breaks_in(
     Duration::MAX
 }
 
-/// The minimum time until a layer could pass again, where `span` is the minimum time until a check can pass; zero if
-/// the layer passes.
+/// The minimum time until a layer could pass again, where `span` is the minimum time until a check
+/// can pass; zero if the layer passes.
 pub fn recovers_in(
     layer: &LayerChecks,
     verdict: impl Fn(CheckId) -> Verdict,
@@ -112,14 +117,24 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn layer(weights: &[u32], needed: u64) -> LayerChecks {
-        let votes: Vec<_> =
-            weights.iter().enumerate().map(|(n, weight)| (CheckId(n as u32), *weight)).collect();
-        LayerChecks { checks: votes.iter().map(|(check, _)| *check).collect(), votes, needed }
+        let votes: Vec<_> = weights
+            .iter()
+            .enumerate()
+            .map(|(n, weight)| (CheckId(n as u32), *weight))
+            .collect();
+        LayerChecks {
+            checks: votes.iter().map(|(check, _)| *check).collect(),
+            votes,
+            needed,
+        }
     }
 
-    /// The verdict by definition: tries every unknown check as a pass and as a failure, in every combination.
+    /// The verdict by definition: tries every unknown check as a pass and as a failure, in every
+    /// combination.
     fn brute(weights: &[u32], verdicts: &[Verdict], needed: u64) -> Verdict {
-        let unknown: Vec<usize> = (0..verdicts.len()).filter(|n| verdicts[*n] == Verdict::Unknown).collect();
+        let unknown: Vec<usize> = (0..verdicts.len())
+            .filter(|n| verdicts[*n] == Verdict::Unknown)
+            .collect();
         let mut outcomes = Vec::new();
         for completion in 0..1u32 << unknown.len() {
             let sum: u64 = (0..verdicts.len())
@@ -148,9 +163,15 @@ mod tests {
             let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
             // `all`, `any`, and everything between.
             let needed = rng.u64(1..=total);
-            let verdicts: Vec<Verdict> = (0..count).map(|_| Verdict::ALL[rng.usize(0..3)]).collect();
-            let found = Tally::of(&layer(&weights, needed), |check| verdicts[check.0 as usize]).verdict();
-            assert_eq!(found, brute(&weights, &verdicts, needed), "{weights:?} {verdicts:?} {needed}");
+            let verdicts: Vec<Verdict> =
+                (0..count).map(|_| Verdict::ALL[rng.usize(0..3)]).collect();
+            let found =
+                Tally::of(&layer(&weights, needed), |check| verdicts[check.0 as usize]).verdict();
+            assert_eq!(
+                found,
+                brute(&weights, &verdicts, needed),
+                "{weights:?} {verdicts:?} {needed}"
+            );
             seen[found as usize] += 1;
         }
         assert!(seen.iter().all(|times| *times > 1000), "{seen:?}");
@@ -160,12 +181,18 @@ mod tests {
     fn a_layer_that_nobody_decides_passes() {
         let none = layer(&[], 0);
         assert_eq!(Tally::of(&none, |_| Verdict::Fail).verdict(), Verdict::Pass);
-        assert_eq!(breaks_in(&none, |_| Verdict::Pass, |_| SECOND), Duration::MAX);
-        assert_eq!(recovers_in(&none, |_| Verdict::Pass, |_| SECOND), Duration::ZERO);
+        assert_eq!(
+            breaks_in(&none, |_| Verdict::Pass, |_| SECOND),
+            Duration::MAX
+        );
+        assert_eq!(
+            recovers_in(&none, |_| Verdict::Pass, |_| SECOND),
+            Duration::ZERO
+        );
     }
 
-    /// No sequence of failures breaks the layer sooner than `breaks_in` says, and some sequence breaks it exactly
-    /// then.
+    /// No sequence of failures breaks the layer sooner than `breaks_in` says, and some sequence
+    /// breaks it exactly then.
     #[test]
     fn how_soon_it_could_turn_is_exact() {
         let mut rng = fastrand::Rng::with_seed(5);
@@ -174,14 +201,22 @@ mod tests {
             let weights: Vec<u32> = (0..count).map(|_| rng.u32(1..=3)).collect();
             let total: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
             let layer = layer(&weights, rng.u64(1..=total));
-            let verdicts: Vec<Verdict> = (0..count).map(|_| Verdict::ALL[rng.usize(0..3)]).collect();
+            let verdicts: Vec<Verdict> =
+                (0..count).map(|_| Verdict::ALL[rng.usize(0..3)]).collect();
             let spans: Vec<Duration> = (0..count).map(|_| SECOND * rng.u32(1..=9)).collect();
             let verdict = |check: CheckId| verdicts[check.0 as usize];
             let span = |check: CheckId| spans[check.0 as usize];
             let after = |time: Duration, turned: Verdict| {
-                Tally::of(&layer, |check| if span(check) <= time { turned } else { verdict(check) })
+                Tally::of(&layer, |check| {
+                    if span(check) <= time {
+                        turned
+                    } else {
+                        verdict(check)
+                    }
+                })
             };
-            // An unknown check may pass by now, so only what is left without the failed ones counts.
+            // An unknown check may pass by now, so only what is left without the failed ones
+            // counts.
             let best = |time: Duration| {
                 let tally = after(time, Verdict::Fail);
                 tally.passed + tally.unknown >= tally.needed
@@ -195,7 +230,10 @@ mod tests {
             }
             let recovers = recovers_in(&layer, verdict, span);
             let passes = |time: Duration| after(time, Verdict::Pass).verdict() == Verdict::Pass;
-            assert!(passes(recovers), "{layer:?} {verdicts:?} {spans:?} {recovers:?}");
+            assert!(
+                passes(recovers),
+                "{layer:?} {verdicts:?} {spans:?} {recovers:?}"
+            );
             assert!(
                 recovers.is_zero() || !passes(recovers - SECOND),
                 "{layer:?} {verdicts:?} {spans:?} {recovers:?}"

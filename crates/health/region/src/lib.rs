@@ -1,8 +1,9 @@
 //! Turns the verdicts of checks and the standings in clusters into each region's health and flips.
 //!
-//! The crate does no I/O and reads no clock; callers pass the time in. A region that cannot be measured keeps its
-//! last known health. A timeout counts against a region only after the self-check has ruled out a failure of this
-//! site's own network, where there is anything to compare with.
+//! The crate does no I/O and reads no clock; callers pass the time in. A region that cannot be
+//! measured keeps its last known health. A timeout counts against a region only after the
+//! self-check has ruled out a failure of this site's own network, where there is anything to
+//! compare with.
 
 mod agreed;
 mod assess;
@@ -16,7 +17,9 @@ mod self_check;
 
 pub use agreed::Agreed;
 pub use assess::{Assessment, Why, assess};
-pub use bounds::{Detection, Guarantee, Waits, detection, guarantee, place_detection, together_max};
+pub use bounds::{
+    Detection, Guarantee, Waits, detection, guarantee, place_detection, together_max,
+};
 pub use check_state::{CheckState, Loss};
 pub use fault::Fault;
 pub use flip::{Flip, Known, RegionState};

@@ -1,7 +1,7 @@
 //! gdnsd's `admin_state` file, which forces addresses and datacenters UP or DOWN.
 //!
-//! In Pointsman an override is an order to the running daemon, not a part of the configuration. The file therefore
-//! becomes a script of `region drain`, `region force` and `address drain` commands.
+//! In Pointsman an override is an order to the running daemon, not a part of the configuration. The
+//! file therefore becomes a script of `region drain`, `region force` and `address drain` commands.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -50,13 +50,22 @@ struct Entry {
 impl AdminState {
     /// Reads the file from the `state_dir` of these options. A missing file counts as empty.
     pub fn read(files: &dyn Files, options: Option<&Value>) -> Read<Self> {
-        let directory = options.map(Value::map).transpose()?.and_then(|options| options.get("state_dir"));
-        let path = Path::new(directory.map_or(Ok("/var/lib/gdnsd"), Value::text)?).join("admin_state");
+        let directory = options
+            .map(Value::map)
+            .transpose()?
+            .and_then(|options| options.get("state_dir"));
+        let path =
+            Path::new(directory.map_or(Ok("/var/lib/gdnsd"), Value::text)?).join("admin_state");
         if !files.exists(&path) {
             return Ok(Self::default());
         }
         let mut entries = Vec::new();
-        for vscf::Entry { key: pattern, place, value } in vscf::read(files, &path)?.entries {
+        for vscf::Entry {
+            key: pattern,
+            place,
+            value,
+        } in vscf::read(files, &path)?.entries
+        {
             let is_down = match value.text()?.to_ascii_uppercase().split('/').next() {
                 Some("DOWN") => true,
                 Some("UP") => false,
@@ -68,25 +77,43 @@ impl AdminState {
                     );
                 }
             };
-            entries.push(Entry { pattern, place, is_down, is_partly_ignored: Cell::new(false) });
+            entries.push(Entry {
+                pattern,
+                place,
+                is_down,
+                is_partly_ignored: Cell::new(false),
+            });
         }
         Ok(Self { entries })
     }
 
-    /// The forced state of a key such as `192.0.2.1/http` or `geoip/map/datacenter`. The last matching entry wins.
+    /// The forced state of a key such as `192.0.2.1/http` or `geoip/map/datacenter`. The last
+    /// matching entry wins.
     pub fn get(&self, key: &str) -> Option<Override> {
         let matches = |entry: &Entry| vscf::matches(entry.pattern.as_bytes(), key.as_bytes());
         let entry = self.entries.iter().rposition(matches)?;
-        Some(Override { entry, is_down: self.entries[entry].is_down })
+        Some(Override {
+            entry,
+            is_down: self.entries[entry].is_down,
+        })
     }
 
-    /// The override of a region that is up only if all these parts are. A part is its forced state, and whether it is
-    /// monitored.
+    /// The override of a region that is up only if all these parts are. A part is its forced state,
+    /// and whether it is monitored.
     pub fn combine(&self, parts: &[(Option<Override>, bool)]) -> Option<Override> {
-        if let Some(down) = parts.iter().filter_map(|(forced, _)| *forced).find(|forced| forced.is_down) {
+        if let Some(down) = parts
+            .iter()
+            .filter_map(|(forced, _)| *forced)
+            .find(|forced| forced.is_down)
+        {
             return Some(down);
         }
-        let monitored = || parts.iter().filter(|(_, is_monitored)| *is_monitored).map(|(forced, _)| *forced);
+        let monitored = || {
+            parts
+                .iter()
+                .filter(|(_, is_monitored)| *is_monitored)
+                .map(|(forced, _)| *forced)
+        };
         if monitored().all(|forced| forced.is_some()) {
             return monitored().next().flatten();
         }
@@ -100,7 +127,8 @@ impl AdminState {
         self.entries[up.entry].is_partly_ignored.set(true);
     }
 
-    /// Returns a warning for each entry, and the script if any region or address of a pool needs a command.
+    /// Returns a warning for each entry, and the script if any region or address of a pool needs a
+    /// command.
     pub fn convert(
         &self,
         regions: &[(&str, Override)],
@@ -109,41 +137,71 @@ impl AdminState {
         let mut notes = Diagnostics::default();
         let mut script = String::new();
         for (number, entry) in self.entries.iter().enumerate() {
-            let (state, order) = if entry.is_down { ("DOWN", "drain") } else { ("UP", "force") };
+            let (state, order) = if entry.is_down {
+                ("DOWN", "drain")
+            } else {
+                ("UP", "force")
+            };
             let subject = format!("`{}` is forced {state} in gdnsd", entry.pattern);
             let own = regions.iter().filter(|(_, forced)| forced.entry == number);
-            let mut commands: Vec<_> =
-                own.map(|(name, _)| format!("region {order} {name} {FLAGS}")).collect();
+            let mut commands: Vec<_> = own
+                .map(|(name, _)| format!("region {order} {name} {FLAGS}"))
+                .collect();
             let has_regions = !commands.is_empty();
-            let drained = addresses.iter().filter(|(_, forced)| forced.entry == number);
-            commands.extend(drained.clone().map(|(address, _)| format!("address drain {address} {FLAGS}")));
-            script.extend(commands.iter().map(|command| format!("pointsman \"$@\" {command} || status=1\n")));
+            let drained = addresses
+                .iter()
+                .filter(|(_, forced)| forced.entry == number);
+            commands.extend(
+                drained
+                    .clone()
+                    .map(|(address, _)| format!("address drain {address} {FLAGS}")),
+            );
+            script.extend(
+                commands
+                    .iter()
+                    .map(|command| format!("pointsman \"$@\" {command} || status=1\n")),
+            );
             if !commands.is_empty() {
-                let listed: Vec<_> =
-                    commands.iter().map(|command| format!("`pointsman {command}`")).collect();
-                let mut differences = "a Pointsman override expires after 72h and sets no TTL".to_owned();
+                let listed: Vec<_> = commands
+                    .iter()
+                    .map(|command| format!("`pointsman {command}`"))
+                    .collect();
+                let mut differences =
+                    "a Pointsman override expires after 72h and sets no TTL".to_owned();
                 if has_regions {
                     differences += "; it does not count towards the `up_thresh` of other regions";
                 }
                 if drained.count() > 0 {
-                    differences += "; an address is drained in all pools, whatever their service type";
+                    differences +=
+                        "; an address is drained in all pools, whatever their service type";
                 }
                 notes
                     .warn(&entry.place, format!("{subject}; {differences}"))
-                    .help(format!("before you delegate the zone, run {SCRIPT}, or: {}", listed.join(", ")));
+                    .help(format!(
+                        "before you delegate the zone, run {SCRIPT}, or: {}",
+                        listed.join(", ")
+                    ));
             }
             if entry.is_partly_ignored.get() {
-                let message = "but only for some checks of a region, for an address of a pool, or for a \
-                               datacenter of several regions; Pointsman follows the checks there";
+                let message = "but only for some checks of a region, for an address of a pool, or \
+                     for a datacenter of several regions; Pointsman follows the checks there";
                 notes
                     .warn(&entry.place, format!("{subject}, {message}"))
-                    .help("set `monitoring_only: true` on the checks to ignore, or run `pointsman region force` for the regions that must serve");
+                    .help(
+                        "set `monitoring_only: true` on the checks to ignore, or run `pointsman \
+                         region force` for the regions that must serve",
+                    );
             } else if commands.is_empty() {
                 notes
                     .warn(&entry.place, format!("{subject}, but needs no command"))
-                    .help("the entry changes no converted region, or another entry takes precedence");
+                    .help(
+                        "the entry changes no converted region, or another entry takes precedence",
+                    );
             }
         }
-        (notes, (!script.is_empty()).then(|| format!("{SCRIPT_HEADER}{script}exit $status\n")))
+        (
+            notes,
+            (!script.is_empty()).then(|| format!("{SCRIPT_HEADER}{script}exit $status\n")),
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Resources that choose among datacenters: `metafo` and `geoip`. Each datacenter is a resource of another plugin.
+//! Resources that choose among datacenters: `metafo` and `geoip`. Each datacenter is a resource of
+//! another plugin.
 
 use pointsman_base::{Diagnostics, SourceSpan, nearest};
 
@@ -59,7 +60,10 @@ struct Choice<'c> {
 impl<'c> Choice<'c> {
     /// The settings of its datacenters, on top of the defaults in a hash.
     fn settings(&self, defaults: Option<&'c VscfMap>) -> Read<Settings<'c>> {
-        defaults.into_iter().chain(self.outer).try_fold(Settings::default(), Settings::within)
+        defaults
+            .into_iter()
+            .chain(self.outer)
+            .try_fold(Settings::default(), Settings::within)
     }
 }
 
@@ -94,14 +98,29 @@ impl<'c> Resources<'c> {
         }
         let Some(config) = self.plugins.get(plugin) else {
             let message = format!("the plugin `{plugin}` is not configured");
-            return invalid(place, message, format!("add it under `plugins`, with its resource `{name}`"));
+            return invalid(
+                place,
+                message,
+                format!("add it under `plugins`, with its resource `{name}`"),
+            );
         };
         let config = config.map()?;
         if GROUPS.contains(&plugin) {
             let value = find(config, name, plugin, place)?;
-            let used = datacenter.unwrap_or(Use { name, resource: None });
+            let used = datacenter.unwrap_or(Use {
+                name,
+                resource: None,
+            });
             let settings = Settings::default().within(config)?;
-            let plan = groups::plan(plugin, value, settings, self.types, self.admin_state, used, notes)?;
+            let plan = groups::plan(
+                plugin,
+                value,
+                settings,
+                self.types,
+                self.admin_state,
+                used,
+                notes,
+            )?;
             return Ok(Answer { plan, ecs: true });
         }
         if !["metafo", "geoip"].contains(&plugin) {
@@ -119,7 +138,9 @@ impl<'c> Resources<'c> {
             );
         };
         // `RESOURCE/DATACENTER` selects one datacenter, regardless of the state of the others.
-        let (name, only) = name.split_once('/').map_or((name, None), |(name, only)| (name, Some(only)));
+        let (name, only) = name
+            .split_once('/')
+            .map_or((name, None), |(name, only)| (name, Some(only)));
         let value = find(resources.map()?, name, plugin, place)?;
         let map = value.map()?;
         let Some(dcmap) = map.get("dcmap") else {
@@ -130,16 +151,28 @@ impl<'c> Resources<'c> {
             );
         };
         let choice = Choice {
-            name: &resources.map()?.entries.iter().find(|entry| entry.key == name).expect("it was found").key,
+            name: &resources
+                .map()?
+                .entries
+                .iter()
+                .find(|entry| entry.key == name)
+                .expect("it was found")
+                .key,
             value,
             dcmap: dcmap.map()?,
             outer: [config, map],
             plugin: map.get("plugin").or(config.get("plugin")),
         };
         if let Some(only) = only {
-            let used = Use { name: only, resource: None };
+            let used = Use {
+                name: only,
+                resource: None,
+            };
             let entry = find(choice.dcmap, only, name, place)?;
-            return Ok(Answer { plan: self.datacenter(&choice, entry, used, depth, notes)?, ecs: true });
+            return Ok(Answer {
+                plan: self.datacenter(&choice, entry, used, depth, notes)?,
+                ecs: true,
+            });
         }
         let skips = map.flag("skip_first", false)? || config.flag("skip_first", false)?;
         match plugin {
@@ -154,7 +187,13 @@ impl<'c> Resources<'c> {
                 let plan = self.in_order(&choice, &list.strings()?, skips, None, depth, notes)?;
                 Ok(Answer { plan, ecs: true })
             }
-            _ => self.by_place(&choice, skips, config.flag("undefined_datacenters_ok", false)?, depth, notes),
+            _ => self.by_place(
+                &choice,
+                skips,
+                config.flag("undefined_datacenters_ok", false)?,
+                depth,
+                notes,
+            ),
         }
     }
 
@@ -168,11 +207,18 @@ impl<'c> Resources<'c> {
         depth: usize,
         notes: &mut Diagnostics,
     ) -> Read<Plan> {
-        let names = if skips && names.len() > 1 { &names[1..] } else { names };
+        let names = if skips && names.len() > 1 {
+            &names[1..]
+        } else {
+            names
+        };
         let mut parts = Vec::new();
         for name in names {
             let entry = find(choice.dcmap, name, choice.name, &choice.value.place)?;
-            let used = Use { name, resource: Some(choice.name) };
+            let used = Use {
+                name,
+                resource: Some(choice.name),
+            };
             let mut plan = self.datacenter(choice, entry, used, depth, notes)?;
             if let (Plan::Place(place), Some(map)) = (&mut plan, map) {
                 place.location = map.coordinates.get(*name).cloned();
@@ -181,8 +227,11 @@ impl<'c> Resources<'c> {
             // An entry for the resource takes precedence over one for its map.
             let forced = |owner: &str| self.admin_state.get(&format!("{plugin}/{owner}/{name}"));
             match forced(choice.name).or_else(|| forced(&map?.name)) {
-                // gdnsd still omits the failed addresses of a datacenter that is forced UP. Forced regions would not.
-                Some(up) if !up.is_down && !matches!(plan, Plan::Place(_)) => self.admin_state.ignore(up),
+                // gdnsd still omits the failed addresses of a datacenter that is forced UP. Forced
+                // regions would not.
+                Some(up) if !up.is_down && !matches!(plan, Plan::Place(_)) => {
+                    self.admin_state.ignore(up)
+                }
                 Some(forced) => plan.force(forced),
                 None => {}
             }
@@ -207,43 +256,79 @@ impl<'c> Resources<'c> {
         notes: &mut Diagnostics,
     ) -> Read<Answer> {
         let Some(name) = choice.value.map()?.get("map") else {
-            return invalid(&choice.value.place, "this resource names no `map`", "add `map => NAME`");
+            return invalid(
+                &choice.value.place,
+                "this resource names no `map`",
+                "add `map => NAME`",
+            );
         };
-        let Some(map) = self.maps.iter().find(|map| Ok(map.name.as_str()) == name.text().map_err(drop))
+        let Some(map) = self
+            .maps
+            .iter()
+            .find(|map| Ok(map.name.as_str()) == name.text().map_err(drop))
         else {
-            return invalid(&name.place, "there is no such map", "add it under `maps` of `geoip`");
+            return invalid(
+                &name.place,
+                "there is no such map",
+                "add it under `maps` of `geoip`",
+            );
         };
         let mut plan = |order: &Order| -> Read<Plan> {
             let (Order::List(names) | Order::Nearest(names)) = order;
             let defined = names.iter().map(String::as_str);
-            let defined: Vec<_> =
-                defined.filter(|name| !undefined_ok || choice.dcmap.get(name).is_some()).collect();
+            let defined: Vec<_> = defined
+                .filter(|name| !undefined_ok || choice.dcmap.get(name).is_some())
+                .collect();
             if defined.is_empty() {
-                let message = "some clients are sent to datacenters that this resource does not define";
+                let message =
+                    "some clients are sent to datacenters that this resource does not define";
                 return no_counterpart(
                     &choice.value.place,
                     message,
-                    "a Pointsman policy must have a region for every client: write the service by hand",
+                    "a Pointsman policy must have a region for every client: write the service by \
+                     hand",
                 );
             }
             let is_nearest = matches!(order, Order::Nearest(_));
-            let plan = self.in_order(choice, &defined, skips && !is_nearest, Some(map), depth, notes)?;
+            let plan = self.in_order(
+                choice,
+                &defined,
+                skips && !is_nearest,
+                Some(map),
+                depth,
+                notes,
+            )?;
             match plan {
                 Plan::First(parts) if is_nearest => self.nearest(parts, skips, choice.value),
                 plan => Ok(plan),
             }
         };
         let default = plan(&map.default)?;
-        let rules: Vec<(String, Plan)> =
-            map.rules.iter().map(|(who, order)| Ok((who.clone(), plan(order)?))).collect::<Read<_>>()?;
-        let plan = if rules.is_empty() { default } else { Plan::Geo(rules, Box::new(default)) };
-        Ok(Answer { plan, ecs: !map.ignores_ecs })
+        let rules: Vec<(String, Plan)> = map
+            .rules
+            .iter()
+            .map(|(who, order)| Ok((who.clone(), plan(order)?)))
+            .collect::<Read<_>>()?;
+        let plan = if rules.is_empty() {
+            default
+        } else {
+            Plan::Geo(rules, Box::new(default))
+        };
+        Ok(Answer {
+            plan,
+            ecs: !map.ignores_ecs,
+        })
     }
 
     fn nearest(&self, parts: Vec<Plan>, skips: bool, value: &Value) -> Read<Plan> {
         if skips {
-            let message = "`skip_first` skips the nearest datacenter, which the `nearest` policy cannot do";
-            return no_counterpart(&value.place, message, "write the service by hand, with a `geo` policy");
+            let message =
+                "`skip_first` skips the nearest datacenter, which the `nearest` policy cannot do";
+            return no_counterpart(
+                &value.place,
+                message,
+                "write the service by hand, with a `geo` policy",
+            );
         }
         let places = parts.into_iter().map(|part| match part {
             // The last resort of each datacenter must be a single region too.
@@ -254,13 +339,15 @@ impl<'c> Resources<'c> {
             Some(places) => Ok(Plan::Nearest(places)),
             None => no_counterpart(
                 &value.place,
-                "`nearest` chooses among single regions, and a datacenter here has weights, more than 32 addresses, or addresses that do not form a pool",
+                "`nearest` chooses among single regions, and a datacenter here has weights, more \
+                 than 32 addresses, or addresses that do not form a pool",
                 "write the service by hand, with one region and one pool per datacenter",
             ),
         }
     }
 
-    /// One datacenter: a reference to another resource, addresses, a name, or a hash for another plugin.
+    /// One datacenter: a reference to another resource, addresses, a name, or a hash for another
+    /// plugin.
     fn datacenter(
         &self,
         choice: &Choice<'c>,
@@ -269,28 +356,47 @@ impl<'c> Resources<'c> {
         depth: usize,
         notes: &mut Diagnostics,
     ) -> Read<Plan> {
-        let plugin = choice.plugin.map(Value::text).transpose()?.unwrap_or("multifo");
+        let plugin = choice
+            .plugin
+            .map(Value::text)
+            .transpose()?
+            .unwrap_or("multifo");
         match &value.kind {
             Kind::Text(text) if text.starts_with(['%', '!']) => {
-                let (named, resource) = text.trim_start_matches('%').split_once('!').unwrap_or((text, ""));
+                let (named, resource) = text
+                    .trim_start_matches('%')
+                    .split_once('!')
+                    .unwrap_or((text, ""));
                 let plugin = if named.is_empty() { plugin } else { named };
-                Ok(self.resolve(plugin, resource, &value.place, Some(used), depth + 1, notes)?.plan)
+                Ok(self
+                    .resolve(plugin, resource, &value.place, Some(used), depth + 1, notes)?
+                    .plan)
             }
             Kind::Map(map) => {
-                let plugin = map.get("plugin").map(Value::text).transpose()?.unwrap_or(plugin);
+                let plugin = map
+                    .get("plugin")
+                    .map(Value::text)
+                    .transpose()?
+                    .unwrap_or(plugin);
                 if !GROUPS.contains(&plugin) {
-                    let near =
-                        nearest(plugin, GROUPS).map_or(String::new(), |near| format!(", such as `{near}`"));
+                    let near = nearest(plugin, GROUPS)
+                        .map_or(String::new(), |near| format!(", such as `{near}`"));
                     return invalid(
                         &value.place,
                         format!("`{plugin}` cannot be configured here"),
                         format!("name a plugin with addresses{near}"),
                     );
                 }
-                let entries = map.entries.iter().filter(|entry| entry.key != "plugin").cloned();
+                let entries = map
+                    .entries
+                    .iter()
+                    .filter(|entry| entry.key != "plugin")
+                    .cloned();
                 let value = Value {
                     place: value.place.clone(),
-                    kind: Kind::Map(VscfMap { entries: entries.collect() }),
+                    kind: Kind::Map(VscfMap {
+                        entries: entries.collect(),
+                    }),
                 };
                 groups::plan(
                     plugin,
@@ -324,12 +430,14 @@ impl<'c> Resources<'c> {
         }
     }
 
-    /// gdnsd adds a datacenter to the resources of its plugin, so the datacenter also inherits that plugin's settings.
+    /// gdnsd adds a datacenter to the resources of its plugin, so the datacenter also inherits that
+    /// plugin's settings.
     fn inherited(&self, plugin: &str, choice: &Choice<'c>) -> Read<Settings<'c>> {
         choice.settings(self.plugins.get(plugin).map(Value::map).transpose()?)
     }
 
-    /// The address or name of a resource of `static`, which needs no service; `None` for other plugins.
+    /// The address or name of a resource of `static`, which needs no service; `None` for other
+    /// plugins.
     pub fn fixed(&self, plugin: &str, name: &str, place: &SourceSpan) -> Read<Option<Vec<Target>>> {
         match (plugin, self.plugins.get(plugin)) {
             ("null", _) => Ok(Some(vec![
@@ -350,24 +458,30 @@ fn find<'m>(map: &'m VscfMap, name: &str, whose: &str, place: &SourceSpan) -> Re
         return Ok(value);
     }
     let near = nearest(name, map.entries.iter().map(|entry| entry.key.as_str()));
-    let help = near
-        .map_or("add it, or remove what refers to it".to_owned(), |near| format!("did you mean `{near}`?"));
+    let help = near.map_or("add it, or remove what refers to it".to_owned(), |near| {
+        format!("did you mean `{near}`?")
+    });
     invalid(place, format!("`{whose}` has no `{name}`"), help)
 }
 
-/// Rejects plugins that are not part of gdnsd. Returns warnings about settings that have no counterpart.
+/// Rejects plugins that are not part of gdnsd. Returns warnings about settings that have no
+/// counterpart.
 pub fn check_plugins(plugins: &VscfMap) -> Read<Diagnostics> {
     let mut notes = Diagnostics::default();
     for entry in &plugins.entries {
         let key = entry.key.as_str();
         if !PLUGINS.contains(&key) {
-            let near =
-                nearest(key, PLUGINS).map_or(String::new(), |near| format!("; did you mean `{near}`?"));
+            let near = nearest(key, PLUGINS)
+                .map_or(String::new(), |near| format!("; did you mean `{near}`?"));
             let help = format!(
-                "remove the plugin from a copy of the configuration, convert the copy, and write the plugin's \
-                 services by hand{near}"
+                "remove the plugin from a copy of the configuration, convert the copy, and write \
+                 the plugin's services by hand{near}"
             );
-            return invalid(&entry.place, format!("`{key}` is not a plugin of gdnsd"), help);
+            return invalid(
+                &entry.place,
+                format!("`{key}` is not a plugin of gdnsd"),
+                help,
+            );
         }
         if let ("extmon", Kind::Map(map)) = (key, &entry.value.kind)
             && let Some(value) = map.get("helper_failure_action")

@@ -12,7 +12,8 @@ pub trait Files {
     /// # Errors
     /// Why it cannot be read.
     fn read(&self, path: &Path) -> Result<Arc<SourceText>, String>;
-    /// The files in a directory, in order, without hidden ones and directories; `None` if the path is not a directory.
+    /// The files in a directory, in order, without hidden ones and directories; `None` if the path
+    /// is not a directory.
     fn list(&self, path: &Path) -> Option<Vec<PathBuf>>;
     /// Whether there is such a file.
     fn exists(&self, path: &Path) -> bool;

@@ -38,7 +38,8 @@ enum Pick {
 struct Family {
     pick: Pick,
     members: Vec<Member>,
-    /// The minimum total weight of the members that are up. Below it, gdnsd answers as if all members were up.
+    /// The minimum total weight of the members that are up. Below it, gdnsd answers as if all
+    /// members were up.
     needed: u64,
     /// `up_thresh`, from which `needed` follows.
     share: f64,
@@ -54,7 +55,8 @@ struct Member {
     checks: Vec<String>,
     /// The label of its group, in a `weighted` resource with groups.
     group: Option<String>,
-    /// For each service type, the state that `admin_state` forces, and whether the type probes anything.
+    /// For each service type, the state that `admin_state` forces, and whether the type probes
+    /// anything.
     forced: Vec<(Option<Override>, bool)>,
 }
 
@@ -63,8 +65,8 @@ struct Member {
 pub struct Use<'n> {
     /// The datacenter, or else the resource.
     pub name: &'n str,
-    /// The resource whose datacenter it is; `None` if a zone refers to it directly. A datacenter fails as a whole if
-    /// too few addresses of either family are up.
+    /// The resource whose datacenter it is; `None` if a zone refers to it directly. A datacenter
+    /// fails as a whole if too few addresses of either family are up.
     pub resource: Option<&'n str>,
 }
 
@@ -107,8 +109,9 @@ pub fn plan<'c>(
     used: Use<'_>,
     notes: &mut Diagnostics,
 ) -> Read<Plan> {
-    let mut one =
-        |value: &'c Value, settings: Settings<'c>| family(plugin, value, settings, types, admin_state, notes);
+    let mut one = |value: &'c Value, settings: Settings<'c>| {
+        family(plugin, value, settings, types, admin_state, notes)
+    };
     let families = match &value.kind {
         Kind::Map(map) if map.get("addrs_v4").is_some() || map.get("addrs_v6").is_some() => {
             let settings = settings.within(map)?;
@@ -116,8 +119,11 @@ pub fn plan<'c>(
                 &[&SETTINGS[..], &["addrs_v4", "addrs_v6"]].concat(),
                 "a resource with `addrs_v4` or `addrs_v6`",
             )?;
-            let both = [map.get("addrs_v4"), map.get("addrs_v6")].into_iter().flatten();
-            both.map(|value| one(value, settings)).collect::<Read<Vec<_>>>()?
+            let both = [map.get("addrs_v4"), map.get("addrs_v6")]
+                .into_iter()
+                .flatten();
+            both.map(|value| one(value, settings))
+                .collect::<Read<Vec<_>>>()?
         }
         _ => vec![one(value, settings)?],
     };
@@ -130,24 +136,37 @@ pub fn plan<'c>(
                     resource: used.resource.unwrap_or_default().to_owned(),
                     checks: Checks::default(),
                     location: None,
-                    answers: pool.members.iter().map(|member| Target::Address(member.address)).collect(),
+                    answers: pool
+                        .members
+                        .iter()
+                        .map(|member| Target::Address(member.address))
+                        .collect(),
                     pool: Some(Box::new(pool)),
                     forced: None,
                 }));
             }
             Err(why) => {
                 notes
-                    .warn(&value.place, format!("each address becomes a region, because {why}"))
-                    .help("a pool needs fewer checks: if possible, change this in a copy and convert again");
+                    .warn(
+                        &value.place,
+                        format!("each address becomes a region, because {why}"),
+                    )
+                    .help(
+                        "a pool needs fewer checks: if possible, change this in a copy and convert \
+                         again",
+                    );
             }
         }
     }
     if families.len() > 1
-        && families.iter().any(|family| family.pick == Pick::Weighted && family.members.len() > 1)
+        && families
+            .iter()
+            .any(|family| family.pick == Pick::Weighted && family.members.len() > 1)
     {
         return no_counterpart(
             &value.place,
-            "gdnsd makes separate weighted choices for IPv4 and IPv6, but Pointsman chooses one region for both",
+            "gdnsd makes separate weighted choices for IPv4 and IPv6, but Pointsman chooses one \
+             region for both",
             "write the service by hand: `weighted` over regions, each with `a` and `aaaa`",
         );
     }
@@ -175,32 +194,59 @@ fn as_pool(families: &[Family], admin_state: &AdminState) -> Result<Pool, &'stat
         return Err("a pool has at most 128 addresses");
     }
     if larger.any(|family| family.pick != first.pick)
-        || families.iter().any(|family| family.pool_check != first.pool_check)
+        || families
+            .iter()
+            .any(|family| family.pool_check != first.pool_check)
     {
         return Err(FAMILIES_DIFFER);
     }
-    let check = first.pool_check.clone().ok_or("a pool cannot pass its addresses to this service type")?;
+    let check = first
+        .pool_check
+        .clone()
+        .ok_or("a pool cannot pass its addresses to this service type")?;
     let thresholds = families.iter().map(|family| {
         if is_weighted {
-            (family.needed, family.members.iter().map(|member| member.weight).sum())
+            (
+                family.needed,
+                family.members.iter().map(|member| member.weight).sum(),
+            )
         } else {
             // The weights are equal, and the pool has none.
-            (family.needed.div_ceil(family.members[0].weight), family.members.len() as u64)
+            (
+                family.needed.div_ceil(family.members[0].weight),
+                family.members.len() as u64,
+            )
         }
     });
-    let at_least = pool::percentage(first.share, &thresholds.collect::<Vec<_>>()).ok_or(FAMILIES_DIFFER)?;
+    let at_least =
+        pool::percentage(first.share, &thresholds.collect::<Vec<_>>()).ok_or(FAMILIES_DIFFER)?;
     let mut members: Vec<PoolMember> = Vec::new();
     for member in all() {
-        let Target::Address(address) = member.target else { return Err("a pool has no names") };
+        let Target::Address(address) = member.target else {
+            return Err("a pool has no names");
+        };
         if members.iter().any(|other| other.address == address) {
             return Err("a pool has each address only once");
         }
-        let drained = admin_state.combine(&member.forced).filter(|forced| forced.is_down);
-        members.push(PoolMember { address, weight: member.weight, drained });
+        let drained = admin_state
+            .combine(&member.forced)
+            .filter(|forced| forced.is_down);
+        members.push(PoolMember {
+            address,
+            weight: member.weight,
+            drained,
+        });
     }
     let forced = all().filter_map(|member| admin_state.combine(&member.forced));
-    forced.filter(|forced| !forced.is_down).for_each(|up| admin_state.ignore(up));
-    Ok(Pool { members, is_weighted, check, at_least })
+    forced
+        .filter(|forced| !forced.is_down)
+        .for_each(|up| admin_state.ignore(up));
+    Ok(Pool {
+        members,
+        is_weighted,
+        check,
+        at_least,
+    })
 }
 
 /// Reads the members of one family.
@@ -212,23 +258,40 @@ fn family<'c>(
     admin_state: &AdminState,
     notes: &mut Diagnostics,
 ) -> Read<Family> {
-    let settings = if let Kind::Map(map) = &value.kind { outer.within(map)? } else { outer };
+    let settings = if let Kind::Map(map) = &value.kind {
+        outer.within(map)?
+    } else {
+        outer
+    };
     let labelled: Vec<(String, &Value)> = match &value.kind {
         Kind::Map(map) => {
-            let members = map.entries.iter().filter(|entry| !SETTINGS.contains(&entry.key.as_str()));
-            members.map(|entry| (entry.key.clone(), &entry.value)).collect()
+            let members = map
+                .entries
+                .iter()
+                .filter(|entry| !SETTINGS.contains(&entry.key.as_str()));
+            members
+                .map(|entry| (entry.key.clone(), &entry.value))
+                .collect()
         }
-        _ => value.list().iter().enumerate().map(|(n, value)| ((n + 1).to_string(), value)).collect(),
+        _ => value
+            .list()
+            .iter()
+            .enumerate()
+            .map(|(n, value)| ((n + 1).to_string(), value))
+            .collect(),
     };
     let mut flattened = Vec::new();
     for (label, value) in labelled {
         match (plugin, &value.kind) {
             ("weighted", Kind::Map(group)) if !group.entries.is_empty() => {
                 let entries = group.entries.iter();
-                flattened.extend(
-                    entries
-                        .map(|entry| (format!("{label}.{}", entry.key), Some(label.clone()), &entry.value)),
-                );
+                flattened.extend(entries.map(|entry| {
+                    (
+                        format!("{label}.{}", entry.key),
+                        Some(label.clone()),
+                        &entry.value,
+                    )
+                }));
             }
             _ => flattened.push((label, None, value)),
         }
@@ -254,7 +317,11 @@ fn family<'c>(
                 }
             },
             ("weighted", _) => {
-                return invalid(&value.place, "a weight is missing", "write `label => [ address, weight ]`");
+                return invalid(
+                    &value.place,
+                    "a weight is missing",
+                    "write `label => [ address, weight ]`",
+                );
             }
             _ => (value, 1),
         };
@@ -275,15 +342,31 @@ fn family<'c>(
             _ if settings.ignore_health => Vec::new(),
             None => vec![(state("up"), false)],
             Some(names) => {
-                let part = |name: &Value| Ok((state(name.text()?), !types.checks(name, &target)?.is_empty()));
+                let part = |name: &Value| {
+                    Ok((
+                        state(name.text()?),
+                        !types.checks(name, &target)?.is_empty(),
+                    ))
+                };
                 names.list().iter().map(part).collect::<Read<_>>()?
             }
         };
-        members.push(Member { label, target, weight, checks, group, forced });
+        members.push(Member {
+            label,
+            target,
+            weight,
+            checks,
+            group,
+            forced,
+        });
     }
     let total: u64 = members.iter().map(|member| member.weight).sum();
     let Some(first) = members.first() else {
-        return invalid(&value.place, "this resource lists no addresses", "add some, or remove it");
+        return invalid(
+            &value.place,
+            "this resource lists no addresses",
+            "add some, or remove it",
+        );
     };
     let is_name = matches!(first.target, Target::Name(_));
     let (pick, share) = match plugin {
@@ -301,15 +384,27 @@ fn family<'c>(
             members.sort_by(|one, other| one.label.cmp(&other.label));
             (Pick::First, 0.0)
         }
-        "weighted" => {
-            (pick_weighted(&mut members, settings.multi && !is_name, value, notes), settings.share()?)
-        }
+        "weighted" => (
+            pick_weighted(&mut members, settings.multi && !is_name, value, notes),
+            settings.share()?,
+        ),
         _ => (Pick::All, settings.share()?),
     };
     let needed = ((share * total as f64).ceil() as u64).max(1);
-    let has_ipv6 = members.iter().any(|member| matches!(member.target, Target::Address(IpAddr::V6(_))));
-    let pool_check = settings.service_types.and_then(|names| types.pool_check(names, has_ipv6));
-    Ok(Family { pick, members, needed, share, pool_check, ignore_health: settings.ignore_health })
+    let has_ipv6 = members
+        .iter()
+        .any(|member| matches!(member.target, Target::Address(IpAddr::V6(_))));
+    let pool_check = settings
+        .service_types
+        .and_then(|names| types.pool_check(names, has_ipv6));
+    Ok(Family {
+        pick,
+        members,
+        needed,
+        share,
+        pool_check,
+        ignore_health: settings.ignore_health,
+    })
 }
 
 /// Combines the families of a resource into one plan.
@@ -321,24 +416,31 @@ fn together(
     notes: &mut Diagnostics,
 ) -> Plan {
     let is_datacenter = used.resource.is_some();
-    let place =
-        |group: &str, name: String, checks: Checks, answers: Vec<Target>, forced: Option<Override>| {
-            let resource = used.resource.unwrap_or_default().to_owned();
-            Plan::Place(Place {
-                name,
-                group: group.to_owned(),
-                resource,
-                checks,
-                location: None,
-                answers,
-                pool: None,
-                forced,
-            })
-        };
+    let place = |group: &str,
+                 name: String,
+                 checks: Checks,
+                 answers: Vec<Target>,
+                 forced: Option<Override>| {
+        let resource = used.resource.unwrap_or_default().to_owned();
+        Plan::Place(Place {
+            name,
+            group: group.to_owned(),
+            resource,
+            checks,
+            location: None,
+            answers,
+            pool: None,
+            forced,
+        })
+    };
     let singles = || families.iter().map(|family| &family.members[0]);
     let is_one = families.iter().all(|family| family.members.len() == 1);
     // One address of each family: the datacenter is up if both are.
-    if is_one && (is_datacenter || families.len() == 1 || singles().all(|member| member.checks.is_empty())) {
+    if is_one
+        && (is_datacenter
+            || families.len() == 1
+            || singles().all(|member| member.checks.is_empty()))
+    {
         let mut own: Vec<String> = Vec::new();
         singles().for_each(|member| own.extend(member.checks.clone()));
         let answers = singles().map(|member| member.target.clone()).collect();
@@ -346,7 +448,10 @@ fn together(
         return place(
             used.name,
             used.name.to_owned(),
-            Checks { own, shared: Vec::new() },
+            Checks {
+                own,
+                shared: Vec::new(),
+            },
             answers,
             admin_state.combine(&forced),
         );
@@ -357,14 +462,28 @@ fn together(
         .collect();
     let plans = families.iter().enumerate().map(|(n, family)| {
         // The families of a datacenter are up or down together.
-        let group = format!("{}{}", used.name, if n > 0 && !is_datacenter { ".v6" } else { "" });
+        let group = format!(
+            "{}{}",
+            used.name,
+            if n > 0 && !is_datacenter { ".v6" } else { "" }
+        );
         let members = family.members.iter().map(|member| {
-            let name = format!("{}.{}{}", used.name, member.label, if n > 0 { ".v6" } else { "" });
-            let own = if family.ignore_health { Vec::new() } else { member.checks.clone() };
+            let name = format!(
+                "{}.{}{}",
+                used.name,
+                member.label,
+                if n > 0 { ".v6" } else { "" }
+            );
+            let own = if family.ignore_health {
+                Vec::new()
+            } else {
+                member.checks.clone()
+            };
             let shared = quorums.iter().enumerate().filter_map(|(other, quorum)| {
                 let quorum = quorum.as_ref()?;
                 // A member whose weight alone reaches the threshold needs no quorum check.
-                let is_implied = other == n && !family.ignore_health && member.weight >= quorum.needed;
+                let is_implied =
+                    other == n && !family.ignore_health && member.weight >= quorum.needed;
                 let counts = if is_datacenter {
                     !is_implied
                 } else {
@@ -377,8 +496,17 @@ fn together(
                 (Some(own), Pick::Weighted) => format!("{group}.{own}"),
                 _ => group.clone(),
             };
-            let checks = Checks { own, shared: shared.collect() };
-            place(&group, name, checks, vec![member.target.clone()], admin_state.combine(&member.forced))
+            let checks = Checks {
+                own,
+                shared: shared.collect(),
+            };
+            place(
+                &group,
+                name,
+                checks,
+                vec![member.target.clone()],
+                admin_state.combine(&member.forced),
+            )
         });
         match family.pick {
             // `all` cannot contain `weighted`, not even with a single part.
@@ -397,17 +525,22 @@ fn together(
 
 /// The members of a group, if they have equal weights. gdnsd then always answers them together.
 fn even_group<'m>(members: &'m [Member], of: &Member) -> Option<Vec<&'m Member>> {
-    let group: Vec<_> = members.iter().filter(|member| member.group == of.group).collect();
+    let group: Vec<_> = members
+        .iter()
+        .filter(|member| member.group == of.group)
+        .collect();
     (of.group.is_some() && group.iter().all(|member| member.weight == of.weight)).then_some(group)
 }
 
-/// A weighted choice among the plans of these members. A group of equal weights is one part with their total weight.
+/// A weighted choice among the plans of these members. A group of equal weights is one part with
+/// their total weight.
 fn weighted(members: &[Member], plans: impl Iterator<Item = Plan>) -> Plan {
     let mut parts: Vec<(u64, Vec<Plan>)> = Vec::new();
     for (n, (member, plan)) in members.iter().zip(plans).enumerate() {
         match parts.last_mut() {
             Some((weight, plans))
-                if members[n - 1].group == member.group && even_group(members, member).is_some() =>
+                if members[n - 1].group == member.group
+                    && even_group(members, member).is_some() =>
             {
                 *weight += member.weight;
                 plans.push(plan);
@@ -415,29 +548,53 @@ fn weighted(members: &[Member], plans: impl Iterator<Item = Plan>) -> Plan {
             _ => parts.push((member.weight, vec![plan])),
         }
     }
-    let parts = parts
-        .into_iter()
-        .map(|(weight, mut plans)| (weight, if plans.len() == 1 { plans.remove(0) } else { as_one(plans) }));
+    let parts = parts.into_iter().map(|(weight, mut plans)| {
+        (
+            weight,
+            if plans.len() == 1 {
+                plans.remove(0)
+            } else {
+                as_one(plans)
+            },
+        )
+    });
     Plan::weighted(parts.collect())
 }
 
-/// Chooses the policy that is nearest to a `weighted` resource, and warns of the differences. Where no policy is exact,
-/// each address keeps its share of the answered addresses while all are up, so that the load does not shift.
-fn pick_weighted(members: &mut [Member], multi: bool, value: &Value, notes: &mut Diagnostics) -> Pick {
-    let is_even = members.iter().all(|member| member.weight == members[0].weight);
+/// Chooses the policy that is nearest to a `weighted` resource, and warns of the differences. Where
+/// no policy is exact, each address keeps its share of the answered addresses while all are up, so
+/// that the load does not shift.
+fn pick_weighted(
+    members: &mut [Member],
+    multi: bool,
+    value: &Value,
+    notes: &mut Diagnostics,
+) -> Pick {
+    let is_even = members
+        .iter()
+        .all(|member| member.weight == members[0].weight);
     let is_shared = |member: &Member| {
-        member.group.is_some() && members.iter().filter(|other| other.group == member.group).count() > 1
+        member.group.is_some()
+            && members
+                .iter()
+                .filter(|other| other.group == member.group)
+                .count()
+                > 1
     };
-    let is_one_group =
-        members[0].group.is_some() && members.iter().all(|member| member.group == members[0].group);
+    let is_one_group = members[0].group.is_some()
+        && members
+            .iter()
+            .all(|member| member.group == members[0].group);
     let mut warn = |message: &str, help: &str| {
         notes.warn(&value.place, message).help(help);
     };
     if multi && !is_one_group && is_even {
         if members.iter().any(is_shared) {
             warn(
-                "with `multi`, gdnsd answers at most one address of each group; Pointsman answers all addresses that are up",
-                "to limit the size of answers, write `several` with a `count` over a `weighted` policy",
+                "with `multi`, gdnsd answers at most one address of each group; Pointsman answers \
+                 all addresses that are up",
+                "to limit the size of answers, write `several` with a `count` over a `weighted` \
+                 policy",
             );
         }
         return Pick::All;
@@ -445,8 +602,10 @@ fn pick_weighted(members: &mut [Member], multi: bool, value: &Value, notes: &mut
     if multi {
         if !is_one_group {
             warn(
-                "with `multi` and unequal weights, gdnsd answers several addresses at once; Pointsman answers one, chosen by weight",
-                "for several addresses per answer, set `answer_at_most` in the pool, or put the `weighted` policy inside `several`",
+                "with `multi` and unequal weights, gdnsd answers several addresses at once; \
+                 Pointsman answers one, chosen by weight",
+                "for several addresses per answer, set `answer_at_most` in the pool, or put the \
+                 `weighted` policy inside `several`",
             );
         }
         members.iter_mut().for_each(|member| member.group = None);
@@ -455,22 +614,28 @@ fn pick_weighted(members: &mut [Member], multi: bool, value: &Value, notes: &mut
     if is_one_group && is_even {
         return Pick::All;
     }
-    if members.iter().any(|member| member.group.is_some() && even_group(members, member).is_none()) {
+    if members
+        .iter()
+        .any(|member| member.group.is_some() && even_group(members, member).is_none())
+    {
         warn(
-            "in a group with unequal weights, gdnsd answers several addresses at once; Pointsman answers one, chosen by weight",
-            "to have a group's addresses answered together, give them equal weights and convert again",
+            "in a group with unequal weights, gdnsd answers several addresses at once; Pointsman \
+             answers one, chosen by weight",
+            "to have a group's addresses answered together, give them equal weights and convert \
+             again",
         );
     }
     let is_monitored = |member: &Member| {
         !member.checks.is_empty() || member.forced.iter().any(|(forced, _)| forced.is_some())
     };
-    if members
-        .iter()
-        .any(|member| is_shared(member) && is_monitored(member) && even_group(members, member).is_some())
-    {
+    if members.iter().any(|member| {
+        is_shared(member) && is_monitored(member) && even_group(members, member).is_some()
+    }) {
         warn(
-            "a group keeps its full weight while any of its addresses is up; gdnsd subtracts the addresses that are down",
-            "if the remaining addresses cannot carry the group's share, list the addresses without groups and convert again",
+            "a group keeps its full weight while any of its addresses is up; gdnsd subtracts the \
+             addresses that are down",
+            "if the remaining addresses cannot carry the group's share, list the addresses without \
+             groups and convert again",
         );
     }
     Pick::Weighted
@@ -479,16 +644,21 @@ fn pick_weighted(members: &mut [Member], multi: bool, value: &Value, notes: &mut
 impl Family {
     /// Whether it has several monitored addresses without an order of preference.
     fn needs_pool(&self) -> bool {
-        let is_monitored =
-            |member: &Member| matches!(member.target, Target::Address(_)) && !member.checks.is_empty();
+        let is_monitored = |member: &Member| {
+            matches!(member.target, Target::Address(_)) && !member.checks.is_empty()
+        };
         self.pick != Pick::First && self.members.len() > 1 && self.members.iter().all(is_monitored)
     }
 
-    /// The condition under which the family is up; `None` if it always is. `matters` says whether the other family
-    /// depends on it.
+    /// The condition under which the family is up; `None` if it always is. `matters` says whether
+    /// the other family depends on it.
     fn quorum(&self, matters: bool, value: &Value, notes: &mut Diagnostics) -> Option<Quorum> {
-        let always: u64 =
-            self.members.iter().filter(|member| member.checks.is_empty()).map(|member| member.weight).sum();
+        let always: u64 = self
+            .members
+            .iter()
+            .filter(|member| member.checks.is_empty())
+            .map(|member| member.weight)
+            .sum();
         let needed = self.needed.saturating_sub(always);
         if needed == 0 {
             return None;
@@ -501,8 +671,13 @@ impl Family {
                 .help("list first the service type that best shows that an address is down");
         }
         // A vote over checks cannot tell which of them belong to one address.
-        let checks =
-            self.members.iter().filter_map(|member| Some((member.weight, member.checks.first()?.clone())));
-        Some(Quorum { checks: checks.collect(), needed })
+        let checks = self
+            .members
+            .iter()
+            .filter_map(|member| Some((member.weight, member.checks.first()?.clone())));
+        Some(Quorum {
+            checks: checks.collect(),
+            needed,
+        })
     }
 }

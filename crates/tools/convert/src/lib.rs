@@ -9,9 +9,10 @@
 //! admin_state ─► overrides of regions ────────────────────────────────────► admin_state.sh
 //! ```
 //!
-//! gdnsd monitors addresses, and Pointsman monitors regions and pools; `plan` maps between them. Every difference in
-//! behaviour is reported as a warning among the [`Diagnostics`] and as a comment in the new files. An error means that
-//! the input is invalid. The crate reads only through [`Files`], and writes nothing.
+//! gdnsd monitors addresses, and Pointsman monitors regions and pools; `plan` maps between them.
+//! Every difference in behaviour is reported as a warning among the [`Diagnostics`] and as a
+//! comment in the new files. An error means that the input is invalid. The crate reads only through
+//! [`Files`], and writes nothing.
 
 mod admin_state;
 mod datacenters;
@@ -57,19 +58,37 @@ pub struct Converted {
 pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Diagnostics> {
     let path = home.join("config");
     // The file is optional in gdnsd too.
-    let config = if files.exists(&path) { vscf::read(files, &path)? } else { VscfMap::default() };
+    let config = if files.exists(&path) {
+        vscf::read(files, &path)?
+    } else {
+        VscfMap::default()
+    };
     config.only(&["options", "service_types", "plugins"], "gdnsd")?;
     let options = options::Options::read(config.get("options"))?;
     let types = monitors::ServiceTypes::read(config.get("service_types"))?;
     let none = VscfMap::default();
-    let plugins = config.get("plugins").map(Value::map).transpose()?.unwrap_or(&none);
+    let plugins = config
+        .get("plugins")
+        .map(Value::map)
+        .transpose()?
+        .unwrap_or(&none);
     let of_plugins = datacenters::check_plugins(plugins)?;
     let maps = geo::maps(files, &home.join("geoip"), plugins)?;
     let admin_state = admin_state::AdminState::read(files, config.get("options"))?;
-    let resources = datacenters::Resources { plugins, types: &types, maps: &maps, admin_state: &admin_state };
+    let resources = datacenters::Resources {
+        plugins,
+        types: &types,
+        maps: &maps,
+        admin_state: &admin_state,
+    };
     let mut services = services::Services::new(&resources);
     let zones_home = home.join("zones");
-    let mut zones = zones::Zones { files, home: &zones_home, ttls: &options.ttls, texts: BTreeMap::new() };
+    let mut zones = zones::Zones {
+        files,
+        home: &zones_home,
+        ttls: &options.ttls,
+        texts: BTreeMap::new(),
+    };
     let mut apexes = Vec::new();
     for path in files.list(&zones_home).unwrap_or_default() {
         apexes.push((zones.zone(&path, &mut services)?, path));
@@ -83,19 +102,33 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
         );
     }
     let texts = zones.texts;
-    let counts = [services.all.len(), apexes.len(), services.left_out.iter().len()];
+    let counts = [
+        services.all.len(),
+        apexes.len(),
+        services.left_out.iter().len(),
+    ];
     let mut notes = Diagnostics::default();
     let of_maps = maps.iter().map(|map| &map.notes);
     let of_services = services.all.iter().map(|service| &service.notes);
-    for more in [&options.notes, &types.notes, &of_plugins].into_iter().chain(of_maps).chain(of_services) {
+    for more in [&options.notes, &types.notes, &of_plugins]
+        .into_iter()
+        .chain(of_maps)
+        .chain(of_services)
+    {
         notes.extend(more.clone());
     }
     notes.extend(services.left_out.clone());
     let regions = write::regions(&services.all);
-    let forced = regions.iter().filter_map(|(place, name)| Some((name.as_str(), place.forced?)));
-    let members = regions.keys().flat_map(|place| &place.pool).flat_map(|pool| &pool.members);
+    let forced = regions
+        .iter()
+        .filter_map(|(place, name)| Some((name.as_str(), place.forced?)));
+    let members = regions
+        .keys()
+        .flat_map(|place| &place.pool)
+        .flat_map(|pool| &pool.members);
     let drained = members.filter_map(|member| Some((member.address, member.drained?)));
-    let (of_admin_state, script) = admin_state.convert(&forced.collect::<Vec<_>>(), &drained.collect());
+    let (of_admin_state, script) =
+        admin_state.convert(&forced.collect::<Vec<_>>(), &drained.collect());
     notes.extend(of_admin_state.clone());
     let config = write::Config {
         home,
@@ -109,9 +142,17 @@ pub fn gdnsd(files: &dyn Files, home: &Path, site: &str) -> Result<Converted, Di
         zones: &apexes,
     };
     let mut new = config.files();
-    new.extend(texts.into_iter().map(|(path, text)| (Path::new("zones").join(path), text)));
+    new.extend(
+        texts
+            .into_iter()
+            .map(|(path, text)| (Path::new("zones").join(path), text)),
+    );
     new.extend(script.map(|script| (PathBuf::from(admin_state::SCRIPT), script.into_bytes())));
-    Ok(Converted { files: new, notes: notes.sorted(), counts })
+    Ok(Converted {
+        files: new,
+        notes: notes.sorted(),
+        counts,
+    })
 }
 
 #[cfg(test)]

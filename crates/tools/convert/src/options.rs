@@ -26,28 +26,86 @@ const KNOWN: [&str; 13] = [
 ];
 /// Options without a counterpart, each with a hint.
 const NO_COUNTERPART: [(&str, &str); 23] = [
-    ("udp_threads", "one thread per processor answers UDP, unless `dns: udp_threads` is set"),
+    (
+        "udp_threads",
+        "one thread per processor answers UDP, unless `dns: udp_threads` is set",
+    ),
     ("tcp_threads", "all processors serve TCP"),
-    ("tcp_clients_per_thread", "`dns: tcp_connections_max` limits connections"),
-    ("tcp_backlog", "the system's limit applies: net.core.somaxconn"),
+    (
+        "tcp_clients_per_thread",
+        "`dns: tcp_connections_max` limits connections",
+    ),
+    (
+        "tcp_backlog",
+        "the system's limit applies: net.core.somaxconn",
+    ),
     ("tcp_fastopen", "TCP Fast Open is not offered"),
-    ("tcp_pad", "answers over TLS, HTTPS and QUIC are padded automatically"),
-    ("tcp_proxy", "write the address under `listen: proxy`, with the balancers that may connect"),
-    ("tcp_control", "`listen: http` serves status and metrics; only the control socket accepts orders"),
-    ("disable_tcp_dso", "Pointsman does not support DNS Stateful Operations"),
-    ("udp_rcvbuf", "the system's default applies: net.core.rmem_default"),
-    ("udp_sndbuf", "the system's default applies: net.core.wmem_default"),
-    ("zones_strict_data", "`pointsman check` reports all errors and warnings"),
-    ("zones_rfc1035_threads", "zones are read one after the other"),
-    ("lock_mem", "systemd's `MemorySwapMax=0` keeps memory from being swapped out"),
+    (
+        "tcp_pad",
+        "answers over TLS, HTTPS and QUIC are padded automatically",
+    ),
+    (
+        "tcp_proxy",
+        "write the address under `listen: proxy`, with the balancers that may connect",
+    ),
+    (
+        "tcp_control",
+        "`listen: http` serves status and metrics; only the control socket accepts orders",
+    ),
+    (
+        "disable_tcp_dso",
+        "Pointsman does not support DNS Stateful Operations",
+    ),
+    (
+        "udp_rcvbuf",
+        "the system's default applies: net.core.rmem_default",
+    ),
+    (
+        "udp_sndbuf",
+        "the system's default applies: net.core.wmem_default",
+    ),
+    (
+        "zones_strict_data",
+        "`pointsman check` reports all errors and warnings",
+    ),
+    (
+        "zones_rfc1035_threads",
+        "zones are read one after the other",
+    ),
+    (
+        "lock_mem",
+        "systemd's `MemorySwapMax=0` keeps memory from being swapped out",
+    ),
     ("disable_text_autosplit", "long texts are always split"),
-    ("max_edns_response", "answers over UDP have at most 1232 octets"),
-    ("max_edns_response_v6", "answers over UDP have at most 1232 octets"),
-    ("acme_challenge_ttl", "send challenges as dynamic updates: see `updates` of a zone"),
-    ("acme_challenge_dns_ttl", "send challenges as dynamic updates: see `updates` of a zone"),
-    ("cookie_key_file", "the secret has a different format: see `dns: cookies: secrets`"),
-    ("run_dir", "the control socket is created next to the configuration, or in systemd's runtime directory"),
-    ("state_dir", "state is kept next to the configuration; `pointsman region` replaces `admin_state`"),
+    (
+        "max_edns_response",
+        "answers over UDP have at most 1232 octets",
+    ),
+    (
+        "max_edns_response_v6",
+        "answers over UDP have at most 1232 octets",
+    ),
+    (
+        "acme_challenge_ttl",
+        "send challenges as dynamic updates: see `updates` of a zone",
+    ),
+    (
+        "acme_challenge_dns_ttl",
+        "send challenges as dynamic updates: see `updates` of a zone",
+    ),
+    (
+        "cookie_key_file",
+        "the secret has a different format: see `dns: cookies: secrets`",
+    ),
+    (
+        "run_dir",
+        "the control socket is created next to the configuration, or in systemd's runtime \
+         directory",
+    ),
+    (
+        "state_dir",
+        "state is kept next to the configuration; `pointsman region` replaces `admin_state`",
+    ),
     (
         "experimental_no_chain",
         "an answer with a CNAME includes the target's records if the target is in the zone",
@@ -104,8 +162,11 @@ impl Options {
         let none = VscfMap::default();
         let map = options.map(Value::map).transpose()?.unwrap_or(&none);
         let mut notes = Diagnostics::default();
-        let names: Vec<_> =
-            KNOWN.into_iter().chain(NO_COUNTERPART.map(|(name, _)| name)).chain(RETIRED).collect();
+        let names: Vec<_> = KNOWN
+            .into_iter()
+            .chain(NO_COUNTERPART.map(|(name, _)| name))
+            .chain(RETIRED)
+            .collect();
         map.only(&names, "gdnsd")?;
         map.entries.iter().for_each(|entry| note(entry, &mut notes));
         let min = map.number("min_ttl", 0..=86400, 5)?;
@@ -132,26 +193,33 @@ impl Options {
 
 fn note(Entry { key, place, .. }: &Entry, notes: &mut Diagnostics) {
     if let Some((_, instead)) = NO_COUNTERPART.iter().find(|(name, _)| name == key) {
-        notes.warn(place, format!("`{key}` has no counterpart")).help(*instead);
+        notes
+            .warn(place, format!("`{key}` has no counterpart"))
+            .help(*instead);
     } else if RETIRED.contains(&key.as_str()) {
-        notes.warn(place, format!("`{key}` is left out")).help("gdnsd 3 ignores it too");
+        notes
+            .warn(place, format!("`{key}` is left out"))
+            .help("gdnsd 3 ignores it too");
     }
 }
 
 fn any(port: u16) -> Vec<String> {
-    [format!("0.0.0.0:{port}"), format!("[::]:{port}")].map(|address| scalar(&address)).into()
+    [format!("0.0.0.0:{port}"), format!("[::]:{port}")]
+        .map(|address| scalar(&address))
+        .into()
 }
 
 fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>> {
-    let address = |text: &str, value: &Value| match (text.parse::<SocketAddr>(), text.parse::<IpAddr>()) {
-        (Ok(address), _) => Ok(scalar(&address.to_string())),
-        (_, Ok(address)) => Ok(scalar(&SocketAddr::new(address, port).to_string())),
-        _ => invalid(
-            &value.place,
-            format!("`{text}` is not an address"),
-            "write 192.0.2.1, or \"[2001:db8::1]:53\" with a port",
-        ),
-    };
+    let address =
+        |text: &str, value: &Value| match (text.parse::<SocketAddr>(), text.parse::<IpAddr>()) {
+            (Ok(address), _) => Ok(scalar(&address.to_string())),
+            (_, Ok(address)) => Ok(scalar(&SocketAddr::new(address, port).to_string())),
+            _ => invalid(
+                &value.place,
+                format!("`{text}` is not an address"),
+                "write 192.0.2.1, or \"[2001:db8::1]:53\" with a port",
+            ),
+        };
     let mut all = Vec::new();
     match &value.kind {
         Kind::Text(text) if text == "any" => return Ok(any(port)),
@@ -176,7 +244,11 @@ fn listen(value: &Value, port: u16, notes: &mut Diagnostics) -> Read<Vec<String>
         }
     }
     if all.is_empty() {
-        invalid(&value.place, "no address is left to serve DNS at", "add one to `listen`")
+        invalid(
+            &value.place,
+            "no address is left to serve DNS at",
+            "add one to `listen`",
+        )
     } else {
         Ok(all)
     }
@@ -186,7 +258,10 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
     let mut dns = Vec::new();
     if map.get("tcp_timeout").is_some() {
         // gdnsd waits twice as long as the timeout that it advertises to clients.
-        dns.push(format!("tcp_idle: {}s", 2 * map.number("tcp_timeout", 5..=1800, 37)?));
+        dns.push(format!(
+            "tcp_idle: {}s",
+            2 * map.number("tcp_timeout", 5..=1800, 37)?
+        ));
     }
     if let Some(text) = map.get("chaos_response") {
         let text = scalar(text.text()?);
@@ -197,14 +272,20 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
     }
     if let Some(hex) = map.get("nsid") {
         let digits = hex.text()?.as_bytes().chunks(2);
-        let octets = digits.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap_or("-"), 16).ok());
+        let octets = digits
+            .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap_or("-"), 16).ok());
         match octets
             .collect::<Option<Vec<u8>>>()
             .filter(|octets| octets.iter().all(|octet| (b' '..=b'~').contains(octet)))
         {
-            Some(octets) => dns.push(format!("nsid: {}", scalar(&String::from_utf8_lossy(&octets)))),
+            Some(octets) => dns.push(format!(
+                "nsid: {}",
+                scalar(&String::from_utf8_lossy(&octets))
+            )),
             None => drop(
-                notes.warn(&hex.place, "`nsid` is not printable text").help("write a text as `dns: nsid`"),
+                notes
+                    .warn(&hex.place, "`nsid` is not printable text")
+                    .help("write a text as `dns: nsid`"),
             ),
         }
     }
@@ -214,11 +295,17 @@ fn dns(map: &VscfMap, notes: &mut Diagnostics) -> Read<Vec<String>> {
     if let Some(value) = map.get("max_nocookie_response") {
         let octets = map.number("max_nocookie_response", 0..=1024, 0)?;
         if octets > 0 {
-            dns.push(format!("unverified_udp_max: {}", octets.clamp(*UNVERIFIED.start(), *UNVERIFIED.end())));
+            dns.push(format!(
+                "unverified_udp_max: {}",
+                octets.clamp(*UNVERIFIED.start(), *UNVERIFIED.end())
+            ));
         }
         if (1..*UNVERIFIED.start()).contains(&octets) {
             notes
-                .warn(&value.place, "answers without a cookie have up to 512 octets")
+                .warn(
+                    &value.place,
+                    "answers without a cookie have up to 512 octets",
+                )
                 .help("512 is the minimum in Pointsman");
         }
     }

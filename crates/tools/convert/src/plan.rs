@@ -1,8 +1,8 @@
 //! What a resource of gdnsd answers, as a policy over regions.
 //!
-//! A region represents one unit of gdnsd's decisions: a pool, an address, or a datacenter with one address per family.
-//! If everything is down, gdnsd answers as if everything were up. Each policy therefore ends with a *last resort*: the
-//! same regions without checks.
+//! A region represents one unit of gdnsd's decisions: a pool, an address, or a datacenter with one
+//! address per family. If everything is down, gdnsd answers as if everything were up. Each policy
+//! therefore ends with a *last resort*: the same regions without checks.
 
 use super::admin_state::Override;
 use super::pool::Pool;
@@ -23,8 +23,8 @@ pub struct Place {
     pub answers: Vec<Target>,
     /// The pool that checks the addresses in `answers`.
     pub pool: Option<Box<Pool>>,
-    /// The state that `admin_state` forces. Places that differ in it become separate regions, so that an override
-    /// affects only the resources that it affects in gdnsd.
+    /// The state that `admin_state` forces. Places that differ in it become separate regions, so
+    /// that an override affects only the resources that it affects in gdnsd.
     pub forced: Option<Override>,
 }
 
@@ -94,12 +94,16 @@ impl Place {
 
     /// The pool, if a single region without checks cannot give its answers.
     pub fn large_or_weighted_pool(&self) -> Option<&Pool> {
-        self.pool.as_deref().filter(|pool| pool.is_weighted || pool.largest_family() > RECORDS_MAX)
+        self.pool
+            .as_deref()
+            .filter(|pool| pool.is_weighted || pool.largest_family() > RECORDS_MAX)
     }
 
     /// The answers of this place as if all its addresses were up.
     fn last_resort(&self) -> Plan {
-        let Some(pool) = self.large_or_weighted_pool() else { return Plan::Place(self.unchecked()) };
+        let Some(pool) = self.large_or_weighted_pool() else {
+            return Plan::Place(self.unchecked());
+        };
         let part = |number: usize, answers: Vec<Target>| {
             Plan::Place(Self {
                 name: format!("{}.{number}.unchecked", self.name),
@@ -109,11 +113,20 @@ impl Place {
         };
         if !pool.is_weighted {
             let chunks = (1..).zip(self.answers.chunks(RECORDS_MAX));
-            return Plan::All(chunks.map(|(number, chunk)| part(number, chunk.to_vec())).collect());
+            return Plan::All(
+                chunks
+                    .map(|(number, chunk)| part(number, chunk.to_vec()))
+                    .collect(),
+            );
         }
-        let parts = (1..).zip(pool.weighted_answers()).map(|(number, (weight, addresses))| {
-            (weight, part(number, addresses.into_iter().map(Target::Address).collect()))
-        });
+        let parts = (1..)
+            .zip(pool.weighted_answers())
+            .map(|(number, (weight, addresses))| {
+                (
+                    weight,
+                    part(number, addresses.into_iter().map(Target::Address).collect()),
+                )
+            });
         Plan::weighted(parts.collect())
     }
 }
@@ -126,23 +139,35 @@ pub fn as_one(plans: Vec<Plan>) -> Plan {
     });
     match places.collect::<Option<Vec<_>>>().as_deref() {
         Some([first, .., last]) if first.group == last.group && plans.len() <= RECORDS_MAX => {
-            let suffix = if first.name.ends_with(".unchecked") { ".unchecked" } else { "" };
+            let suffix = if first.name.ends_with(".unchecked") {
+                ".unchecked"
+            } else {
+                ""
+            };
             let mut answers: Vec<Target> = Vec::new();
-            for target in plans.iter().flat_map(Plan::places).flat_map(|place| &place.answers) {
+            for target in plans
+                .iter()
+                .flat_map(Plan::places)
+                .flat_map(|place| &place.answers)
+            {
                 if !answers.contains(target) {
                     answers.push(target.clone());
                 }
             }
-            Plan::Place(Place { name: format!("{}{suffix}", first.group), answers, ..(*first).clone() })
+            Plan::Place(Place {
+                name: format!("{}{suffix}", first.group),
+                answers,
+                ..(*first).clone()
+            })
         }
         _ => Plan::All(plans),
     }
 }
 
 impl Plan {
-    /// A failover to the first part that is up. Geo rules are moved outside the failover: inside it, a client whose
-    /// rule has no healthy region would fall through to other rules instead of the next part. `None` if several parts
-    /// have rules.
+    /// A failover to the first part that is up. Geo rules are moved outside the failover: inside
+    /// it, a client whose rule has no healthy region would fall through to other rules instead of
+    /// the next part. `None` if several parts have rules.
     pub fn first(mut parts: Vec<Self>) -> Option<Self> {
         if parts.len() == 1 {
             return parts.pop();
@@ -150,21 +175,37 @@ impl Plan {
         let Some(at) = parts.iter().position(|part| matches!(part, Self::Geo(..))) else {
             return Some(Self::First(parts));
         };
-        let Self::Geo(rules, default) = parts[at].clone() else { return None };
+        let Self::Geo(rules, default) = parts[at].clone() else {
+            return None;
+        };
         let in_place = |plan: Self| {
             let mut parts = parts.clone();
             parts[at] = plan;
             let has_more = parts.iter().any(|part| matches!(part, Self::Geo(..)));
             (!has_more).then_some(Self::First(parts))
         };
-        let rules = rules.into_iter().map(|(who, plan)| Some((who, in_place(plan)?)));
-        Some(Self::Geo(rules.collect::<Option<_>>()?, Box::new(in_place(*default)?)))
+        let rules = rules
+            .into_iter()
+            .map(|(who, plan)| Some((who, in_place(plan)?)));
+        Some(Self::Geo(
+            rules.collect::<Option<_>>()?,
+            Box::new(in_place(*default)?),
+        ))
     }
 
     /// A weighted choice, with the weights scaled down to the limit if necessary.
     pub fn weighted(parts: Vec<(u64, Self)>) -> Self {
-        let divisor = parts.iter().map(|(weight, _)| weight.div_ceil(WEIGHT_MAX)).max().unwrap_or(1);
-        Self::Weighted(parts.into_iter().map(|(weight, part)| (weight.div_ceil(divisor), part)).collect())
+        let divisor = parts
+            .iter()
+            .map(|(weight, _)| weight.div_ceil(WEIGHT_MAX))
+            .max()
+            .unwrap_or(1);
+        Self::Weighted(
+            parts
+                .into_iter()
+                .map(|(weight, part)| (weight.div_ceil(divisor), part))
+                .collect(),
+        )
     }
 
     /// All places, some of them more than once.
@@ -174,9 +215,12 @@ impl Plan {
             Self::First(parts) | Self::All(parts) => parts.iter().flat_map(Self::places).collect(),
             Self::Weighted(parts) => parts.iter().flat_map(|(_, part)| part.places()).collect(),
             Self::Nearest(places) => places.iter().collect(),
-            Self::Geo(rules, default) => {
-                rules.iter().map(|(_, plan)| plan).chain([&**default]).flat_map(Self::places).collect()
-            }
+            Self::Geo(rules, default) => rules
+                .iter()
+                .map(|(_, plan)| plan)
+                .chain([&**default])
+                .flat_map(Self::places)
+                .collect(),
         }
     }
 
@@ -184,9 +228,13 @@ impl Plan {
     pub fn force(&mut self, forced: Override) {
         match self {
             Self::Place(place) => place.forced = Some(forced),
-            Self::First(parts) | Self::All(parts) => parts.iter_mut().for_each(|part| part.force(forced)),
+            Self::First(parts) | Self::All(parts) => {
+                parts.iter_mut().for_each(|part| part.force(forced))
+            }
             Self::Weighted(parts) => parts.iter_mut().for_each(|(_, part)| part.force(forced)),
-            Self::Nearest(places) => places.iter_mut().for_each(|place| place.forced = Some(forced)),
+            Self::Nearest(places) => places
+                .iter_mut()
+                .for_each(|place| place.forced = Some(forced)),
             Self::Geo(rules, default) => {
                 rules.iter_mut().for_each(|(_, plan)| plan.force(forced));
                 default.force(forced);
@@ -211,14 +259,21 @@ impl Plan {
     pub fn last_resort(&self) -> Self {
         match self {
             Self::Place(place) => place.last_resort(),
-            Self::First(parts) => parts.first().map_or_else(|| self.clone(), Self::last_resort),
+            Self::First(parts) => parts
+                .first()
+                .map_or_else(|| self.clone(), Self::last_resort),
             Self::All(parts) => as_one(parts.iter().map(Self::last_resort).collect()),
-            Self::Weighted(parts) => {
-                Self::Weighted(parts.iter().map(|(weight, part)| (*weight, part.last_resort())).collect())
-            }
+            Self::Weighted(parts) => Self::Weighted(
+                parts
+                    .iter()
+                    .map(|(weight, part)| (*weight, part.last_resort()))
+                    .collect(),
+            ),
             Self::Nearest(places) => Self::Nearest(places.iter().map(Place::unchecked).collect()),
             Self::Geo(rules, default) => {
-                let rules = rules.iter().map(|(who, plan)| (who.clone(), plan.last_resort()));
+                let rules = rules
+                    .iter()
+                    .map(|(who, plan)| (who.clone(), plan.last_resort()));
                 Self::Geo(rules.collect(), Box::new(default.last_resort()))
             }
         }
@@ -231,7 +286,9 @@ impl Plan {
         }
         match self {
             Self::Geo(rules, default) => {
-                let rules = rules.into_iter().map(|(who, plan)| (who, plan.with_last_resort()));
+                let rules = rules
+                    .into_iter()
+                    .map(|(who, plan)| (who, plan.with_last_resort()));
                 Self::Geo(rules.collect(), Box::new(default.with_last_resort()))
             }
             Self::First(mut parts) => {
@@ -246,7 +303,8 @@ impl Plan {
         }
     }
 
-    /// Returns the final policy and its `all_down`. The policy needs no last resort if `all_down` has the same effect.
+    /// Returns the final policy and its `all_down`. The policy needs no last resort if `all_down`
+    /// has the same effect.
     pub fn finished(self) -> (Self, AllDown) {
         match self {
             Self::All(ref parts) if parts.iter().all(|part| matches!(part, Self::Place(_))) => {
@@ -262,18 +320,24 @@ impl Plan {
         match self {
             Self::Place(_) | Self::Nearest(_) => true,
             Self::First(parts) => matches!(parts.first(), Some(Self::Place(_))),
-            // A client whose rule has no healthy region falls through to the next rules. That is harmless only if all
-            // rules have the same places.
+            // A client whose rule has no healthy region falls through to the next rules. That is
+            // harmless only if all rules have the same places.
             Self::Geo(rules, default) => {
                 let set = |plan: &Self| {
-                    let mut names: Vec<_> = plan.places().iter().map(|place| place.name.clone()).collect();
+                    let mut names: Vec<_> = plan
+                        .places()
+                        .iter()
+                        .map(|place| place.name.clone())
+                        .collect();
                     names.sort();
                     names.dedup();
                     names
                 };
                 let all = set(default);
                 default.serves_first()
-                    && rules.iter().all(|(_, plan)| plan.serves_first() && set(plan) == all)
+                    && rules
+                        .iter()
+                        .all(|(_, plan)| plan.serves_first() && set(plan) == all)
             }
             Self::All(_) | Self::Weighted(_) => false,
         }

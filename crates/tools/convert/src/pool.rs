@@ -31,8 +31,14 @@ pub struct PoolMember {
 impl Pool {
     /// The members of each address family that has any.
     pub fn families(&self) -> Vec<Vec<PoolMember>> {
-        let (v4, v6): (Vec<PoolMember>, _) = self.members.iter().partition(|member| member.address.is_ipv4());
-        [v4, v6].into_iter().filter(|family| !family.is_empty()).collect()
+        let (v4, v6): (Vec<PoolMember>, _) = self
+            .members
+            .iter()
+            .partition(|member| member.address.is_ipv4());
+        [v4, v6]
+            .into_iter()
+            .filter(|family| !family.is_empty())
+            .collect()
     }
 
     /// The number of addresses in the larger family.
@@ -40,9 +46,11 @@ impl Pool {
         self.families().iter().map(Vec::len).max().unwrap_or(0)
     }
 
-    /// Weighted answers with one address of each family, in which every address keeps its share of its family.
+    /// Weighted answers with one address of each family, in which every address keeps its share of
+    /// its family.
     pub fn weighted_answers(&self) -> Vec<(u64, Vec<IpAddr>)> {
-        let total = |family: &Vec<PoolMember>| family.iter().map(|member| member.weight).sum::<u64>();
+        let total =
+            |family: &Vec<PoolMember>| family.iter().map(|member| member.weight).sum::<u64>();
         let mut families = self.families();
         // With equal totals, both families are used up in the same step.
         let common: u64 = families.iter().map(total).product();
@@ -51,8 +59,15 @@ impl Pool {
             family.iter_mut().for_each(|member| member.weight *= factor);
         }
         let mut answers = Vec::new();
-        while let Some(weight) = families.iter().filter_map(|family| Some(family.first()?.weight)).min() {
-            answers.push((weight, families.iter().map(|family| family[0].address).collect()));
+        while let Some(weight) = families
+            .iter()
+            .filter_map(|family| Some(family.first()?.weight))
+            .min()
+        {
+            answers.push((
+                weight,
+                families.iter().map(|family| family[0].address).collect(),
+            ));
             for family in &mut families {
                 family[0].weight -= weight;
                 family.retain(|member| member.weight > 0);
@@ -62,10 +77,11 @@ impl Pool {
     }
 }
 
-/// Writes `up_thresh` as a percentage that requires the same weight as gdnsd in each family, given as its needed and
-/// its total weight. `None` if the families need different percentages.
+/// Writes `up_thresh` as a percentage that requires the same weight as gdnsd in each family, given
+/// as its needed and its total weight. `None` if the families need different percentages.
 ///
-/// gdnsd rounds up a floating-point product, so that 0.55 of 100 is 56. The percentage is then moved slightly.
+/// gdnsd rounds up a floating-point product, so that 0.55 of 100 is 56. The percentage is then
+/// moved slightly.
 pub fn percentage(share: f64, families: &[(u64, u64)]) -> Option<String> {
     let candidates = [0.0, 1.0, -1.0].map(|step| ((share * 1e10).round() + step) / 1e8);
     let is_exact = |percent: &f64| {
@@ -74,5 +90,8 @@ pub fn percentage(share: f64, families: &[(u64, u64)]) -> Option<String> {
             suffices(needed) && !suffices(needed - 1)
         })
     };
-    candidates.into_iter().find(is_exact).map(|percent| format!("{percent}%"))
+    candidates
+        .into_iter()
+        .find(is_exact)
+        .map(|percent| format!("{percent}%"))
 }

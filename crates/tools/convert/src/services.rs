@@ -38,7 +38,12 @@ pub struct Service {
 
 impl<'c> Services<'c> {
     pub fn new(resources: &'c Resources<'c>) -> Self {
-        Self { resources, all: Vec::new(), left_out: Diagnostics::default(), known: BTreeMap::new() }
+        Self {
+            resources,
+            all: Vec::new(),
+            left_out: Diagnostics::default(),
+            known: BTreeMap::new(),
+        }
     }
 
     /// Adds a name to the service of a resource. The inner error says why the name is left out.
@@ -71,27 +76,46 @@ impl<'c> Services<'c> {
                 Ok(())
             }
             Err(why) => {
-                self.left_out.warn(place, format!("{owner} is left out")).help(why.clone());
+                self.left_out
+                    .warn(place, format!("{owner} is left out"))
+                    .help(why.clone());
                 Err(why)
             }
         })
     }
 
-    fn service(&self, plugin: &str, resource: &str, ttl: (u32, u32), place: &SourceSpan) -> Read<Service> {
+    fn service(
+        &self,
+        plugin: &str,
+        resource: &str,
+        ttl: (u32, u32),
+        place: &SourceSpan,
+    ) -> Read<Service> {
         let mut notes = Diagnostics::default();
         let answer = self.resources.answer(plugin, resource, place, &mut notes)?;
         let (policy, all_down) = answer.plan.finished();
-        let is_cname = |place: &&Place| place.answers.iter().any(|target| matches!(target, Target::Name(_)));
+        let is_cname = |place: &&Place| {
+            place
+                .answers
+                .iter()
+                .any(|target| matches!(target, Target::Name(_)))
+        };
         let places = policy.places();
         let by_alias = places.iter().any(is_cname) && !places.iter().all(is_cname);
         if by_alias {
             notes
-                .warn(place, "where gdnsd answers with a CNAME, Pointsman answers with the addresses of the CNAME's target")
+                .warn(
+                    place,
+                    "where gdnsd answers with a CNAME, Pointsman answers with the addresses of the \
+                     CNAME's target",
+                )
                 .help("a service gives CNAMEs in all regions or in none");
         }
         let limited = (ttl.0.clamp(1, TTL_MAX), ttl.1.clamp(1, TTL_MAX));
         if limited != ttl {
-            notes.warn(place, "the TTL of a service is between 1 s and 7 days").help("no action is needed");
+            notes
+                .warn(place, "the TTL of a service is between 1 s and 7 days")
+                .help("no action is needed");
         }
         Ok(Service {
             resource: format!("{plugin}!{resource}"),

@@ -1,4 +1,5 @@
-//! A parser for vscf, gdnsd's configuration language: strings, nested arrays and hashes, and includes.
+//! A parser for vscf, gdnsd's configuration language: strings, nested arrays and hashes, and
+//! includes.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -62,13 +63,28 @@ struct Parser<'f> {
 
 impl<'f> Parser<'f> {
     /// `from`: the place that includes the file.
-    fn open(files: &'f dyn Files, path: &Path, from: Option<&SourceSpan>, depth: usize) -> Read<Self> {
+    fn open(
+        files: &'f dyn Files,
+        path: &Path,
+        from: Option<&SourceSpan>,
+        depth: usize,
+    ) -> Read<Self> {
         match files.read(path) {
-            Ok(source) => Ok(Self { files, source, path: path.to_owned(), at: 0, depth }),
+            Ok(source) => Ok(Self {
+                files,
+                source,
+                path: path.to_owned(),
+                at: 0,
+                depth,
+            }),
             Err(why) => {
                 let nowhere = SourceSpan::whole(&SourceText::new(path.display().to_string(), ""));
                 let message = format!("cannot read {}: {why}", path.display());
-                invalid(from.unwrap_or(&nowhere), message, "put the file there, or correct its path")
+                invalid(
+                    from.unwrap_or(&nowhere),
+                    message,
+                    "put the file there, or correct its path",
+                )
             }
         }
     }
@@ -89,7 +105,10 @@ impl<'f> Parser<'f> {
                 octet if octet.is_ascii_whitespace() => self.at += 1,
                 b'#' | b';' => {
                     let rest = &text[self.at..];
-                    self.at += rest.iter().position(|octet| *octet == b'\n').unwrap_or(rest.len());
+                    self.at += rest
+                        .iter()
+                        .position(|octet| *octet == b'\n')
+                        .unwrap_or(rest.len());
                 }
                 octet => return Some(*octet),
             }
@@ -104,10 +123,18 @@ impl<'f> Parser<'f> {
 
     fn file(mut self) -> Read<Value> {
         let place = self.span(0..0);
-        let kind = if self.takes(b'[') { Kind::List(self.list(&place)?) } else { Kind::Map(self.map(None)?) };
+        let kind = if self.takes(b'[') {
+            Kind::List(self.list(&place)?)
+        } else {
+            Kind::Map(self.map(None)?)
+        };
         match self.peek() {
             None => Ok(Value { place, kind }),
-            Some(_) => invalid(&self.here(), "unexpected text after the end of the data", "remove the text"),
+            Some(_) => invalid(
+                &self.here(),
+                "unexpected text after the end of the data",
+                "remove the text",
+            ),
         }
     }
 
@@ -117,7 +144,11 @@ impl<'f> Parser<'f> {
         let place = self.here();
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return invalid(&place, "values are nested too deeply", "check whether a file includes itself");
+            return invalid(
+                &place,
+                "values are nested too deeply",
+                "check whether a file includes itself",
+            );
         }
         let kind = match octet {
             Some(b'[') => {
@@ -131,13 +162,24 @@ impl<'f> Parser<'f> {
             Some(b'$') => {
                 let (path, place) = self.include()?;
                 let file = Self::open(self.files, &path, Some(&place), self.depth)?;
-                Value { place, ..file.file()? }.kind
+                Value {
+                    place,
+                    ..file.file()?
+                }
+                .kind
             }
             _ => Kind::Text(self.text()?),
         };
         self.depth -= 1;
-        let end = if matches!(kind, Kind::Text(_)) { self.at } else { start + 1 };
-        Ok(Value { place: self.span(start..end), kind })
+        let end = if matches!(kind, Kind::Text(_)) {
+            self.at
+        } else {
+            start + 1
+        };
+        Ok(Value {
+            place: self.span(start..end),
+            kind,
+        })
     }
 
     fn list(&mut self, open: &SourceSpan) -> Read<Vec<Value>> {
@@ -207,7 +249,9 @@ impl<'f> Parser<'f> {
                     "include it as a value",
                 );
             };
-            more.entries.into_iter().try_for_each(|entry| map.add(entry))?;
+            more.entries
+                .into_iter()
+                .try_for_each(|entry| map.add(entry))?;
         }
         Ok(())
     }
@@ -228,7 +272,11 @@ impl<'f> Parser<'f> {
         let found: Vec<_> = all.into_iter().filter(fits).collect();
         if found.is_empty() {
             let message = format!("no file matches {}", pattern.display());
-            return invalid(place, message, "put the files there, or remove the `$include`");
+            return invalid(
+                place,
+                message,
+                "put the files there, or remove the `$include`",
+            );
         }
         Ok(found)
     }
@@ -249,9 +297,16 @@ impl<'f> Parser<'f> {
         let path = self.text()?;
         let place = self.span(start..self.at);
         if !self.takes(b'}') {
-            return invalid(&place, "this `$include` is never closed", "write `$include{path}`");
+            return invalid(
+                &place,
+                "this `$include` is never closed",
+                "write `$include{path}`",
+            );
         }
-        Ok((self.path.parent().unwrap_or(Path::new("")).join(path), place))
+        Ok((
+            self.path.parent().unwrap_or(Path::new("")).join(path),
+            place,
+        ))
     }
 
     /// Reads a string, quoted or not.
@@ -273,7 +328,10 @@ impl<'f> Parser<'f> {
                     return invalid(&place, "this quote is never closed", "add the missing `\"`");
                 }
                 Some(b'\\') => octets.push(self.escaped()?),
-                Some(octet) if quoted || !(octet.is_ascii_whitespace() || b"][}{;#,\"=".contains(&octet)) => {
+                Some(octet)
+                    if quoted
+                        || !(octet.is_ascii_whitespace() || b"][}{;#,\"=".contains(&octet)) =>
+                {
                     octets.push(octet);
                     self.at += 1;
                 }
@@ -281,8 +339,9 @@ impl<'f> Parser<'f> {
             }
         }
         if self.at == start {
-            let found =
-                text.get(start).map_or("the end".to_owned(), |octet| format!("`{}`", octet.escape_ascii()));
+            let found = text.get(start).map_or("the end".to_owned(), |octet| {
+                format!("`{}`", octet.escape_ascii())
+            });
             return invalid(
                 &self.here(),
                 format!("expected a string before {found}"),
@@ -297,7 +356,9 @@ impl<'f> Parser<'f> {
         let rest = &self.source.octets()[self.at + 1..];
         let (octet, length) = match rest {
             [b'0'..=b'9', ..] => {
-                let digits = rest.get(..3).and_then(|digits| std::str::from_utf8(digits).ok());
+                let digits = rest
+                    .get(..3)
+                    .and_then(|digits| std::str::from_utf8(digits).ok());
                 (digits.and_then(|digits| digits.parse().ok()), 3)
             }
             _ => (rest.first().copied(), 1),
@@ -324,10 +385,15 @@ fn has_wildcard(path: &Path) -> bool {
 pub fn matches(pattern: &[u8], name: &[u8]) -> bool {
     match (pattern, name) {
         ([], []) => true,
-        ([b'*', rest @ ..], _) => matches(rest, name) || (!name.is_empty() && matches(pattern, &name[1..])),
+        ([b'*', rest @ ..], _) => {
+            matches(rest, name) || (!name.is_empty() && matches(pattern, &name[1..]))
+        }
         ([b'?', rest @ ..], [_, more @ ..]) => matches(rest, more),
         ([b'[', rest @ ..], [octet, more @ ..]) if rest.contains(&b']') => {
-            let end = rest.iter().position(|octet| *octet == b']').unwrap_or_default();
+            let end = rest
+                .iter()
+                .position(|octet| *octet == b']')
+                .unwrap_or_default();
             is_in_class(&rest[..end], *octet) && matches(&rest[end + 1..], more)
         }
         ([one, rest @ ..], [other, more @ ..]) => one == other && matches(rest, more),
@@ -365,39 +431,68 @@ impl VscfMap {
     }
 
     pub fn get(&self, key: &str) -> Option<&Value> {
-        self.entries.iter().find(|entry| entry.key == key).map(|entry| &entry.value)
+        self.entries
+            .iter()
+            .find(|entry| entry.key == key)
+            .map(|entry| &entry.value)
     }
 
     /// A number within limits, or `default` if the key is not there.
-    pub fn number(&self, key: &str, within: std::ops::RangeInclusive<u32>, default: u32) -> Read<u32> {
-        let Some(value) = self.get(key) else { return Ok(default) };
+    pub fn number(
+        &self,
+        key: &str,
+        within: std::ops::RangeInclusive<u32>,
+        default: u32,
+    ) -> Read<u32> {
+        let Some(value) = self.get(key) else {
+            return Ok(default);
+        };
         match value.text()?.parse() {
             Ok(number) if within.contains(&number) => Ok(number),
             _ => {
-                let message =
-                    format!("`{key}` must be a whole number from {} to {}", within.start(), within.end());
-                invalid(&value.place, message, "gdnsd refuses this configuration as well: correct it first")
+                let message = format!(
+                    "`{key}` must be a whole number from {} to {}",
+                    within.start(),
+                    within.end()
+                );
+                invalid(
+                    &value.place,
+                    message,
+                    "gdnsd refuses this configuration as well: correct it first",
+                )
             }
         }
     }
 
     /// `true` or `false`, or `default` if the key is not there.
     pub fn flag(&self, key: &str, default: bool) -> Read<bool> {
-        let Some(value) = self.get(key) else { return Ok(default) };
+        let Some(value) = self.get(key) else {
+            return Ok(default);
+        };
         match value.text()?.to_ascii_lowercase().as_str() {
             "true" => Ok(true),
             "false" => Ok(false),
-            _ => invalid(&value.place, format!("`{key}` must be `true` or `false`"), "write one of the two"),
+            _ => invalid(
+                &value.place,
+                format!("`{key}` must be `true` or `false`"),
+                "write one of the two",
+            ),
         }
     }
 
     /// Refuses all keys but these.
     pub fn only(&self, known: &[&str], what: &str) -> Read<()> {
-        let unknown = self.entries.iter().find(|entry| !known.contains(&entry.key.as_str()));
-        let Some(Entry { key, place, .. }) = unknown else { return Ok(()) };
+        let unknown = self
+            .entries
+            .iter()
+            .find(|entry| !known.contains(&entry.key.as_str()));
+        let Some(Entry { key, place, .. }) = unknown else {
+            return Ok(());
+        };
         let near = pointsman_base::nearest(key, known.iter().copied());
-        let help = near
-            .map_or("remove it, or correct its name".to_owned(), |near| format!("did you mean `{near}`?"));
+        let help = near.map_or("remove it, or correct its name".to_owned(), |near| {
+            format!("did you mean `{near}`?")
+        });
         invalid(place, format!("{what} has no `{key}`"), help)
     }
 }
@@ -406,7 +501,11 @@ impl Value {
     pub fn text(&self) -> Read<&str> {
         match &self.kind {
             Kind::Text(text) => Ok(text),
-            _ => invalid(&self.place, "expected a single string", "write it without brackets"),
+            _ => invalid(
+                &self.place,
+                "expected a single string",
+                "write it without brackets",
+            ),
         }
     }
 
@@ -440,11 +539,20 @@ mod tests {
         match value {
             Kind::Text(text) => format!("<{text}>"),
             Kind::List(values) => {
-                format!("[{}]", values.iter().map(|value| shown(&value.kind)).collect::<Vec<_>>().join(" "))
+                format!(
+                    "[{}]",
+                    values
+                        .iter()
+                        .map(|value| shown(&value.kind))
+                        .collect::<Vec<_>>()
+                        .join(" ")
+                )
             }
             Kind::Map(map) => {
-                let each =
-                    map.entries.iter().map(|entry| format!("{}:{}", entry.key, shown(&entry.value.kind)));
+                let each = map
+                    .entries
+                    .iter()
+                    .map(|entry| format!("{}:{}", entry.key, shown(&entry.value.kind)));
                 format!("{{{}}}", each.collect::<Vec<_>>().join(" "))
             }
         }
@@ -452,7 +560,8 @@ mod tests {
 
     fn parsed(files: &[(&str, &str)]) -> Result<String, String> {
         let map = read(&Texts(files), Path::new("config"));
-        map.map(|map| shown(&Kind::Map(map))).map_err(|diagnostics| diagnostics.to_string())
+        map.map(|map| shown(&Kind::Map(map)))
+            .map_err(|diagnostics| diagnostics.to_string())
     }
 
     #[test]
@@ -462,9 +571,13 @@ mod tests {
             "\"options\" => { listen => [ 192.0.2.1 192.0.2.2 ] } # end",
             "options={listen=[192.0.2.1 192.0.2.2]}; end",
         ] {
-            assert_eq!(parsed(&[("config", text)]).unwrap(), "{options:{listen:[<192.0.2.1> <192.0.2.2>]}}");
+            assert_eq!(
+                parsed(&[("config", text)]).unwrap(),
+                "{options:{listen:[<192.0.2.1> <192.0.2.2>]}}"
+            );
         }
-        let text = r#"a => "white space" b => white\ space c => \092\=\= d => ex\097mple e => "x\"y""#;
+        let text =
+            r#"a => "white space" b => white\ space c => \092\=\= d => ex\097mple e => "x\"y""#;
         let all = r#"{a:<white space> b:<white space> c:<\==> d:<example> e:<x"y>}"#;
         assert_eq!(parsed(&[("config", text)]).unwrap(), all);
     }
@@ -472,7 +585,10 @@ mod tests {
     #[test]
     fn includes_are_values_or_further_keys() {
         let files = [
-            ("config", "a => $include{ \"one\" }\n$include{d}\n$include{e/*.cfg}"),
+            (
+                "config",
+                "a => $include{ \"one\" }\n$include{d}\n$include{e/*.cfg}",
+            ),
             ("one", "[ x y ]"),
             ("d/f", "b => 1, $include{g/h}"),
             ("d/g/h", "c => 2"),
@@ -485,13 +601,26 @@ mod tests {
     #[test]
     fn errors_have_a_location_and_a_hint() {
         for (text, expected) in [
-            ("a => {\n b => 1", "config:1:6: this hash is never closed (add the missing `}`)"),
-            ("a => 1\na => 2", "config:2:1: `a` is already defined at config:1:1 (remove one of the two)"),
-            ("a\nb => 1", "config:1:1: `a` has no value (write `key => value`)"),
-            ("a => \"x", "config:1:6: this quote is never closed (add the missing `\"`)"),
+            (
+                "a => {\n b => 1",
+                "config:1:6: this hash is never closed (add the missing `}`)",
+            ),
+            (
+                "a => 1\na => 2",
+                "config:2:1: `a` is already defined at config:1:1 (remove one of the two)",
+            ),
+            (
+                "a\nb => 1",
+                "config:1:1: `a` has no value (write `key => value`)",
+            ),
+            (
+                "a => \"x",
+                "config:1:6: this quote is never closed (add the missing `\"`)",
+            ),
             (
                 "a => $include{b}",
-                "config:1:6: cannot read b: there is none (put the file there, or correct its path)",
+                "config:1:6: cannot read b: there is none (put the file there, or correct its \
+                 path)",
             ),
             (
                 "$include{x/*}",

@@ -1,5 +1,5 @@
-//! Rewrites zone files: gdnsd's extensions become standard syntax, and dynamic records become services. All other lines
-//! are unchanged.
+//! Rewrites zone files: gdnsd's extensions become standard syntax, and dynamic records become
+//! services. All other lines are unchanged.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -59,17 +59,37 @@ struct Scope {
 impl Zones<'_> {
     /// Rewrites the file of a zone. Returns its apex.
     pub fn zone(&mut self, path: &Path, services: &mut Services<'_>) -> Read<Name> {
-        let file = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let file = path
+            .file_name()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .into_owned();
         let source = self.read(path, None)?;
-        let name = if file == "ROOT_ZONE" { ".".to_owned() } else { file.replace('@', "/") };
+        let name = if file == "ROOT_ZONE" {
+            ".".to_owned()
+        } else {
+            file.replace('@', "/")
+        };
         let apex = match Name::parse(&name) {
             Ok(apex) => apex,
             Err(why) => {
                 let message = format!("the file name is not a valid zone name: {why}");
-                return invalid(&SourceSpan::whole(&source), message, "name the file like its zone");
+                return invalid(
+                    &SourceSpan::whole(&source),
+                    message,
+                    "name the file like its zone",
+                );
             }
         };
-        let (mut text, _) = self.file(source, path, &apex, apex.clone(), self.ttls.default, 0, services)?;
+        let (mut text, _) = self.file(
+            source,
+            path,
+            &apex,
+            apex.clone(),
+            self.ttls.default,
+            0,
+            services,
+        )?;
         // Without `$TTL` each record has gdnsd's default, and not the TTL of the record before.
         text.splice(0..0, format!("$TTL {}\n", self.ttls.default).into_bytes());
         self.texts.insert(PathBuf::from(file), text);
@@ -80,13 +100,20 @@ impl Zones<'_> {
         self.files.read(path).or_else(|why| {
             let nowhere = SourceSpan::whole(&SourceText::new(path.display().to_string(), ""));
             let message = format!("cannot read {}: {why}", path.display());
-            invalid(from.unwrap_or(&nowhere), message, "put the file there, or correct its path")
+            invalid(
+                from.unwrap_or(&nowhere),
+                message,
+                "put the file there, or correct its path",
+            )
         })
     }
 
-    /// Returns the new text, and whether it has a `$TTL`. In Pointsman, unlike gdnsd, a `$TTL` stays in effect after
-    /// the end of an included file.
-    #[allow(clippy::too_many_arguments, reason = "an included file inherits the state of its parent")]
+    /// Returns the new text, and whether it has a `$TTL`. In Pointsman, unlike gdnsd, a `$TTL`
+    /// stays in effect after the end of an included file.
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "an included file inherits the state of its parent"
+    )]
     fn file(
         &mut self,
         source: Arc<SourceText>,
@@ -117,11 +144,15 @@ impl Zones<'_> {
                     scope.restate(&entry, 1);
                     scope.origin = scope.name(&entry, 1)?;
                 }
-                "$INCLUDE" if !entry.is_indented => self.include(&mut scope, &entry, depth, services)?,
+                "$INCLUDE" if !entry.is_indented => {
+                    self.include(&mut scope, &entry, depth, services)?
+                }
                 _ => scope.record(&entry, self.ttls, services)?,
             }
         }
-        scope.edits.sort_by_key(|(range, _)| (range.start, range.end));
+        scope
+            .edits
+            .sort_by_key(|(range, _)| (range.start, range.end));
         let mut text = Vec::with_capacity(source.octets().len());
         let mut at = 0;
         for (range, new) in scope.edits {
@@ -142,30 +173,57 @@ impl Zones<'_> {
     ) -> Read<()> {
         let place = scope.place(entry, 1);
         if depth == DEPTH_MAX {
-            return invalid(&place, "includes are nested too deeply", "check whether a file includes itself");
+            return invalid(
+                &place,
+                "includes are nested too deeply",
+                "check whether a file includes itself",
+            );
         }
-        let path = scope.path.parent().unwrap_or(Path::new("")).join(scope.token(entry, 1).trim_matches('"'));
+        let path = scope
+            .path
+            .parent()
+            .unwrap_or(Path::new(""))
+            .join(scope.token(entry, 1).trim_matches('"'));
         let source = self.read(&path, Some(&place))?;
-        let origin = if entry.tokens.len() > 2 { scope.name(entry, 2)? } else { scope.origin.clone() };
-        let (text, states_ttl) =
-            self.file(source, &path, &scope.apex.clone(), origin, scope.ttl, depth + 1, services)?;
+        let origin = if entry.tokens.len() > 2 {
+            scope.name(entry, 2)?
+        } else {
+            scope.origin.clone()
+        };
+        let (text, states_ttl) = self.file(
+            source,
+            &path,
+            &scope.apex.clone(),
+            origin,
+            scope.ttl,
+            depth + 1,
+            services,
+        )?;
         let new = self.keep(&path, text);
         scope.edit(entry.tokens[1].clone(), format!("\"{}\"", new.display()));
         if entry.tokens.len() > 2 {
             scope.restate(entry, 2);
         }
         if states_ttl {
-            scope.edit(entry.range.end..entry.range.end, format!("\n$TTL {}", scope.ttl));
+            scope.edit(
+                entry.range.end..entry.range.end,
+                format!("\n$TTL {}", scope.ttl),
+            );
         }
         Ok(())
     }
 
-    /// Stores an included file under its own path, with a numeric suffix if that path already has different text. The
-    /// text can differ because `@Z` expands differently in each zone.
+    /// Stores an included file under its own path, with a numeric suffix if that path already has
+    /// different text. The text can differ because `@Z` expands differently in each zone.
     fn keep(&mut self, path: &Path, text: Vec<u8>) -> PathBuf {
-        let inside = path.strip_prefix(self.home).ok().filter(|path| !path.to_string_lossy().contains(".."));
-        let own = inside
-            .map_or_else(|| Path::new("included").join(path.file_name().unwrap_or_default()), Path::to_owned);
+        let inside = path
+            .strip_prefix(self.home)
+            .ok()
+            .filter(|path| !path.to_string_lossy().contains(".."));
+        let own = inside.map_or_else(
+            || Path::new("included").join(path.file_name().unwrap_or_default()),
+            Path::to_owned,
+        );
         let mut free = own.clone();
         let mut number = 1;
         while self.texts.get(&free).is_some_and(|other| *other != text) {
@@ -182,12 +240,17 @@ impl Zones<'_> {
 
 impl Scope {
     fn place(&self, entry: &Entry, token: usize) -> SourceSpan {
-        SourceSpan::new(&self.source, entry.tokens.get(token).unwrap_or(&entry.range).clone())
+        SourceSpan::new(
+            &self.source,
+            entry.tokens.get(token).unwrap_or(&entry.range).clone(),
+        )
     }
 
     /// A token of an entry, or an empty one.
     fn token(&self, entry: &Entry, token: usize) -> String {
-        entry.tokens.get(token).map_or(String::new(), |range| self.source.text()[range.clone()].to_owned())
+        entry.tokens.get(token).map_or(String::new(), |range| {
+            self.source.text()[range.clone()].to_owned()
+        })
     }
 
     fn edit(&mut self, range: Range<usize>, new: String) {
@@ -197,7 +260,11 @@ impl Scope {
     /// The absolute name that a token stands for.
     fn absolute(&self, token: &str) -> String {
         let below = |token: &str, origin: &Name| {
-            if origin.is_root() { format!("{token}.") } else { format!("{token}.{origin}") }
+            if origin.is_root() {
+                format!("{token}.")
+            } else {
+                format!("{token}.{origin}")
+            }
         };
         let special = |token: &str, end: &str, origin: &Name| match token.strip_suffix(end)? {
             "" => Some(origin.to_string()),
@@ -215,7 +282,11 @@ impl Scope {
     fn name(&self, entry: &Entry, token: usize) -> Read<Name> {
         let text = self.token(entry, token);
         Name::parse(&self.absolute(&text)).or_else(|why| {
-            invalid(&self.place(entry, token), format!("`{text}` is not a name: {why}"), "correct it first")
+            invalid(
+                &self.place(entry, token),
+                format!("`{text}` is not a name: {why}"),
+                "correct it first",
+            )
         })
     }
 
@@ -232,7 +303,11 @@ impl Scope {
     fn clamp(&mut self, entry: &Entry, token: usize, min: u32, max: u32) -> Read<u32> {
         let text = self.token(entry, token);
         let Some(written) = seconds(text.as_bytes()) else {
-            return invalid(&self.place(entry, token), format!("`{text}` is not a TTL"), "write seconds");
+            return invalid(
+                &self.place(entry, token),
+                format!("`{text}` is not a TTL"),
+                "write seconds",
+            );
         };
         let within = written.clamp(min, max);
         if within != written {
@@ -276,7 +351,10 @@ impl Scope {
             return self.dynamic(entry, at, ttl, &owner, ttls, services);
         }
         if !owner.is_at_or_under(&self.apex) {
-            self.comment_out(entry, "; left out: resolvers ignore glue from outside the zone\n");
+            self.comment_out(
+                entry,
+                "; left out: resolvers ignore glue from outside the zone\n",
+            );
             return Ok(());
         }
         if let Some(ttl) = ttl {
@@ -327,12 +405,17 @@ impl Scope {
     fn comment_out(&mut self, entry: &Entry, note: &str) {
         let lines = self.source.text()[entry.range.clone()].replace('\n', "\n; ");
         // Discard the other edits of this record.
-        while self.edits.pop_if(|(range, _)| range.start >= entry.range.start).is_some() {}
+        while self
+            .edits
+            .pop_if(|(range, _)| range.start >= entry.range.start)
+            .is_some()
+        {}
         self.edit(entry.range.clone(), format!("{note}; {lines}"));
         self.owner_is_gone = true;
     }
 
-    /// Comments out a dynamic record, or replaces it with its constant answer. `at` is the index of its type.
+    /// Comments out a dynamic record, or replaces it with its constant answer. `at` is the index of
+    /// its type.
     fn dynamic(
         &mut self,
         entry: &Entry,
@@ -346,10 +429,16 @@ impl Scope {
         let text = self.token(entry, at + 1);
         let (plugin, resource) = text.split_once('!').unwrap_or((&text, ""));
         let written = ttl.map(|ttl| self.token(entry, ttl));
-        let (max, min) = match written.as_deref().map(|text| text.split_once('/').unwrap_or((text, ""))) {
+        let (max, min) = match written
+            .as_deref()
+            .map(|text| text.split_once('/').unwrap_or((text, "")))
+        {
             None => (Some(self.ttl), None),
             Some((max, "")) => (seconds(max.as_bytes()), None),
-            Some((max, min)) => (seconds(max.as_bytes()), Some(seconds(min.as_bytes()).unwrap_or(u32::MAX))),
+            Some((max, min)) => (
+                seconds(max.as_bytes()),
+                Some(seconds(min.as_bytes()).unwrap_or(u32::MAX)),
+            ),
         };
         let (Some(max), false) = (max, min.is_some_and(|min| Some(min) > max)) else {
             return invalid(
@@ -366,11 +455,18 @@ impl Scope {
             return Ok(());
         }
         let added = services.add(owner, (plugin, resource), (max, min), &place)?;
-        self.comment_out(entry, &added.err().map(|why| format!("; left out: {why}\n")).unwrap_or_default());
+        self.comment_out(
+            entry,
+            &added
+                .err()
+                .map(|why| format!("; left out: {why}\n"))
+                .unwrap_or_default(),
+        );
         Ok(())
     }
 
-    /// Replaces a dynamic record with its constant answer. `ttl` is the index of its TTL and the maximum TTL.
+    /// Replaces a dynamic record with its constant answer. `ttl` is the index of its TTL and the
+    /// maximum TTL.
     fn fixed(
         &mut self,
         entry: &Entry,
@@ -411,9 +507,18 @@ fn entries(text: &[u8]) -> Vec<Entry> {
         while let Some(octet) = text.get(at) {
             match octet {
                 b'\n' if depth == 0 => break,
-                b';' => at += text[at..].iter().position(|octet| *octet == b'\n').unwrap_or(text.len() - at),
+                b';' => {
+                    at += text[at..]
+                        .iter()
+                        .position(|octet| *octet == b'\n')
+                        .unwrap_or(text.len() - at)
+                }
                 b'(' | b')' => {
-                    depth = if *octet == b'(' { depth + 1 } else { depth.saturating_sub(1) };
+                    depth = if *octet == b'(' {
+                        depth + 1
+                    } else {
+                        depth.saturating_sub(1)
+                    };
                     at += 1;
                 }
                 octet if octet.is_ascii_whitespace() => at += 1,
@@ -425,7 +530,11 @@ fn entries(text: &[u8]) -> Vec<Entry> {
             }
         }
         if !tokens.is_empty() {
-            entries.push(Entry { range: start..at, is_indented: text[start].is_ascii_whitespace(), tokens });
+            entries.push(Entry {
+                range: start..at,
+                is_indented: text[start].is_ascii_whitespace(),
+                tokens,
+            });
         }
         at += 1;
     }

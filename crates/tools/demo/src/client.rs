@@ -1,9 +1,9 @@
 //! A simulated client that queries the daemon over UDP, and writes to the database.
 //!
-//! It writes to both nodes each time: to the one that DNS sends it to, as a client should, and to the other
-//! one, as a client with a stale answer would. If two nodes ever took writes at the same time, its record
-//! would show them alternating. The exception is a server that has crashed: it accepts writes from its return until it is
-//! fenced, and only DNS keeps clients away from it.
+//! It writes to both nodes each time: to the one that DNS sends it to, as a client should, and to
+//! the other one, as a client with a stale answer would. If two nodes ever took writes at the same
+//! time, its record would show them alternating. The exception is a server that has crashed: it
+//! accepts writes from its return until it is fenced, and only DNS keeps clients away from it.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -43,7 +43,8 @@ pub struct Seen {
     pub taken: Vec<i64>,
     /// Number of writes that were refused.
     pub refused: u64,
-    /// Number of refused writes to the region in the DNS answer: those that a real client would see fail.
+    /// Number of refused writes to the region in the DNS answer: those that a real client would see
+    /// fail.
     pub failed: u64,
     /// For each service, when its answer first was us-east.
     pub moved: BTreeMap<&'static str, Mono>,
@@ -87,8 +88,15 @@ impl ClientLog {
 }
 
 /// Queries and writes until the task is aborted.
-pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>, client_log: ClientLog) {
-    let Ok(socket) = UdpSocket::bind("127.0.0.1:0").await else { return };
+pub async fn run(
+    timeline: Timeline,
+    server: SocketAddr,
+    database: Arc<Database>,
+    client_log: ClientLog,
+) {
+    let Ok(socket) = UdpSocket::bind("127.0.0.1:0").await else {
+        return;
+    };
     let mut last: BTreeMap<&str, String> = BTreeMap::new();
     let mut id = 0u16;
     let mut number = 0i64;
@@ -97,14 +105,28 @@ pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>
             id = id.wrapping_add(1);
             let answer = query(&socket, server, id, service).await;
             client_log.asked(answer.is_some());
-            let Some((address, ttl)) = answer else { continue };
-            let sent_to = if address.starts_with("192.0.2.") { Region::EuWest } else { Region::UsEast };
-            if last.insert(service, address.clone()).is_none_or(|was| was != address) {
+            let Some((address, ttl)) = answer else {
+                continue;
+            };
+            let sent_to = if address.starts_with("192.0.2.") {
+                Region::EuWest
+            } else {
+                Region::UsEast
+            };
+            if last
+                .insert(service, address.clone())
+                .is_none_or(|was| was != address)
+            {
                 let name = sent_to.name();
-                let description = format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl} s");
+                let description =
+                    format!("{service}.gtm.example.com is {address} ({name}), TTL {ttl} s");
                 timeline.line(Who::Client, "client", &description);
                 if sent_to == Region::UsEast {
-                    client_log.lock().moved.entry(service).or_insert_with(|| Clock.mono());
+                    client_log
+                        .lock()
+                        .moved
+                        .entry(service)
+                        .or_insert_with(|| Clock.mono());
                 }
             }
             if service == "petstore" {
@@ -123,11 +145,22 @@ pub async fn run(timeline: Timeline, server: SocketAddr, database: Arc<Database>
     }
 }
 
-async fn query(socket: &UdpSocket, server: SocketAddr, id: u16, service: &str) -> Option<(String, u32)> {
+async fn query(
+    socket: &UdpSocket,
+    server: SocketAddr,
+    id: u16,
+    service: &str,
+) -> Option<(String, u32)> {
     let name = Name::parse(&format!("{service}.gtm.example.com")).ok()?;
-    socket.send_to(&ask(id, &name, RecordType::A, Some(1232)), server).await.ok()?;
+    socket
+        .send_to(&ask(id, &name, RecordType::A, Some(1232)), server)
+        .await
+        .ok()?;
     let mut buffer = [0; 1232];
-    let (length, _) = timeout(QUERY_WAIT, socket.recv_from(&mut buffer)).await.ok()?.ok()?;
+    let (length, _) = timeout(QUERY_WAIT, socket.recv_from(&mut buffer))
+        .await
+        .ok()?
+        .ok()?;
     let message = Message::read(&buffer[..length]).ok()?;
     let [answer, ..] = &message.sections;
     let record = answer.iter().find(|record| record.rtype == RecordType::A)?;

@@ -1,5 +1,5 @@
-//! The demo's directory, for everything that it and its programs write. Directory and programs are removed
-//! when the demo ends, even if it is killed.
+//! The demo's directory, for everything that it and its programs write. Directory and programs are
+//! removed when the demo ends, even if it is killed.
 
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -14,9 +14,10 @@ const SAME_NAME_MAX: u32 = 100;
 const REMOVALS_MAX: u32 = 20;
 const REMOVE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Shell script that waits until its standard input ends, which happens however the demo ends, and then kills
-/// the programs. `running` has a file for each process group that has not been waited for. SIGQUIT comes
-/// first: it makes PostgreSQL end at once with its children, which are not in its process group.
+/// Shell script that waits until its standard input ends, which happens however the demo ends, and
+/// then kills the programs. `running` has a file for each process group that has not been waited
+/// for. SIGQUIT comes first: it makes PostgreSQL end at once with its children, which are not in
+/// its process group.
 const CLEANUP_SCRIPT: &str = r#"
 read -r _
 signal() { for file in "$1"/running/*; do kill "-$2" "-${file##*/}"; done 2>/dev/null; }
@@ -51,14 +52,20 @@ impl Directory {
             };
             match builder.create(&path) {
                 Ok(()) => break path,
-                Err(why) if why.kind() == io::ErrorKind::AlreadyExists && n < SAME_NAME_MAX => n += 1,
+                Err(why) if why.kind() == io::ErrorKind::AlreadyExists && n < SAME_NAME_MAX => {
+                    n += 1
+                }
                 Err(why) => return Err(io::Error::other(format!("{}: {why}", path.display()))),
             }
         };
         for name in ["logs", "running"] {
             std::fs::create_dir(path.join(name))?;
         }
-        Ok(Self { path, keep, cleanup_shell: None })
+        Ok(Self {
+            path,
+            keep,
+            cleanup_shell: None,
+        })
     }
 
     /// Starts a shell that kills the programs and removes the directory if the demo is killed.
@@ -67,12 +74,14 @@ impl Directory {
     /// The shell cannot be started.
     pub fn watch(&mut self) -> io::Result<()> {
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", CLEANUP_SCRIPT, "keeper"]).arg(&self.path).arg(if self.keep {
-            "keep"
-        } else {
-            "remove"
-        });
-        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        shell
+            .args(["-c", CLEANUP_SCRIPT, "keeper"])
+            .arg(&self.path)
+            .arg(if self.keep { "keep" } else { "remove" });
+        shell
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         // In a process group of its own, so that Ctrl-C reaches only the demo.
         self.cleanup_shell = Some(shell.process_group(0).spawn()?);
         Ok(())

@@ -1,5 +1,5 @@
-//! The files that the demo's daemon is started with. They have the form of an operator's files, with shorter
-//! times.
+//! The files that the demo's daemon is started with. They have the form of an operator's files,
+//! with shorter times.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -20,9 +20,13 @@ pub struct Places {
 pub enum Database {
     /// The simulated pair of nodes, over HTTP.
     Pair(SocketAddr),
-    /// PostgreSQL, with the `database` agent: the ports of both servers and of their agents, and the file with the
-    /// password of all roles.
-    Postgres { ports: [u16; 2], agents: [u16; 2], password: PathBuf },
+    /// PostgreSQL, with the `database` agent: the ports of both servers and of their agents, and
+    /// the file with the password of all roles.
+    Postgres {
+        ports: [u16; 2],
+        agents: [u16; 2],
+        password: PathBuf,
+    },
 }
 
 const ZONE: &str = "\
@@ -48,7 +52,10 @@ stages:
 pub fn write(directory: &Path, places: &Places) -> std::io::Result<PathBuf> {
     std::fs::create_dir_all(directory.join("workflows"))?;
     std::fs::write(directory.join("gtm.example.com.zone"), ZONE)?;
-    std::fs::write(directory.join("workflows/petstore-failover.yaml"), workflow(places))?;
+    std::fs::write(
+        directory.join("workflows/petstore-failover.yaml"),
+        workflow(places),
+    )?;
     if matches!(places.database, Database::Postgres { .. }) {
         std::fs::write(directory.join("workflows/petstore-rejoin.yaml"), REJOIN)?;
     }
@@ -59,11 +66,20 @@ pub fn write(directory: &Path, places: &Places) -> std::io::Result<PathBuf> {
 
 fn configuration(places: &Places) -> String {
     let [eu, us] = &places.etcd;
-    let quoted = |urls: &[String]| urls.iter().map(|url| format!("\"{url}\"")).collect::<Vec<_>>().join(", ");
+    let quoted = |urls: &[String]| {
+        urls.iter()
+            .map(|url| format!("\"{url}\""))
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     let [eu_shop, us_shop] = places.shops;
     let database = match &places.database {
         Database::Pair(_) => String::new(),
-        Database::Postgres { ports: [eu, us], password, .. } => format!(
+        Database::Postgres {
+            ports: [eu, us],
+            password,
+            ..
+        } => format!(
             "  petstore-db:
     postgres:
       across:
@@ -77,7 +93,11 @@ fn configuration(places: &Places) -> String {
     };
     let rejoin = match &places.database {
         Database::Pair(_) => String::new(),
-        Database::Postgres { agents: [eu, us], password, .. } => format!(
+        Database::Postgres {
+            agents: [eu, us],
+            password,
+            ..
+        } => format!(
             "  - file: workflows/petstore-rejoin.yaml
     when:
       - {{region: eu-west, returns: petstore-db, for: 1s}}
@@ -201,18 +221,28 @@ mod tests {
             agents: [8051, 8052],
             password: PathBuf::from("/tmp/a \"b\" c/password"),
         };
-        for (n, database) in
-            [Database::Pair("127.0.0.1:9".parse().unwrap()), postgres].into_iter().enumerate()
+        for (n, database) in [Database::Pair("127.0.0.1:9".parse().unwrap()), postgres]
+            .into_iter()
+            .enumerate()
         {
-            let directory =
-                std::env::temp_dir().join(format!("pointsman-demo-files-{}-{n}", std::process::id()));
-            let urls = |port: u16| (0..3).map(|n| format!("http://127.0.0.1:{}", port + n)).collect();
+            let directory = std::env::temp_dir()
+                .join(format!("pointsman-demo-files-{}-{n}", std::process::id()));
+            let urls = |port: u16| {
+                (0..3)
+                    .map(|n| format!("http://127.0.0.1:{}", port + n))
+                    .collect()
+            };
             let shop = |port: u16| SocketAddr::from(([127, 0, 0, 1], port));
-            let places = Places { etcd: [urls(2379), urls(3379)], shops: [shop(9001), shop(9002)], database };
+            let places = Places {
+                etcd: [urls(2379), urls(3379)],
+                shops: [shop(9001), shop(9002)],
+                database,
+            };
             let config = write(&directory, &places).unwrap();
             let loaded = sys::load(&config);
             std::fs::remove_dir_all(&directory).unwrap();
-            let (_, warnings) = loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
+            let (_, warnings) =
+                loaded.unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
             assert!(warnings.is_empty(), "{}", warnings.render(false));
         }
     }

@@ -1,7 +1,7 @@
-//! `pointsman demo`: shows a whole failover and the way back on one machine, in under a minute.
-//! All traffic stays on the loopback interface. The daemon is the real one. What it watches is simulated in this
-//! process, and the demo says so; with
-//! `--real` it is etcd and PostgreSQL, and each replaced writer rejoins.
+//! `pointsman demo`: shows a whole failover and the way back on one machine, in under a minute. All
+//! traffic stays on the loopback interface. The daemon is the real one. What it watches is
+//! simulated in this process, and the demo says so; with `--real` it is etcd and PostgreSQL, and
+//! each replaced writer rejoins.
 //! Nothing is left behind, however the demo ends.
 
 mod client;
@@ -45,7 +45,11 @@ pub enum Failed {
 /// # Errors
 /// What is missing or went wrong, as a message.
 pub fn run(options: DemoOptions) -> Result<(), Failed> {
-    let tools = if options.real { Some(real::Tools::find().map_err(Failed::Missing)?) } else { None };
+    let tools = if options.real {
+        Some(real::Tools::find().map_err(Failed::Missing)?)
+    } else {
+        None
+    };
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

@@ -38,7 +38,10 @@ impl Shared {
 
     /// Whether the service's answers contain this region only.
     pub fn answers(&self, service: &str, region: &str) -> bool {
-        self.printed().answers.get(service).is_some_and(|regions| regions == &[region])
+        self.printed()
+            .answers
+            .get(service)
+            .is_some_and(|regions| regions == &[region])
     }
 
     fn printed(&self) -> MutexGuard<'_, Printed> {
@@ -51,7 +54,11 @@ impl Shared {
             Event::Flip { region, to, .. } => drop(printed.health.insert(region.clone(), *to)),
             Event::Answers { services, .. } => {
                 for answer in services {
-                    let regions = answer.regions.iter().map(|(region, _)| region.clone()).collect();
+                    let regions = answer
+                        .regions
+                        .iter()
+                        .map(|(region, _)| region.clone())
+                        .collect();
                     printed.answers.insert(answer.service.clone(), regions);
                 }
             }
@@ -60,8 +67,8 @@ impl Shared {
     }
 }
 
-/// Prints the daemon's trace events. A check's result is printed only if it has changed, and once more after
-/// each act, so that results that stayed the same show as well.
+/// Prints the daemon's trace events. A check's result is printed only if it has changed, and once
+/// more after each act, so that results that stayed the same show as well.
 pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent>, shared: Shared) {
     let mut last: BTreeMap<String, String> = BTreeMap::new();
     let mut act = 0;
@@ -72,12 +79,14 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
             last.clear();
         }
         let mut new = |what: &str, says: &str| {
-            last.insert(what.to_owned(), says.to_owned()).is_none_or(|was| was != says)
+            last.insert(what.to_owned(), says.to_owned())
+                .is_none_or(|was| was != says)
         };
         match traced {
             TraceEvent::Sample { check, finding } => {
                 if check.starts_with("eu-west") && new(&check, finding.as_str()) {
-                    let description = format!("{check}: {}: {}", finding.as_str(), finding.describe());
+                    let description =
+                        format!("{check}: {}: {}", finding.as_str(), finding.describe());
                     timeline.line(Who::Sample, "sample", &description);
                 }
             }
@@ -91,7 +100,12 @@ pub async fn listen(timeline: Timeline, mut events: UnboundedReceiver<TraceEvent
                 timeline.event(&event);
                 shared.record(&event);
             }
-            TraceEvent::Call { execution, stage, agent, outcome } => {
+            TraceEvent::Call {
+                execution,
+                stage,
+                agent,
+                outcome,
+            } => {
                 if execution != running {
                     timeline.line(Who::Workflow, "workflow", &format!("{execution} runs"));
                     running.clone_from(&execution);

@@ -1,6 +1,6 @@
-//! The simulated web server of one region. It answers health checks whatever happens to the store behind it,
-//! and accepts capacity calls. The demo shows just that: a region can answer, and still be unable to commit a
-//! write.
+//! The simulated web server of one region. It answers health checks whatever happens to the store
+//! behind it, and accepts capacity calls. The demo shows just that: a region can answer, and still
+//! be unable to commit a write.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -46,13 +46,25 @@ impl Shop {
 
     /// How often capacity was added: once per idempotency key.
     pub fn times_scaled(&self) -> usize {
-        self.scaled.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.scaled
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .len()
     }
 }
 
 /// Adds capacity once per idempotency key, however often it is called.
-async fn capacity(State(scaled): State<Arc<Mutex<BTreeSet<String>>>>, headers: HeaderMap) -> Json<Value> {
-    let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok()).unwrap_or_default();
-    let first = scaled.lock().unwrap_or_else(PoisonError::into_inner).insert(key.to_owned());
+async fn capacity(
+    State(scaled): State<Arc<Mutex<BTreeSet<String>>>>,
+    headers: HeaderMap,
+) -> Json<Value> {
+    let key = headers
+        .get("idempotency-key")
+        .and_then(|key| key.to_str().ok())
+        .unwrap_or_default();
+    let first = scaled
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .insert(key.to_owned());
     Json(json!({ "scaled": first }))
 }

@@ -1,5 +1,5 @@
-//! Handles signals such as Ctrl-C, so that an early end of the demo also ends and removes everything it
-//! started.
+//! Handles signals such as Ctrl-C, so that an early end of the demo also ends and removes
+//! everything it started.
 
 use std::io;
 
@@ -30,7 +30,10 @@ impl Stop {
     ///
     /// # Errors
     /// The error of `work`, or that the demo was interrupted.
-    pub async fn unless<T>(&mut self, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    pub async fn unless<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, String>>,
+    ) -> Result<T, String> {
         tokio::select! {
             done = work => done,
             _ = self.interrupt.recv() => stopped(),

@@ -34,7 +34,10 @@ pub enum Who {
 impl Timeline {
     pub fn begin() -> Self {
         let colour = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        Self { began: Clock.mono(), colour }
+        Self {
+            began: Clock.mono(),
+            colour,
+        }
     }
 
     pub fn elapsed(&self) -> Duration {
@@ -65,7 +68,8 @@ impl Timeline {
         };
         let head = format!("{:6.1}s  {what:<9} ", self.elapsed().as_secs_f64());
         // Written in one piece, so that lines of other tasks cannot come in between.
-        let text = head + &wrap(text, COLUMNS - INDENT).join(&format!("\n{}", " ".repeat(INDENT + 2)));
+        let text =
+            head + &wrap(text, COLUMNS - INDENT).join(&format!("\n{}", " ".repeat(INDENT + 2)));
         if self.colour && !code.is_empty() {
             self.say(&format!("\x1b[{code}m{text}\x1b[0m"));
         } else {
@@ -76,14 +80,32 @@ impl Timeline {
     /// Prints an event if it is part of the story.
     pub fn event(&self, event: &Event) {
         match event {
-            Event::Verdict { check, to, reason, .. } => {
-                self.line(Who::Daemon, "verdict", &format!("{check}: {}: {reason}", to.as_str()));
+            Event::Verdict {
+                check, to, reason, ..
+            } => {
+                self.line(
+                    Who::Daemon,
+                    "verdict",
+                    &format!("{check}: {}: {reason}", to.as_str()),
+                );
             }
             // Groups inside a region are already shown by their verdicts.
-            Event::Standing { group, to, reason, .. } if !group.contains('/') => {
-                self.line(Who::Daemon, "standing", &format!("{group}: {}: {reason}", to.as_str()));
+            Event::Standing {
+                group, to, reason, ..
+            } if !group.contains('/') => {
+                self.line(
+                    Who::Daemon,
+                    "standing",
+                    &format!("{group}: {}: {reason}", to.as_str()),
+                );
             }
-            Event::Flip { region, from, to, generation, .. } => {
+            Event::Flip {
+                region,
+                from,
+                to,
+                generation,
+                ..
+            } => {
                 let who = if to.is_bad() { Who::Bad } else { Who::Good };
                 self.line(
                     who,
@@ -96,7 +118,11 @@ impl Timeline {
             }
             Event::Answers { table, services } => {
                 for answer in services {
-                    let regions: Vec<_> = answer.regions.iter().map(|(region, _)| region.as_str()).collect();
+                    let regions: Vec<_> = answer
+                        .regions
+                        .iter()
+                        .map(|(region, _)| region.as_str())
+                        .collect();
                     let words = format!(
                         "table {table} is live: {} answers {} ({}), TTL {} s",
                         answer.service,
@@ -107,8 +133,16 @@ impl Timeline {
                     self.line(Who::Daemon, "table", &words);
                 }
             }
-            Event::Trigger { workflow, state, description } if state != "idle" => {
-                self.line(Who::Workflow, "workflow", &format!("{workflow}: {state}: {description}"));
+            Event::Trigger {
+                workflow,
+                state,
+                description,
+            } if state != "idle" => {
+                self.line(
+                    Who::Workflow,
+                    "workflow",
+                    &format!("{workflow}: {state}: {description}"),
+                );
             }
             _ => {}
         }

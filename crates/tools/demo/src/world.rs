@@ -1,5 +1,5 @@
-//! The regions that the daemon watches and acts on. Each has a web server, a store of three members and one
-//! node of a database. Stores and database are simulated or real.
+//! The regions that the daemon watches and acts on. Each has a web server, a store of three members
+//! and one node of a database. Stores and database are simulated or real.
 
 use std::sync::Arc;
 
@@ -85,7 +85,8 @@ impl Database {
         }
     }
 
-    /// How many of these writes a region's node has; `None` for the simulated one, which stores none.
+    /// How many of these writes a region's node has; `None` for the simulated one, which stores
+    /// none.
     ///
     /// # Errors
     /// The node cannot be queried.
@@ -126,12 +127,20 @@ impl World {
     /// One of the parts does not start.
     pub async fn start(tools: Option<&Tools>, directory: &Arc<Directory>) -> Result<Self, String> {
         let io = |why: std::io::Error| why.to_string();
-        let shops = [Shop::start().await.map_err(io)?, Shop::start().await.map_err(io)?];
+        let shops = [
+            Shop::start().await.map_err(io)?,
+            Shop::start().await.map_err(io)?,
+        ];
         let [west, east] = REGIONS.map(Region::name);
         let Some(tools) = tools else {
-            let stores = [standin::Etcd::start().await?, standin::Etcd::start().await?].map(Store::StandIn);
+            let stores =
+                [standin::Etcd::start().await?, standin::Etcd::start().await?].map(Store::StandIn);
             let pair = standin::Pair::start(west).await.map_err(io)?;
-            return Ok(Self { stores, shops, database: Arc::new(Database::StandIn(pair)) });
+            return Ok(Self {
+                stores,
+                shops,
+                database: Arc::new(Database::StandIn(pair)),
+            });
         };
         let (etcd_west, etcd_east, servers) = tokio::try_join!(
             real::Etcd::start(tools, directory, west),
@@ -139,7 +148,11 @@ impl World {
             real::Servers::start(tools, directory),
         )?;
         let stores = [etcd_west, etcd_east].map(|etcd| Store::Real(etcd, Arc::clone(directory)));
-        Ok(Self { stores, shops, database: Arc::new(Database::Real(Box::new(servers))) })
+        Ok(Self {
+            stores,
+            shops,
+            database: Arc::new(Database::Real(Box::new(servers))),
+        })
     }
 
     /// Addresses of all parts, for the configuration.

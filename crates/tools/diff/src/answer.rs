@@ -1,4 +1,5 @@
-//! What a client gets for a name, in a form that is equal whenever the client cannot tell a difference.
+//! What a client gets for a name, in a form that is equal whenever the client cannot tell a
+//! difference.
 
 use std::fmt;
 
@@ -11,7 +12,8 @@ use pointsman_transfer::TransferRecords;
 use pointsman_wire::{Name, RecordType, ShowRdata};
 use serde::{Deserialize, Serialize};
 
-/// Shares that differ by less than this are equal. Weights are 32-bit numbers, but no client notices less.
+/// Shares that differ by less than this are equal. Weights are 32-bit numbers, but no client
+/// notices less.
 const SHARE_EPSILON: f64 = 1e-9;
 
 /// What a client gets for a name.
@@ -22,7 +24,8 @@ pub enum ClientAnswer {
     Records {
         /// Sorted by their records.
         variants: Vec<AnswerVariant>,
-        /// Identifies how a `sticky` policy binds clients to the variants; `None`: they are drawn at random.
+        /// Identifies how a `sticky` policy binds clients to the variants; `None`: they are drawn
+        /// at random.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         binding: Option<String>,
     },
@@ -58,8 +61,13 @@ impl ClientAnswer {
         pick: &Pick,
     ) -> Self {
         // Alias targets are not resolved here.
-        let offer =
-            |id| if service.aliases.contains_key(&id) { Offer::Records } else { Offer::of(service, id) };
+        let offer = |id| {
+            if service.aliases.contains_key(&id) {
+                Offer::Records
+            } else {
+                Offer::of(service, id)
+            }
+        };
         let pick = &*pick.answerable(service.regions.iter().copied(), &offer);
         match pick {
             Pick::Nodata => return Self::Nodata,
@@ -67,8 +75,15 @@ impl ClientAnswer {
             _ => {}
         }
         let variants = variants(config, service, addresses, pick);
-        let binding = if variants.len() > 1 { binding(config, service, addresses, pick) } else { None };
-        Self::Records { variants, binding: binding.map(|hash| format!("{hash:016x}")) }
+        let binding = if variants.len() > 1 {
+            binding(config, service, addresses, pick)
+        } else {
+            None
+        };
+        Self::Records {
+            variants,
+            binding: binding.map(|hash| format!("{hash:016x}")),
+        }
     }
 
     /// The answer for a name that no service has.
@@ -82,15 +97,24 @@ impl ClientAnswer {
         };
         let mut octets = Vec::new();
         node.push_records(&mut octets);
-        let mut records: Vec<_> = TransferRecords(&octets).map(|it| record(it.rtype(), it.rdata())).collect();
-        let aliases = image.aliases().iter().filter(|alias| alias.name.as_wire() == node.name());
+        let mut records: Vec<_> = TransferRecords(&octets)
+            .map(|it| record(it.rtype(), it.rdata()))
+            .collect();
+        let aliases = image
+            .aliases()
+            .iter()
+            .filter(|alias| alias.name.as_wire() == node.name());
         records.extend(aliases.map(|alias| format!("ALIAS {}", alias.target)));
         records.sort();
         if records.is_empty() {
             Self::Nodata
         } else {
             Self::Records {
-                variants: vec![AnswerVariant { regions: Vec::new(), records, share: 1.0 }],
+                variants: vec![AnswerVariant {
+                    regions: Vec::new(),
+                    records,
+                    share: 1.0,
+                }],
                 binding: None,
             }
         }
@@ -98,7 +122,12 @@ impl ClientAnswer {
 
     /// Whether clients get the same records equally often. The names of regions do not count.
     pub(crate) fn has_shares_of(&self, other: &Self) -> bool {
-        let (Self::Records { variants: mine, .. }, Self::Records { variants: theirs, .. }) = (self, other)
+        let (
+            Self::Records { variants: mine, .. },
+            Self::Records {
+                variants: theirs, ..
+            },
+        ) = (self, other)
         else {
             return self == other;
         };
@@ -137,9 +166,13 @@ pub(crate) fn records_of(
     region: RegionId,
 ) -> Vec<String> {
     let answered = addresses.records(service, region);
-    let written = answered.sets().flat_map(|(rtype, set)| set.iter().map(move |rdata| record(rtype, rdata)));
-    let alias =
-        service.aliases.get(&region).map(|(target, _)| format!("ALIAS {}", config.describe_target(target)));
+    let written = answered
+        .sets()
+        .flat_map(|(rtype, set)| set.iter().map(move |rdata| record(rtype, rdata)));
+    let alias = service
+        .aliases
+        .get(&region)
+        .map(|(target, _)| format!("ALIAS {}", config.describe_target(target)));
     let mut records: Vec<_> = written.chain(alias).collect();
     records.sort();
     records
@@ -157,14 +190,23 @@ fn variants(
 ) -> Vec<AnswerVariant> {
     let mut variants: Vec<AnswerVariant> = Vec::new();
     for (regions, share) in pick.variants() {
-        let mut records: Vec<_> =
-            regions.iter().flat_map(|id| records_of(config, service, addresses, *id)).collect();
+        let mut records: Vec<_> = regions
+            .iter()
+            .flat_map(|id| records_of(config, service, addresses, *id))
+            .collect();
         records.sort();
         records.dedup();
-        let regions = regions.iter().map(|id| config.regions.name(*id).to_string()).collect();
+        let regions = regions
+            .iter()
+            .map(|id| config.regions.name(*id).to_string())
+            .collect();
         match variants.iter_mut().find(|known| known.records == records) {
             Some(known) => known.share += share,
-            None => variants.push(AnswerVariant { regions, records, share }),
+            None => variants.push(AnswerVariant {
+                regions,
+                records,
+                share,
+            }),
         }
     }
     variants.sort_by(|a, b| a.records.cmp(&b.records));
@@ -172,19 +214,34 @@ fn variants(
 }
 
 /// A hash of everything that decides which client a `sticky` policy binds to which records.
-fn binding(config: &Config, service: &Service, addresses: &PoolAddresses, pick: &Pick) -> Option<u64> {
+fn binding(
+    config: &Config,
+    service: &Service,
+    addresses: &PoolAddresses,
+    pick: &Pick,
+) -> Option<u64> {
     match pick {
         Pick::Weighted(parts) => parts
             .iter()
             .filter_map(|(part, _)| binding(config, service, addresses, part))
             .reduce(u64::wrapping_add),
-        Pick::Sticky(StickyPick { among, prefix, salt }) => {
+        Pick::Sticky(StickyPick {
+            among,
+            prefix,
+            salt,
+        }) => {
             let total: f64 = among.iter().map(|(_, weight, _)| f64::from(*weight)).sum();
             let parts = among.iter().map(|(label, weight, part)| {
                 let answer = ClientAnswer::of_pick(config, service, addresses, part);
-                let records: Vec<_> = answer.variants().iter().map(|variant| &variant.records).collect();
+                let records: Vec<_> = answer
+                    .variants()
+                    .iter()
+                    .map(|variant| &variant.records)
+                    .collect();
                 let share = f64::from(*weight) / total;
-                stable_hash(format!("{label} {share:.9} {records:?} {:?}", answer.binding()).as_bytes())
+                stable_hash(
+                    format!("{label} {share:.9} {records:?} {:?}", answer.binding()).as_bytes(),
+                )
             });
             let prefix = u64::from(u16::from_be_bytes([prefix.ipv4, prefix.ipv6]));
             Some(parts.fold(mix(salt ^ mix(prefix)), u64::wrapping_add))
@@ -207,12 +264,24 @@ impl fmt::Display for ClientAnswer {
             Self::Referral => return f.write_str("the name is delegated or redirected"),
             Self::Refused => return f.write_str("the zone is not served (REFUSED)"),
         };
-        for (nth, AnswerVariant { regions, records, share }) in variants.iter().enumerate() {
+        for (
+            nth,
+            AnswerVariant {
+                regions,
+                records,
+                share,
+            },
+        ) in variants.iter().enumerate()
+        {
             f.write_str(if nth > 0 { ", " } else { "" })?;
             if variants.len() > 1 {
                 write!(f, "{}% ", (share * 1000.0).round() / 10.0)?;
             }
-            let source = if regions.is_empty() { "zone file".to_owned() } else { regions.join(" + ") };
+            let source = if regions.is_empty() {
+                "zone file".to_owned()
+            } else {
+                regions.join(" + ")
+            };
             write!(f, "{source} ({})", pointsman_base::listed(records))?;
         }
         f.write_str(if binding.is_some() { ", sticky" } else { "" })

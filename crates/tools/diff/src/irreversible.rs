@@ -2,29 +2,56 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pointsman_config::{Api, ApiRole, Config, LiteralSecret, SerialPolicy, ZoneFile, literal_secrets};
+use pointsman_config::{
+    Api, ApiRole, Config, LiteralSecret, SerialPolicy, ZoneFile, literal_secrets,
+};
 use pointsman_decide::Setup;
 
-/// Why a rollback from `new` to `old` would do harm; empty if it would not. `changed_zones`: those whose records differ.
+/// Why a rollback from `new` to `old` would do harm; empty if it would not. `changed_zones`: those
+/// whose records differ.
 pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<String> {
     let mut reasons = Vec::new();
     let kept = credentials(new);
-    let revoked = credentials(old).into_iter().filter(|(identity, _)| !kept.contains_key(identity));
+    let revoked = credentials(old)
+        .into_iter()
+        .filter(|(identity, _)| !kept.contains_key(identity));
     reasons.extend(revoked.map(|(_, what)| format!("a rollback would restore {what}")));
     let revoked = revoked_access(&old.config.api, &new.config.api);
-    reasons.extend(revoked.iter().map(|what| format!("a rollback would restore {what}")));
-    reasons.extend(old.config.suspended.iter().map(|what| format!("a rollback would restore {what}")));
+    reasons.extend(
+        revoked
+            .iter()
+            .map(|what| format!("a rollback would restore {what}")),
+    );
+    reasons.extend(
+        old.config
+            .suspended
+            .iter()
+            .map(|what| format!("a rollback would restore {what}")),
+    );
     let before = signing(&old.config);
     let after = signing(&new.config);
-    let resigned: BTreeSet<_> = before.symmetric_difference(&after).map(|(zone, _)| zone).collect();
+    let resigned: BTreeSet<_> = before
+        .symmetric_difference(&after)
+        .map(|(zone, _)| zone)
+        .collect();
     reasons.extend(
-        resigned.iter().map(|zone| format!("a rollback would undo a change to the signing of {zone}")),
+        resigned
+            .iter()
+            .map(|zone| format!("a rollback would undo a change to the signing of {zone}")),
     );
     let has_secondaries =
         |zone: &ZoneFile| zone.serial == SerialPolicy::Keep && !zone.transfer.allow.is_empty();
     for zone in &old.config.zones {
-        let Some(after) = new.config.zones.iter().find(|after| after.name == zone.name) else { continue };
-        // A followed file stays as it is. Any other zone returns to its saved version, whatever was served since.
+        let Some(after) = new
+            .config
+            .zones
+            .iter()
+            .find(|after| after.name == zone.name)
+        else {
+            continue;
+        };
+        // A followed file stays as it is. Any other zone returns to its saved version, whatever was
+        // served since.
         let returns = match (zone.follow, after.follow) {
             (true, true) => zone.file != after.file,
             (false, true) => true,
@@ -32,8 +59,8 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
         };
         if returns && (has_secondaries(zone) || has_secondaries(after)) {
             reasons.push(format!(
-                "a rollback would lower the serial of {}, so secondary servers would keep the change \
-                 (`serial: increment` prevents that)",
+                "a rollback would lower the serial of {}, so secondary servers would keep the \
+                 change (`serial: increment` prevents that)",
                 zone.name
             ));
         }
@@ -43,13 +70,17 @@ pub fn irreversible(old: &Setup, new: &Setup, changed_zones: &[String]) -> Vec<S
     reasons
 }
 
-/// Everything that authenticates or authorises somebody: an identity, and a description without secrets.
+/// Everything that authenticates or authorises somebody: an identity, and a description without
+/// secrets.
 fn credentials(setup: &Setup) -> BTreeMap<String, String> {
     let config = &setup.config;
     let mut all = BTreeMap::new();
     let mut add = |identity: String, what: String| drop(all.insert(identity, what));
     for secret in &config.secrets {
-        add(format!("secret {secret}"), format!("the use of the {secret}"));
+        add(
+            format!("secret {secret}"),
+            format!("the use of the {secret}"),
+        );
     }
     for key in &config.keys {
         add(
@@ -60,10 +91,16 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
     for zone in &config.zones {
         let name = &zone.name;
         for rule in &zone.transfer.allow {
-            add(format!("transfer {name} {rule:?}"), format!("a permission to transfer {name}"));
+            add(
+                format!("transfer {name} {rule:?}"),
+                format!("a permission to transfer {name}"),
+            );
         }
         for rule in &zone.updates {
-            add(format!("update {name} {rule:?}"), format!("a permission to update {name}"));
+            add(
+                format!("update {name} {rule:?}"),
+                format!("a permission to update {name}"),
+            );
         }
     }
     for (workflow, use_) in setup.workflows.iter().zip(&config.workflows) {
@@ -75,19 +112,33 @@ fn credentials(setup: &Setup) -> BTreeMap<String, String> {
         }
     }
     if let Some(tls) = &config.tls {
-        add(format!("tls {:?}", tls.key), "the previous TLS key".to_owned());
+        add(
+            format!("tls {:?}", tls.key),
+            "the previous TLS key".to_owned(),
+        );
     }
     if let Some(tls) = &config.api.tls {
-        add(format!("api tls {:?}", tls.key), "the previous TLS key of the API".to_owned());
+        add(
+            format!("api tls {:?}", tls.key),
+            "the previous TLS key of the API".to_owned(),
+        );
     }
     if let Some((ca, _)) = &config.api.client_ca {
-        add(format!("client ca {ca:?}"), "the previous client CA of the API".to_owned());
+        add(
+            format!("client ca {ca:?}"),
+            "the previous client CA of the API".to_owned(),
+        );
     }
     for source in setup.sources.texts.values() {
-        let secrets = literal_secrets(source).into_iter().filter(|secret| !secret.is_in_comment);
+        let secrets = literal_secrets(source)
+            .into_iter()
+            .filter(|secret| !secret.is_in_comment);
         for LiteralSecret { range: secret, .. } in secrets {
             let (line, _) = source.line_column(secret.start);
-            let what = format!("the secret that was written in line {line} of {}", source.name());
+            let what = format!(
+                "the secret that was written in line {line} of {}",
+                source.name()
+            );
             add(format!("written {}", &source.text()[secret]), what);
         }
     }
@@ -109,13 +160,23 @@ pub fn revoked_access(old: &Api, new: &Api) -> Vec<String> {
             revoked.push(format!("the API credential {name}"));
             continue;
         };
-        if after.expires.is_some_and(|after| before.expires.is_none_or(|before| before > after)) {
+        if after
+            .expires
+            .is_some_and(|after| before.expires.is_none_or(|before| before > after))
+        {
             revoked.push(format!("the later expiry of the API credential {name}"));
         }
-        revoked.extend(lost_permissions(name, (old, &before.roles), (new, &after.roles)));
+        revoked.extend(lost_permissions(
+            name,
+            (old, &before.roles),
+            (new, &after.roles),
+        ));
     }
     if let Some(before) = &old.oidc {
-        let after = new.oidc.as_ref().filter(|after| after.has_same_users(before));
+        let after = new
+            .oidc
+            .as_ref()
+            .filter(|after| after.has_same_users(before));
         for (group, roles) in &before.groups {
             let name = format!("the group {group}");
             match after.and_then(|after| after.groups.get(group)) {
@@ -141,15 +202,31 @@ fn lost_permissions(
                 && other.workflows.covers(&role.workflows)
         };
         let is_kept = |action| {
-            after.iter().filter_map(|name| new.roles.get(name)).filter(covers).any(|other| other.has(action))
+            after
+                .iter()
+                .filter_map(|name| new.roles.get(name))
+                .filter(covers)
+                .any(|other| other.has(action))
         };
         let actions = role.allow.iter().filter(|action| !is_kept(**action));
-        lost.extend(actions.map(|action| format!("the permission `{}` of {holder}", action.as_str())));
+        lost.extend(
+            actions.map(|action| format!("the permission `{}` of {holder}", action.as_str())),
+        );
     }
     lost
 }
 
 fn signing(config: &Config) -> BTreeSet<(String, String)> {
-    let signed = config.zones.iter().filter_map(|zone| Some((&zone.name, zone.dnssec.as_ref()?)));
-    signed.map(|(name, it)| (name.to_string(), format!("{:?} {:?}", it.policy, it.directory))).collect()
+    let signed = config
+        .zones
+        .iter()
+        .filter_map(|zone| Some((&zone.name, zone.dnssec.as_ref()?)));
+    signed
+        .map(|(name, it)| {
+            (
+                name.to_string(),
+                format!("{:?} {:?}", it.policy, it.directory),
+            )
+        })
+        .collect()
 }

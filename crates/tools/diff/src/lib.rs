@@ -1,8 +1,9 @@
-//! Compares two configurations by their effect, and finds the changes that the reload guard stops. A [`Preview`]
-//! compares the answers before and after an order in the same way.
+//! Compares two configurations by their effect, and finds the changes that the reload guard stops.
+//! A [`Preview`] compares the answers before and after an order in the same way.
 //!
-//! Answers come from the daemon's own rules ([`pointsman_decide::Outlook`]), and both sides have the same
-//! [`TrafficConditions`]. Things are matched by name, so their order in the files does not matter. No result contains a secret.
+//! Answers come from the daemon's own rules ([`pointsman_decide::Outlook`]), and both sides have
+//! the same [`TrafficConditions`]. Things are matched by name, so their order in the files does not
+//! matter. No result contains a secret.
 
 mod answer;
 mod answers;
@@ -14,9 +15,9 @@ mod preview;
 mod records;
 mod report;
 mod restart;
-mod staying;
 mod routing;
 mod settings;
+mod staying;
 mod text;
 
 use pointsman_decide::{Setup, TrafficConditions};
@@ -25,7 +26,9 @@ pub use answer::{AnswerVariant, ClientAnswer};
 pub use answers::AnswerChange;
 pub use clients::Clients;
 pub use dials::{DialChange, dial_changes};
-pub use hazard::{ChangeHazard, ConfigChange, HazardKind, OldZone, ProposedChange, ZoneChange, hazards};
+pub use hazard::{
+    ChangeHazard, ConfigChange, HazardKind, OldZone, ProposedChange, ZoneChange, hazards,
+};
 pub use irreversible::{irreversible, revoked_access};
 pub use preview::Preview;
 pub use records::RecordChange;
@@ -34,9 +37,13 @@ pub use restart::needs_restart;
 pub use settings::{Edit, Section, SettingChange};
 pub use staying::Staying;
 
-/// Compares two setups. `new` must have been [armed](Setup::armed) against `old`, which compares their records.
+/// Compares two setups. `new` must have been [armed](Setup::armed) against `old`, which compares
+/// their records.
 pub fn compare(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Diff {
-    Diff { records: records::changes(old, new), ..compare_configs(old, new, conditions) }
+    Diff {
+        records: records::changes(old, new),
+        ..compare_configs(old, new, conditions)
+    }
 }
 
 /// [`compare`] without [`Diff::records`].
@@ -57,6 +64,15 @@ pub fn compare_configs(old: &Setup, new: &Setup, conditions: &TrafficConditions)
 }
 
 /// Only [`Diff::answers`] of [`compare`].
-pub fn compare_answers(old: &Setup, new: &Setup, conditions: &TrafficConditions) -> Vec<AnswerChange> {
-    answers::changes(old, new, conditions, &clients::Groups::new(&old.world, &new.world))
+pub fn compare_answers(
+    old: &Setup,
+    new: &Setup,
+    conditions: &TrafficConditions,
+) -> Vec<AnswerChange> {
+    answers::changes(
+        old,
+        new,
+        conditions,
+        &clients::Groups::new(&old.world, &new.world),
+    )
 }

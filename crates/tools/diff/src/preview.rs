@@ -35,7 +35,15 @@ pub struct Preview {
 }
 
 impl From<Forecast> for Preview {
-    fn from(Forecast { setup, refusal, guards, notes, choices }: Forecast) -> Self {
+    fn from(
+        Forecast {
+            setup,
+            refusal,
+            guards,
+            notes,
+            choices,
+        }: Forecast,
+    ) -> Self {
         let mut preview = Self {
             refusal,
             guards,
@@ -61,16 +69,23 @@ impl From<Forecast> for Preview {
             preview.names_changed += service.names.len();
             let room = CHANGES_MAX - preview.answers.len();
             preview.truncated |= found.len() > room || service.names.len() > NAMES_MAX;
-            preview.answers.extend(found.into_iter().take(room).map(|(clients, [before, after])| {
-                AnswerChange {
-                    if_lost: None,
-                    service: setup.config.services.name(id).to_string(),
-                    names: service.names.iter().take(NAMES_MAX).map(|(name, _)| name.to_string()).collect(),
-                    clients,
-                    before,
-                    after,
-                }
-            }));
+            preview.answers.extend(found.into_iter().take(room).map(
+                |(clients, [before, after])| {
+                    AnswerChange {
+                        if_lost: None,
+                        service: setup.config.services.name(id).to_string(),
+                        names: service
+                            .names
+                            .iter()
+                            .take(NAMES_MAX)
+                            .map(|(name, _)| name.to_string())
+                            .collect(),
+                        clients,
+                        before,
+                        after,
+                    }
+                },
+            ));
         }
         preview
     }
@@ -82,8 +97,12 @@ impl fmt::Display for Preview {
         if self.refusal.is_some() && self.guards.is_empty() {
             return Ok(());
         }
-        let mut missing: Vec<_> =
-            self.guards.iter().filter(|it| !it.overridden).map(|it| &*it.flag).collect();
+        let mut missing: Vec<_> = self
+            .guards
+            .iter()
+            .filter(|it| !it.overridden)
+            .map(|it| &*it.flag)
+            .collect();
         missing.sort_unstable();
         missing.dedup();
         let order = if missing.is_empty() {
@@ -100,11 +119,17 @@ impl fmt::Display for Preview {
             writeln!(f, "  {}", answer(change).replace('\n', "\n    "))?;
         }
         if self.truncated {
-            writeln!(f, "  … and more; services affected: {}", self.services_changed)?;
+            writeln!(
+                f,
+                "  … and more; services affected: {}",
+                self.services_changed
+            )?;
         }
         for guard in self.guards.iter().filter(|guard| guard.overridden) {
             writeln!(f, "Overridden by {}: {}", guard.flag, guard.why)?;
         }
-        self.notes.iter().try_for_each(|note| writeln!(f, "Note: {note}"))
+        self.notes
+            .iter()
+            .try_for_each(|note| writeln!(f, "Note: {note}"))
     }
 }

@@ -17,15 +17,38 @@ pub fn needs_restart(old: &Setup, new: &Setup) -> Option<String> {
     let [old, new] = [&old.config, &new.config];
     let has_same_store = old.store.path == new.store.path && old.store.etcd == new.store.etcd;
     let settings = [
-        ("`listen`", old.listen == new.listen || is_moved(&old.listen, &new.listen)),
-        ("`tls` from or to none", old.tls.is_some() == new.tls.is_some()),
-        ("`api.http.tls`", old.api.http_has_tls == new.api.http_has_tls),
+        (
+            "`listen`",
+            old.listen == new.listen || is_moved(&old.listen, &new.listen),
+        ),
+        (
+            "`tls` from or to none",
+            old.tls.is_some() == new.tls.is_some(),
+        ),
+        (
+            "`api.http.tls`",
+            old.api.http_has_tls == new.api.http_has_tls,
+        ),
         ("`dns`", old.dns == new.dns),
         ("`site`", old.site.name == new.site.name),
-        ("`store`", has_same_store || is_moved(&old.store, &new.store)),
-        ("`mode` from or to `observe`", (old.mode == Mode::Observe) == (new.mode == Mode::Observe)),
+        (
+            "`store`",
+            has_same_store || is_moved(&old.store, &new.store),
+        ),
+        (
+            "`mode` from or to `observe`",
+            (old.mode == Mode::Observe) == (new.mode == Mode::Observe),
+        ),
     ];
-    let changed: Vec<_> = settings.iter().filter(|(_, is_same)| !is_same).map(|(name, _)| *name).collect();
-    (!changed.is_empty())
-        .then(|| format!("{} cannot change while running: restart the daemon", changed.join(", ")))
+    let changed: Vec<_> = settings
+        .iter()
+        .filter(|(_, is_same)| !is_same)
+        .map(|(name, _)| *name)
+        .collect();
+    (!changed.is_empty()).then(|| {
+        format!(
+            "{} cannot change while running: restart the daemon",
+            changed.join(", ")
+        )
+    })
 }

@@ -20,18 +20,38 @@ pub(crate) struct Dials<'a> {
 impl<'a> Dials<'a> {
     /// `old`: the configuration that the conditions were observed under.
     pub(crate) fn new(old: &'a Config, conditions: &'a TrafficConditions) -> Self {
-        let dialled = conditions.services.iter().filter(|(_, service)| !service.dial.is_empty());
+        let dialled = conditions
+            .services
+            .iter()
+            .filter(|(_, service)| !service.dial.is_empty());
         let by_name = dialled.flat_map(|(name, service)| {
-            let names = old.services.get(name).into_iter().flat_map(|service| &service.names);
+            let names = old
+                .services
+                .get(name)
+                .into_iter()
+                .flat_map(|service| &service.names);
             names.map(move |(name, _)| (name, &service.dial))
         });
-        Self { conditions, by_name: by_name.collect() }
+        Self {
+            conditions,
+            by_name: by_name.collect(),
+        }
     }
 
     pub(crate) fn of(&self, config: &Config, service: ServiceId) -> Option<&'a Shares> {
-        let own = self.conditions.services.get(&**config.services.name(service)).map(|it| &it.dial);
-        let inherited = || config.services[service].names.iter().find_map(|(name, _)| self.by_name.get(name));
-        own.filter(|dial| !dial.is_empty()).or_else(|| inherited().copied())
+        let own = self
+            .conditions
+            .services
+            .get(&**config.services.name(service))
+            .map(|it| &it.dial);
+        let inherited = || {
+            config.services[service]
+                .names
+                .iter()
+                .find_map(|(name, _)| self.by_name.get(name))
+        };
+        own.filter(|dial| !dial.is_empty())
+            .or_else(|| inherited().copied())
     }
 }
 
@@ -44,24 +64,36 @@ pub(crate) struct Situation<'a> {
 
 impl<'a> Situation<'a> {
     pub(crate) fn new(setup: &'a Setup, dials: &'a Dials<'a>, lost: Option<&str>) -> Self {
-        Self { setup, dials, outlook: Outlook::new(&setup.config, dials.conditions, lost) }
+        Self {
+            setup,
+            dials,
+            outlook: Outlook::new(&setup.config, dials.conditions, lost),
+        }
     }
 
     pub(crate) fn choice(&self, service: ServiceId) -> Choice {
-        let Setup { config, audiences, .. } = self.setup;
-        let dial =
-            self.dials.of(config, service).map(|shares| Dial { shares: shares.clone(), ..Dial::default() });
-        self.outlook.choice(service, audiences[service.position()].trees(), dial)
+        let Setup {
+            config, audiences, ..
+        } = self.setup;
+        let dial = self.dials.of(config, service).map(|shares| Dial {
+            shares: shares.clone(),
+            ..Dial::default()
+        });
+        self.outlook
+            .choice(service, audiences[service.position()].trees(), dial)
     }
 
-    /// Whether some of a service's clients get no region that may serve them. For a service that a workflow switches,
-    /// that is the region that it points at.
+    /// Whether some of a service's clients get no region that may serve them. For a service that a
+    /// workflow switches, that is the region that it points at.
     pub(crate) fn is_stranded(&self, service: ServiceId) -> bool {
         let by_workflow = self.setup.config.services[service].switched_by == SwitchedBy::Workflow;
         let eligibility = self.outlook.eligibility(service);
         self.choice(service).outcomes.iter().any(|outcome| {
             let regions = outcome.pick.regions();
-            let unfit = regions.iter().filter(|region| !eligibility[**region].fit()).count();
+            let unfit = regions
+                .iter()
+                .filter(|region| !eligibility[**region].fit())
+                .count();
             unfit == regions.len() || (by_workflow && unfit > 0)
         })
     }

@@ -24,14 +24,19 @@ pub(crate) fn changes(old: &Setup, new: &Setup, conditions: &TrafficConditions) 
         let trees = new.audiences[id.position()].trees();
         let home = outlook.stays_in(id, trees)?;
         let preferred = Home::of(trees, &new.config.regions);
-        let before = service.names.iter().find_map(|(name, _)| old.service_of(name))?;
-        (Home::of(old.audiences[before.position()].trees(), &old.config.regions) != preferred).then(|| {
-            Staying {
+        let before = service
+            .names
+            .iter()
+            .find_map(|(name, _)| old.service_of(name))?;
+        (Home::of(
+            old.audiences[before.position()].trees(),
+            &old.config.regions,
+        ) != preferred)
+            .then(|| Staying {
                 service: new.config.services.name(id).to_string(),
                 regions: home.regions(),
                 preferred: preferred.regions(),
-            }
-        })
+            })
     });
     staying.collect()
 }
@@ -40,7 +45,8 @@ impl fmt::Display for Staying {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{} stays in {}, because a dial to {} would be refused or the leader has not moved it; after the reload, `pointsman status` shows how to move it",
+            "{} stays in {}, because a dial to {} would be refused or the leader has not moved it; \
+             after the reload, `pointsman status` shows how to move it",
             self.service,
             listed(&self.regions),
             listed(&self.preferred)

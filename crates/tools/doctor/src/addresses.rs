@@ -1,7 +1,7 @@
 //! Whether clients could connect in every region.
 //!
-//! DNS does not say which port clients use. So the usual ports and those of the checks are tried, and a region is
-//! compared with the other regions of its service.
+//! DNS does not say which port clients use. So the usual ports and those of the checks are tried,
+//! and a region is compared with the other regions of its service.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -32,7 +32,8 @@ pub enum Connection {
     NotTried,
 }
 
-/// Where the clients of each service can be sent. Pools are left out, because the daemon checks their addresses.
+/// Where the clients of each service can be sent. Pools are left out, because the daemon checks
+/// their addresses.
 #[derive(Debug)]
 pub struct Paths<'a> {
     setup: &'a Setup,
@@ -60,11 +61,17 @@ impl<'a> Paths<'a> {
     }
 
     /// `resolved`: the addresses of [`Self::names`].
-    pub fn of(setup: &'a Setup, resolved: &BTreeMap<Name, Result<BTreeSet<IpAddr>, String>>) -> Self {
+    pub fn of(
+        setup: &'a Setup,
+        resolved: &BTreeMap<Name, Result<BTreeSet<IpAddr>, String>>,
+    ) -> Self {
         let config = &setup.config;
         let mut unresolved = Vec::new();
         let services = config.services.iter().map(|(id, service)| {
-            let own = service.answers.iter().filter(|(region, _)| !service.pools.contains_key(region));
+            let own = service
+                .answers
+                .iter()
+                .filter(|(region, _)| !service.pools.contains_key(region));
             let mut addresses = Vec::from_iter(own.flat_map(|(region, records)| {
                 let data = [RecordType::A, RecordType::AAAA]
                     .into_iter()
@@ -92,20 +99,33 @@ impl<'a> Paths<'a> {
                     "correct the name in `answers`, or create its records",
                 ));
             }
-            ServicePaths { id, addresses, ports: ports_of(config, service) }
+            ServicePaths {
+                id,
+                addresses,
+                ports: ports_of(config, service),
+            }
         });
-        Self { setup, services: services.collect(), unresolved }
+        Self {
+            setup,
+            services: services.collect(),
+            unresolved,
+        }
     }
 
     /// Where to connect.
     pub fn targets(&self) -> Vec<SocketAddr> {
         let each = self.services.iter().flat_map(|service| {
-            service
-                .addresses
-                .iter()
-                .flat_map(|(_, address)| service.ports.iter().map(|port| SocketAddr::new(*address, *port)))
+            service.addresses.iter().flat_map(|(_, address)| {
+                service
+                    .ports
+                    .iter()
+                    .map(|port| SocketAddr::new(*address, *port))
+            })
         });
-        BTreeSet::from_iter(each).into_iter().take(TARGETS_MAX).collect()
+        BTreeSet::from_iter(each)
+            .into_iter()
+            .take(TARGETS_MAX)
+            .collect()
     }
 
     /// Judges the connections to [`Self::targets`].
@@ -114,16 +134,30 @@ impl<'a> Paths<'a> {
         let started = self.started_by_workflows();
         let mut closed = BTreeMap::<_, Vec<&str>>::new();
         let mut untested = BTreeSet::new();
-        for ServicePaths { id, addresses, ports } in &self.services {
+        for ServicePaths {
+            id,
+            addresses,
+            ports,
+        } in &self.services
+        {
             let name = &**config.services.name(*id);
-            let result = |address: IpAddr, port: u16| connections.get(&SocketAddr::new(address, port));
-            let accepts = |address, port| matches!(result(address, port), Some(Connection::Accepted));
-            for &(region, address) in
-                addresses.iter().filter(|(_, address)| !ports.iter().any(|port| accepts(*address, *port)))
+            let result =
+                |address: IpAddr, port: u16| connections.get(&SocketAddr::new(address, port));
+            let accepts =
+                |address, port| matches!(result(address, port), Some(Connection::Accepted));
+            for &(region, address) in addresses
+                .iter()
+                .filter(|(_, address)| !ports.iter().any(|port| accepts(*address, *port)))
             {
                 // This host may lack a whole address family.
-                let peers = || addresses.iter().filter(|(_, other)| other.is_ipv4() == address.is_ipv4());
-                let usual = ports.iter().find(|port| peers().any(|(_, other)| accepts(*other, **port)));
+                let peers = || {
+                    addresses
+                        .iter()
+                        .filter(|(_, other)| other.is_ipv4() == address.is_ipv4())
+                };
+                let usual = ports
+                    .iter()
+                    .find(|port| peers().any(|(_, other)| accepts(*other, **port)));
                 match usual.and_then(|port| result(address, *port)) {
                     Some(Connection::Failed(why)) => closed
                         .entry((region, address, why.as_str(), started.contains(id)))
@@ -137,36 +171,51 @@ impl<'a> Paths<'a> {
                 }
             }
         }
-        let closed = closed.into_iter().map(|((region, address, why, may_be_intended), services)| {
-            let message = format!(
-                "clients of {} cannot connect to {address} in {}: {why}",
-                listed(&services),
-                config.regions.name(region)
-            );
-            let fix = "correct the address in `answers`, or start the server and open its firewall";
-            Diagnosis::new(
-                if may_be_intended { Warning } else { Error },
-                Kind::AddressUnreachable,
-                message,
-                fix,
-            )
-        });
+        let closed = closed.into_iter().map(
+            |((region, address, why, may_be_intended), services)| {
+                let message = format!(
+                    "clients of {} cannot connect to {address} in {}: {why}",
+                    listed(&services),
+                    config.regions.name(region)
+                );
+                let fix =
+                    "correct the address in `answers`, or start the server and open its firewall";
+                Diagnosis::new(
+                    if may_be_intended { Warning } else { Error },
+                    Kind::AddressUnreachable,
+                    message,
+                    fix,
+                )
+            },
+        );
         let untested = (!untested.is_empty()).then(|| {
             let message = format!(
                 "no open TCP port was found at some addresses of {}",
                 listed(&Vec::from_iter(untested))
             );
-            Diagnosis::new(Note, Kind::NotChecked, message, "try them from a client's network")
+            Diagnosis::new(
+                Note,
+                Kind::NotChecked,
+                message,
+                "try them from a client's network",
+            )
         });
         closed.chain(untested).chain(self.unresolved).collect()
     }
 
     /// The services whose standby region may be off until a stage starts it.
     fn started_by_workflows(&self) -> BTreeSet<ServiceId> {
-        let may_start =
-            |spec: &Spec| matches!(spec, Spec::Capacity { .. } | Spec::Fixed(Op::Exec(_) | Op::Http(_)));
-        let starting =
-            self.setup.workflows.iter().filter(|it| it.stages.iter().any(|stage| may_start(&stage.spec)));
+        let may_start = |spec: &Spec| {
+            matches!(
+                spec,
+                Spec::Capacity { .. } | Spec::Fixed(Op::Exec(_) | Op::Http(_))
+            )
+        };
+        let starting = self
+            .setup
+            .workflows
+            .iter()
+            .filter(|it| it.stages.iter().any(|stage| may_start(&stage.spec)));
         starting.flat_map(|workflow| workflow.services()).collect()
     }
 }
@@ -179,20 +228,42 @@ fn address(octets: &[u8]) -> Option<IpAddr> {
 }
 
 fn names_of(config: &Config, service: &Service) -> Vec<(RegionId, Name)> {
-    let aliases = service.aliases.iter().map(|(region, (name, _))| (*region, name.clone()));
+    let aliases = service
+        .aliases
+        .iter()
+        .map(|(region, (name, _))| (*region, name.clone()));
     let cnames = service.answers.iter().filter_map(|(region, records)| {
-        Some((*region, Name::from_wire(records.set(RecordType::CNAME)?.first()?).ok()?))
+        Some((
+            *region,
+            Name::from_wire(records.set(RecordType::CNAME)?.first()?).ok()?,
+        ))
     });
-    aliases.filter(|(_, name)| !config.exposed.contains_key(name)).chain(cnames).collect()
+    aliases
+        .filter(|(_, name)| !config.exposed.contains_key(name))
+        .chain(cnames)
+        .collect()
 }
 
 fn ports_of(config: &Config, service: &Service) -> BTreeSet<u16> {
-    let layers = service.regions.iter().flat_map(|region| config.layers_of(service, *region));
-    let checked = layers.flat_map(LayerChecks::deciding).filter_map(|id| match &config.checks[id].kind {
-        CheckKind::Cluster(cluster) => {
-            config.groups[*config.clusters[*cluster].groups.first()?].members.first()?.endpoint.address()
-        }
-        kind => kind.address(),
-    });
-    BTreeSet::from_iter(checked.map(|it| it.port)).into_iter().take(PORTS_MAX).chain(WEB_PORTS).collect()
+    let layers = service
+        .regions
+        .iter()
+        .flat_map(|region| config.layers_of(service, *region));
+    let checked =
+        layers
+            .flat_map(LayerChecks::deciding)
+            .filter_map(|id| match &config.checks[id].kind {
+                CheckKind::Cluster(cluster) => config.groups
+                    [*config.clusters[*cluster].groups.first()?]
+                .members
+                .first()?
+                .endpoint
+                .address(),
+                kind => kind.address(),
+            });
+    BTreeSet::from_iter(checked.map(|it| it.port))
+        .into_iter()
+        .take(PORTS_MAX)
+        .chain(WEB_PORTS)
+        .collect()
 }

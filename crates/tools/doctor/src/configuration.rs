@@ -12,7 +12,10 @@ use crate::{Diagnosis, Kind};
 /// The errors and warnings of `check`.
 pub fn diagnosed(diagnostics: &Diagnostics) -> Vec<Diagnosis> {
     let each = diagnostics.iter().map(|it| {
-        let fix = it.help.as_deref().unwrap_or("correct the file; `pointsman check` shows the line");
+        let fix = it
+            .help
+            .as_deref()
+            .unwrap_or("correct the file; `pointsman check` shows the line");
         Diagnosis::new(
             if it.is_error() { Error } else { Warning },
             Kind::Diagnostic,
@@ -25,12 +28,20 @@ pub fn diagnosed(diagnostics: &Diagnostics) -> Vec<Diagnosis> {
 
 /// The changes on disk that the daemon does not serve.
 pub fn unapplied(on_disk: &Setup, served: &Setup, status: &Status) -> Vec<Diagnosis> {
-    let kept =
-        on_disk.config.zones.iter().filter(|it| it.serial == SerialPolicy::Keep && it.updates.is_empty());
+    let kept = on_disk
+        .config
+        .zones
+        .iter()
+        .filter(|it| it.serial == SerialPolicy::Keep && it.updates.is_empty());
     let zones = kept.filter_map(|zone| {
         let new = file_serial(on_disk, &zone.name)?;
         let old = served_serial(status, &zone.name)?;
-        (new != old).then(|| format!("{} has serial {new}, but the daemon serves {old}", zone.file.display()))
+        (new != old).then(|| {
+            format!(
+                "{} has serial {new}, but the daemon serves {old}",
+                zone.file.display()
+            )
+        })
     });
     let main = (on_disk.fingerprint() != served.fingerprint())
         .then(|| "the configuration on disk is not the one that the daemon runs".to_owned());

@@ -10,8 +10,14 @@ use crate::{Diagnosis, Kind};
 
 /// The finding for a daemon that does not respond.
 pub fn unreachable(why: &str) -> Diagnosis {
-    let fix = "start it with `systemctl start pointsman`; `journalctl -u pointsman` shows why it has stopped";
-    Diagnosis::new(Error, Kind::DaemonUnreachable, why.lines().next().unwrap_or(why), fix)
+    let fix = "start it with `systemctl start pointsman`; `journalctl -u pointsman` shows why it \
+               has stopped";
+    Diagnosis::new(
+        Error,
+        Kind::DaemonUnreachable,
+        why.lines().next().unwrap_or(why),
+        fix,
+    )
 }
 
 /// The problems that `status` shows, except for readiness.
@@ -22,24 +28,37 @@ pub fn problems(
     obligations: &[ObligationView],
 ) -> Vec<Diagnosis> {
     let regions = Regions::new(&status.regions);
-    let services: Vec<_> = status.services.iter().map(|service| Routing::of(service, &regions)).collect();
+    let services: Vec<_> = status
+        .services
+        .iter()
+        .map(|service| Routing::of(service, &regions))
+        .collect();
     let all = problems::problems(status, &services, executions, obligations).into_iter();
-    let shown =
-        all.filter(|it| it.kind != ProblemKind::NotReady && !is_normal_for_witness(it, config, status));
+    let shown = all.filter(|it| {
+        it.kind != ProblemKind::NotReady && !is_normal_for_witness(it, config, status)
+    });
     let findings = shown.filter_map(|problem| {
         let severity = match problem.severity {
             problems::Severity::Critical => Error,
             problems::Severity::Warning => Warning,
             problems::Severity::Notice => return None,
         };
-        Some(Diagnosis::new(severity, Kind::Problem(problem.kind), problem.to_string(), fix(&problem)))
+        Some(Diagnosis::new(
+            severity,
+            Kind::Problem(problem.kind),
+            problem.to_string(),
+            fix(&problem),
+        ))
     });
     findings.collect()
 }
 
 /// A witness is configured to run no workflow.
 fn is_normal_for_witness(problem: &Problem, config: &Config, status: &Status) -> bool {
-    let mut witnesses = status.sites.iter().filter(|site| config.observers.contains(&site.name));
+    let mut witnesses = status
+        .sites
+        .iter()
+        .filter(|site| config.observers.contains(&site.name));
     match problem.kind {
         ProblemKind::Automation | ProblemKind::Trigger => witnesses.any(|site| site.here),
         _ => false,
@@ -48,20 +67,38 @@ fn is_normal_for_witness(problem: &Problem, config: &Config, status: &Status) ->
 
 fn fix(problem: &Problem) -> String {
     if problem.kind == ProblemKind::Channel {
-        return format!("repair the channel, then run `{}`", problem.commands.concat());
+        return format!(
+            "repair the channel, then run `{}`",
+            problem.commands.concat()
+        );
     }
     if !problem.commands.is_empty() {
         return problem.commands.join("\nor: ");
     }
     match (problem.kind, problem.about.name()) {
-        (ProblemKind::RegionHealth | ProblemKind::Cluster, Some(name)) => format!("repair the server or its check; `pointsman probe {name}` shows which step fails"),
+        (ProblemKind::RegionHealth | ProblemKind::Cluster, Some(name)) => format!(
+            "repair the server or its check; `pointsman probe {name}` shows which step fails"
+        ),
         (ProblemKind::SiteFault, Some(name)) => format!("run `pointsman status` at {name}"),
-        (ProblemKind::Site, Some(name)) => format!("make sure that {name} runs, reaches etcd and has the same files; run `pointsman doctor` there"),
-        (ProblemKind::Dnssec, Some(name)) => format!("`pointsman keys status {name}` shows the next step"),
-        (ProblemKind::Unprotected, _) => "make a standby in another region follow the writer, and fix what `pointsman workflow ready` lists".to_owned(),
-        (ProblemKind::Automation, _) => "workflows need `mode: act`, a working store, and `pointsman automation on`".to_owned(),
+        (ProblemKind::Site, Some(name)) => format!(
+            "make sure that {name} runs, reaches etcd and has the same files; run `pointsman \
+             doctor` there"
+        ),
+        (ProblemKind::Dnssec, Some(name)) => {
+            format!("`pointsman keys status {name}` shows the next step")
+        }
+        (ProblemKind::Unprotected, _) => {
+            "make a standby in another region follow the writer, and fix what `pointsman workflow \
+             ready` lists"
+                .to_owned()
+        }
+        (ProblemKind::Automation, _) => {
+            "workflows need `mode: act`, a working store, and `pointsman automation on`".to_owned()
+        }
         (ProblemKind::NotLoaded, _) => "correct the file, then run `pointsman reload`".to_owned(),
-        (ProblemKind::Checks | ProblemKind::Services, _) => "repair the failing checks, which `pointsman status --problems` lists".to_owned(),
+        (ProblemKind::Checks | ProblemKind::Services, _) => {
+            "repair the failing checks, which `pointsman status --problems` lists".to_owned()
+        }
         _ => "remove that cause; `pointsman status --problems` has the details".to_owned(),
     }
 }
@@ -72,11 +109,17 @@ pub fn readiness(status: &Status) -> Vec<Diagnosis> {
     for name in status.workflows.iter().map(|workflow| &workflow.name) {
         let again = format!("run `pointsman workflow ready {name}`");
         let Some(ready) = status.readiness.iter().find(|it| it.workflow == *name) else {
-            found.push(Diagnosis::unchecked(format!("{name} has not been tested yet"), again));
+            found.push(Diagnosis::unchecked(
+                format!("{name} has not been tested yet"),
+                again,
+            ));
             continue;
         };
         found.extend(ready.postponed.iter().map(|why| {
-            Diagnosis::unchecked(format!("{name} cannot be tested now: {why}"), format!("wait, then {again}"))
+            Diagnosis::unchecked(
+                format!("{name} cannot be tested now: {why}"),
+                format!("wait, then {again}"),
+            )
         }));
         found.extend(ready.findings.iter().map(|it| {
             let fix = if it.cure.is_empty() {

@@ -6,15 +6,23 @@ use pointsman_decide::view::Status;
 use crate::Urgency::{Error, Note, Warning};
 use crate::{Diagnosis, Kind};
 
-/// The finding for a member that serves no linearizable read. The daemon uses one member, and does not notice this.
+/// The finding for a member that serves no linearizable read. The daemon uses one member, and does
+/// not notice this.
 pub fn failed_member(why: &str) -> Diagnosis {
-    let fix = "start that member, or open its port to this site; without it, etcd may not survive the loss of a region";
-    Diagnosis::new(Error, Kind::EtcdMember, format!("an etcd member does not serve: {why}"), fix)
+    let fix = "start that member, or open its port to this site; without it, etcd may not survive \
+               the loss of a region";
+    Diagnosis::new(
+        Error,
+        Kind::EtcdMember,
+        format!("an etcd member does not serve: {why}"),
+        fix,
+    )
 }
 
 /// The simulation assumes that etcd keeps its quorum when a region is lost.
 pub fn too_few_members(store: &EtcdStore) -> Option<Diagnosis> {
-    let message = "`store.etcd` lists fewer than three members; while etcd is down, no workflow runs";
+    let message =
+        "`store.etcd` lists fewer than three members; while etcd is down, no workflow runs";
     let fix = "run three members in three places, and list each in `endpoints`";
     (store.endpoints.len() < 3).then(|| Diagnosis::new(Warning, Kind::FewEtcdMembers, message, fix))
 }
@@ -31,11 +39,13 @@ pub fn compaction(store: &EtcdStore, status: &Status) -> Vec<Diagnosis> {
         _ if usage.compacted => return Vec::new(),
         Some(_) => (
             Note,
-            "wait for `store.etcd.compaction.retain`; if this stays, look for `store.compaction_failed` in the leader's log",
+            "wait for `store.etcd.compaction.retain`; if this stays, look for \
+             `store.compaction_failed` in the leader's log",
         ),
-        None => {
-            (Warning, "start etcd with `--auto-compaction-retention=1h`; this finding ends after that hour")
-        }
+        None => (
+            Warning,
+            "start etcd with `--auto-compaction-retention=1h`; this finding ends after that hour",
+        ),
     };
     vec![Diagnosis::new(
         severity,

@@ -30,7 +30,12 @@ pub fn finding(path: &Path, defect: &Defect, user: &str, group: &str) -> Diagnos
     let argument = quoted(&path);
     let group = quoted(group);
     let denied = |verb, fix: String| {
-        Diagnosis::new(Error, Kind::FileDenied, format!("the user {user} cannot {verb} {path}"), fix)
+        Diagnosis::new(
+            Error,
+            Kind::FileDenied,
+            format!("the user {user} cannot {verb} {path}"),
+            fix,
+        )
     };
     match defect {
         Defect::Missing(why) => Diagnosis::new(
@@ -41,12 +46,22 @@ pub fn finding(path: &Path, defect: &Defect, user: &str, group: &str) -> Diagnos
         ),
         Defect::Closed => denied(
             "enter",
-            format!("move the files to /etc/pointsman, or: chgrp {group} {argument} && chmod g+x {argument}"),
+            format!(
+                "move the files to /etc/pointsman, or: chgrp {group} {argument} && chmod g+x \
+                 {argument}"
+            ),
         ),
-        Defect::Unreadable => denied("read", format!("chgrp {group} {argument} && chmod g+r {argument}")),
-        Defect::Unwritable => {
-            denied("write", format!("chown -R {} {argument} && chmod u+rwX {argument}", quoted(user)))
-        }
+        Defect::Unreadable => denied(
+            "read",
+            format!("chgrp {group} {argument} && chmod g+r {argument}"),
+        ),
+        Defect::Unwritable => denied(
+            "write",
+            format!(
+                "chown -R {} {argument} && chmod u+rwX {argument}",
+                quoted(user)
+            ),
+        ),
         Defect::Exposed => Diagnosis::new(
             Warning,
             Kind::SecretExposed,
@@ -56,11 +71,14 @@ pub fn finding(path: &Path, defect: &Defect, user: &str, group: &str) -> Diagnos
     }
 }
 
-/// The values of all keys that can name a PEM file. A region may be called `ca` too, so a missing file means nothing.
+/// The values of all keys that can name a PEM file. A region may be called `ca` too, so a missing
+/// file means nothing.
 pub fn possible_pem_files(setup: &Setup) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for source in setup.sources.texts.values() {
-        if let (Ok(tree), Some(directory)) = (yaml::parse(source), Path::new(source.name()).parent()) {
+        if let (Ok(tree), Some(directory)) =
+            (yaml::parse(source), Path::new(source.name()).parent())
+        {
             collect(&tree, directory, &mut found);
         }
     }
@@ -69,7 +87,9 @@ pub fn possible_pem_files(setup: &Setup) -> Vec<PathBuf> {
 
 fn collect(node: &Node, directory: &Path, found: &mut Vec<PathBuf>) {
     match &node.value {
-        Value::List(items) => items.iter().for_each(|item| collect(item, directory, found)),
+        Value::List(items) => items
+            .iter()
+            .for_each(|item| collect(item, directory, found)),
         Value::Map(entries) => {
             for (key, inner) in entries {
                 match (key.text.as_str(), &inner.value) {

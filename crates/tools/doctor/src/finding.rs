@@ -166,7 +166,12 @@ impl Diagnosis {
         message: impl Into<String>,
         fix: impl Into<String>,
     ) -> Self {
-        Self { severity, kind, message: message.into(), fix: fix.into() }
+        Self {
+            severity,
+            kind,
+            message: message.into(),
+            fix: fix.into(),
+        }
     }
 
     /// A check that could not be made.

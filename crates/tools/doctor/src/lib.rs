@@ -1,8 +1,8 @@
 //! Turns what `pointsman doctor` observes into findings, each with its fix.
 //!
-//! The crate does no I/O. What could not be observed is reported as unchecked, and never passes. Rules that exist
-//! elsewhere are not repeated: the configuration's diagnostics, the daemon's problems, readiness and predictions are
-//! only translated.
+//! The crate does no I/O. What could not be observed is reported as unchecked, and never passes.
+//! Rules that exist elsewhere are not repeated: the configuration's diagnostics, the daemon's
+//! problems, readiness and predictions are only translated.
 
 pub mod addresses;
 pub mod clocks;

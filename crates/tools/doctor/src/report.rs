@@ -14,13 +14,17 @@ pub struct Examination {
 impl Examination {
     /// An empty report that ignores these areas.
     pub fn skipping(skipped: Vec<Area>) -> Self {
-        Self { skipped, examined: BTreeMap::new() }
+        Self {
+            skipped,
+            examined: BTreeMap::new(),
+        }
     }
 
     /// Whether an area is to be examined.
     pub fn wants(&self, area: Area) -> bool {
         // Whoever skips the name servers does not want this host to act as a client.
-        !(self.skipped.contains(&area) || (area == Area::Addresses && self.skipped.contains(&Area::Servers)))
+        !(self.skipped.contains(&area)
+            || (area == Area::Addresses && self.skipped.contains(&Area::Servers)))
     }
 
     /// Adds what `examine` finds, without repetitions. For a skipped area it is not called.
@@ -44,6 +48,10 @@ impl Examination {
 
     /// The number of findings with this severity.
     pub fn count(&self, severity: Urgency) -> usize {
-        self.examined.values().flatten().filter(|finding| finding.severity == severity).count()
+        self.examined
+            .values()
+            .flatten()
+            .filter(|finding| finding.severity == severity)
+            .count()
     }
 }

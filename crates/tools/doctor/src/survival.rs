@@ -1,4 +1,5 @@
-//! Whether the next outage would be survived: by the rehearsals of workflows, and otherwise by the simulation of `what-if`.
+//! Whether the next outage would be survived: by the rehearsals of workflows, and otherwise by the
+//! simulation of `what-if`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,15 +28,27 @@ pub fn of_each_outage(
     live: Option<(&LiveState, &Status)>,
     now: Timestamp,
 ) -> Vec<Diagnosis> {
-    let reported =
-        live.iter().flat_map(|(_, status)| &status.readiness).filter(|it| !it.rehearsals.is_empty());
-    let reported: Rehearsals = reported.map(|it| (it.workflow.clone(), it.rehearsals.clone())).collect();
-    let rehearsals = if reported.is_empty() { rehearse(setup, None) } else { reported };
-    let of_regions = setup
-        .config
-        .regions
-        .ids()
-        .flat_map(|region| of_region(setup, region, &rehearsals, live.map(|(state, _)| state), now));
+    let reported = live
+        .iter()
+        .flat_map(|(_, status)| &status.readiness)
+        .filter(|it| !it.rehearsals.is_empty());
+    let reported: Rehearsals = reported
+        .map(|it| (it.workflow.clone(), it.rehearsals.clone()))
+        .collect();
+    let rehearsals = if reported.is_empty() {
+        rehearse(setup, None)
+    } else {
+        reported
+    };
+    let of_regions = setup.config.regions.ids().flat_map(|region| {
+        of_region(
+            setup,
+            region,
+            &rehearsals,
+            live.map(|(state, _)| state),
+            now,
+        )
+    });
     of_workflows(&rehearsals)
         .chain(of_regions)
         .chain(twins(&setup.config))
@@ -51,18 +64,36 @@ fn of_workflows(rehearsals: &Rehearsals) -> impl Iterator<Item = Diagnosis> {
             it.lost.writer_of.is_none()
                 || (it.result, it.within_seconds) > (all[0].result, all[0].within_seconds)
         };
-        all.iter().filter(is_news).for_each(|it| alike.entry(it).or_default().push(workflow));
+        all.iter()
+            .filter(is_news)
+            .for_each(|it| alike.entry(it).or_default().push(workflow));
     }
     alike.into_iter().map(|(rehearsal, workflows)| {
         let repair = "remove that cause, then run `pointsman workflow ready`";
         let (severity, kind, fix) = match rehearsal.result {
-            Survival::Recovers => (Note, Kind::Recovers, "none is needed; `pointsman workflow ready` lists what is taken on trust"),
-            Survival::Asks => (Warning, Kind::NeedsApproval, "make sure that `channels` or an alert pages somebody. To promote unattended, run `pointsman guard` at the database servers"),
+            Survival::Recovers => (
+                Note,
+                Kind::Recovers,
+                "none is needed; `pointsman workflow ready` lists what is taken on trust",
+            ),
+            Survival::Asks => (
+                Warning,
+                Kind::NeedsApproval,
+                "make sure that `channels` or an alert pages somebody. To promote unattended, run \
+                 `pointsman guard` at the database servers",
+            ),
             Survival::Unknown => (Note, Kind::NotChecked, repair),
-            Survival::Fails if rehearsal.by_design && rehearsal.lost.writer_of.is_some() => (Warning, Kind::NotSurvived, repair),
+            Survival::Fails if rehearsal.by_design && rehearsal.lost.writer_of.is_some() => {
+                (Warning, Kind::NotSurvived, repair)
+            }
             Survival::Fails => (Error, Kind::NotSurvived, repair),
         };
-        Diagnosis::new(severity, kind, format!("{}, {rehearsal}", listed(&workflows)), fix)
+        Diagnosis::new(
+            severity,
+            kind,
+            format!("{}, {rehearsal}", listed(&workflows)),
+            fix,
+        )
     })
 }
 
@@ -93,7 +124,10 @@ fn of_region(
 ) -> Vec<Diagnosis> {
     let config = &setup.config;
     let region = config.regions.name(id);
-    let mut serving = config.sites.iter().filter(|site| !config.observers.contains(site));
+    let mut serving = config
+        .sites
+        .iter()
+        .filter(|site| !config.observers.contains(site));
     if serving.all(|site| config.site_regions.get(site) == Some(&id)) {
         return vec![Diagnosis::new(
             Error,
@@ -103,10 +137,16 @@ fn of_region(
         )];
     }
     let is_rehearsed = |it: &&Workflow| {
-        rehearsals.get(&it.name).is_some_and(|all| all.iter().any(|it| it.lost.region == **region))
+        rehearsals
+            .get(&it.name)
+            .is_some_and(|all| all.iter().any(|it| it.lost.region == **region))
     };
-    let rehearsed: BTreeSet<_> =
-        setup.workflows.iter().filter(is_rehearsed).flat_map(Workflow::services).collect();
+    let rehearsed: BTreeSet<_> = setup
+        .workflows
+        .iter()
+        .filter(is_rehearsed)
+        .flat_map(Workflow::services)
+        .collect();
     if rehearsed.len() == config.services.len() {
         return Vec::new();
     }
@@ -115,20 +155,36 @@ fn of_region(
         if live.is_some() { " --live" } else { "" }
     );
     let loads = live.map(|live| live.loads.clone()).unwrap_or_default();
-    let prediction =
-        match predict(setup, live.map_or(Start::Healthy(now), Start::Live), &[Loss::Region(id)], &loads) {
-            Ok(prediction) => prediction,
-            Err(why) => {
-                return vec![Diagnosis::unchecked(
-                    format!("the loss of {region} cannot be simulated: {why}"),
-                    "test it with `pointsman workflow drill`",
-                )];
-            }
-        };
+    let prediction = match predict(
+        setup,
+        live.map_or(Start::Healthy(now), Start::Live),
+        &[Loss::Region(id)],
+        &loads,
+    ) {
+        Ok(prediction) => prediction,
+        Err(why) => {
+            return vec![Diagnosis::unchecked(
+                format!("the loss of {region} cannot be simulated: {why}"),
+                "test it with `pointsman workflow drill`",
+            )];
+        }
+    };
     let mut stranded: BTreeMap<Cause, Vec<&String>> = BTreeMap::new();
-    for name in prediction.services.iter().filter(|it| it.failing).flat_map(|it| &it.names) {
-        if let Some(service) = config.services.id(name).filter(|id| !rehearsed.contains(id)) {
-            stranded.entry(cause(&config.services[service])).or_default().push(name);
+    for name in prediction
+        .services
+        .iter()
+        .filter(|it| it.failing)
+        .flat_map(|it| &it.names)
+    {
+        if let Some(service) = config
+            .services
+            .id(name)
+            .filter(|id| !rehearsed.contains(id))
+        {
+            stranded
+                .entry(cause(&config.services[service]))
+                .or_default()
+                .push(name);
         }
     }
     let findings = stranded.into_iter().map(|(cause, services)| {
@@ -142,7 +198,11 @@ fn of_region(
             )
         };
         match cause {
-            Cause::OnlyRegion => lost(Warning, "the policy has only one region", "add a second region"),
+            Cause::OnlyRegion => lost(
+                Warning,
+                "the policy has only one region",
+                "add a second region",
+            ),
             Cause::NoFitRegion => lost(
                 Error,
                 "the answers do not move to a working region",

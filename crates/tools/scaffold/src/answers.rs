@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use crate::values::{
-    ChannelAnswer, DatabaseServer, Domain, FailbackTime, Host, HttpUrl, Label, NameServer, RegionAnswer,
-    WitnessAnswer,
+    ChannelAnswer, DatabaseServer, Domain, FailbackTime, Host, HttpUrl, Label, NameServer,
+    RegionAnswer, WitnessAnswer,
 };
 
 /// The answers that all kinds of application need.
@@ -53,29 +53,35 @@ pub struct Etcd {
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum AnswerConflict {
     #[error(
-        "--name: {0} would need a whole domain, and the new zone would lack that domain's other records. Use a name like www.example.com, or confirm the zone with --zone"
+        "--name: {0} would need a whole domain, and the new zone would lack that domain's other \
+         records. Use a name like www.example.com, or confirm the zone with --zone"
     )]
     WholeDomain(Domain),
     #[error("--name: {0} is not in the zone {1}; correct --name or --zone")]
     OutsideZone(Domain, Domain),
     #[error("--name: {0} is also the name of a name server; rename that site")]
     NameOfSite(Domain),
-    #[error("--region: {0} leads to the new zone, which has no address for it; give the IP address")]
+    #[error(
+        "--region: {0} leads to the new zone, which has no address for it; give the IP address"
+    )]
     HostInZone(Domain),
     #[error("{0}: {1} is given twice; each must be different")]
     Repeated(&'static str, String),
     #[error(
-        "--region: one region has IPv4 and the other IPv6, so some clients could not fail over; use one family"
+        "--region: one region has IPv4 and the other IPv6, so some clients could not fail over; \
+         use one family"
     )]
     MixedFamilies,
     #[error("{0}: there is no region {1}; use a name from --region")]
     UnknownRegion(&'static str, Label),
     #[error(
-        "--name-server: give one or three, or two and --witness. A failover needs a majority of the sites, so two sites alone cannot lose one"
+        "--name-server: give one or three, or two and --witness. A failover needs a majority of \
+         the sites, so two sites alone cannot lose one"
     )]
     SiteCount,
     #[error(
-        "--name-server: most sites are in {0}, so nothing could fail over when it is lost; run a single site outside both regions, or three sites in three places"
+        "--name-server: most sites are in {0}, so nothing could fail over when it is lost; run a \
+         single site outside both regions, or three sites in three places"
     )]
     MajorityIn(Label),
     #[error("--etcd: three sites need an etcd cluster; give the URLs of its members")]
@@ -91,7 +97,8 @@ pub enum AnswerConflict {
 #[derive(Debug)]
 pub(crate) struct Names {
     pub zone: Domain,
-    /// The name that Pointsman answers for. If clients use another one, that becomes a CNAME of this one.
+    /// The name that Pointsman answers for. If clients use another one, that becomes a CNAME of
+    /// this one.
     pub service: Domain,
 }
 
@@ -106,13 +113,18 @@ impl Names {
                 (Some(domain), 2) => {
                     let zone = domain.child("gtm");
                     let service = zone.child(name.first_label());
-                    return (zone != *name).then_some(Self { zone, service }).ok_or_else(whole_domain);
+                    return (zone != *name)
+                        .then_some(Self { zone, service })
+                        .ok_or_else(whole_domain);
                 }
                 (Some(zone), 3..) => zone,
                 _ => return Err(whole_domain()),
             },
         };
-        Ok(Self { zone, service: name.clone() })
+        Ok(Self {
+            zone,
+            service: name.clone(),
+        })
     }
 }
 
@@ -140,20 +152,43 @@ impl InitAnswers {
         servers: &[DatabaseServer],
         sentinels: &[DatabaseServer],
     ) -> Result<(), AnswerConflict> {
-        let Self { name, zone, regions, name_servers, witness, etcd, .. } = self;
+        let Self {
+            name,
+            zone,
+            regions,
+            name_servers,
+            witness,
+            etcd,
+            ..
+        } = self;
         let name = Some(name);
         let zone = zone.as_ref();
         let witness = witness.as_ref();
         let etcd = &etcd.endpoints;
-        PartialAnswers { name, zone, regions, name_servers, witness, etcd, servers, sentinels }.validate()?;
+        PartialAnswers {
+            name,
+            zone,
+            regions,
+            name_servers,
+            witness,
+            etcd,
+            servers,
+            sentinels,
+        }
+        .validate()?;
         if name_servers.is_empty() || self.sites().count() == 2 {
             return Err(AnswerConflict::SiteCount);
         }
         if self.has_several_sites() && etcd.is_empty() {
             return Err(AnswerConflict::EtcdMissing);
         }
-        match regions.iter().find(|region| servers.iter().all(|it| it.region != region.name)) {
-            Some(region) if !servers.is_empty() => Err(AnswerConflict::NoServerIn(region.name.clone())),
+        match regions
+            .iter()
+            .find(|region| servers.iter().all(|it| it.region != region.name))
+        {
+            Some(region) if !servers.is_empty() => {
+                Err(AnswerConflict::NoServerIn(region.name.clone()))
+            }
             _ => Ok(()),
         }
     }
@@ -163,16 +198,23 @@ impl InitAnswers {
     }
 
     pub(crate) fn sites(&self) -> impl Iterator<Item = &Label> {
-        self.name_servers.iter().map(|it| &it.site).chain(self.witness.iter().map(|it| &it.site))
+        self.name_servers
+            .iter()
+            .map(|it| &it.site)
+            .chain(self.witness.iter().map(|it| &it.site))
     }
 
     /// Where guards reach each site.
     pub(crate) fn site_hosts(&self) -> impl Iterator<Item = String> {
-        let witness = self
-            .witness
+        let witness = self.witness.iter().map(|it| {
+            it.host
+                .as_ref()
+                .map_or_else(|| it.site.to_string(), Host::to_string)
+        });
+        self.name_servers
             .iter()
-            .map(|it| it.host.as_ref().map_or_else(|| it.site.to_string(), Host::to_string));
-        self.name_servers.iter().map(|it| it.address.to_string()).chain(witness)
+            .map(|it| it.address.to_string())
+            .chain(witness)
     }
 
     pub(crate) fn has_several_sites(&self) -> bool {
@@ -198,7 +240,9 @@ impl PartialAnswers<'_> {
         self.validate_sites()?;
         for (option, servers) in [("--database", self.servers), ("--sentinel", self.sentinels)] {
             distinct(option, servers.iter().map(|it| &it.address))?;
-            servers.iter().try_for_each(|server| self.known(option, &server.region))?;
+            servers
+                .iter()
+                .try_for_each(|server| self.known(option, &server.region))?;
         }
         Ok(())
     }
@@ -206,7 +250,11 @@ impl PartialAnswers<'_> {
     fn validate_names(&self) -> Result<(), AnswerConflict> {
         let Some(name) = self.name else { return Ok(()) };
         let Names { zone, service } = Names::new(name, self.zone)?;
-        if self.name_servers.iter().any(|it| zone.child(&it.site) == service) {
+        if self
+            .name_servers
+            .iter()
+            .any(|it| zone.child(&it.site) == service)
+        {
             return Err(AnswerConflict::NameOfSite(service));
         }
         for region in self.regions {
@@ -229,9 +277,15 @@ impl PartialAnswers<'_> {
         };
         distinct(
             "--name-server",
-            self.name_servers.iter().map(|it| &it.site).chain(self.witness.map(|it| &it.site)),
+            self.name_servers
+                .iter()
+                .map(|it| &it.site)
+                .chain(self.witness.map(|it| &it.site)),
         )?;
-        distinct("--name-server", self.name_servers.iter().map(|it| it.address))?;
+        distinct(
+            "--name-server",
+            self.name_servers.iter().map(|it| it.address),
+        )?;
         distinct("--etcd", self.etcd.iter().map(|it| &it.0))?;
         let located = self.name_servers.iter().filter_map(|it| it.region.as_ref());
         for region in located.clone() {
@@ -245,12 +299,21 @@ impl PartialAnswers<'_> {
 
     fn known(&self, option: &'static str, region: &Label) -> Result<(), AnswerConflict> {
         let is_known = self.regions.len() < 2 || self.regions.iter().any(|it| it.name == *region);
-        if is_known { Ok(()) } else { Err(AnswerConflict::UnknownRegion(option, region.clone())) }
+        if is_known {
+            Ok(())
+        } else {
+            Err(AnswerConflict::UnknownRegion(option, region.clone()))
+        }
     }
 }
 
-fn distinct(option: &'static str, values: impl Iterator<Item = impl ToString>) -> Result<(), AnswerConflict> {
+fn distinct(
+    option: &'static str,
+    values: impl Iterator<Item = impl ToString>,
+) -> Result<(), AnswerConflict> {
     let mut seen = std::collections::BTreeSet::new();
-    let repeated = values.map(|it| it.to_string()).find(|it| !seen.insert(it.clone()));
+    let repeated = values
+        .map(|it| it.to_string())
+        .find(|it| !seen.insert(it.clone()));
     repeated.map_or(Ok(()), |value| Err(AnswerConflict::Repeated(option, value)))
 }

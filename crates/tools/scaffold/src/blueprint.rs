@@ -76,7 +76,9 @@ impl Blueprint {
     ) -> Result<Self, AnswerConflict> {
         let servers = match &application {
             ApplicationKind::Database(database) => {
-                answers.regions.sort_by_key(|region| region.name != database.writer.region);
+                answers
+                    .regions
+                    .sort_by_key(|region| region.name != database.writer.region);
                 &database.servers[..]
             }
             ApplicationKind::Kubernetes { .. } if answers.witness.is_some() => {
@@ -86,7 +88,14 @@ impl Blueprint {
         };
         answers.validate(servers, &[])?;
         let Names { zone, service } = answers.names()?;
-        Ok(Self { zone, service, answers, application, listen, runner })
+        Ok(Self {
+            zone,
+            service,
+            answers,
+            application,
+            listen,
+            runner,
+        })
     }
 
     pub(crate) fn database(&self) -> Option<&DatabaseServers> {
@@ -102,7 +111,11 @@ impl Blueprint {
 
     /// The time of day at which the writer moves back.
     pub(crate) fn failback(&self) -> Option<String> {
-        if self.rejoins() { self.answers.failback.daily() } else { None }
+        if self.rejoins() {
+            self.answers.failback.daily()
+        } else {
+            None
+        }
     }
 
     pub(crate) fn has_agents(&self) -> bool {
@@ -110,7 +123,9 @@ impl Blueprint {
     }
 
     pub(crate) fn agents(&self) -> Vec<Agent<'_>> {
-        let Some(database) = self.database() else { return Vec::new() };
+        let Some(database) = self.database() else {
+            return Vec::new();
+        };
         if !self.has_agents() {
             return Vec::new();
         }
@@ -118,16 +133,24 @@ impl Blueprint {
         let is_regional = database.patroni.is_some() && !database.spans_regions();
         let mut agents: Vec<Agent<'_>> = Vec::new();
         for server in &database.servers {
-            let earlier = agents.iter().filter(|it| it.server.region == server.region).count();
+            let earlier = agents
+                .iter()
+                .filter(|it| it.server.region == server.region)
+                .count();
             if !is_regional || earlier == 0 {
                 let host = server.address.host.clone();
                 let port = agents
                     .iter()
                     .rfind(|it| it.address.host == host)
                     .map_or(AGENT_PORT, |it| it.address.port + 1);
-                // No region has `_` in its name, so a pattern for `eu` cannot match an agent of `eu-west`.
+                // No region has `_` in its name, so a pattern for `eu` cannot match an agent of
+                // `eu-west`.
                 let name = format!("db-{}_{}", server.region, earlier + 1);
-                agents.push(Agent { name, address: HostPort { host, port }, server });
+                agents.push(Agent {
+                    name,
+                    address: HostPort { host, port },
+                    server,
+                });
             }
         }
         agents
@@ -136,7 +159,9 @@ impl Blueprint {
     pub(crate) fn has_guards(&self) -> bool {
         self.runner == DaemonRunner::Systemd
             && !self.answers.etcd.endpoints.is_empty()
-            && self.database().is_some_and(|it| it.system != System::Redis && !it.spans_regions())
+            && self
+                .database()
+                .is_some_and(|it| it.system != System::Redis && !it.spans_regions())
     }
 
     pub(crate) fn is_in_pods(&self) -> bool {
@@ -152,6 +177,9 @@ impl Blueprint {
     }
 
     pub(crate) fn regions_in_yaml(&self) -> [String; 2] {
-        self.answers.regions.each_ref().map(|region| scalar(&region.name))
+        self.answers
+            .regions
+            .each_ref()
+            .map(|region| scalar(&region.name))
     }
 }

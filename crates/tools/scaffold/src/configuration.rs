@@ -37,7 +37,8 @@ pub(crate) fn write(plan: &Blueprint) -> String {
         ApplicationKind::Website => String::new(),
         ApplicationKind::Database(database) => cluster(plan, database),
         ApplicationKind::Kubernetes { namespace } => format!(
-            "global_services:                # teams can declare more names with GlobalService objects\n  \
+            "global_services:                # teams can declare more names with GlobalService \
+             objects\n  \
              claims: [{{namespaces: [{}], names: [\"*.apps.{}\"]}}]\n",
             namespace.as_ref().map_or("default".to_owned(), scalar),
             plan.zone
@@ -54,7 +55,11 @@ pub(crate) fn write(plan: &Blueprint) -> String {
         &agents(plan),
         &channels(plan),
     ];
-    sections.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("\n")
+    sections
+        .into_iter()
+        .filter(|it| !it.is_empty())
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 fn binds_public_address(plan: &Blueprint) -> bool {
@@ -70,12 +75,16 @@ fn sites(plan: &Blueprint) -> String {
         return format!("site: {{name: {}}}\n", scalar(&only.site)) + &store(&plan.answers.etcd);
     }
     let mut out =
-        "# All sites use this file. A site has no vote on the loss of the region that it runs in.\nsites:\n"
+        "# All sites use this file. A site has no vote on the loss of the region that it runs in.\n\
+         sites:\n"
             .to_owned();
     for server in &plan.answers.name_servers {
-        let region = server.region.iter().map(|region| format!("region: {}", scalar(region)));
-        let listen =
-            binds_public_address(plan).then(|| format!("listen: {{dns: [{}]}}", public_address(server)));
+        let region = server
+            .region
+            .iter()
+            .map(|region| format!("region: {}", scalar(region)));
+        let listen = binds_public_address(plan)
+            .then(|| format!("listen: {{dns: [{}]}}", public_address(server)));
         out += &format!(
             "  {}: {{{}}}\n",
             scalar(&server.site),
@@ -84,7 +93,8 @@ fn sites(plan: &Blueprint) -> String {
     }
     if let Some(witness) = &plan.answers.witness {
         out += &format!(
-            "  {}: {{mode: observe, listen: {{dns: []}}}}   # the witness: it checks the regions and votes\n",
+            "  {}: {{mode: observe, listen: {{dns: []}}}}   # the witness: it checks the regions \
+             and votes\n",
             scalar(&witness.site)
         );
     }
@@ -96,12 +106,23 @@ fn store(etcd: &Etcd) -> String {
         return String::new();
     }
     let mut out = format!(
-        "store:\n  etcd:                         # one member at each site, with --auto-compaction-retention=1h\n    endpoints: {}\n",
-        list(etcd.endpoints.iter().map(|url| url.0.as_str().trim_end_matches('/')))
+        "store:\n  \
+         etcd:                         # one member at each site, with \
+         --auto-compaction-retention=1h\n    endpoints: {}\n",
+        list(
+            etcd.endpoints
+                .iter()
+                .map(|url| url.0.as_str().trim_end_matches('/'))
+        )
     );
-    let identity = etcd.identity.iter().flat_map(|(cert, key)| [("cert", cert), ("key", key)]);
+    let identity = etcd
+        .identity
+        .iter()
+        .flat_map(|(cert, key)| [("cert", cert), ("key", key)]);
     let files = etcd.ca.iter().map(|ca| ("ca", ca)).chain(identity);
-    let files: Vec<_> = files.map(|(key, path)| format!("{key}: {}", scalar(path.display()))).collect();
+    let files: Vec<_> = files
+        .map(|(key, path)| format!("{key}: {}", scalar(path.display())))
+        .collect();
     if !files.is_empty() {
         out += &format!("    tls: {{{}}}\n", files.join(", "));
     }
@@ -109,17 +130,33 @@ fn store(etcd: &Etcd) -> String {
 }
 
 fn dns(plan: &Blueprint) -> String {
-    let (port, http) = if plan.is_in_pods() { (5353, "0.0.0.0:8053") } else { (53, "127.0.0.1:8053") };
+    let (port, http) = if plan.is_in_pods() {
+        (5353, "0.0.0.0:8053")
+    } else {
+        (53, "127.0.0.1:8053")
+    };
     let addresses = match &plan.answers.name_servers[..] {
         [only] if binds_public_address(plan) => format!("[{}]", public_address(only)),
-        _ if binds_public_address(plan) => "[]                       # set for each site above".to_owned(),
+        _ if binds_public_address(plan) => {
+            "[]                       # set for each site above".to_owned()
+        }
         servers => {
-            let ipv6 = servers.iter().any(|it| it.address.is_ipv6()).then_some("[::]");
-            let all = list(["0.0.0.0"].into_iter().chain(ipv6).map(|host| format!("{host}:{port}")));
+            let ipv6 = servers
+                .iter()
+                .any(|it| it.address.is_ipv6())
+                .then_some("[::]");
+            let all = list(
+                ["0.0.0.0"]
+                    .into_iter()
+                    .chain(ipv6)
+                    .map(|host| format!("{host}:{port}")),
+            );
             if plan.is_in_pods() {
                 all
             } else {
-                format!("{all:<24} # if a local resolver uses port 53, list this machine's addresses")
+                format!(
+                    "{all:<24} # if a local resolver uses port 53, list this machine's addresses"
+                )
             }
         }
     };
@@ -128,14 +165,22 @@ fn dns(plan: &Blueprint) -> String {
         plan.answers.http.map_or_else(|| scalar(http), scalar)
     );
     if plan.has_guards() {
-        let any = if plan.answers.site_hosts().any(|it| it.contains(':')) { "[::]" } else { "0.0.0.0" };
+        let any = if plan.answers.site_hosts().any(|it| it.contains(':')) {
+            "[::]"
+        } else {
+            "0.0.0.0"
+        };
         out += &format!(
             "  api: {:<24} # for the guards; commands there need a credential\n",
             scalar(format!("{any}:{API_PORT}"))
         );
         out += &format!("api: {{tls: {{certificate: {API_CERTIFICATE}, key: {API_KEY}}}}}\n");
     }
-    let mut options = Vec::from_iter(plan.answers.resolver.map(|it| format!("resolvers: [{}]", scalar(it))));
+    let mut options = Vec::from_iter(
+        plan.answers
+            .resolver
+            .map(|it| format!("resolvers: [{}]", scalar(it))),
+    );
     options.push("missing_name: fail".to_owned());
     if plan.is_in_pods() {
         options.push("shutdown_delay: 10s".to_owned());
@@ -143,25 +188,41 @@ fn dns(plan: &Blueprint) -> String {
     }
     let dns = format!("dns: {{{}}}", options.join(", "));
     out += &format!("{dns:<31} # a check fails if only its region's name has no address\n");
-    out + &format!("zones: [{{name: {}, file: {}}}]\n", scalar(&plan.zone), scalar(plan.zone_file()))
+    out + &format!(
+        "zones: [{{name: {}, file: {}}}]\n",
+        scalar(&plan.zone),
+        scalar(plan.zone_file())
+    )
 }
 
 fn regions(plan: &Blueprint) -> String {
     let check = plan.answers.check.as_ref().map(|url| &url.0);
-    let url = scalar(check.map_or_else(|| format!("https://{}/", plan.answers.name), ToString::to_string));
-    let port = check.and_then(url::Url::port_or_known_default).unwrap_or(443);
+    let url = scalar(check.map_or_else(
+        || format!("https://{}/", plan.answers.name),
+        ToString::to_string,
+    ));
+    let port = check
+        .and_then(url::Url::port_or_known_default)
+        .unwrap_or(443);
     let mut out =
-        "regions:                        # a region is healthy while all of its layers pass\n".to_owned();
+        "regions:                        # a region is healthy while all of its layers pass\n"
+            .to_owned();
     for region in &plan.answers.regions {
         out += &format!("  {}:\n", scalar(&region.name));
         if plan.is_in_pods() {
             out += &format!(
-                "    kubernetes: {{kubeconfig: {{file: /etc/pointsman-secrets/{KUBECONFIGS}/{}.kubeconfig}}}}\n",
+                "    kubernetes: {{kubeconfig: {{file: \
+                 /etc/pointsman-secrets/{KUBECONFIGS}/{}.kubeconfig}}}}\n",
                 region.name
             );
         }
-        let connect = scalar(HostPort { host: region.host.to_string(), port });
-        out += &format!("    layers:\n      service: [{{http: {{url: {url}, connect: {connect}}}}}]\n");
+        let connect = scalar(HostPort {
+            host: region.host.to_string(),
+            port,
+        });
+        out += &format!(
+            "    layers:\n      service: [{{http: {{url: {url}, connect: {connect}}}}}]\n"
+        );
         if plan.database().is_some() {
             out += &format!("      quorum: [{CLUSTER}]\n");
         }
@@ -183,42 +244,65 @@ fn cluster(plan: &Blueprint, database: &DatabaseServers) -> String {
     };
     let member = |address: &HostPort| {
         if is_postgres {
-            format!("host={} port={} user=pointsman sslmode={sslmode}", address.host, address.port)
+            format!(
+                "host={} port={} user=pointsman sslmode={sslmode}",
+                address.host, address.port
+            )
         } else {
             address.to_string()
         }
     };
     let mut out = format!("clusters:\n  {CLUSTER}:\n    {key}:\n      across:\n");
     for region in &plan.answers.regions {
-        let servers = database.servers.iter().filter(|it| it.region == region.name);
-        out +=
-            &format!("        {}: {}\n", scalar(&region.name), list(servers.map(|it| member(&it.address))));
+        let servers = database
+            .servers
+            .iter()
+            .filter(|it| it.region == region.name);
+        out += &format!(
+            "        {}: {}\n",
+            scalar(&region.name),
+            list(servers.map(|it| member(&it.address)))
+        );
     }
     if !is_postgres {
         out += "      user: pointsman\n";
     }
     out += &format!("      password: {{file: {PASSWORD}}}\n");
     if let Some(ca) = database.ca.as_ref().map(|ca| scalar(ca.display())) {
-        out += &if is_postgres { format!("      ca: {ca}\n") } else { format!("      tls: {{ca: {ca}}}\n") };
+        out += &if is_postgres {
+            format!("      ca: {ca}\n")
+        } else {
+            format!("      tls: {{ca: {ca}}}\n")
+        };
     }
     if plan.has_agents() && !is_postgres {
-        out +=
-            &format!("      replication: {{user: {REJOIN_USER}, password: {{file: {REJOIN_PASSWORD}}}}}\n");
+        out += &format!(
+            "      replication: {{user: {REJOIN_USER}, password: {{file: {REJOIN_PASSWORD}}}}}\n"
+        );
     }
     out.extend(database.patroni.iter().map(|it| it.yaml()));
-    out.extend(database.sentinels.iter().map(|it| it.yaml(&database.writer.region)));
-    out += "      hold_connection: true   # notices a dead server at once; takes one more session for each site\n";
-    out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys hear starts the failover\n";
+    out.extend(
+        database
+            .sentinels
+            .iter()
+            .map(|it| it.yaml(&database.writer.region)),
+    );
+    out += "      hold_connection: true   # notices a dead server at once; takes one more session \
+            for each site\n";
+    out += "      silent_means: no_quorum   # a writer that neither the sites nor its standbys \
+            hear starts the failover\n";
     out += "      crashing_writer: fail_over   # so does a writer that keeps crashing\n";
     if database.system != System::Redis {
         out += &format!(
-            "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {PASSWORD}}}}}   # or cannot commit\n"
+            "      heartbeat: {{user: pointsman_heartbeat, password: {{file: {PASSWORD}}}}}   # or \
+             cannot commit\n"
         );
     }
     if database.spans_regions() {
         return out;
     }
-    out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits for approval\n"
+    out + "      unreachable_writer: ask   # if the old writer cannot be fenced, a promotion waits \
+         for approval\n"
 }
 
 fn service(plan: &Blueprint) -> String {
@@ -226,7 +310,8 @@ fn service(plan: &Blueprint) -> String {
     let [first, second] = plan.regions_in_yaml();
     let name = scalar(&plan.service);
     let mut out = format!(
-        "services:\n  {service}:\n    names: [{name}]\n    policy: {{failover: [{first}, {second}]}}\n"
+        "services:\n  {service}:\n    names: [{name}]\n    \
+         policy: {{failover: [{first}, {second}]}}\n"
     );
     if plan.database().is_some() {
         out += "    switched_by: workflow       # clients move only after the writer has moved\n";
@@ -246,7 +331,9 @@ fn service(plan: &Blueprint) -> String {
 fn workflows(plan: &Blueprint) -> String {
     if plan.database().is_none() {
         return format!(
-            "workflows:\n  - file: {WORKFLOW}         # for drills and planned moves; answers follow health without it\n"
+            "workflows:\n  \
+             - file: {WORKFLOW}         # for drills and planned moves; answers follow health \
+             without it\n"
         );
     }
     let [first, second] = plan.regions_in_yaml();
@@ -268,17 +355,24 @@ fn way_back(plan: &Blueprint) -> String {
     let [first, second] = plan.regions_in_yaml();
     let mut out = String::new();
     if let Some(time) = plan.failback() {
-        out += "    # The failback, in UTC. To postpone it by up to 72h, drain its target region.\n";
+        out +=
+            "    # The failback, in UTC. To postpone it by up to 72h, drain its target region.\n";
         out += &format!(
-            "    schedule: {{from: {second}, to: {first}, if_writer_of: {CLUSTER}, at: \"{time}\"}}\n"
+            "    schedule: {{from: {second}, to: {first}, if_writer_of: {CLUSTER}, at: \
+             \"{time}\"}}\n"
         );
     }
     if plan.rejoins() {
         out += &format!("  - file: {REJOIN}\n    when:\n");
         // A guard keeps a replaced writer stopped.
-        let stopped = if plan.has_guards() { ", even_if_stopped: true" } else { "" };
+        let stopped = if plan.has_guards() {
+            ", even_if_stopped: true"
+        } else {
+            ""
+        };
         for region in [first, second] {
-            out += &format!("      - {{region: {region}, returns: {CLUSTER}, for: 10s{stopped}}}\n");
+            out +=
+                &format!("      - {{region: {region}, returns: {CLUSTER}, for: 10s{stopped}}}\n");
         }
     }
     out
@@ -288,10 +382,12 @@ fn agents(plan: &Blueprint) -> String {
     if !plan.has_agents() {
         return String::new();
     }
-    let mut out = "agents:                         # they run the rejoin on the database hosts\n".to_owned();
+    let mut out =
+        "agents:                         # they run the rejoin on the database hosts\n".to_owned();
     for Agent { name, address, .. } in plan.agents() {
         out += &format!(
-            "  {name}: {{url: \"https://{address}\", ca: {AGENT_CERTIFICATE}, token: {{file: {AGENT_TOKEN}}}}}\n"
+            "  {name}: {{url: \"https://{address}\", ca: {AGENT_CERTIFICATE}, token: {{file: \
+             {AGENT_TOKEN}}}}}\n"
         );
     }
     out
@@ -301,7 +397,10 @@ fn channels(plan: &Blueprint) -> String {
     let Some([kind, key]) = plan.answers.channel.as_ref().map(|it| it.keys) else {
         return NO_CHANNEL.to_owned();
     };
-    let directory =
-        if plan.is_in_pods() { format!("/etc/pointsman-secrets/{KUBECONFIGS}/") } else { String::new() };
+    let directory = if plan.is_in_pods() {
+        format!("/etc/pointsman-secrets/{KUBECONFIGS}/")
+    } else {
+        String::new()
+    };
     format!("channels: {{on-call: {{{kind}: {{{key}: {{file: {directory}{CHANNEL_SECRET}}}}}}}}}\n")
 }

@@ -67,17 +67,20 @@ impl Manager {
     fn advice(self) -> String {
         let watch = |name, key| {
             format!(
-                "{name}, which needs no promotion. Run `init website`, and add a `{key}` cluster to each region's `quorum` layer"
+                "{name}, which needs no promotion. Run `init website`, and add a `{key}` cluster \
+                 to each region's `quorum` layer"
             )
         };
         match self {
             Self::Patroni => "Patroni. Name only servers of one database".to_owned(),
             Self::CloudNativePg => {
                 "CloudNativePG. Run init with --offline, --system and --no-rejoin, and add \
-                `cloudnative_pg` to the cluster before you start the daemon"
+                 `cloudnative_pg` to the cluster before you start the daemon"
                     .to_owned()
             }
-            Self::Sentinel => "Sentinel. Add --sentinel REGION=HOST:PORT for each Sentinel".to_owned(),
+            Self::Sentinel => {
+                "Sentinel. Add --sentinel REGION=HOST:PORT for each Sentinel".to_owned()
+            }
             Self::Galera => watch("Galera", "galera"),
             Self::GroupReplication => watch("Group Replication", "mysql_gr"),
             Self::RedisCluster => watch("Redis Cluster", "redis_cluster"),
@@ -115,13 +118,16 @@ pub enum Unsupported {
     #[error("--database: {0} is not a copy of the writer {1}; name a standby of that writer")]
     Unrelated(HostPort, HostPort),
     #[error(
-        "--sentinel: {0} does not monitor the writer {1}; name the Sentinels that do, in the writer's region"
+        "--sentinel: {0} does not monitor the writer {1}; name the Sentinels that do, in the \
+         writer's region"
     )]
     Unmonitored(HostPort, HostPort),
     #[error("--sentinel: none is in the writer's region {0}; add those that monitor the writer")]
     NoSentinelIn(Label),
     #[error(
-        "--sentinel: {0} monitors the writer from another region, and could undo a failover. Give each region a group that has a quorum alone. Then run SENTINEL REMOVE outside the writer's region, and SENTINEL RESET inside it"
+        "--sentinel: {0} monitors the writer from another region, and could undo a failover. Give \
+         each region a group that has a quorum alone. Then run SENTINEL REMOVE outside the \
+         writer's region, and SENTINEL RESET inside it"
     )]
     SpanningSentinels(HostPort),
 }
@@ -139,7 +145,8 @@ pub struct DatabaseServers {
 }
 
 impl DatabaseServers {
-    /// The database that the servers report. `expected` is the manager whose settings the caller adds.
+    /// The database that the servers report. `expected` is the manager whose settings the caller
+    /// adds.
     ///
     /// # Errors
     /// They are not one writer with its standbys.
@@ -149,7 +156,9 @@ impl DatabaseServers {
         ca: Option<PathBuf>,
     ) -> Result<Self, Unsupported> {
         let mut unexpected = found.iter().filter(|(_, it)| it.manager != expected);
-        if let Some((server, manager)) = unexpected.find_map(|(server, it)| Some((server, it.manager?))) {
+        if let Some((server, manager)) =
+            unexpected.find_map(|(server, it)| Some((server, it.manager?)))
+        {
             return Err(Unsupported::Managed(server.address.clone(), manager));
         }
         let writers: Vec<_> = found.iter().filter(|(_, it)| it.is_writer).collect();
@@ -158,14 +167,21 @@ impl DatabaseServers {
             [only] => only,
             _ => {
                 return Err(Unsupported::SeveralWriters(
-                    writers.iter().map(|(it, _)| it.address.to_string()).collect(),
+                    writers
+                        .iter()
+                        .map(|(it, _)| it.address.to_string())
+                        .collect(),
                 ));
             }
         };
-        if let Some((other, _)) =
-            found.iter().find(|(_, it)| it.system != facts.system || it.lineage != facts.lineage)
+        if let Some((other, _)) = found
+            .iter()
+            .find(|(_, it)| it.system != facts.system || it.lineage != facts.lineage)
         {
-            return Err(Unsupported::Unrelated(other.address.clone(), writer.address.clone()));
+            return Err(Unsupported::Unrelated(
+                other.address.clone(),
+                writer.address.clone(),
+            ));
         }
         Ok(Self {
             system: facts.system,
@@ -196,14 +212,26 @@ impl DatabaseServers {
         let mut settings = None;
         for (sentinel, monitor) in found {
             match (sentinel.region == self.writer.region, monitor) {
-                (true, None) => return Err(Unsupported::Unmonitored(sentinel.address, self.writer.address)),
+                (true, None) => {
+                    return Err(Unsupported::Unmonitored(
+                        sentinel.address,
+                        self.writer.address,
+                    ));
+                }
                 (false, Some(_)) => return Err(Unsupported::SpanningSentinels(sentinel.address)),
                 (_, monitor) => settings = settings.or(monitor),
             }
             sentinels.push(sentinel);
         }
-        let settings = settings.ok_or_else(|| Unsupported::NoSentinelIn(self.writer.region.clone()))?;
-        Ok(Self { sentinels: Some(SentinelGroups { sentinels, settings }), ..self })
+        let settings =
+            settings.ok_or_else(|| Unsupported::NoSentinelIn(self.writer.region.clone()))?;
+        Ok(Self {
+            sentinels: Some(SentinelGroups {
+                sentinels,
+                settings,
+            }),
+            ..self
+        })
     }
 
     /// Whether Patroni chooses the writer among both regions.
@@ -223,7 +251,15 @@ impl DatabaseServers {
     ) -> Result<Self, AnswerConflict> {
         let writer = servers.iter().find(|it| it.region == *region).cloned();
         let writer = writer.ok_or_else(|| AnswerConflict::NoServerIn(region.clone()))?;
-        Ok(Self { system, servers, writer, has_tls: false, ca, patroni: None, sentinels: None })
+        Ok(Self {
+            system,
+            servers,
+            writer,
+            has_tls: false,
+            ca,
+            patroni: None,
+            sentinels: None,
+        })
     }
 
     /// The members, if Patroni runs them.

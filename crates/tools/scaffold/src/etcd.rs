@@ -13,19 +13,32 @@ ETCD_PEER_KEY_FILE=/etc/etcd/member.key
 ETCD_PEER_TRUSTED_CA_FILE=/etc/etcd/ca.pem
 ETCD_PEER_CLIENT_CERT_AUTH=true
 ";
-const CLIENT_CERTIFICATES: &str = "ETCD_TRUSTED_CA_FILE=/etc/etcd/ca.pem\nETCD_CLIENT_CERT_AUTH=true\n";
-const OPEN: &str =
-    "# Anyone who reaches these ports can redirect clients: admit only sites, members and database hosts.\n";
+const CLIENT_CERTIFICATES: &str =
+    "ETCD_TRUSTED_CA_FILE=/etc/etcd/ca.pem\nETCD_CLIENT_CERT_AUTH=true\n";
+const OPEN: &str = "# Anyone who reaches these ports can redirect clients: admit only sites, \
+                    members and database hosts.\n";
 
-/// The common settings, then a paragraph for each member. `None` if the URLs cannot be a member at each site.
+/// The common settings, then a paragraph for each member. `None` if the URLs cannot be a member at
+/// each site.
 pub(crate) fn settings(etcd: &Etcd, sites: usize) -> Option<String> {
     let urls = Vec::from_iter(etcd.endpoints.iter().map(|it| &it.0));
     let scheme = urls.get(sites - 1)?.scheme();
-    let members = urls.iter().map(|url| if url.scheme() == scheme { Member::of(url) } else { None });
+    let members = urls.iter().map(|url| {
+        if url.scheme() == scheme {
+            Member::of(url)
+        } else {
+            None
+        }
+    });
     let mut cluster = Vec::new();
     let mut paragraphs = String::new();
     for (number, member) in (1..).zip(members) {
-        let Member { host, listen, client, peer } = member?;
+        let Member {
+            host,
+            listen,
+            client,
+            peer,
+        } = member?;
         cluster.push(format!("m{number}={scheme}://{host}:{peer}"));
         paragraphs += &format!(
             "\n# Only on {host}:\nETCD_NAME=m{number}\n\
@@ -61,7 +74,16 @@ impl<'a> Member<'a> {
     fn of(url: &'a Url) -> Option<Self> {
         let host = url.host_str()?;
         let client = url.port_or_known_default()?;
-        let listen = if matches!(url.host()?, Host::Domain(_)) { "0.0.0.0" } else { host };
-        Some(Self { host, listen, client, peer: client.checked_add(1)? })
+        let listen = if matches!(url.host()?, Host::Domain(_)) {
+            "0.0.0.0"
+        } else {
+            host
+        };
+        Some(Self {
+            host,
+            listen,
+            client,
+            peer: client.checked_add(1)?,
+        })
     }
 }

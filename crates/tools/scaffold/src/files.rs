@@ -5,8 +5,9 @@ use pointsman_base::hex;
 use crate::blueprint::Blueprint;
 use crate::database::{DatabaseServers, System};
 use crate::file_names::{
-    AGENT_CERTIFICATE, AGENT_KEY, AGENT_TOKEN, API_CERTIFICATE, API_KEY, CHANNEL_SECRET, CONFIGURATION,
-    DELEGATION, PASSWORD, PATRONI_PASSWORD, REJOIN, REJOIN_PASSWORD, SCENARIOS, SENTINEL_PASSWORD, WORKFLOW,
+    AGENT_CERTIFICATE, AGENT_KEY, AGENT_TOKEN, API_CERTIFICATE, API_KEY, CHANNEL_SECRET,
+    CONFIGURATION, DELEGATION, PASSWORD, PATRONI_PASSWORD, REJOIN, REJOIN_PASSWORD, SCENARIOS,
+    SENTINEL_PASSWORD, WORKFLOW,
 };
 use crate::{configuration, grants, workflow, zone};
 
@@ -36,23 +37,41 @@ const BOTH: &[Reader] = &[Reader::Daemon, Reader::DatabaseHost];
 
 impl File {
     fn public(name: &str, purpose: &'static str, text: String) -> Self {
-        Self { name: name.to_owned(), purpose, text, is_secret: false, readers: &[] }
+        Self {
+            name: name.to_owned(),
+            purpose,
+            text,
+            is_secret: false,
+            readers: &[],
+        }
     }
 
     fn secret(name: &str, purpose: &'static str, text: &str, readers: &'static [Reader]) -> Self {
         let text = format!("{}\n", text.trim_end_matches('\n'));
-        Self { is_secret: true, readers, ..Self::public(name, purpose, text) }
+        Self {
+            is_secret: true,
+            readers,
+            ..Self::public(name, purpose, text)
+        }
     }
 }
 
 /// The names of a service's secret files, for a shell.
 pub(crate) fn secrets_of(files: &[File], reader: Reader) -> String {
-    Vec::from_iter(files.iter().filter(|it| it.readers.contains(&reader)).map(|it| it.name.as_str()))
-        .join(" ")
+    Vec::from_iter(
+        files
+            .iter()
+            .filter(|it| it.readers.contains(&reader))
+            .map(|it| it.name.as_str()),
+    )
+    .join(" ")
 }
 
 /// Makes new secrets.
-#[allow(clippy::missing_errors_doc, reason = "the errors depend on the implementation")]
+#[allow(
+    clippy::missing_errors_doc,
+    reason = "the errors depend on the implementation"
+)]
 pub trait SecretSource {
     /// Random bytes.
     fn random(&self) -> Result<[u8; 32], String>;
@@ -73,11 +92,31 @@ impl Blueprint {
     /// Those of `source`.
     pub fn files(&self, source: &impl SecretSource) -> Result<Vec<File>, String> {
         let mut files = vec![
-            File::public(CONFIGURATION, "the configuration", configuration::write(self)),
-            File::public(&self.zone_file(), "the zone's static records", zone::own(self)),
-            File::public(WORKFLOW, "the workflow that fails over and back", workflow::failover(self)),
-            File::public(SCENARIOS, "losses for `pointsman test`", workflow::scenarios(self)),
-            File::public(DELEGATION, "the records for the parent zone", zone::delegation(self)),
+            File::public(
+                CONFIGURATION,
+                "the configuration",
+                configuration::write(self),
+            ),
+            File::public(
+                &self.zone_file(),
+                "the zone's static records",
+                zone::own(self),
+            ),
+            File::public(
+                WORKFLOW,
+                "the workflow that fails over and back",
+                workflow::failover(self),
+            ),
+            File::public(
+                SCENARIOS,
+                "losses for `pointsman test`",
+                workflow::scenarios(self),
+            ),
+            File::public(
+                DELEGATION,
+                "the records for the parent zone",
+                zone::delegation(self),
+            ),
         ];
         if self.rejoins() {
             files.push(File::public(
@@ -98,10 +137,19 @@ impl Blueprint {
             files.extend(self.logins(database, source)?);
         }
         if self.has_agents() {
-            let hosts = self.agents().iter().map(|it| it.address.host.clone()).collect();
+            let hosts = self
+                .agents()
+                .iter()
+                .map(|it| it.address.host.clone())
+                .collect();
             let [certificate, key] = source.certificate(hosts)?;
             files.extend([
-                File::secret(AGENT_TOKEN, "the sites' login at the agents", &hex(&source.random()?), BOTH),
+                File::secret(
+                    AGENT_TOKEN,
+                    "the sites' login at the agents",
+                    &hex(&source.random()?),
+                    BOTH,
+                ),
                 File::public(AGENT_CERTIFICATE, "the agents' certificate", certificate),
                 File::secret(AGENT_KEY, "its key", &key, &[Reader::DatabaseHost]),
             ]);
@@ -109,25 +157,52 @@ impl Blueprint {
         if self.has_guards() {
             let [certificate, key] = source.certificate(self.answers.site_hosts().collect())?;
             files.extend([
-                File::public(API_CERTIFICATE, "the sites' certificate, which the guards trust", certificate),
+                File::public(
+                    API_CERTIFICATE,
+                    "the sites' certificate, which the guards trust",
+                    certificate,
+                ),
                 File::secret(API_KEY, "its key", &key, &[Reader::Daemon]),
             ]);
         }
         Ok(files)
     }
 
-    fn logins(&self, database: &DatabaseServers, source: &impl SecretSource) -> Result<Vec<File>, String> {
+    fn logins(
+        &self,
+        database: &DatabaseServers,
+        source: &impl SecretSource,
+    ) -> Result<Vec<File>, String> {
         const CREATES: &str = "creates users; delete it after use";
         let own = password(source)?;
-        let mut files = vec![File::secret(PASSWORD, "a new password for the database user", &own, BOTH)];
+        let mut files = vec![File::secret(
+            PASSWORD,
+            "a new password for the database user",
+            &own,
+            BOTH,
+        )];
         let mut statements = grants::statements(database.system, Some(&own));
         if self.has_agents() {
             let rejoin = password(source)?;
-            let readers = if database.system == System::Postgres { &[] } else { BOTH };
-            files.push(File::secret(REJOIN_PASSWORD, "a new password for replication", &rejoin, readers));
+            let readers = if database.system == System::Postgres {
+                &[]
+            } else {
+                BOTH
+            };
+            files.push(File::secret(
+                REJOIN_PASSWORD,
+                "a new password for replication",
+                &rejoin,
+                readers,
+            ));
             statements += &grants::rejoin(database.system, Some(&rejoin));
         }
-        files.push(File::secret(grants::file_name(database.system), CREATES, &statements, &[]));
+        files.push(File::secret(
+            grants::file_name(database.system),
+            CREATES,
+            &statements,
+            &[],
+        ));
         if let Some((_, secret)) = database.patroni.as_ref().and_then(|it| it.login.as_ref()) {
             files.push(File::secret(
                 PATRONI_PASSWORD,
@@ -144,8 +219,13 @@ impl Blueprint {
                 &theirs,
                 &[Reader::Daemon],
             ));
-            let scripts = sentinels.scripts(&database.servers, &database.writer.region, &own, &theirs);
-            files.extend(scripts.iter().map(|it| File::secret(&it.file, CREATES, &it.commands, &[])));
+            let scripts =
+                sentinels.scripts(&database.servers, &database.writer.region, &own, &theirs);
+            files.extend(
+                scripts
+                    .iter()
+                    .map(|it| File::secret(&it.file, CREATES, &it.commands, &[])),
+            );
         }
         Ok(files)
     }

@@ -56,15 +56,20 @@ GRANT READ_ONLY ADMIN, CONNECTION ADMIN, REPLICATION SLAVE ADMIN, REPLICA MONITO
 GRANT BINLOG ADMIN, BINLOG MONITOR ON *.* TO pointsman_heartbeat@'%';
 ";
 
-const REDIS: &str = "+info +function|list +function|load +replicaof +bgsave +config|get +config|set +config|rewrite \
-    +client|id +client|setname +client|list +client|kill +pubsub|numsub +acl|dryrun";
+const REDIS: &str = "+info +function|list +function|load +replicaof +bgsave +config|get \
+     +config|set +config|rewrite +client|id +client|setname +client|list +client|kill \
+     +pubsub|numsub +acl|dryrun";
 
 pub(crate) fn file_name(system: System) -> &'static str {
-    if system == System::Redis { "create-user.redis" } else { "create-user.sql" }
+    if system == System::Redis {
+        "create-user.redis"
+    } else {
+        "create-user.sql"
+    }
 }
 
-/// `password` must need no escapes. Without it the statements are for display, and are invalid so that pasting them
-/// creates no user with a known password.
+/// `password` must need no escapes. Without it the statements are for display, and are invalid so
+/// that pasting them creates no user with a known password.
 pub(crate) fn statements(system: System, password: Option<&str>) -> String {
     let password = match password {
         None => format!("[from {PASSWORD}]"),
@@ -72,14 +77,16 @@ pub(crate) fn statements(system: System, password: Option<&str>) -> String {
         Some(text) => format!("'{text}'"),
     };
     let mysql = format!(
-        "CREATE USER pointsman@'%' IDENTIFIED BY {password};\nGRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';\n\
+        "CREATE USER pointsman@'%' IDENTIFIED BY {password};\n\
+         GRANT CREATE, SELECT, INSERT, UPDATE ON pointsman.* TO pointsman@'%';\n\
          CREATE USER pointsman_heartbeat@'%' IDENTIFIED BY {password};\n{MYSQL_HEARTBEAT}"
     );
     match system {
         System::Postgres => {
             format!(
                 "CREATE ROLE pointsman LOGIN CREATEROLE PASSWORD {password};\n\
-                 CREATE ROLE pointsman_heartbeat LOGIN PASSWORD {password};\n{POSTGRES}{POSTGRES_HEARTBEAT}"
+                 CREATE ROLE pointsman_heartbeat LOGIN PASSWORD {password};\n\
+                 {POSTGRES}{POSTGRES_HEARTBEAT}"
             )
         }
         System::Mysql => mysql + MYSQL,
@@ -90,10 +97,14 @@ pub(crate) fn statements(system: System, password: Option<&str>) -> String {
 
 /// The statements for [`REJOIN_USER`], which can read all data and therefore has its own password.
 pub(crate) fn rejoin(system: System, password: Option<&str>) -> String {
-    let password = password.map_or_else(|| format!("[from {REJOIN_PASSWORD}]"), |text| format!("'{text}'"));
+    let password = password.map_or_else(
+        || format!("[from {REJOIN_PASSWORD}]"),
+        |text| format!("'{text}'"),
+    );
     let mysql = |privileges| {
         format!(
-            "CREATE USER {REJOIN_USER}@'%' IDENTIFIED BY {password};\nGRANT {privileges} ON *.* TO {REJOIN_USER}@'%';\n"
+            "CREATE USER {REJOIN_USER}@'%' IDENTIFIED BY {password};\n\
+             GRANT {privileges} ON *.* TO {REJOIN_USER}@'%';\n"
         )
     };
     match system {
@@ -115,12 +126,17 @@ pub(crate) fn command(database: &DatabaseServers) -> String {
     let HostPort { host, port } = database.writer();
     match database.system {
         System::Postgres => {
-            format!("psql -h {host} -p {port} -U postgres -d postgres -v ON_ERROR_STOP=1 -1 -f {file}")
+            format!(
+                "psql -h {host} -p {port} -U postgres -d postgres -v ON_ERROR_STOP=1 -1 -f {file}"
+            )
         }
         System::Mysql => format!("mysql -h {host} -P {port} -u root -p < {file}"),
         System::Mariadb => format!("mariadb -h {host} -P {port} -u root -p < {file}"),
         // Redis does not replicate its users.
-        System::Redis => redis_command(database, database.servers.iter().map(|it| (&it.address, file))),
+        System::Redis => redis_command(
+            database,
+            database.servers.iter().map(|it| (&it.address, file)),
+        ),
     }
 }
 
@@ -129,9 +145,13 @@ pub(crate) fn redis_command<'a>(
     database: &DatabaseServers,
     scripts: impl Iterator<Item = (&'a HostPort, &'a str)>,
 ) -> String {
-    let tls = database.ca.as_ref().map(|ca| format!(" --tls --cacert {}", quoted(&ca.to_string_lossy())));
+    let tls = database
+        .ca
+        .as_ref()
+        .map(|ca| format!(" --tls --cacert {}", quoted(&ca.to_string_lossy())));
     let tls = tls.unwrap_or_default();
-    let each =
-        scripts.map(|(HostPort { host, port }, file)| format!("redis-cli -h {host} -p {port}{tls} < {file}"));
+    let each = scripts.map(|(HostPort { host, port }, file)| {
+        format!("redis-cli -h {host} -p {port}{tls} < {file}")
+    });
     Vec::from_iter(each).join(" &&\n  ")
 }

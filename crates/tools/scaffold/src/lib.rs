@@ -1,7 +1,8 @@
-//! Turns the answers to `pointsman init` into the files of a first installation, and the steps that follow.
+//! Turns the answers to `pointsman init` into the files of a first installation, and the steps that
+//! follow.
 //!
-//! The crate does no I/O. A [`Blueprint`] exists only for answers that fit together. Text from users is either parsed
-//! into a type with a harmless alphabet, or quoted where it is written.
+//! The crate does no I/O. A [`Blueprint`] exists only for answers that fit together. Text from
+//! users is either parsed into a type with a harmless alphabet, or quoted where it is written.
 
 mod answers;
 mod blueprint;

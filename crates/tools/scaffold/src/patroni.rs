@@ -1,4 +1,5 @@
-//! Concludes from Patroni's lists of members how its clusters are laid out, and writes the `patroni` key.
+//! Concludes from Patroni's lists of members how its clusters are laid out, and writes the
+//! `patroni` key.
 
 use std::path::PathBuf;
 
@@ -27,9 +28,16 @@ impl PatroniAccess {
         let mut keys = vec![format!("port: {}", self.port)];
         keys.extend(self.spans_regions.then(|| "spans_regions: true".to_owned()));
         if let Some((user, _)) = &self.login {
-            keys.push(format!("user: {}, password: {{file: {PATRONI_PASSWORD}}}", scalar(user)));
+            keys.push(format!(
+                "user: {}, password: {{file: {PATRONI_PASSWORD}}}",
+                scalar(user)
+            ));
         }
-        keys.extend(self.ca.iter().map(|ca| format!("tls: {{ca: {}}}", scalar(ca.display()))));
+        keys.extend(
+            self.ca
+                .iter()
+                .map(|ca| format!("tls: {{ca: {}}}", scalar(ca.display()))),
+        );
         format!("      patroni: {{{}}}\n", keys.join(", "))
     }
 }
@@ -57,17 +65,31 @@ impl PatroniLayout {
     ///
     /// # Errors
     /// The region of a member is unknown, or its address is invalid.
-    pub fn new(given: &[DatabaseServer], lists: [(&Label, Vec<ListedMember>); 2]) -> Result<Self, String> {
+    pub fn new(
+        given: &[DatabaseServer],
+        lists: [(&Label, Vec<ListedMember>); 2],
+    ) -> Result<Self, String> {
         let [(_, first), (_, second)] = &lists;
-        if first.iter().any(|member| second.iter().any(|it| it.address == member.address)) {
-            let is_given = |member: &ListedMember| given.iter().any(|it| it.address == member.address);
+        if first
+            .iter()
+            .any(|member| second.iter().any(|it| it.address == member.address))
+        {
+            let is_given =
+                |member: &ListedMember| given.iter().any(|it| it.address == member.address);
             if first.len() == given.len() && first.iter().all(is_given) {
-                return Ok(Self { servers: given.to_vec(), spans_regions: true });
+                return Ok(Self {
+                    servers: given.to_vec(),
+                    spans_regions: true,
+                });
             }
-            let options =
-                String::from_iter(first.iter().map(|it| format!(" --database REGION={}", it.address)));
+            let options = String::from_iter(
+                first
+                    .iter()
+                    .map(|it| format!(" --database REGION={}", it.address)),
+            );
             return Err(format!(
-                "--database: one Patroni cluster spans both regions, so give each of its members with its region:{options}"
+                "--database: one Patroni cluster spans both regions, so give each of its members \
+                 with its region:{options}"
             ));
         }
         let mut servers = Vec::new();
@@ -75,10 +97,16 @@ impl PatroniLayout {
             members.sort_by_key(|it| it.never_leads);
             for ListedMember { address, .. } in members {
                 let server = format!("{region}={address}").parse();
-                servers.push(server.map_err(|why| format!("Patroni's `postgresql.connect_address`: {why}"))?);
+                servers.push(
+                    server
+                        .map_err(|why| format!("Patroni's `postgresql.connect_address`: {why}"))?,
+                );
             }
         }
-        Ok(Self { servers, spans_regions: false })
+        Ok(Self {
+            servers,
+            spans_regions: false,
+        })
     }
 }
 
@@ -89,23 +117,46 @@ mod tests {
     /// The member `n` has `nofailover`.
     fn layout(given: &str, [eu, us]: [&str; 2]) -> Result<(String, bool), String> {
         let member = |host: &str| ListedMember {
-            address: HostPort { host: host.to_owned(), port: 1 },
+            address: HostPort {
+                host: host.to_owned(),
+                port: 1,
+            },
             never_leads: host == "n",
         };
         let members = |hosts: &str| hosts.split(' ').map(member).collect();
-        let given = Vec::from_iter(given.split(' ').map(|it| format!("{it}:1").parse().unwrap()));
-        let found =
-            PatroniLayout::new(&given, [(&"eu".parse()?, members(eu)), (&"us".parse()?, members(us))])?;
-        let servers =
-            Vec::from_iter(found.servers.iter().map(|it| format!("{}={}", it.region, it.address.host)));
+        let given = Vec::from_iter(
+            given
+                .split(' ')
+                .map(|it| format!("{it}:1").parse().unwrap()),
+        );
+        let found = PatroniLayout::new(
+            &given,
+            [(&"eu".parse()?, members(eu)), (&"us".parse()?, members(us))],
+        )?;
+        let servers = Vec::from_iter(
+            found
+                .servers
+                .iter()
+                .map(|it| format!("{}={}", it.region, it.address.host)),
+        );
         Ok((servers.join(" "), found.spans_regions))
     }
 
     #[test]
     fn regional_clusters_are_completed_and_a_spanning_one_must_be_complete() {
-        assert_eq!(layout("eu=alias us=c", ["n a", "c"]), Ok(("eu=a eu=n us=c".to_owned(), false)));
-        assert_eq!(layout("eu=a us=c", ["a c", "c a"]), Ok(("eu=a us=c".to_owned(), true)));
-        assert!(layout("eu=a us=c", ["a b c", "a b c"]).unwrap_err().contains("REGION=b:1"));
+        assert_eq!(
+            layout("eu=alias us=c", ["n a", "c"]),
+            Ok(("eu=a eu=n us=c".to_owned(), false))
+        );
+        assert_eq!(
+            layout("eu=a us=c", ["a c", "c a"]),
+            Ok(("eu=a us=c".to_owned(), true))
+        );
+        assert!(
+            layout("eu=a us=c", ["a b c", "a b c"])
+                .unwrap_err()
+                .contains("REGION=b:1")
+        );
         assert!(layout("eu=a us=c", ["a $(b)", "c"]).is_err());
     }
 }

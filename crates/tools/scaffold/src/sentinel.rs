@@ -8,10 +8,10 @@ use crate::file_names::{PASSWORD, SENTINEL_PASSWORD};
 use crate::values::{DatabaseServer, Label};
 use crate::yaml::{list, scalar};
 
-const AT_SERVERS: &str = "allchannels +multi +exec +slaveof +replicaof +ping +info +role +subscribe +publish \
-    +config|rewrite +client|setname +client|kill +script|kill";
-const AT_SENTINELS: &str = "+sentinel|masters +sentinel|monitor +sentinel|set +sentinel|remove +sentinel|flushconfig \
-    +sentinel|config +acl|dryrun";
+const AT_SERVERS: &str = "allchannels +multi +exec +slaveof +replicaof +ping +info +role \
+     +subscribe +publish +config|rewrite +client|setname +client|kill +script|kill";
+const AT_SENTINELS: &str = "+sentinel|masters +sentinel|monitor +sentinel|set +sentinel|remove \
+                            +sentinel|flushconfig +sentinel|config +acl|dryrun";
 
 /// The settings with which a Sentinel monitors the writer. Moves keep them.
 #[derive(Clone, Debug)]
@@ -38,16 +38,26 @@ pub(crate) struct Script<'a> {
 }
 
 fn within<'a>(servers: &'a [DatabaseServer], region: &Label) -> Vec<&'a HostPort> {
-    servers.iter().filter(|it| it.region == *region).map(|it| &it.address).collect()
+    servers
+        .iter()
+        .filter(|it| it.region == *region)
+        .map(|it| &it.address)
+        .collect()
 }
 
 impl SentinelGroups {
     fn regions(&self) -> impl Iterator<Item = &Label> {
-        std::collections::BTreeSet::from_iter(self.sentinels.iter().map(|it| &it.region)).into_iter()
+        std::collections::BTreeSet::from_iter(self.sentinels.iter().map(|it| &it.region))
+            .into_iter()
     }
 
     pub fn yaml(&self, writer: &Label) -> String {
-        let MonitorSettings { name, quorum, down_after_milliseconds, failover_timeout } = &self.settings;
+        let MonitorSettings {
+            name,
+            quorum,
+            down_after_milliseconds,
+            failover_timeout,
+        } = &self.settings;
         let mut out = format!(
             "      sentinels:                # only the group in the writer's region monitors it
         master: {}
@@ -86,7 +96,10 @@ impl SentinelGroups {
         for region in self.regions() {
             let local = within(servers, region);
             let mut commands = format!("ACL SETUSER pointsman on >{own} {AT_SENTINELS}\n");
-            if servers.iter().any(|it| it.address.host.parse::<IpAddr>().is_err()) {
+            if servers
+                .iter()
+                .any(|it| it.address.host.parse::<IpAddr>().is_err())
+            {
                 commands += "SENTINEL CONFIG SET resolve-hostnames yes\n";
             }
             if region == writer {
@@ -94,7 +107,8 @@ impl SentinelGroups {
                 let name = scalar(&self.settings.name);
                 let syncs = 1 + servers.len() - local.len();
                 commands += &format!(
-                    "SENTINEL SET {name} auth-user sentinel-{region} auth-pass {theirs} parallel-syncs {syncs}\n"
+                    "SENTINEL SET {name} auth-user sentinel-{region} auth-pass {theirs} \
+                     parallel-syncs {syncs}\n"
                 );
             }
             scripts.push(Script {

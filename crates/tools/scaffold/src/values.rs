@@ -18,10 +18,15 @@ impl FromStr for Label {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let is_valid = (1..=63).contains(&text.len())
-            && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+            && text
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
             && text.trim_matches('-') == text;
         is_valid.then(|| Self(text.to_owned())).ok_or_else(|| {
-            format!("{text:?} is not a valid name: use up to 63 lower-case letters, digits and inner hyphens")
+            format!(
+                "{text:?} is not a valid name: use up to 63 lower-case letters, digits and inner \
+                 hyphens"
+            )
         })
     }
 }
@@ -38,7 +43,9 @@ pub struct Domain(String);
 
 impl Domain {
     pub(crate) fn parent(&self) -> Option<Self> {
-        self.0.split_once('.').map(|(_, rest)| Self(rest.to_owned()))
+        self.0
+            .split_once('.')
+            .map(|(_, rest)| Self(rest.to_owned()))
     }
 
     pub(crate) fn child(&self, label: impl fmt::Display) -> Self {
@@ -47,9 +54,13 @@ impl Domain {
 
     /// The number of labels below the registry's suffix, which for many countries is like `co.uk`.
     pub(crate) fn own_labels(&self) -> usize {
-        const SECOND_LEVELS: [&str; 10] = ["ac", "co", "com", "edu", "go", "gov", "ne", "net", "or", "org"];
+        const SECOND_LEVELS: [&str; 10] = [
+            "ac", "co", "com", "edu", "go", "gov", "ne", "net", "or", "org",
+        ];
         match &Vec::from_iter(self.0.split('.'))[..] {
-            [own @ .., second, top] if top.len() == 2 && SECOND_LEVELS.contains(second) => own.len(),
+            [own @ .., second, top] if top.len() == 2 && SECOND_LEVELS.contains(second) => {
+                own.len()
+            }
             labels => labels.len() - 1,
         }
     }
@@ -67,11 +78,16 @@ impl FromStr for Domain {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let name = Name::parse(text).map(|name| name.to_string()).unwrap_or_default();
+        let name = Name::parse(text)
+            .map(|name| name.to_string())
+            .unwrap_or_default();
         let name = name.trim_end_matches('.');
         // A number at the end is a mistyped IP address.
         let is_valid = name.split('.').all(|label| label.parse::<Label>().is_ok())
-            && name.rsplit('.').next().is_some_and(|last| last.parse::<u64>().is_err());
+            && name
+                .rsplit('.')
+                .next()
+                .is_some_and(|last| last.parse::<u64>().is_err());
         is_valid
             .then(|| Self(name.to_owned()))
             .ok_or_else(|| format!("{text:?} is not a host name: write it like www.example.com"))
@@ -104,8 +120,16 @@ pub(crate) enum Host {
 
 impl Host {
     fn parse(text: &str) -> Result<Self, String> {
-        let host = text.parse().map(Self::Address).or_else(|_| text.parse().map(Self::Name));
-        host.map_err(|_| format!("{text:?} is neither an IP address nor a host name: write it like 192.0.2.10 or eu.example.com"))
+        let host = text
+            .parse()
+            .map(Self::Address)
+            .or_else(|_| text.parse().map(Self::Name));
+        host.map_err(|_| {
+            format!(
+                "{text:?} is neither an IP address nor a host name: write it like 192.0.2.10 or \
+                 eu.example.com"
+            )
+        })
     }
 }
 
@@ -136,8 +160,13 @@ impl FromStr for RegionAnswer {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (name, host) = text.split_once('=').ok_or("write it like eu-west=192.0.2.10")?;
-        Ok(Self { name: name.parse()?, host: Host::parse(host)? })
+        let (name, host) = text
+            .split_once('=')
+            .ok_or("write it like eu-west=192.0.2.10")?;
+        Ok(Self {
+            name: name.parse()?,
+            host: Host::parse(host)?,
+        })
     }
 }
 
@@ -160,15 +189,24 @@ impl FromStr for NameServer {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (site, rest) =
-            text.split_once('=').ok_or("write it like fra1=192.0.2.53 or fra1=192.0.2.53@eu-west")?;
-        let (address, region) =
-            rest.split_once('@').map_or((rest, None), |(address, region)| (address, Some(region)));
-        let parsed = address.parse().ok().filter(|it: &IpAddr| !it.is_unspecified() && !it.is_multicast());
+        let (site, rest) = text
+            .split_once('=')
+            .ok_or("write it like fra1=192.0.2.53 or fra1=192.0.2.53@eu-west")?;
+        let (address, region) = rest
+            .split_once('@')
+            .map_or((rest, None), |(address, region)| (address, Some(region)));
+        let parsed = address
+            .parse()
+            .ok()
+            .filter(|it: &IpAddr| !it.is_unspecified() && !it.is_multicast());
         let address = parsed.ok_or_else(|| {
             format!("resolvers cannot use {address:?}: give the site's IP address, without a port")
         })?;
-        Ok(Self { site: site.parse()?, address, region: region.map(str::parse).transpose()? })
+        Ok(Self {
+            site: site.parse()?,
+            address,
+            region: region.map(str::parse).transpose()?,
+        })
     }
 }
 
@@ -195,12 +233,17 @@ impl FromStr for DatabaseServer {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (region, address) = text.split_once('=').ok_or("write it like eu-west=db1.example.com:5432")?;
+        let (region, address) = text
+            .split_once('=')
+            .ok_or("write it like eu-west=db1.example.com:5432")?;
         let HostPort { host, port } =
             parse_host_port(address).map_err(|_| "write the server like db1.example.com:5432")?;
         Ok(Self {
             region: region.parse()?,
-            address: HostPort { host: Host::parse(&host)?.to_string(), port },
+            address: HostPort {
+                host: Host::parse(&host)?.to_string(),
+                port,
+            },
         })
     }
 }
@@ -217,8 +260,13 @@ impl FromStr for WitnessAnswer {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (site, host) = text.split_once('=').map_or((text, None), |(site, host)| (site, Some(host)));
-        Ok(Self { site: site.parse()?, host: host.map(Host::parse).transpose()? })
+        let (site, host) = text
+            .split_once('=')
+            .map_or((text, None), |(site, host)| (site, Some(host)));
+        Ok(Self {
+            site: site.parse()?,
+            host: host.map(Host::parse).transpose()?,
+        })
     }
 }
 
@@ -241,10 +289,16 @@ impl FromStr for ChannelAnswer {
                 ["pagerduty", "key"]
             }
             Err(_) => {
-                return Err("give the URL of a webhook, without a login, or an integration key of PagerDuty");
+                return Err(
+                    "give the URL of a webhook, without a login, or an integration key of \
+                     PagerDuty",
+                );
             }
         };
-        Ok(Self { keys, secret: Secret::new(text) })
+        Ok(Self {
+            keys,
+            secret: Secret::new(text),
+        })
     }
 }
 
@@ -255,7 +309,8 @@ pub struct FailbackTime(Option<(u8, u8)>);
 impl FailbackTime {
     /// The time of day in UTC; `None`: only on an order.
     pub(crate) fn daily(self) -> Option<String> {
-        self.0.map(|(hour, minute)| format!("{hour:02}:{minute:02}"))
+        self.0
+            .map(|(hour, minute)| format!("{hour:02}:{minute:02}"))
     }
 }
 
@@ -269,7 +324,10 @@ impl FromStr for FailbackTime {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text.split_once(':').map(|(hour, minute)| (hour.parse(), minute.parse())) {
+        match text
+            .split_once(':')
+            .map(|(hour, minute)| (hour.parse(), minute.parse()))
+        {
             Some((Ok(hour @ 0..24), Ok(minute @ 0..60))) => Ok(Self(Some((hour, minute)))),
             None if text == "never" => Ok(Self(None)),
             _ => Err("write a time of day in UTC, like 03:00, or `never`"),

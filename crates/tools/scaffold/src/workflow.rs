@@ -13,13 +13,18 @@ pub(crate) fn failover(plan: &Blueprint) -> String {
         None => ("Moves the clients to the other region", String::new()),
     };
     format!(
-        "# {purpose}. It works in both directions.\nversion: 1\nstages:\n{promote}  dial: {{agent: dial, spec: {{service: {}}}}}\n",
+        "# {purpose}. It works in both directions.\nversion: 1\nstages:\n\
+         {promote}  dial: {{agent: dial, spec: {{service: {}}}}}\n",
         plan.service_in_yaml()
     )
 }
 
 pub(crate) fn rejoin(plan: &Blueprint) -> String {
-    let runs_on = if plan.has_agents() { "    runs_on: \"db-${activate}_*\"\n" } else { "" };
+    let runs_on = if plan.has_agents() {
+        "    runs_on: \"db-${activate}_*\"\n"
+    } else {
+        ""
+    };
     format!(
         "# Makes the servers of a returning region follow the writer. Commits that only they have are saved and reported.
 version: 1
@@ -42,13 +47,15 @@ pub(crate) fn scenarios(plan: &Blueprint) -> String {
             format!("      - {{service: {service}, answers: [{second}], within: 2m}}\n")
         }
         Some(_) => format!(
-            "      # The old writer cannot be fenced, so the clients stay until an operator approves.\n      \
+            "      # The old writer cannot be fenced, so the clients stay until an operator \
+             approves.\n      \
              - {{workflow: failover, is: waiting_for_approval, within: 2m}}\n{stays}"
         ),
         None => format!("      - {{service: {service}, answers: [{second}], within: 20s}}\n"),
     };
     let mut out = format!(
-        "# What must happen after a loss. To simulate it: pointsman test -c {CONFIGURATION} {SCENARIOS}\nversion: 1\nscenarios:\n"
+        "# What must happen after a loss. To simulate it: pointsman test -c {CONFIGURATION} \
+         {SCENARIOS}\nversion: 1\nscenarios:\n"
     );
     for (region, expected) in plan.answers.regions.iter().zip([fails_over, stays]) {
         out += &format!(

@@ -22,7 +22,10 @@ pub struct SimulatedStore {
 impl SimulatedStore {
     /// A store with this state and an empty journal.
     pub fn with_state(state: BTreeMap<String, Value>) -> Self {
-        Self { state, ..Self::default() }
+        Self {
+            state,
+            ..Self::default()
+        }
     }
 
     /// Processes a write as a whole. Returns the index of its first record.
@@ -34,7 +37,13 @@ impl SimulatedStore {
                 self.state.insert(mark.key(), mark.generation.into());
             }
             if !entry.threads.is_empty() {
-                self.entries.push((Token { epoch: self.epoch, index: self.written }, entry));
+                self.entries.push((
+                    Token {
+                        epoch: self.epoch,
+                        index: self.written,
+                    },
+                    entry,
+                ));
             }
         }
         for (key, value) in write.state {
@@ -56,7 +65,8 @@ impl SimulatedStore {
         self.epoch == 0
     }
 
-    /// Starts a process that continues from the store. `seed`: for its random numbers, which differ in each process.
+    /// Starts a process that continues from the store. `seed`: for its random numbers, which differ
+    /// in each process.
     pub fn begin(&mut self, setup: &Arc<Setup>, seed: u64, now: Now) -> Daemon {
         self.epoch += 1;
         let closed: BTreeSet<u64> = self
@@ -68,7 +78,10 @@ impl SimulatedStore {
                 _ => None,
             })
             .collect();
-        let marks = self.state.iter().filter_map(|(key, value)| Mark::read(key, value.as_u64()?));
+        let marks = self
+            .state
+            .iter()
+            .filter_map(|(key, value)| Mark::read(key, value.as_u64()?));
         let replayed = self.entries.iter().filter_map(|(token, entry)| {
             let record = Record::read(entry.kind, &entry.body)?.expect("we wrote it ourselves");
             let threads: Vec<u64> = entry
@@ -84,16 +97,33 @@ impl SimulatedStore {
             // Of a closed thread, only the last record is read back.
             let open = !closed.contains(&token.index);
             let opens = entry.threads.contains(&Thread::Opens);
-            let closes = entry.threads.iter().any(|thread| matches!(thread, Thread::Closes(_)));
-            let needed = closes || (opens && open) || threads.iter().any(|thread| !closed.contains(thread));
-            needed.then_some(Replayed { stamp: Stamp { token: *token, at: entry.at }, record, open })
+            let closes = entry
+                .threads
+                .iter()
+                .any(|thread| matches!(thread, Thread::Closes(_)));
+            let needed =
+                closes || (opens && open) || threads.iter().any(|thread| !closed.contains(thread));
+            needed.then_some(Replayed {
+                stamp: Stamp {
+                    token: *token,
+                    at: entry.at,
+                },
+                record,
+                open,
+            })
         });
         let replayed: Vec<Replayed> = replayed.collect();
         // Tokens continue above those that an operator has adopted from the databases.
         let epoch = self.epoch + Ahead::read(&self.state).by;
         let engine = Engine::restore(epoch, marks, replayed.clone(), now.mono);
         let engine = engine.expect("what we wrote makes sense");
-        let restored = Restored { epoch, head: self.written, state: self.state.clone(), engine, replayed };
+        let restored = Restored {
+            epoch,
+            head: self.written,
+            state: self.state.clone(),
+            engine,
+            replayed,
+        };
         Daemon::new(
             Arc::clone(setup),
             restored,

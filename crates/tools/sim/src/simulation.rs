@@ -1,4 +1,5 @@
-//! Moves the clock from event to event, and drives the daemon of each site as the control loop does.
+//! Moves the clock from event to event, and drives the daemon of each site as the control loop
+//! does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +25,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// The shortest delay, which keeps a step from planning work for its own time.
 pub(crate) const INSTANT: Duration = Duration::from_millis(1);
 
-/// Targets, agents and channels. Each result comes with the time that it takes; `None`: it never comes.
+/// Targets, agents and channels. Each result comes with the time that it takes; `None`: it never
+/// comes.
 pub trait Surroundings {
     /// Probes a check.
     fn sample(&mut self, config: &Config, check: CheckId, at: Mono) -> (Duration, Sample);
@@ -129,7 +131,10 @@ impl Simulation {
     /// Starts the clock at this time, without sites.
     pub fn new(wall: Timestamp) -> Self {
         Self {
-            now: Now { mono: Mono::default(), wall },
+            now: Now {
+                mono: Mono::default(),
+                wall,
+            },
             sites: Vec::new(),
             runs_schedules: false,
             etcd: None,
@@ -145,7 +150,11 @@ impl Simulation {
         let config = &setup.config;
         let mut daemon = kept.begin(setup, site as u64, self.now);
         daemon.serves(true);
-        let etcd = if self.etcd.is_some() { config.store.etcd.as_ref() } else { None };
+        let etcd = if self.etcd.is_some() {
+            config.store.etcd.as_ref()
+        } else {
+            None
+        };
         let session = etcd.map(|etcd| Session::new(&config.site.name, etcd.lease, self.now.mono));
         let turns = BTreeMap::new();
         self.sites.push(SimulatedSite {
@@ -167,7 +176,8 @@ impl Simulation {
         self.sites[site].is_stopped = true;
     }
 
-    /// Kills the process of a site without a shared store, and starts it again with what its store has kept.
+    /// Kills the process of a site without a shared store, and starts it again with what its store
+    /// has kept.
     pub fn restart(&mut self, site: usize, setup: &Arc<Setup>) {
         self.queue.retain(|_, (owner, _)| *owner != site);
         let there = &mut self.sites[site];
@@ -175,10 +185,12 @@ impl Simulation {
         self.start_probing(site);
     }
 
-    /// Applies another configuration. Probes restart; writes to the store and calls to agents continue.
+    /// Applies another configuration. Probes restart; writes to the store and calls to agents
+    /// continue.
     pub fn reload(&mut self, site: usize, setup: Arc<Setup>) {
         let restarts = |due: &Due| matches!(due, Due::Probe(_) | Due::Probed(..) | Due::Tick);
-        self.queue.retain(|_, (owner, due)| *owner != site || !restarts(due));
+        self.queue
+            .retain(|_, (owner, due)| *owner != site || !restarts(due));
         self.sites[site].daemon.reconfigure(setup, String::new());
         self.start_probing(site);
     }
@@ -190,23 +202,36 @@ impl Simulation {
 
     /// Ends a call after this time. The surroundings must have left it unanswered.
     pub fn end_call(&mut self, site: usize, call: Box<Call>, takes: Duration, outcome: Outcome) {
-        self.plan(site, self.now.mono + takes, Due::Outcome(call, Box::new(outcome)));
+        self.plan(
+            site,
+            self.now.mono + takes,
+            Due::Outcome(call, Box::new(outcome)),
+        );
     }
 
     /// Probes all targets of a site in the next step.
     pub fn probe_everything(&mut self, site: usize) {
         let config = self.config(site);
-        let is_probed = |check: &CheckId| !matches!(config.checks[*check].kind, CheckKind::Cluster(_));
+        let is_probed =
+            |check: &CheckId| !matches!(config.checks[*check].kind, CheckKind::Cluster(_));
         let checks = config.checks.ids().filter(is_probed).map(Target::Check);
         for target in checks.chain(config.groups.ids().map(Target::Group)) {
             self.probe(site, target, self.now.mono);
         }
     }
 
-    /// Processes everything that is due at the next time, and returns what happened at which site. If nothing is due
-    /// before `end`, it sets the clock to `end` and returns `None`.
-    pub fn step(&mut self, end: Mono, world: &mut dyn Surroundings) -> Option<Vec<(usize, Happening)>> {
-        let next = self.queue.first_key_value().map(|((at, _), _)| *at).filter(|at| *at < end);
+    /// Processes everything that is due at the next time, and returns what happened at which site.
+    /// If nothing is due before `end`, it sets the clock to `end` and returns `None`.
+    pub fn step(
+        &mut self,
+        end: Mono,
+        world: &mut dyn Surroundings,
+    ) -> Option<Vec<(usize, Happening)>> {
+        let next = self
+            .queue
+            .first_key_value()
+            .map(|((at, _), _)| *at)
+            .filter(|at| *at < end);
         self.now = self.now.after(next.unwrap_or(end).since(self.now.mono));
         let at = next?;
         let mut deciding = BTreeSet::new();
@@ -215,7 +240,11 @@ impl Simulation {
             // As in the daemon, a result that changes nothing waits for the next tick.
             let waits = matches!(
                 due,
-                Due::Probe(Target::Check(_)) | Due::Poll | Due::Ask(..) | Due::Answer(..) | Due::Changed(..)
+                Due::Probe(Target::Check(_))
+                    | Due::Poll
+                    | Due::Ask(..)
+                    | Due::Answer(..)
+                    | Due::Changed(..)
             );
             self.take(site, due, world);
             let has_heard = self.serve_session(site);
@@ -270,26 +299,40 @@ impl Simulation {
                 if takes.is_zero() {
                     self.probed(site, now.mono, probed);
                 } else {
-                    self.plan(site, now.mono + takes, Due::Probed(now.mono, Box::new(probed)));
+                    self.plan(
+                        site,
+                        now.mono + takes,
+                        Due::Probed(now.mono, Box::new(probed)),
+                    );
                 }
             }
             Due::Probed(began, probed) => self.probed(site, began, *probed),
             Due::Outcome(call, outcome) => {
                 there.daemon.outcome(&call, Outcome::clone(&outcome));
-                self.happenings.push((site, Happening::Outcome { stage: call.stage, outcome }));
+                self.happenings.push((
+                    site,
+                    Happening::Outcome {
+                        stage: call.stage,
+                        outcome,
+                    },
+                ));
             }
             Due::NoticeEnded(call, outcome) => there.daemon.notice_ended(&call, &outcome, now),
             Due::Stored(write) => match &there.store_fails {
                 Some(why) => there.daemon.store_failed(why, now),
                 None => {
-                    self.happenings.push((site, Happening::Written(write.entries.clone())));
+                    self.happenings
+                        .push((site, Happening::Written(write.entries.clone())));
                     let first = there.kept.write(write);
                     there.daemon.stored(first, now);
                 }
             },
             Due::Tick => self.tick(site),
             Due::Wake => {}
-            Due::Poll => there.session.iter_mut().for_each(|session| session.poll(now.mono)),
+            Due::Poll => there
+                .session
+                .iter_mut()
+                .for_each(|session| session.poll(now.mono)),
             Due::Ask(id, ask) => {
                 if let Some(answer) = self.etcd.as_mut().map(|etcd| etcd.take(*ask, now.mono)) {
                     self.plan(site, now.mono + MESSAGE_TAKES, Due::Answer(id, answer));
@@ -303,7 +346,10 @@ impl Simulation {
                 self.spread_changes();
             }
             Due::Changed(connection, changes) => {
-                there.session.iter_mut().for_each(|session| session.changed(connection, &changes, now.mono));
+                there
+                    .session
+                    .iter_mut()
+                    .for_each(|session| session.changed(connection, &changes, now.mono));
             }
         }
     }
@@ -314,15 +360,25 @@ impl Simulation {
         let (target, schedule) = match probed {
             Probed::Check(sample) => {
                 daemon.sample(&sample, self.now);
-                (Target::Check(sample.check), config.checks[sample.check].schedule)
+                (
+                    Target::Check(sample.check),
+                    config.checks[sample.check].schedule,
+                )
             }
             Probed::Group(round) => {
                 let group = round.group;
                 daemon.round(round, self.now);
-                (Target::Group(group), config.clusters[config.groups[group].cluster].schedule)
+                (
+                    Target::Group(group),
+                    config.clusters[config.groups[group].cluster].schedule,
+                )
             }
         };
-        self.probe(site, target, (began + schedule.interval).max(self.now.mono + INSTANT));
+        self.probe(
+            site,
+            target,
+            (began + schedule.interval).max(self.now.mono + INSTANT),
+        );
     }
 
     fn tick(&mut self, site: usize) {
@@ -337,7 +393,10 @@ impl Simulation {
         }
         let daemon = &mut self.sites[site].daemon;
         for (_, order) in daemon.planner().due_by_schedule(now.wall - TICK, now.wall) {
-            self.happenings.push((site, Happening::Scheduled(command(&order.what, &order.reason, now.wall))));
+            self.happenings.push((
+                site,
+                Happening::Scheduled(command(&order.what, &order.reason, now.wall)),
+            ));
             if let Err(why) = daemon.order(order, now) {
                 self.happenings.push((site, Happening::Reply(Err(why))));
             }
@@ -348,14 +407,28 @@ impl Simulation {
     fn spread_changes(&mut self) {
         for site in 0..self.sites.len() {
             let there = &mut self.sites[site];
-            let watch =
-                if there.is_stopped { None } else { there.session.as_ref().and_then(Session::watches_from) };
-            let Some((etcd, (connection, seen))) = self.etcd.as_ref().zip(watch) else { continue };
-            let from = if there.sent.0 == connection { seen.max(there.sent.1) } else { seen };
+            let watch = if there.is_stopped {
+                None
+            } else {
+                there.session.as_ref().and_then(Session::watches_from)
+            };
+            let Some((etcd, (connection, seen))) = self.etcd.as_ref().zip(watch) else {
+                continue;
+            };
+            let from = if there.sent.0 == connection {
+                seen.max(there.sent.1)
+            } else {
+                seen
+            };
             if from < etcd.revision {
-                let changes = etcd.log[etcd.log.partition_point(|change| change.revision <= from)..].to_vec();
+                let changes =
+                    etcd.log[etcd.log.partition_point(|change| change.revision <= from)..].to_vec();
                 there.sent = (connection, etcd.revision);
-                self.plan(site, self.now.mono + MESSAGE_TAKES, Due::Changed(connection, changes));
+                self.plan(
+                    site,
+                    self.now.mono + MESSAGE_TAKES,
+                    Due::Changed(connection, changes),
+                );
             }
         }
     }
@@ -364,7 +437,9 @@ impl Simulation {
     fn serve_session(&mut self, site: usize) -> bool {
         let now = self.now;
         let there = &mut self.sites[site];
-        let Some(session) = &mut there.session else { return false };
+        let Some(session) = &mut there.session else {
+            return false;
+        };
         let out = std::mem::take(&mut session.out);
         let has_heard = !out.events.is_empty();
         for event in out.events {
@@ -388,27 +463,47 @@ impl Simulation {
             let call = Box::new(call);
             self.happenings.push((site, Happening::Call(call.clone())));
             if let Some((takes, outcome)) = world.call(&config, &call, now) {
-                self.plan(site, now.mono + takes, Due::Outcome(call, Box::new(outcome)));
+                self.plan(
+                    site,
+                    now.mono + takes,
+                    Due::Outcome(call, Box::new(outcome)),
+                );
             }
         }
         for EarlyProbe { target, at, .. } in effects.early_probes {
             let at = at.max(now.mono + INSTANT);
-            if self.sites[site].turns.get(&target).is_some_and(|turn| at < *turn) {
+            if self.sites[site]
+                .turns
+                .get(&target)
+                .is_some_and(|turn| at < *turn)
+            {
                 self.probe(site, target, at);
             }
         }
         let aftermath = self.sites[site].daemon.aftermath(now);
-        let events = aftermath.events.into_iter().map(|event| Happening::Event(Box::new(event)));
-        let replies = aftermath.replies.into_iter().map(|(_, reply)| Happening::Reply(reply));
-        self.happenings.extend(events.chain(replies).map(|happening| (site, happening)));
+        let events = aftermath
+            .events
+            .into_iter()
+            .map(|event| Happening::Event(Box::new(event)));
+        let replies = aftermath
+            .replies
+            .into_iter()
+            .map(|(_, reply)| Happening::Reply(reply));
+        self.happenings
+            .extend(events.chain(replies).map(|happening| (site, happening)));
         for notice in aftermath.notices {
             let Op::Notify(op) = &notice.op else { continue };
             let channel = op.channel.clone();
             let message = op.message.clone();
             if let Some((takes, outcome)) = world.channel(&channel) {
-                self.plan(site, now.mono + takes, Due::NoticeEnded(Box::new(notice), Box::new(outcome)));
+                self.plan(
+                    site,
+                    now.mono + takes,
+                    Due::NoticeEnded(Box::new(notice), Box::new(outcome)),
+                );
             }
-            self.happenings.push((site, Happening::Notice { channel, message }));
+            self.happenings
+                .push((site, Happening::Notice { channel, message }));
         }
         if let Some(write) = aftermath.write {
             self.plan(site, now.mono + SYNC_TAKES, Due::Stored(write));
@@ -422,7 +517,8 @@ impl Simulation {
         if let Some(wake) = aftermath.wake {
             let at = wake.max(now.mono + INSTANT);
             let mut then = self.queue.range((at, 0)..=(at, u64::MAX));
-            if !then.any(|(_, (owner, due))| *owner == site && matches!(due, Due::Wake | Due::Tick)) {
+            if !then.any(|(_, (owner, due))| *owner == site && matches!(due, Due::Wake | Due::Tick))
+            {
                 self.plan(site, at, Due::Wake);
             }
         }

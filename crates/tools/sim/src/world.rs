@@ -6,8 +6,9 @@ use std::time::Duration;
 use pointsman_base::{CheckId, GroupId, Mono, Now, RegionId};
 use pointsman_check::{Finding, Sample};
 use pointsman_cluster::{
-    CanaryFacts, ComponentFacts, ComponentView, DatabaseFacts, Facts, HostId, NodeView, PatroniFacts,
-    PeerFacts, RaftFacts, RedisFacts, ReplicaFacts, Replication, Ring, RingHost, Round, SentinelFacts,
+    CanaryFacts, ComponentFacts, ComponentView, DatabaseFacts, Facts, HostId, NodeView,
+    PatroniFacts, PeerFacts, RaftFacts, RedisFacts, ReplicaFacts, Replication, Ring, RingHost,
+    Round, SentinelFacts,
 };
 use pointsman_config::{CassandraOptions, Config, Endpoint, Group, Keyspace, Member, SystemFamily};
 use pointsman_workflow::{Act as CallAct, Call, Op, Outcome, RetryAdvice};
@@ -38,12 +39,16 @@ impl World {
 
     /// Sets how the next calls of a stage end.
     pub fn agent(&mut self, stage: &str, ends: &[String]) {
-        self.agents.insert(stage.to_owned(), ends.iter().cloned().collect());
+        self.agents
+            .insert(stage.to_owned(), ends.iter().cloned().collect());
     }
 
     /// The result of probing a check.
     pub fn sample(&self, config: &Config, check: CheckId) -> Sample {
-        let finds = self.checks.get(&**config.checks.name(check)).map_or("pass", String::as_str);
+        let finds = self
+            .checks
+            .get(&**config.checks.name(check))
+            .map_or("pass", String::as_str);
         let (kind, description) = finds.split_once(':').unwrap_or((finds, ""));
         let description = description.trim().to_owned();
         let finding = match kind {
@@ -59,7 +64,11 @@ impl World {
             heard,
             dated: false,
             replied: kind == "error",
-            took: if heard { Duration::from_millis(1) } else { timeout },
+            took: if heard {
+                Duration::from_millis(1)
+            } else {
+                timeout
+            },
         }
     }
 
@@ -76,7 +85,11 @@ impl World {
             SystemFamily::Sentinel => healthy_redis_letters(group),
             _ => format!("{first}{}", others.repeat(group.members.len() - 1)),
         };
-        let letters = self.voters.get(&**config.groups.name(id)).cloned().unwrap_or_else(well);
+        let letters = self
+            .voters
+            .get(&**config.groups.name(id))
+            .cloned()
+            .unwrap_or_else(well);
         let views = (0..group.members.len()).map(|member| {
             let letter = letters.chars().nth(member).unwrap_or('-');
             match (letter, family) {
@@ -94,16 +107,25 @@ impl World {
                 (letter, SystemFamily::Raft) => raft_view(&letters, member, letter),
             }
         });
-        Round { took: Duration::from_millis(2), ..Round::of(id, views.collect()) }
+        Round {
+            took: Duration::from_millis(2),
+            ..Round::of(id, views.collect())
+        }
     }
 
     /// How a call ends, and after how long, if the script leaves that to the rules for databases.
     pub fn ruled(&self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
         let stage = call.stage.split("/owed").next()?;
-        self.agents.get(stage)?.front().filter(|end| *end == "rules")?;
+        self.agents
+            .get(stage)?
+            .front()
+            .filter(|end| *end == "rules")?;
         let op = call.op.database()?;
         let round = self.round(config, config.groups.id(&op.cluster)?, now.mono);
-        Some((CALL_TAKES, super::promotion::outcome(call, op, &round.views, now.wall)))
+        Some((
+            CALL_TAKES,
+            super::promotion::outcome(call, op, &round.views, now.wall),
+        ))
     }
 
     /// How a call ends, and after how long; `None` if it never does.
@@ -125,17 +147,26 @@ impl World {
         let outcome = match end.as_str() {
             "retry" => not_applied("not yet"),
             "never" => Outcome::not_applied("it cannot be done", RetryAdvice::Never),
-            "unreachable" => Outcome::Unreachable { reason: "no answer".to_owned(), shut: None },
-            "ask" if !call.approved => {
-                Outcome::Ask { question: "may it be done?".to_owned(), hazards: Vec::new(), shut: None }
-            }
+            "unreachable" => Outcome::Unreachable {
+                reason: "no answer".to_owned(),
+                shut: None,
+            },
+            "ask" if !call.approved => Outcome::Ask {
+                question: "may it be done?".to_owned(),
+                hazards: Vec::new(),
+                shut: None,
+            },
             "hangs" => return None,
             // It was done, but the answer was lost on the way back.
             "unknown" => {
                 *self.applied.entry(key).or_default() += 1;
-                Outcome::Unknown { reason: "the connection broke".to_owned(), shut: None }
+                Outcome::Unknown {
+                    reason: "the connection broke".to_owned(),
+                    shut: None,
+                }
             }
-            // A hook that is asked twice with one key acts once; sending a message or waiting twice does no harm.
+            // A hook that is asked twice with one key acts once; sending a message or waiting twice
+            // does no harm.
             _ if self.applied.contains_key(&key)
                 && matches!(call.op, Op::Capacity(_) | Op::Notify(_) | Op::Wait(_)) =>
             {
@@ -159,7 +190,8 @@ impl World {
         Some((CALL_TAKES, outcome))
     }
 
-    /// How the next call of a stage, or the next message to a channel, ends. The last setting stays.
+    /// How the next call of a stage, or the next message to a channel, ends. The last setting
+    /// stays.
     fn end(&mut self, name: &str) -> String {
         match self.agents.get_mut(name) {
             Some(ends) if ends.len() > 1 => ends.pop_front().unwrap_or_default(),
@@ -175,7 +207,10 @@ impl World {
 
     /// Idempotency keys that took effect more than once, which is an error.
     pub fn applied_twice(&self) -> impl Iterator<Item = &str> {
-        self.applied.iter().filter(|(_, times)| **times > 1).map(|(key, _)| key.as_str())
+        self.applied
+            .iter()
+            .filter(|(_, times)| **times > 1)
+            .map(|(key, _)| key.as_str())
     }
 }
 
@@ -247,11 +282,21 @@ fn replica_view(
     for of in &group.members {
         *sizes.entry(datacenters[&of.region].clone()).or_default() += 1;
     }
-    let each = sizes.into_iter().map(|(datacenter, size)| (datacenter, size.min(3))).collect();
+    let each = sizes
+        .into_iter()
+        .map(|(datacenter, size)| (datacenter, size.min(3)))
+        .collect();
     let replication = Replication::ByDatacenter(each);
     let hosts = group.members.iter().enumerate().map(|(n, of)| {
         let datacenter = datacenters[&of.region].clone();
-        (n as HostId, RingHost { datacenter, rack: "r1".into(), tokens: vec![n as i128] })
+        (
+            n as HostId,
+            RingHost {
+                datacenter,
+                rack: "r1".into(),
+                tokens: vec![n as i128],
+            },
+        )
     });
     let own = group.members[member].region;
     // The newest heartbeat that has arrived; of a node that is not heard, the first one.
@@ -265,7 +310,14 @@ fn replica_view(
             }
             _ => true,
         };
-        (1, if heard { i64::try_from(at.0.as_secs()).unwrap_or(i64::MAX) } else { 0 })
+        (
+            1,
+            if heard {
+                i64::try_from(at.0.as_secs()).unwrap_or(i64::MAX)
+            } else {
+                0
+            },
+        )
     };
     NodeView::Answered(Facts::Replica(Box::new(ReplicaFacts {
         cluster: "world".to_owned(),
@@ -273,20 +325,37 @@ fn replica_view(
         datacenter: datacenters[&own].clone(),
         ring: Some(Ring {
             hosts: hosts.collect(),
-            keyspaces: options.keyspaces.keys().map(|name| (name.clone(), replication.clone())).collect(),
+            keyspaces: options
+                .keyspaces
+                .keys()
+                .map(|name| (name.clone(), replication.clone()))
+                .collect(),
         }),
-        beats: Some((0..group.members.len()).map(|other| (other as HostId, beat(other))).collect()),
+        beats: Some(
+            (0..group.members.len())
+                .map(|other| (other as HostId, beat(other)))
+                .collect(),
+        ),
         ..ReplicaFacts::default()
     })))
 }
 
 /// Gives the datacenters that the configuration names to the regions: first those with the same
 /// name, then the others in order. A region that gets none uses its own name.
-fn datacenters(config: &Config, options: &CassandraOptions, group: &Group) -> BTreeMap<RegionId, String> {
+fn datacenters(
+    config: &Config,
+    options: &CassandraOptions,
+    group: &Group,
+) -> BTreeMap<RegionId, String> {
     let mut names: BTreeSet<&str> = BTreeSet::new();
     for keyspace in options.keyspaces.values() {
         names.extend(keyspace.datacenter.as_deref());
-        names.extend(keyspace.replication.iter().flat_map(|each| each.keys().map(String::as_str)));
+        names.extend(
+            keyspace
+                .replication
+                .iter()
+                .flat_map(|each| each.keys().map(String::as_str)),
+        );
     }
     let regions: BTreeSet<RegionId> = group.members.iter().map(|member| member.region).collect();
     let own = |region: &RegionId| config.regions.name(*region).to_string();
@@ -298,7 +367,10 @@ fn datacenters(config: &Config, options: &CassandraOptions, group: &Group) -> BT
         let own = own(region);
         let named = |keyspace: &Keyspace| {
             keyspace.datacenter.as_ref() == Some(&own)
-                || keyspace.replication.as_ref().is_some_and(|each| each.contains_key(&own))
+                || keyspace
+                    .replication
+                    .as_ref()
+                    .is_some_and(|each| each.contains_key(&own))
         };
         options.keyspaces.values().any(named)
     };
@@ -306,7 +378,10 @@ fn datacenters(config: &Config, options: &CassandraOptions, group: &Group) -> BT
         if known(&region) {
             (region, own(&region))
         } else {
-            (region, left.next().map_or_else(|| own(&region), str::to_owned))
+            (
+                region,
+                left.next().map_or_else(|| own(&region), str::to_owned),
+            )
         }
     };
     regions.into_iter().map(name).collect()
@@ -338,7 +413,11 @@ fn postgres_view(letter: char) -> NodeView {
             _ => 2,
         },
         received: END,
-        replayed: if letter == 'b' { END - (288 << 20) } else { END },
+        replayed: if letter == 'b' {
+            END - (288 << 20)
+        } else {
+            END
+        },
         streaming: matches!(letter, 's' | 'w' | 'b'),
         ..DatabaseFacts::default()
     };
@@ -358,7 +437,11 @@ fn component_view(letters: &str, member: usize, letter: char) -> NodeView {
     NodeView::Answered(Facts::Component(ComponentFacts {
         cluster: "world".to_owned(),
         member: (member + 1).to_string(),
-        view: inside.then(|| ComponentView { number: 2, name: String::new(), size }),
+        view: inside.then(|| ComponentView {
+            number: 2,
+            name: String::new(),
+            size,
+        }),
         ready: inside,
         synced: inside,
         state: if inside { "in it" } else { "cut off" }.to_owned(),
@@ -413,7 +496,11 @@ fn patroni_view(letters: &str, letter: char) -> NodeView {
         running: true,
         state: "running".to_owned(),
         timeline: 2,
-        streaming: if primary { letters.matches('s').count() } else { 0 },
+        streaming: if primary {
+            letters.matches('s').count()
+        } else {
+            0
+        },
         position: 1000,
         ..PatroniFacts::default()
     }))

@@ -1,6 +1,7 @@
 //! Simulators that only the project's own tests use. The binary does not contain them.
 //!
-//! - [`run()`] plays the scripts in `tests/cases` on [`pointsman_sim`], and returns their transcripts.
+//! - [`run()`] plays the scripts in `tests/cases` on [`pointsman_sim`], and returns their
+//!   transcripts.
 //! - [`database`] runs the rules that move a database's writer against a model of its servers.
 
 pub mod database;

@@ -35,7 +35,13 @@ pub fn run(scenario: &Scenario, setup: &Arc<Setup>, load: Load<'_>) -> Result<St
     let mut simulation = Simulation::new(Timestamp::UNIX_EPOCH);
     simulation.runs_schedules = true;
     simulation.add_site(setup, SimulatedStore::default());
-    let mut run = Run { scenario, load, simulation, scripted: Scripted::default(), trace: String::new() };
+    let mut run = Run {
+        scenario,
+        load,
+        simulation,
+        scripted: Scripted::default(),
+        trace: String::new(),
+    };
     run.go()?;
     Ok(run.trace)
 }
@@ -57,7 +63,10 @@ impl Surroundings for Scripted {
     }
 
     fn call(&mut self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
-        let (takes, mut outcome) = self.world.ruled(config, call, now).or_else(|| self.world.call(call))?;
+        let (takes, mut outcome) = self
+            .world
+            .ruled(config, call, now)
+            .or_else(|| self.world.call(call))?;
         self.reported.add_to(&mut outcome, call);
         Some((takes, outcome))
     }
@@ -78,11 +87,17 @@ struct Run<'a> {
 impl Run<'_> {
     fn go(&mut self) -> Result<(), String> {
         let until = self.scenario.until;
-        let mut script: Vec<_> = self.scenario.script.iter().filter(|act| act.value.at <= until).collect();
+        let mut script: Vec<_> = self
+            .scenario
+            .script
+            .iter()
+            .filter(|act| act.value.at <= until)
+            .collect();
         script.sort_by_key(|act| act.value.at);
         for act in script {
             self.run_before(Mono(act.value.at.0));
-            self.act(&act.value).map_err(|why| format!("{}: {why}", act.place))?;
+            self.act(&act.value)
+                .map_err(|why| format!("{}: {why}", act.place))?;
             self.simulation.wake(SITE);
         }
         self.run_before(Mono(until.0 + Duration::from_nanos(1)));
@@ -94,8 +109,12 @@ impl Run<'_> {
 
     fn run_before(&mut self, end: Mono) {
         for _ in 0..STEPS_MAX {
-            let Some(happenings) = self.simulation.step(end, &mut self.scripted) else { break };
-            happenings.into_iter().for_each(|(_, happening)| self.note(happening));
+            let Some(happenings) = self.simulation.step(end, &mut self.scripted) else {
+                break;
+            };
+            happenings
+                .into_iter()
+                .for_each(|(_, happening)| self.note(happening));
         }
     }
 
@@ -112,16 +131,27 @@ impl Run<'_> {
                 };
                 let approved = if call.approved { ", approved" } else { "" };
                 let promoted = call.op.database().and_then(|op| op.promoted);
-                let after = promoted.map_or_else(String::new, |token| format!(", last promotion {token}"));
+                let after =
+                    promoted.map_or_else(String::new, |token| format!(", last promotion {token}"));
                 let stage = &call.stage;
                 let agent = call.op.agent();
-                self.line(what, &format!("{stage} ({agent}), attempt {}{approved}{after}", call.attempt));
+                self.line(
+                    what,
+                    &format!(
+                        "{stage} ({agent}), attempt {}{approved}{after}",
+                        call.attempt
+                    ),
+                );
             }
             Happening::Outcome { stage, outcome } => {
-                self.line("outcome", &format!("{stage}: {}", describe_outcome(&outcome)));
+                self.line(
+                    "outcome",
+                    &format!("{stage}: {}", describe_outcome(&outcome)),
+                );
             }
             Happening::Event(event) => {
-                let is_shown = self.scenario.database_events || !matches!(*event, Event::Database { .. });
+                let is_shown =
+                    self.scenario.database_events || !matches!(*event, Event::Database { .. });
                 if is_shown && let Some((what, description)) = describe_event(&event) {
                     self.line(what, &description);
                 }
@@ -130,11 +160,18 @@ impl Run<'_> {
             Happening::Reply(Err(refused)) => self.line("refused", &refused.message),
             Happening::Scheduled(command) => self.line("clock", &command),
             Happening::Notice { channel, message } => {
-                self.line("tell", &format!("{channel}: {}", message.lines().next().unwrap_or_default()));
+                self.line(
+                    "tell",
+                    &format!("{channel}: {}", message.lines().next().unwrap_or_default()),
+                );
             }
             Happening::Written(entries) => {
-                for entry in entries.iter().filter(|entry| entry.kind.starts_with("workflow.settled")) {
-                    let id = serde_json::from_str::<serde_json::Value>(&entry.body).unwrap_or_default();
+                for entry in entries
+                    .iter()
+                    .filter(|entry| entry.kind.starts_with("workflow.settled"))
+                {
+                    let id =
+                        serde_json::from_str::<serde_json::Value>(&entry.body).unwrap_or_default();
                     let field = |key: &str| id[key].as_str().unwrap_or_default().to_owned();
                     self.line("over", &format!("{} {}", field("workflow"), field("state")));
                 }
@@ -149,12 +186,18 @@ impl Run<'_> {
             self.show_protection();
         }
         for (check, finds) in &act.checks {
-            config.checks.id(check).ok_or_else(|| format!("there is no check `{check}`"))?;
+            config
+                .checks
+                .id(check)
+                .ok_or_else(|| format!("there is no check `{check}`"))?;
             self.scripted.world.check(check, finds);
             self.line("world", &format!("{check} finds {finds}"));
         }
         for (group, letters) in &act.voters {
-            config.groups.id(group).ok_or_else(|| format!("there is no group `{group}`"))?;
+            config
+                .groups
+                .id(group)
+                .ok_or_else(|| format!("there is no group `{group}`"))?;
             self.scripted.world.group(group, letters);
             self.line("world", &format!("{group} is {letters}"));
         }
@@ -166,10 +209,18 @@ impl Run<'_> {
             self.simulation.sites[SITE].store_fails = (!why.is_empty()).then(|| why.clone());
             self.line(
                 "world",
-                if why.is_empty() { "the store accepts writes again" } else { "the store fails" },
+                if why.is_empty() {
+                    "the store accepts writes again"
+                } else {
+                    "the store fails"
+                },
             );
         }
-        let offered = act.reload.as_ref().map(|path| (self.load)(path)).transpose()?;
+        let offered = act
+            .reload
+            .as_ref()
+            .map(|path| (self.load)(path))
+            .transpose()?;
         if act.restart {
             let setup = offered.unwrap_or_else(|| Arc::clone(self.daemon().setup()));
             self.line("world", "the process is killed and started again");
@@ -186,11 +237,21 @@ impl Run<'_> {
             self.give(order);
         }
         if act.fix {
-            let alerts = self.daemon().planner().database_alerts(self.simulation.now).into_iter();
-            let fix = alerts.filter_map(|alert| alert.command.zip(alert.order)).next();
+            let alerts = self
+                .daemon()
+                .planner()
+                .database_alerts(self.simulation.now)
+                .into_iter();
+            let fix = alerts
+                .filter_map(|alert| alert.command.zip(alert.order))
+                .next();
             let (command, what) = fix.ok_or("no alert recommends an order")?;
             self.line("order", &command);
-            self.give(Order { owner: "alice".to_owned(), reason: "scenario".to_owned(), what });
+            self.give(Order {
+                owner: "alice".to_owned(),
+                reason: "scenario".to_owned(),
+                what,
+            });
         }
         if act.show {
             self.show();
@@ -199,14 +260,20 @@ impl Run<'_> {
     }
 
     fn give(&mut self, order: Order) {
-        if let Err(refused) = self.simulation.sites[SITE].daemon.order(order, self.simulation.now) {
+        if let Err(refused) = self.simulation.sites[SITE]
+            .daemon
+            .order(order, self.simulation.now)
+        {
             self.line("refused", &refused.message);
         }
     }
 
     fn show(&mut self) {
         for region in pointsman_report::status(self.daemon(), true, self.simulation.now).regions {
-            region.obligations.iter().for_each(|owed| self.line("owed", &format!("{}: {owed}", region.name)));
+            region
+                .obligations
+                .iter()
+                .for_each(|owed| self.line("owed", &format!("{}: {owed}", region.name)));
         }
         for view in self.daemon().executions(self.simulation.now, usize::MAX) {
             view.losses
@@ -217,11 +284,23 @@ impl Run<'_> {
 
     fn show_protection(&mut self) {
         for view in self.daemon().oversight().protection() {
-            let reason = view.reason.map(|reason| format!(" {reason:?}")).unwrap_or_default();
-            let since = view.since.map(|since| format!(" since {}s", since.as_second())).unwrap_or_default();
+            let reason = view
+                .reason
+                .map(|reason| format!(" {reason:?}"))
+                .unwrap_or_default();
+            let since = view
+                .since
+                .map(|since| format!(" since {}s", since.as_second()))
+                .unwrap_or_default();
             let state =
-                view.protected.map_or("unknown", |protected| if protected { "safe" } else { "exposed" });
-            self.line(state, &format!("{}{reason}{since}: {}", view.cluster, view.why));
+                view.protected.map_or(
+                    "unknown",
+                    |protected| if protected { "safe" } else { "exposed" },
+                );
+            self.line(
+                state,
+                &format!("{}{reason}{since}: {}", view.cluster, view.why),
+            );
         }
     }
 
@@ -234,20 +313,31 @@ impl Run<'_> {
 
     /// Parses an order, written as on the command line.
     fn order(&self, text: &str, by: &str) -> Result<Order, String> {
-        let (flags, words): (Vec<&str>, Vec<&str>) =
-            text.split_whitespace().partition(|verb| verb.starts_with("--"));
+        let (flags, words): (Vec<&str>, Vec<&str>) = text
+            .split_whitespace()
+            .partition(|verb| verb.starts_with("--"));
         let even_if = EvenIf::default();
         let span = |text: &str| pointsman_base::parse_span(text);
         let expires = |text: &str| Ok::<_, String>(self.simulation.now.after(span(text)?).wall);
-        let steer = |verb: OrderVerb, of: Subject| OrderKind::Steer { of, verb, question: None, even_if };
+        let steer = |verb: OrderVerb, of: Subject| OrderKind::Steer {
+            of,
+            verb,
+            question: None,
+            even_if,
+        };
         let subject = |execution: &str, stage: Option<&&str>| -> Result<Subject, String> {
             if let Ok(number) = execution.parse() {
                 return Ok(Subject::Obligation(ObligationId(number)));
             }
             let view = self.daemon().execution(execution, self.simulation.now);
-            let execution = view.ok_or_else(|| format!("there is no execution of `{execution}`"))?.id;
+            let execution = view
+                .ok_or_else(|| format!("there is no execution of `{execution}`"))?
+                .id;
             Ok(match stage {
-                Some(stage) => Subject::Stage { execution, stage: (*stage).to_owned() },
+                Some(stage) => Subject::Stage {
+                    execution,
+                    stage: (*stage).to_owned(),
+                },
                 None => Subject::Execution(execution),
             })
         };
@@ -263,8 +353,12 @@ impl Run<'_> {
                 even_if_empty: false,
                 even_if_overloaded: false,
             },
-            ["release", region] => OrderKind::Release { region: (*region).to_owned() },
-            ["undial", service] => OrderKind::ReleaseDial { service: (*service).to_owned() },
+            ["release", region] => OrderKind::Release {
+                region: (*region).to_owned(),
+            },
+            ["undial", service] => OrderKind::ReleaseDial {
+                service: (*service).to_owned(),
+            },
             ["dial", service, shares @ ..] => OrderKind::Dial {
                 service: (*service).to_owned(),
                 shares: shares
@@ -279,7 +373,9 @@ impl Run<'_> {
                     .transpose()?,
                 even_if,
             },
-            ["automation", "off", span] => OrderKind::AutomationOff { expires: expires(span)? },
+            ["automation", "off", span] => OrderKind::AutomationOff {
+                expires: expires(span)?,
+            },
             ["automation", "on"] => OrderKind::AutomationOn,
             ["drill", workflow, from, percent, span] => OrderKind::Drill {
                 workflow: (*workflow).to_owned(),
@@ -288,7 +384,9 @@ impl Run<'_> {
                 whole: *percent == "whole",
                 percent: match *percent {
                     "whole" => 1,
-                    percent => percent.parse().map_err(|_| format!("`{percent}` is not a number"))?,
+                    percent => percent
+                        .parse()
+                        .map_err(|_| format!("`{percent}` is not a number"))?,
                 },
                 expires: expires(span)?,
                 even_if_overloaded: false,
@@ -318,16 +416,28 @@ impl Run<'_> {
             _ => return Err(format!("`{text}` is not an order")),
         };
         let what = flags.into_iter().try_fold(what, |what, flag| {
-            let guard = OrderGuard::ALL.into_iter().find(|guard| guard.flag() == flag);
-            Ok::<_, String>(what.overriding(guard.ok_or_else(|| format!("there is no flag `{flag}`"))?))
+            let guard = OrderGuard::ALL
+                .into_iter()
+                .find(|guard| guard.flag() == flag);
+            Ok::<_, String>(
+                what.overriding(guard.ok_or_else(|| format!("there is no flag `{flag}`"))?),
+            )
         })?;
-        Ok(Order { owner: by.to_owned(), reason: "scenario".to_owned(), what })
+        Ok(Order {
+            owner: by.to_owned(),
+            reason: "scenario".to_owned(),
+            what,
+        })
     }
 
     fn line(&mut self, what: &str, description: &str) {
         // Indent further lines below the first.
         let description = description.replace('\n', &format!("\n{:20}", ""));
-        let _ = writeln!(self.trace, "{:<10} {what:<8} {description}", show(self.simulation.now.mono));
+        let _ = writeln!(
+            self.trace,
+            "{:<10} {what:<8} {description}",
+            show(self.simulation.now.mono)
+        );
     }
 }
 
@@ -354,44 +464,81 @@ fn describe_regions(regions: &[(String, Option<u32>)]) -> String {
 /// The kind and text of an event in the trace; `None` if a trace does not show it.
 fn describe_event(event: &Event) -> Option<(&'static str, String)> {
     Some(match event {
-        Event::Flip { region, from, to, generation, why } => {
-            ("flip", format!("{region} {from} -> {to} (generation {generation}): {why}"))
-        }
-        Event::Blind { blind: true, description } => ("blind", description.clone()),
-        Event::Blind { blind: false, description } => ("sighted", description.clone()),
-        Event::Place { service, region, from, to, why } => {
-            ("place", format!("{service} in {region} {from} -> {to}: {why}"))
-        }
-        Event::Duty { region, from, to } => {
-            ("duty", format!("{region} {} -> {}", from.as_str(), to.as_str()))
-        }
+        Event::Flip {
+            region,
+            from,
+            to,
+            generation,
+            why,
+        } => (
+            "flip",
+            format!("{region} {from} -> {to} (generation {generation}): {why}"),
+        ),
+        Event::Blind {
+            blind: true,
+            description,
+        } => ("blind", description.clone()),
+        Event::Blind {
+            blind: false,
+            description,
+        } => ("sighted", description.clone()),
+        Event::Place {
+            service,
+            region,
+            from,
+            to,
+            why,
+        } => (
+            "place",
+            format!("{service} in {region} {from} -> {to}: {why}"),
+        ),
+        Event::Duty { region, from, to } => (
+            "duty",
+            format!("{region} {} -> {}", from.as_str(), to.as_str()),
+        ),
         Event::Answers { table, services } => {
             let each = services.iter().map(|answer| {
                 let regions = describe_regions(&answer.regions);
-                let elsewhere: Vec<_> =
-                    answer.elsewhere.iter().map(|regions| describe_regions(regions)).collect();
+                let elsewhere: Vec<_> = answer
+                    .elsewhere
+                    .iter()
+                    .map(|regions| describe_regions(regions))
+                    .collect();
                 let elsewhere = if elsewhere.is_empty() {
                     String::new()
                 } else {
                     format!(", elsewhere {}", elsewhere.join(" or "))
                 };
-                format!("{} = {regions}{elsewhere} for {}s ({})", answer.service, answer.ttl, answer.rule)
+                format!(
+                    "{} = {regions}{elsewhere} for {}s ({})",
+                    answer.service, answer.ttl, answer.rule
+                )
             });
             let each: Vec<_> = each.collect();
             ("answers", format!("table {table}: {}", each.join("; ")))
         }
-        Event::Trigger { workflow, state, description } if description.is_empty() => {
-            ("trigger", format!("{workflow} {state}"))
-        }
-        Event::Trigger { workflow, state, description } => {
-            ("trigger", format!("{workflow} {state}: {description}"))
-        }
+        Event::Trigger {
+            workflow,
+            state,
+            description,
+        } if description.is_empty() => ("trigger", format!("{workflow} {state}")),
+        Event::Trigger {
+            workflow,
+            state,
+            description,
+        } => ("trigger", format!("{workflow} {state}: {description}")),
         // The channels get the same text.
-        Event::Database { what: DatabaseEvent::Loss, .. } => return None,
+        Event::Database {
+            what: DatabaseEvent::Loss,
+            ..
+        } => return None,
         Event::Sites { description, .. } => ("stalled", description.replace('\n', " ")),
         Event::Database { description, .. } => ("database", description.clone()),
         Event::Store { healthy: true, .. } => ("store", "accepts writes again".to_owned()),
-        Event::Store { healthy: false, reason } => ("store", format!("fails: {reason}")),
+        Event::Store {
+            healthy: false,
+            reason,
+        } => ("store", format!("fails: {reason}")),
         // The simulated world has no secondary servers and no resolvers.
         Event::Alias { .. }
         | Event::Zone { .. }
@@ -400,12 +547,24 @@ fn describe_event(event: &Event) -> Option<(&'static str, String)> {
         | Event::WildcardHidden { .. }
         | Event::Leader { .. }
         | Event::OrderDropped { .. } => return None,
-        Event::Automation { enabled, reason, .. } => {
-            ("automation", format!("{}: {reason}", if *enabled { "on" } else { "off" }))
-        }
+        Event::Automation {
+            enabled, reason, ..
+        } => (
+            "automation",
+            format!("{}: {reason}", if *enabled { "on" } else { "off" }),
+        ),
         Event::Spill { region, keep, why } => ("spill", format!("{region} keeps {keep}: {why}")),
-        Event::DialReleased { service, by: None, reason } => ("released", format!("{service}: {reason}")),
-        Event::Released { region, owner: None, reason, .. } => ("released", format!("{region}: {reason}")),
+        Event::DialReleased {
+            service,
+            by: None,
+            reason,
+        } => ("released", format!("{service}: {reason}")),
+        Event::Released {
+            region,
+            owner: None,
+            reason,
+            ..
+        } => ("released", format!("{region}: {reason}")),
         Event::Adopted { .. }
         | Event::Started { .. }
         | Event::Reloaded { .. }

@@ -23,7 +23,8 @@ pub(crate) const LABEL_MAX: usize = 63;
 /// Reads a list of networks.
 ///
 /// # Errors
-/// All diagnostics for the list. A network that is listed twice with the same label is only a warning.
+/// All diagnostics for the list. A network that is listed twice with the same label is only a
+/// warning.
 pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics), Diagnostics> {
     let mut diagnostics = Diagnostics::default();
     let mut labels: BTreeMap<Prefix, (&str, SourceSpan)> = BTreeMap::new();
@@ -32,21 +33,23 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
             let at = word.as_ptr() as usize - source.text().as_ptr() as usize;
             SourceSpan::new(source, at..at + word.len())
         };
-        let (network, label) = match words[..] {
-            [network, label] => (network, label),
-            [network] => {
-                diagnostics
-                    .error(&place(network), "a label is missing")
-                    .help("a line is `192.0.2.0/24 label`");
-                continue;
-            }
-            _ => {
-                diagnostics
+        let (network, label) =
+            match words[..] {
+                [network, label] => (network, label),
+                [network] => {
+                    diagnostics
+                        .error(&place(network), "a label is missing")
+                        .help("a line is `192.0.2.0/24 label`");
+                    continue;
+                }
+                _ => {
+                    diagnostics
                     .error(&place(words[2]), "there is more than a network and a label")
-                    .help("a line is `192.0.2.0/24 label`; a label has no spaces, a comment begins with #");
-                continue;
-            }
-        };
+                    .help("a line is `192.0.2.0/24 label`; a label has no spaces, a comment begins \
+                         with #");
+                    continue;
+                }
+            };
         let fits = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
         if label.len() > LABEL_MAX || !label.chars().all(fits) {
             diagnostics
@@ -64,7 +67,10 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
         match labels.get(&prefix) {
             None => drop(labels.insert(prefix, (label, place(network)))),
             Some((other, first)) if *other == label => {
-                diagnostics.warn(&place(network), format!("{prefix} is already listed at {first}"));
+                diagnostics.warn(
+                    &place(network),
+                    format!("{prefix} is already listed at {first}"),
+                );
             }
             Some((other, first)) => {
                 diagnostics
@@ -72,7 +78,10 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
                         &place(network),
                         format!("{prefix} is `{other}` at {first}, and cannot be `{label}` too"),
                     )
-                    .help("a network can have only one label per list; use a second list for a second label");
+                    .help(
+                        "a network can have only one label per list; use a second list for a \
+                         second label",
+                    );
             }
         }
     }
@@ -86,22 +95,36 @@ pub fn parse_networks(source: &Arc<SourceText>) -> Result<(GeoLayer, Diagnostics
 /// The words of each line, up to a comment; lines without any are left out.
 fn lines(text: &str) -> impl Iterator<Item = Vec<&str>> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let words = text.lines().map(|line| line.split('#').next().unwrap_or_default().split_whitespace());
-    words.map(Iterator::collect).filter(|words: &Vec<_>| !words.is_empty())
+    let words = text.lines().map(|line| {
+        line.split('#')
+            .next()
+            .unwrap_or_default()
+            .split_whitespace()
+    });
+    words
+        .map(Iterator::collect)
+        .filter(|words: &Vec<_>| !words.is_empty())
 }
 
-/// Builds the layer. [`Prefix`] sorts wide networks before the narrow ones inside them, as [`Runs::nest`]
-/// needs them.
+/// Builds the layer. [`Prefix`] sorts wide networks before the narrow ones inside them, as
+/// [`Runs::nest`] needs them.
 fn layer(file: &str, labels: &BTreeMap<Prefix, (&str, SourceSpan)>) -> GeoLayer {
     let mut known = Interned::default();
     known.number(NetworkFacts::default());
     let mut v4 = Vec::new();
     let mut v6 = Vec::new();
     for (prefix, (label, _)) in labels {
-        let facts = known.number(NetworkFacts { networks: vec![(*label).into()], ..NetworkFacts::default() });
+        let facts = known.number(NetworkFacts {
+            networks: vec![(*label).into()],
+            ..NetworkFacts::default()
+        });
         match (prefix.first(), prefix.last()) {
-            (IpAddr::V4(first), IpAddr::V4(last)) => v4.push((first.to_bits(), last.to_bits(), facts)),
-            (IpAddr::V6(first), IpAddr::V6(last)) => v6.push((first.to_bits(), last.to_bits(), facts)),
+            (IpAddr::V4(first), IpAddr::V4(last)) => {
+                v4.push((first.to_bits(), last.to_bits(), facts))
+            }
+            (IpAddr::V6(first), IpAddr::V6(last)) => {
+                v6.push((first.to_bits(), last.to_bits(), facts))
+            }
             _ => unreachable!("both ends of a network are of one family"),
         }
     }

@@ -23,8 +23,8 @@ const _: () = assert!(EMBEDDED + EMBEDDINGS.len() as u32 - 1 <= VALUE_MAX);
 pub struct ClientClass {
     /// The number of the class, from 0.
     pub number: u16,
-    /// The length of the widest network around the client where every address is of this class: the scope of RFC 7871
-    /// §7.2.1. Such networks are equal or disjoint, as caches require.
+    /// The length of the widest network around the client where every address is of this class: the
+    /// scope of RFC 7871 §7.2.1. Such networks are equal or disjoint, as caches require.
     pub scope: u8,
 }
 
@@ -32,7 +32,10 @@ pub struct ClientClass {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClassesError {
     /// More than [`CLASSES_MAX`].
-    #[error("clients fall into more than {CLASSES_MAX} classes: use fewer regions or less detailed geo data")]
+    #[error(
+        "clients fall into more than {CLASSES_MAX} classes: use fewer regions or less detailed geo \
+         data"
+    )]
     TooMany,
     /// More networks than can be kept.
     #[error("the classes have too many networks: use fewer regions or less detailed geo data")]
@@ -47,7 +50,8 @@ pub struct Classes {
 }
 
 impl Classes {
-    /// Makes a class for each distinct key of the facts in `world`; also returns the keys, by number of their class.
+    /// Makes a class for each distinct key of the facts in `world`; also returns the keys, by
+    /// number of their class.
     ///
     /// # Errors
     /// [`ClassesError::TooMany`], [`ClassesError::TooBig`].
@@ -74,12 +78,16 @@ impl Classes {
         let v6 = world.v6.map(|facts| of_facts[facts as usize]);
         let v6 = with_embeddings(&v6, &v4);
         let too_big = |_| ClassesError::TooBig;
-        let classes = Self { v4: Trie::build(&v4).map_err(too_big)?, v6: Trie::build(&v6).map_err(too_big)? };
+        let classes = Self {
+            v4: Trie::build(&v4).map_err(too_big)?,
+            v6: Trie::build(&v6).map_err(too_big)?,
+        };
         Ok((classes, keys))
     }
 
-    /// The class of a client, given by its address or by as much of the address as is known. A network that
-    /// spans several classes has the class of its first address; the scope is then narrower than the network.
+    /// The class of a client, given by its address or by as much of the address as is known. A
+    /// network that spans several classes has the class of its first address; the scope is then
+    /// narrower than the network.
     pub fn lookup(&self, client: &Prefix) -> ClientClass {
         match client.first() {
             IpAddr::V4(v4) => self.find_v4(v4.to_bits()),
@@ -87,11 +95,17 @@ impl Classes {
                 let address = v6.to_bits();
                 let (value, scope) = self.v6.find(address);
                 match value.checked_sub(EMBEDDED) {
-                    None => ClientClass { number: value as u16, scope },
+                    None => ClientClass {
+                        number: value as u16,
+                        scope,
+                    },
                     Some(which) => {
                         let embedding = &EMBEDDINGS[which as usize];
                         let inner = self.find_v4(embedding.inner(address));
-                        ClientClass { scope: embedding.skip + inner.scope, ..inner }
+                        ClientClass {
+                            scope: embedding.skip + inner.scope,
+                            ..inner
+                        }
                     }
                 }
             }
@@ -100,7 +114,10 @@ impl Classes {
 
     fn find_v4(&self, address: u32) -> ClientClass {
         let (number, scope) = self.v4.find(u128::from(address) << 96);
-        ClientClass { number: number as u16, scope }
+        ClientClass {
+            number: number as u16,
+            scope,
+        }
     }
 
     /// Size in memory, in bytes.
@@ -109,8 +126,8 @@ impl Classes {
     }
 }
 
-/// Marks the IPv6 ranges that contain IPv4 addresses, so that the IPv4 address is looked up instead. If all
-/// of IPv4 is one class, the ranges get that class right away.
+/// Marks the IPv6 ranges that contain IPv4 addresses, so that the IPv4 address is looked up
+/// instead. If all of IPv4 is one class, the ranges get that class right away.
 fn with_embeddings(v6: &Runs<u128>, v4: &Runs<u32>) -> Runs<u128> {
     const NONE: u32 = 0;
     let whole = (v4.len() == 1).then(|| v4.value(0));

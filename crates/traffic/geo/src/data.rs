@@ -1,8 +1,8 @@
-//! Reads values in MaxMind's format (<https://maxmind.github.io/MaxMind-DB/>, "Data Section"), as far as they are
-//! needed: a field is found by its path, and other values are skipped.
+//! Reads values in MaxMind's format (<https://maxmind.github.io/MaxMind-DB/>, "Data Section"), as
+//! far as they are needed: a field is found by its path, and other values are skipped.
 //!
-//! A file may contain anything: every offset is checked, and a record with implausibly many values is rejected. (The
-//! reader on crates.io trusts sizes, and overflows on a damaged file.)
+//! A file may contain anything: every offset is checked, and a record with implausibly many values
+//! is rejected. (The reader on crates.io trusts sizes, and overflows on a damaged file.)
 
 /// Maximum number of values read or skipped for one path. A City record has about a hundred.
 const VALUES_MAX: u32 = 10_000;
@@ -34,8 +34,8 @@ enum Kind {
     Other,
 }
 
-/// The head of a value. `size` counts octets, for a map pairs, for an array values; for a pointer it is the
-/// offset that it points to.
+/// The head of a value. `size` counts octets, for a map pairs, for an array values; for a pointer
+/// it is the offset that it points to.
 struct Head {
     kind: Kind,
     size: usize,
@@ -93,13 +93,15 @@ impl<'a> Data<'a> {
         }
     }
 
-    /// A number that is not negative. Its leading zero octets are left out, so that no octets mean 0.
+    /// A number that is not negative. Its leading zero octets are left out, so that no octets mean
+    /// 0.
     pub(super) fn unsigned(&self, at: usize) -> Result<u64, ReadError> {
         let head = self.follow(at)?;
         match head.kind {
-            Kind::Unsigned if head.size <= 8 => {
-                Ok(self.octets(&head)?.iter().fold(0, |number, octet| number << 8 | u64::from(*octet)))
-            }
+            Kind::Unsigned if head.size <= 8 => Ok(self
+                .octets(&head)?
+                .iter()
+                .fold(0, |number, octet| number << 8 | u64::from(*octet))),
             _ => Err(ReadError::WrongType("a number")),
         }
     }
@@ -110,12 +112,16 @@ impl<'a> Data<'a> {
             Kind::Double => <[u8; 8]>::try_from(self.octets(&head)?).ok(),
             _ => None,
         };
-        octets.map(f64::from_be_bytes).ok_or(ReadError::WrongType("a number with a fraction"))
+        octets
+            .map(f64::from_be_bytes)
+            .ok_or(ReadError::WrongType("a number with a fraction"))
     }
 
     fn octets(&self, head: &Head) -> Result<&'a [u8], ReadError> {
         let rest = self.0.get(head.at..).unwrap_or_default();
-        rest.get(..head.size).ok_or(ReadError::Damaged("a value extends past the end of the file"))
+        rest.get(..head.size).ok_or(ReadError::Damaged(
+            "a value extends past the end of the file",
+        ))
     }
 
     /// The offset after the value at `at`. `left` is how many more values may be read.
@@ -123,7 +129,9 @@ impl<'a> Data<'a> {
         let mut at = at;
         let mut values = 1usize;
         while values > 0 {
-            *left = left.checked_sub(1).ok_or(ReadError::Damaged("a record has no end"))?;
+            *left = left
+                .checked_sub(1)
+                .ok_or(ReadError::Damaged("a record has no end"))?;
             let head = self.head(at)?;
             values -= 1;
             at = head.at;
@@ -154,10 +162,13 @@ impl<'a> Data<'a> {
         let mut at = at;
         let mut number = |octets: usize| {
             let rest = self.0.get(at..).unwrap_or_default();
-            let taken =
-                rest.get(..octets).ok_or(ReadError::Damaged("a value extends past the end of the file"))?;
+            let taken = rest.get(..octets).ok_or(ReadError::Damaged(
+                "a value extends past the end of the file",
+            ))?;
             at += octets;
-            Ok(taken.iter().fold(0, |number, octet| number << 8 | usize::from(*octet)))
+            Ok(taken
+                .iter()
+                .fold(0, |number, octet| number << 8 | usize::from(*octet)))
         };
         let control = number(1)?;
         let kind = match control >> 5 {
@@ -203,7 +214,17 @@ mod tests {
     #[test]
     fn values_are_found_by_their_paths() {
         // {"a": [true, "x"], "b": → {"c": 258, "d": 1.5}}, and the map pointed to before it.
-        let mut bytes = vec![7 << 5 | 2, 2 << 5 | 1, b'c', 5 << 5 | 2, 1, 2, 2 << 5 | 1, b'd', 3 << 5 | 8];
+        let mut bytes = vec![
+            7 << 5 | 2,
+            2 << 5 | 1,
+            b'c',
+            5 << 5 | 2,
+            1,
+            2,
+            2 << 5 | 1,
+            b'd',
+            3 << 5 | 8,
+        ];
         bytes.extend(1.5f64.to_be_bytes());
         let map = bytes.len();
         bytes.extend([7 << 5 | 2, 2 << 5 | 1, b'a', 2, 4, 1, 7, 2 << 5 | 1, b'x']);
@@ -212,22 +233,46 @@ mod tests {
         let at = |keys: &[&str]| data.path(map, keys).unwrap().unwrap();
         assert_eq!(data.unsigned(at(&["b", "c"])), Ok(258));
         assert_eq!(data.double(at(&["b", "d"])), Ok(1.5));
-        assert_eq!(data.first(at(&["a"])).map(|first| first.is_some()), Ok(true));
+        assert_eq!(
+            data.first(at(&["a"])).map(|first| first.is_some()),
+            Ok(true)
+        );
         assert_eq!(data.path(map, &["c"]), Ok(None));
-        assert_eq!(data.path(map, &["a", "c"]), Err(ReadError::WrongType("a map")));
-        assert_eq!(data.text(at(&["b", "c"])), Err(ReadError::WrongType("a text")));
+        assert_eq!(
+            data.path(map, &["a", "c"]),
+            Err(ReadError::WrongType("a map"))
+        );
+        assert_eq!(
+            data.text(at(&["b", "c"])),
+            Err(ReadError::WrongType("a text"))
+        );
     }
 
     #[test]
     fn endless_values_are_rejected() {
         // An array of 16 million arrays of as many.
         let endless = [7 << 5 | 2, 2 << 5 | 1, b'a', 31, 4, 255, 255, 255].repeat(2);
-        assert!(matches!(Data(&endless).field(0, "b"), Err(ReadError::Damaged(_))));
+        assert!(matches!(
+            Data(&endless).field(0, "b"),
+            Err(ReadError::Damaged(_))
+        ));
         let maps = [7 << 5 | 28].repeat(100_000);
-        assert!(matches!(Data(&maps).field(0, "b"), Err(ReadError::WrongType(_) | ReadError::Damaged(_))));
+        assert!(matches!(
+            Data(&maps).field(0, "b"),
+            Err(ReadError::WrongType(_) | ReadError::Damaged(_))
+        ));
         let pointers = [1 << 5, 0, 1 << 5, 0];
-        assert_eq!(Data(&pointers).text(2), Err(ReadError::Damaged("a pointer leads to a pointer")));
-        assert!(matches!(Data(&[2 << 5 | 31, 255, 255, 255]).text(0), Err(ReadError::Damaged(_))));
-        assert!(matches!(Data(&[1 << 5 | 3 << 3, 255, 255, 255, 255]).text(0), Err(ReadError::Damaged(_))));
+        assert_eq!(
+            Data(&pointers).text(2),
+            Err(ReadError::Damaged("a pointer leads to a pointer"))
+        );
+        assert!(matches!(
+            Data(&[2 << 5 | 31, 255, 255, 255]).text(0),
+            Err(ReadError::Damaged(_))
+        ));
+        assert!(matches!(
+            Data(&[1 << 5 | 3 << 3, 255, 255, 255, 255]).text(0),
+            Err(ReadError::Damaged(_))
+        ));
     }
 }

@@ -16,7 +16,8 @@ pub type Code = [u8; 2];
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Subdivision([u8; 3]);
 
-/// What is known about the clients in one network. A field is `None` or empty if no database has a value.
+/// What is known about the clients in one network. A field is `None` or empty if no database has a
+/// value.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub struct NetworkFacts {
     /// The continent.
@@ -75,14 +76,26 @@ impl NetworkFacts {
             },
             asn: more.asn.or(self.asn),
             location: more.location.or(self.location),
-            networks: self.networks.iter().chain(&more.networks).cloned().collect(),
-            by_latency: more.by_latency.as_ref().or(self.by_latency.as_ref()).cloned(),
+            networks: self
+                .networks
+                .iter()
+                .chain(&more.networks)
+                .cloned()
+                .collect(),
+            by_latency: more
+                .by_latency
+                .as_ref()
+                .or(self.by_latency.as_ref())
+                .cloned(),
         }
     }
 
     /// What a latency map groups clients by.
     pub fn place(&self) -> Place {
-        Place { country: self.country, asn: self.asn }
+        Place {
+            country: self.country,
+            asn: self.asn,
+        }
     }
 
     /// Whether nothing is known.
@@ -99,7 +112,9 @@ impl NetworkFacts {
 /// A code of two letters or digits, in upper case.
 pub(super) fn code(text: &str) -> Option<Code> {
     let code: Code = text.as_bytes().try_into().ok()?;
-    code.iter().all(u8::is_ascii_alphanumeric).then(|| code.map(|byte| byte.to_ascii_uppercase()))
+    code.iter()
+        .all(u8::is_ascii_alphanumeric)
+        .then(|| code.map(|byte| byte.to_ascii_uppercase()))
 }
 
 /// A location, if the numbers are valid coordinates.
@@ -108,7 +123,10 @@ pub(super) fn location(latitude: f64, longitude: f64) -> Option<Location> {
     let latitude = latitude + 0.0;
     let longitude = longitude + 0.0;
     let fits = (-90.0..=90.0).contains(&latitude) && (-180.0..=180.0).contains(&longitude);
-    fits.then_some(Location { latitude, longitude })
+    fits.then_some(Location {
+        latitude,
+        longitude,
+    })
 }
 
 // `Eq` holds because a location has no NaN and no negative zero, so equal numbers have equal bits.
@@ -116,8 +134,18 @@ impl Eq for NetworkFacts {}
 
 impl Hash for NetworkFacts {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let location = self.location.map(|at| (at.latitude.to_bits(), at.longitude.to_bits()));
-        (self.continent, self.country, self.subdivision, self.asn, location, &self.networks).hash(state);
+        let location = self
+            .location
+            .map(|at| (at.latitude.to_bits(), at.longitude.to_bits()));
+        (
+            self.continent,
+            self.country,
+            self.subdivision,
+            self.asn,
+            location,
+            &self.networks,
+        )
+            .hash(state);
         self.by_latency.hash(state);
     }
 }
@@ -130,13 +158,19 @@ impl fmt::Display for NetworkFacts {
         let description = [
             self.continent.map(show),
             country.clone(),
-            self.subdivision.map(|part| format!("{}-{part}", country.as_deref().unwrap_or("?"))),
+            self.subdivision
+                .map(|part| format!("{}-{part}", country.as_deref().unwrap_or("?"))),
             self.asn.map(|asn| format!("AS{asn}")),
-            self.location.map(|at| format!("{:.2},{:.2}", at.latitude, at.longitude)),
+            self.location
+                .map(|at| format!("{:.2},{:.2}", at.latitude, at.longitude)),
         ];
         let mut description: Vec<String> = description.into_iter().flatten().collect();
         description.extend(self.networks.iter().map(|label| label.to_string()));
-        f.write_str(if description.is_empty() { "nothing" } else { "" })?;
+        f.write_str(if description.is_empty() {
+            "nothing"
+        } else {
+            ""
+        })?;
         f.write_str(&description.join(" "))
     }
 }

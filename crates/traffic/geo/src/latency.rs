@@ -15,8 +15,8 @@ use super::world::{Database, GeoWorld, LATENCY_KIND, Latency};
 const UNMEASURED: u32 = 0;
 
 impl GeoWorld {
-    /// Adds the latency map, after all layers. Only the order of regions becomes a fact, so networks with different
-    /// times but the same order still share their facts.
+    /// Adds the latency map, after all layers. Only the order of regions becomes a fact, so
+    /// networks with different times but the same order still share their facts.
     #[must_use]
     pub fn with_latency(mut self, latency: Latency) -> Self {
         if let Some(map) = &latency.map {
@@ -34,17 +34,28 @@ impl GeoWorld {
     }
 
     fn put_orders(&mut self, map: &Map) {
-        let orders: Vec<_> = std::iter::once(None).chain(map.orders().map(Some)).collect();
-        let of_place =
-            |facts: &NetworkFacts| map.of_place(facts.place()).map_or(UNMEASURED, |entry| entry.order + 1);
+        let orders: Vec<_> = std::iter::once(None)
+            .chain(map.orders().map(Some))
+            .collect();
+        let of_place = |facts: &NetworkFacts| {
+            map.of_place(facts.place())
+                .map_or(UNMEASURED, |entry| entry.order + 1)
+        };
         let of_places: Vec<u32> = self.facts.iter().map(of_place).collect();
         let mut facts = vec![NetworkFacts::default()];
         let mut numbers = HashMap::from([((0, UNMEASURED), 0)]);
         let mut combine = |below: u32, own: u32| {
-            let order = if own == UNMEASURED { of_places[below as usize] } else { own };
+            let order = if own == UNMEASURED {
+                of_places[below as usize]
+            } else {
+                own
+            };
             *numbers.entry((below, order)).or_insert_with(|| {
                 let by_latency = orders[order as usize].clone();
-                facts.push(NetworkFacts { by_latency, ..self.facts[below as usize].clone() });
+                facts.push(NetworkFacts {
+                    by_latency,
+                    ..self.facts[below as usize].clone()
+                });
                 facts.len() as u32 - 1
             })
         };
@@ -69,13 +80,18 @@ impl GeoWorld {
     /// The entry of the latency map that applies to an address.
     pub fn measured(&self, address: IpAddr) -> Option<MapEntry<'_>> {
         let known = self.lookup(address);
-        self.latency_map()?.lookup(known.embedded.map_or(address, IpAddr::V4), known.facts.place())
+        self.latency_map()?.lookup(
+            known.embedded.map_or(address, IpAddr::V4),
+            known.facts.place(),
+        )
     }
 
     /// The stamp of each configured file when it was read; `None` for a file that was missing.
     pub fn stamps(&self) -> Vec<Option<FileStamp>> {
         let layers = self.layers().iter().map(|database| Some(database.stamp));
-        layers.chain(self.latency.iter().map(|latency| latency.stamp)).collect()
+        layers
+            .chain(self.latency.iter().map(|latency| latency.stamp))
+            .collect()
     }
 
     /// [`GeoWorld::databases`] without the latency map.
@@ -96,12 +112,22 @@ fn network_orders(map: &Map) -> (Runs<u32>, Runs<u128>) {
         };
         let order = entry.order + 1;
         match (prefix.first(), prefix.last()) {
-            (IpAddr::V4(first), IpAddr::V4(last)) => v4[layer].push((first.to_bits(), last.to_bits(), order)),
-            (IpAddr::V6(first), IpAddr::V6(last)) => v6[layer].push((first.to_bits(), last.to_bits(), order)),
+            (IpAddr::V4(first), IpAddr::V4(last)) => {
+                v4[layer].push((first.to_bits(), last.to_bits(), order))
+            }
+            (IpAddr::V6(first), IpAddr::V6(last)) => {
+                v6[layer].push((first.to_bits(), last.to_bits(), order))
+            }
             _ => unreachable!("both ends of a network are of one family"),
         }
     }
-    let upper = |network, resolver| if resolver == UNMEASURED { network } else { resolver };
+    let upper = |network, resolver| {
+        if resolver == UNMEASURED {
+            network
+        } else {
+            resolver
+        }
+    };
     let v4 = v4.map(|it| Runs::nest(it.into_iter()));
     let v6 = v6.map(|it| Runs::nest(it.into_iter()));
     (v4[0].overlay(&v4[1], upper), v6[0].overlay(&v6[1], upper))

@@ -6,12 +6,14 @@
 //! lists ──► cidr ─┘   runs     facts       key(facts)    trie        of one client
 //! ```
 //!
-//! A [`GeoWorld`] knows the [`NetworkFacts`] of every network. [`Classes`] keep only the differences that matter to one
-//! policy: networks that the policy treats alike become one, and a query is a lookup of a small number.
-//! A latency map adds one more fact: the measured order of regions.
+//! A [`GeoWorld`] knows the [`NetworkFacts`] of every network. [`Classes`] keep only the
+//! differences that matter to one policy: networks that the policy treats alike become one, and a
+//! query is a lookup of a small number. A latency map adds one more fact: the measured order of
+//! regions.
 //! `embed` knows the IPv6 addresses that contain the IPv4 address of a client.
 //!
-//! The crate does no I/O. A damaged database gives an error, never a panic. A lookup neither allocates nor fails.
+//! The crate does no I/O. A damaged database gives an error, never a panic. A lookup neither
+//! allocates nor fails.
 
 mod cidr;
 mod classes;

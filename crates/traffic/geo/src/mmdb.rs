@@ -1,8 +1,8 @@
 //! MaxMind's database format (<https://maxmind.github.io/MaxMind-DB/>) → [`GeoLayer`].
 //!
-//! Every step through the search tree is checked: a file that was cut off or overwritten while it was copied
-//! must give an error, never a panic or an endless walk. Each record is read once, however many networks
-//! share it.
+//! Every step through the search tree is checked: a file that was cut off or overwritten while it
+//! was copied must give an error, never a panic or an endless walk. Each record is read once,
+//! however many networks share it.
 
 use std::collections::HashMap;
 
@@ -42,11 +42,14 @@ pub enum MmdbError {
     },
     /// It has none of the facts that are used here.
     #[error(
-        "a {0} database has no continents, countries, subdivisions, locations or AS numbers: use a Country, City or ASN database"
+        "a {0} database has no continents, countries, subdivisions, locations or AS numbers: use a \
+         Country, City or ASN database"
     )]
     Useless(String),
     /// It has more than [`NETWORKS_MAX`] networks.
-    #[error("the database has more than {NETWORKS_MAX} distinct networks: use a less detailed database")]
+    #[error(
+        "the database has more than {NETWORKS_MAX} distinct networks: use a less detailed database"
+    )]
     TooManyNetworks,
 }
 
@@ -61,7 +64,9 @@ pub fn read_mmdb(file: &str, bytes: &[u8]) -> Result<GeoLayer, MmdbError> {
     // In a tree for both families IPv4 is at ::/96, and other places lead there as well.
     let inside = if six { walk.descend(96)? } else { 0 };
     let mut v4 = Runs::all(0);
-    walk.networks(inside, 32, None, |bits, facts| v4.push((bits >> 96) as u32, facts))?;
+    walk.networks(inside, 32, None, |bits, facts| {
+        v4.push((bits >> 96) as u32, facts)
+    })?;
     let mut v6 = Runs::all(0);
     if six {
         walk.networks(0, 128, Some(inside), |bits, facts| v6.push(bits, facts))?;
@@ -81,7 +86,12 @@ pub fn read_mmdb(file: &str, bytes: &[u8]) -> Result<GeoLayer, MmdbError> {
         networks,
         stamp: FileStamp::default(),
     };
-    Ok(GeoLayer { database, facts: walk.known.facts, v4, v6 })
+    Ok(GeoLayer {
+        database,
+        facts: walk.known.facts,
+        v4,
+        v6,
+    })
 }
 
 /// The metadata of a file.
@@ -99,7 +109,9 @@ struct Metadata<'a> {
 impl<'a> Metadata<'a> {
     fn read(bytes: &'a [u8]) -> Result<Self, MmdbError> {
         let tail = bytes.len().saturating_sub(METADATA_MAX);
-        let marker = bytes[tail..].windows(MARKER.len()).rposition(|window| window == MARKER);
+        let marker = bytes[tail..]
+            .windows(MARKER.len())
+            .rposition(|window| window == MARKER);
         let begins = tail + marker.ok_or(MmdbError::NotMmdb)?;
         let data = Data(&bytes[begins + MARKER.len()..]);
         let invalid_metadata = |_| damaged("its metadata is invalid");
@@ -121,12 +133,17 @@ impl<'a> Metadata<'a> {
         let node_count = if known { node_count } else { None };
         let node_count = node_count.ok_or_else(|| damaged("its metadata is invalid"))?;
         if nodes * record_size / 4 + SEPARATOR as u64 > begins as u64 {
-            return Err(damaged(&format!("{} bytes are too few for its tree", bytes.len())));
+            return Err(damaged(&format!(
+                "{} bytes are too few for its tree",
+                bytes.len()
+            )));
         }
         Ok(Self {
             begins,
             build_epoch: number("build_epoch")?,
-            database_type: data.text(field("database_type")?).map_err(invalid_metadata)?,
+            database_type: data
+                .text(field("database_type")?)
+                .map_err(invalid_metadata)?,
             ip_version,
             node_count,
             record_size: record_size as usize,
@@ -141,8 +158,8 @@ struct Walk<'a> {
     data: Data<'a>,
     known: Interned,
     numbers: HashMap<u32, u32>,
-    /// How many more nodes may be visited. Each is visited once, apart from a few to which other places lead
-    /// as well.
+    /// How many more nodes may be visited. Each is visited once, apart from a few to which other
+    /// places lead as well.
     left: u64,
 }
 
@@ -156,7 +173,8 @@ enum Pointee {
 
 impl<'a> Walk<'a> {
     fn new(about: &'a Metadata<'a>, bytes: &'a [u8]) -> Result<Self, MmdbError> {
-        let (tree, rest) = bytes[..about.begins].split_at(about.node_count as usize * about.record_size / 4);
+        let (tree, rest) =
+            bytes[..about.begins].split_at(about.node_count as usize * about.record_size / 4);
         let (separator, data) = rest.split_at(SEPARATOR);
         if separator.iter().any(|byte| *byte != 0) {
             return Err(damaged("its tree does not end where it should"));
@@ -164,7 +182,14 @@ impl<'a> Walk<'a> {
         let mut known = Interned::default();
         known.number(NetworkFacts::default());
         let left = u64::from(about.node_count) * 2 + 256;
-        Ok(Self { about, tree, data: Data(data), known, numbers: HashMap::new(), left })
+        Ok(Self {
+            about,
+            tree,
+            data: Data(data),
+            known,
+            numbers: HashMap::new(),
+            left,
+        })
     }
 
     /// The pointer to `::/len`, or to the network that contains it.
@@ -179,8 +204,9 @@ impl<'a> Walk<'a> {
         Ok(pointer)
     }
 
-    /// Calls `found` for each network below a pointer, in order: with its first address at the left of 128 bits, and
-    /// the number of its facts, 0 for none. The node `without` counts as a network without facts.
+    /// Calls `found` for each network below a pointer, in order: with its first address at the left
+    /// of 128 bits, and the number of its facts, 0 for none. The node `without` counts as a network
+    /// without facts.
     fn networks(
         &mut self,
         pointer: u32,
@@ -204,8 +230,10 @@ impl<'a> Walk<'a> {
                 }
                 Pointee::Node(_) if depth >= bits => return Err(damaged("its tree is too deep")),
                 Pointee::Node(node) => {
-                    self.left =
-                        self.left.checked_sub(1).ok_or_else(|| damaged("its tree contains a loop"))?;
+                    self.left = self
+                        .left
+                        .checked_sub(1)
+                        .ok_or_else(|| damaged("its tree contains a loop"))?;
                     let [zero, one] = self.branches(node);
                     stack.push((one, address | 1 << (127 - depth), depth + 1));
                     stack.push((zero, address, depth + 1));
@@ -221,7 +249,9 @@ impl<'a> Walk<'a> {
             None => Ok(Pointee::Node(pointer)),
             Some(0) => Ok(Pointee::Nothing),
             Some(beyond) => match beyond.checked_sub(SEPARATOR as u64) {
-                Some(offset) if offset < self.data.0.len() as u64 => Ok(Pointee::Record(offset as u32)),
+                Some(offset) if offset < self.data.0.len() as u64 => {
+                    Ok(Pointee::Record(offset as u32))
+                }
                 _ => Err(damaged("its tree points past the end of the file")),
             },
         }
@@ -247,11 +277,19 @@ impl<'a> Walk<'a> {
     fn facts(&self, record: usize) -> Result<NetworkFacts, MmdbError> {
         let text = |keys: &[&str]| self.get(record, keys, |at| self.data.text(at));
         let double = |keys: &[&str]| self.get(record, keys, |at| self.data.double(at));
-        let part = self.get(record, &["subdivisions"], |at| match self.data.first(at)? {
-            Some(first) => self.data.field(first, "iso_code")?.map(|at| self.data.text(at)).transpose(),
-            None => Ok(None),
+        let part = self.get(record, &["subdivisions"], |at| {
+            match self.data.first(at)? {
+                Some(first) => self
+                    .data
+                    .field(first, "iso_code")?
+                    .map(|at| self.data.text(at))
+                    .transpose(),
+                None => Ok(None),
+            }
         })?;
-        let asn = self.get(record, &["autonomous_system_number"], |at| self.data.unsigned(at))?;
+        let asn = self.get(record, &["autonomous_system_number"], |at| {
+            self.data.unsigned(at)
+        })?;
         let latitude = double(&["location", "latitude"])?;
         let longitude = double(&["location", "longitude"])?;
         Ok(NetworkFacts {
@@ -259,8 +297,12 @@ impl<'a> Walk<'a> {
             country: text(&["country", "iso_code"])?.and_then(code),
             subdivision: part.flatten().and_then(Subdivision::new),
             // 0 is reserved (RFC 7607), and no network's number.
-            asn: asn.and_then(|asn| u32::try_from(asn).ok()).filter(|asn| *asn != 0),
-            location: latitude.zip(longitude).and_then(|(latitude, longitude)| location(latitude, longitude)),
+            asn: asn
+                .and_then(|asn| u32::try_from(asn).ok())
+                .filter(|asn| *asn != 0),
+            location: latitude
+                .zip(longitude)
+                .and_then(|(latitude, longitude)| location(latitude, longitude)),
             networks: Vec::new(),
             by_latency: None,
         })
@@ -273,7 +315,10 @@ impl<'a> Walk<'a> {
         keys: &[&str],
         read: impl FnOnce(usize) -> Result<T, ReadError>,
     ) -> Result<Option<T>, MmdbError> {
-        let found = self.data.path(record, keys).and_then(|at| at.map(read).transpose());
+        let found = self
+            .data
+            .path(record, keys)
+            .and_then(|at| at.map(read).transpose());
         found.map_err(|bad| match bad {
             ReadError::Damaged(what) => damaged(what),
             ReadError::WrongType(what) => MmdbError::Foreign {
@@ -286,12 +331,19 @@ impl<'a> Walk<'a> {
 
 /// Both pointers of a node of 6, 7 or 8 octets.
 fn pointers(node: &[u8]) -> [u32; 2] {
-    let number = |octets: &[u8]| octets.iter().fold(0, |number, octet| number << 8 | u32::from(*octet));
+    let number = |octets: &[u8]| {
+        octets
+            .iter()
+            .fold(0, |number, octet| number << 8 | u32::from(*octet))
+    };
     match node.len() {
         // The octet in the middle has the upper four bits of both.
         7 => {
             let [left, right] = [u32::from(node[3] >> 4), u32::from(node[3] & 15)];
-            [left << 24 | number(&node[..3]), right << 24 | number(&node[4..])]
+            [
+                left << 24 | number(&node[..3]),
+                right << 24 | number(&node[4..]),
+            ]
         }
         size => [number(&node[..size / 2]), number(&node[size / 2..])],
     }
@@ -308,8 +360,17 @@ mod tests {
     /// The examples of the specification, "Node Layout".
     #[test]
     fn nodes_of_all_sizes_are_read() {
-        assert_eq!(pointers(&[0xa2, 0xa1, 0xa0, 0xb2, 0xb1, 0xb0]), [0xa2_a1a0, 0xb2_b1b0]);
-        assert_eq!(pointers(&[0xa2, 0xa1, 0xa0, 0xcd, 0xb2, 0xb1, 0xb0]), [0xca2_a1a0, 0xdb2_b1b0]);
-        assert_eq!(pointers(&[0xa3, 0xa2, 0xa1, 0xa0, 0xb3, 0xb2, 0xb1, 0xb0]), [0xa3a2_a1a0, 0xb3b2_b1b0]);
+        assert_eq!(
+            pointers(&[0xa2, 0xa1, 0xa0, 0xb2, 0xb1, 0xb0]),
+            [0xa2_a1a0, 0xb2_b1b0]
+        );
+        assert_eq!(
+            pointers(&[0xa2, 0xa1, 0xa0, 0xcd, 0xb2, 0xb1, 0xb0]),
+            [0xca2_a1a0, 0xdb2_b1b0]
+        );
+        assert_eq!(
+            pointers(&[0xa3, 0xa2, 0xa1, 0xa0, 0xb3, 0xb2, 0xb1, 0xb0]),
+            [0xa3a2_a1a0, 0xb3b2_b1b0]
+        );
     }
 }

@@ -6,7 +6,8 @@ pub(super) trait Bits: Copy + Ord + std::fmt::Debug {
     const FIRST: Self;
     /// The next address; `None` after the last one.
     fn next(self) -> Option<Self>;
-    /// The address at the left of 128 bits, where addresses of both families compare by their leading bits.
+    /// The address at the left of 128 bits, where addresses of both families compare by their
+    /// leading bits.
     fn left(self) -> u128;
 }
 
@@ -30,9 +31,9 @@ impl Bits for u128 {
     }
 }
 
-/// Runs of addresses with one value each. Each run begins where the one before it ends, and has another
-/// value; together they cover all addresses. Starts and values are in arrays of their own, because pairs of
-/// them would be padded to twice the size for IPv6.
+/// Runs of addresses with one value each. Each run begins where the one before it ends, and has
+/// another value; together they cover all addresses. Starts and values are in arrays of their own,
+/// because pairs of them would be padded to twice the size for IPv6.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Runs<A> {
     starts: Vec<A>,
@@ -42,10 +43,14 @@ pub(super) struct Runs<A> {
 impl<A: Bits> Runs<A> {
     /// A single run: all addresses have this value.
     pub(super) fn all(value: u32) -> Self {
-        Self { starts: vec![A::FIRST], values: vec![value] }
+        Self {
+            starts: vec![A::FIRST],
+            values: vec![value],
+        }
     }
 
-    /// Sets the value from `start` on. Starts must not decrease; the same start again replaces the value set before.
+    /// Sets the value from `start` on. Starts must not decrease; the same start again replaces the
+    /// value set before.
     pub(super) fn push(&mut self, start: A, value: u32) {
         debug_assert!(self.starts.last().is_none_or(|last| *last <= start));
         if self.starts.last() == Some(&start) {
@@ -85,7 +90,10 @@ impl<A: Bits> Runs<A> {
 
     /// The same runs with other values; neighbours that get the same value become one run.
     pub(super) fn map(&self, mut value: impl FnMut(u32) -> u32) -> Self {
-        let mut mapped = Self { starts: Vec::new(), values: Vec::new() };
+        let mut mapped = Self {
+            starts: Vec::new(),
+            values: Vec::new(),
+        };
         for (start, old) in self.iter() {
             mapped.push(start, value(old));
         }
@@ -93,15 +101,22 @@ impl<A: Bits> Runs<A> {
         mapped
     }
 
-    /// Combines two sets of runs: cut where either is cut, with a value that is made of both values.
+    /// Combines two sets of runs: cut where either is cut, with a value that is made of both
+    /// values.
     pub(super) fn overlay(&self, top: &Self, mut combine: impl FnMut(u32, u32) -> u32) -> Self {
-        let mut both = Self { starts: Vec::new(), values: Vec::new() };
+        let mut both = Self {
+            starts: Vec::new(),
+            values: Vec::new(),
+        };
         let mut mine = 0;
         let mut theirs = 0;
         let mut start = A::FIRST;
         loop {
             both.push(start, combine(self.values[mine], top.values[theirs]));
-            let next = [self.starts.get(mine + 1), top.starts.get(theirs + 1)].into_iter().flatten().min();
+            let next = [self.starts.get(mine + 1), top.starts.get(theirs + 1)]
+                .into_iter()
+                .flatten()
+                .min();
             let Some(&next) = next else { break };
             mine += usize::from(self.starts.get(mine + 1) == Some(&next));
             theirs += usize::from(top.starts.get(theirs + 1) == Some(&next));
@@ -111,8 +126,8 @@ impl<A: Bits> Runs<A> {
         both
     }
 
-    /// Makes runs of ranges that are nested or disjoint, sorted by their first address, wide ones first. The
-    /// innermost range gives the value; outside of all ranges it is 0.
+    /// Makes runs of ranges that are nested or disjoint, sorted by their first address, wide ones
+    /// first. The innermost range gives the value; outside of all ranges it is 0.
     pub(super) fn nest(ranges: impl Iterator<Item = (A, A, u32)>) -> Self {
         let mut runs = Self::all(0);
         let mut open: Vec<(A, u32)> = Vec::new();
@@ -142,13 +157,13 @@ impl<A: Bits> Runs<A> {
     }
 }
 
-/// The prefix length of the widest network that contains `address` and lies within its run. All addresses are
-/// at the left of 128 bits; `next` is where the next run begins.
+/// The prefix length of the widest network that contains `address` and lies within its run. All
+/// addresses are at the left of 128 bits; `next` is where the next run begins.
 ///
-/// A network contains exactly the addresses that share its leading bits. So it leaves out the last address
-/// before the run, and the first one after it, exactly if its prefix is longer than what `address` has in
-/// common with either. Such networks of one run never overlap: one of two would contain the other, but each
-/// is the widest.
+/// A network contains exactly the addresses that share its leading bits. So it leaves out the last
+/// address before the run, and the first one after it, exactly if its prefix is longer than what
+/// `address` has in common with either. Such networks of one run never overlap: one of two would
+/// contain the other, but each is the widest.
 pub(super) fn widest(address: u128, start: u128, next: Option<u128>) -> u8 {
     let beyond = |other: u128| (address ^ other).leading_zeros() as u8 + 1;
     let below = start.checked_sub(1).map_or(0, beyond);

@@ -7,7 +7,8 @@ use proptest::prelude::*;
 use super::*;
 
 fn database(name: &str) -> Vec<u8> {
-    std::fs::read(pointsman_test_support::repository().join(format!("tests/geoip/{name}.mmdb"))).unwrap()
+    std::fs::read(pointsman_test_support::repository().join(format!("tests/geoip/{name}.mmdb")))
+        .unwrap()
 }
 
 fn layer(name: &str) -> GeoLayer {
@@ -15,7 +16,10 @@ fn layer(name: &str) -> GeoLayer {
 }
 
 fn list(text: &str) -> GeoLayer {
-    parse_networks(&SourceText::new("list", text)).map_err(|diagnostics| diagnostics.render(false)).unwrap().0
+    parse_networks(&SourceText::new("list", text))
+        .map_err(|diagnostics| diagnostics.render(false))
+        .unwrap()
+        .0
 }
 
 fn world(layers: impl IntoIterator<Item = GeoLayer>) -> GeoWorld {
@@ -37,8 +41,14 @@ fn known(world: &GeoWorld, text: &str) -> String {
 fn databases_overlay_each_other() {
     let world = world([layer("GeoLite2-City-Test"), layer("GeoLite2-ASN-Test")]);
     // As `mmdblookup` reads both files.
-    assert_eq!(known(&world, "81.2.69.142"), "81.2.69.142/31: EU GB GB-ENG 51.51,-0.09");
-    assert_eq!(known(&world, "89.160.20.113"), "89.160.20.112/28: EU SE SE-E AS29518 58.42,15.62");
+    assert_eq!(
+        known(&world, "81.2.69.142"),
+        "81.2.69.142/31: EU GB GB-ENG 51.51,-0.09"
+    );
+    assert_eq!(
+        known(&world, "89.160.20.113"),
+        "89.160.20.112/28: EU SE SE-E AS29518 58.42,15.62"
+    );
     assert_eq!(known(&world, "1.128.0.0"), "1.128.0.0/11: AS1221");
     assert_eq!(known(&world, "203.0.113.1"), "203.0.0.0/8: nothing");
 }
@@ -46,17 +56,30 @@ fn databases_overlay_each_other() {
 /// Compares every network of each file with the result of the `maxminddb` reader.
 #[test]
 fn every_network_matches_the_reference_reader() {
-    for name in ["GeoLite2-City-Test", "GeoLite2-Country-Test", "GeoLite2-ASN-Test"] {
+    for name in [
+        "GeoLite2-City-Test",
+        "GeoLite2-Country-Test",
+        "GeoLite2-ASN-Test",
+    ] {
         let bytes = database(name);
         let reader = maxminddb::Reader::from_source(&bytes[..]).unwrap();
         let world = world([layer(name)]);
         let mut networks = 0;
-        for found in reader.networks(maxminddb::WithinOptions::default()).unwrap() {
+        for found in reader
+            .networks(maxminddb::WithinOptions::default())
+            .unwrap()
+        {
             let found = found.unwrap();
             let record: serde_json::Value = found.decode().unwrap().unwrap();
             let network = found.network().unwrap();
-            let text = |path: &str| record.pointer(path).and_then(|value| value.as_str()).map(str::to_owned);
-            let code = |code: Option<Code>| code.map(|code| String::from_utf8(code.to_vec()).unwrap());
+            let text = |path: &str| {
+                record
+                    .pointer(path)
+                    .and_then(|value| value.as_str())
+                    .map(str::to_owned)
+            };
+            let code =
+                |code: Option<Code>| code.map(|code| String::from_utf8(code.to_vec()).unwrap());
             for address in [network.network(), network.broadcast()] {
                 let known = world.lookup(address);
                 let facts = known.facts;
@@ -65,9 +88,13 @@ fn every_network_matches_the_reference_reader() {
                 assert_eq!(code(facts.country), text("/country/iso_code"), "{at}");
                 let part = facts.subdivision.map(|part| part.to_string());
                 assert_eq!(part, text("/subdivisions/0/iso_code"), "{at}");
-                let asn = record.pointer("/autonomous_system_number").and_then(|asn| asn.as_u64());
+                let asn = record
+                    .pointer("/autonomous_system_number")
+                    .and_then(|asn| asn.as_u64());
                 assert_eq!(facts.asn.map(u64::from), asn, "{at}");
-                let latitude = record.pointer("/location/latitude").and_then(|number| number.as_f64());
+                let latitude = record
+                    .pointer("/location/latitude")
+                    .and_then(|number| number.as_f64());
                 assert_eq!(facts.location.map(|at| at.latitude), latitude, "{at}");
             }
             networks += 1;
@@ -91,16 +118,26 @@ fn an_embedded_ipv4_address_locates_the_client() {
     let v4 = address("81.2.69.142");
     let plain = world.lookup(v4);
     assert_eq!(plain.facts.country, Some(*b"GB"));
-    for text in
-        ["::ffff:81.2.69.142", "64:ff9b::81.2.69.142", "2002:5102:458e::1", "2001:0:1:2:3:4:aefd:ba71"]
-    {
+    for text in [
+        "::ffff:81.2.69.142",
+        "64:ff9b::81.2.69.142",
+        "2002:5102:458e::1",
+        "2001:0:1:2:3:4:aefd:ba71",
+    ] {
         let known = world.lookup(address(text));
-        assert_eq!((known.facts, known.network), (plain.facts, plain.network), "{text}");
+        assert_eq!(
+            (known.facts, known.network),
+            (plain.facts, plain.network),
+            "{text}"
+        );
         let inside = (!text.starts_with("::ffff")).then_some(v4);
         assert_eq!(known.embedded.map(IpAddr::V4), inside, "{text}");
     }
     // A database's alias of Teredo leads to the server's address, which is not used.
-    assert_eq!(world.lookup(address("2001:0:5102:458e::")).facts, &NetworkFacts::default());
+    assert_eq!(
+        world.lookup(address("2001:0:5102:458e::")).facts,
+        &NetworkFacts::default()
+    );
 }
 
 #[test]
@@ -114,22 +151,31 @@ fn invalid_databases_are_rejected() {
     assert!(refused(&whole[whole.len() - 2000..]).contains("too few for its tree"));
     let mut zeroed = whole.clone();
     zeroed[..4096].fill(0);
-    assert!(refused(&zeroed).contains("too deep"), "{}", refused(&zeroed));
+    assert!(
+        refused(&zeroed).contains("too deep"),
+        "{}",
+        refused(&zeroed)
+    );
     // Both branches of each node lead to the next one: few nodes, and an endless number of paths.
     let mut folded = whole;
     for node in 0..96u8 {
         // Records of 28 bits: 24 bits, the upper four bits of both, 24 bits.
         folded[usize::from(node) * 7..][..7].copy_from_slice(&[0, 0, node + 1, 0, 0, 0, node + 1]);
     }
-    assert!(refused(&folded).contains("contains a loop"), "{}", refused(&folded));
+    assert!(
+        refused(&folded).contains("contains a loop"),
+        "{}",
+        refused(&folded)
+    );
 }
 
 // ── lists ──
 
 #[test]
 fn the_longest_prefix_of_a_list_wins_and_lists_overlay() {
-    let offices =
-        list("10.0.0.0/8 all # everybody\n\n10.1.0.0/16\tberlin\n10.1.2.3 desk\n2001:db8::/32 six\n");
+    let offices = list(
+        "10.0.0.0/8 all # everybody\n\n10.1.0.0/16\tberlin\n10.1.2.3 desk\n2001:db8::/32 six\n",
+    );
     let world = world([offices, list("10.1.0.0/17 lab\n0.0.0.0/0 any")]);
     assert_eq!(known(&world, "10.1.2.3"), "10.1.2.3/32: desk lab");
     assert_eq!(known(&world, "10.1.2.4"), "10.1.2.4/30: berlin lab");
@@ -142,8 +188,9 @@ fn the_longest_prefix_of_a_list_wins_and_lists_overlay() {
 
 #[test]
 fn errors_in_a_list_have_locations() {
-    let text =
-        "10.0.0.1/8 a\n10.0.0.0/8\n10.0.0.0/8 b\n 10.0.0.0/8 c d\n10.0.0.0/8 e\nx y\n::/0 ü\n10.0.0.0/8 b\n";
+    let text = "10.0.0.1/8 a\n10.0.0.0/8\n10.0.0.0/8 b\n 10.0.0.0/8 c d\n10.0.0.0/8 e\nx y\n\
+                ::/0 ü\n\
+                10.0.0.0/8 b\n";
     let diagnostics = parse_networks(&SourceText::new("n.txt", text)).unwrap_err();
     let messages: Vec<String> = diagnostics
         .iter()
@@ -169,25 +216,51 @@ fn errors_in_a_list_have_locations() {
 fn one_class_for_all_has_no_scope() {
     let (classes, keys) = Classes::build(&world([layer("GeoLite2-City-Test")]), |_| ()).unwrap();
     assert_eq!(keys.len(), 1);
-    for text in ["1.2.3.4", "2001:db8::1", "2002::1", "::ffff:1.2.3.4", "64:ff9b::"] {
+    for text in [
+        "1.2.3.4",
+        "2001:db8::1",
+        "2002::1",
+        "::ffff:1.2.3.4",
+        "64:ff9b::",
+    ] {
         let class = classes.lookup(&Prefix::host(address(text)));
-        assert_eq!(class, ClientClass { number: 0, scope: 0 }, "{text}");
+        assert_eq!(
+            class,
+            ClientClass {
+                number: 0,
+                scope: 0
+            },
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn networks_of_the_same_class_become_one() {
     // 65 536 networks with labels of their own; in the lower half every other one is in the east.
-    let label = |n: u32| if n < 1 << 15 && n % 2 == 1 { "east" } else { "west" };
-    let text: String =
-        (0..1u32 << 16).map(|n| format!("10.{}.{}.0/24 {}-{n}\n", n >> 8, n & 255, label(n))).collect();
+    let label = |n: u32| {
+        if n < 1 << 15 && n % 2 == 1 {
+            "east"
+        } else {
+            "west"
+        }
+    };
+    let text: String = (0..1u32 << 16)
+        .map(|n| format!("10.{}.{}.0/24 {}-{n}\n", n >> 8, n & 255, label(n)))
+        .collect();
     let world = world([list(&text)]);
-    assert_eq!(known(&world, "10.200.3.7"), format!("10.200.3.0/24: west-{}", 200 * 256 + 3));
+    assert_eq!(
+        known(&world, "10.200.3.7"),
+        format!("10.200.3.0/24: west-{}", 200 * 256 + 3)
+    );
     let side = |facts: &NetworkFacts| facts.networks.first().map(|label| label[..4].to_owned());
     let (classes, keys) = Classes::build(&world, side).unwrap();
     let classify = |text: &str| {
         let class = classes.lookup(&text.parse().unwrap());
-        (keys[usize::from(class.number)].clone().unwrap_or_default(), class.scope)
+        (
+            keys[usize::from(class.number)].clone().unwrap_or_default(),
+            class.scope,
+        )
     };
     assert_eq!(classify("10.200.3.7"), ("west".to_owned(), 9));
     assert_eq!(classify("10.127.254.7"), ("west".to_owned(), 24));
@@ -196,16 +269,29 @@ fn networks_of_the_same_class_become_one() {
     let whole = Classes::build(&world, |facts| facts.networks.clone()).unwrap_err();
     assert_eq!(whole, ClassesError::TooMany);
     let (one, _) = Classes::build(&world, |facts| facts.networks.is_empty()).unwrap();
-    assert!(one.size() + 100_000 < classes.size(), "{} and {} bytes", one.size(), classes.size());
+    assert!(
+        one.size() + 100_000 < classes.size(),
+        "{} and {} bytes",
+        one.size(),
+        classes.size()
+    );
 }
 
 #[test]
 fn a_subnet_has_the_class_of_its_first_address() {
-    let world = world([list("10.0.0.0/24 a\n10.0.1.0/24 b\n2002:c000:200::/40 c\n192.0.2.128/25 d")]);
+    let world = world([list(
+        "10.0.0.0/24 a\n10.0.1.0/24 b\n2002:c000:200::/40 c\n192.0.2.128/25 d",
+    )]);
     let (classes, keys) = Classes::build(&world, |facts| facts.networks.clone()).unwrap();
     let classify = |text: &str| {
         let class = classes.lookup(&text.parse().unwrap());
-        (keys[usize::from(class.number)].first().map_or("", |label| label).to_owned(), class.scope)
+        (
+            keys[usize::from(class.number)]
+                .first()
+                .map_or("", |label| label)
+                .to_owned(),
+            class.scope,
+        )
     };
     assert_eq!(classify("10.0.0.0/16"), ("a".into(), 24));
     assert_eq!(classify("10.0.1.0/32"), ("b".into(), 24));
@@ -221,24 +307,43 @@ fn a_subnet_has_the_class_of_its_first_address() {
 
 #[test]
 fn too_many_classes_are_an_error_with_a_hint() {
-    let text: String =
-        (0..CLASSES_MAX).map(|n| format!("{} n{n}\n", Ipv4Addr::from_bits(n as u32))).collect();
+    let text: String = (0..CLASSES_MAX)
+        .map(|n| format!("{} n{n}\n", Ipv4Addr::from_bits(n as u32)))
+        .collect();
     let world = world([list(&text)]);
     let error = Classes::build(&world, |facts| facts.networks.clone()).unwrap_err();
     assert_eq!(error, ClassesError::TooMany);
-    let (_, keys) =
-        Classes::build(&world, |facts| facts.networks.first().is_some_and(|n| n.len() > 3)).unwrap();
+    let (_, keys) = Classes::build(&world, |facts| {
+        facts.networks.first().is_some_and(|n| n.len() > 3)
+    })
+    .unwrap();
     assert_eq!(keys, [false, true]);
-    let all_but_one =
-        |facts: &NetworkFacts| facts.networks.first().filter(|label| ***label != *"n7").cloned();
-    assert_eq!(Classes::build(&world, all_but_one).unwrap().1.len(), CLASSES_MAX);
+    let all_but_one = |facts: &NetworkFacts| {
+        facts
+            .networks
+            .first()
+            .filter(|label| ***label != *"n7")
+            .cloned()
+    };
+    assert_eq!(
+        Classes::build(&world, all_but_one).unwrap().1.len(),
+        CLASSES_MAX
+    );
 }
 
 /// Networks that crowd around a few places, so that they nest and touch.
 fn networks() -> impl Strategy<Value = Vec<(Prefix, u8)>> {
-    let v4 =
-        (prop_oneof![Just(0u32), Just(0xc000_0200), Just(0xffff_ff00), any::<u32>()], 0u32..=0x1ff, 0u8..=32)
-            .prop_map(|(base, low, len)| Prefix::around(Ipv4Addr::from_bits(base ^ low).into(), len));
+    let v4 = (
+        prop_oneof![
+            Just(0u32),
+            Just(0xc000_0200),
+            Just(0xffff_ff00),
+            any::<u32>()
+        ],
+        0u32..=0x1ff,
+        0u8..=32,
+    )
+        .prop_map(|(base, low, len)| Prefix::around(Ipv4Addr::from_bits(base ^ low).into(), len));
     let base = prop_oneof![
         Just(0u128),
         Just(0x2001_0db8u128 << 96),
@@ -247,25 +352,38 @@ fn networks() -> impl Strategy<Value = Vec<(Prefix, u8)>> {
         Just(u128::MAX << 16),
         any::<u128>()
     ];
-    let v6 = (base, any::<u16>(), prop_oneof![Just(0u32), Just(16), Just(64), Just(100)], 0u8..=128)
+    let v6 = (
+        base,
+        any::<u16>(),
+        prop_oneof![Just(0u32), Just(16), Just(64), Just(100)],
+        0u8..=128,
+    )
         .prop_map(|(base, low, shift, len)| {
-            Prefix::around(Ipv6Addr::from_bits(base ^ u128::from(low) << shift).into(), len)
+            Prefix::around(
+                Ipv6Addr::from_bits(base ^ u128::from(low) << shift).into(),
+                len,
+            )
         });
     prop::collection::vec((prop_oneof![v4, v6], 0u8..4), 0..24)
 }
 
-/// The label of an address by the rules alone: that of the longest prefix, in the address family that the
-/// client really has.
+/// The label of an address by the rules alone: that of the longest prefix, in the address family
+/// that the client really has.
 fn naive(networks: &[(Prefix, u8)], address: IpAddr) -> Option<u8> {
     let address = match address.to_canonical() {
         IpAddr::V6(v6) => embed::embedded(v6).map_or(address, IpAddr::V4),
         v4 => v4,
     };
-    let around = networks.iter().filter(|(prefix, _)| prefix.contains(address));
-    around.max_by_key(|(prefix, _)| prefix.len()).map(|(_, label)| *label)
+    let around = networks
+        .iter()
+        .filter(|(prefix, _)| prefix.contains(address));
+    around
+        .max_by_key(|(prefix, _)| prefix.len())
+        .map(|(_, label)| *label)
 }
 
-/// Addresses where the naive answer may change: both sides of both ends of every network, also embedded in IPv6.
+/// Addresses where the naive answer may change: both sides of both ends of every network, also
+/// embedded in IPv6.
 fn edges(networks: &[(Prefix, u8)]) -> BTreeSet<IpAddr> {
     let mut edges = BTreeSet::new();
     let mut low = vec![0, u32::MAX];
@@ -288,24 +406,45 @@ fn edges(networks: &[(Prefix, u8)]) -> BTreeSet<IpAddr> {
     for range in &embed::EMBEDDINGS {
         wide.extend([range.first, range.last(), range.first - 1, range.last() + 1]);
         // Any bits may stand between the prefix and the IPv4 address, and after it.
-        let before: Vec<u128> =
-            wide.iter().filter(|at| (range.first..=range.last()).contains(at)).copied().collect();
-        for (before, bits) in before.iter().flat_map(|before| low.iter().map(move |bits| (before, bits))) {
+        let before: Vec<u128> = wide
+            .iter()
+            .filter(|at| (range.first..=range.last()).contains(at))
+            .copied()
+            .collect();
+        for (before, bits) in before
+            .iter()
+            .flat_map(|before| low.iter().map(move |bits| (before, bits)))
+        {
             let inner = if range.inverted { !bits } else { *bits };
-            let first =
-                before >> (128 - range.skip) << (128 - range.skip) | u128::from(inner) << (96 - range.skip);
-            wide.extend([first, first | u128::MAX.checked_shr(u32::from(range.skip) + 32).unwrap_or(0)]);
+            let first = before >> (128 - range.skip) << (128 - range.skip)
+                | u128::from(inner) << (96 - range.skip);
+            wide.extend([
+                first,
+                first
+                    | u128::MAX
+                        .checked_shr(u32::from(range.skip) + 32)
+                        .unwrap_or(0),
+            ]);
         }
     }
-    edges.extend(low.into_iter().map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits))));
-    edges.extend(wide.into_iter().map(|bits| IpAddr::from(Ipv6Addr::from_bits(bits))));
+    edges.extend(
+        low.into_iter()
+            .map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits))),
+    );
+    edges.extend(
+        wide.into_iter()
+            .map(|bits| IpAddr::from(Ipv6Addr::from_bits(bits))),
+    );
     edges
 }
 
 /// A network as its first and last address, without folding IPv4-mapped ones.
 fn span(address: IpAddr, len: u8) -> (IpAddr, IpAddr) {
     match address {
-        IpAddr::V4(_) => (Prefix::around(address, len).first(), Prefix::around(address, len).last()),
+        IpAddr::V4(_) => (
+            Prefix::around(address, len).first(),
+            Prefix::around(address, len).last(),
+        ),
         IpAddr::V6(v6) => {
             let host = u128::MAX.checked_shr(len.into()).unwrap_or(0);
             (
@@ -319,8 +458,8 @@ fn span(address: IpAddr, len: u8) -> (IpAddr, IpAddr) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(pointsman_test_support::times(192)))]
 
-    /// The class is that of the longest prefix. All addresses within the scope have it, and with a scope one
-    /// bit shorter they would not; and scopes are equal or disjoint.
+    /// The class is that of the longest prefix. All addresses within the scope have it, and with a
+    /// scope one bit shorter they would not; and scopes are equal or disjoint.
     #[test]
     fn classes_are_right_and_scopes_are_the_widest(networks in networks(), more in prop::collection::vec(any::<u32>(), 0..8)) {
         let mut unique: Vec<(Prefix, u8)> = Vec::new();
@@ -329,12 +468,23 @@ proptest! {
                 unique.push((prefix, label));
             }
         }
-        let text: String = unique.iter().map(|(prefix, label)| format!("{prefix} {label}\n")).collect();
+        let text: String = unique
+            .iter()
+            .map(|(prefix, label)| format!("{prefix} {label}\n"))
+            .collect();
         let world = world([list(&text)]);
-        let label = |facts: &NetworkFacts| facts.networks.first().map(|label| label.parse::<u8>().unwrap());
+        let label = |facts: &NetworkFacts| {
+            facts
+                .networks
+                .first()
+                .map(|label| label.parse::<u8>().unwrap())
+        };
         let (classes, keys) = Classes::build(&world, label).unwrap();
         let mut edges = edges(&unique);
-        edges.extend(more.into_iter().map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits))));
+        edges.extend(
+            more.into_iter()
+                .map(|bits| IpAddr::from(Ipv4Addr::from_bits(bits))),
+        );
         let mut leaves = BTreeSet::new();
         for &address in &edges {
             let expected = naive(&unique, address);
@@ -346,17 +496,34 @@ proptest! {
             }
             let alike = |len: u8| {
                 let (first, last) = span(address, len);
-                edges.range(first..=last).all(|other| naive(&unique, *other) == expected)
+                edges
+                    .range(first..=last)
+                    .all(|other| naive(&unique, *other) == expected)
             };
-            prop_assert!(alike(class.scope), "{}/{} is not of one class", address, class.scope);
-            prop_assert!(class.scope == 0 || !alike(class.scope - 1), "{}/{} is not the widest", address, class.scope);
+            prop_assert!(
+                alike(class.scope),
+                "{}/{} is not of one class",
+                address,
+                class.scope
+            );
+            prop_assert!(
+                class.scope == 0 || !alike(class.scope - 1),
+                "{}/{} is not the widest",
+                address,
+                class.scope
+            );
             leaves.insert(span(address, class.scope));
             let known = world.lookup(address);
             prop_assert_eq!(label(known.facts), expected);
         }
         let leaves: Vec<_> = leaves.into_iter().collect();
         for pair in leaves.windows(2) {
-            prop_assert!(pair[0].1 < pair[1].0, "{:?} and {:?} overlap", pair[0], pair[1]);
+            prop_assert!(
+                pair[0].1 < pair[1].0,
+                "{:?} and {:?} overlap",
+                pair[0],
+                pair[1]
+            );
         }
     }
 
@@ -369,7 +536,11 @@ proptest! {
         tail in any::<bool>(),
     ) {
         let mut bytes = database(name);
-        let (from, len) = if tail { (bytes.len() - 400, 400) } else { (0, bytes.len()) };
+        let (from, len) = if tail {
+            (bytes.len() - 400, 400)
+        } else {
+            (0, bytes.len())
+        };
         for (at, byte) in flips {
             bytes[from + at.index(len)] = byte;
         }

@@ -1,9 +1,11 @@
-//! Finds the value of an address, and the widest network around it that has this value, in few cache misses.
+//! Finds the value of an address, and the widest network around it that has this value, in few
+//! cache misses.
 //!
-//! A lookup takes sixteen bits at a time. The first step is a table with an entry for each of the 65 536
-//! blocks. In most blocks all addresses have one value, and the entry holds it. Other entries lead to a node:
-//! a sorted list of the places where the value changes within the next sixteen bits, searched by bisection.
-//! Nodes lie one after the other: the starts of their runs in one array, the values in another.
+//! A lookup takes sixteen bits at a time. The first step is a table with an entry for each of the
+//! 65 536 blocks. In most blocks all addresses have one value, and the entry holds it. Other
+//! entries lead to a node: a sorted list of the places where the value changes within the next
+//! sixteen bits, searched by bisection. Nodes lie one after the other: the starts of their runs in
+//! one array, the values in another.
 //!
 //! ```text
 //! root     [ value, scope | node ] × 65 536
@@ -11,8 +13,8 @@
 //! values   …   –, v₀,    v₁, …,    vₙ₋₁, …         vᵢ: a value, or the next node
 //! ```
 //!
-//! An IPv4 address takes one node at most. In IPv6, allocations end at 32 bits and most customers' networks
-//! at 48, which takes one or two nodes.
+//! An IPv4 address takes one node at most. In IPv6, allocations end at 32 bits and most customers'
+//! networks at 48, which takes one or two nodes.
 
 use super::runs::{Bits, Runs, widest};
 
@@ -38,7 +40,11 @@ pub(super) struct TooBig;
 impl Trie {
     /// From runs of values up to [`VALUE_MAX`].
     pub(super) fn build<A: Bits>(runs: &Runs<A>) -> Result<Self, TooBig> {
-        let mut trie = Self { root: Box::default(), starts: Vec::new(), values: Vec::new() };
+        let mut trie = Self {
+            root: Box::default(),
+            starts: Vec::new(),
+            values: Vec::new(),
+        };
         let slots = trie.slots(runs, 0..runs.len(), 0, 112)?;
         let mut root = vec![0; SLOTS as usize];
         for (at, &(slot, value)) in slots.iter().enumerate() {
@@ -57,8 +63,8 @@ impl Trie {
         Ok(trie)
     }
 
-    /// The value of an address (at the left of 128 bits), and the prefix length of the widest network around
-    /// it where every address has this value.
+    /// The value of an address (at the left of 128 bits), and the prefix length of the widest
+    /// network around it where every address has this value.
     pub(super) fn find(&self, address: u128) -> (u32, u8) {
         let entry = self.root[(address >> 112) as usize];
         if entry & NODE == 0 {
@@ -90,8 +96,9 @@ impl Trie {
         size_of_val(&*self.root) + self.starts.capacity() * 2 + self.values.capacity() * 4
     }
 
-    /// The runs of one block, in terms of its 65 536 slots: where each begins, and its value, or the node
-    /// with more detail. `block` is the first address of the block; the first run in `range` covers it.
+    /// The runs of one block, in terms of its 65 536 slots: where each begins, and its value, or
+    /// the node with more detail. `block` is the first address of the block; the first run in
+    /// `range` covers it.
     fn slots<A: Bits>(
         &mut self,
         runs: &Runs<A>,
@@ -109,7 +116,9 @@ impl Trie {
             if reaches > slot {
                 slots.push((slot, runs.value(at)));
                 slot = reaches;
-                at += usize::from(next.is_some_and(|next| next == block + (u128::from(reaches) << shift)));
+                at += usize::from(
+                    next.is_some_and(|next| next == block + (u128::from(reaches) << shift)),
+                );
                 continue;
             }
             // More than one run in this slot.
@@ -136,7 +145,10 @@ impl Trie {
         shift: u32,
     ) -> Result<u32, TooBig> {
         let slots = self.slots(runs, range, block, shift)?;
-        let node = u32::try_from(self.starts.len()).ok().filter(|at| at & NODE == 0).ok_or(TooBig)?;
+        let node = u32::try_from(self.starts.len())
+            .ok()
+            .filter(|at| at & NODE == 0)
+            .ok_or(TooBig)?;
         // A node has 1 to 65 536 runs: their number less one fits.
         self.starts.push((slots.len() - 1) as u16);
         self.values.push(0);

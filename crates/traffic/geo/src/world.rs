@@ -11,7 +11,8 @@ use super::embed::{embedded, embedding_runs};
 use super::facts::NetworkFacts;
 use super::runs::{Bits, Runs, widest};
 
-/// Maximum number of distinct networks per address family. The largest commercial databases have about ten million.
+/// Maximum number of distinct networks per address family. The largest commercial databases have
+/// about ten million.
 pub const NETWORKS_MAX: usize = 1 << 25;
 
 /// The [`Database::kind`] of a latency map.
@@ -22,19 +23,21 @@ pub const LATENCY_KIND: &str = "latency";
 pub struct Database {
     /// Name of the file.
     pub file: String,
-    /// Type of the database by its own metadata, such as `GeoLite2-City`; `networks` for a list, `latency` for a
-    /// latency map.
+    /// Type of the database by its own metadata, such as `GeoLite2-City`; `networks` for a list,
+    /// `latency` for a latency map.
     pub kind: String,
     /// The build time, if the file has one.
     pub built: Option<Timestamp>,
-    /// Number of networks with facts; neighbours with the same facts count as one. For a latency map, its groups.
+    /// Number of networks with facts; neighbours with the same facts count as one. For a latency
+    /// map, its groups.
     pub networks: usize,
     /// Stamp of the file when it was read.
     #[serde(skip)]
     pub stamp: FileStamp,
 }
 
-/// The content of one database. The runs hold indices into `facts`; index 0 means that nothing is known.
+/// The content of one database. The runs hold indices into `facts`; index 0 means that nothing is
+/// known.
 #[derive(Clone, Debug)]
 pub struct GeoLayer {
     pub(super) database: Database,
@@ -80,8 +83,8 @@ pub struct GeoWorld {
 pub struct AddressFacts<'a> {
     /// What is known of the network that the address is in.
     pub facts: &'a NetworkFacts,
-    /// The widest network around the address that has the same facts. For an IPv6 address that contains an IPv4
-    /// address, it is an IPv4 network.
+    /// The widest network around the address that has the same facts. For an IPv6 address that
+    /// contains an IPv4 address, it is an IPv4 network.
     pub network: Prefix,
     /// The IPv4 address inside an IPv6 address.
     pub embedded: Option<Ipv4Addr>,
@@ -92,7 +95,8 @@ pub struct AddressFacts<'a> {
 pub enum WorldError {
     /// The databases together have this many networks, which exceeds [`NETWORKS_MAX`].
     #[error(
-        "the databases together have {0} distinct networks, but the limit is {NETWORKS_MAX}: use less detailed databases"
+        "the databases together have {0} distinct networks, but the limit is {NETWORKS_MAX}: use \
+         less detailed databases"
     )]
     TooManyNetworks(usize),
 }
@@ -161,7 +165,8 @@ impl GeoWorld {
         &self.facts
     }
 
-    /// Whether the facts of any network satisfy the predicate. If none do, a rule about those facts can never match.
+    /// Whether the facts of any network satisfy the predicate. If none do, a rule about those facts
+    /// can never match.
     pub fn any_facts(&self, like: impl FnMut(&NetworkFacts) -> bool) -> bool {
         self.facts.iter().any(like)
     }
@@ -182,14 +187,23 @@ impl GeoWorld {
         let v4 = self.v4.overlay(&other.v4, &mut number);
         // Addresses that contain an IPv4 address have the facts of that address.
         let native = |pair, embedding| if embedding == 0 { pair } else { SKIPPED };
-        let v6 = self.v6.overlay(&other.v6, &mut number).overlay(&embedding_runs(), native);
+        let v6 = self
+            .v6
+            .overlay(&other.v6, &mut number)
+            .overlay(&embedding_runs(), native);
         let mut seen = HashSet::from([SKIPPED]);
         let mut examples = Vec::new();
         for (start, _) in v4.iter().filter(|(_, pair)| seen.insert(*pair)) {
-            examples.push(Prefix::around(Ipv4Addr::from_bits(start).into(), within(&v4, start).1));
+            examples.push(Prefix::around(
+                Ipv4Addr::from_bits(start).into(),
+                within(&v4, start).1,
+            ));
         }
         for (start, _) in v6.iter().filter(|(_, pair)| seen.insert(*pair)) {
-            examples.push(Prefix::around(Ipv6Addr::from_bits(start).into(), within(&v6, start).1));
+            examples.push(Prefix::around(
+                Ipv6Addr::from_bits(start).into(),
+                within(&v6, start).1,
+            ));
         }
         examples
     }
@@ -207,14 +221,21 @@ impl GeoWorld {
             IpAddr::V4(v4) => within(&self.v4, v4.to_bits()),
             IpAddr::V6(v6) => within(&self.v6, v6.to_bits()),
         };
-        AddressFacts { facts: &self.facts[facts as usize], network: Prefix::around(address, len), embedded }
+        AddressFacts {
+            facts: &self.facts[facts as usize],
+            network: Prefix::around(address, len),
+            embedded,
+        }
     }
 }
 
 fn within<A: Bits>(runs: &Runs<A>, address: A) -> (u32, u8) {
     let at = runs.find(address);
     let start = runs.left(at).expect("an address lies in a run");
-    (runs.value(at), widest(address.left(), start, runs.left(at + 1)))
+    (
+        runs.value(at),
+        widest(address.left(), start, runs.left(at + 1)),
+    )
 }
 
 /// Interns facts: equal facts have the same number. In a layer, number 0 stands for empty facts.

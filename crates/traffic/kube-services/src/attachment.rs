@@ -1,7 +1,7 @@
 //! Which Gateways serve a route.
 //!
-//! A parent is lost when the spec no longer names it, when it is deleted, or when it refuses. A missing status changes
-//! nothing, because controllers clear the status while they restart.
+//! A parent is lost when the spec no longer names it, when it is deleted, or when it refuses. A
+//! missing status changes nothing, because controllers clear the status while they restart.
 
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,8 @@ impl Attachment {
     }
 }
 
-/// Why a parent gives no addresses, from the least certain to the most. The texts are for the route's owner.
+/// Why a parent gives no addresses, from the least certain to the most. The texts are for the
+/// route's owner.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Unattached {
     Unreadable(ObjectKind),
@@ -45,7 +46,9 @@ pub(crate) fn attach(
     let about = |it: &Parent, what: &str| format!("{} {} {what}", it.kind.as_str(), it.key);
     let find = |it: &Parent| match cluster.resource(it.kind, &it.key) {
         Ok(None) => Err(Unattached::Lost(about(it, "does not exist"))),
-        _ if it.acceptance == Acceptance::Refused => Err(Unattached::Lost(about(it, "refuses the route"))),
+        _ if it.acceptance == Acceptance::Refused => {
+            Err(Unattached::Lost(about(it, "refuses the route")))
+        }
         Err(Unreadable(kind)) => Err(Unattached::Unreadable(kind)),
         Ok(Some(found)) if found.acceptance == Acceptance::Refused => {
             Err(Unattached::Lost(about(it, "is not accepted")))
@@ -56,21 +59,40 @@ pub(crate) fn attach(
         ObjectKind::ListenerSet => {
             let set = find(parent)?;
             let gateway = set.parents.iter().find(|it| it.kind == ObjectKind::Gateway);
-            let gateway = gateway.ok_or_else(|| Unattached::Lost(about(parent, "names no Gateway")))?;
-            // The status of a set does not say which Gateway it is about, so an outdated one proves nothing.
-            let of_set = if set.is_current { set.acceptance } else { Acceptance::Unknown };
-            (gateway, Some(parent.key.clone()), parent.acceptance.min(of_set))
+            let gateway =
+                gateway.ok_or_else(|| Unattached::Lost(about(parent, "names no Gateway")))?;
+            // The status of a set does not say which Gateway it is about, so an outdated one proves
+            // nothing.
+            let of_set = if set.is_current {
+                set.acceptance
+            } else {
+                Acceptance::Unknown
+            };
+            (
+                gateway,
+                Some(parent.key.clone()),
+                parent.acceptance.min(of_set),
+            )
         }
         _ => (parent, None, parent.acceptance),
     };
     let reported = &find(gateway)?.addresses;
     let addresses = match known.iter().find(|it| it.gateway == gateway.key) {
         None if acceptance == Acceptance::Unknown => {
-            return Err(Unattached::Pending(about(parent, "has not accepted the route")));
+            return Err(Unattached::Pending(about(
+                parent,
+                "has not accepted the route",
+            )));
         }
-        None if reported.is_empty() => return Err(Unattached::Pending(about(gateway, "has no address"))),
+        None if reported.is_empty() => {
+            return Err(Unattached::Pending(about(gateway, "has no address")));
+        }
         Some(known) if reported.is_empty() => &known.addresses,
         _ => reported,
     };
-    Ok(Attachment { gateway: gateway.key.clone(), listener_set, addresses: addresses.clone() })
+    Ok(Attachment {
+        gateway: gateway.key.clone(),
+        listener_set,
+        addresses: addresses.clone(),
+    })
 }

@@ -1,4 +1,5 @@
-//! What one cluster has: its objects, their targets' addresses, and which Services have ready endpoints.
+//! What one cluster has: its objects, their targets' addresses, and which Services have ready
+//! endpoints.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -26,7 +27,8 @@ pub enum Update {
 #[derive(Clone, Debug, Default)]
 pub struct ClusterObjects {
     pub(crate) objects: BTreeMap<ObjectKey, Arc<Object>>,
-    /// Objects whose deletion was reported. Others may be missing because the server has lost its data.
+    /// Objects whose deletion was reported. Others may be missing because the server has lost its
+    /// data.
     pub(crate) deleted: BTreeSet<ObjectKey>,
     resources: HashMap<(ObjectKind, ObjectKey), Arc<Resource>>,
     /// The slices that have a ready endpoint, with their Service.
@@ -65,10 +67,13 @@ impl ClusterObjects {
 
     /// Adds, replaces or deletes an object, given as JSON.
     pub fn apply(&mut self, kind: ObjectKind, json: &str, is_deleted: bool) -> Update {
-        let Ok(item) = serde_json::from_str::<Item<'_>>(json) else { return Update::Nothing };
+        let Ok(item) = serde_json::from_str::<Item<'_>>(json) else {
+            return Update::Nothing;
+        };
         let key = ObjectKey::new(&item.metadata.namespace, &item.metadata.name);
         let value = |raw: Option<&RawValue>| -> Value {
-            raw.and_then(|raw| serde_json::from_str(raw.get()).ok()).unwrap_or_default()
+            raw.and_then(|raw| serde_json::from_str(raw.get()).ok())
+                .unwrap_or_default()
         };
         let has_changed = match kind {
             ObjectKind::GlobalService if is_deleted => {
@@ -86,9 +91,13 @@ impl ClusterObjects {
             }
             ObjectKind::EndpointSlice => {
                 // An endpoint that does not say is ready, as the API defines.
-                let is_ready =
-                    !is_deleted && items(&value(item.endpoints)).any(|it| it["conditions"]["ready"] != false);
-                let service = if is_ready { item.metadata.labels.service } else { None };
+                let is_ready = !is_deleted
+                    && items(&value(item.endpoints)).any(|it| it["conditions"]["ready"] != false);
+                let service = if is_ready {
+                    item.metadata.labels.service
+                } else {
+                    None
+                };
                 let service = service.map(|name| ObjectKey::new(key.namespace(), &name));
                 self.set_slice(key, service)
             }
@@ -96,11 +105,21 @@ impl ClusterObjects {
             _ => {
                 let spec = value(item.spec);
                 let status = value(item.status);
-                let new = Arc::new(Resource::read(kind, &key, item.metadata.generation, &spec, &status));
+                let new = Arc::new(Resource::read(
+                    kind,
+                    &key,
+                    item.metadata.generation,
+                    &spec,
+                    &status,
+                ));
                 self.resources.insert((kind, key), Arc::clone(&new)) != Some(new)
             }
         };
-        if has_changed { Update::Content } else { Update::Nothing }
+        if has_changed {
+            Update::Content
+        } else {
+            Update::Nothing
+        }
     }
 
     /// `service`: `None` unless the slice has a ready endpoint.
@@ -137,7 +156,11 @@ impl ClusterObjects {
     }
 
     fn ensure_readable(&self, kind: ObjectKind) -> Result<(), Unreadable> {
-        if self.unreadable.contains_key(&kind) { Err(Unreadable(kind)) } else { Ok(()) }
+        if self.unreadable.contains_key(&kind) {
+            Err(Unreadable(kind))
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn why_unreadable(&self, kind: ObjectKind) -> &str {

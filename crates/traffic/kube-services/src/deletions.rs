@@ -30,12 +30,17 @@ pub(crate) struct Deletions<'a> {
 }
 
 impl Deletions<'_> {
-    /// Removes or holds the missing copies. Returns whether some wait for their time. `warned`: gets the namespaces
-    /// that lose too many objects, if the guard lets that pass.
+    /// Removes or holds the missing copies. Returns whether some wait for their time. `warned`:
+    /// gets the namespaces that lose too many objects, if the guard lets that pass.
     pub fn settle(&self, ledger: &mut AcceptedObjects, warned: &mut BTreeSet<String>) -> bool {
-        if self.held(ledger).is_some_and(|held| self.accepted.contains(&held.hash)) {
+        if self
+            .held(ledger)
+            .is_some_and(|held| self.accepted.contains(&held.hash))
+        {
             self.remove(ledger, true);
-            ledger.removed.retain(|scope, _| region_of(scope) != self.region);
+            ledger
+                .removed
+                .retain(|scope, _| region_of(scope) != self.region);
         }
         for times in ledger.removed.values_mut() {
             times.retain(|time| self.age(*time) < WINDOW);
@@ -43,14 +48,21 @@ impl Deletions<'_> {
         let missing: Vec<Missing> = self.missing(ledger).map(|(_, missing)| missing).collect();
         let waiting = || missing.iter().filter(|missing| !missing.is_held);
         let ages = || waiting().map(|missing| self.age(missing.since));
-        let (Some(cluster), Some(newest), Some(oldest)) = (self.cluster, ages().min(), ages().max()) else {
+        let (Some(cluster), Some(newest), Some(oldest)) =
+            (self.cluster, ages().min(), ages().max())
+        else {
             return false;
         };
         let recent = ledger.removed.get(self.region).map_or(0, Vec::len);
-        let before =
-            recent + ledger.entries.values().filter(|it| it.copies.contains_key(self.region)).count();
+        let before = recent
+            + ledger
+                .entries
+                .values()
+                .filter(|it| it.copies.contains_key(self.region))
+                .count();
         let is_mass = self.limits.is_exceeded(missing.len() + recent, before);
-        let is_empty_handed = cluster.objects.is_empty() && waiting().any(|missing| !missing.was_reported);
+        let is_empty_handed =
+            cluster.objects.is_empty() && waiting().any(|missing| !missing.was_reported);
         if is_mass || is_empty_handed {
             self.hold(ledger, |_| true);
             return false;
@@ -65,9 +77,12 @@ impl Deletions<'_> {
             warned.extend(shrunk);
         }
         let removed = self.missing(ledger).filter(|(_, missing)| !missing.is_held);
-        let scopes: Vec<_> =
-            removed.flat_map(|(key, _)| [self.region.to_owned(), self.scope(key.namespace())]).collect();
-        scopes.into_iter().for_each(|scope| ledger.removed.entry(scope).or_default().push(self.now));
+        let scopes: Vec<_> = removed
+            .flat_map(|(key, _)| [self.region.to_owned(), self.scope(key.namespace())])
+            .collect();
+        scopes
+            .into_iter()
+            .for_each(|scope| ledger.removed.entry(scope).or_default().push(self.now));
         self.remove(ledger, false);
         false
     }
@@ -76,13 +91,18 @@ impl Deletions<'_> {
     fn shrunk_namespaces(&self, ledger: &AcceptedObjects) -> BTreeSet<String> {
         let mut counts: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
         for (key, entry) in &ledger.entries {
-            let Some(copy) = entry.copies.get(self.region) else { continue };
+            let Some(copy) = entry.copies.get(self.region) else {
+                continue;
+            };
             let (missing, all) = counts.entry(key.namespace()).or_default();
             *missing += usize::from(copy.missing.is_some());
             *all += 1;
         }
         counts.retain(|namespace, &mut (missing, all)| {
-            let recent = ledger.removed.get(&self.scope(namespace)).map_or(0, Vec::len);
+            let recent = ledger
+                .removed
+                .get(&self.scope(namespace))
+                .map_or(0, Vec::len);
             let limits = self.limits.for_emptied(missing == all && all + recent > 1);
             missing > 0 && limits.is_exceeded(missing + recent, all + recent)
         });
@@ -96,7 +116,8 @@ impl Deletions<'_> {
 
     fn hold(&self, ledger: &mut AcceptedObjects, is_chosen: impl Fn(&ObjectKey) -> bool) {
         let entries = ledger.entries.iter_mut().filter(|(key, _)| is_chosen(key));
-        let missing = entries.filter_map(|(_, entry)| entry.copies.get_mut(self.region)?.missing.as_mut());
+        let missing =
+            entries.filter_map(|(_, entry)| entry.copies.get_mut(self.region)?.missing.as_mut());
         missing.for_each(|missing| missing.is_held = true);
     }
 
@@ -112,8 +133,14 @@ impl Deletions<'_> {
         })
     }
 
-    fn missing<'l>(&self, ledger: &'l AcceptedObjects) -> impl Iterator<Item = (&'l ObjectKey, Missing)> {
-        ledger.entries.iter().filter_map(|(key, entry)| Some((key, entry.copies.get(self.region)?.missing?)))
+    fn missing<'l>(
+        &self,
+        ledger: &'l AcceptedObjects,
+    ) -> impl Iterator<Item = (&'l ObjectKey, Missing)> {
+        ledger
+            .entries
+            .iter()
+            .filter_map(|(key, entry)| Some((key, entry.copies.get(self.region)?.missing?)))
     }
 
     fn remove(&self, ledger: &mut AcceptedObjects, held: bool) {

@@ -19,7 +19,8 @@ pub enum ObjectKind {
 pub(crate) const GATEWAY_GROUP: &str = "gateway.networking.k8s.io";
 
 impl ObjectKind {
-    /// In the order to list them in: a target that is listed later is not older than the object that refers to it.
+    /// In the order to list them in: a target that is listed later is not older than the object
+    /// that refers to it.
     pub const ALL: [Self; 10] = [
         Self::GlobalService,
         Self::Service,
@@ -49,7 +50,8 @@ impl ObjectKind {
         }
     }
 
-    /// The paths of the objects in all namespaces, one for each version of the API, the newest first.
+    /// The paths of the objects in all namespaces, one for each version of the API, the newest
+    /// first.
     pub fn paths(self) -> &'static [&'static str] {
         match self {
             Self::GlobalService => &["/apis/pointsman.io/v1alpha1/globalservices"],
@@ -78,6 +80,9 @@ impl ObjectKind {
     }
 
     pub(crate) fn is_route(self) -> bool {
-        matches!(self, Self::HttpRoute | Self::GrpcRoute | Self::TcpRoute | Self::TlsRoute)
+        matches!(
+            self,
+            Self::HttpRoute | Self::GrpcRoute | Self::TcpRoute | Self::TlsRoute
+        )
     }
 }

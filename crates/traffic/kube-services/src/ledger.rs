@@ -14,11 +14,12 @@ use super::sighting::{Earlier, Readiness, Sighting};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct AcceptedObjects {
     pub(crate) entries: BTreeMap<ObjectKey, Entry>,
-    /// By `REGION` and by `REGION/NAMESPACE`: when copies were removed recently, so that a slow mass deletion is
-    /// noticed too.
+    /// By `REGION` and by `REGION/NAMESPACE`: when copies were removed recently, so that a slow
+    /// mass deletion is noticed too.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) removed: BTreeMap<String, Vec<Timestamp>>,
-    /// The regions whose clusters were listed at least once. Any other cluster may have objects that are unknown here.
+    /// The regions whose clusters were listed at least once. Any other cluster may have objects
+    /// that are unknown here.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) listed: BTreeSet<String>,
 }
@@ -36,10 +37,12 @@ pub(crate) struct Entry {
 pub(crate) struct LastKnown {
     pub digest: u64,
     target: Option<Target>,
-    /// Replaces `target` if earlier releases would refuse the whole ledger for it, or answer other addresses.
+    /// Replaces `target` if earlier releases would refuse the whole ledger for it, or answer other
+    /// addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     extended_target: Option<Target>,
-    /// As the cluster reports them. They outlast their Gateways, for the case that no region is better.
+    /// As the cluster reports them. They outlast their Gateways, for the case that no region is
+    /// better.
     pub addresses: Vec<String>,
     /// `addresses` are those of a load balancer that was deleted or replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -61,7 +64,10 @@ pub(crate) struct LastKnown {
 
 impl LastKnown {
     pub fn earlier(&self) -> Earlier<'_> {
-        Earlier { addresses: &self.addresses, attachments: self.attachments.as_deref() }
+        Earlier {
+            addresses: &self.addresses,
+            attachments: self.attachments.as_deref(),
+        }
     }
 
     pub fn target(&self) -> Option<&Target> {
@@ -69,7 +75,14 @@ impl LastKnown {
     }
 
     /// Records what the cluster says now. What it does not say stays as it was.
-    pub fn update(&mut self, Sighting { readiness, addresses, attachments }: Sighting) {
+    pub fn update(
+        &mut self,
+        Sighting {
+            readiness,
+            addresses,
+            attachments,
+        }: Sighting,
+    ) {
         let is_detached = matches!(readiness, Readiness::Detached(_));
         self.attachments = attachments.or(self.attachments.take());
         // Controllers clear the status while they restart.
@@ -81,8 +94,11 @@ impl LastKnown {
         }
         self.is_ready = match readiness {
             Readiness::Unreadable(_) => return,
-            // A server that has lost the object has lost its target too, while the pods may still run.
-            Readiness::NoTarget if self.missing.is_some_and(|missing| !missing.was_reported) => return,
+            // A server that has lost the object has lost its target too, while the pods may still
+            // run.
+            Readiness::NoTarget if self.missing.is_some_and(|missing| !missing.was_reported) => {
+                return;
+            }
             _ if self.has_former_addresses => Some(false),
             Readiness::Unmeasured => None,
             Readiness::Ready => Some(true),
@@ -100,10 +116,14 @@ impl LastKnown {
             self.has_former_addresses = true;
             self.attachments = target.kind.watched().is_route().then(Vec::new);
         }
-        let is_extended =
-            target.gateway.is_some() || matches!(target.kind, TargetKind::TcpRoute | TargetKind::TlsRoute);
+        let is_extended = target.gateway.is_some()
+            || matches!(target.kind, TargetKind::TcpRoute | TargetKind::TlsRoute);
         let target = Some(target.clone());
-        (self.target, self.extended_target) = if is_extended { (None, target) } else { (target, None) };
+        (self.target, self.extended_target) = if is_extended {
+            (None, target)
+        } else {
+            (target, None)
+        };
     }
 }
 
@@ -126,18 +146,30 @@ impl AcceptedObjects {
     /// Whether both give the same services. Readiness is not compiled.
     pub fn compiles_like(&self, other: &Self) -> bool {
         fn addresses(entry: &Entry) -> impl Iterator<Item = (&String, &Vec<String>)> {
-            entry.copies.iter().map(|(region, copy)| (region, &copy.addresses)).filter(|it| !it.1.is_empty())
+            entry
+                .copies
+                .iter()
+                .map(|(region, copy)| (region, &copy.addresses))
+                .filter(|it| !it.1.is_empty())
         }
-        let is_alike =
-            |(one, other): (&Entry, &Entry)| one.spec == other.spec && addresses(one).eq(addresses(other));
+        let is_alike = |(one, other): (&Entry, &Entry)| {
+            one.spec == other.spec && addresses(one).eq(addresses(other))
+        };
         self.entries.keys().eq(other.entries.keys())
-            && self.entries.values().zip(other.entries.values()).all(is_alike)
+            && self
+                .entries
+                .values()
+                .zip(other.entries.values())
+                .all(is_alike)
     }
 
     /// The services and regions that are ready only by memory, and why.
     pub fn remembered(&self) -> impl Iterator<Item = (&str, &str, &'static str)> {
         self.entries.iter().flat_map(|(key, entry)| {
-            let copies = entry.copies.iter().filter(|(_, it)| it.is_remembered && it.is_ready != Some(false));
+            let copies = entry
+                .copies
+                .iter()
+                .filter(|(_, it)| it.is_remembered && it.is_ready != Some(false));
             copies.map(move |(region, copy)| {
                 let why = match copy.missing {
                     Some(_) => "the object and its target have disappeared",
@@ -151,7 +183,10 @@ impl AcceptedObjects {
     /// The services and regions that are known to have no ready endpoint, and why.
     pub fn unready(&self) -> impl Iterator<Item = (&str, &str, &'static str)> {
         self.entries.iter().flat_map(|(key, entry)| {
-            let unready = entry.copies.iter().filter(|(_, copy)| copy.is_ready == Some(false));
+            let unready = entry
+                .copies
+                .iter()
+                .filter(|(_, copy)| copy.is_ready == Some(false));
             unready.map(move |(region, copy)| {
                 let why = match (copy.lacks_target, copy.lacks_gateway) {
                     (true, _) => "the target does not exist",

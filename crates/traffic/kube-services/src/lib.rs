@@ -1,5 +1,5 @@
-//! Decides which `GlobalService` objects in the regions' Kubernetes clusters are served, and compiles them into
-//! services.
+//! Decides which `GlobalService` objects in the regions' Kubernetes clusters are served, and
+//! compiles them into services.
 //!
 //! ```text
 //!   list, watch ─► Cluster ─┐                   ┌─► services
@@ -9,7 +9,8 @@
 //! Invariants:
 //! - Only a cluster that is being watched changes its part of the [`AcceptedObjects`].
 //! - A name belongs to at most one entry, and to none while the files have it.
-//! - The text of an object is untrusted. An object that cannot be read or served affects no other object.
+//! - The text of an object is untrusted. An object that cannot be read or served affects no other
+//!   object.
 
 mod attachment;
 mod cluster;

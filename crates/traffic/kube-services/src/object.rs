@@ -17,7 +17,8 @@ const SPEC_BYTES_MAX: usize = 16 * 1024;
 const LIST_MAX: usize = 16;
 const NAME_BYTES_MAX: usize = 63;
 
-/// Identifies an object in all clusters. It is written `NAME.NAMESPACE`, which is also the name of its service.
+/// Identifies an object in all clusters. It is written `NAME.NAMESPACE`, which is also the name of
+/// its service.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct ObjectKey(Arc<str>);
@@ -159,20 +160,32 @@ struct TargetRef {
 }
 
 impl Object {
-    pub(crate) fn read(metadata: Metadata, spec: Option<&RawValue>, status: Option<&RawValue>) -> Self {
+    pub(crate) fn read(
+        metadata: Metadata,
+        spec: Option<&RawValue>,
+        status: Option<&RawValue>,
+    ) -> Self {
         let (spec, target) = match written(&metadata.name, spec.map_or("{}", RawValue::get)) {
             Ok((spec, target)) => (Ok(Arc::new(spec)), Some(target)),
             Err(why) => (Err(why), None),
         };
-        let status = status.map(RawValue::get).filter(|text| text.len() <= 4 * SPEC_BYTES_MAX);
-        let status: Status = status.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        let served = serde_json::from_str::<Spec>(&status.served).ok().filter(Spec::is_within_limits);
+        let status = status
+            .map(RawValue::get)
+            .filter(|text| text.len() <= 4 * SPEC_BYTES_MAX);
+        let status: Status = status
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
+        let served = serde_json::from_str::<Spec>(&status.served)
+            .ok()
+            .filter(Spec::is_within_limits);
         Self {
             uid: metadata.uid,
             version: metadata.resource_version,
             generation: metadata.generation,
             created: metadata.creation_timestamp,
-            digest: spec.as_ref().map_or(0, |spec| stable_hash(spec.json().as_bytes())),
+            digest: spec
+                .as_ref()
+                .map_or(0, |spec| stable_hash(spec.json().as_bytes())),
             spec,
             target,
             status,
@@ -180,15 +193,22 @@ impl Object {
         }
     }
 
-    /// Whether the leader site has given a name to this object as it is now; `None` if it has not said.
+    /// Whether the leader site has given a name to this object as it is now; `None` if it has not
+    /// said.
     pub(crate) fn was_given(&self, name: &Name) -> Option<bool> {
-        let has = self.served.as_ref().is_some_and(|spec| spec.names.contains(name));
+        let has = self
+            .served
+            .as_ref()
+            .is_some_and(|spec| spec.names.contains(name));
         (self.status.observed_generation == self.generation).then_some(has)
     }
 
     /// The reason in the condition `Accepted`, if that was written for the object as it is now.
     pub(crate) fn verdict(&self) -> Option<&str> {
-        let accepted = self.status.accepted().filter(|it| it.observed_generation == self.generation);
+        let accepted = self
+            .status
+            .accepted()
+            .filter(|it| it.observed_generation == self.generation);
         accepted.map(|condition| condition.reason.as_str())
     }
 }
@@ -201,35 +221,64 @@ impl Spec {
     fn is_within_limits(&self) -> bool {
         (1..=LIST_MAX).contains(&self.names.len())
             && self.names.is_sorted_by(|one, next| one < next)
-            && self.names.iter().all(|name| host_name(&name.to_string()).is_ok())
+            && self
+                .names
+                .iter()
+                .all(|name| host_name(&name.to_string()).is_ok())
             && self.routing.len() <= SPEC_BYTES_MAX
     }
 }
 
 fn written(name: &str, text: &str) -> Result<(Spec, Target), String> {
     if name.len() > NAME_BYTES_MAX {
-        return Err(format!("the object's name has more than {NAME_BYTES_MAX} characters"));
+        return Err(format!(
+            "the object's name has more than {NAME_BYTES_MAX} characters"
+        ));
     }
     if text.len() > SPEC_BYTES_MAX {
-        return Err(format!("the spec is larger than {} KiB", SPEC_BYTES_MAX / 1024));
+        return Err(format!(
+            "the spec is larger than {} KiB",
+            SPEC_BYTES_MAX / 1024
+        ));
     }
     let written: Written =
         serde_json::from_str(text).map_err(|why| format!("the spec cannot be read: {why}"))?;
-    if !(1..=LIST_MAX).contains(&written.names.len()) || written.required_services.len() > LIST_MAX {
-        return Err(format!("list 1 to {LIST_MAX} `names`, and at most {LIST_MAX} `requiredServices`"));
+    if !(1..=LIST_MAX).contains(&written.names.len()) || written.required_services.len() > LIST_MAX
+    {
+        return Err(format!(
+            "list 1 to {LIST_MAX} `names`, and at most {LIST_MAX} `requiredServices`"
+        ));
     }
-    let mut names = written.names.iter().map(|name| host_name(name)).collect::<Result<Vec<_>, _>>()?;
+    let mut names = written
+        .names
+        .iter()
+        .map(|name| host_name(name))
+        .collect::<Result<Vec<_>, _>>()?;
     names.sort();
     names.dedup();
-    let keys =
-        [("policy", Some(written.policy)), ("ttl", written.ttl), ("failbackAfter", written.failback_after)];
-    let mut routing =
-        Value::Object(keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect());
+    let keys = [
+        ("policy", Some(written.policy)),
+        ("ttl", written.ttl),
+        ("failbackAfter", written.failback_after),
+    ];
+    let mut routing = Value::Object(
+        keys.into_iter()
+            .filter_map(|(key, value)| Some((key.to_owned(), value?)))
+            .collect(),
+    );
     routing.sort_all_objects();
     let TargetRef { kind, name } = written.target_ref;
     Ok((
-        Spec { names, routing: routing.to_string() },
-        Target { kind, name, required: written.required_services, gateway: written.gateway },
+        Spec {
+            names,
+            routing: routing.to_string(),
+        },
+        Target {
+            kind,
+            name,
+            required: written.required_services,
+            gateway: written.gateway,
+        },
     ))
 }
 
@@ -237,7 +286,10 @@ fn written(name: &str, text: &str) -> Result<(Spec, Target), String> {
 pub(crate) fn host_name(text: &str) -> Result<Name, String> {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if !text.strip_prefix("*.").unwrap_or(text).bytes().all(fits) {
-        return Err(format!("`{text}` is not a host name: use letters, digits, `-` and `_`"));
+        return Err(format!(
+            "`{text}` is not a host name: use letters, digits, `-` and `_`"
+        ));
     }
-    Name::parse(&text.to_ascii_lowercase()).map_err(|why| format!("`{text}` is not a host name: {why}"))
+    Name::parse(&text.to_ascii_lowercase())
+        .map_err(|why| format!("`{text}` is not a host name: {why}"))
 }

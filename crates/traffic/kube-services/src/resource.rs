@@ -11,8 +11,8 @@ pub(crate) const ADDRESSES_MAX: usize = 32;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Resource {
-    /// IP addresses and host names. They come only from the status, which controllers write and the owners of a
-    /// namespace normally cannot.
+    /// IP addresses and host names. They come only from the status, which controllers write and the
+    /// owners of a namespace normally cannot.
     pub addresses: Vec<String>,
     /// Those that the spec names. Controllers leave earlier parents in the status.
     pub parents: Vec<Parent>,
@@ -65,43 +65,66 @@ pub(crate) fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn text(value: &Value) -> Option<String> {
-    value.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
+    value
+        .as_str()
+        .filter(|text| !text.is_empty())
+        .map(str::to_owned)
 }
 
 impl Resource {
-    pub fn read(kind: ObjectKind, key: &ObjectKey, generation: i64, spec: &Value, status: &Value) -> Self {
+    pub fn read(
+        kind: ObjectKind,
+        key: &ObjectKey,
+        generation: i64,
+        spec: &Value,
+        status: &Value,
+    ) -> Self {
         let balancers = items(&status["loadBalancer"]["ingress"]);
-        let balancers = balancers.filter_map(|it| text(&it["ip"]).or_else(|| text(&it["hostname"])));
+        let balancers =
+            balancers.filter_map(|it| text(&it["ip"]).or_else(|| text(&it["hostname"])));
         let of_gateway = items(&status["addresses"])
             .filter(|it| matches!(it["type"].as_str(), None | Some("IPAddress" | "Hostname")))
             .filter_map(|it| text(&it["value"]));
         let references = items(&spec["parentRefs"]).chain(spec.get("parentRef"));
         Self {
             addresses: balancers.chain(of_gateway).take(ADDRESSES_MAX).collect(),
-            parents: references.filter_map(|it| Parent::read(it, key, generation, status)).collect(),
+            parents: references
+                .filter_map(|it| Parent::read(it, key, generation, status))
+                .collect(),
             acceptance: Acceptance::read(status, generation),
             is_current: is_current(status, generation),
             is_external_name: spec["type"] == "ExternalName",
             forwards_nothing: backend_references(spec).next().is_some()
                 && backend_references(spec).all(|it| it["weight"] == 0),
             backends: match kind {
-                ObjectKind::Service => vec![Backend { host: None, service: Some(key.name().to_owned()) }],
+                ObjectKind::Service => vec![Backend {
+                    host: None,
+                    service: Some(key.name().to_owned()),
+                }],
                 ObjectKind::Ingress => ingress_backends(spec),
                 _ => route_backends(spec, key.namespace()),
             },
         }
     }
 
-    /// The Services of the rules for these names, or else of the wildcards that cover them. If there is no such rule,
-    /// clients come through a CNAME record, and all rules count.
+    /// The Services of the rules for these names, or else of the wildcards that cover them. If
+    /// there is no such rule, clients come through a CNAME record, and all rules count.
     pub fn services_for(&self, names: &[Name]) -> Vec<&String> {
         let precision = |it: &Backend| {
             let host = Name::parse(it.host.as_ref()?).ok()?;
-            let covers = host.is_wildcard() && names.iter().any(|name| name.parent() == host.parent());
-            names.contains(&host).then_some(HostMatch::Exact).or(covers.then_some(HostMatch::Wildcard))
+            let covers =
+                host.is_wildcard() && names.iter().any(|name| name.parent() == host.parent());
+            names
+                .contains(&host)
+                .then_some(HostMatch::Exact)
+                .or(covers.then_some(HostMatch::Wildcard))
         };
         let best = self.backends.iter().filter_map(precision).max();
-        self.backends.iter().filter(|it| precision(it) == best).filter_map(|it| it.service.as_ref()).collect()
+        self.backends
+            .iter()
+            .filter(|it| precision(it) == best)
+            .filter_map(|it| it.service.as_ref())
+            .collect()
     }
 }
 
@@ -117,23 +140,38 @@ impl Parent {
             Some((kind, ObjectKey::new(namespace, reference["name"].as_str()?)))
         };
         let identity = identify(reference)?;
-        let entries =
-            items(&status["parents"]).filter(|it| identify(&it["parentRef"]).as_ref() == Some(&identity));
-        // There is an entry for each listener that the route names, or once named. Only the newest entries count.
-        let verdicts =
-            entries.map(|entry| (observed(entry).unwrap_or(generation), Acceptance::read(entry, generation)));
-        let acceptance = verdicts.max().map_or(Acceptance::Unknown, |(_, acceptance)| acceptance);
-        Some(Self { kind: identity.0, key: identity.1, acceptance })
+        let entries = items(&status["parents"])
+            .filter(|it| identify(&it["parentRef"]).as_ref() == Some(&identity));
+        // There is an entry for each listener that the route names, or once named. Only the newest
+        // entries count.
+        let verdicts = entries.map(|entry| {
+            (
+                observed(entry).unwrap_or(generation),
+                Acceptance::read(entry, generation),
+            )
+        });
+        let acceptance = verdicts
+            .max()
+            .map_or(Acceptance::Unknown, |(_, acceptance)| acceptance);
+        Some(Self {
+            kind: identity.0,
+            key: identity.1,
+            acceptance,
+        })
     }
 }
 
 fn accepted(status: &Value) -> &Value {
-    items(&status["conditions"]).find(|it| it["type"] == "Accepted").unwrap_or(&Value::Null)
+    items(&status["conditions"])
+        .find(|it| it["type"] == "Accepted")
+        .unwrap_or(&Value::Null)
 }
 
 /// The generation that a status is about, if it says so.
 fn observed(status: &Value) -> Option<i64> {
-    accepted(status)["observedGeneration"].as_i64().filter(|generation| *generation > 0)
+    accepted(status)["observedGeneration"]
+        .as_i64()
+        .filter(|generation| *generation > 0)
 }
 
 fn is_current(status: &Value, generation: i64) -> bool {
@@ -159,7 +197,11 @@ fn ingress_backends(spec: &Value) -> Vec<Backend> {
         let is_action = backend["service"]["port"]["name"] == "use-annotation";
         Backend {
             host: text(host),
-            service: if is_action { None } else { text(&backend["service"]["name"]) },
+            service: if is_action {
+                None
+            } else {
+                text(&backend["service"]["name"])
+            },
         }
     };
     let paths = items(&spec["rules"]).flat_map(|rule| {
@@ -167,7 +209,11 @@ fn ingress_backends(spec: &Value) -> Vec<Backend> {
     });
     let paths: Vec<_> = paths.collect();
     // Next to rules, a default backend is usually an error page, which is always ready.
-    if paths.is_empty() { vec![backend(&Value::Null, &spec["defaultBackend"])] } else { paths }
+    if paths.is_empty() {
+        vec![backend(&Value::Null, &spec["defaultBackend"])]
+    } else {
+        paths
+    }
 }
 
 fn backend_references(spec: &Value) -> impl Iterator<Item = &Value> {
@@ -178,8 +224,14 @@ fn route_backends(spec: &Value, namespace: &str) -> Vec<Backend> {
     let used = backend_references(spec).filter(|it| {
         matches!(it["group"].as_str(), None | Some("" | "core"))
             && it["kind"].as_str().is_none_or(|kind| kind == "Service")
-            && it["namespace"].as_str().is_none_or(|other| other == namespace)
+            && it["namespace"]
+                .as_str()
+                .is_none_or(|other| other == namespace)
             && it["weight"] != 0
     });
-    used.map(|it| Backend { host: None, service: text(&it["name"]) }).collect()
+    used.map(|it| Backend {
+        host: None,
+        service: text(&it["name"]),
+    })
+    .collect()
 }

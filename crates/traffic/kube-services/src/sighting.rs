@@ -1,4 +1,5 @@
-//! What a cluster says about the target of an object: its addresses, and whether it can serve clients.
+//! What a cluster says about the target of an object: its addresses, and whether it can serve
+//! clients.
 
 use std::collections::BTreeSet;
 
@@ -40,8 +41,16 @@ pub(crate) struct Sighting {
 
 impl Sighting {
     fn new<'a>(readiness: Readiness, addresses: impl IntoIterator<Item = &'a String>) -> Self {
-        let addresses = BTreeSet::from_iter(addresses).into_iter().take(ADDRESSES_MAX).cloned().collect();
-        Self { readiness, addresses, attachments: None }
+        let addresses = BTreeSet::from_iter(addresses)
+            .into_iter()
+            .take(ADDRESSES_MAX)
+            .cloned()
+            .collect();
+        Self {
+            readiness,
+            addresses,
+            attachments: None,
+        }
     }
 }
 
@@ -63,7 +72,10 @@ pub(crate) struct Observer<'a> {
 impl Observer<'_> {
     pub fn sight(&self, target: &Target, known: Earlier<'_>) -> Sighting {
         let kind = target.kind.watched();
-        let resource = match self.cluster.resource(kind, &ObjectKey::new(self.namespace, &target.name)) {
+        let resource = match self
+            .cluster
+            .resource(kind, &ObjectKey::new(self.namespace, &target.name))
+        {
             Ok(Some(resource)) => resource,
             Ok(None) => {
                 return Sighting {
@@ -74,17 +86,24 @@ impl Observer<'_> {
             Err(unreadable) => return Sighting::new(unreadable.into(), []),
         };
         let entrance = match &target.gateway {
-            Some(name) => self.shared_gateway(name).unwrap_or_else(|readiness| Sighting::new(readiness, [])),
+            Some(name) => self
+                .shared_gateway(name)
+                .unwrap_or_else(|readiness| Sighting::new(readiness, [])),
             None if kind.is_route() => self.parents(resource, known),
             None => Sighting::new(Readiness::Ready, &resource.addresses),
         };
-        Sighting { readiness: entrance.readiness.max(self.backends(target, resource)), ..entrance }
+        Sighting {
+            readiness: entrance.readiness.max(self.backends(target, resource)),
+            ..entrance
+        }
     }
 
     fn shared_gateway(&self, name: &str) -> Result<Sighting, Readiness> {
         let detached = |why: &str| Readiness::Detached(format!("gateway {name}: {why}"));
-        let gateway =
-            self.section.gateway_for(self.namespace, name).ok_or_else(|| detached("not allowed"))?;
+        let gateway = self
+            .section
+            .gateway_for(self.namespace, name)
+            .ok_or_else(|| detached("not allowed"))?;
         let key = ObjectKey::new(&gateway.namespace, &gateway.service);
         let service = self.cluster.resource(ObjectKind::Service, &key)?;
         let service = service.ok_or_else(|| detached(&format!("Service {key} does not exist")))?;
@@ -108,7 +127,12 @@ impl Observer<'_> {
                 }
                 Err(why) => {
                     let is_unknown = matches!(why, Unattached::Unreadable(_));
-                    attachments.extend(before.iter().find(|it| is_unknown && it.is_through(parent)).cloned());
+                    attachments.extend(
+                        before
+                            .iter()
+                            .find(|it| is_unknown && it.is_through(parent))
+                            .cloned(),
+                    );
                     troubles.insert(why);
                 }
             }
@@ -123,7 +147,9 @@ impl Observer<'_> {
             Some(Unattached::Unreadable(kind)) if is_inherited => {
                 return Sighting::new(Readiness::Unreadable(kind), []);
             }
-            Some(Unattached::Unreadable(kind)) if attachments.is_empty() && !known.addresses.is_empty() => {
+            Some(Unattached::Unreadable(kind))
+                if attachments.is_empty() && !known.addresses.is_empty() =>
+            {
                 Readiness::Detached(format!(
                     "the route has left its Gateway, and no {} can be read",
                     kind.as_str()
@@ -131,13 +157,19 @@ impl Observer<'_> {
             }
             Some(Unattached::Unreadable(kind)) => Readiness::Unreadable(kind),
             Some(Unattached::Pending(why) | Unattached::Lost(why)) => Readiness::Detached(why),
-            None => Readiness::Detached("the route has no Gateway or ListenerSet in `parentRefs`".to_owned()),
+            None => Readiness::Detached(
+                "the route has no Gateway or ListenerSet in `parentRefs`".to_owned(),
+            ),
         };
         let sighting = Sighting::new(readiness, attachments.iter().flat_map(|it| &it.addresses));
-        Sighting { attachments: Some(attachments), ..sighting }
+        Sighting {
+            attachments: Some(attachments),
+            ..sighting
+        }
     }
 
-    /// Backends without endpoints are ignored: next to an application, they are usually redirects or static files.
+    /// Backends without endpoints are ignored: next to an application, they are usually redirects
+    /// or static files.
     fn backends(&self, target: &Target, resource: &Resource) -> Readiness {
         if resource.forwards_nothing {
             return Readiness::Unready("all backends of the route have weight 0".to_owned());
@@ -147,7 +179,11 @@ impl Observer<'_> {
                 .filter(|it| *it != Readiness::Unmeasured)
         };
         let found = if target.required.is_empty() {
-            resource.services_for(self.names).into_iter().filter_map(measure).min()
+            resource
+                .services_for(self.names)
+                .into_iter()
+                .filter_map(measure)
+                .min()
         } else {
             target.required.iter().filter_map(measure).max()
         };
@@ -155,11 +191,16 @@ impl Observer<'_> {
     }
 
     fn service(&self, key: &ObjectKey) -> Readiness {
-        match (self.cluster.resource(ObjectKind::Service, key), self.cluster.has_ready_endpoint(key)) {
+        match (
+            self.cluster.resource(ObjectKind::Service, key),
+            self.cluster.has_ready_endpoint(key),
+        ) {
             (Ok(Some(service)), _) if service.is_external_name => Readiness::Unmeasured,
             (_, Ok(true)) => Readiness::Ready,
             (Err(unreadable), _) | (_, Err(unreadable)) => unreadable.into(),
-            (Ok(_), Ok(false)) => Readiness::Unready(format!("Service {} has no ready endpoint", key.name())),
+            (Ok(_), Ok(false)) => {
+                Readiness::Unready(format!("Service {} has no ready endpoint", key.name()))
+            }
         }
     }
 }

@@ -49,8 +49,8 @@ impl StatusWrite {
     }
 }
 
-/// The statuses to write in a region's cluster, the newest objects first: their owners are waiting. `pointing`: by
-/// service. `is_due` is given each object and its version.
+/// The statuses to write in a region's cluster, the newest objects first: their owners are waiting.
+/// `pointing`: by service. `is_due` is given each object and its version.
 pub fn status_writes<'a, S: std::hash::BuildHasher>(
     (region, cluster): (&'a str, &'a ClusterObjects),
     outcome: &'a Reconciled,
@@ -58,11 +58,21 @@ pub fn status_writes<'a, S: std::hash::BuildHasher>(
     is_due: impl Fn(&ObjectKey, &str) -> bool,
     now: Timestamp,
 ) -> impl Iterator<Item = StatusWrite> {
-    let mut objects: Vec<_> = cluster.objects.iter().filter(|(key, it)| is_due(key, &it.version)).collect();
+    let mut objects: Vec<_> = cluster
+        .objects
+        .iter()
+        .filter(|(key, it)| is_due(key, &it.version))
+        .collect();
     objects.sort_by_key(|(_, object)| std::cmp::Reverse(object.created));
     let now = now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
     objects.into_iter().filter_map(move |(key, object)| {
-        let status = status((region, cluster), (key, object), outcome, pointing.get(key.service()), &now);
+        let status = status(
+            (region, cluster),
+            (key, object),
+            outcome,
+            pointing.get(key.service()),
+            &now,
+        );
         (status != object.status).then(|| StatusWrite {
             key: key.clone(),
             version: object.version.clone(),
@@ -81,22 +91,40 @@ fn status(
 ) -> Status {
     let entry = outcome.ledger.entries.get(key);
     let condition = |kind: &str, status: &str, reason: &str, message: &str| {
-        let same = object.status.conditions.iter().find(|old| old.r#type == kind && old.status == status);
+        let same = object
+            .status
+            .conditions
+            .iter()
+            .find(|old| old.r#type == kind && old.status == status);
         Condition {
             r#type: kind.to_owned(),
             status: status.to_owned(),
             reason: reason.to_owned(),
             message: legible(message).into_owned(),
             observed_generation: object.generation,
-            last_transition_time: same.map_or(now, |old| old.last_transition_time.as_str()).to_owned(),
+            last_transition_time: same
+                .map_or(now, |old| old.last_transition_time.as_str())
+                .to_owned(),
         }
     };
-    let rejection = outcome.rejected.get(key).and_then(|by_region| by_region.get(region));
+    let rejection = outcome
+        .rejected
+        .get(key)
+        .and_then(|by_region| by_region.get(region));
     let accepted = rejection.map_or_else(
         || condition(ACCEPTED, "True", ACCEPTED, "the spec is in effect"),
         |it| {
-            let rest = if pointing.is_some() { "; the last accepted spec stays in effect" } else { "" };
-            condition(ACCEPTED, "False", it.reason.as_str(), &format!("{}{rest}", it.message))
+            let rest = if pointing.is_some() {
+                "; the last accepted spec stays in effect"
+            } else {
+                ""
+            };
+            condition(
+                ACCEPTED,
+                "False",
+                it.reason.as_str(),
+                &format!("{}{rest}", it.message),
+            )
         },
     );
     let names = entry.map_or(&[][..], |entry| entry.spec.names.as_slice());
@@ -107,18 +135,38 @@ fn status(
         None => "not served: no region of the policy has a load balancer address".to_owned(),
     };
     let is_served = !regions.is_empty()
-        && object.spec.iter().flat_map(|spec| &spec.names).all(|name| names.contains(name))
-        && !rejection
-            .is_some_and(|it| matches!(it.reason, StatusReason::NameTaken | StatusReason::NameNotAllowed));
+        && object
+            .spec
+            .iter()
+            .flat_map(|spec| &spec.names)
+            .all(|name| names.contains(name))
+        && !rejection.is_some_and(|it| {
+            matches!(
+                it.reason,
+                StatusReason::NameTaken | StatusReason::NameNotAllowed
+            )
+        });
     let copy = |region: &str| entry?.copies.get(region);
-    let local = object.target.as_ref().zip(outcome.section.as_ref()).map(|(target, section)| {
-        let observer = Observer { cluster, section, namespace: key.namespace(), names };
-        readiness(
-            cluster,
-            target,
-            observer.sight(target, copy(region).map(LastKnown::earlier).unwrap_or_default()),
-        )
-    });
+    let local = object
+        .target
+        .as_ref()
+        .zip(outcome.section.as_ref())
+        .map(|(target, section)| {
+            let observer = Observer {
+                cluster,
+                section,
+                namespace: key.namespace(),
+                names,
+            };
+            readiness(
+                cluster,
+                target,
+                observer.sight(
+                    target,
+                    copy(region).map(LastKnown::earlier).unwrap_or_default(),
+                ),
+            )
+        });
     let ready = match local.unwrap_or((None, "Unknown", "the spec cannot be read".to_owned())) {
         (Some(false), reason, message) => condition("Ready", "False", reason, &message),
         (_, _, message) if !is_served => {
@@ -153,16 +201,32 @@ fn readiness(
     sighting: Sighting,
 ) -> (Option<bool>, &'static str, String) {
     match sighting.readiness {
-        Readiness::NoTarget => (Some(false), "NoReadyEndpoints", format!("{target} does not exist")),
+        Readiness::NoTarget => (
+            Some(false),
+            "NoReadyEndpoints",
+            format!("{target} does not exist"),
+        ),
         Readiness::Unready(why) => (Some(false), "NoReadyEndpoints", why),
         Readiness::Detached(why) => (Some(false), "NoGateway", why),
-        Readiness::Unreadable(kind) => {
-            (None, "Unknown", format!("no {} can be read: {}", kind.as_str(), cluster.why_unreadable(kind)))
-        }
+        Readiness::Unreadable(kind) => (
+            None,
+            "Unknown",
+            format!(
+                "no {} can be read: {}",
+                kind.as_str(),
+                cluster.why_unreadable(kind)
+            ),
+        ),
         _ if sighting.addresses.is_empty() => {
-            let source =
-                target.gateway.as_ref().map_or_else(|| target.to_string(), |it| format!("gateway {it}"));
-            (Some(false), "NoAddress", format!("{source} has no load balancer address"))
+            let source = target
+                .gateway
+                .as_ref()
+                .map_or_else(|| target.to_string(), |it| format!("gateway {it}"));
+            (
+                Some(false),
+                "NoAddress",
+                format!("{source} has no load balancer address"),
+            )
         }
         Readiness::Unmeasured => {
             let hint = "the region's checks decide, unless you set `requiredServices`";
@@ -172,7 +236,11 @@ fn readiness(
                 format!("{target} has no backend with endpoints in this namespace: {hint}"),
             )
         }
-        Readiness::Ready => (Some(true), "Ready", "this cluster has ready endpoints".to_owned()),
+        Readiness::Ready => (
+            Some(true),
+            "Ready",
+            "this cluster has ready endpoints".to_owned(),
+        ),
     }
 }
 
@@ -183,9 +251,17 @@ fn event(key: &ObjectKey, object: &Object, new: &Status, now: &str) -> Option<Va
     let before = old.accepted();
     let (kind, reason, message) =
         if accepted.reason != ACCEPTED && before.is_none_or(|it| it.message != accepted.message) {
-            ("Warning", accepted.reason.as_str(), accepted.message.clone())
+            (
+                "Warning",
+                accepted.reason.as_str(),
+                accepted.message.clone(),
+            )
         } else if old.regions != new.regions && !old.regions.is_empty() && !new.regions.is_empty() {
-            ("Normal", "AnswerChanged", format!("from {} to {}: {}", old.regions, new.regions, new.why))
+            (
+                "Normal",
+                "AnswerChanged",
+                format!("from {} to {}: {}", old.regions, new.regions, new.why),
+            )
         } else {
             return None;
         };

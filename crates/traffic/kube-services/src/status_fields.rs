@@ -29,6 +29,8 @@ pub(crate) struct Condition {
 
 impl Status {
     pub fn accepted(&self) -> Option<&Condition> {
-        self.conditions.iter().find(|condition| condition.r#type == ACCEPTED)
+        self.conditions
+            .iter()
+            .find(|condition| condition.r#type == ACCEPTED)
     }
 }

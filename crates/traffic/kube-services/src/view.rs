@@ -57,6 +57,8 @@ pub struct HeldDeletion {
 impl DeclaredView {
     /// Whether each cluster was listed, or has failed.
     pub fn has_tried_all(&self) -> bool {
-        self.clusters.iter().all(|cluster| cluster.objects.is_some() || cluster.failing.is_some())
+        self.clusters
+            .iter()
+            .all(|cluster| cluster.objects.is_some() || cluster.failing.is_some())
     }
 }

@@ -1,4 +1,5 @@
-//! Splits lines into the fields of a sample: at spaces, or as CSV whose header may name the columns.
+//! Splits lines into the fields of a sample: at spaces, or as CSV whose header may name the
+//! columns.
 
 use super::sample::{RoundTrip, SampleError};
 
@@ -7,7 +8,14 @@ const NAMES: [&[&str]; 5] = [
     &["time", "timestamp"],
     &["client", "client_ip", "ip", "address"],
     &["region"],
-    &["milliseconds", "ms", "rtt", "rtt_ms", "latency", "latency_ms"],
+    &[
+        "milliseconds",
+        "ms",
+        "rtt",
+        "rtt_ms",
+        "latency",
+        "latency_ms",
+    ],
     &["resolver"],
 ];
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
@@ -20,12 +28,16 @@ pub struct Columns {
 }
 
 impl Columns {
-    /// Reads a line; `None` if it is empty, a comment or a header. Files that were concatenated have several headers.
+    /// Reads a line; `None` if it is empty, a comment or a header. Files that were concatenated
+    /// have several headers.
     ///
     /// # Errors
     /// The first invalid field.
     pub fn parse<'a>(&mut self, line: &'a [u8]) -> Result<Option<RoundTrip<'a>>, SampleError> {
-        let line = line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line).trim_ascii();
+        let line = line
+            .strip_prefix(BYTE_ORDER_MARK)
+            .unwrap_or(line)
+            .trim_ascii();
         if line.is_empty() || line.starts_with(b"#") {
             return Ok(None);
         }
@@ -37,12 +49,19 @@ impl Columns {
     }
 
     fn sample<'a>(&self, cells: &[&'a str]) -> Result<RoundTrip<'a>, SampleError> {
-        let columns = self.named.or((cells.len() <= NAMES.len()).then_some([0, 1, 2, 3, 4].map(Some)));
-        let fields = columns.ok_or(SampleError::Fields)?.map(|column| cells.get(column?).copied());
+        let columns = self
+            .named
+            .or((cells.len() <= NAMES.len()).then_some([0, 1, 2, 3, 4].map(Some)));
+        let fields = columns
+            .ok_or(SampleError::Fields)?
+            .map(|column| cells.get(column?).copied());
         let [Some(at), Some(client), Some(region), Some(time), resolver] = fields else {
             return Err(SampleError::Fields);
         };
-        RoundTrip::of([at, client, region, time], resolver.filter(|word| !["", "-"].contains(word)))
+        RoundTrip::of(
+            [at, client, region, time],
+            resolver.filter(|word| !["", "-"].contains(word)),
+        )
     }
 }
 
@@ -57,13 +76,17 @@ fn cells(line: &str) -> Vec<&str> {
         is_quoted ^= letter == '"';
         letter == separator && !is_quoted
     };
-    line.split(separates).map(|cell| cell.trim_ascii().trim_matches('"')).collect()
+    line.split(separates)
+        .map(|cell| cell.trim_ascii().trim_matches('"'))
+        .collect()
 }
 
 /// The column of each field, if the cells name all but the resolver.
 fn header(cells: &[&str]) -> Option<[Option<usize>; 5]> {
     let column = |names: &[&str]| {
-        cells.iter().position(|cell| names.iter().any(|name| cell.eq_ignore_ascii_case(name)))
+        cells
+            .iter()
+            .position(|cell| names.iter().any(|name| cell.eq_ignore_ascii_case(name)))
     };
     Some(NAMES.map(column)).filter(|columns| columns[..4].iter().all(Option::is_some))
 }

@@ -30,7 +30,10 @@ pub enum MapError {
     #[error("the file is not a latency map: its first line must be `{HEADER} {VERSION}`")]
     NotAMap,
     /// Another release has written it.
-    #[error("the map has format {0}, but this release reads format {VERSION}: build it with this release")]
+    #[error(
+        "the map has format {0}, but this release reads format {VERSION}: build it with this \
+         release"
+    )]
     Version(String),
     /// The last line is missing.
     #[error("the map is truncated: its last line must be `end` with the number of groups")]
@@ -57,9 +60,13 @@ impl Map {
     /// # Errors
     /// The first error. No part of an invalid file is used.
     pub fn parse(octets: &[u8]) -> Result<Self, MapError> {
-        let rest = octets.strip_prefix(HEADER.as_bytes()).ok_or(MapError::NotAMap)?;
+        let rest = octets
+            .strip_prefix(HEADER.as_bytes())
+            .ok_or(MapError::NotAMap)?;
         let text = std::str::from_utf8(rest).map_err(|why| {
-            let line = rest[..why.valid_up_to()].split(|octet| *octet == b'\n').count();
+            let line = rest[..why.valid_up_to()]
+                .split(|octet| *octet == b'\n')
+                .count();
             MapError::Line(line, "the line is not UTF-8".to_owned())
         })?;
         let mut lines = text.trim_end().lines();
@@ -67,22 +74,32 @@ impl Map {
         if version != VERSION {
             return Err(MapError::Version(quoted(version)));
         }
-        let stated = lines.next_back().and_then(|line| line.strip_prefix("end ")?.parse().ok());
+        let stated = lines
+            .next_back()
+            .and_then(|line| line.strip_prefix("end ")?.parse().ok());
         let stated: usize = stated.ok_or(MapError::Truncated)?;
-        let built: Timestamp =
-            lines.next().and_then(|line| line.strip_prefix("built ")?.parse().ok()).ok_or_else(|| {
-                MapError::Line(2, "expected a line like `built 2026-03-01T04:00:00Z`".to_owned())
+        let built: Timestamp = lines
+            .next()
+            .and_then(|line| line.strip_prefix("built ")?.parse().ok())
+            .ok_or_else(|| {
+                MapError::Line(
+                    2,
+                    "expected a line like `built 2026-03-01T04:00:00Z`".to_owned(),
+                )
             })?;
         let mut draft = Draft::default();
         let mut regions = Vec::new();
         let mut times = Vec::new();
         for (number, line) in (3..).zip(lines) {
-            let (group, samples) =
-                read_line(line, &mut regions, &mut times).map_err(|why| MapError::Line(number, why))?;
+            let (group, samples) = read_line(line, &mut regions, &mut times)
+                .map_err(|why| MapError::Line(number, why))?;
             draft.push(group, samples, &times);
         }
         if draft.len() != stated {
-            return Err(MapError::Count { stated, found: draft.len() });
+            return Err(MapError::Count {
+                stated,
+                found: draft.len(),
+            });
         }
         draft.finish(built, regions).map_err(MapError::Twice)
     }
@@ -101,12 +118,17 @@ fn read_line(
         )
     };
     let mut words = line.split_ascii_whitespace();
-    let group = words.next().zip(words.next()).and_then(|(kind, name)| ClientGroup::parse(kind, name));
+    let group = words
+        .next()
+        .zip(words.next())
+        .and_then(|(kind, name)| ClientGroup::parse(kind, name));
     let samples = words.next().and_then(|word| word.parse().ok());
     let head = group.zip(samples).ok_or_else(invalid)?;
     times.clear();
     for word in words {
-        let time = word.split_once('=').and_then(|(name, time)| Some((name, time.parse().ok()?)));
+        let time = word
+            .split_once('=')
+            .and_then(|(name, time)| Some((name, time.parse().ok()?)));
         let (name, time) = time.ok_or_else(invalid)?;
         let region = match regions.iter().position(|known| **known == *name) {
             Some(region) => region,
@@ -126,7 +148,11 @@ fn read_line(
         }
         times.push((region, time));
     }
-    if times.is_empty() { Err(invalid()) } else { Ok(head) }
+    if times.is_empty() {
+        Err(invalid())
+    } else {
+        Ok(head)
+    }
 }
 
 fn quoted(text: &str) -> String {
@@ -139,7 +165,9 @@ impl fmt::Display for Map {
         writeln!(f, "{HEADER} {VERSION}\nbuilt {}", self.built())?;
         for entry in self.entries() {
             write!(f, "{} {}", entry.group, entry.samples)?;
-            entry.times().try_for_each(|(region, time)| write!(f, " {region}={time}"))?;
+            entry
+                .times()
+                .try_for_each(|(region, time)| write!(f, " {region}={time}"))?;
             writeln!(f)?;
         }
         writeln!(f, "end {}", self.entries().len())

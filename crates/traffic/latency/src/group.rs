@@ -36,8 +36,13 @@ pub(crate) fn network_of(address: IpAddr) -> Prefix {
 impl Place {
     /// The groups of the clients in this place, the narrowest first.
     pub(crate) fn groups(self) -> impl Iterator<Item = ClientGroup> {
-        let system = self.country.zip(self.asn).map(|(country, asn)| ClientGroup::As(country, asn));
-        system.into_iter().chain(self.country.map(ClientGroup::Country))
+        let system = self
+            .country
+            .zip(self.asn)
+            .map(|(country, asn)| ClientGroup::As(country, asn));
+        system
+            .into_iter()
+            .chain(self.country.map(ClientGroup::Country))
     }
 }
 
@@ -59,7 +64,11 @@ impl ClientGroup {
                 .ok()
                 .filter(|code| code.iter().all(u8::is_ascii_alphanumeric))
         };
-        let network = || name.parse::<Prefix>().ok().filter(|prefix| *prefix == network_of(prefix.first()));
+        let network = || {
+            name.parse::<Prefix>()
+                .ok()
+                .filter(|prefix| *prefix == network_of(prefix.first()))
+        };
         match kind {
             "network" => network().map(Self::Network),
             "resolver" => network().map(Self::Resolver),

@@ -6,8 +6,9 @@
 //!                                  └── the previous map
 //! ```
 //!
-//! Samples come from the public, so some are wrong or forged. Only medians are used, and one network has a limited
-//! weight in any wider group. The same samples give the same map, in whatever order they are added.
+//! Samples come from the public, so some are wrong or forged. Only medians are used, and one
+//! network has a limited weight in any wider group. The same samples give the same map, in whatever
+//! order they are added.
 //!
 //! The crate does no I/O and reads no clock.
 

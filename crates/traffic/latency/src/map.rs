@@ -25,7 +25,8 @@ pub struct Map {
     orders: Vec<Box<[u16]>>,
     /// Sorted by group.
     rows: Vec<Row>,
-    /// The times of all rows, each row's in its order. One array avoids an allocation for each group.
+    /// The times of all rows, each row's in its order. One array avoids an allocation for each
+    /// group.
     times: Vec<u16>,
 }
 
@@ -51,11 +52,13 @@ pub struct MapEntry<'a> {
 }
 
 impl<'a> MapEntry<'a> {
-    /// Regions in order of preference, with their median times in milliseconds. A region may come before one that is
-    /// slightly faster, because small gains do not change an order.
+    /// Regions in order of preference, with their median times in milliseconds. A region may come
+    /// before one that is slightly faster, because small gains do not change an order.
     pub fn times(self) -> impl Iterator<Item = (&'a str, u16)> {
         let map = self.map;
-        let names = map.orders[self.order as usize].iter().map(|region| &*map.regions[usize::from(*region)]);
+        let names = map.orders[self.order as usize]
+            .iter()
+            .map(|region| &*map.regions[usize::from(*region)]);
         names.zip(map.times[self.times_at as usize..].iter().copied())
     }
 
@@ -79,12 +82,17 @@ impl Map {
     /// The distinct orders of regions.
     pub fn orders(&self) -> impl Iterator<Item = Arc<[Arc<str>]>> {
         let name = |region: &u16| Arc::clone(&self.regions[usize::from(*region)]);
-        self.orders.iter().map(move |order| order.iter().map(name).collect())
+        self.orders
+            .iter()
+            .map(move |order| order.iter().map(name).collect())
     }
 
     /// The entry of exactly this group.
     pub fn get(&self, group: ClientGroup) -> Option<MapEntry<'_>> {
-        let position = self.rows.binary_search_by(|row| row.group.cmp(&group)).ok()?;
+        let position = self
+            .rows
+            .binary_search_by(|row| row.group.cmp(&group))
+            .ok()?;
         Some(self.entry(&self.rows[position]))
     }
 
@@ -93,16 +101,18 @@ impl Map {
         place.groups().find_map(|group| self.get(group))
     }
 
-    /// The entry that applies to an address. Resolvers come first, because they ask for more clients than their own
-    /// network has.
+    /// The entry that applies to an address. Resolvers come first, because they ask for more
+    /// clients than their own network has.
     pub fn lookup(&self, address: IpAddr, place: Place) -> Option<MapEntry<'_>> {
         let network = network_of(address);
-        let own =
-            self.get(ClientGroup::Resolver(network)).or_else(|| self.get(ClientGroup::Network(network)));
+        let own = self
+            .get(ClientGroup::Resolver(network))
+            .or_else(|| self.get(ClientGroup::Network(network)));
         own.or_else(|| self.of_place(place))
     }
 
-    /// How many groups of this map a newer map lacks, and how many it sends to another region first.
+    /// How many groups of this map a newer map lacks, and how many it sends to another region
+    /// first.
     pub fn removed_and_moved(&self, newer: &Self) -> (usize, usize) {
         let mut removed = 0;
         let mut moved = 0;
@@ -117,8 +127,22 @@ impl Map {
         (removed, moved)
     }
 
-    fn entry(&self, &Row { group, samples, order, times_at }: &Row) -> MapEntry<'_> {
-        MapEntry { group, samples, order, map: self, times_at }
+    fn entry(
+        &self,
+        &Row {
+            group,
+            samples,
+            order,
+            times_at,
+        }: &Row,
+    ) -> MapEntry<'_> {
+        MapEntry {
+            group,
+            samples,
+            order,
+            map: self,
+            times_at,
+        }
     }
 }
 
@@ -147,19 +171,36 @@ impl Draft {
     pub(crate) fn push(&mut self, group: ClientGroup, samples: u32, times: &[Time]) {
         self.order.clear();
         self.order.extend(times.iter().map(|(region, _)| *region));
-        let order = self.orders.get(self.order.as_slice()).copied().unwrap_or_else(|| {
-            let next = self.orders.len() as u32;
-            self.orders.insert(self.order.as_slice().into(), next);
-            next
+        let order = self
+            .orders
+            .get(self.order.as_slice())
+            .copied()
+            .unwrap_or_else(|| {
+                let next = self.orders.len() as u32;
+                self.orders.insert(self.order.as_slice().into(), next);
+                next
+            });
+        self.rows.push(Row {
+            group,
+            samples,
+            order,
+            times_at: self.times.len() as u32,
         });
-        self.rows.push(Row { group, samples, order, times_at: self.times.len() as u32 });
         self.times.extend(times.iter().map(|(_, time)| *time));
     }
 
     /// The error is a group that was added twice.
-    pub(crate) fn finish(mut self, built: Timestamp, regions: Vec<Arc<str>>) -> Result<Map, ClientGroup> {
+    pub(crate) fn finish(
+        mut self,
+        built: Timestamp,
+        regions: Vec<Arc<str>>,
+    ) -> Result<Map, ClientGroup> {
         self.rows.sort_unstable_by_key(|row| row.group);
-        if let Some(pair) = self.rows.windows(2).find(|pair| pair[0].group == pair[1].group) {
+        if let Some(pair) = self
+            .rows
+            .windows(2)
+            .find(|pair| pair[0].group == pair[1].group)
+        {
             return Err(pair[0].group);
         }
         let mut orders = vec![Box::default(); self.orders.len()];
@@ -168,6 +209,12 @@ impl Draft {
         }
         self.rows.shrink_to_fit();
         self.times.shrink_to_fit();
-        Ok(Map { built, regions, orders, rows: self.rows, times: self.times })
+        Ok(Map {
+            built,
+            regions,
+            orders,
+            rows: self.rows,
+            times: self.times,
+        })
     }
 }

@@ -27,7 +27,10 @@ pub struct RoundTrip<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SampleError {
     /// Too few or too many fields, or not text.
-    #[error("expected `TIME CLIENT REGION MILLISECONDS [RESOLVER]`, or CSV with these names in its header")]
+    #[error(
+        "expected `TIME CLIENT REGION MILLISECONDS [RESOLVER]`, or CSV with these names in its \
+         header"
+    )]
     Fields,
     /// The first field.
     #[error("`{0}` is not a time: write seconds since the epoch, or 2026-03-01T14:05:00Z")]
@@ -37,7 +40,8 @@ pub enum SampleError {
     Address(String),
     /// The fourth field.
     #[error(
-        "`{0}` is not a round-trip time above 0 and up to 60 s: write 23.5 (milliseconds), 23500us or 0.0235s"
+        "`{0}` is not a round-trip time above 0 and up to 60 s: write 23.5 (milliseconds), 23500us \
+         or 0.0235s"
     )]
     RoundTrip(String),
     /// The configuration does not have the region.
@@ -72,19 +76,29 @@ fn seconds(text: &str) -> Option<i64> {
 }
 
 fn address(text: &str) -> Result<IpAddr, SampleError> {
-    let with_port = || text.parse::<SocketAddr>().ok()?.ip().to_string().parse().ok();
+    let with_port = || {
+        text.parse::<SocketAddr>()
+            .ok()?
+            .ip()
+            .to_string()
+            .parse()
+            .ok()
+    };
     let prefix = text
         .parse::<Prefix>()
         .ok()
         .or_else(with_port)
         .filter(|prefix| network_of(prefix.first()).covers(prefix));
-    prefix.map(|prefix| prefix.first()).ok_or_else(|| SampleError::Address(shown(text)))
+    prefix
+        .map(|prefix| prefix.first())
+        .ok_or_else(|| SampleError::Address(shown(text)))
 }
 
 fn milliseconds(text: &str) -> Option<u16> {
     let units = [("us", 1.0), ("ms", 1e3), ("s", 1e6), ("", 1e3)];
-    let (number, microseconds) =
-        units.iter().find_map(|(unit, size)| Some((text.strip_suffix(unit)?, size)))?;
+    let (number, microseconds) = units
+        .iter()
+        .find_map(|(unit, size)| Some((text.strip_suffix(unit)?, size)))?;
     let time = number.parse::<f64>().ok()? * microseconds / 1e3;
     // Servers log 0 if they have no measurement.
     (time > 0.0 && time <= MILLISECONDS_MAX).then(|| time.round() as u16)

@@ -1,7 +1,7 @@
 //! Collects any number of samples in bounded memory.
 //!
-//! Whatever must be dropped is chosen by hash, so the result is a fair selection that does not depend on the order of
-//! the input.
+//! Whatever must be dropped is chosen by hash, so the result is a fair selection that does not
+//! depend on the order of the input.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -36,7 +36,8 @@ pub struct Samples {
 /// The samples from one /24 or /48.
 #[derive(Debug, Default)]
 pub(crate) struct Network {
-    /// For each region, its samples: a hash in the upper 16 bits, and milliseconds in the lower ones. Sorted.
+    /// For each region, its samples: a hash in the upper 16 bits, and milliseconds in the lower
+    /// ones. Sorted.
     cells: Vec<(u16, Vec<u32>)>,
     /// The hash, the network and the number of samples of each resolver. Sorted.
     resolvers: Vec<(u64, Prefix, u32)>,
@@ -47,7 +48,13 @@ impl Samples {
     pub fn new<'n>(regions: impl IntoIterator<Item = &'n str>, bytes_max: usize) -> Self {
         let mut regions: Vec<Arc<str>> = regions.into_iter().map(Arc::from).collect();
         regions.sort_unstable();
-        Self { regions, networks: HashMap::new(), bytes: 0, bytes_max, halvings: 0 }
+        Self {
+            regions,
+            networks: HashMap::new(),
+            bytes: 0,
+            bytes_max,
+            halvings: 0,
+        }
     }
 
     /// Adds a sample.
@@ -55,7 +62,9 @@ impl Samples {
     /// # Errors
     /// [`SampleError::Region`].
     pub fn add(&mut self, sample: &RoundTrip<'_>) -> Result<(), SampleError> {
-        let region = self.regions.binary_search_by(|name| (**name).cmp(sample.region));
+        let region = self
+            .regions
+            .binary_search_by(|name| (**name).cmp(sample.region));
         let region = region.ok().and_then(|region| u16::try_from(region).ok());
         let region = region.ok_or_else(|| SampleError::Region(shown(sample.region)))?;
         let prefix = network_of(sample.client);
@@ -68,7 +77,8 @@ impl Samples {
         self.bytes += network.bytes();
         while self.bytes > self.bytes_max {
             self.halvings += 1;
-            self.networks.retain(|prefix, _| hash(prefix.first()).leading_zeros() >= self.halvings);
+            self.networks
+                .retain(|prefix, _| hash(prefix.first()).leading_zeros() >= self.halvings);
             self.bytes = self.networks.values().map(Network::bytes).sum();
         }
         Ok(())
@@ -87,22 +97,31 @@ impl Samples {
 
 impl Network {
     fn add(&mut self, region: u16, sample: &RoundTrip<'_>) {
-        let position = self.cells.binary_search_by_key(&region, |(region, _)| *region).unwrap_or_else(|at| {
-            self.cells.insert(at, (region, Vec::new()));
-            at
-        });
+        let position = self
+            .cells
+            .binary_search_by_key(&region, |(region, _)| *region)
+            .unwrap_or_else(|at| {
+                self.cells.insert(at, (region, Vec::new()));
+                at
+            });
         let kept = &mut self.cells[position].1;
-        let weighted =
-            mix(mix(sample.at.cast_unsigned()) ^ hash(sample.client) ^ u64::from(sample.milliseconds));
+        let weighted = mix(mix(sample.at.cast_unsigned())
+            ^ hash(sample.client)
+            ^ u64::from(sample.milliseconds));
         let value = (weighted as u32) << 16 | u32::from(sample.milliseconds);
         let at = kept.partition_point(|other| *other <= value);
         if at < SAMPLES_KEPT {
             kept.truncate(SAMPLES_KEPT - 1);
             kept.insert(at, value);
         }
-        let Some(resolver) = sample.resolver.map(network_of) else { return };
+        let Some(resolver) = sample.resolver.map(network_of) else {
+            return;
+        };
         let key = (hash(resolver.first()), resolver);
-        match self.resolvers.binary_search_by_key(&key, |(hash, prefix, _)| (*hash, *prefix)) {
+        match self
+            .resolvers
+            .binary_search_by_key(&key, |(hash, prefix, _)| (*hash, *prefix))
+        {
             Ok(at) => self.resolvers[at].2 = self.resolvers[at].2.saturating_add(1),
             Err(at) if at < RESOLVERS_KEPT => {
                 self.resolvers.truncate(RESOLVERS_KEPT - 1);
@@ -116,8 +135,14 @@ impl Network {
         if self.cells.is_empty() {
             return 0;
         }
-        let samples: usize = self.cells.iter().map(|(_, kept)| kept.len().next_power_of_two()).sum();
-        NETWORK_BYTES + (self.cells.len() + self.resolvers.len()) * PART_BYTES + samples * size_of::<u32>()
+        let samples: usize = self
+            .cells
+            .iter()
+            .map(|(_, kept)| kept.len().next_power_of_two())
+            .sum();
+        NETWORK_BYTES
+            + (self.cells.len() + self.resolvers.len()) * PART_BYTES
+            + samples * size_of::<u32>()
     }
 
     /// For each region, the median time and the number of samples that are kept.
@@ -125,13 +150,19 @@ impl Network {
         self.cells.iter().map(|(region, kept)| {
             let mut times: Vec<u16> = kept.iter().map(|value| *value as u16).collect();
             let (_, time, _) = times.select_nth_unstable(kept.len() / 2);
-            Median { region: *region, time: *time, samples: kept.len() as u32 }
+            Median {
+                region: *region,
+                time: *time,
+                samples: kept.len() as u32,
+            }
         })
     }
 
     /// The networks of its resolvers, each with its number of samples per region.
     pub(crate) fn resolvers(&self) -> impl Iterator<Item = (Prefix, u32)> {
-        self.resolvers.iter().map(|(_, prefix, samples)| (*prefix, samples.div_ceil(self.cells.len() as u32)))
+        self.resolvers
+            .iter()
+            .map(|(_, prefix, samples)| (*prefix, samples.div_ceil(self.cells.len() as u32)))
     }
 }
 

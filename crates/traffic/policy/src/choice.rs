@@ -10,7 +10,8 @@ use super::{Grade, Portion};
 pub struct Choice {
     /// The different answers to different clients, each once; there is at least one.
     pub outcomes: Vec<PolicyOutcome>,
-    /// For each class of clients, the position of its outcome in `outcomes`; empty if there is only one outcome.
+    /// For each class of clients, the position of its outcome in `outcomes`; empty if there is only
+    /// one outcome.
     pub classes: Vec<u16>,
     /// For how long a cache may keep the answer, in seconds.
     pub ttl: u32,
@@ -27,11 +28,12 @@ pub struct PolicyOutcome {
     pub rule: Rule,
 }
 
-/// Whose records are answered. One pick serves all record types: a type that the picked region does not have is
-/// NODATA, never another region's.
+/// Whose records are answered. One pick serves all record types: a type that the picked region does
+/// not have is NODATA, never another region's.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Pick {
-    /// One region, drawn at random by these shares. Shares are above zero, and there is at least one.
+    /// One region, drawn at random by these shares. Shares are above zero, and there is at least
+    /// one.
     One(Vec<(RegionId, u32)>),
     /// The records of all these regions together; there is at least one.
     All(Vec<RegionId>),
@@ -39,8 +41,9 @@ pub enum Pick {
     Weighted(Vec<(Pick, u32)>),
     /// One of several picks, always the same one for each client; there are at least two.
     Sticky(StickyPick),
-    /// One of several picks, by the client's rank: the first whose portion contains it. There are at least two, and the
-    /// last is for all remaining clients. A ramp or spill gives this, and it is never inside another pick.
+    /// One of several picks, by the client's rank: the first whose portion contains it. There are
+    /// at least two, and the last is for all remaining clients. A ramp or spill gives this, and it
+    /// is never inside another pick.
     Ranked(Vec<(Portion, Pick)>),
     /// No records, because the all-down policy says so.
     Nodata,
@@ -51,7 +54,8 @@ pub enum Pick {
 /// A weighted choice that gives each client the same result every time.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct StickyPick {
-    /// What clients are bound to: the hash of its name, its weight, and its pick. Weights are above zero.
+    /// What clients are bound to: the hash of its name, its weight, and its pick. Weights are above
+    /// zero.
     pub among: Vec<(u64, u32, Pick)>,
     /// How many leading bits of an address count as one client.
     pub prefix: StickyPrefix,
@@ -63,7 +67,10 @@ impl Choice {
     /// The same pick for all clients, by the policy.
     pub fn of(pick: Pick, ttl: u32) -> Self {
         Self {
-            outcomes: vec![PolicyOutcome { pick, rule: Rule::POLICY }],
+            outcomes: vec![PolicyOutcome {
+                pick,
+                rule: Rule::POLICY,
+            }],
             classes: Vec::new(),
             ttl,
             addresses: Default::default(),
@@ -76,17 +83,23 @@ impl Choice {
             && self.addresses == other.addresses
             && self.classes == other.classes
             && self.outcomes.len() == other.outcomes.len()
-            && self.outcomes.iter().zip(&other.outcomes).all(|(mine, theirs)| mine.pick == theirs.pick)
+            && self
+                .outcomes
+                .iter()
+                .zip(&other.outcomes)
+                .all(|(mine, theirs)| mine.pick == theirs.pick)
     }
 
     /// Whether both differ at most in the portions of a ramp or of spill, and in the TTL.
     pub fn divides_like(&self, other: &Self) -> bool {
-        let is_alike = |(mine, theirs): (&PolicyOutcome, &PolicyOutcome)| match (&mine.pick, &theirs.pick) {
-            (Pick::Ranked(my), Pick::Ranked(their)) => {
-                mine.rule == theirs.rule && my.iter().map(|it| &it.1).eq(their.iter().map(|it| &it.1))
-            }
-            _ => mine == theirs,
-        };
+        let is_alike =
+            |(mine, theirs): (&PolicyOutcome, &PolicyOutcome)| match (&mine.pick, &theirs.pick) {
+                (Pick::Ranked(my), Pick::Ranked(their)) => {
+                    mine.rule == theirs.rule
+                        && my.iter().map(|it| &it.1).eq(their.iter().map(|it| &it.1))
+                }
+                _ => mine == theirs,
+            };
         self.classes == other.classes
             && self.outcomes.len() == other.outcomes.len()
             && self.outcomes.iter().zip(&other.outcomes).all(is_alike)
@@ -94,7 +107,11 @@ impl Choice {
 
     /// The outcome for a class of clients.
     pub fn outcome(&self, class: u16) -> Option<&PolicyOutcome> {
-        let position = self.classes.get(usize::from(class)).copied().unwrap_or_default();
+        let position = self
+            .classes
+            .get(usize::from(class))
+            .copied()
+            .unwrap_or_default();
         self.outcomes.get(usize::from(position))
     }
 
@@ -114,9 +131,12 @@ impl Choice {
         regions
     }
 
-    /// Calls `show` for each region that some client may get. A region may be passed more than once.
+    /// Calls `show` for each region that some client may get. A region may be passed more than
+    /// once.
     pub fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
-        self.outcomes.iter().for_each(|outcome| outcome.pick.each_region(show));
+        self.outcomes
+            .iter()
+            .for_each(|outcome| outcome.pick.each_region(show));
     }
 }
 
@@ -126,14 +146,17 @@ impl Pick {
         Self::One(vec![(region, 1)])
     }
 
-    /// One of these at random, in the simplest form. Shares must be above zero; `None` if `parts` is empty.
+    /// One of these at random, in the simplest form. Shares must be above zero; `None` if `parts`
+    /// is empty.
     pub fn weighted(mut parts: Vec<(Pick, u32)>) -> Option<Self> {
         if parts.len() == 1 {
             return parts.pop().map(|(pick, _)| pick);
         }
         let mut shares: Vec<(RegionId, u32)> = Vec::with_capacity(parts.len());
         for (pick, share) in &parts {
-            let Some(region) = pick.only() else { return Some(Self::Weighted(parts)) };
+            let Some(region) = pick.only() else {
+                return Some(Self::Weighted(parts));
+            };
             match shares.iter_mut().find(|(there, _)| *there == region) {
                 Some((_, sum)) => *sum = sum.saturating_add(*share),
                 None => shares.push((region, *share)),
@@ -142,7 +165,8 @@ impl Pick {
         (!shares.is_empty()).then_some(Self::One(shares))
     }
 
-    /// One of these, always the same for each client, in the simplest form; `None` if there are none.
+    /// One of these, always the same for each client, in the simplest form; `None` if there are
+    /// none.
     pub fn sticky(mut sticky: StickyPick) -> Option<Self> {
         let first = sticky.among.first().map(|(_, _, pick)| pick)?;
         if sticky.among.iter().all(|(_, _, pick)| pick == first) {
@@ -180,7 +204,10 @@ impl Pick {
     /// The parts of a ranked pick, each with its number of ranks.
     pub fn widths(parts: &[(Portion, Pick)]) -> impl Iterator<Item = (&Pick, u32)> {
         let starts = std::iter::once(Portion::NONE).chain(parts.iter().map(|(end, _)| *end));
-        parts.iter().zip(starts).map(|((end, pick), start)| (pick, u32::from(end.ranks() - start.ranks())))
+        parts
+            .iter()
+            .zip(starts)
+            .map(|((end, pick), start)| (pick, u32::from(end.ranks() - start.ranks())))
     }
 
     /// The regions whose records may be answered, each once.
@@ -194,21 +221,24 @@ impl Pick {
         regions
     }
 
-    /// Calls `show` for each region whose records may be answered, for some perhaps more than once. Allocates
-    /// nothing, since every flip calls this for every service.
+    /// Calls `show` for each region whose records may be answered, for some perhaps more than once.
+    /// Allocates nothing, since every flip calls this for every service.
     pub(crate) fn each_region(&self, show: &mut dyn FnMut(RegionId)) {
         match self {
             Self::One(parts) => parts.iter().for_each(|(region, _)| show(*region)),
             Self::All(regions) => regions.iter().for_each(|region| show(*region)),
             Self::Weighted(parts) => parts.iter().for_each(|(pick, _)| pick.each_region(show)),
-            Self::Sticky(sticky) => sticky.among.iter().for_each(|(_, _, pick)| pick.each_region(show)),
+            Self::Sticky(sticky) => sticky
+                .among
+                .iter()
+                .for_each(|(_, _, pick)| pick.each_region(show)),
             Self::Ranked(parts) => parts.iter().for_each(|(_, pick)| pick.each_region(show)),
             Self::Nodata | Self::Servfail => {}
         }
     }
 
-    /// Each region's share of the clients, in the order of the pick. Regions that are answered together each get all
-    /// clients.
+    /// Each region's share of the clients, in the order of the pick. Regions that are answered
+    /// together each get all clients.
     pub fn shares(&self) -> Vec<(RegionId, f64)> {
         let mut shares: Vec<(RegionId, f64)> = Vec::new();
         for (regions, share) in self.variants() {
@@ -226,28 +256,34 @@ impl Pick {
 /// The rule that a choice came from.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Rule {
-    /// The dial, for a service that a workflow switches; before the first dial, its policy's first choice.
+    /// The dial, for a service that a workflow switches; before the first dial, its policy's first
+    /// choice.
     Dial {
         /// A dial has been set.
         dialled: bool,
     },
     /// A workflow switches the service, and the site cannot know its dial.
     UnknownDial,
-    /// A workflow switches the service, and a later promotion contradicts the dial that the site has.
+    /// A workflow switches the service, and a later promotion contradicts the dial that the site
+    /// has.
     OutdatedDial {
         /// The region that was promoted.
         writer: RegionId,
     },
-    /// A workflow switches the service, and the site is cut off in a region that has lost the service's database.
+    /// A workflow switches the service, and the site is cut off in a region that has lost the
+    /// service's database.
     Isolated {
-        /// That region. The clients go to the other regions of the dial, and get SERVFAIL if there are none.
+        /// That region. The clients go to the other regions of the dial, and get SERVFAIL if there
+        /// are none.
         home: RegionId,
     },
-    /// A workflow switches the service, and a dial to the first choice of its changed policy would be refused.
+    /// A workflow switches the service, and a dial to the first choice of its changed policy would
+    /// be refused.
     Stays,
     /// The policy, among regions that may serve.
     Policy {
-        /// The best grade among the policy's regions. It chose from those, and from the re-admitted ones.
+        /// The best grade among the policy's regions. It chose from those, and from the re-admitted
+        /// ones.
         among: Grade,
         /// A dial sets the shares among those regions.
         dialled: bool,
@@ -258,5 +294,8 @@ pub enum Rule {
 
 impl Rule {
     /// The policy chooses among member regions, without a dial.
-    pub const POLICY: Self = Self::Policy { among: Grade::InService, dialled: false };
+    pub const POLICY: Self = Self::Policy {
+        among: Grade::InService,
+        dialled: false,
+    };
 }

@@ -10,7 +10,8 @@ use pointsman_config::{AllDown, Failback, Region, Service, SwitchedBy};
 
 use super::choice::{PolicyOutcome, Rule, StickyPick};
 use super::{
-    Choice, Eligibility, Grade, Home, Isolation, Membership, Pick, SPILL_ROUND, Serving, Steer, Tree,
+    Choice, Eligibility, Grade, Home, Isolation, Membership, Pick, SPILL_ROUND, Serving, Steer,
+    Tree,
 };
 use crate::ramp::step_span;
 
@@ -73,11 +74,15 @@ pub struct Dial {
 }
 
 impl Dial {
-    /// This dial without shares, so that the policy decides. The fencing token is kept, so that an older call is
-    /// still refused.
+    /// This dial without shares, so that the policy decides. The fencing token is kept, so that an
+    /// older call is still refused.
     #[must_use]
     pub fn released(&self) -> Self {
-        Self { shares: BTreeMap::new(), expires: None, ..self.clone() }
+        Self {
+            shares: BTreeMap::new(),
+            expires: None,
+            ..self.clone()
+        }
     }
 
     /// The share of a region; 0 if it is not listed.
@@ -99,7 +104,10 @@ pub fn choose(service: &Service, trees: &[Tree], scene: &Scene<'_>) -> Choice {
     for (class, tree) in trees.iter().enumerate() {
         let outcome = decide(service, tree, class, scene);
         let there = match trees.len() {
-            0..=FEW => outcomes.iter().position(|there| *there == outcome).map(|at| at as u16),
+            0..=FEW => outcomes
+                .iter()
+                .position(|there| *there == outcome)
+                .map(|at| at as u16),
             _ => known.get(&outcome).copied(),
         };
         let position = there.unwrap_or_else(|| {
@@ -116,7 +124,12 @@ pub fn choose(service: &Service, trees: &[Tree], scene: &Scene<'_>) -> Choice {
     if outcomes.len() == 1 {
         classes.clear();
     }
-    let mut choice = Choice { outcomes, classes, ttl: 0, addresses: Default::default() };
+    let mut choice = Choice {
+        outcomes,
+        classes,
+        ttl: 0,
+        addresses: Default::default(),
+    };
     choice.ttl = ttl(service, scene, &choice);
     choice
 }
@@ -129,16 +142,20 @@ fn decide(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) -> Po
     PolicyOutcome { pick, rule }
 }
 
-/// What a policy prefers if every region is fit: the answer of a workflow-switched service before its first dial.
-/// Regions that the policy would answer together are drawn at random instead, as a dial does; of `several`, the first
-/// is answered.
+/// What a policy prefers if every region is fit: the answer of a workflow-switched service before
+/// its first dial. Regions that the policy would answer together are drawn at random instead, as a
+/// dial does; of `several`, the first is answered.
 pub fn initial(tree: &Tree) -> Pick {
     if let Tree::Several { of, .. } = tree {
         return initial(of);
     }
     match tree.prefer(&|_| true, &|_| true) {
-        Some(Pick::All(regions)) => Pick::One(regions.into_iter().map(|region| (region, WHOLE)).collect()),
-        Some(pick) => pick.only().map_or(pick, |region| Pick::One(vec![(region, WHOLE)])),
+        Some(Pick::All(regions)) => {
+            Pick::One(regions.into_iter().map(|region| (region, WHOLE)).collect())
+        }
+        Some(pick) => pick
+            .only()
+            .map_or(pick, |region| Pick::One(vec![(region, WHOLE)])),
         None => Pick::Servfail,
     }
 }
@@ -151,20 +168,27 @@ fn by_workflow(service: &Service, tree: &Tree, scene: &Scene<'_>) -> (Pick, Rule
         return (Pick::Servfail, Rule::OutdatedDial { writer });
     }
 
-    let Some(&Isolation::MayHaveMoved { home }) = scene.isolation else { return (pick, rule) };
+    let Some(&Isolation::MayHaveMoved { home }) = scene.isolation else {
+        return (pick, rule);
+    };
     if !pick.has(home) {
         return (pick, rule);
     }
 
-    // A partition can break both regions of a divided dial. If each site then answered SERVFAIL, none would be left.
-    let share =
-        |region: RegionId| scene.dial.map_or(WHOLE, |dial| dial.share(scene.regions.name(region)).max(1));
+    // A partition can break both regions of a divided dial. If each site then answered SERVFAIL,
+    // none would be left.
+    let share = |region: RegionId| {
+        scene
+            .dial
+            .map_or(WHOLE, |dial| dial.share(scene.regions.name(region)).max(1))
+    };
     let others = pick.regions().into_iter().filter(|region| *region != home);
     let others = divided(others.map(|region| (region, share(region))).collect(), tree);
     (others.unwrap_or(Pick::Servfail), Rule::Isolated { home })
 }
 
-/// Answers follow the dial alone: a healthy standby must never get clients before a workflow has promoted it.
+/// Answers follow the dial alone: a healthy standby must never get clients before a workflow has
+/// promoted it.
 fn by_dial(service: &Service, tree: &Tree, scene: &Scene<'_>) -> (Pick, Rule) {
     match dialled(&service.regions, tree, scene, |_| true) {
         Some(pick) => (pick, Rule::Dial { dialled: true }),
@@ -180,10 +204,16 @@ fn by_dial(service: &Service, tree: &Tree, scene: &Scene<'_>) -> (Pick, Rule) {
 fn at_home(service: &Service, tree: &Tree, scene: &Scene<'_>) -> Option<Pick> {
     let home = scene.stays_in?;
     let share = |region: RegionId| home.share(scene.regions.name(region));
-    // The home does not say which clients were where, so the new policy divides them among the old regions.
-    let located = home.depends_on_location().then(|| tree.prefer(&|it| share(it).is_some(), &|_| true));
+    // The home does not say which clients were where, so the new policy divides them among the old
+    // regions.
+    let located = home
+        .depends_on_location()
+        .then(|| tree.prefer(&|it| share(it).is_some(), &|_| true));
     located.flatten().or_else(|| {
-        let shares = service.regions.iter().filter_map(|region| Some((*region, share(*region)?.max(1))));
+        let shares = service
+            .regions
+            .iter()
+            .filter_map(|region| Some((*region, share(*region)?.max(1))));
         divided(shares.collect(), tree)
     })
 }
@@ -211,26 +241,43 @@ fn divided(shares: Vec<(RegionId, u32)>, tree: &Tree) -> Option<Pick> {
     if shares.is_empty() {
         return None;
     }
-    if let Tree::Sticky { among, prefix, salt } = tree {
+    if let Tree::Sticky {
+        among,
+        prefix,
+        salt,
+    } = tree
+    {
         let label = |region: RegionId| {
-            among.iter().find(|(_, _, part)| *part == Tree::Region(region)).map(|(label, ..)| *label)
+            among
+                .iter()
+                .find(|(_, _, part)| *part == Tree::Region(region))
+                .map(|(label, ..)| *label)
         };
-        let bound =
-            shares.iter().map(|(region, share)| Some((label(*region)?, *share, Pick::certain(*region))));
+        let bound = shares
+            .iter()
+            .map(|(region, share)| Some((label(*region)?, *share, Pick::certain(*region))));
         if let Some(among) = bound.collect() {
-            return Pick::sticky(StickyPick { among, prefix: *prefix, salt: *salt });
+            return Pick::sticky(StickyPick {
+                among,
+                prefix: *prefix,
+                salt: *salt,
+            });
         }
     }
     Some(Pick::One(shares))
 }
 
-/// The policy chooses among its regions of the best grade, and those that the floor has re-admitted. If all others fail,
-/// `all_down` decides.
+/// The policy chooses among its regions of the best grade, and those that the floor has
+/// re-admitted. If all others fail, `all_down` decides.
 fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) -> (Pick, Rule) {
     let is_readmitted = |region: RegionId| scene.steer.readmitted.contains(&region);
     let has_clients =
         |id: RegionId| scene.serving.has(class, tree, id) || scene.steer.reinstated.contains(&id);
-    let is_dialled = |id: RegionId| scene.dial.is_some_and(|dial| dial.share(scene.regions.name(id)) > 0);
+    let is_dialled = |id: RegionId| {
+        scene
+            .dial
+            .is_some_and(|dial| dial.share(scene.regions.name(id)) > 0)
+    };
     let grade = |region: RegionId| match scene.grade(region) {
         // An unknown result changes nothing, so a silent API server takes no clients away.
         Grade::Remembered if has_clients(region) || is_dialled(region) => Grade::InService,
@@ -243,32 +290,51 @@ fn by_health(service: &Service, tree: &Tree, class: usize, scene: &Scene<'_>) ->
             among = among.min(grade(region));
         }
     });
-    let may = |region: RegionId| (among.passes() && grade(region) == among) || is_readmitted(region);
-    // A degraded region keeps the clients it has, but gets no new ones while a healthy region exists. The same holds
-    // for one that waits for failback, or else a flapping region would move all clients on every flap. An unready region
-    // may stay so for ever, and has no failback that would restore the policy's order.
+    let may =
+        |region: RegionId| (among.passes() && grade(region) == among) || is_readmitted(region);
+    // A degraded region keeps the clients it has, but gets no new ones while a healthy region
+    // exists. The same holds for one that waits for failback, or else a flapping region would move
+    // all clients on every flap. An unready region may stay so for ever, and has no failback that
+    // would restore the policy's order.
     let stays = |region: RegionId| {
         let follows_order = matches!(among, Grade::InService | Grade::Remembered | Grade::Unready)
             && scene.eligibility[region].known != Some(Health::Degraded);
         follows_order || is_readmitted(region) || has_clients(region)
     };
-    // For a service that follows health, a dial only changes shares: it never empties the answer, and never leads
-    // clients to a region that their policy does not have.
-    if let Some(pick) = scene.dial.and_then(|_| dialled(&tree.regions(), tree, scene, may)) {
-        return (pick, Rule::Policy { among, dialled: true });
+    // For a service that follows health, a dial only changes shares: it never empties the answer,
+    // and never leads clients to a region that their policy does not have.
+    if let Some(pick) = scene
+        .dial
+        .and_then(|_| dialled(&tree.regions(), tree, scene, may))
+    {
+        return (
+            pick,
+            Rule::Policy {
+                among,
+                dialled: true,
+            },
+        );
     }
     match tree.prefer(&may, &stays) {
-        Some(pick) => (scene.steer.divide(tree, pick, &may, &stays), Rule::Policy { among, dialled: false }),
+        Some(pick) => (
+            scene.steer.divide(tree, pick, &may, &stays),
+            Rule::Policy {
+                among,
+                dialled: false,
+            },
+        ),
         None => (all_down(service, scene, tree.regions()), Rule::AllDown),
     }
 }
 
 impl Tree {
-    /// The policy's pick among regions that `may` serve; `None` if there are none. Regions for which `stays` is false
-    /// are passed over in a failover list as long as it has something better.
+    /// The policy's pick among regions that `may` serve; `None` if there are none. Regions for
+    /// which `stays` is false are passed over in a failover list as long as it has something
+    /// better.
     ///
-    /// Weight 0 is a last resort of the whole policy, and not only of the weighted part that it is in: the rest of a
-    /// failover list and the next geo rule come first, and a weight of 0 nested in another comes last.
+    /// Weight 0 is a last resort of the whole policy, and not only of the weighted part that it is
+    /// in: the rest of a failover list and the next geo rule come first, and a weight of 0 nested
+    /// in another comes last.
     pub(super) fn prefer(
         &self,
         may: &impl Fn(RegionId) -> bool,
@@ -299,14 +365,19 @@ impl Tree {
                 for part in parts {
                     match part {
                         Self::Region(region) if !may(*region) => {}
-                        Self::Region(region) if stays(*region) => return Some(Pick::certain(*region)),
+                        Self::Region(region) if stays(*region) => {
+                            return Some(Pick::certain(*region));
+                        }
                         part => {
-                            // With a share in a later part, a region that was passed over would next count as having
-                            // these clients, and get all of them.
-                            let is_left = |region| may(region) && !passed.iter().any(|pick| pick.has(region));
-                            let Some(pick) =
-                                part.pick_within(zeros, &(&is_left as &dyn Fn(RegionId) -> bool), stays)
-                            else {
+                            // With a share in a later part, a region that was passed over would
+                            // next count as having these clients, and get all of them.
+                            let is_left =
+                                |region| may(region) && !passed.iter().any(|pick| pick.has(region));
+                            let Some(pick) = part.pick_within(
+                                zeros,
+                                &(&is_left as &dyn Fn(RegionId) -> bool),
+                                stays,
+                            ) else {
                                 continue;
                             };
                             if pick.any(stays) {
@@ -319,15 +390,25 @@ impl Tree {
                 passed.into_iter().next()
             }
             Self::Weighted(parts) => {
-                let fit = parts.iter().filter_map(|(weight, part)| Some((weighted(*weight, part)?, *weight)));
+                let fit = parts
+                    .iter()
+                    .filter_map(|(weight, part)| Some((weighted(*weight, part)?, *weight)));
                 Pick::weighted(weighed(fit.collect(), |(_, weight)| weight))
             }
-            Self::Sticky { among, prefix, salt } => {
-                let fit = among
-                    .iter()
-                    .filter_map(|(label, weight, part)| Some((*label, *weight, weighted(*weight, part)?)));
+            Self::Sticky {
+                among,
+                prefix,
+                salt,
+            } => {
+                let fit = among.iter().filter_map(|(label, weight, part)| {
+                    Some((*label, *weight, weighted(*weight, part)?))
+                });
                 let among = weighed(fit.collect(), |(_, weight, _)| weight);
-                Pick::sticky(StickyPick { among, prefix: *prefix, salt: *salt })
+                Pick::sticky(StickyPick {
+                    among,
+                    prefix: *prefix,
+                    salt: *salt,
+                })
             }
             Self::Several { count, of } => of.several(*count, zeros, may, stays),
             Self::All(parts) => {
@@ -357,11 +438,19 @@ fn weighed<P>(mut parts: Vec<P>, weight: impl Fn(&mut P) -> &mut u32) -> Vec<P> 
     parts
 }
 
-/// The regions to answer when none is fit. Drained and quarantined regions are excluded while any other region is
-/// left. After that, drained regions are preferred, because a quarantined region may have a second writer. Dead
-/// regions are left out while a pool has working addresses.
-pub fn last_resort(mut regions: Vec<RegionId>, eligibility: &Named<RegionId, Eligibility>) -> Vec<RegionId> {
-    let barred = |region: &RegionId| (eligibility[*region].quarantined, eligibility[*region].drained);
+/// The regions to answer when none is fit. Drained and quarantined regions are excluded while any
+/// other region is left. After that, drained regions are preferred, because a quarantined region
+/// may have a second writer. Dead regions are left out while a pool has working addresses.
+pub fn last_resort(
+    mut regions: Vec<RegionId>,
+    eligibility: &Named<RegionId, Eligibility>,
+) -> Vec<RegionId> {
+    let barred = |region: &RegionId| {
+        (
+            eligibility[*region].quarantined,
+            eligibility[*region].drained,
+        )
+    };
     let least = regions.iter().map(barred).min();
     regions.retain(|region| Some(barred(region)) == least);
     let grade = |region: &RegionId| Grade::of(&eligibility[*region], false);
@@ -372,35 +461,59 @@ pub fn last_resort(mut regions: Vec<RegionId>, eligibility: &Named<RegionId, Eli
     regions
 }
 
-/// Whether a region has records or an alias target for a service. Only a Kubernetes object can lack both.
+/// Whether a region has records or an alias target for a service. Only a Kubernetes object can lack
+/// both.
 pub fn has_records(service: &Service, region: RegionId) -> bool {
-    service.aliases.contains_key(&region) || service.answers.get(&region).is_some_and(|it| !it.is_empty())
+    service.aliases.contains_key(&region)
+        || service
+            .answers
+            .get(&region)
+            .is_some_and(|it| !it.is_empty())
 }
 
-/// The answer when no region is fit. If none of the client's `regions` has records, the service's other regions are
-/// offered, because the table would answer with those.
+/// The answer when no region is fit. If none of the client's `regions` has records, the service's
+/// other regions are offered, because the table would answer with those.
 fn all_down(service: &Service, scene: &Scene<'_>, regions: Vec<RegionId>) -> Pick {
     let with_records = |regions: &[RegionId]| {
-        let left: Vec<_> = regions.iter().copied().filter(|region| has_records(service, *region)).collect();
+        let left: Vec<_> = regions
+            .iter()
+            .copied()
+            .filter(|region| has_records(service, *region))
+            .collect();
         (!left.is_empty()).then_some(left)
     };
-    let offered = with_records(&regions).or_else(|| with_records(&service.regions)).unwrap_or(regions);
+    let offered = with_records(&regions)
+        .or_else(|| with_records(&service.regions))
+        .unwrap_or(regions);
     let among = last_resort(offered, scene.eligibility);
     match service.all_down {
         AllDown::ServeAll => Pick::All(among),
-        AllDown::ServeFirst => Pick::One(among.first().map(|region| (*region, 1)).into_iter().collect()),
+        AllDown::ServeFirst => Pick::One(
+            among
+                .first()
+                .map(|region| (*region, 1))
+                .into_iter()
+                .collect(),
+        ),
         AllDown::Nodata => Pick::Nodata,
         AllDown::Servfail => Pick::Servfail,
     }
 }
 
-/// The TTL is the time in which the answer cannot change, within the service's bounds. So a cache that honours it
-/// never adds more delay than detection itself takes. (gdnsd's monitors work this way.)
+/// The TTL is the time in which the answer cannot change, within the service's bounds. So a cache
+/// that honours it never adds more delay than detection itself takes. (gdnsd's monitors work this
+/// way.)
 fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
     if let Some(left) = scene.change_ahead {
-        return left.clamp(service.ttl.before_move, service.ttl.min).as_secs() as u32;
+        return left
+            .clamp(service.ttl.before_move, service.ttl.min)
+            .as_secs() as u32;
     }
-    let ramp = if scene.steer.returns.any_ramps() { service.steering.ramp } else { None };
+    let ramp = if scene.steer.returns.any_ramps() {
+        service.steering.ramp
+    } else {
+        None
+    };
     let mut soonest = ramp.map_or(Duration::MAX, step_span);
     if service.steering.spill {
         soonest = soonest.min(SPILL_ROUND);
@@ -413,15 +526,20 @@ fn ttl(service: &Service, scene: &Scene<'_>, choice: &Choice) -> u32 {
                 _ if choice.has(*region) || scene.steer.outages.is_brief(*region) => {
                     eligibility.could_change_in
                 }
-                Some(member @ Membership::Out { .. }) if service.switched_by == SwitchedBy::Health => {
+                Some(member @ Membership::Out { .. })
+                    if service.switched_by == SwitchedBy::Health =>
+                {
                     let failback = scene.steer.returns.failback(service, *region);
                     match (member.returns_in(failback, scene.now), failback) {
                         (Some(left), _) => left,
-                        (None, Failback::Auto { after }) => eligibility.could_change_in.saturating_add(after),
+                        (None, Failback::Auto { after }) => {
+                            eligibility.could_change_in.saturating_add(after)
+                        }
                         (None, Failback::Manual) => Duration::MAX,
                     }
                 }
-                // The region is a member, but another one is preferred, so its changes do not affect the answer.
+                // The region is a member, but another one is preferred, so its changes do not
+                // affect the answer.
                 _ => Duration::MAX,
             };
             soonest = soonest.min(change);
@@ -469,8 +587,9 @@ mod tests {
         }
     }
 
-    /// Chooses among three regions, given as one letter each: `h`ealthy, `d`egraded, `n`o quorum, `u`nknown but last
-    /// known healthy, `w`aiting for failback, `D`egraded and out, `q`uarantined, `?` never measured.
+    /// Chooses among three regions, given as one letter each: `h`ealthy, `d`egraded, `n`o quorum,
+    /// `u`nknown but last known healthy, `w`aiting for failback, `D`egraded and out, `q`uarantined,
+    /// `?` never measured.
     fn try_it(
         service: &Service,
         states: &str,
@@ -480,7 +599,9 @@ mod tests {
         let mut regions = Named::default();
         let mut eligibility = Named::default();
         let mut members = BTreeMap::new();
-        for (id, (name, state)) in [A, B, C].into_iter().zip(["a", "b", "c"].into_iter().zip(states.chars()))
+        for (id, (name, state)) in [A, B, C]
+            .into_iter()
+            .zip(["a", "b", "c"].into_iter().zip(states.chars()))
         {
             let place = SourceSpan::whole(&SourceText::new("", ""));
             let region = Region {
@@ -509,8 +630,19 @@ mod tests {
             };
             eligibility.push(name, own).ok();
             let fit_since = (state == 'w').then_some(Mono(SECOND));
-            let out = Membership::Out { was_member: true, fit_since, released: false };
-            members.insert(id, if "hdu?".contains(state) { Membership::In } else { out });
+            let out = Membership::Out {
+                was_member: true,
+                fit_since,
+                released: false,
+            };
+            members.insert(
+                id,
+                if "hdu?".contains(state) {
+                    Membership::In
+                } else {
+                    out
+                },
+            );
         }
         let scene = Scene {
             regions: &regions,
@@ -537,7 +669,12 @@ mod tests {
     }
 
     fn weights(weights: [u32; 3]) -> Policy {
-        Policy::Weighted(weights.into_iter().zip([A, B, C].map(Policy::Region)).collect())
+        Policy::Weighted(
+            weights
+                .into_iter()
+                .zip([A, B, C].map(Policy::Region))
+                .collect(),
+        )
     }
 
     fn failover(states: &str, serving: &[RegionId]) -> Vec<RegionId> {
@@ -583,14 +720,22 @@ mod tests {
         assert_eq!(failover("qxq", &[]), [B]);
         // Every combination of states answers something.
         let letters = "hdnuwDq?";
-        for (a, b, c) in letters
-            .chars()
-            .flat_map(|a| letters.chars().flat_map(move |b| letters.chars().map(move |c| (a, b, c))))
-        {
+        for (a, b, c) in letters.chars().flat_map(|a| {
+            letters
+                .chars()
+                .flat_map(move |b| letters.chars().map(move |c| (a, b, c)))
+        }) {
             let states = String::from_iter([a, b, c]);
-            for policy in [list(), Policy::All([A, B, C].map(Policy::Region).into()), weights([5, 0, 1])] {
+            for policy in [
+                list(),
+                Policy::All([A, B, C].map(Policy::Region).into()),
+                weights([5, 0, 1]),
+            ] {
                 for switched_by in [SwitchedBy::Health, SwitchedBy::Workflow] {
-                    let dial = Dial { shares: [("b".to_owned(), 100)].into(), ..Dial::default() };
+                    let dial = Dial {
+                        shares: [("b".to_owned(), 100)].into(),
+                        ..Dial::default()
+                    };
                     for dial in [None, Some(&dial)] {
                         let service = service(policy.clone(), switched_by);
                         let (choice, _) = try_it(&service, &states, dial, &[]);
@@ -622,22 +767,43 @@ mod tests {
         let drained = weighted(&[(0, a.clone()), (100, b.clone())]);
         let list = Policy::Failover(vec![drained.clone(), c.clone()]);
         let pick = |policy: &Policy, states: &str, dial: Option<&Dial>| {
-            try_it(&service(policy.clone(), SwitchedBy::Health), states, dial, &[]).0.pick.regions()
+            try_it(
+                &service(policy.clone(), SwitchedBy::Health),
+                states,
+                dial,
+                &[],
+            )
+            .0
+            .pick
+            .regions()
         };
         assert_eq!(pick(&list, "hhh", None), [B]);
         assert_eq!(pick(&list, "hnh", None), [C]);
         assert_eq!(pick(&list, "hnn", None), [A]);
         // A region of weight 0 comes before one that waits for failback.
         assert_eq!(pick(&list, "hnw", None), [A]);
-        let dial = Dial { shares: [("b".to_owned(), 100)].into(), ..Dial::default() };
+        let dial = Dial {
+            shares: [("b".to_owned(), 100)].into(),
+            ..Dial::default()
+        };
         assert_eq!(pick(&list, "hhh", Some(&dial)), [B]);
         assert_eq!(pick(&list, "hnh", Some(&dial)), [C]);
         assert_eq!(pick(&list, "hnw", Some(&dial)), [A]);
         // An operator may dial to a region of weight 0.
-        let dial = Dial { shares: [("a".to_owned(), 100)].into(), ..Dial::default() };
+        let dial = Dial {
+            shares: [("a".to_owned(), 100)].into(),
+            ..Dial::default()
+        };
         assert_eq!(pick(&list, "hhh", Some(&dial)), [A]);
         // In a weighted policy, the other part gets all clients.
-        assert_eq!(pick(&weighted(&[(1, drained.clone()), (1, c.clone())]), "hnh", None), [C]);
+        assert_eq!(
+            pick(
+                &weighted(&[(1, drained.clone()), (1, c.clone())]),
+                "hnh",
+                None
+            ),
+            [C]
+        );
         // A weight of 0 nested in another comes last.
         let twice = weighted(&[(0, list.clone()), (1, b.clone())]);
         assert_eq!(pick(&twice, "hnh", None), [C]);
@@ -659,17 +825,35 @@ mod tests {
     fn a_workflow_switched_service_follows_the_dial_alone() {
         let service = service(list(), SwitchedBy::Workflow);
         assert_eq!(try_it(&service, "nhh", None, &[]).0.pick.regions(), [A]);
-        let dial = Dial { shares: [("b".to_owned(), 100), ("a".to_owned(), 0)].into(), ..Dial::default() };
-        assert_eq!(try_it(&service, "hnh", Some(&dial), &[]).0.pick.regions(), [B]);
+        let dial = Dial {
+            shares: [("b".to_owned(), 100), ("a".to_owned(), 0)].into(),
+            ..Dial::default()
+        };
+        assert_eq!(
+            try_it(&service, "hnh", Some(&dial), &[]).0.pick.regions(),
+            [B]
+        );
         // A dial that names no known region has no effect.
-        let stranger = Dial { shares: [("z".to_owned(), 100)].into(), ..Dial::default() };
-        assert_eq!(try_it(&service, "hhh", Some(&stranger), &[]).0.pick.regions(), [A]);
+        let stranger = Dial {
+            shares: [("z".to_owned(), 100)].into(),
+            ..Dial::default()
+        };
+        assert_eq!(
+            try_it(&service, "hhh", Some(&stranger), &[])
+                .0
+                .pick
+                .regions(),
+            [A]
+        );
     }
 
     #[test]
     fn a_dial_changes_shares_but_never_empties_the_answer() {
         let service = service(list(), SwitchedBy::Health);
-        let dial = Dial { shares: [("b".to_owned(), 70), ("c".to_owned(), 30)].into(), ..Dial::default() };
+        let dial = Dial {
+            shares: [("b".to_owned(), 70), ("c".to_owned(), 30)].into(),
+            ..Dial::default()
+        };
         let pick = |states: &str| try_it(&service, states, Some(&dial), &[]).0.pick;
         assert_eq!(pick("hhh"), Pick::One(vec![(B, 70), (C, 30)]));
         assert_eq!(pick("hnh"), Pick::One(vec![(C, 30)]));
@@ -684,8 +868,16 @@ mod tests {
         assert_eq!(ttl("whh"), 10, "A returns in 20, B may break in 10");
         let mut slow = service(list(), SwitchedBy::Health);
         slow.ttl = TtlBounds::between(15 * SECOND, 60 * SECOND);
-        assert_eq!(try_it(&slow, "hhh", None, &[]).1, 15, "never below the minimum");
+        assert_eq!(
+            try_it(&slow, "hhh", None, &[]).1,
+            15,
+            "never below the minimum"
+        );
         slow.ttl = TtlBounds::between(SECOND, 3 * SECOND);
-        assert_eq!(try_it(&slow, "hhh", None, &[]).1, 3, "never above the maximum");
+        assert_eq!(
+            try_it(&slow, "hhh", None, &[]).1,
+            3,
+            "never above the maximum"
+        );
     }
 }

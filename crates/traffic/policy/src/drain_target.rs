@@ -5,7 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-/// An address in all pools that have it, or a region for one service. It is written `ADDRESS` or `SERVICE/REGION`.
+/// An address in all pools that have it, or a region for one service. It is written `ADDRESS` or
+/// `SERVICE/REGION`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct DrainTarget(String);
@@ -23,7 +24,10 @@ impl DrainTarget {
 
     /// Reads the form of [`Self::as_str`].
     pub fn parse(text: &str) -> Option<Self> {
-        let place = || text.split_once('/').map(|(service, region)| Self::of_place(service, region));
+        let place = || {
+            text.split_once('/')
+                .map(|(service, region)| Self::of_place(service, region))
+        };
         text.parse().ok().map(Self::of_address).or_else(place)
     }
 
@@ -47,7 +51,8 @@ impl TryFrom<String> for DrainTarget {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        Self::parse(&text).ok_or_else(|| format!("{text:?} is neither an IP address nor SERVICE/REGION"))
+        Self::parse(&text)
+            .ok_or_else(|| format!("{text:?} is neither an IP address nor SERVICE/REGION"))
     }
 }
 

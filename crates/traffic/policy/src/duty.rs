@@ -3,7 +3,9 @@
 use pointsman_base::{Expiry, Timestamp};
 
 /// A region's duty. It is kept apart from health, because a region can be healthy and drained.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Duty {
     /// Serves as its health allows.
@@ -14,13 +16,20 @@ pub enum Duty {
     Forced,
     /// The region is healthy again, but failback has not been released.
     Held,
-    /// The region has an open obligation, such as fencing its old writer, and must not serve until it is met.
+    /// The region has an open obligation, such as fencing its old writer, and must not serve until
+    /// it is met.
     Quarantined,
 }
 
 impl Duty {
     /// All duties.
-    pub const ALL: [Duty; 5] = [Duty::Active, Duty::Drained, Duty::Forced, Duty::Held, Duty::Quarantined];
+    pub const ALL: [Duty; 5] = [
+        Duty::Active,
+        Duty::Drained,
+        Duty::Forced,
+        Duty::Held,
+        Duty::Quarantined,
+    ];
 
     /// The duty as a metric label.
     pub fn as_str(self) -> &'static str {
@@ -74,6 +83,13 @@ pub struct Override {
 
 impl std::fmt::Display for Override {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} by {} until {}: {}", self.kind.as_str(), self.owner, self.expires, self.reason)
+        write!(
+            f,
+            "{} by {} until {}: {}",
+            self.kind.as_str(),
+            self.owner,
+            self.expires,
+            self.reason
+        )
     }
 }

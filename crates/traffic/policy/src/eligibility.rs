@@ -47,18 +47,25 @@ impl Eligibility {
         could_change_in: Duration::ZERO,
     };
 
-    /// This region for a service that has no address there. Not even an order can send clients to it.
+    /// This region for a service that has no address there. Not even an order can send clients to
+    /// it.
     #[must_use]
     pub fn without_address(self) -> Self {
         let fault = self.fault.max(Fault::Other);
-        Self { known: Some(Health::Unreachable), unmeasured: false, forced: false, fault, ..self }
+        Self {
+            known: Some(Health::Unreachable),
+            unmeasured: false,
+            forced: false,
+            fault,
+            ..self
+        }
     }
 
-    /// Whether the region may serve: not drained, not quarantined, and neither known to be bad nor unready unless it is
-    /// forced.
+    /// Whether the region may serve: not drained, not quarantined, and neither known to be bad nor
+    /// unready unless it is forced.
     pub fn fit(&self) -> bool {
-        let works =
-            self.known.is_none_or(|health| !health.is_bad()) && self.readiness != EndpointReadiness::Unready;
+        let works = self.known.is_none_or(|health| !health.is_bad())
+            && self.readiness != EndpointReadiness::Unready;
         !self.drained && !self.quarantined && (self.forced || works)
     }
 
@@ -78,15 +85,19 @@ impl Grade {
             return Self::InService;
         }
         if region.known.is_some_and(Health::is_bad) {
-            return region.pool_grade.unwrap_or(if region.fault == Fault::Reply {
-                Self::Erroring
-            } else {
-                Self::Dead
-            });
+            return region
+                .pool_grade
+                .unwrap_or(if region.fault == Fault::Reply {
+                    Self::Erroring
+                } else {
+                    Self::Dead
+                });
         }
         match (region.readiness, is_member) {
             (EndpointReadiness::Ready, true) => Self::InService,
-            (EndpointReadiness::Ready, false) if region.known == Some(Health::Healthy) => Self::Waiting,
+            (EndpointReadiness::Ready, false) if region.known == Some(Health::Healthy) => {
+                Self::Waiting
+            }
             (EndpointReadiness::Ready, false) => Self::Degraded,
             (EndpointReadiness::Remembered, true) => Self::Remembered,
             (EndpointReadiness::Remembered, false) => Self::Unconfirmed,
@@ -94,8 +105,15 @@ impl Grade {
         }
     }
 
-    /// The grade by the kind of failure alone, whatever is left of a pool. The floor goes by this one.
+    /// The grade by the kind of failure alone, whatever is left of a pool. The floor goes by this
+    /// one.
     pub(crate) fn by_fault(region: &Eligibility, is_member: bool) -> Self {
-        Self::of(&Eligibility { pool_grade: None, ..*region }, is_member)
+        Self::of(
+            &Eligibility {
+                pool_grade: None,
+                ..*region
+            },
+            is_member,
+        )
     }
 }

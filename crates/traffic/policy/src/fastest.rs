@@ -8,14 +8,17 @@ use pointsman_geo::{GeoWorld, NetworkFacts};
 
 use super::tree::{by_latency, distance, matching};
 
-/// One line for each `fastest` that applies to a client: its regions in order, with the numbers that decided.
+/// One line for each `fastest` that applies to a client: its regions in order, with the numbers
+/// that decided.
 pub fn explain_fastest(policy: &Policy, world: &GeoWorld, client: IpAddr) -> Vec<String> {
     let each = |part: &Policy| explain_fastest(part, world, client);
     let facts = world.lookup(client).facts;
     match policy {
         Policy::Fastest(fastest) => vec![describe(fastest, world, client, facts)],
         Policy::Geo(geo) => {
-            let rules = matching(geo, facts).into_iter().map(|rule| &geo.rules[rule].to);
+            let rules = matching(geo, facts)
+                .into_iter()
+                .map(|rule| &geo.rules[rule].to);
             rules.chain([&*geo.default]).flat_map(each).collect()
         }
         Policy::Region(_)
@@ -30,15 +33,24 @@ pub fn explain_fastest(policy: &Policy, world: &GeoWorld, client: IpAddr) -> Vec
 
 fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkFacts) -> String {
     let entry = world.measured(client);
-    let is_measured = !policy.measured(facts.by_latency.as_deref().unwrap_or_default()).is_empty();
+    let is_measured = !policy
+        .measured(facts.by_latency.as_deref().unwrap_or_default())
+        .is_empty();
     let mut times = Vec::new();
     let mut regions = Vec::new();
     for region in by_latency(policy, facts) {
-        let position = policy.regions.iter().position(|(id, _)| *id == region).unwrap_or_default();
+        let position = policy
+            .regions
+            .iter()
+            .position(|(id, _)| *id == region)
+            .unwrap_or_default();
         let name = &policy.names[position];
         let location = policy.regions[position].1;
-        let time =
-            if is_measured { entry.and_then(|it| it.times().find(|(other, _)| other == name)) } else { None };
+        let time = if is_measured {
+            entry.and_then(|it| it.times().find(|(other, _)| other == name))
+        } else {
+            None
+        };
         times.extend(time.map(|(_, time)| time));
         regions.push(match (time, facts.location) {
             (Some((_, time)), _) => format!("{name} {time} ms"),
@@ -58,33 +70,54 @@ fn describe(policy: &Fastest, world: &GeoWorld, client: IpAddr, facts: &NetworkF
             } else {
                 "; small gains do not change the order, and the last regions follow by distance"
             };
-            format!("medians of {} samples for {}{note}", entry.samples, entry.group)
+            format!(
+                "medians of {} samples for {}{note}",
+                entry.samples, entry.group
+            )
         }
         (Some(entry), _) => {
-            format!("{} has fewer than two of these regions measured; {fallback}", entry.group)
+            format!(
+                "{} has fewer than two of these regions measured; {fallback}",
+                entry.group
+            )
         }
         (None, None) => format!("`geo.latency` is not set; {fallback}"),
-        (None, Some(latency)) if latency.map.is_none() => format!("no latency map is loaded; {fallback}"),
+        (None, Some(latency)) if latency.map.is_none() => {
+            format!("no latency map is loaded; {fallback}")
+        }
         (None, Some(_)) => format!("the latency map has no group for this client; {fallback}"),
     };
     format!("fastest: {} ({reason})", regions.join(", "))
 }
 
-/// Warns about each service with `fastest` that has no map to follow, or no locations to fall back on.
+/// Warns about each service with `fastest` that has no map to follow, or no locations to fall back
+/// on.
 pub fn idle_fastest(config: &Config, world: &GeoWorld) -> Diagnostics {
     let mut diagnostics = Diagnostics::default();
     let mut has_locations = None;
-    for service in config.services.values().filter(|service| service.policy.uses_latency()) {
+    for service in config
+        .services
+        .values()
+        .filter(|service| service.policy.uses_latency())
+    {
         if config.geo.latency.is_none() {
-            diagnostics
-                .warn(&service.place, "there is no latency map, so `fastest` works like `nearest`")
-                .help("set `geo: {latency: FILE}`, and write that file with `pointsman latency build`");
-        }
-        if !*has_locations.get_or_insert_with(|| world.any_facts(|facts| facts.location.is_some())) {
             diagnostics
                 .warn(
                     &service.place,
-                    "there is no location data, so `fastest` sends unmeasured clients to the first fit region",
+                    "there is no latency map, so `fastest` works like `nearest`",
+                )
+                .help(
+                    "set `geo: {latency: FILE}`, and write that file with `pointsman latency \
+                     build`",
+                );
+        }
+        if !*has_locations.get_or_insert_with(|| world.any_facts(|facts| facts.location.is_some()))
+        {
+            diagnostics
+                .warn(
+                    &service.place,
+                    "there is no location data, so `fastest` sends unmeasured clients to the first \
+                     fit region",
                 )
                 .help("list a database with locations under `geo:`, such as GeoLite2-City");
         }

@@ -1,5 +1,5 @@
-//! Ranks the regions of a service. Policies, the floor and `all_down` work from this grade, so a new kind of evidence
-//! belongs here, and not in a correction of their result.
+//! Ranks the regions of a service. Policies, the floor and `all_down` work from this grade, so a
+//! new kind of evidence belongs here, and not in a correction of their result.
 
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,8 @@ pub enum Grade {
     Degraded,
     /// It is a member, but is ready only by memory.
     Remembered,
-    /// It is ready only by memory, and has been out of service since. Its cluster may have been rebuilt.
+    /// It is ready only by memory, and has been out of service since. Its cluster may have been
+    /// rebuilt.
     Unconfirmed,
     /// It passes its checks, but the service has no ready endpoint there.
     Unready,

@@ -1,8 +1,8 @@
 //! What a site answers while it is cut off in a region that has lost its database.
 //!
-//! Suppose that the link between two data centres is cut, and clients still reach both. The site on the minority's side
-//! finds its own region broken and the other region silent. It knows that the first is of no use, whereas the second most
-//! likely works, and has taken over.
+//! Suppose that the link between two data centres is cut, and clients still reach both. The site on
+//! the minority's side finds its own region broken and the other region silent. It knows that the
+//! first is of no use, whereas the second most likely works, and has taken over.
 
 use pointsman_base::{Health, Mono, Named, RegionId};
 
@@ -20,7 +20,8 @@ pub enum Isolation {
     OthersAreSilent {
         /// The site's region.
         home: RegionId,
-        /// The regions that the partition has silenced, each with the time of its last response, if there was one.
+        /// The regions that the partition has silenced, each with the time of its last response, if
+        /// there was one.
         silent: Vec<(RegionId, Option<Mono>)>,
     },
 }
@@ -35,7 +36,12 @@ pub struct Failures {
 
 impl Failures {
     /// Notes which of these regions fail now.
-    pub fn observe(&mut self, regions: &[RegionId], eligibility: &Named<RegionId, Eligibility>, now: Mono) {
+    pub fn observe(
+        &mut self,
+        regions: &[RegionId],
+        eligibility: &Named<RegionId, Eligibility>,
+        now: Mono,
+    ) {
         let fails = |region: RegionId| eligibility[region].known.is_some_and(Health::is_bad);
         self.since.retain(|(region, _)| fails(*region));
 
@@ -47,14 +53,16 @@ impl Failures {
         self.has_observed = true;
     }
 
-    /// The regions that get the grade [`Grade::Silent`]: those that were fit until the partition silenced them. There are
-    /// none while the site's own region is of any use to the service.
+    /// The regions that get the grade [`Grade::Silent`]: those that were fit until the partition
+    /// silenced them. There are none while the site's own region is of any use to the service.
     pub fn out_of_sight(
         &self,
         isolation: &Isolation,
         eligibility: &Named<RegionId, Eligibility>,
     ) -> Vec<RegionId> {
-        let Isolation::OthersAreSilent { home, silent } = isolation else { return Vec::new() };
+        let Isolation::OthersAreSilent { home, silent } = isolation else {
+            return Vec::new();
+        };
         if Grade::of(&eligibility[*home], false) < Grade::Erroring {
             return Vec::new();
         }
@@ -63,7 +71,9 @@ impl Failures {
             let failure = self.since.iter().find(|(known, _)| *known == region);
             failure.is_some_and(|(_, since)| since.is_none() || *since > last_response)
         };
-        let fit = silent.iter().filter(|(region, last_response)| was_fit(*region, *last_response));
+        let fit = silent
+            .iter()
+            .filter(|(region, last_response)| was_fit(*region, *last_response));
         fit.map(|(region, _)| *region).collect()
     }
 }

@@ -1,9 +1,12 @@
-//! Chooses the regions and addresses that a service answers with, from its policy, health and operators' overrides.
+//! Chooses the regions and addresses that a service answers with, from its policy, health and
+//! operators' overrides.
 //!
-//! The crate does no I/O and reads no clock. Only a service's `all_down` setting can make its answer empty.
+//! The crate does no I/O and reads no clock. Only a service's `all_down` setting can make its
+//! answer empty.
 //!
-//! A service's answer is decided in this order: its [`Roster`] says which regions are members, [`Grade::of`] ranks
-//! them, [`choose()`] applies the policy to the best grade, and [`Pick::answerable`] gives the responses.
+//! A service's answer is decided in this order: its [`Roster`] says which regions are members,
+//! [`Grade::of`] ranks them, [`choose()`] applies the policy to the best grade, and
+//! [`Pick::answerable`] gives the responses.
 
 mod choice;
 mod choose;
@@ -21,13 +24,13 @@ mod note;
 mod offer;
 mod outages;
 mod pool;
-mod ramp;
-mod subsets;
 mod portion;
+mod ramp;
 mod roster;
 mod serving;
 mod several;
 mod steer;
+mod subsets;
 mod tree;
 mod unmatched_rules;
 

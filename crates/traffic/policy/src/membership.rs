@@ -34,34 +34,54 @@ pub enum Membership {
 }
 
 impl Membership {
-    /// The initial state. A region of unknown health is a member, because there is no evidence against it.
+    /// The initial state. A region of unknown health is a member, because there is no evidence
+    /// against it.
     pub fn initial(eligibility: &Eligibility) -> Self {
         if eligibility.fit() {
             Self::In
         } else {
-            Self::Out { was_member: false, fit_since: None, released: false }
+            Self::Out {
+                was_member: false,
+                fit_since: None,
+                released: false,
+            }
         }
     }
 
     /// The state of a region that was out according to the store.
     pub fn restored_out() -> Self {
-        Self::Out { was_member: true, fit_since: None, released: false }
+        Self::Out {
+            was_member: true,
+            fit_since: None,
+            released: false,
+        }
     }
 
-    /// Moves to the next state. `alone`: no other region of the service is fully fit, so that a degraded one may
-    /// return.
+    /// Moves to the next state. `alone`: no other region of the service is fully fit, so that a
+    /// degraded one may return.
     pub fn step(&mut self, eligibility: &Eligibility, failback: Failback, alone: bool, now: Mono) {
         match self {
             Self::In if !eligibility.fit() => {
-                *self = Self::Out { was_member: true, fit_since: None, released: false }
+                *self = Self::Out {
+                    was_member: true,
+                    fit_since: None,
+                    released: false,
+                }
             }
             Self::In => {}
-            Self::Out { was_member, fit_since, released } => {
+            Self::Out {
+                was_member,
+                fit_since,
+                released,
+            } => {
                 let may_return = eligibility.fully_fit()
-                    || (alone && eligibility.fit() && !eligibility.unmeasured && eligibility.known.is_some());
+                    || (alone
+                        && eligibility.fit()
+                        && !eligibility.unmeasured
+                        && eligibility.known.is_some());
                 if !may_return {
-                    // Time without a measurement does not reset the time that the region has been fit; a known
-                    // failure does.
+                    // Time without a measurement does not reset the time that the region has been
+                    // fit; a known failure does.
                     if !eligibility.fit() || !eligibility.unmeasured {
                         *fit_since = None;
                     }
@@ -70,7 +90,9 @@ impl Membership {
                 let fit_for = now.since(*fit_since.get_or_insert(now));
                 let has_waited = matches!(failback, Failback::Auto { after } if fit_for >= after);
                 let is_due = !*was_member || (!eligibility.held && (*released || has_waited));
-                if eligibility.forced || (is_due && eligibility.readiness == EndpointReadiness::Ready) {
+                if eligibility.forced
+                    || (is_due && eligibility.readiness == EndpointReadiness::Ready)
+                {
                     *self = Self::In;
                 }
             }
@@ -91,28 +113,49 @@ impl Membership {
 
     /// Whether the region is healthy again, and still waits for an operator or for time to pass.
     pub fn is_held(&self) -> bool {
-        matches!(self, Self::Out { was_member: true, fit_since: Some(_), .. })
+        matches!(
+            self,
+            Self::Out {
+                was_member: true,
+                fit_since: Some(_),
+                ..
+            }
+        )
     }
 
     /// Whether the region was a member and is out. This is kept in the store.
     pub fn was_member_and_lost_it(&self) -> bool {
-        matches!(self, Self::Out { was_member: true, .. })
+        matches!(
+            self,
+            Self::Out {
+                was_member: true,
+                ..
+            }
+        )
     }
 
     /// The time until a fit region returns automatically; `None` if it will not.
     pub(crate) fn returns_in(&self, failback: Failback, now: Mono) -> Option<Duration> {
         match (self, failback) {
-            (Self::Out { fit_since: Some(since), .. }, Failback::Auto { after }) => {
-                Some(after.saturating_sub(now.since(*since)))
-            }
+            (
+                Self::Out {
+                    fit_since: Some(since),
+                    ..
+                },
+                Failback::Auto { after },
+            ) => Some(after.saturating_sub(now.since(*since))),
             _ => None,
         }
     }
 
     /// Why the region is out, as text for operators; `None` if it is a member.
     pub fn describe(&self, failback: Failback, held: bool, now: Mono) -> Option<String> {
-        let Self::Out { fit_since, .. } = self else { return None };
-        let Some(since) = fit_since else { return Some("out until it is fit again".to_owned()) };
+        let Self::Out { fit_since, .. } = self else {
+            return None;
+        };
+        let Some(since) = fit_since else {
+            return Some("out until it is fit again".to_owned());
+        };
         let for_ = rounded_span(Duration::from_secs(now.since(*since).as_secs()));
         Some(match failback {
             _ if held => format!("held: fit for {for_}, and an operator holds it"),
@@ -120,7 +163,10 @@ impl Membership {
                 format!("held: fit for {for_}, returns after {}", show_span(after))
             }
             Failback::Manual => {
-                format!("held: fit for {for_}, failback is manual; `pointsman region release` lets it back")
+                format!(
+                    "held: fit for {for_}, failback is manual; `pointsman region release` lets it \
+                     back"
+                )
             }
         })
     }
@@ -134,7 +180,10 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn eligibility(known: Health) -> Eligibility {
-        Eligibility { known: Some(known), ..Eligibility::HEALTHY }
+        Eligibility {
+            known: Some(known),
+            ..Eligibility::HEALTHY
+        }
     }
 
     fn run(membership: &mut Membership, failback: Failback, eligibility: &[Eligibility]) -> String {
@@ -152,17 +201,42 @@ mod tests {
         letters
     }
 
-    const AFTER: Failback = Failback::Auto { after: Duration::from_secs(2) };
+    const AFTER: Failback = Failback::Auto {
+        after: Duration::from_secs(2),
+    };
 
     #[test]
     fn returns_after_a_time_without_a_break() {
         let good = eligibility(Health::Healthy);
         let bad = eligibility(Health::NoQuorum);
-        let unmeasured = Eligibility { unmeasured: true, ..good };
-        assert_eq!(run(&mut Membership::In, AFTER, &[good, bad, good, good, good]), "IOHHI");
-        assert_eq!(run(&mut Membership::In, AFTER, &[bad, good, good, bad, good, good, good]), "OHHOHHI");
-        assert_eq!(run(&mut Membership::In, AFTER, &[bad, good, unmeasured, good, good]), "OHHII");
-        assert_eq!(run(&mut Membership::In, AFTER, &[unmeasured, unmeasured]), "II");
+        let unmeasured = Eligibility {
+            unmeasured: true,
+            ..good
+        };
+        assert_eq!(
+            run(&mut Membership::In, AFTER, &[good, bad, good, good, good]),
+            "IOHHI"
+        );
+        assert_eq!(
+            run(
+                &mut Membership::In,
+                AFTER,
+                &[bad, good, good, bad, good, good, good]
+            ),
+            "OHHOHHI"
+        );
+        assert_eq!(
+            run(
+                &mut Membership::In,
+                AFTER,
+                &[bad, good, unmeasured, good, good]
+            ),
+            "OHHII"
+        );
+        assert_eq!(
+            run(&mut Membership::In, AFTER, &[unmeasured, unmeasured]),
+            "II"
+        );
     }
 
     #[test]
@@ -170,7 +244,11 @@ mod tests {
         let degraded = eligibility(Health::Degraded);
         let bad = eligibility(Health::Unreachable);
         assert_eq!(
-            run(&mut Membership::In, AFTER, &[degraded, degraded, bad, degraded, degraded, degraded]),
+            run(
+                &mut Membership::In,
+                AFTER,
+                &[degraded, degraded, bad, degraded, degraded, degraded]
+            ),
             "IIOOOO"
         );
         let mut membership = Membership::restored_out();
@@ -184,7 +262,10 @@ mod tests {
     fn manual_waits_for_an_operator() {
         let good = eligibility(Health::Healthy);
         let mut membership = Membership::restored_out();
-        assert_eq!(run(&mut membership, Failback::Manual, &[good; 9]), "HHHHHHHHH");
+        assert_eq!(
+            run(&mut membership, Failback::Manual, &[good; 9]),
+            "HHHHHHHHH"
+        );
         membership.release();
         assert_eq!(run(&mut membership, Failback::Manual, &[good]), "I");
     }
@@ -200,16 +281,57 @@ mod tests {
     #[test]
     fn quarantine_and_operators_come_first() {
         let good = eligibility(Health::Healthy);
-        let quarantined = Eligibility { quarantined: true, ..good };
-        assert_eq!(run(&mut Membership::In, AFTER, &[quarantined, quarantined, good, good, good]), "OOHHI");
+        let quarantined = Eligibility {
+            quarantined: true,
+            ..good
+        };
         assert_eq!(
-            run(&mut Membership::In, AFTER, &[Eligibility { forced: true, ..eligibility(Health::NoQuorum) }]),
+            run(
+                &mut Membership::In,
+                AFTER,
+                &[quarantined, quarantined, good, good, good]
+            ),
+            "OOHHI"
+        );
+        assert_eq!(
+            run(
+                &mut Membership::In,
+                AFTER,
+                &[Eligibility {
+                    forced: true,
+                    ..eligibility(Health::NoQuorum)
+                }]
+            ),
             "I"
         );
-        assert_eq!(run(&mut Membership::In, AFTER, &[Eligibility { drained: true, ..good }]), "O");
+        assert_eq!(
+            run(
+                &mut Membership::In,
+                AFTER,
+                &[Eligibility {
+                    drained: true,
+                    ..good
+                }]
+            ),
+            "O"
+        );
         let held = Eligibility { held: true, ..good };
-        assert_eq!(run(&mut Membership::restored_out(), AFTER, &[held, held, held, held]), "HHHH");
-        let forced_and_quarantined = Eligibility { forced: true, quarantined: true, ..good };
-        assert_eq!(run(&mut Membership::In, AFTER, &[forced_and_quarantined]), "O");
+        assert_eq!(
+            run(
+                &mut Membership::restored_out(),
+                AFTER,
+                &[held, held, held, held]
+            ),
+            "HHHH"
+        );
+        let forced_and_quarantined = Eligibility {
+            forced: true,
+            quarantined: true,
+            ..good
+        };
+        assert_eq!(
+            run(&mut Membership::In, AFTER, &[forced_and_quarantined]),
+            "O"
+        );
     }
 }

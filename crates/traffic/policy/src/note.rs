@@ -19,7 +19,8 @@ pub enum Note {
 }
 
 impl Note {
-    /// The note on answers that lead to these regions, whichever of them a client gets. The most serious one wins.
+    /// The note on answers that lead to these regions, whichever of them a client gets. The most
+    /// serious one wins.
     pub fn on(answered: &Choice, eligibility: &Named<RegionId, Eligibility>) -> Self {
         let [mut fit, mut forced, mut held] = [false; 3];
         answered.each_region(&mut |region| {
@@ -50,12 +51,30 @@ mod tests {
         let mut eligibility = Named::default();
         let [fine, lost, forced, unmeasured, unseen] = [
             plain,
-            Eligibility { known: Some(Health::NoQuorum), ..plain },
-            Eligibility { known: Some(Health::NoQuorum), forced: true, ..plain },
-            Eligibility { unmeasured: true, ..plain },
-            Eligibility { known: None, unmeasured: true, ..plain },
+            Eligibility {
+                known: Some(Health::NoQuorum),
+                ..plain
+            },
+            Eligibility {
+                known: Some(Health::NoQuorum),
+                forced: true,
+                ..plain
+            },
+            Eligibility {
+                unmeasured: true,
+                ..plain
+            },
+            Eligibility {
+                known: None,
+                unmeasured: true,
+                ..plain
+            },
         ]
-        .map(|own| eligibility.push(&format!("region{}", eligibility.len()), own).unwrap());
+        .map(|own| {
+            eligibility
+                .push(&format!("region{}", eligibility.len()), own)
+                .unwrap()
+        });
         for (answered, expected) in [
             (&[fine][..], Note::Plain),
             (&[fine, lost], Note::Plain),
@@ -66,8 +85,16 @@ mod tests {
             (&[lost], Note::Unfit),
             (&[], Note::Unfit),
         ] {
-            let pick = if answered.is_empty() { Pick::Nodata } else { Pick::All(answered.to_vec()) };
-            assert_eq!(Note::on(&Choice::of(pick, 1), &eligibility), expected, "{answered:?}");
+            let pick = if answered.is_empty() {
+                Pick::Nodata
+            } else {
+                Pick::All(answered.to_vec())
+            };
+            assert_eq!(
+                Note::on(&Choice::of(pick, 1), &eligibility),
+                expected,
+                "{answered:?}"
+            );
         }
     }
 }

@@ -62,12 +62,17 @@ impl Outages {
     }
 
     fn of(&mut self, region: RegionId) -> Option<&mut Outage> {
-        self.0.iter_mut().find(|(other, _)| *other == region).map(|(_, outage)| outage)
+        self.0
+            .iter_mut()
+            .find(|(other, _)| *other == region)
+            .map(|(_, outage)| outage)
     }
 
     /// The state of a region's latest outage; `None` if that no longer matters.
     pub fn state(&self, region: RegionId) -> Option<OutageState> {
-        self.iter().find(|(other, _)| *other == region).map(|(_, outage)| outage.state)
+        self.iter()
+            .find(|(other, _)| *other == region)
+            .map(|(_, outage)| outage.state)
     }
 
     pub(crate) fn is_brief(&self, region: RegionId) -> bool {
@@ -76,14 +81,30 @@ impl Outages {
 
     /// Whether a brief outage has moved the clients of this region.
     pub(crate) fn has_displaced(&self, region: RegionId) -> bool {
-        self.is_brief(region) && self.iter().any(|(other, outage)| other == region && outage.had_clients)
+        self.is_brief(region)
+            && self
+                .iter()
+                .any(|(other, outage)| other == region && outage.had_clients)
     }
 
     /// Records that a member has failed.
     pub(crate) fn begin(&mut self, region: RegionId, had_clients: bool, now: Timestamp) {
         match self.of(region) {
-            Some(last) => *last = Outage { at: now, state: OutageState::Counted, had_clients },
-            None => self.0.push((region, Outage { at: now, state: OutageState::Brief, had_clients })),
+            Some(last) => {
+                *last = Outage {
+                    at: now,
+                    state: OutageState::Counted,
+                    had_clients,
+                }
+            }
+            None => self.0.push((
+                region,
+                Outage {
+                    at: now,
+                    state: OutageState::Brief,
+                    had_clients,
+                },
+            )),
         }
     }
 
@@ -93,9 +114,17 @@ impl Outages {
         self.begin(region, true, now);
     }
 
-    /// Counts a brief outage that has lasted longer than `limit`, or any if there is none. Returns whether it did.
-    pub(crate) fn lapse(&mut self, region: RegionId, limit: Option<Duration>, now: Timestamp) -> bool {
-        let Some(outage) = self.of(region).filter(|it| it.state == OutageState::Brief) else { return false };
+    /// Counts a brief outage that has lasted longer than `limit`, or any if there is none. Returns
+    /// whether it did.
+    pub(crate) fn lapse(
+        &mut self,
+        region: RegionId,
+        limit: Option<Duration>,
+        now: Timestamp,
+    ) -> bool {
+        let Some(outage) = self.of(region).filter(|it| it.state == OutageState::Brief) else {
+            return false;
+        };
         let has_lapsed = limit.is_none_or(|limit| outage.age(now) > limit);
         if has_lapsed {
             outage.state = OutageState::Counted;
@@ -107,13 +136,17 @@ impl Outages {
     pub(crate) fn end(&mut self, region: RegionId, now: Timestamp) {
         if let Some(outage) = self.of(region) {
             let is_brief = outage.state == OutageState::Brief;
-            outage.state = if is_brief { OutageState::Forgiven } else { OutageState::Counted };
+            outage.state = if is_brief {
+                OutageState::Forgiven
+            } else {
+                OutageState::Counted
+            };
             outage.at = now;
         }
     }
 
-    /// Forgets the outages of members that have been stable for long enough. Returns whether there were any, or a
-    /// brief outage has become too long.
+    /// Forgets the outages of members that have been stable for long enough. Returns whether there
+    /// were any, or a brief outage has become too long.
     pub(crate) fn advance(
         &mut self,
         limit: Option<Duration>,
@@ -121,7 +154,8 @@ impl Outages {
         now: Timestamp,
     ) -> bool {
         let before = self.0.len();
-        self.0.retain(|(region, outage)| outage.age(now) < REPEATED_WITHIN || !is_member(*region));
+        self.0
+            .retain(|(region, outage)| outage.age(now) < REPEATED_WITHIN || !is_member(*region));
         let is_due = |it: &Outage| it.state == OutageState::Brief && Some(it.age(now)) > limit;
         self.0.len() < before || self.0.iter().any(|(_, outage)| is_due(outage))
     }

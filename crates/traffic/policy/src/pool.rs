@@ -26,11 +26,19 @@ impl MemberSet {
 
     /// Its members.
     pub fn of(self, pool: &Pool) -> impl Iterator<Item = &PoolMember> + Clone {
-        pool.members.iter().enumerate().filter(move |(at, _)| self.0 >> at & 1 == 1).map(|(_, member)| member)
+        pool.members
+            .iter()
+            .enumerate()
+            .filter(move |(at, _)| self.0 >> at & 1 == 1)
+            .map(|(_, member)| member)
     }
 
     fn without(self, pool: &Pool, is_out: impl Fn(&IpAddr) -> bool) -> Self {
-        let out = pool.members.iter().enumerate().filter(|(_, member)| is_out(&member.address));
+        let out = pool
+            .members
+            .iter()
+            .enumerate()
+            .filter(|(_, member)| is_out(&member.address));
         Self(out.fold(self.0, |bits, (at, _)| bits & !(1 << at)))
     }
 
@@ -47,7 +55,11 @@ impl MemberSet {
     }
 
     fn suffices(self, pool: &Pool, family: Self) -> bool {
-        let weight = |set: Self| set.of(pool).map(|member| f64::from(member.weight)).sum::<f64>();
+        let weight = |set: Self| {
+            set.of(pool)
+                .map(|member| f64::from(member.weight))
+                .sum::<f64>()
+        };
         self == family
             || match pool.at_least {
                 PoolMinimum::Count(count) => self.0.count_ones() as usize >= count,
@@ -76,11 +88,14 @@ pub struct PoolHealth {
 impl PoolHealth {
     /// The health of a pool in which these addresses have failed.
     pub fn with_failed(failed: BTreeSet<IpAddr>) -> Self {
-        Self { failed, ..Self::default() }
+        Self {
+            failed,
+            ..Self::default()
+        }
     }
 
-    /// Takes the verdicts of the checks. Returns the members that have failed or recovered; `None` if there is nothing
-    /// new to store.
+    /// Takes the verdicts of the checks. Returns the members that have failed or recovered; `None`
+    /// if there is nothing new to store.
     pub fn update(
         &mut self,
         pool: &Pool,
@@ -94,20 +109,28 @@ impl PoolHealth {
             let check = &checks[check];
             let has_failed = before.failed.contains(&address);
             let is_unknown = is_blind || check.verdict() == Verdict::Unknown;
-            let fails = if is_unknown { has_failed } else { check.verdict() == Verdict::Fail };
+            let fails = if is_unknown {
+                has_failed
+            } else {
+                check.verdict() == Verdict::Fail
+            };
             if is_unknown {
                 self.unknown.insert(address);
                 self.untested.extend(before.untested.get(&address));
             }
             if fails {
                 self.failed.insert(address);
-                self.fault = self.fault.max(if is_unknown { Fault::Unclear } else { check.fault() });
+                self.fault = self.fault.max(if is_unknown {
+                    Fault::Unclear
+                } else {
+                    check.fault()
+                });
             }
             changed.extend((fails != has_failed).then_some(member));
             self.could_change_in = self.could_change_in.min(check.window().could_change_in());
         }
-        let is_tested =
-            self.untested != before.untested || (self.unknown.is_empty() && !before.unknown.is_empty());
+        let is_tested = self.untested != before.untested
+            || (self.unknown.is_empty() && !before.unknown.is_empty());
         (is_tested || !changed.is_empty()).then_some(changed)
     }
 }
@@ -135,25 +158,47 @@ pub struct PoolVerdict {
 impl PoolVerdict {
     /// Judges each address family on its own.
     pub fn of(pool: &Pool, health: &PoolHealth, is_drained: impl Fn(&IpAddr) -> bool) -> Self {
-        let fault = if health.failed.is_empty() { Fault::Other } else { health.fault };
-        let mut verdict = Self { fault, could_change_in: health.could_change_in, ..Self::default() };
-        let families =
-            [IpAddr::is_ipv6, IpAddr::is_ipv4].map(|other| MemberSet::all(pool).without(pool, other));
+        let fault = if health.failed.is_empty() {
+            Fault::Other
+        } else {
+            health.fault
+        };
+        let mut verdict = Self {
+            fault,
+            could_change_in: health.could_change_in,
+            ..Self::default()
+        };
+        let families = [IpAddr::is_ipv6, IpAddr::is_ipv4]
+            .map(|other| MemberSet::all(pool).without(pool, other));
         let mut is_surely_short = false;
-        for (nth, family) in families.into_iter().filter(|family| !family.is_empty()).enumerate() {
+        for (nth, family) in families
+            .into_iter()
+            .filter(|family| !family.is_empty())
+            .enumerate()
+        {
             let suffices = |set: MemberSet| set.suffices(pool, family);
             let passing = |set: MemberSet| set.without(pool, |it| health.failed.contains(it));
             let undrained = family.without(pool, &is_drained);
             let healthy = passing(undrained);
             let tested = healthy.without(pool, |it| health.untested.contains(it));
-            // An untested address may never be measurable, and must not keep clients in a pool whose other addresses
-            // are gone. So it counts neither for nor against the minimum.
-            let counted = family.without(pool, |it| health.untested.contains(it)).or(family);
+            // An untested address may never be measurable, and must not keep clients in a pool
+            // whose other addresses are gone. So it counts neither for nor against the minimum.
+            let counted = family
+                .without(pool, |it| health.untested.contains(it))
+                .or(family);
             let is_enough = |set: MemberSet| MemberSet(set.0 & counted.0).suffices(pool, counted);
             let last_resort = undrained.or(passing(family)).or(family);
-            let working = if suffices(tested) { tested } else { healthy.or(last_resort) };
+            let working = if suffices(tested) {
+                tested
+            } else {
+                healthy.or(last_resort)
+            };
             verdict.working.0 |= working.0;
-            verdict.spread.0 |= if is_enough(healthy) { working.0 } else { last_resort.0 };
+            verdict.spread.0 |= if is_enough(healthy) {
+                working.0
+            } else {
+                last_resort.0
+            };
             verdict.is_short |= !is_enough(healthy);
             // IPv4 comes first, because nearly all clients can fall back to it.
             let grade = match nth {
@@ -161,13 +206,16 @@ impl PoolVerdict {
                 0 => Grade::Short,
                 _ => Grade::Ipv6Only,
             };
-            verdict.grade = verdict.grade.or((healthy.0 & counted.0 != 0).then_some(grade));
+            verdict.grade = verdict
+                .grade
+                .or((healthy.0 & counted.0 != 0).then_some(grade));
             verdict.has_failed |= !is_enough(passing(family));
             verdict.is_drained |= undrained.is_empty();
-            verdict.is_unsure |= !is_enough(healthy.without(pool, |it| health.unknown.contains(it)));
-            is_surely_short |= !is_enough(
-                undrained.without(pool, |it| health.failed.contains(it) && !health.unknown.contains(it)),
-            );
+            verdict.is_unsure |=
+                !is_enough(healthy.without(pool, |it| health.unknown.contains(it)));
+            is_surely_short |= !is_enough(undrained.without(pool, |it| {
+                health.failed.contains(it) && !health.unknown.contains(it)
+            }));
         }
         verdict.is_unsure &= !is_surely_short;
         verdict
@@ -183,12 +231,14 @@ impl PoolVerdict {
         self.is_short && !self.has_failed
     }
 
-    /// The members to answer with. `must_stay`: a workflow or an operator keeps the clients in this region.
+    /// The members to answer with. `must_stay`: a workflow or an operator keeps the clients in this
+    /// region.
     pub fn answered(&self, must_stay: bool) -> MemberSet {
         if must_stay { self.working } else { self.spread }
     }
 
-    /// Adds the pool to the evidence on its region, for one service. `is_only_evidence`: there are no other checks.
+    /// Adds the pool to the evidence on its region, for one service. `is_only_evidence`: there are
+    /// no other checks.
     pub fn apply(&self, region: &mut Eligibility, follows_health: bool, is_only_evidence: bool) {
         region.could_change_in = region.could_change_in.min(self.could_change_in);
         if !follows_health {
@@ -201,7 +251,11 @@ impl PoolVerdict {
         region.unmeasured |= self.is_unsure;
         region.drained |= self.is_drained;
         if self.is_short {
-            region.pool_grade = if region.known.is_some_and(Health::is_bad) { None } else { self.grade };
+            region.pool_grade = if region.known.is_some_and(Health::is_bad) {
+                None
+            } else {
+                self.grade
+            };
             region.known = Some(Health::Unreachable);
             region.fault = region.fault.max(self.fault);
         }

@@ -4,8 +4,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The clients whose rank is below a number. A client's rank is a hash of its network, and the same for all services
-/// and at all sites. A larger portion therefore contains every smaller one.
+/// The clients whose rank is below a number. A client's rank is a hash of its network, and the same
+/// for all services and at all sites. A larger portion therefore contains every smaller one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Portion(u16);
 
@@ -34,6 +34,14 @@ impl Portion {
 impl fmt::Display for Portion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let percent = (self.fraction() * 100.0).round();
-        write!(f, "{} %", if *self == Self::ALL { percent } else { percent.min(99.0) })
+        write!(
+            f,
+            "{} %",
+            if *self == Self::ALL {
+                percent
+            } else {
+                percent.min(99.0)
+            }
+        )
     }
 }

@@ -1,5 +1,5 @@
-//! The recent returns of regions to a service: the ramp that gives a region its clients back in steps, and the wait
-//! that grows while a region keeps failing.
+//! The recent returns of regions to a service: the ramp that gives a region its clients back in
+//! steps, and the wait that grows while a region keeps failing.
 //!
 //! Times are those of the wall clock, so that a ramp continues after a restart.
 
@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Portion;
 
-/// A ramp raises the share in this many equal steps. The last step gives the region all of its clients.
+/// A ramp raises the share in this many equal steps. The last step gives the region all of its
+/// clients.
 const STEPS: u8 = 20;
 
 /// The latest return of a region to a service. This is kept in the store.
@@ -25,7 +26,8 @@ pub struct RegionReturn {
     /// The region does not have all of its clients yet.
     #[serde(default)]
     ramps: bool,
-    /// The steps that the ramp has taken after its first. The store may have fewer; they follow from `at`.
+    /// The steps that the ramp has taken after its first. The store may have fewer; they follow
+    /// from `at`.
     #[serde(default)]
     steps: u8,
     /// The region takes all of its clients while another one has a brief outage.
@@ -58,16 +60,32 @@ impl Returns {
     }
 
     /// Records that a region has become a member. `is_cold`: it has had no clients until now.
-    pub(crate) fn joined(&mut self, region: RegionId, is_cold: bool, steering: &Steering, now: Timestamp) {
+    pub(crate) fn joined(
+        &mut self,
+        region: RegionId,
+        is_cold: bool,
+        steering: &Steering,
+        now: Timestamp,
+    ) {
         let relapses = self.of(region).map_or(0, |before| before.relapses);
         let ramps = is_cold && steering.ramp.is_some();
         self.0.retain(|(other, _)| *other != region);
         if ramps || steering.wait_max.is_some() {
-            self.0.push((region, RegionReturn { at: now, relapses, ramps, steps: 0, is_suspended: false }));
+            self.0.push((
+                region,
+                RegionReturn {
+                    at: now,
+                    relapses,
+                    ramps,
+                    steps: 0,
+                    is_suspended: false,
+                },
+            ));
         }
     }
 
-    /// Records that a region is no longer a member. `has_failed`: its health is the reason, and not an operator.
+    /// Records that a region is no longer a member. `has_failed`: its health is the reason, and not
+    /// an operator.
     pub(crate) fn left(&mut self, region: RegionId, has_failed: bool) {
         for (_, last) in self.0.iter_mut().filter(|(other, _)| *other == region) {
             last.relapses = last.relapses.saturating_add(u8::from(has_failed));
@@ -75,18 +93,25 @@ impl Returns {
         }
     }
 
-    /// Ends the ramps of the regions that must take all of their clients now. Returns whether there was one.
+    /// Ends the ramps of the regions that must take all of their clients now. Returns whether there
+    /// was one.
     pub(crate) fn end_ramps(&mut self, ends: impl Fn(RegionId) -> bool) -> bool {
-        let ending = self.0.iter_mut().filter(|(region, last)| last.ramps && ends(*region));
+        let ending = self
+            .0
+            .iter_mut()
+            .filter(|(region, last)| last.ramps && ends(*region));
         ending.map(|(_, last)| last.ramps = false).count() > 0
     }
 
     /// Suspends or resumes all ramps. Their time keeps running.
     pub(crate) fn suspend(&mut self, is_suspended: bool) {
-        self.0.iter_mut().for_each(|(_, last)| last.is_suspended = is_suspended);
+        self.0
+            .iter_mut()
+            .for_each(|(_, last)| last.is_suspended = is_suspended);
     }
 
-    /// Advances the ramps, and forgets the returns of members that have been stable for long enough.
+    /// Advances the ramps, and forgets the returns of members that have been stable for long
+    /// enough.
     pub(crate) fn advance(
         &mut self,
         steering: &Steering,
@@ -102,7 +127,8 @@ impl Returns {
             last.ramps &= passed < over;
             if last.ramps {
                 let steps = passed.as_millis() * u128::from(STEPS - 1) / over.as_millis().max(1);
-                // Neither a clock that is set back nor a longer `over` takes steps back, also after a restart.
+                // Neither a clock that is set back nor a longer `over` takes steps back, also after
+                // a restart.
                 if steps < last.steps.into() {
                     let due = step_span(over) * last.steps.into() + Duration::from_millis(2);
                     last.at = now.checked_sub(due).unwrap_or(now);
@@ -122,7 +148,10 @@ impl Returns {
     }
 
     fn of(&self, region: RegionId) -> Option<&RegionReturn> {
-        self.0.iter().find(|(other, _)| *other == region).map(|(_, last)| last)
+        self.0
+            .iter()
+            .find(|(other, _)| *other == region)
+            .map(|(_, last)| last)
     }
 
     /// Whether any region is on its ramp.
@@ -132,13 +161,21 @@ impl Returns {
 
     /// The portion of its clients that a region has got back.
     pub fn portion(&self, region: RegionId) -> Portion {
-        let ramp = self.of(region).filter(|last| last.ramps && !last.is_suspended);
-        ramp.map_or(Portion::ALL, |last| Portion::of(f64::from(last.steps + 1) / f64::from(STEPS)))
+        let ramp = self
+            .of(region)
+            .filter(|last| last.ramps && !last.is_suspended);
+        ramp.map_or(Portion::ALL, |last| {
+            Portion::of(f64::from(last.steps + 1) / f64::from(STEPS))
+        })
     }
 
     /// When the ramp of a region ends; `None` if it has none.
     pub fn ramp_ends(&self, region: RegionId, steering: &Steering) -> Option<Timestamp> {
-        self.of(region).filter(|last| last.ramps)?.at.checked_add(steering.ramp?).ok()
+        self.of(region)
+            .filter(|last| last.ramps)?
+            .at
+            .checked_add(steering.ramp?)
+            .ok()
     }
 
     /// How often in a row a region has failed soon after a return.
@@ -151,7 +188,9 @@ impl Returns {
         match (service.failback, service.steering.wait_max) {
             (Failback::Auto { after }, Some(most)) => {
                 let factor = 2u32.saturating_pow(self.relapses(region).into());
-                Failback::Auto { after: after.saturating_mul(factor).min(most) }
+                Failback::Auto {
+                    after: after.saturating_mul(factor).min(most),
+                }
             }
             (failback, _) => failback,
         }

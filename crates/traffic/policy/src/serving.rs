@@ -1,4 +1,5 @@
-//! Where the clients of a service are now. Some regions keep the clients that they have, but get no others.
+//! Where the clients of a service are now. Some regions keep the clients that they have, but get no
+//! others.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,9 @@ pub enum Serving<'a> {
     Before(&'a Placement),
 }
 
-/// The regions that clients get, in a form that outlives their classes. A service may have thousands of classes, so
-/// clients are grouped by their *home*: the first region of their policy. `None` means any home.
+/// The regions that clients get, in a form that outlives their classes. A service may have
+/// thousands of classes, so clients are grouped by their *home*: the first region of their policy.
+/// `None` means any home.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placement(BTreeMap<Option<RegionId>, Vec<RegionId>>);
 
@@ -24,12 +26,12 @@ impl Serving<'_> {
     /// Whether a region has clients of this class that it may keep.
     pub(crate) fn has(&self, class: usize, tree: &Tree, region: RegionId) -> bool {
         match self {
-            Self::Choice(choice) => {
-                choice.outcome(class as u16).is_some_and(|outcome| binds(outcome) && outcome.pick.has(region))
-            }
-            Self::Before(Placement(homes)) => {
-                homes.get(&home(tree)).map_or_else(|| self.answers(region), |own| own.contains(&region))
-            }
+            Self::Choice(choice) => choice
+                .outcome(class as u16)
+                .is_some_and(|outcome| binds(outcome) && outcome.pick.has(region)),
+            Self::Before(Placement(homes)) => homes
+                .get(&home(tree))
+                .map_or_else(|| self.answers(region), |own| own.contains(&region)),
         }
     }
 
@@ -37,14 +39,22 @@ impl Serving<'_> {
     pub fn answers(&self, region: RegionId) -> bool {
         match self {
             Self::Choice(choice) => choice.has(region),
-            Self::Before(Placement(homes)) => homes.values().any(|regions| regions.contains(&region)),
+            Self::Before(Placement(homes)) => {
+                homes.values().any(|regions| regions.contains(&region))
+            }
         }
     }
 }
 
 /// A region that got clients by its remembered readiness must not keep them from a better grade.
 fn binds(outcome: &PolicyOutcome) -> bool {
-    !matches!(outcome.rule, Rule::Policy { among: Grade::Remembered, .. })
+    !matches!(
+        outcome.rule,
+        Rule::Policy {
+            among: Grade::Remembered,
+            ..
+        }
+    )
 }
 
 fn home(tree: &Tree) -> Option<RegionId> {
@@ -60,7 +70,9 @@ impl Placement {
         for (tree, class) in trees.iter().zip(0..) {
             let regions = placement.0.entry(home(tree)).or_default();
             if let Some(outcome) = choice.outcome(class).filter(|outcome| binds(outcome)) {
-                outcome.pick.each_region(&mut |it| regions.extend((!regions.contains(&it)).then_some(it)));
+                outcome
+                    .pick
+                    .each_region(&mut |it| regions.extend((!regions.contains(&it)).then_some(it)));
             }
         }
         placement
@@ -73,14 +85,18 @@ impl Placement {
 
     /// Each home with the regions of its clients.
     pub fn iter(&self) -> impl Iterator<Item = (Option<RegionId>, &[RegionId])> {
-        self.0.iter().map(|(home, regions)| (*home, regions.as_slice()))
+        self.0
+            .iter()
+            .map(|(home, regions)| (*home, regions.as_slice()))
     }
 }
 
 impl FromIterator<(Option<RegionId>, Vec<RegionId>)> for Placement {
     fn from_iter<I: IntoIterator<Item = (Option<RegionId>, Vec<RegionId>)>>(homes: I) -> Self {
         let mut placement = Self::default();
-        homes.into_iter().for_each(|(home, regions)| placement.0.entry(home).or_default().extend(regions));
+        homes
+            .into_iter()
+            .for_each(|(home, regions)| placement.0.entry(home).or_default().extend(regions));
         placement
     }
 }

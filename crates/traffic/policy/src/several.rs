@@ -8,9 +8,9 @@ use super::{Pick, Tree};
 const PARTS: f64 = 1_000_000.0;
 
 impl Tree {
-    /// Picks `count` regions of this policy, or as many as there are. They are chosen one after the other, each as if
-    /// the earlier ones could not serve. A region for which `stays` is false is added only if that is also so for the
-    /// first region.
+    /// Picks `count` regions of this policy, or as many as there are. They are chosen one after the
+    /// other, each as if the earlier ones could not serve. A region for which `stays` is false is
+    /// added only if that is also so for the first region.
     pub(super) fn several(
         &self,
         count: usize,
@@ -21,15 +21,18 @@ impl Tree {
         let mut chosen: Vec<RegionId> = Vec::with_capacity(count);
         while chosen.len() < count {
             let is_strict = chosen.first().is_some_and(|region| stays(*region));
-            let may_join = |region| may(region) && !chosen.contains(&region) && (!is_strict || stays(region));
-            let Some(pick) = self.pick_within(zeros, &(&may_join as &dyn Fn(RegionId) -> bool), &stays)
+            let may_join =
+                |region| may(region) && !chosen.contains(&region) && (!is_strict || stays(region));
+            let Some(pick) =
+                self.pick_within(zeros, &(&may_join as &dyn Fn(RegionId) -> bool), &stays)
             else {
                 break;
             };
             let weights = match &pick {
-                Pick::One(shares) => {
-                    shares.iter().map(|(region, share)| (*region, u64::from(*share))).collect()
-                }
+                Pick::One(shares) => shares
+                    .iter()
+                    .map(|(region, share)| (*region, u64::from(*share)))
+                    .collect(),
                 pick => weights(&pick.shares()),
             };
             if weights.len() > count - chosen.len() {
@@ -42,7 +45,10 @@ impl Tree {
 }
 
 fn weights(shares: &[(RegionId, f64)]) -> Vec<(RegionId, u64)> {
-    shares.iter().map(|(region, share)| (*region, (share * PARTS).round().max(1.0) as u64)).collect()
+    shares
+        .iter()
+        .map(|(region, share)| (*region, (share * PARTS).round().max(1.0) as u64))
+        .collect()
 }
 
 fn together(regions: Vec<RegionId>) -> Option<Pick> {
@@ -53,18 +59,26 @@ fn together(regions: Vec<RegionId>) -> Option<Pick> {
     }
 }
 
-/// The regions in `always`, and `count` more of a longer list, so that each is in as many answers as its weight says.
+/// The regions in `always`, and `count` more of a longer list, so that each is in as many answers
+/// as its weight says.
 ///
-/// This is systematic sampling. The regions lie one after the other on a circle, each as long as its weight. `count`
-/// marks at equal distances are turned by a random angle, and each region that has a mark is answered. So there are no
-/// more different answers than regions, and each can be encoded ahead; drawing one region after the other would give
-/// all combinations.
-fn sample(always: &[RegionId], mut weights: Vec<(RegionId, u64)>, mut count: usize) -> Option<Pick> {
+/// This is systematic sampling. The regions lie one after the other on a circle, each as long as
+/// its weight. `count` marks at equal distances are turned by a random angle, and each region that
+/// has a mark is answered. So there are no more different answers than regions, and each can be
+/// encoded ahead; drawing one region after the other would give all combinations.
+fn sample(
+    always: &[RegionId],
+    mut weights: Vec<(RegionId, u64)>,
+    mut count: usize,
+) -> Option<Pick> {
     let mut chosen = always.to_vec();
     let total = loop {
         let total: u64 = weights.iter().map(|(_, weight)| weight).sum();
-        // A region with more than the distance between two marks is in every answer, and the others share the rest.
-        let certain = weights.iter().position(|(_, weight)| weight * count as u64 >= total);
+        // A region with more than the distance between two marks is in every answer, and the others
+        // share the rest.
+        let certain = weights
+            .iter()
+            .position(|(_, weight)| weight * count as u64 >= total);
         match certain {
             Some(certain) if count > 0 => chosen.push(weights.remove(certain).0),
             _ => break total,
@@ -74,7 +88,8 @@ fn sample(always: &[RegionId], mut weights: Vec<(RegionId, u64)>, mut count: usi
     if count == 0 {
         return together(chosen);
     }
-    // All lengths are multiplied by `count`, so that the marks are `total` apart and every angle is a whole number.
+    // All lengths are multiplied by `count`, so that the marks are `total` apart and every angle is
+    // a whole number.
     let mut end = 0;
     let ends: Vec<u64> = weights
         .iter()
@@ -91,8 +106,15 @@ fn sample(always: &[RegionId], mut weights: Vec<(RegionId, u64)>, mut count: usi
     let answers = spans.map(|(from, to)| {
         let marks = (0..count as u64).map(|nth| from + nth * total);
         let marked = marks.filter_map(|mark| weights.get(ends.partition_point(|end| *end <= mark)));
-        let regions = chosen.iter().copied().chain(marked.map(|(region, _)| *region)).collect();
-        (Pick::All(regions), u32::try_from(to - from).unwrap_or(u32::MAX))
+        let regions = chosen
+            .iter()
+            .copied()
+            .chain(marked.map(|(region, _)| *region))
+            .collect();
+        (
+            Pick::All(regions),
+            u32::try_from(to - from).unwrap_or(u32::MAX),
+        )
     });
     Pick::weighted(answers.collect())
 }
@@ -106,7 +128,9 @@ mod tests {
         let regions = (0..).map(RegionId);
         let pick = sample(&[], regions.zip(weights.iter().copied()).collect(), count).unwrap();
         let mut often = vec![0.0; weights.len()];
-        pick.shares().into_iter().for_each(|(region, share)| often[usize::from(region.0)] = share);
+        pick.shares()
+            .into_iter()
+            .for_each(|(region, share)| often[usize::from(region.0)] = share);
         let answers = match pick {
             Pick::Weighted(parts) => parts.into_iter().map(|(pick, _)| pick.regions()).collect(),
             pick => vec![pick.regions()],
@@ -123,15 +147,28 @@ mod tests {
             let (answers, often) = sampled(&weights, count);
             assert!(answers.len() <= weights.len(), "{weights:?}: {answers:?}");
             for regions in &answers {
-                assert_eq!(regions.len(), count, "{weights:?}: no region twice, and none is missing");
+                assert_eq!(
+                    regions.len(),
+                    count,
+                    "{weights:?}: no region twice, and none is missing"
+                );
             }
             // The regions that are not in every answer have shares in proportion to their weights.
             let mut ratios: Vec<f64> = Vec::new();
-            for (share, weight) in often.iter().zip(&weights).filter(|(share, _)| **share < 1.0 - 1e-9) {
+            for (share, weight) in often
+                .iter()
+                .zip(&weights)
+                .filter(|(share, _)| **share < 1.0 - 1e-9)
+            {
                 ratios.push(share / *weight as f64);
             }
-            let Some(first) = ratios.first() else { continue };
-            assert!(ratios.iter().all(|ratio| (ratio - first).abs() < 1e-9), "{weights:?}: {often:?}");
+            let Some(first) = ratios.first() else {
+                continue;
+            };
+            assert!(
+                ratios.iter().all(|ratio| (ratio - first).abs() < 1e-9),
+                "{weights:?}: {often:?}"
+            );
         }
     }
 
@@ -139,8 +176,15 @@ mod tests {
     fn three_of_eight() {
         let (answers, often) = sampled(&[1; 8], 3);
         assert_eq!(answers.len(), 8);
-        assert!(often.iter().all(|share| (share - 3.0 / 8.0).abs() < 1e-9), "{often:?}");
+        assert!(
+            often.iter().all(|share| (share - 3.0 / 8.0).abs() < 1e-9),
+            "{often:?}"
+        );
         let (answers, often) = sampled(&[10, 1, 1], 2);
-        assert_eq!((answers.len(), often), (2, vec![1.0, 0.5, 0.5]), "the first is in every answer");
+        assert_eq!(
+            (answers.len(), often),
+            (2, vec![1.0, 0.5, 0.5]),
+            "the first is in every answer"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! A policy as it applies to one class of clients, with everything that depends on their location already decided.
+//! A policy as it applies to one class of clients, with everything that depends on their location
+//! already decided.
 
 use std::hash::{Hash as _, Hasher};
 
@@ -6,15 +7,15 @@ use pointsman_base::{RegionId, stable_hash};
 use pointsman_config::{Fastest, GeoPolicy, Location, Policy, Service, StickyPrefix, Who};
 use pointsman_geo::NetworkFacts;
 
-/// Only this many of the nearest regions are sorted by each client's own distance. The others follow by their
-/// distance from the nearest one. Regions on one continent have few orders, but all orders of thirty regions would
-/// make more classes of clients than there are cities.
+/// Only this many of the nearest regions are sorted by each client's own distance. The others
+/// follow by their distance from the nearest one. Regions on one continent have few orders, but all
+/// orders of thirty regions would make more classes of clients than there are cities.
 const NEAREST_RANKS: usize = 4;
 /// The mean radius of the Earth in kilometres (IUGG).
 const EARTH_RADIUS: f64 = 6371.0;
 
-/// A policy as it applies to one class of clients. It is in its simplest form, so that clients who are treated alike
-/// have equal trees; equal trees make one class.
+/// A policy as it applies to one class of clients. It is in its simplest form, so that clients who
+/// are treated alike have equal trees; equal trees make one class.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Tree {
     /// This region alone.
@@ -62,50 +63,81 @@ impl Tree {
             },
             Policy::Weighted(parts) => match parts.as_slice() {
                 [(_, only)] => grow(only),
-                parts => Self::Weighted(parts.iter().map(|(weight, part)| (*weight, grow(part))).collect()),
+                parts => Self::Weighted(
+                    parts
+                        .iter()
+                        .map(|(weight, part)| (*weight, grow(part)))
+                        .collect(),
+                ),
             },
             Policy::Several { count, of } => match grow(of) {
                 only @ Self::Region(_) => only,
-                of => Self::Several { count: *count, of: Box::new(of) },
+                of => Self::Several {
+                    count: *count,
+                    of: Box::new(of),
+                },
             },
             Policy::Geo(geo) => {
-                let rules = matching(geo, facts).into_iter().map(|rule| grow(&geo.rules[rule].to));
-                let rules =
-                    rules.map(|rule| if service.steering.spill { Self::Rule(Box::new(rule)) } else { rule });
+                let rules = matching(geo, facts)
+                    .into_iter()
+                    .map(|rule| grow(&geo.rules[rule].to));
+                let rules = rules.map(|rule| {
+                    if service.steering.spill {
+                        Self::Rule(Box::new(rule))
+                    } else {
+                        rule
+                    }
+                });
                 first(rules.chain([grow(&geo.default)]))
             }
-            Policy::Nearest(regions) => first(by_distance(regions, facts.location).map(Self::Region)),
-            Policy::Fastest(fastest) => first(by_latency(fastest, facts).into_iter().map(Self::Region)),
+            Policy::Nearest(regions) => {
+                first(by_distance(regions, facts.location).map(Self::Region))
+            }
+            Policy::Fastest(fastest) => {
+                first(by_latency(fastest, facts).into_iter().map(Self::Region))
+            }
             Policy::Sticky(sticky) => match sticky.among.as_slice() {
                 [(_, _, only)] => grow(only),
                 among => Self::Sticky {
                     among: among
                         .iter()
-                        .map(|(weight, name, part)| (stable_hash(name.as_bytes()), *weight, grow(part)))
+                        .map(|(weight, name, part)| {
+                            (stable_hash(name.as_bytes()), *weight, grow(part))
+                        })
                         .collect(),
                     prefix: sticky.prefix,
-                    salt: sticky.salt.as_ref().map_or(service.salt, |salt| stable_hash(salt.as_bytes())),
+                    salt: sticky
+                        .salt
+                        .as_ref()
+                        .map_or(service.salt, |salt| stable_hash(salt.as_bytes())),
                 },
             },
         }
     }
 
-    /// Visits all regions, some more than once, each with the number of nested weights of 0 that it is behind.
+    /// Visits all regions, some more than once, each with the number of nested weights of 0 that it
+    /// is behind.
     pub(crate) fn each(&self, zeros: usize, visit: &mut impl FnMut(RegionId, usize)) {
         let past = |weight: u32| zeros + usize::from(weight == 0);
         match self {
             Self::Region(region) => visit(*region, zeros),
-            Self::First(parts) | Self::All(parts) => parts.iter().for_each(|part| part.each(zeros, visit)),
-            Self::Weighted(parts) => parts.iter().for_each(|(weight, part)| part.each(past(*weight), visit)),
+            Self::First(parts) | Self::All(parts) => {
+                parts.iter().for_each(|part| part.each(zeros, visit))
+            }
+            Self::Weighted(parts) => parts
+                .iter()
+                .for_each(|(weight, part)| part.each(past(*weight), visit)),
             Self::Several { of, .. } | Self::Rule(of) => of.each(zeros, visit),
             Self::Sticky { among, .. } => {
-                among.iter().for_each(|(_, weight, part)| part.each(past(*weight), visit));
+                among
+                    .iter()
+                    .for_each(|(_, weight, part)| part.each(past(*weight), visit));
             }
         }
     }
 
-    /// Its regions, each once, in order of preference: those of weight 0 come last. Each comes with the number of
-    /// nested weights of 0 that it is behind.
+    /// Its regions, each once, in order of preference: those of weight 0 come last. Each comes with
+    /// the number of nested weights of 0 that it is behind.
     pub(crate) fn preferences(&self) -> Vec<(RegionId, usize)> {
         let mut ways = Vec::new();
         self.each(0, &mut |region, zeros| ways.push((region, zeros)));
@@ -119,10 +151,13 @@ impl Tree {
         regions
     }
 
-    /// The longest address prefix that counts as one client in any sticky part, whichever region fails.
+    /// The longest address prefix that counts as one client in any sticky part, whichever region
+    /// fails.
     pub(crate) fn sticky_prefix(&self) -> StickyPrefix {
         let longest = |parts: &mut dyn Iterator<Item = &Self>| {
-            parts.map(Self::sticky_prefix).fold(StickyPrefix::NONE, StickyPrefix::longer)
+            parts
+                .map(Self::sticky_prefix)
+                .fold(StickyPrefix::NONE, StickyPrefix::longer)
         };
         match self {
             Self::Region(_) => StickyPrefix::NONE,
@@ -135,7 +170,8 @@ impl Tree {
         }
     }
 
-    /// Hashes what decides the shares of regions. That is everything except which clients `sticky` binds to them.
+    /// Hashes what decides the shares of regions. That is everything except which clients `sticky`
+    /// binds to them.
     pub fn hash_shares(&self, hasher: &mut impl Hasher) {
         std::mem::discriminant(self).hash(hasher);
         let mut part = |weight: usize, part: &Self| {
@@ -146,9 +182,15 @@ impl Tree {
             Self::Region(region) => region.hash(hasher),
             Self::Rule(inner) => part(0, inner),
             Self::Several { count, of } => part(*count, of),
-            Self::First(parts) | Self::All(parts) => parts.iter().for_each(|it| part(parts.len(), it)),
-            Self::Weighted(parts) => parts.iter().for_each(|(weight, it)| part(*weight as usize, it)),
-            Self::Sticky { among, .. } => among.iter().for_each(|(_, weight, it)| part(*weight as usize, it)),
+            Self::First(parts) | Self::All(parts) => {
+                parts.iter().for_each(|it| part(parts.len(), it))
+            }
+            Self::Weighted(parts) => parts
+                .iter()
+                .for_each(|(weight, it)| part(*weight as usize, it)),
+            Self::Sticky { among, .. } => among
+                .iter()
+                .for_each(|(_, weight, it)| part(*weight as usize, it)),
         }
         // Marks the end, so that nested parts differ from consecutive ones.
         hasher.write_u8(u8::MAX);
@@ -156,7 +198,10 @@ impl Tree {
 
     /// Its regions, each once, in order of preference.
     pub fn regions(&self) -> Vec<RegionId> {
-        self.preferences().into_iter().map(|(region, _)| region).collect()
+        self.preferences()
+            .into_iter()
+            .map(|(region, _)| region)
+            .collect()
     }
 }
 
@@ -195,17 +240,31 @@ pub(super) fn matching(geo: &GeoPolicy, facts: &NetworkFacts) -> Vec<usize> {
 /// The rank of a rule for a client, 0 being the most specific; `None` if the rule does not hold.
 fn rank(who: &Who, facts: &NetworkFacts) -> Option<u8> {
     match who {
-        Who::Networks(labels) => labels.iter().any(|label| facts.has_label(label)).then_some(0),
-        Who::Asns(numbers) => facts.asn.is_some_and(|asn| numbers.contains(&asn)).then_some(1),
+        Who::Networks(labels) => labels
+            .iter()
+            .any(|label| facts.has_label(label))
+            .then_some(0),
+        Who::Asns(numbers) => facts
+            .asn
+            .is_some_and(|asn| numbers.contains(&asn))
+            .then_some(1),
         Who::Countries(countries) => {
-            let here = countries.iter().filter(|country| facts.country == Some(country.code));
+            let here = countries
+                .iter()
+                .filter(|country| facts.country == Some(country.code));
             let ranks = here.filter_map(|country| match &country.part {
                 None => Some(3),
-                Some(part) => facts.subdivision.is_some_and(|here| here.as_str() == part).then_some(2),
+                Some(part) => facts
+                    .subdivision
+                    .is_some_and(|here| here.as_str() == part)
+                    .then_some(2),
             });
             ranks.min()
         }
-        Who::Continents(codes) => facts.continent.is_some_and(|here| codes.contains(&here)).then_some(4),
+        Who::Continents(codes) => facts
+            .continent
+            .is_some_and(|here| codes.contains(&here))
+            .then_some(4),
     }
 }
 
@@ -231,7 +290,8 @@ pub(super) fn by_latency(policy: &Fastest, facts: &NetworkFacts) -> Vec<RegionId
     let Some(&(_, fastest)) = order.first() else {
         return by_distance(&policy.regions, facts.location).collect();
     };
-    // Unlike distances, measurements can give any order. These ranks keep all possible orders below the limit on classes.
+    // Unlike distances, measurements can give any order. These ranks keep all possible orders below
+    // the limit on classes.
     let ranks = match policy.regions.len() {
         0..=8 => NEAREST_RANKS,
         9..=32 => 3,
@@ -253,7 +313,9 @@ pub(super) fn by_latency(policy: &Fastest, facts: &NetworkFacts) -> Vec<RegionId
 fn sort_by_distance(regions: &mut [(RegionId, Location)], from: Location) {
     // Regions at the same distance keep the order of their ids, so that every site agrees.
     regions.sort_by(|(a, here), (b, there)| {
-        distance(from, *here).total_cmp(&distance(from, *there)).then(a.cmp(b))
+        distance(from, *here)
+            .total_cmp(&distance(from, *there))
+            .then(a.cmp(b))
     });
 }
 

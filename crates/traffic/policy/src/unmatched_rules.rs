@@ -23,10 +23,16 @@ impl<'w> Known<'w> {
         for facts in world.facts() {
             known.continents.extend(facts.continent);
             known.countries.extend(facts.country);
-            known.parts.extend(facts.country.zip(facts.subdivision.as_ref().map(|part| part.as_str())));
+            known.parts.extend(
+                facts
+                    .country
+                    .zip(facts.subdivision.as_ref().map(|part| part.as_str())),
+            );
             known.asns.extend(facts.asn);
             known.has_locations |= facts.location.is_some();
-            known.labels.extend(facts.networks.iter().map(|label| &**label));
+            known
+                .labels
+                .extend(facts.networks.iter().map(|label| &**label));
         }
         known
     }
@@ -39,15 +45,24 @@ impl<'w> Known<'w> {
         };
         let texts = |values: &mut dyn Iterator<Item = String>| values.collect();
         match who {
-            Who::Networks(labels) => {
-                texts(&mut labels.iter().filter(|label| !self.labels.contains(label.as_str())).cloned())
-            }
-            Who::Asns(numbers) => texts(
-                &mut numbers.iter().filter(|asn| !self.asns.contains(asn)).map(|asn| format!("AS{asn}")),
+            Who::Networks(labels) => texts(
+                &mut labels
+                    .iter()
+                    .filter(|label| !self.labels.contains(label.as_str()))
+                    .cloned(),
             ),
-            Who::Countries(countries) => {
-                texts(&mut countries.iter().filter(|country| !has_country(country)).map(Country::to_string))
-            }
+            Who::Asns(numbers) => texts(
+                &mut numbers
+                    .iter()
+                    .filter(|asn| !self.asns.contains(asn))
+                    .map(|asn| format!("AS{asn}")),
+            ),
+            Who::Countries(countries) => texts(
+                &mut countries
+                    .iter()
+                    .filter(|country| !has_country(country))
+                    .map(Country::to_string),
+            ),
             Who::Continents(codes) => texts(
                 &mut codes
                     .iter()
@@ -58,34 +73,42 @@ impl<'w> Known<'w> {
     }
 }
 
-/// Warns about each policy rule and view that can never match because no client network has its value, and about each
-/// `nearest` policy if there is no location data.
+/// Warns about each policy rule and view that can never match because no client network has its
+/// value, and about each `nearest` policy if there is no location data.
 pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
     let mut diagnostics = Diagnostics::default();
     let services = &config.services;
     let views = config.zones.iter().flat_map(|zone| &zone.views);
-    let views: Vec<_> =
-        views.map(|view| (Who::Networks(vec![view.label.clone()]), view.place.clone())).collect();
+    let views: Vec<_> = views
+        .map(|view| (Who::Networks(vec![view.label.clone()]), view.place.clone()))
+        .collect();
     if views.is_empty()
-        && services.values().all(|service| service.rules.is_empty() && service.nearest.is_empty())
+        && services
+            .values()
+            .all(|service| service.rules.is_empty() && service.nearest.is_empty())
     {
         return diagnostics;
     }
     let known = Known::of(world);
-    for (who, place) in services.values().flat_map(|service| &service.rules).chain(&views) {
+    for (who, place) in services
+        .values()
+        .flat_map(|service| &service.rules)
+        .chain(&views)
+    {
         let lacks = known.lacks(who);
         if !lacks.is_empty() {
             let message = format!("no geo data or network list contains {}", lacks.join(", "));
             let meant = match who {
-                Who::Networks(_) => {
-                    lacks.iter().find_map(|label| nearest(label, known.labels.iter().copied()))
-                }
+                Who::Networks(_) => lacks
+                    .iter()
+                    .find_map(|label| nearest(label, known.labels.iter().copied())),
                 _ => None,
             };
             diagnostics.warn(place, message).help(match meant {
                 Some(meant) => format!("did you mean `{meant}`?"),
                 None => {
-                    "add a database or a list of networks that contains it under `geo:`, or remove it here"
+                    "add a database or a list of networks that contains it under `geo:`, or remove \
+                     it here"
                         .to_owned()
                 }
             });
@@ -96,10 +119,12 @@ pub fn idle_rules(config: &Config, world: &GeoWorld) -> Diagnostics {
             diagnostics
                 .warn(
                     place,
-                    "there is no location data, so `nearest` sends all clients to the first fit region",
+                    "there is no location data, so `nearest` sends all clients to the first fit \
+                     region",
                 )
                 .help(
-                    "list a database with locations under `geo:`, such as GeoLite2-City, or write `failover`",
+                    "list a database with locations under `geo:`, such as GeoLite2-City, or write \
+                     `failover`",
                 );
         }
     }

@@ -1,4 +1,5 @@
-//! Lowers the TTL of services that a workflow is about to move, and knows when their longer TTLs have expired.
+//! Lowers the TTL of services that a workflow is about to move, and knows when their longer TTLs
+//! have expired.
 //!
 //! Nothing here is stored. After a restart, answers with the longest TTL are assumed to be cached.
 
@@ -34,7 +35,8 @@ struct Countdown {
 }
 
 impl Countdowns {
-    /// Returns [`Outside::dialling`](crate::Outside::dialling). `traffic` must still have the TTLs that are served.
+    /// Returns [`Outside::dialling`](crate::Outside::dialling). `traffic` must still have the TTLs
+    /// that are served.
     pub fn step(
         &mut self,
         config: &Config,
@@ -44,7 +46,10 @@ impl Countdowns {
     ) -> BTreeMap<ServiceId, Duration> {
         let mut nearest = BTreeMap::new();
         for (id, approach) in ahead {
-            nearest.entry(id).and_modify(|other| *other = approach.min(*other)).or_insert(approach);
+            nearest
+                .entry(id)
+                .and_modify(|other| *other = approach.min(*other))
+                .or_insert(approach);
         }
         let earlier = std::mem::take(&mut self.0);
         let each = nearest.into_iter().map(|(id, approach)| {
@@ -55,10 +60,17 @@ impl Countdowns {
             }
             let mut countdown = earlier.get(name).copied().unwrap_or_default();
             // A restart or a reload drops the choice.
-            let unknown = if earlier.contains_key(name) { Duration::ZERO } else { bounds.max };
-            let served = traffic.choice(id).map_or(unknown, |choice| Duration::from_secs(choice.ttl.into()));
-            countdown.caches_expire =
-                countdown.caches_expire.max(now + served.saturating_sub(bounds.before_move));
+            let unknown = if earlier.contains_key(name) {
+                Duration::ZERO
+            } else {
+                bounds.max
+            };
+            let served = traffic
+                .choice(id)
+                .map_or(unknown, |choice| Duration::from_secs(choice.ttl.into()));
+            countdown.caches_expire = countdown
+                .caches_expire
+                .max(now + served.saturating_sub(bounds.before_move));
             let ttl = countdown.step(approach, bounds.min, now);
             self.0.insert(Arc::clone(name), countdown);
             (id, ttl)
@@ -68,18 +80,23 @@ impl Countdowns {
 
     /// Makes an operator's plan wait for longer TTLs before it fences, if clients gain from that.
     pub fn prepare(config: &Config, senses: &HealthTracker, plan: &mut Plan) {
-        if plan.dialled().any(|service| counts_down(config, service)) && !has_outage(config, senses, plan) {
+        if plan.dialled().any(|service| counts_down(config, service))
+            && !has_outage(config, senses, plan)
+        {
             plan.add_ttl_waits();
         }
     }
 
     /// Until when a plan should wait before it fences.
     pub fn wait_ends(&self, config: &Config, senses: &HealthTracker, plan: &Plan) -> Mono {
-        // The move would otherwise replace a writer that is only restarting, and lose commits that a trigger would keep.
+        // The move would otherwise replace a writer that is only restarting, and lose commits that
+        // a trigger would keep.
         if databases(config, senses, plan).any(may_be_restarting) {
             return Mono(Duration::MAX);
         }
-        let ends = plan.dialled().filter_map(|service| Some(self.0.get(service)?.caches_expire));
+        let ends = plan
+            .dialled()
+            .filter_map(|service| Some(self.0.get(service)?.caches_expire));
         match ends.max() {
             Some(end) if !has_outage(config, senses, plan) => end,
             _ => Default::default(),
@@ -97,19 +114,34 @@ impl Countdown {
         };
         // Earlier stages may have used up the time, and the wait would then achieve nothing.
         let was_awaited = std::mem::replace(&mut self.is_awaited, approach == Approach::Awaited);
-        let began = if was_awaited || !self.is_awaited { self.began.unwrap_or(now) } else { now };
+        let began = if was_awaited || !self.is_awaited {
+            self.began.unwrap_or(now)
+        } else {
+            now
+        };
         self.began = (left < usual).then_some(began);
-        if now.since(began) < COUNTDOWN_MAX { left.min(usual) } else { usual }
+        if now.since(began) < COUNTDOWN_MAX {
+            left.min(usual)
+        } else {
+            usual
+        }
     }
 }
 
 fn counts_down(config: &Config, service: &str) -> bool {
-    config.services.get(service).is_some_and(|it| it.ttl.counts_down() && it.publish.has_dns())
+    config
+        .services
+        .get(service)
+        .is_some_and(|it| it.ttl.counts_down() && it.publish.has_dns())
 }
 
-/// Whether the source region has failed, or a database has no writer. A wait would prolong that outage.
+/// Whether the source region has failed, or a database has no writer. A wait would prolong that
+/// outage.
 fn has_outage(config: &Config, senses: &HealthTracker, plan: &Plan) -> bool {
-    let source = config.regions.id(&plan.deactivate).and_then(|id| senses.regions[id].known_health());
+    let source = config
+        .regions
+        .id(&plan.deactivate)
+        .and_then(|id| senses.regions[id].known_health());
     let mut rounds = databases(config, senses, plan).filter_map(|group| group.round.as_ref());
     source.is_some_and(Health::is_bad) || rounds.any(lacks_writer)
 }
@@ -119,7 +151,10 @@ fn databases<'a>(
     senses: &'a HealthTracker,
     plan: &'a Plan,
 ) -> impl Iterator<Item = &'a GroupState> {
-    let groups = plan.clusters().filter_map(|name| config.clusters.get(name)).flat_map(|it| &it.groups);
+    let groups = plan
+        .clusters()
+        .filter_map(|name| config.clusters.get(name))
+        .flat_map(|it| &it.groups);
     groups.map(|group| &senses.groups[*group])
 }
 
@@ -130,8 +165,14 @@ fn lacks_writer(round: &Round) -> bool {
 /// Whether the writer has not answered for less than `time_to_truth`.
 fn may_be_restarting(database: &GroupState) -> bool {
     let is_absent = |server: &NodeView| !matches!(server, NodeView::Answered(_));
-    database.judgement.as_ref().is_some_and(|(it, _)| it.verdict == Standing::Electing)
-        && database.round.as_ref().is_some_and(|it| lacks_writer(it) && it.views.iter().any(is_absent))
+    database
+        .judgement
+        .as_ref()
+        .is_some_and(|(it, _)| it.verdict == Standing::Electing)
+        && database
+            .round
+            .as_ref()
+            .is_some_and(|it| lacks_writer(it) && it.views.iter().any(is_absent))
 }
 
 fn may_accept_writes(server: &NodeView) -> bool {

@@ -34,9 +34,14 @@ pub struct FleetMember {
 }
 
 impl FleetMember {
-    /// The scope that its triggers follow. One service's failure must not move the database of others.
+    /// The scope that its triggers follow. One service's failure must not move the database of
+    /// others.
     pub fn trigger_scope(&self) -> Option<ScopeId> {
-        if self.shared.is_empty() { self.own_scope } else { self.database_scope }
+        if self.shared.is_empty() {
+            self.own_scope
+        } else {
+            self.database_scope
+        }
     }
 }
 
@@ -51,11 +56,21 @@ impl std::ops::Index<usize> for Fleet {
 impl Fleet {
     /// Also adds the scopes to the configuration.
     pub(crate) fn new(config: &mut Arc<Config>, workflows: &[Workflow]) -> Self {
-        let positions = workflows.iter().enumerate().map(|(at, it)| (it.name.clone(), at)).collect();
-        let mut fleet = Self { positions, ..Self::default() };
+        let positions = workflows
+            .iter()
+            .enumerate()
+            .map(|(at, it)| (it.name.clone(), at))
+            .collect();
+        let mut fleet = Self {
+            positions,
+            ..Self::default()
+        };
         for (at, workflow) in workflows.iter().enumerate() {
-            let after =
-                config.workflows[at].after.iter().filter_map(|(name, _)| fleet.position(name)).collect();
+            let after = config.workflows[at]
+                .after
+                .iter()
+                .filter_map(|(name, _)| fleet.position(name))
+                .collect();
             let mut member = FleetMember {
                 services: workflow.services(),
                 promoted: workflow.promoted(),
@@ -64,16 +79,28 @@ impl Fleet {
             };
             if config.workflows[at].scope == ScopeKind::Own {
                 let mut add = |services| {
-                    Arc::make_mut(config)
-                        .add_scope(&workflow.name, ScopeParts { services, databases: workflow.clusters() })
+                    Arc::make_mut(config).add_scope(
+                        &workflow.name,
+                        ScopeParts {
+                            services,
+                            databases: workflow.clusters(),
+                        },
+                    )
                 };
                 member.database_scope = add(BTreeSet::new());
                 member.own_scope = add(member.services.clone());
             }
             for cluster in workflow.clusters() {
-                fleet.users.entry(cluster).or_default().extend(&member.services);
+                fleet
+                    .users
+                    .entry(cluster)
+                    .or_default()
+                    .extend(&member.services);
             }
-            member.promoted.iter().for_each(|id| fleet.promoters.entry(*id).or_default().push(at));
+            member
+                .promoted
+                .iter()
+                .for_each(|id| fleet.promoters.entry(*id).or_default().push(at));
             fleet.members.push(member);
         }
         fleet.add_checking_users(config);
@@ -92,7 +119,12 @@ impl Fleet {
     /// A service also uses the databases in its own layers.
     fn add_checking_users(&mut self, config: &Config) {
         for (id, service) in config.services.iter() {
-            for check in service.layers.values().flat_map(BTreeMap::values).flat_map(LayerChecks::deciding) {
+            for check in service
+                .layers
+                .values()
+                .flat_map(BTreeMap::values)
+                .flat_map(LayerChecks::deciding)
+            {
                 if let CheckKind::Cluster(cluster) = config.checks[check].kind
                     && let Some(users) = self.users.get_mut(&cluster)
                 {
@@ -104,10 +136,18 @@ impl Fleet {
 
     /// Any service may use a database that is in a region's layers.
     fn confine(&self, config: &Config) -> DatabaseUsers {
-        let mut scoped = BTreeSet::from_iter(config.scopes.all.values().flat_map(|it| &it.databases));
+        let mut scoped =
+            BTreeSet::from_iter(config.scopes.all.values().flat_map(|it| &it.databases));
         scoped.retain(|id| !self.users[id].is_empty() && !is_regional(config, **id));
-        let names = |id| self.users(id).map(|it| config.services.name(it).to_string()).collect();
-        scoped.into_iter().map(|id| (config.clusters.name(*id).to_string(), names(*id))).collect()
+        let names = |id| {
+            self.users(id)
+                .map(|it| config.services.name(it).to_string())
+                .collect()
+        };
+        scoped
+            .into_iter()
+            .map(|id| (config.clusters.name(*id).to_string(), names(*id)))
+            .collect()
     }
 
     /// The position of a workflow.
@@ -127,10 +167,9 @@ impl Fleet {
 
     /// The databases that several workflows promote for different services.
     pub fn shared_databases(&self) -> impl Iterator<Item = ClusterId> {
-        let shared = self
-            .promoters
-            .iter()
-            .filter(|(id, all)| all.len() > 1 && all.iter().any(|at| self[*at].shared.contains(id)));
+        let shared = self.promoters.iter().filter(|(id, all)| {
+            all.len() > 1 && all.iter().any(|at| self[*at].shared.contains(id))
+        });
         shared.map(|(id, _)| *id)
     }
 
@@ -138,7 +177,10 @@ impl Fleet {
     pub fn linked(&self, mut found: BTreeSet<ClusterId>) -> BTreeSet<ClusterId> {
         let mut ahead = Vec::from_iter(found.clone());
         while let Some(cluster) = ahead.pop() {
-            let others = self.promoters(cluster).iter().flat_map(|at| &self[*at].promoted);
+            let others = self
+                .promoters(cluster)
+                .iter()
+                .flat_map(|at| &self[*at].promoted);
             ahead.extend(others.filter(|it| found.insert(**it)));
         }
         found
@@ -154,8 +196,13 @@ impl Fleet {
         &self.confined
     }
 
-    /// Applies `find` to the workflows that one comes after. Where it finds nothing, it continues with their dependencies.
-    pub fn dependencies<T>(&self, workflow: usize, mut find: impl FnMut(usize) -> Option<T>) -> Vec<T> {
+    /// Applies `find` to the workflows that one comes after. Where it finds nothing, it continues
+    /// with their dependencies.
+    pub fn dependencies<T>(
+        &self,
+        workflow: usize,
+        mut find: impl FnMut(usize) -> Option<T>,
+    ) -> Vec<T> {
         let mut found = Vec::new();
         let mut seen = BTreeSet::new();
         let mut ahead = self[workflow].after.clone();
@@ -185,11 +232,18 @@ impl Fleet {
                             ),
                         );
                     }
-                    Some(other) if !self.dependencies(other, |it| (it == at).then_some(())).is_empty() => {
+                    Some(other)
+                        if !self
+                            .dependencies(other, |it| (it == at).then_some(()))
+                            .is_empty() =>
+                    {
                         diagnostics
                             .error(
                                 place,
-                                format!("`{name}` itself comes after this workflow, so neither could start"),
+                                format!(
+                                    "`{name}` itself comes after this workflow, so neither could \
+                                     start"
+                                ),
                             )
                             .help("remove one `after` of the cycle");
                     }
@@ -197,13 +251,27 @@ impl Fleet {
                 }
             }
         }
-        let scoped =
-            || self.members.iter().zip(&config.workflows).filter(|(_, it)| it.scope == ScopeKind::Own);
+        let scoped = || {
+            self.members
+                .iter()
+                .zip(&config.workflows)
+                .filter(|(_, it)| it.scope == ScopeKind::Own)
+        };
         for &cluster in self.promoters.keys().filter(|id| is_regional(config, **id)) {
             if let Some((_, use_)) = scoped().find(|(it, _)| !it.promoted.contains(&cluster)) {
                 let name = config.clusters.name(cluster);
-                diagnostics.warn(&use_.place, format!("the loss of `{name}` starts this workflow too, because that database is in a region's layers"))
-                    .help(format!("give the workflows of `{name}` `scope: own`, and remove it from the regions' layers"));
+                diagnostics
+                    .warn(
+                        &use_.place,
+                        format!(
+                            "the loss of `{name}` starts this workflow \
+                     too, because that database is in a region's layers"
+                        ),
+                    )
+                    .help(format!(
+                        "give the workflows of `{name}` `scope: own`, and remove it from \
+                         the regions' layers"
+                    ));
             }
         }
         diagnostics
@@ -211,5 +279,8 @@ impl Fleet {
 }
 
 fn is_regional(config: &Config, cluster: ClusterId) -> bool {
-    config.regions.values().any(|region| config.check_in(&region.layers, cluster).is_some())
+    config
+        .regions
+        .values()
+        .any(|region| config.check_in(&region.layers, cluster).is_some())
 }

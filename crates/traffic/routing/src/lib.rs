@@ -1,8 +1,8 @@
 //! From the health of regions to the regions that each service answers with.
 //!
 //! [`Setup`] is everything that was loaded from files.
-//! [`Traffic`] turns health and orders into choices. [`trigger`] turns health into the moment when a workflow is due.
-//! The crate knows neither stores nor other sites.
+//! [`Traffic`] turns health and orders into choices. [`trigger`] turns health into the moment when
+//! a workflow is due. The crate knows neither stores nor other sites.
 
 mod countdown;
 mod dial_book;
@@ -22,6 +22,7 @@ pub use refusals::Refusals;
 pub use setup::returns::return_triggers;
 pub use setup::{Declared, Setup, Sources, Unguarded, digest, in_place_of_refused};
 pub use traffic::{
-    HomeCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition, ServiceCondition,
-    ServiceMemory, Shortcoming, Shortcomings, StoredAbsence, Traffic, TrafficConditions, places_of,
+    HomeCondition, MovedServices, Outlook, Outside, PlaceCondition, RegionCondition,
+    ServiceCondition, ServiceMemory, Shortcoming, Shortcomings, StoredAbsence, Traffic,
+    TrafficConditions, places_of,
 };

@@ -1,4 +1,5 @@
-//! What a caller's parameters change about the services and databases that a workflow entry affects.
+//! What a caller's parameters change about the services and databases that a workflow entry
+//! affects.
 //!
 //! Many teams can share one workflow file. Its parameters are then the only boundary between them.
 
@@ -14,7 +15,8 @@ use crate::Setup;
 pub struct ParameterChanges {
     /// The databases that only the caller's parameters select.
     pub added_databases: BTreeSet<ClusterId>,
-    /// The parameters that the entry sets and the caller has changed, if that selects another service or database.
+    /// The parameters that the entry sets and the caller has changed, if that selects another
+    /// service or database.
     pub replaced: Vec<String>,
 }
 
@@ -39,41 +41,61 @@ impl Setup {
         workflow: &str,
         given: &BTreeMap<String, String>,
     ) -> Result<ParameterChanges, String> {
-        let position = self.fleet.position(workflow).ok_or("there is no such workflow")?;
+        let position = self
+            .fleet
+            .position(workflow)
+            .ok_or("there is no such workflow")?;
         let configured = &self.workflows[position];
         let entry = &self.config.workflows[position];
         let changed = configured.with(given, entry, &self.config)?;
 
-        let is_replaced =
-            |name: &String, value: &String| entry.parameters.get(name).is_some_and(|own| own != value);
-        let (replaced, open): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            given.clone().into_iter().partition(|(name, value)| is_replaced(name, value));
+        let is_replaced = |name: &String, value: &String| {
+            entry.parameters.get(name).is_some_and(|own| own != value)
+        };
+        let (replaced, open): (BTreeMap<_, _>, BTreeMap<_, _>) = given
+            .clone()
+            .into_iter()
+            .partition(|(name, value)| is_replaced(name, value));
         // Other values that the entry sets, such as a percentage, are the caller's to change.
         let selects_the_same = replaced.is_empty()
-            || configured.with(&open, entry, &self.config).is_ok_and(|kept| kept.selects_like(&changed));
+            || configured
+                .with(&open, entry, &self.config)
+                .is_ok_and(|kept| kept.selects_like(&changed));
 
         Ok(ParameterChanges {
             added_databases: &changed.affected_clusters() - &configured.affected_clusters(),
-            replaced: if selects_the_same { Vec::new() } else { replaced.into_keys().collect() },
+            replaced: if selects_the_same {
+                Vec::new()
+            } else {
+                replaced.into_keys().collect()
+            },
         })
     }
 
     /// Why the holder of a workflow's token may not give these parameters; `None` if it may.
     pub fn against_token(&self, workflow: &str, changes: &ParameterChanges) -> Option<String> {
         if !changes.replaced.is_empty() {
-            let names: Vec<String> = changes.replaced.iter().map(|name| format!("`{name}`")).collect();
+            let names: Vec<String> = changes
+                .replaced
+                .iter()
+                .map(|name| format!("`{name}`"))
+                .collect();
             return Some(format!(
-                "the token of `{workflow}` cannot replace a service or database that this entry sets: leave out {}, or \
-                 use the entry of that service",
+                "the token of `{workflow}` cannot replace a service or database that this entry \
+                 sets: leave out {}, or use the entry of that service",
                 listed(&names)
             ));
         }
 
-        let is_unowned = |cluster: &&ClusterId| self.services_of(**cluster) == DatabaseServices::Unknown;
-        let database = self.config.clusters.name(*changes.added_databases.iter().find(is_unowned)?);
+        let is_unowned =
+            |cluster: &&ClusterId| self.services_of(**cluster) == DatabaseServices::Unknown;
+        let database = self
+            .config
+            .clusters
+            .name(*changes.added_databases.iter().find(is_unowned)?);
         Some(format!(
-            "the token of `{workflow}` cannot select `{database}`, because no service uses that database: give it a \
-             workflow entry of its own"
+            "the token of `{workflow}` cannot select `{database}`, because no service uses that \
+             database: give it a workflow entry of its own"
         ))
     }
 
@@ -85,12 +107,21 @@ impl Setup {
             checks.any(|check| matches!(config.checks[check].kind, CheckKind::Cluster(id) if id == cluster))
         };
 
-        let checking = config.services.iter().filter(|(_, service)| service.layers.values().any(checks_it));
-        let services: BTreeSet<ServiceId> =
-            checking.map(|(id, _)| id).chain(self.fleet.users(cluster)).collect();
+        let checking = config
+            .services
+            .iter()
+            .filter(|(_, service)| service.layers.values().any(checks_it));
+        let services: BTreeSet<ServiceId> = checking
+            .map(|(id, _)| id)
+            .chain(self.fleet.users(cluster))
+            .collect();
         if services.is_empty() {
             DatabaseServices::Unknown
-        } else if config.regions.values().any(|region| checks_it(&region.layers)) {
+        } else if config
+            .regions
+            .values()
+            .any(|region| checks_it(&region.layers))
+        {
             DatabaseServices::All
         } else {
             DatabaseServices::Only(services)

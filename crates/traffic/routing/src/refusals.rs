@@ -8,9 +8,11 @@ use pointsman_base::Mono;
 use pointsman_cluster::{NodeView, Round};
 use pointsman_config::{Config, Endpoint, HostPort};
 
-/// The shortest series that counts, whatever the `time_to_truth`. It is longer than the tries that it replaces.
+/// The shortest series that counts, whatever the `time_to_truth`. It is longer than the tries that
+/// it replaces.
 const LASTING_MIN: Duration = Duration::from_secs(2);
-/// A series ends after this many intervals without a round, because the server may have worked meanwhile.
+/// A series ends after this many intervals without a round, because the server may have worked
+/// meanwhile.
 const INTERVALS_MAX: u32 = 2;
 
 /// The current series of each server, by the name of its cluster.
@@ -36,11 +38,16 @@ impl Refusals {
         if group.inside.is_some() || cluster.kind.failover().is_none() {
             return;
         }
-        let servers = self.0.entry(config.clusters.name(group.cluster).to_string()).or_default();
+        let servers = self
+            .0
+            .entry(config.clusters.name(group.cluster).to_string())
+            .or_default();
         let earlier = std::mem::take(servers);
         for (member, view) in group.members.iter().zip(&round.views) {
-            let address = match (&member.endpoint, matches!(view, NodeView::Refused(_) | NodeView::Silent(_)))
-            {
+            let address = match (
+                &member.endpoint,
+                matches!(view, NodeView::Refused(_) | NodeView::Silent(_)),
+            ) {
                 (Endpoint::Postgres(target), true) => &target.address,
                 (Endpoint::Port(address), true) => address,
                 _ => continue,
@@ -49,7 +56,14 @@ impl Refusals {
             let began = continued.map_or(now, |series| series.began);
             let is_lasting = now.since(began) >= cluster.time_to_truth.max(LASTING_MIN);
             let expires = now + cluster.schedule.interval * INTERVALS_MAX;
-            servers.insert(address.clone(), Series { began, expires, is_lasting });
+            servers.insert(
+                address.clone(),
+                Series {
+                    began,
+                    expires,
+                    is_lasting,
+                },
+            );
         }
     }
 
@@ -68,18 +82,27 @@ mod tests {
 
     use super::*;
 
-    /// Takes one letter per second for the first server: `r`efused, `s`ilent, `d`enied, `-` no round. The interval is 2 s. Returns
-    /// `!` for each second in which the server's refusals count.
+    /// Takes one letter per second for the first server: `r`efused, `s`ilent, `d`enied, `-` no
+    /// round. The interval is 2 s. Returns `!` for each second in which the server's refusals
+    /// count.
     fn run(time_to_truth: &str, views: &str) -> String {
         let text = format!(
-            "version: 1\nmode: act\nsite: {{name: a}}\nlisten: {{dns: ['127.0.0.1:53']}}\nclusters:\n  \
-             db: {{postgres: {{across: {{eu: ['host=a user=p'], us: ['host=b user=p']}}, interval: 2s, \
-             time_to_truth: {time_to_truth}}}}}\n\
+            "version: 1\nmode: act\nsite: {{name: a}}\nlisten: {{dns: ['127.0.0.1:53']}}\n\
+             clusters:\n  \
+             db: {{postgres: {{across: {{eu: ['host=a user=p'], us: ['host=b user=p']}}, interval: \
+             2s, time_to_truth: {time_to_truth}}}}}\n\
              regions: {{eu: {{layers: {{quorum: [db]}}}}, us: {{layers: {{quorum: [db]}}}}}}\n"
         );
-        let around =
-            Environment { directory: "/".into(), state: None, runtime: None, processors: 1, site: None };
-        let config = parse(&SourceText::new("c.yaml", text), &around).expect("it is valid").0;
+        let around = Environment {
+            directory: "/".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
+        let config = parse(&SourceText::new("c.yaml", text), &around)
+            .expect("it is valid")
+            .0;
         let mut refusals = Refusals::default();
         let denied = || NodeView::Denied(String::new());
         let marks = views.chars().zip(100..).map(|(letter, second)| {

@@ -3,28 +3,31 @@
 mod conditions;
 mod outlook;
 mod parts;
-mod verdicts;
 mod places;
 mod reload;
 mod service;
+mod verdicts;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token};
+use pointsman_base::{
+    Health, IdSet, Index, Mono, Named, Now, RegionId, ServiceId, Timestamp, Token,
+};
 use pointsman_config::{Config, SwitchedBy};
 use pointsman_policy::DrainTarget;
 use pointsman_policy::{
-    Allowance, Audience, Choice, Dial, Duty, Eligibility, EndpointReadiness, Home, Isolation, Membership,
-    Note, OutageState, Override, OverrideKind, Progress, Reason, Rule, Scene, Steer, describe_rule,
-    last_resort, reasons,
+    Allowance, Audience, Choice, Dial, Duty, Eligibility, EndpointReadiness, Home, Isolation,
+    Membership, Note, OutageState, Override, OverrideKind, Progress, Reason, Rule, Scene, Steer,
+    describe_rule, last_resort, reasons,
 };
 use pointsman_region::Fault;
 use pointsman_workflow::Departures;
 
 pub use self::conditions::{
-    HomeCondition, PlaceCondition, RegionCondition, ServiceCondition, StoredAbsence, TrafficConditions,
+    HomeCondition, PlaceCondition, RegionCondition, ServiceCondition, StoredAbsence,
+    TrafficConditions,
 };
 pub use self::outlook::Outlook;
 pub use self::parts::places_of;
@@ -79,13 +82,15 @@ pub struct MovedServices {
     pub answers: IdSet<ServiceId>,
     /// The regions that they answer, or the rule behind them, have changed.
     pub picks: IdSet<ServiceId>,
-    /// Only the portions of a ramp or of spill have changed. They are in `answers` too, but not in `picks`.
+    /// Only the portions of a ramp or of spill have changed. They are in `answers` too, but not in
+    /// `picks`.
     pub portions: IdSet<ServiceId>,
     /// The addresses of their pools have changed. They are in `answers` too.
     pub addresses: IdSet<ServiceId>,
     /// What is unusual about them has changed, though their answers may be the same.
     pub notes: IdSet<ServiceId>,
-    /// A region was withdrawn from them or has returned, or another part of their stored state has changed.
+    /// A region was withdrawn from them or has returned, or another part of their stored state has
+    /// changed.
     pub places: IdSet<ServiceId>,
 }
 
@@ -101,7 +106,8 @@ impl MovedServices {
     }
 }
 
-/// What traffic depends on besides health and orders: what the workflow engine decides, and alias targets.
+/// What traffic depends on besides health and orders: what the workflow engine decides, and alias
+/// targets.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Outside {
     /// The site has no shared state, so it knows only the dials that were given there.
@@ -118,7 +124,8 @@ pub struct Outside {
     pub unfenced: BTreeSet<(pointsman_base::ClusterId, RegionId)>,
     /// Those users.
     pub quarantined_for: BTreeSet<(ServiceId, RegionId)>,
-    /// Services that will be dialled by a workflow which is running or about to start; see [`Scene::change_ahead`].
+    /// Services that will be dialled by a workflow which is running or about to start; see
+    /// [`Scene::change_ahead`].
     pub dialling: BTreeMap<ServiceId, Duration>,
     /// Regions in which a service has no address any more, because its alias target is gone.
     pub nameless: BTreeSet<(ServiceId, RegionId)>,
@@ -132,7 +139,11 @@ impl Traffic {
         mut memory: impl FnMut(&str) -> Option<ServiceMemory>,
     ) -> Self {
         let services = config.services.map(|id, _| {
-            ServiceState::restored(config, id, memory(config.services.name(id)).unwrap_or_default())
+            ServiceState::restored(
+                config,
+                id,
+                memory(config.services.name(id)).unwrap_or_default(),
+            )
         });
         Self::of(config, services, overrides)
     }
@@ -159,7 +170,10 @@ impl Traffic {
             ordered: true,
             revision: 0,
             layout: 0,
-            spills: config.services.values().any(|service| service.steering.spill),
+            spills: config
+                .services
+                .values()
+                .any(|service| service.steering.spill),
             allowances: Vec::new(),
             is_rebalanced: false,
         }
@@ -186,7 +200,8 @@ impl Traffic {
         self.touched = true;
     }
 
-    /// Recomputes the choices, and returns what has changed. `audiences`: the classes of each service's clients.
+    /// Recomputes the choices, and returns what has changed. `audiences`: the classes of each
+    /// service's clients.
     pub fn step(
         &mut self,
         config: &Config,
@@ -209,7 +224,8 @@ impl Traffic {
             let ahead = outside.dialling.get(&id).copied();
             let waits = state.roster.members().values().any(Membership::is_held);
             let progress = state.roster.advance(service, now.wall);
-            let is_steered = progress != Progress::None || (is_rebalanced && service.steering.spill);
+            let is_steered =
+                progress != Progress::None || (is_rebalanced && service.steering.spill);
             let stays_in = outside.staying.get(&id);
             let promoted = outside.promoted.get(&id).copied();
             let isolation = outside.isolated.get(&id);
@@ -239,7 +255,11 @@ impl Traffic {
                 now,
             };
             let (chosen, is_stored) = state.decide(&inputs);
-            let held = state.roster.members().iter().filter(|(_, member)| member.is_held());
+            let held = state
+                .roster
+                .members()
+                .iter()
+                .filter(|(_, member)| member.is_held());
             held.for_each(|(region, _)| self.held.insert(*region));
             if is_stored || progress == Progress::Stored {
                 moved.places.insert(id);
@@ -251,12 +271,18 @@ impl Traffic {
             if before.is_some_and(|before| before.addresses != chosen.addresses) {
                 moved.addresses.insert(id);
             }
-            let same =
-                |before: &Choice| (&before.outcomes, &before.classes) == (&chosen.outcomes, &chosen.classes);
+            let same = |before: &Choice| {
+                (&before.outcomes, &before.classes) == (&chosen.outcomes, &chosen.classes)
+            };
             if !before.is_some_and(same) {
                 let is_divided_alike =
                     is_steered && before.is_some_and(|before| before.divides_like(&chosen));
-                if is_divided_alike { &mut moved.portions } else { &mut moved.picks }.insert(id);
+                if is_divided_alike {
+                    &mut moved.portions
+                } else {
+                    &mut moved.picks
+                }
+                .insert(id);
             }
             let note = Note::on(&chosen, eligibility);
             let last_resort = if note == Note::Unfit && chosen.regions().is_empty() {
@@ -273,7 +299,8 @@ impl Traffic {
         }
         let is_new_layout = !only_time || !dialled.is_empty() || !moved.places.is_empty();
         self.layout += u64::from(is_new_layout);
-        self.revision += u64::from(is_new_layout || !moved.picks.is_empty() || !moved.portions.is_empty());
+        self.revision +=
+            u64::from(is_new_layout || !moved.picks.is_empty() || !moved.portions.is_empty());
         moved
     }
 
@@ -306,18 +333,24 @@ impl Traffic {
 
     /// What decides whether a region may serve; `None` before the first step.
     pub fn eligibility_of(&self, region: RegionId) -> Option<&Eligibility> {
-        (region.0 as usize).lt(&self.eligibility.len()).then(|| &self.eligibility[region])
+        (region.0 as usize)
+            .lt(&self.eligibility.len())
+            .then(|| &self.eligibility[region])
     }
 
     /// Like `eligibility_of`, for one service with its own layers.
     pub fn place_of(&self, service: ServiceId, region: RegionId) -> Option<&Eligibility> {
         let eligibility = self.eligibility_in(service);
-        (region.0 as usize).lt(&eligibility.len()).then(|| &eligibility[region])
+        (region.0 as usize)
+            .lt(&eligibility.len())
+            .then(|| &eligibility[region])
     }
 
     /// What decides for each region whether it may serve this service.
     fn eligibility_in(&self, service: ServiceId) -> &Named<RegionId, Eligibility> {
-        self.own_eligibility.get(&service).unwrap_or(&self.eligibility)
+        self.own_eligibility
+            .get(&service)
+            .unwrap_or(&self.eligibility)
     }
 
     /// What is unusual about each service's answers, in the order of their ids.
@@ -325,7 +358,8 @@ impl Traffic {
         self.services.values().map(|state| state.note).collect()
     }
 
-    /// The regions that secondary servers get for a service while it answers none, because no region is fit.
+    /// The regions that secondary servers get for a service while it answers none, because no
+    /// region is fit.
     pub fn last_resort(&self, service: ServiceId) -> &[RegionId] {
         &self.services[service].last_resort
     }
@@ -340,7 +374,8 @@ impl Traffic {
         self.revision
     }
 
-    /// Stays the same while the regions between which spill can move clients do, until the next reload.
+    /// Stays the same while the regions between which spill can move clients do, until the next
+    /// reload.
     pub fn layout(&self) -> u64 {
         self.layout
     }
@@ -350,7 +385,8 @@ impl Traffic {
         self.spills
     }
 
-    /// Sets how many clients each region takes in services that spill. Returns whether that has changed.
+    /// Sets how many clients each region takes in services that spill. Returns whether that has
+    /// changed.
     pub fn set_allowances(&mut self, allowances: Vec<Allowance>) -> bool {
         self.is_rebalanced |= self.allowances != allowances;
         self.allowances = allowances;
@@ -364,22 +400,29 @@ impl Traffic {
 
     /// What a service's choice is made from.
     pub fn scene<'a>(&'a self, config: &'a Config, service: ServiceId, now: Mono) -> Scene<'a> {
-        self.services[service].scene(config, self.eligibility_in(service), self.steer(config, service), now)
+        self.services[service].scene(
+            config,
+            self.eligibility_in(service),
+            self.steer(config, service),
+            now,
+        )
     }
 
     /// The regions that any service which follows health answers.
     pub fn answered(&self, config: &Config) -> IdSet<RegionId> {
         let mut answered = IdSet::default();
-        let following =
-            self.services.iter().filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health);
+        let following = self
+            .services
+            .iter()
+            .filter(|(id, _)| config.services[*id].switched_by == SwitchedBy::Health);
         for choice in following.filter_map(|(_, state)| state.chosen.as_ref()) {
             choice.each_region(&mut |region| answered.insert(region));
         }
         answered
     }
 
-    /// Whether a region's latest outage is forgiven by all services that spill there, or else by all that follow its
-    /// health.
+    /// Whether a region's latest outage is forgiven by all services that spill there, or else by
+    /// all that follow its health.
     pub fn outage(&self, config: &Config, region: RegionId) -> OutageState {
         let worst = |spills: bool| {
             let services = config.services.iter().filter(|(_, it)| {
@@ -388,10 +431,17 @@ impl Traffic {
                     && it.regions.contains(&region)
             });
             services
-                .map(|(id, _)| self.steer(config, id).outages.state(region).unwrap_or(OutageState::Counted))
+                .map(|(id, _)| {
+                    self.steer(config, id)
+                        .outages
+                        .state(region)
+                        .unwrap_or(OutageState::Counted)
+                })
                 .max()
         };
-        worst(true).or_else(|| worst(false)).unwrap_or(OutageState::Counted)
+        worst(true)
+            .or_else(|| worst(false))
+            .unwrap_or(OutageState::Counted)
     }
 
     /// What a service answers; `None` before the first step.
@@ -406,7 +456,10 @@ impl Traffic {
 
     /// The current dial of a service, if its token is higher than this one.
     pub fn newer_dial(&self, service: ServiceId, token: Token) -> Option<&Dial> {
-        self.services[service].dial.as_ref().filter(|before| before.token > token)
+        self.services[service]
+            .dial
+            .as_ref()
+            .filter(|before| before.token > token)
     }
 
     /// Sets the shares of a service.
@@ -432,7 +485,9 @@ impl Traffic {
         }
         self.dials_end |= dial.expires.is_some();
         // Regions that traffic is sent to on purpose need not wait for failback.
-        state.roster.release(|region| dial.share(config.regions.name(region)) > 0);
+        state
+            .roster
+            .release(|region| dial.share(config.regions.name(region)) > 0);
         state.dial = Some(dial);
         self.dialled.insert(service);
         self.ordered = true;
@@ -444,16 +499,21 @@ impl Traffic {
         self.services[service].out()
     }
 
-    /// Restores what a dial has changed besides the shares: which regions were withdrawn and wait for failback, and
-    /// when the service left each region.
-    pub fn restore(&mut self, service: ServiceId, out: impl Iterator<Item = RegionId>, left: Departures) {
+    /// Restores what a dial has changed besides the shares: which regions were withdrawn and wait
+    /// for failback, and when the service left each region.
+    pub fn restore(
+        &mut self,
+        service: ServiceId,
+        out: impl Iterator<Item = RegionId>,
+        left: Departures,
+    ) {
         self.services[service].left = left;
         out.for_each(|region| self.services[service].roster.withdraw(region));
         self.touched = true;
     }
 
-    /// Applies the leader's state of a service: its dial, and the regions that it was dialled away from. Returns
-    /// whether anything changed.
+    /// Applies the leader's state of a service: its dial, and the regions that it was dialled away
+    /// from. Returns whether anything changed.
     pub fn take_over(
         &mut self,
         config: &Config,
@@ -465,7 +525,10 @@ impl Traffic {
         if (&state.dial, &state.left) == (&dial, &left) {
             return false;
         }
-        state.roster.release(|id| dial.as_ref().is_some_and(|dial| dial.share(config.regions.name(id)) > 0));
+        state.roster.release(|id| {
+            dial.as_ref()
+                .is_some_and(|dial| dial.share(config.regions.name(id)) > 0)
+        });
         state.dial = dial;
         state.left = left;
         self.dials_end |= self.services[service].dial_ends();
@@ -494,7 +557,10 @@ impl Traffic {
         let state = &self.services[service];
         match (config.services[service].switched_by, state.dial()) {
             (SwitchedBy::Workflow, None) if state.lacks_orders => true,
-            (SwitchedBy::Workflow, _) => state.chosen.as_ref().is_none_or(|choice| choice.has(region)),
+            (SwitchedBy::Workflow, _) => state
+                .chosen
+                .as_ref()
+                .is_none_or(|choice| choice.has(region)),
             (SwitchedBy::Health, Some(dial)) => dial.share(config.regions.name(region)) > 0,
             (SwitchedBy::Health, None) => true,
         }
@@ -538,8 +604,8 @@ impl Traffic {
         self.overrides.remove(&region)
     }
 
-    /// Removes the operator's order for a region, and lets the region return to services without waiting for
-    /// failback.
+    /// Removes the operator's order for a region, and lets the region return to services without
+    /// waiting for failback.
     pub fn release(&mut self, region: RegionId) -> Option<Override> {
         self.release_places(region);
         self.end_override(region)
@@ -553,14 +619,18 @@ impl Traffic {
         self.touched = true;
     }
 
-    /// Removes the overrides that have expired, and returns them. `now`: the time by the clock of an override's site.
+    /// Removes the overrides that have expired, and returns them. `now`: the time by the clock of
+    /// an override's site.
     pub fn expire(&mut self, now: impl Fn(RegionId) -> Now) -> Vec<(RegionId, Override)> {
         let overrides = self.overrides.iter_mut();
-        let over: Vec<RegionId> =
-            overrides.filter_map(|(id, order)| order.expires.is_over(now(*id)).then_some(*id)).collect();
+        let over: Vec<RegionId> = overrides
+            .filter_map(|(id, order)| order.expires.is_over(now(*id)).then_some(*id))
+            .collect();
         self.touched |= !over.is_empty();
         self.ordered |= !over.is_empty();
-        over.into_iter().filter_map(|region| Some((region, self.overrides.remove(&region)?))).collect()
+        over.into_iter()
+            .filter_map(|region| Some((region, self.overrides.remove(&region)?)))
+            .collect()
     }
 
     /// Releases the dials that have expired, and returns them.
@@ -571,7 +641,10 @@ impl Traffic {
         let mut over = Vec::new();
         for (id, state) in self.services.iter_mut() {
             if let Some(dial) = &mut state.dial
-                && dial.expires.as_mut().is_some_and(|expires| expires.is_over(now(id)))
+                && dial
+                    .expires
+                    .as_mut()
+                    .is_some_and(|expires| expires.is_over(now(id)))
             {
                 let released = dial.released();
                 over.push((id, std::mem::replace(dial, released)));
@@ -588,7 +661,9 @@ impl Traffic {
     /// The duty of each region.
     pub fn duties(&self, config: &Config) -> Named<RegionId, Duty> {
         config.regions.map(|region, _| {
-            let Some(eligibility) = self.eligibility_of(region) else { return Duty::Active };
+            let Some(eligibility) = self.eligibility_of(region) else {
+                return Duty::Active;
+            };
             if eligibility.quarantined {
                 Duty::Quarantined
             } else if eligibility.drained {
@@ -607,12 +682,18 @@ impl Traffic {
     pub fn held_services(&self, region: RegionId) -> impl Iterator<Item = ServiceId> + '_ {
         self.services
             .iter()
-            .filter(move |(_, state)| state.roster.members().get(&region).is_some_and(Membership::is_held))
+            .filter(move |(_, state)| {
+                state
+                    .roster
+                    .members()
+                    .get(&region)
+                    .is_some_and(Membership::is_held)
+            })
             .map(|(id, _)| id)
     }
 
-    /// Services that follow health and would have no fit region left without this one, even if only for some of their
-    /// clients.
+    /// Services that follow health and would have no fit region left without this one, even if only
+    /// for some of their clients.
     pub fn would_empty(
         &self,
         config: &Config,
@@ -621,14 +702,21 @@ impl Traffic {
     ) -> Vec<ServiceId> {
         // Drains since the last step count too.
         let drained = |other: RegionId| {
-            self.overrides.get(&other).is_some_and(|order| order.kind == OverrideKind::Drain)
+            self.overrides
+                .get(&other)
+                .is_some_and(|order| order.kind == OverrideKind::Drain)
         };
         let stays = |service: ServiceId, other: RegionId| {
             let eligibility = self.eligibility_in(service);
             let is_known = (other.0 as usize) < eligibility.len();
-            let own = || DrainTarget::of_place(config.services.name(service), config.regions.name(other));
+            let own =
+                || DrainTarget::of_place(config.services.name(service), config.regions.name(other));
             let has_own_drain = !self.drains.is_empty() && self.drains.contains_key(&own());
-            other != region && !drained(other) && !has_own_drain && is_known && eligibility[other].fit()
+            other != region
+                && !drained(other)
+                && !has_own_drain
+                && is_known
+                && eligibility[other].fit()
         };
         let emptied = config.services.iter().filter(|(id, service)| {
             service.switched_by == SwitchedBy::Health
@@ -641,7 +729,8 @@ impl Traffic {
         emptied.map(|(id, _)| id).collect()
     }
 
-    /// The rule behind the answer for a class of a service's clients, and for each region why it is answered or not.
+    /// The rule behind the answer for a class of a service's clients, and for each region why it is
+    /// answered or not.
     pub fn explain(
         &self,
         config: &Config,
@@ -656,7 +745,8 @@ impl Traffic {
         let tree = audience.trees().get(usize::from(class))?;
         let spec = &config.services[service];
         let scene = self.scene(config, service, now);
-        // A region without an address only counts as unreachable. The text gives the health that was measured.
+        // A region without an address only counts as unreachable. The text gives the health that
+        // was measured.
         let mut eligibility = scene.eligibility.clone();
         for &region in &spec.regions {
             if self.shortcoming(service, region) == Some(Shortcoming::NoAddress) {
@@ -665,9 +755,15 @@ impl Traffic {
         }
         // The same applies to a region whose pool is below its minimum.
         let shortage = |region| {
-            let pool =
-                spec.pools.get(&region).filter(|it| self.pool(it.id).is_some_and(|it| it.is_short()))?;
-            Some(format!("pool {} is below its minimum of {}", config.pools.name(pool.id), pool.at_least))
+            let pool = spec
+                .pools
+                .get(&region)
+                .filter(|it| self.pool(it.id).is_some_and(|it| it.is_short()))?;
+            Some(format!(
+                "pool {} is below its minimum of {}",
+                config.pools.name(pool.id),
+                pool.at_least
+            ))
         };
         let cause = |region| {
             let shortage = shortage(region)?;
@@ -676,10 +772,21 @@ impl Traffic {
                 Some(health) => format!("{health}, and {shortage}"),
             })
         };
-        let mut reasons = reasons(spec, tree, &Scene { eligibility: &eligibility, ..scene }, outcome, cause);
+        let mut reasons = reasons(
+            spec,
+            tree,
+            &Scene {
+                eligibility: &eligibility,
+                ..scene
+            },
+            outcome,
+            cause,
+        );
         for (region, reason) in spec.regions.iter().zip(&mut reasons) {
             if let Some(order) = self.service_drain(config, service, *region) {
-                reason.description.push_str(&format!("; for this service: {order}"));
+                reason
+                    .description
+                    .push_str(&format!("; for this service: {order}"));
             }
             if spec.switched_by == SwitchedBy::Workflow
                 && let Some(shortage) = shortage(*region)
@@ -687,10 +794,14 @@ impl Traffic {
                 reason.description.push_str(&format!("; {shortage}"));
             }
             if let Some(shortcoming) = self.shortcoming(service, *region) {
-                reason.description.push_str(&format!("; in Kubernetes: {}", shortcoming.describe()));
+                reason
+                    .description
+                    .push_str(&format!("; in Kubernetes: {}", shortcoming.describe()));
                 reason.grade = Some(scene.grade(*region).as_str().to_owned());
             }
-            let Some(place) = senses.places.get(&(service, *region)) else { continue };
+            let Some(place) = senses.places.get(&(service, *region)) else {
+                continue;
+            };
             if place.health() != Health::Healthy {
                 reason.description.push_str(&format!(
                     "; the service's own checks: {}: {}",
@@ -703,22 +814,49 @@ impl Traffic {
     }
 
     /// The order that keeps one service off a region.
-    pub fn service_drain(&self, config: &Config, service: ServiceId, region: RegionId) -> Option<&Override> {
+    pub fn service_drain(
+        &self,
+        config: &Config,
+        service: ServiceId,
+        region: RegionId,
+    ) -> Option<&Override> {
         if self.drains.is_empty() || config.services[service].switched_by == SwitchedBy::Workflow {
             return None;
         }
-        self.drains.get(&DrainTarget::of_place(config.services.name(service), config.regions.name(region)))
+        self.drains.get(&DrainTarget::of_place(
+            config.services.name(service),
+            config.regions.name(region),
+        ))
     }
 
     /// One rule of a service's current choice, as text.
-    pub fn describe_rule(&self, config: &Config, service: ServiceId, rule: Rule, now: Mono) -> String {
-        describe_rule(&config.services[service], &self.scene(config, service, now), rule)
+    pub fn describe_rule(
+        &self,
+        config: &Config,
+        service: ServiceId,
+        rule: Rule,
+        now: Mono,
+    ) -> String {
+        describe_rule(
+            &config.services[service],
+            &self.scene(config, service, now),
+            rule,
+        )
     }
 
     /// The part of a service's state that is kept in the store.
     pub fn memory(&self, config: &Config, service: ServiceId) -> ServiceMemory {
         let state = &self.services[service];
-        let names = if state.dial.is_some() { names_of(config, service) } else { Vec::new() };
-        ServiceMemory { dial: state.dial.clone(), left: state.left.clone(), names, ..state.history(config) }
+        let names = if state.dial.is_some() {
+            names_of(config, service)
+        } else {
+            Vec::new()
+        };
+        ServiceMemory {
+            dial: state.dial.clone(),
+            left: state.left.clone(),
+            names,
+            ..state.history(config)
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The hold-down of a trigger. The crate `failover` decides whether a workflow that is due may start.
+//! The hold-down of a trigger. The crate `failover` decides whether a workflow that is due may
+//! start.
 //!
 //! ```text
 //!   idle ──the region turns──► holding ──hold over──► due ──engine takes it──► ran
@@ -6,15 +7,16 @@
 //!    │◄──── it turns back ───────┘  └── blocked ◄──────┘ refused: why           │
 //!    └───────────────────────── it turns back ──────────────────────────────────┘
 //! ```
-//! If an operator must decide, the trigger is blocked at once, and not only when the hold-down is over. If nothing
-//! that the workflow moves is in the region that it would leave, the trigger is idle (`Left`).
+//! If an operator must decide, the trigger is blocked at once, and not only when the hold-down is
+//! over. If nothing that the workflow moves is in the region that it would leave, the trigger is
+//! idle (`Left`).
 //!
-//! The trigger depends on the region's current state, not on the moment of its change. After a restart in the middle of
-//! an outage it finds the region as it is, and waits for the whole hold-down again; the journal says whether the
-//! workflow has already run for this turn.
+//! The trigger depends on the region's current state, not on the moment of its change. After a
+//! restart in the middle of an outage it finds the region as it is, and waits for the whole
+//! hold-down again; the journal says whether the workflow has already run for this turn.
 //!
-//! A *turn* is a change of the region to a health that the trigger waits for. Its number (`occasion`) is that of the
-//! region's flip.
+//! A *turn* is a change of the region to a health that the trigger waits for. Its number
+//! (`occasion`) is that of the region's flip.
 
 use std::time::Duration;
 
@@ -28,7 +30,8 @@ pub enum TriggerState {
     /// The region does not have a health that the trigger waits for.
     #[default]
     Idle,
-    /// The region has such a health, and the hold-down is not over yet or the region cannot be measured.
+    /// The region has such a health, and the hold-down is not over yet or the region cannot be
+    /// measured.
     Holding {
         /// Number of the region's turn.
         occasion: u64,
@@ -76,7 +79,10 @@ impl TriggerState {
 
     /// Whether it waits for a region that was bad when it was first measured.
     pub fn is_of_turn_0(&self) -> bool {
-        matches!(self, Self::Holding { occasion: 0, .. } | Self::Blocked { occasion: 0, .. })
+        matches!(
+            self,
+            Self::Holding { occasion: 0, .. } | Self::Blocked { occasion: 0, .. }
+        )
     }
 
     /// Processes the region's current health; returns the turn if the workflow is due.
@@ -92,35 +98,57 @@ impl TriggerState {
                 return None;
             }
             Self::Left { occasion: left, .. } if *left == occasion => return None,
-            Self::Holding { occasion: held, since } | Self::Blocked { occasion: held, since, .. }
-                if *held == occasion =>
-            {
-                *since
+            Self::Holding {
+                occasion: held,
+                since,
             }
+            | Self::Blocked {
+                occasion: held,
+                since,
+                ..
+            } if *held == occasion => *since,
             _ => {
-                *self = Self::Holding { occasion, since: now };
+                *self = Self::Holding {
+                    occasion,
+                    since: now,
+                };
                 now
             }
         };
-        // An unmeasured region may have any health by now, and one that answers again may be back before the role has
-        // moved. Both keep their turn, and start nothing.
+        // An unmeasured region may have any health by now, and one that answers again may be back
+        // before the role has moved. Both keep their turn, and start nothing.
         let sure = region.is_current() && !region.wavers();
         (sure && occasion > 0 && now.since(since) >= trigger.hold).then_some(occasion)
     }
 
     /// Blocks the start, for this reason.
     pub fn block(&mut self, why: String) {
-        if let Self::Holding { occasion, since } | Self::Blocked { occasion, since, .. } = *self {
-            *self = Self::Blocked { occasion, since, why };
+        if let Self::Holding { occasion, since }
+        | Self::Blocked {
+            occasion, since, ..
+        } = *self
+        {
+            *self = Self::Blocked {
+                occasion,
+                since,
+                why,
+            };
         }
     }
 
-    /// Unblocks the trigger, which then waits for the rest of its hold-down. If there was nothing to move before, the
-    /// whole hold-down starts now.
+    /// Unblocks the trigger, which then waits for the rest of its hold-down. If there was nothing
+    /// to move before, the whole hold-down starts now.
     pub fn hold(&mut self, now: Mono) {
         match *self {
-            Self::Blocked { occasion, since, .. } => *self = Self::Holding { occasion, since },
-            Self::Left { occasion, .. } => *self = Self::Holding { occasion, since: now },
+            Self::Blocked {
+                occasion, since, ..
+            } => *self = Self::Holding { occasion, since },
+            Self::Left { occasion, .. } => {
+                *self = Self::Holding {
+                    occasion,
+                    since: now,
+                }
+            }
             _ => {}
         }
     }
@@ -136,21 +164,25 @@ impl TriggerState {
     /// Records that for this turn there is nothing to move out of the region `from`.
     pub fn leave(&mut self, from: &str) {
         if let Self::Holding { occasion, .. } | Self::Blocked { occasion, .. } = *self {
-            *self = Self::Left { occasion, from: from.to_owned() };
+            *self = Self::Left {
+                occasion,
+                from: from.to_owned(),
+            };
         }
     }
 
     /// The current turn, unless the workflow has started for it.
     pub fn turn(&self) -> Option<u64> {
         match self {
-            Self::Holding { occasion, .. } | Self::Blocked { occasion, .. } | Self::Left { occasion, .. } => {
-                Some(*occasion)
-            }
+            Self::Holding { occasion, .. }
+            | Self::Blocked { occasion, .. }
+            | Self::Left { occasion, .. } => Some(*occasion),
             Self::Idle | Self::Ran { .. } => None,
         }
     }
 
-    /// Records that the workflow has started for this turn. A later turn of the region is not affected.
+    /// Records that the workflow has started for this turn. A later turn of the region is not
+    /// affected.
     pub fn ran(&mut self, occasion: u64) {
         if let Self::Holding { occasion: held, .. } | Self::Blocked { occasion: held, .. } = self
             && *held == occasion
@@ -168,10 +200,11 @@ impl TriggerState {
     }
 }
 
-/// The number of the region's current turn; `None` if the region does not have a health that the trigger waits for.
+/// The number of the region's current turn; `None` if the region does not have a health that the
+/// trigger waits for.
 ///
-/// A region that never flipped has no turn. One that was bad when first measured starts nothing either,
-/// but is shown: its turn is 0, which is never due.
+/// A region that never flipped has no turn. One that was bad when first measured starts nothing
+/// either, but is shown: its turn is 0, which is never due.
 fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
     if !trigger.turns.contains(&known.health) {
         return None;
@@ -182,7 +215,11 @@ fn occasion(trigger: &Trigger, known: &Known) -> Option<u64> {
     if known.generation == 0 {
         return None;
     }
-    if trigger.turns.iter().all(|health| health.is_bad()) { known.episode } else { Some(known.generation) }
+    if trigger.turns.iter().all(|health| health.is_bad()) {
+        known.episode
+    } else {
+        Some(known.generation)
+    }
 }
 
 #[cfg(test)]
@@ -226,13 +263,17 @@ mod tests {
                 },
                 state: TriggerState::default(),
                 region: RegionState::default(),
-                now: Now { mono: Mono(100 * SECOND), wall: Timestamp::UNIX_EPOCH },
+                now: Now {
+                    mono: Mono(100 * SECOND),
+                    wall: Timestamp::UNIX_EPOCH,
+                },
             }
         }
 
-        /// Takes one letter per second for the region's health: `h`ealthy, `d`egraded, `n`o_quorum, `u`nreachable,
-        /// `?` unknown; `U` while its newest results contradict that. Returns one
-        /// letter per second for the trigger: `.` idle, `h`olding, `b`locked, `!` due and started, `r` ran.
+        /// Takes one letter per second for the region's health: `h`ealthy, `d`egraded, `n`o_quorum,
+        /// `u`nreachable, `?` unknown; `U` while its newest results contradict that. Returns one
+        /// letter per second for the trigger: `.` idle, `h`olding, `b`locked, `!` due and started,
+        /// `r` ran.
         fn run(&mut self, healths: &str) -> String {
             self.run_if(healths, |_| None)
         }
@@ -249,11 +290,18 @@ mod tests {
                     'u' => Health::Unreachable,
                     _ => Health::Unknown,
                 };
-                let why = Why { description: "seen".to_owned(), ..Why::default() };
-                self.region.take(REGION, Assessment { health, why }, self.now);
+                let why = Why {
+                    description: "seen".to_owned(),
+                    ..Why::default()
+                };
+                self.region
+                    .take(REGION, Assessment { health, why }, self.now);
                 let wavers = letter == 'U';
-                let due =
-                    self.state.step(&self.trigger, Agreed::by_only_site(&self.region, wavers), self.now.mono);
+                let due = self.state.step(
+                    &self.trigger,
+                    Agreed::by_only_site(&self.region, wavers),
+                    self.now.mono,
+                );
                 let mut mark = None;
                 if let Some(occasion) = due {
                     match against(self) {
@@ -295,7 +343,11 @@ mod tests {
     #[test]
     fn unknown_and_recovering_regions_keep_holding() {
         assert_eq!(Bench::new().run("h????"), ".....");
-        assert_eq!(Bench::new().run("hn????n"), ".hhhhh!", "due as soon as it can be measured");
+        assert_eq!(
+            Bench::new().run("hn????n"),
+            ".hhhhh!",
+            "due as soon as it can be measured"
+        );
         assert_eq!(Bench::new().run("h??nnn"), "...hh!");
         // A region that answers again may be back before the role has moved.
         assert_eq!(Bench::new().run("huuUUUu"), ".hhhhh!");
@@ -305,7 +357,11 @@ mod tests {
 
     #[test]
     fn a_region_that_is_unhealthy_from_the_start_triggers_nothing() {
-        assert_eq!(Bench::new().run("nnnnn"), "hhhhh", "it shows, and is never due");
+        assert_eq!(
+            Bench::new().run("nnnnn"),
+            "hhhhh",
+            "it shows, and is never due"
+        );
         assert_eq!(Bench::new().run("?nnnn"), ".hhhh");
         // Nor does it start when the region is bad in another way later: it never served.
         assert_eq!(Bench::new().run("nnuuu"), "hhhhh");
@@ -318,11 +374,23 @@ mod tests {
         let mut before = Bench::new();
         assert_eq!(before.run("hnn"), ".hh");
         let known = before.region.known().unwrap().clone();
-        let mut after = Bench { region: RegionState::restored(known), ..Bench::new() };
+        let mut after = Bench {
+            region: RegionState::restored(known),
+            ..Bench::new()
+        };
         for seconds in [0, 60] {
             let now = after.now.mono + seconds * SECOND;
-            assert_eq!(after.state.step(&after.trigger, Agreed::by_vote(&after.region), now), None);
-            assert_eq!(after.state.as_str(), "holding", "an earlier process's word starts nothing");
+            assert_eq!(
+                after
+                    .state
+                    .step(&after.trigger, Agreed::by_vote(&after.region), now),
+                None
+            );
+            assert_eq!(
+                after.state.as_str(),
+                "holding",
+                "an earlier process's word starts nothing"
+            );
         }
         assert_eq!(after.run("???"), "hhh");
         assert_eq!(after.run("nnn"), "!rr");
@@ -345,11 +413,17 @@ mod tests {
         let mut bench = Bench::new();
         let against = |_: &Bench| Some("the store fails".to_owned());
         assert_eq!(bench.run_if("hnnnn", against), ".hhbb");
-        let TriggerState::Blocked { why, .. } = &bench.state else { panic!("{:?}", bench.state) };
+        let TriggerState::Blocked { why, .. } = &bench.state else {
+            panic!("{:?}", bench.state)
+        };
         assert_eq!(why, "the store fails");
-        assert_eq!(bench.state.due_in(&bench.trigger, bench.now.mono), None, "nothing to wake up for");
-        // When the reason is gone, the trigger does not hold again; when the region is healthy, it is not blocked any
-        // more.
+        assert_eq!(
+            bench.state.due_in(&bench.trigger, bench.now.mono),
+            None,
+            "nothing to wake up for"
+        );
+        // When the reason is gone, the trigger does not hold again; when the region is healthy, it
+        // is not blocked any more.
         assert_eq!(bench.run("nn"), "!r");
         let mut bench = Bench::new();
         bench.run_if("hnnnn", against);
@@ -360,11 +434,21 @@ mod tests {
     fn says_when_it_is_due() {
         let mut bench = Bench::new();
         bench.run("hn");
-        assert_eq!(bench.state.due_in(&bench.trigger, bench.now.mono), Some(2 * SECOND));
+        assert_eq!(
+            bench.state.due_in(&bench.trigger, bench.now.mono),
+            Some(2 * SECOND)
+        );
         bench.run("n");
-        assert_eq!(bench.state.due_in(&bench.trigger, bench.now.mono), Some(SECOND));
+        assert_eq!(
+            bench.state.due_in(&bench.trigger, bench.now.mono),
+            Some(SECOND)
+        );
         bench.run("nn");
-        assert_eq!(bench.state.due_in(&bench.trigger, bench.now.mono), None, "it ran");
+        assert_eq!(
+            bench.state.due_in(&bench.trigger, bench.now.mono),
+            None,
+            "it ran"
+        );
     }
 
     const CONFIG: &str = "\
@@ -398,7 +482,10 @@ store: {embedded: {path: state}}
     fn a_region_may_be_recovering_while_new_results_contradict_its_loss() {
         let config = config();
         let mut senses = HealthTracker::new(&config, |_| None, |_| None, |_| None);
-        let mut now = Now { mono: Mono(100 * SECOND), wall: Timestamp::UNIX_EPOCH };
+        let mut now = Now {
+            mono: Mono(100 * SECOND),
+            wall: Timestamp::UNIX_EPOCH,
+        };
         let mut may_be_recovering = |letters: &str| {
             letters
                 .chars()
@@ -425,14 +512,30 @@ store: {embedded: {path: state}}
                         !senses.may_be_recovering(&config, None, RegionId(1)),
                         "nothing was heard of the other region"
                     );
-                    if senses.may_be_recovering(&config, None, REGION) { 'm' } else { '.' }
+                    if senses.may_be_recovering(&config, None, REGION) {
+                        'm'
+                    } else {
+                        '.'
+                    }
                 })
                 .collect::<String>()
         };
-        assert_eq!(may_be_recovering("pppf"), "....", "it serves: what wavers is not its loss");
+        assert_eq!(
+            may_be_recovering("pppf"),
+            "....",
+            "it serves: what wavers is not its loss"
+        );
         assert_eq!(may_be_recovering("ff"), "..");
-        assert_eq!(may_be_recovering("pp"), "mm", "three passes make it healthy");
-        assert_eq!(may_be_recovering("f"), ".", "and one failure takes that back");
+        assert_eq!(
+            may_be_recovering("pp"),
+            "mm",
+            "three passes make it healthy"
+        );
+        assert_eq!(
+            may_be_recovering("f"),
+            ".",
+            "and one failure takes that back"
+        );
         assert_eq!(may_be_recovering("?f"), "m.");
         assert_eq!(may_be_recovering("ppp"), "mm.", "it is back");
     }

@@ -1,4 +1,5 @@
-//! A cloud provider promotes late or never, while sites restart, operators cancel, and the old writer returns.
+//! A cloud provider promotes late or never, while sites restart, operators cancel, and the old
+//! writer returns.
 
 use fastrand::Rng;
 use pointsman_decide::OrderKind;
@@ -20,7 +21,8 @@ const ASKED_WITHIN: u64 = 720;
 const FOUND: &[u64] = &[23534];
 
 fn start(layout: Layout, reply: Option<RequestState>, delay: Option<u64>) -> Trial {
-    let keys = "unreachable_writer: promote\n      time_to_truth: 10s\n      promote_with: [promote]";
+    let keys =
+        "unreachable_writer: promote\n      time_to_truth: 10s\n      promote_with: [promote]";
     let mut it = Installation::modelled(layout, false, &[("unreachable_writer: ask", keys)]);
     let cloud = it.database.cloud();
     cloud.reply = reply;
@@ -31,7 +33,13 @@ fn start(layout: Layout, reply: Option<RequestState>, delay: Option<u64>) -> Tri
 impl Trial {
     fn steer(&mut self, verb: OrderVerb) -> bool {
         let of = Subject::Execution(self.executions().pop().unwrap().id);
-        self.try_order(OrderKind::Steer { of, verb, question: None, even_if: Default::default() }).is_ok()
+        self.try_order(OrderKind::Steer {
+            of,
+            verb,
+            question: None,
+            even_if: Default::default(),
+        })
+        .is_ok()
     }
 
     fn until_requested(&mut self) {
@@ -53,8 +61,16 @@ impl Trial {
 fn a_request_is_sent_once_and_ends_with_one_writer() {
     for seed in FOUND.iter().copied().chain(seeds(12)) {
         let rng = &mut Rng::with_seed(seed);
-        let layout = if rng.bool() { Layout::OneSite } else { Layout::ThreeSites };
-        let reply = if rng.bool() { RequestState::Accepted } else { RequestState::Unconfirmed };
+        let layout = if rng.bool() {
+            Layout::OneSite
+        } else {
+            Layout::ThreeSites
+        };
+        let reply = if rng.bool() {
+            RequestState::Accepted
+        } else {
+            RequestState::Unconfirmed
+        };
         let delay = [5, 40, 120][rng.usize(..3)];
         let mut it = start(layout, Some(reply), Some(delay));
         match rng.u32(..3) {
@@ -63,7 +79,8 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
             _ => it.database.set_fault(EU, Some(Fault::PoweredOff)),
         }
         it.until_requested();
-        let mut when = || [0, rng.u64(..delay), rng.u64(delay..delay + 15), u64::MAX][rng.usize(..4)];
+        let mut when =
+            || [0, rng.u64(..delay), rng.u64(delay..delay + 15), u64::MAX][rng.usize(..4)];
         let restart = when();
         let returns = when();
         let cancel = when();
@@ -83,14 +100,28 @@ fn a_request_is_sent_once_and_ends_with_one_writer() {
             {
                 is_cancelled = it.steer(OrderVerb::Cancel);
                 let is_replica = !it.database.is_open(US) && second + 5 < delay;
-                assert!(!is_replica || !it.gives_role_back(), "seed {seed}: {:#?}", it.story);
+                assert!(
+                    !is_replica || !it.gives_role_back(),
+                    "seed {seed}: {:#?}",
+                    it.story
+                );
             }
             it.pass(1);
             unfenced += u64::from(it.database.commits(EU));
         }
         let requests = it.database.cloud().requests;
-        let facts = (requests, it.database.commits(EU), it.database.commits(US), unfenced <= FENCED_WITHIN);
-        assert_eq!(facts, (1, false, true, true), "seed {seed}: {:#?}", it.story);
+        let facts = (
+            requests,
+            it.database.commits(EU),
+            it.database.commits(US),
+            unfenced <= FENCED_WITHIN,
+        );
+        assert_eq!(
+            facts,
+            (1, false, true, true),
+            "seed {seed}: {:#?}",
+            it.story
+        );
         assert!(
             it.serves() || (is_cancelled && it.was_paged("pointsman dial")),
             "seed {seed}: {:#?}",
@@ -113,15 +144,26 @@ fn a_promotion_may_outlast_every_timeout() {
 
 #[test]
 fn a_request_without_effect_is_repeated_only_by_an_operator() {
-    for (reply, asked_within) in [(RequestState::Accepted, ASKED_WITHIN), (RequestState::Unconfirmed, 10)] {
+    for (reply, asked_within) in [
+        (RequestState::Accepted, ASKED_WITHIN),
+        (RequestState::Unconfirmed, 10),
+    ] {
         let mut it = start(Layout::ThreeSites, Some(reply), None);
         it.database.set_fault(EU, Some(Fault::PoweredOff));
         it.until_requested();
-        it.within(asked_within, |it| it.was_paged("only if the provider shows"));
+        it.within(asked_within, |it| {
+            it.was_paged("only if the provider shows")
+        });
         assert!(!it.steer(OrderVerb::Skip) && !it.steer(OrderVerb::Applied));
         it.steer(OrderVerb::Retry);
         it.pass(300);
-        assert_eq!((it.database.cloud().requests, it.times_paged("only if the provider shows")), (1, 1));
+        assert_eq!(
+            (
+                it.database.cloud().requests,
+                it.times_paged("only if the provider shows")
+            ),
+            (1, 1)
+        );
         it.database.cloud().delay = Some(20);
         assert!(it.steer(OrderVerb::NotApplied));
         it.within(120, Trial::serves);
@@ -151,7 +193,11 @@ fn a_refused_request_gives_the_role_back() {
 #[test]
 fn the_predicted_time_includes_the_provider() {
     let mut it = start(Layout::OneSite, Some(RequestState::Accepted), Some(550));
-    let rehearsal = it.rehearse().into_iter().find(|it| it.lost.writer_of.is_some()).unwrap();
+    let rehearsal = it
+        .rehearse()
+        .into_iter()
+        .find(|it| it.lost.writer_of.is_some())
+        .unwrap();
     assert_eq!(rehearsal.result, Survival::Recovers, "{rehearsal:?}");
     it.database.set_fault(EU, Some(Fault::PoweredOff));
     it.within(rehearsal.within_seconds.unwrap(), Trial::serves);

@@ -25,8 +25,16 @@ impl Installation {
 
     #[track_caller]
     fn ends_without_a_move(&mut self) {
-        self.within(120, |it| it.executions().iter().all(|execution| execution.state.is_over()));
-        assert!(self.commits_in(EU) && self.servers[US] == Standby, "{:#?}", self.pages);
+        self.within(120, |it| {
+            it.executions()
+                .iter()
+                .all(|execution| execution.state.is_over())
+        });
+        assert!(
+            self.commits_in(EU) && self.servers[US] == Standby,
+            "{:#?}",
+            self.pages
+        );
         assert_eq!(self.executions().pop().unwrap().state, State::Cancelled);
     }
 
@@ -77,7 +85,10 @@ fn an_unknown_region_ends_no_execution() {
 
 #[test]
 fn a_recovery_ends_no_execution_that_may_have_changed_something() {
-    for stages in ["", &format!("  hook: {{agent: exec, spec: {{command: [/bin/true]}}}}\n{WAIT}")] {
+    for stages in [
+        "",
+        &format!("  hook: {{agent: exec, spec: {{command: [/bin/true]}}}}\n{WAIT}"),
+    ] {
         let mut it = Installation::new(OneSite, &[]);
         it.prepend(stages);
         it.web_works[EU] = false;
@@ -105,15 +116,22 @@ fn a_writer_that_returns_just_before_the_promotion_is_fenced_only_if_its_region_
         it.servers[EU] = Writer;
         it.pass(10);
         it.web_works[EU] = recovers;
-        if recovers { it.ends_without_a_move() } else { it.within(30, |it| it.commits_in(US)) }
+        if recovers {
+            it.ends_without_a_move()
+        } else {
+            it.within(30, |it| it.commits_in(US))
+        }
     }
 }
 
 #[test]
 fn after_an_outage_of_both_regions_the_source_gets_its_hold_down_again() {
-    for (layout, recovers) in
-        [(OneSite, true), (ThreeSites, true), (TwoDataCentres, true), (ThreeSites, false)]
-    {
+    for (layout, recovers) in [
+        (OneSite, true),
+        (ThreeSites, true),
+        (TwoDataCentres, true),
+        (ThreeSites, false),
+    ] {
         let mut it = Installation::new(layout, &[("for: 10s", "for: 20s")]);
         it.web_works = [false; 2];
         it.pass(STARTS_WITHIN);
@@ -121,7 +139,11 @@ fn after_an_outage_of_both_regions_the_source_gets_its_hold_down_again() {
         it.pass(14);
         it.web_works[EU] = recovers;
         it.pass(STARTS_WITHIN);
-        assert!(it.commits_in(if recovers { EU } else { US }), "{layout:?}: {:#?}", it.pages);
+        assert!(
+            it.commits_in(if recovers { EU } else { US }),
+            "{layout:?}: {:#?}",
+            it.pages
+        );
     }
 }
 
@@ -138,7 +160,10 @@ fn a_flapping_target_delays_the_failover_only_once() {
 
 #[test]
 fn an_execution_continues_while_its_trigger_also_covers_the_new_health() {
-    let mut it = Installation::new(OneSite, &[("eu-west, turns: [", "eu-west, turns: [degraded, ")]);
+    let mut it = Installation::new(
+        OneSite,
+        &[("eu-west, turns: [", "eu-west, turns: [degraded, ")],
+    );
     it.prepend(WAIT);
     it.web_works[EU] = false;
     it.starts();
@@ -150,13 +175,20 @@ fn an_execution_continues_while_its_trigger_also_covers_the_new_health() {
 
 #[test]
 fn a_target_that_lacks_only_a_writer_takes_over() {
-    for (layout, fault) in LAYOUTS.into_iter().flat_map(|layout| [(layout, Crashed), (layout, PoweredOff)]) {
+    for (layout, fault) in LAYOUTS
+        .into_iter()
+        .flat_map(|layout| [(layout, Crashed), (layout, PoweredOff)])
+    {
         let mut it = Installation::new(layout, &[UNATTENDED]);
         it.web_needs_writer = true;
         it.servers[EU] = fault;
         it.within(STARTS_WITHIN, |it| it.commits_in(US));
         it.starts_nothing();
-        assert!(!it.was_paged("--from us-east"), "{layout:?}: {:#?}", it.pages);
+        assert!(
+            !it.was_paged("--from us-east"),
+            "{layout:?}: {:#?}",
+            it.pages
+        );
     }
 }
 
@@ -185,8 +217,9 @@ fn a_target_that_failed_earlier_or_does_not_reply_stays_unfit() {
 
 #[test]
 fn a_target_is_judged_with_the_services_own_checks() {
-    let own =
-        "    layers: {us-east: {service: [{http: {url: \"http://198.51.100.10/missing\"}}]}}\n    answers:";
+    let own = "    layers: {us-east: {service: [{http: {url: \
+               \"http://198.51.100.10/missing\"}}]}}\n    \
+               answers:";
     let mut it = Installation::new(OneSite, &[("    answers:", own)]);
     it.web_works[EU] = false;
     it.starts_nothing();
@@ -201,9 +234,15 @@ fn a_check_that_is_unknown_is_reported_and_hides_no_crash() {
         let mut it = Installation::new(layout, &[UNATTENDED]);
         it.web_result[EU] = THROTTLED;
         it.starts_nothing();
-        assert!(it.pages.len() == 1 && it.was_paged("status 429"), "{:#?}", it.pages);
+        assert!(
+            it.pages.len() == 1 && it.was_paged("status 429"),
+            "{:#?}",
+            it.pages
+        );
         it.servers[EU] = Crashed;
-        it.within(STARTS_WITHIN, |it| it.commits_in(US) && it.was_paged("because eu-west turned no_quorum"));
+        it.within(STARTS_WITHIN, |it| {
+            it.commits_in(US) && it.was_paged("because eu-west turned no_quorum")
+        });
     }
 }
 
@@ -226,8 +265,13 @@ fn a_mistyped_check_asks_until_it_is_corrected() {
 
 #[test]
 fn unchanged_checks_still_count_beside_a_mistyped_one() {
-    let mut it =
-        Installation::new(ThreeSites, &[UNATTENDED, ("crashing_writer: fail_over", "time_to_truth: 5s")]);
+    let mut it = Installation::new(
+        ThreeSites,
+        &[
+            UNATTENDED,
+            ("crashing_writer: fail_over", "time_to_truth: 5s"),
+        ],
+    );
     it.web_needs_writer = true;
     it.edit(URL, MISTYPED_URL);
     it.is_asked_by("confirm");
@@ -276,21 +320,28 @@ fn a_crash_loop_moves_the_writer_but_two_restarts_do_not() {
 
 #[test]
 fn without_its_key_a_crash_loop_only_pages() {
-    let mut it = Installation::new(ThreeSites, &[UNATTENDED, ("crashing_writer: fail_over", "")]);
+    let mut it = Installation::new(
+        ThreeSites,
+        &[UNATTENDED, ("crashing_writer: fail_over", "")],
+    );
     it.crash(8);
     assert!(
         it.commits_in(EU) && it.was_paged("keeps crashing. To make us-east the writer"),
         "{:#?}",
         it.pages
     );
-    it.within(90, |it| it.was_paged("crashing_writer for `db` is resolved"));
+    it.within(90, |it| {
+        it.was_paged("crashing_writer for `db` is resolved")
+    });
 }
 
 #[test]
 fn a_hanging_disk_is_reported_at_any_site() {
     let mut it = Installation::new(ThreeSites, &[]);
     it.sites[FRA].disk_hangs = true;
-    it.within(120, |it| it.was_paged("fra1 are at risk") && it.was_paged("hangs"));
+    it.within(120, |it| {
+        it.was_paged("fra1 are at risk") && it.was_paged("hangs")
+    });
     it.sites[FRA].disk_hangs = false;
     it.within(5, |it| it.was_paged("fra1 stores its state again"));
 }

@@ -16,7 +16,11 @@ fn senders(it: &mut Installation<Modelled>) -> Vec<usize> {
 fn only_current_sites_commit_heartbeats_and_only_if_all_know_them() {
     let mut it = Installation::modelled(ThreeSites, false, &[]);
     assert_eq!(senders(&mut it), [NYC, FRA, LON]);
-    let older = it.store.text("sites/lon1").unwrap().replace("knows_heartbeats", "other");
+    let older = it
+        .store
+        .text("sites/lon1")
+        .unwrap()
+        .replace("knows_heartbeats", "other");
     it.sites[LON].links = (false, false);
     assert_eq!(senders(&mut it), [NYC, FRA]);
     it.store.set("sites/lon1", Some(&older));
@@ -53,5 +57,9 @@ fn hangs_that_end_within_the_hold_down_add_up() {
         it.database.set_fault(EU, None);
         it.pass(15);
     }
-    assert!(it.was_paged("has ended, succeeded") && it.serves(), "{:#?}", it.story);
+    assert!(
+        it.was_paged("has ended, succeeded") && it.serves(),
+        "{:#?}",
+        it.story
+    );
 }

@@ -1,4 +1,5 @@
-//! The installation that `init` writes, on virtual time: its sites, their store, and two regions with a database.
+//! The installation that `init` writes, on virtual time: its sites, their store, and two regions
+//! with a database.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
@@ -97,7 +98,9 @@ impl<W: World> Installation<W> {
             &CONFIGURATION[CONFIGURATION.find(from).unwrap()..CONFIGURATION.find(to).unwrap()]
         };
         let mut text = match layout {
-            Layout::OneSite => CONFIGURATION.replace(part("\nsites:", "\nlisten:"), "\nsites: [nyc1]"),
+            Layout::OneSite => {
+                CONFIGURATION.replace(part("\nsites:", "\nlisten:"), "\nsites: [nyc1]")
+            }
             Layout::ThreeSites => {
                 CONFIGURATION.replace(part("\nsites:", "\nstore:"), "\nsites: [nyc1, fra1, lon1]")
             }
@@ -149,9 +152,13 @@ impl<W: World> Installation<W> {
         self.carry_out(site);
     }
 
-    /// Replaces the first occurrence of a text in the configuration or the workflow, and reloads every site.
+    /// Replaces the first occurrence of a text in the configuration or the workflow, and reloads
+    /// every site.
     pub fn edit(&mut self, from: &str, to: &str) {
-        let file = [&mut self.text, &mut self.workflow].into_iter().find(|it| it.contains(from)).expect(from);
+        let file = [&mut self.text, &mut self.workflow]
+            .into_iter()
+            .find(|it| it.contains(from))
+            .expect(from);
         *file = file.replacen(from, to, 1);
         (0..self.sites.len()).for_each(|site| self.reload(site));
     }
@@ -187,11 +194,18 @@ impl<W: World> Installation<W> {
             }
             self.pass(1);
         }
-        assert!(holds(self), "not within {seconds} s: leader {:?}, {:#?}", self.leader(), self.pages);
+        assert!(
+            holds(self),
+            "not within {seconds} s: leader {:?}, {:#?}",
+            self.leader(),
+            self.pages
+        );
     }
 
     pub fn leader(&self) -> Option<usize> {
-        self.sites.iter().position(|site| site.links.1 && site.daemon.as_ref().is_some_and(Daemon::decides))
+        self.sites
+            .iter()
+            .position(|site| site.links.1 && site.daemon.as_ref().is_some_and(Daemon::decides))
     }
 
     /// The region to which DNS sends clients. After SERVFAIL, a resolver asks the next site.
@@ -207,8 +221,13 @@ impl<W: World> Installation<W> {
         sites.filter_map(|site| {
             let daemon = site.daemon.as_ref()?;
             let shop = daemon.setup().config.services.id("shop").unwrap();
-            let region =
-                daemon.traffic().choice(shop).unwrap().regions().first().map(|region| region.0 as usize);
+            let region = daemon
+                .traffic()
+                .choice(shop)
+                .unwrap()
+                .regions()
+                .first()
+                .map(|region| region.0 as usize);
             assert!(
                 region.is_some() || site.may_doubt_dials(),
                 "only a missed promotion or an isolation excuses a SERVFAIL"
@@ -218,17 +237,25 @@ impl<W: World> Installation<W> {
     }
 
     pub fn executions(&self) -> Vec<ExecutionView> {
-        self.daemon().executions(self.sites[0].now(self.now), usize::MAX)
+        self.daemon()
+            .executions(self.sites[0].now(self.now), usize::MAX)
     }
 
     /// The stage that waits for an approval.
     pub fn asking(&self) -> Option<String> {
         let decision = self.executions().pop()?.decisions.pop()?;
-        if decision.choices.contains(&OrderVerb::Approve) { decision.stage } else { None }
+        if decision.choices.contains(&OrderVerb::Approve) {
+            decision.stage
+        } else {
+            None
+        }
     }
 
     pub fn times_paged(&self, words: &str) -> usize {
-        self.pages.iter().filter(|page| page.contains(words)).count()
+        self.pages
+            .iter()
+            .filter(|page| page.contains(words))
+            .count()
     }
 
     pub fn was_paged(&self, words: &str) -> bool {
@@ -236,9 +263,16 @@ impl<W: World> Installation<W> {
     }
 
     pub fn answer(&mut self, verb: OrderVerb) {
-        let of =
-            Subject::Stage { execution: self.executions().pop().unwrap().id, stage: self.asking().unwrap() };
-        self.order(OrderKind::Steer { of, verb, question: None, even_if: Default::default() });
+        let of = Subject::Stage {
+            execution: self.executions().pop().unwrap().id,
+            stage: self.asking().unwrap(),
+        };
+        self.order(OrderKind::Steer {
+            of,
+            verb,
+            question: None,
+            even_if: Default::default(),
+        });
     }
 
     #[track_caller]
@@ -247,8 +281,16 @@ impl<W: World> Installation<W> {
     }
 
     pub fn try_order(&mut self, what: OrderKind) -> Reply {
-        let order = Order { owner: "ada".to_owned(), reason: "paged".to_owned(), what };
-        self.plan(self.leader().unwrap_or(NYC), self.now, News::Order(Some(0), Box::new(order)));
+        let order = Order {
+            owner: "ada".to_owned(),
+            reason: "paged".to_owned(),
+            what,
+        };
+        self.plan(
+            self.leader().unwrap_or(NYC),
+            self.now,
+            News::Order(Some(0), Box::new(order)),
+        );
         self.within(20, |this| this.reply.is_some());
         self.reply.take().unwrap()
     }
@@ -256,12 +298,18 @@ impl<W: World> Installation<W> {
     /// A site that runs, and if possible one that reaches the store.
     pub fn daemon(&self) -> &Daemon {
         let running = self.sites.iter().filter(|site| site.daemon.is_some());
-        running.min_by_key(|site| !site.links.1).unwrap().daemon.as_ref().unwrap()
+        running
+            .min_by_key(|site| !site.links.1)
+            .unwrap()
+            .daemon
+            .as_ref()
+            .unwrap()
     }
 
     fn plan(&mut self, site: usize, at: Mono, news: News) {
         self.planned += 1;
-        self.queue.insert((at, self.planned), (site, self.sites[site].life, news));
+        self.queue
+            .insert((at, self.planned), (site, self.sites[site].life, news));
     }
 
     fn carry_out(&mut self, site: usize) {
@@ -270,8 +318,12 @@ impl<W: World> Installation<W> {
         let later = self.now + ROUND_TRIP;
         assert!(out.broken.is_none(), "{:?}", out.broken);
         self.pages.extend(out.notices);
-        out.replies.into_iter().for_each(|(_, reply)| self.reply = Some(reply));
-        out.plans.into_iter().for_each(|(at, news)| self.plan(site, at, news));
+        out.replies
+            .into_iter()
+            .for_each(|(_, reply)| self.reply = Some(reply));
+        out.plans
+            .into_iter()
+            .for_each(|(at, news)| self.plan(site, at, news));
         if out.wants_memories {
             let memory = |region: &str| NodeMemory {
                 cluster: "db".to_owned(),
@@ -289,15 +341,26 @@ impl<W: World> Installation<W> {
             }
         }
         for site in 0..self.sites.len() {
-            let Site { session, life, links, .. } = &self.sites[site];
+            let Site {
+                session,
+                life,
+                links,
+                ..
+            } = &self.sites[site];
             let Some((connection, seen)) = session.as_ref().and_then(|it| it.watches_from()) else {
                 continue;
             };
             if !links.1 {
                 continue;
             }
-            let sent = self.sent.insert((site, *life, connection), self.store.revision).unwrap_or(seen);
-            let changes = &self.store.log[self.store.log.partition_point(|change| change.revision <= sent)..];
+            let sent = self
+                .sent
+                .insert((site, *life, connection), self.store.revision)
+                .unwrap_or(seen);
+            let changes = &self.store.log[self
+                .store
+                .log
+                .partition_point(|change| change.revision <= sent)..];
             if !changes.is_empty() {
                 self.plan(site, later, News::Changed(connection, changes.to_vec()));
             }
@@ -309,7 +372,11 @@ pub fn setup(site: &str, text: &str, workflow: &str) -> std::sync::Arc<pointsman
     load(
         site,
         text,
-        &Vec::from_iter(workflow.split("---\n").map(|it| format!("name: failover\n{it}"))),
+        &Vec::from_iter(
+            workflow
+                .split("---\n")
+                .map(|it| format!("name: failover\n{it}")),
+        ),
         "gtm.example.com",
     )
 }

@@ -1,4 +1,5 @@
-//! What the site in `eu-west` answers while the link between the regions is cut, and clients still reach both.
+//! What the site in `eu-west` answers while the link between the regions is cut, and clients still
+//! reach both.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use super::scripted::Server::{Crashed, Writer};
 /// A service that follows health, next to `shop`, which a workflow switches.
 const WWW: (&str, &str) = (
     "services:\n",
-    "services:\n  www: {names: www.gtm.example.com, publish: both, policy: {failover: [eu-west, us-east]}, \
+    "services:\n  \
+     www: {names: www.gtm.example.com, publish: both, policy: {failover: [eu-west, us-east]}, \
      answers: {eu-west: 192.0.2.11, us-east: 198.51.100.11}}\n",
 );
 const PUBLISHED: (&str, &str) = ("switched_by:", "publish: both\n    switched_by:");
@@ -23,7 +25,10 @@ const EARLIEST_PROMOTION: u64 = 11;
 const SERVFAIL: [usize; 0] = [];
 
 fn start(edits: &[(&str, &str)]) -> Installation {
-    Installation::new(TwoDataCentres, &[&[UNATTENDED, WWW, PUBLISHED], edits].concat())
+    Installation::new(
+        TwoDataCentres,
+        &[&[UNATTENDED, WWW, PUBLISHED], edits].concat(),
+    )
 }
 
 impl Installation {
@@ -31,12 +36,17 @@ impl Installation {
     fn cut_private_link(&mut self) {
         self.sites[FRA].links = (false, false);
         self.replicates = false;
-        self.cut.extend([(FRA, Database(US)), (NYC, Database(EU)), (LON, Database(EU))]);
+        self.cut.extend([
+            (FRA, Database(US)),
+            (NYC, Database(EU)),
+            (LON, Database(EU)),
+        ]);
     }
 
     fn cut_all_links(&mut self) {
         self.cut_private_link();
-        self.cut.extend([(FRA, Web(US)), (NYC, Web(EU)), (LON, Web(EU))]);
+        self.cut
+            .extend([(FRA, Web(US)), (NYC, Web(EU)), (LON, Web(EU))]);
     }
 
     /// The writer's guard has lost its lease.
@@ -56,14 +66,25 @@ impl Installation {
 
     fn told_to_proxies(&self, service: &str) -> [State; 2] {
         let states = ServingState::of(self.sites[FRA].daemon.as_ref().unwrap());
-        let ask = |region| states.answer(&Question { service, region, address: None, client: None });
+        let ask = |region| {
+            states.answer(&Question {
+                service,
+                region,
+                address: None,
+                client: None,
+            })
+        };
         REGIONS.map(|region| ask(region).unwrap().state)
     }
 
     #[track_caller]
     fn keeps_naming(&mut self, seconds: u64, service: &str, regions: &[usize]) {
         for second in 0..seconds {
-            assert_eq!(self.named_by(FRA, service), regions, "{service} after {second} s");
+            assert_eq!(
+                self.named_by(FRA, service),
+                regions,
+                "{service} after {second} s"
+            );
             self.pass(1);
         }
     }
@@ -75,13 +96,25 @@ fn it_stops_naming_its_broken_region_before_the_failover_ends() {
         let mut it = start(&[]);
         cut(&mut it);
         it.stop_old_writer();
-        it.within(EARLIEST_PROMOTION, |it| it.named_by(FRA, "shop") == SERVFAIL);
+        it.within(EARLIEST_PROMOTION, |it| {
+            it.named_by(FRA, "shop") == SERVFAIL
+        });
         assert_eq!(it.told_to_proxies("shop"), [State::Down, State::Unknown]);
 
-        it.within(60, |it| it.commits_in(US) && it.named_by(FRA, "www") == [US]);
+        it.within(60, |it| {
+            it.commits_in(US) && it.named_by(FRA, "www") == [US]
+        });
         assert_eq!(it.told_to_proxies("www"), [State::Down, State::Serving]);
-        let advice =
-            |site: usize| it.sites[site].daemon.as_ref().unwrap().anycast().announcement().state.as_str();
+        let advice = |site: usize| {
+            it.sites[site]
+                .daemon
+                .as_ref()
+                .unwrap()
+                .anycast()
+                .announcement()
+                .state
+                .as_str()
+        };
         assert_eq!([FRA, NYC].map(advice), ["last_resort", "announce"]);
         it.within(60, |it| it.was_paged("It answers SERVFAIL instead"));
 
@@ -102,14 +135,18 @@ fn it_comes_to_the_same_answers_after_a_restart() {
     it.pass(30);
 
     it.restart(FRA);
-    it.within(20, |it| it.named_by(FRA, "shop") == SERVFAIL && it.named_by(FRA, "www") == [US]);
+    it.within(20, |it| {
+        it.named_by(FRA, "shop") == SERVFAIL && it.named_by(FRA, "www") == [US]
+    });
     it.keeps_naming(60, "shop", &SERVFAIL);
 }
 
 #[test]
 fn two_of_the_three_faults_change_no_answer() {
     let without_store = |it: &mut Installation| {
-        it.sites.iter_mut().for_each(|site| site.links = (false, false));
+        it.sites
+            .iter_mut()
+            .for_each(|site| site.links = (false, false));
         it.servers[EU] = Crashed;
     };
     let with_store = |it: &mut Installation| {
@@ -138,8 +175,10 @@ fn a_writer_that_works_again_gets_its_clients_back() {
 
 #[test]
 fn the_last_site_that_clients_can_ask_keeps_answering() {
-    let only_dns_site =
-        ("nyc1: {region: us-east}", "nyc1: {region: us-east, mode: observe, listen: {dns: []}}");
+    let only_dns_site = (
+        "nyc1: {region: us-east}",
+        "nyc1: {region: us-east, mode: observe, listen: {dns: []}}",
+    );
     // A power failure in `us-east` would look just like the partition.
     let witness_in_us = ("lon1: {mode", "lon1: {region: us-east, mode");
 
@@ -168,7 +207,10 @@ fn a_dial_that_names_another_region_too_is_still_answered() {
         service: "shop".to_owned(),
         shares: REGIONS.map(|region| (region.to_owned(), 50)).into(),
         expires: None,
-        even_if: EvenIf { standby: true, ..EvenIf::default() },
+        even_if: EvenIf {
+            standby: true,
+            ..EvenIf::default()
+        },
     });
     it.cut_all_links();
     it.stop_old_writer();
@@ -180,8 +222,7 @@ fn a_dial_that_names_another_region_too_is_still_answered() {
 fn a_silent_region_that_was_drained_or_failing_is_not_preferred() {
     let drain = |it: &mut Installation| {
         let expires = it.sites[NYC].now(it.now).wall + Duration::from_secs(3600);
-        let order =
-            serde_json::json!({"override": {"region": "us-east", "kind": "drain", "expires": expires}});
+        let order = serde_json::json!({"override": {"region": "us-east", "kind": "drain", "expires": expires}});
         it.order(serde_json::from_value(order).unwrap());
     };
     let fail = |it: &mut Installation| it.web_works[US] = false;

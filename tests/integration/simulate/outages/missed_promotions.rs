@@ -15,11 +15,16 @@ const IN_EU: [State; 2] = [State::Serving, State::Down];
 const IN_US: [State; 2] = [State::Down, State::Serving];
 
 fn start() -> Installation<Modelled> {
-    let transfer = ".zone, serial: increment, primary: lon1, transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: current_answer}}";
+    let transfer = ".zone, serial: increment, primary: lon1, transfer: {allow: [{prefix: \
+                    127.0.0.0/8}], dynamic_names: current_answer}}";
     Installation::modelled(
         ThreeSites,
         false,
-        &[UNATTENDED, (".zone}", transfer), ("switched_by:", "publish: both\n    switched_by:")],
+        &[
+            UNATTENDED,
+            (".zone}", transfer),
+            ("switched_by:", "publish: both\n    switched_by:"),
+        ],
     )
 }
 
@@ -27,11 +32,29 @@ fn start() -> Installation<Modelled> {
 fn states(it: &Installation<Modelled>) -> [State; 2] {
     let daemon = it.sites[LON].daemon.as_ref().unwrap();
     let ask = |region| {
-        ServingState::of(daemon).answer(&Question { service: "shop", region, address: None, client: None })
+        ServingState::of(daemon).answer(&Question {
+            service: "shop",
+            region,
+            address: None,
+            client: None,
+        })
     };
     let states = REGIONS.map(|region| ask(region).unwrap().state);
-    assert_eq!(crate::pools::answered(daemon, ServiceId(0)).is_empty(), states == OUTDATED);
-    assert_eq!(daemon.table().unwrap().zones().get(0).unwrap().withheld.is_some(), states == OUTDATED);
+    assert_eq!(
+        crate::pools::answered(daemon, ServiceId(0)).is_empty(),
+        states == OUTDATED
+    );
+    assert_eq!(
+        daemon
+            .table()
+            .unwrap()
+            .zones()
+            .get(0)
+            .unwrap()
+            .withheld
+            .is_some(),
+        states == OUTDATED
+    );
     states
 }
 
@@ -93,11 +116,16 @@ fn a_copy_that_ends_during_the_promotion_is_outdated_too() {
 #[test]
 fn a_promotion_that_the_copy_has_contradicts_nothing() {
     let mut it = start();
-    it.edit("  dial:", "  sure: {agent: approval, spec: {question: Go}}\n  dial:");
+    it.edit(
+        "  dial:",
+        "  sure: {agent: approval, spec: {question: Go}}\n  dial:",
+    );
     run(&mut it, "eu-west");
     it.within(90, |it| it.asking().as_deref() == Some("sure"));
     it.pass(2);
-    it.sites.iter_mut().for_each(|site| site.links = (false, false));
+    it.sites
+        .iter_mut()
+        .for_each(|site| site.links = (false, false));
     it.pass(60);
     assert_eq!(states(&it), IN_EU);
 }
@@ -108,5 +136,7 @@ fn a_question_names_the_site_that_would_miss_the_promotion() {
     it.sites[LON].links = (false, false);
     it.pass(40);
     it.database.set_fault(EU, Some(Fault::Crashed));
-    it.within(60, |it| it.asking().is_some() && it.was_paged("old region after a move: lon1"));
+    it.within(60, |it| {
+        it.asking().is_some() && it.was_paged("old region after a move: lon1")
+    });
 }

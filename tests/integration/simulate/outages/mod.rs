@@ -1,5 +1,5 @@
-//! A failover happens when it should, and only then. These tests judge by the servers' true state, by DNS and by pages.
-//! `make outages` plays the same faults on real hosts.
+//! A failover happens when it should, and only then. These tests judge by the servers' true state,
+//! by DNS and by pages. `make outages` plays the same faults on real hosts.
 
 mod cloud;
 mod grey;
@@ -105,7 +105,8 @@ fn a_power_cut_fails_over_in_every_layout() {
 #[test]
 fn a_moved_database_is_not_shown_as_protected_before_the_rejoin() {
     let mut it = Installation::new(OneSite, &[]);
-    let is_protected = |it: &Installation| it.daemon().oversight().protection()[0].protected == Some(true);
+    let is_protected =
+        |it: &Installation| it.daemon().oversight().protection()[0].protected == Some(true);
     assert!(is_protected(&it));
     it.order(run_failover());
     it.within(60, |it| it.commits_in(US));
@@ -134,8 +135,17 @@ fn an_outage_soon_after_a_failback_fails_over_only_to_a_standby() {
         it.pages.clear();
         it.database.set_fault(EU, Some(Fault::PoweredOff));
         it.pass(90);
-        assert_eq!([it.serves(), it.database.is_open(US)], [has_rejoined; 2], "{:#?}", it.story);
-        assert!(has_rejoined || it.was_paged("start or repair the last writer"), "{:#?}", it.pages);
+        assert_eq!(
+            [it.serves(), it.database.is_open(US)],
+            [has_rejoined; 2],
+            "{:#?}",
+            it.story
+        );
+        assert!(
+            has_rejoined || it.was_paged("start or repair the last writer"),
+            "{:#?}",
+            it.pages
+        );
     }
 }
 
@@ -147,7 +157,11 @@ fn without_silent_means_an_operator_confirms_the_loss_first() {
         it.is_asked_by("confirm");
         it.restart(NYC);
         it.pass(30);
-        assert!(it.servers[US] == Standby && it.was_paged("no standby hears from it"), "{:#?}", it.pages);
+        assert!(
+            it.servers[US] == Standby && it.was_paged("no standby hears from it"),
+            "{:#?}",
+            it.pages
+        );
         it.answer(OrderVerb::Approve);
         it.within(5, |it| it.commits_in(US));
     }
@@ -169,7 +183,8 @@ fn a_leader_of_an_earlier_release_gets_no_vote_that_needs_a_confirmation() {
         let mut it = Installation::new(ThreeSites, edits);
         it.servers[EU] = PoweredOff;
         it.pass(STARTS_WITHIN);
-        let report: serde_json::Value = serde_json::from_str(it.store.text("sites/lon1").unwrap()).unwrap();
+        let report: serde_json::Value =
+            serde_json::from_str(it.store.text("sites/lon1").unwrap()).unwrap();
         assert_eq!(report["regions"]["eu-west"]["health"], "no_quorum");
         assert_eq!(report["regions"]["eu-west"]["sure"], is_counted);
     }
@@ -237,7 +252,10 @@ fn an_upgrade_during_the_outage_does_not_hide_it() {
     it.sites[NYC].kill(true);
     // Release 3c1bba51 does not store this.
     assert!(it.sites[NYC].kept.state().contains_key(FOLLOWERS));
-    it.sites[NYC].kept.write(Write { state: vec![(FOLLOWERS.to_owned(), None)], ..Write::default() });
+    it.sites[NYC].kept.write(Write {
+        state: vec![(FOLLOWERS.to_owned(), None)],
+        ..Write::default()
+    });
     it.restart(NYC);
     it.within(STARTS_WITHIN, |it| it.commits_in(US));
 }
@@ -258,21 +276,37 @@ fn a_rewind_that_release_3c1bba51_has_stored_outlasts_the_standbys_next_connecti
             "system": writer.system, "timeline": writer.timeline, "marks": [{"position": 0, "at": at}], "at": at,
             "server": EU, "rewound": was_rewound,
         });
-        it.sites[NYC].kept.write(Write { state: vec![(KEY.to_owned(), Some(stored))], ..Write::default() });
+        it.sites[NYC].kept.write(Write {
+            state: vec![(KEY.to_owned(), Some(stored))],
+            ..Write::default()
+        });
         it.restart(NYC);
         it.pass(30);
-        assert_eq!(it.rehearse()[0].label(), if was_rewound { "asks" } else { "recovers" });
-        it.database.set_fault(EU, Some(pointsman_testbed::database::Fault::Crashed));
-        it.within(STARTS_WITHIN, |it| if was_rewound { it.asking().is_some() } else { it.serves() });
+        assert_eq!(
+            it.rehearse()[0].label(),
+            if was_rewound { "asks" } else { "recovers" }
+        );
+        it.database
+            .set_fault(EU, Some(pointsman_testbed::database::Fault::Crashed));
+        it.within(STARTS_WITHIN, |it| {
+            if was_rewound {
+                it.asking().is_some()
+            } else {
+                it.serves()
+            }
+        });
     }
 }
 
 #[test]
 fn a_writer_that_its_standby_hears_stays_until_it_is_stopped() {
     let mut it = Installation::new(ThreeSites, &[UNATTENDED]);
-    it.cut.extend([NYC, FRA, LON].map(|site| (site, Database(EU))));
+    it.cut
+        .extend([NYC, FRA, LON].map(|site| (site, Database(EU))));
     it.starts_nothing();
-    it.within(10, |it| it.was_paged("may be unable to connect") && it.was_paged("stop the writer"));
+    it.within(10, |it| {
+        it.was_paged("may be unable to connect") && it.was_paged("stop the writer")
+    });
     it.servers[EU] = PoweredOff;
     it.within(STARTS_WITHIN, |it| it.commits_in(US));
 }
@@ -284,8 +318,16 @@ fn a_single_site_that_loses_the_writers_region_asks_until_the_link_is_back() {
     it.cut.extend([(NYC, Web(EU)), (NYC, Database(EU))]);
     it.is_asked_by("promote");
     it.pass(2 * STARTS_WITHIN);
-    assert!(it.was_paged("asking: The old writer is alive"), "{:#?}", it.pages);
-    assert!(it.commits_in(EU) && !it.was_paged("cannot write"), "{:#?}", it.pages);
+    assert!(
+        it.was_paged("asking: The old writer is alive"),
+        "{:#?}",
+        it.pages
+    );
+    assert!(
+        it.commits_in(EU) && !it.was_paged("cannot write"),
+        "{:#?}",
+        it.pages
+    );
     it.cut.clear();
     it.within(30, |it| it.executions()[0].state.is_over());
     assert!(it.commits_in(EU));
@@ -302,7 +344,11 @@ fn no_page_advises_leaving_a_region_that_recovers_with_its_promotion() {
         it.pass(2);
         it.web_works = [true; 2];
         it.starts_nothing();
-        assert!(!it.was_paged("--from us-east"), "{layout:?}: {:#?}", it.pages);
+        assert!(
+            !it.was_paged("--from us-east"),
+            "{layout:?}: {:#?}",
+            it.pages
+        );
     }
 }
 
@@ -342,7 +388,11 @@ fn sites_that_cannot_outvote_each_other_page_and_name_both_sides() {
     it.sites[LON].kill(true);
     it.cut.insert((NYC, Web(EU)));
     it.starts_nothing();
-    assert!(it.was_paged("unreachable as seen from nyc1, but healthy as seen from fra1"), "{:#?}", it.pages);
+    assert!(
+        it.was_paged("unreachable as seen from nyc1, but healthy as seen from fra1"),
+        "{:#?}",
+        it.pages
+    );
 }
 
 #[test]
@@ -351,7 +401,11 @@ fn one_site_that_sees_the_writer_makes_the_promotion_ask() {
     it.replicates = false;
     it.cut.extend([NYC, LON].map(|site| (site, Database(EU))));
     it.is_asked_by("promote");
-    assert!(it.commits_in(EU) && it.was_paged("accepts writes, as seen from fra1"), "{:#?}", it.pages);
+    assert!(
+        it.commits_in(EU) && it.was_paged("accepts writes, as seen from fra1"),
+        "{:#?}",
+        it.pages
+    );
 }
 
 #[test]
@@ -491,11 +545,16 @@ fn no_history_changes_the_outcome_of_an_outage() {
                 }
                 it.pass(rng.u64(1..12));
             }
-            assert!(it.commits_in(from) && it.executions().len() == earlier, "{:#?}", it.pages);
+            assert!(
+                it.commits_in(from) && it.executions().len() == earlier,
+                "{:#?}",
+                it.pages
+            );
             if layout == ThreeSites {
                 it.cut.insert((
                     rng.usize(..3),
-                    rng.choice([Web(EU), Web(US), Database(EU), Database(US)]).unwrap(),
+                    rng.choice([Web(EU), Web(US), Database(EU), Database(US)])
+                        .unwrap(),
                 ));
             }
             it.servers[from] = rng.choice([Crashed, PoweredOff]).unwrap();
@@ -506,7 +565,9 @@ fn no_history_changes_the_outcome_of_an_outage() {
             it.within(10, |it| it.servers[from] == Fenced);
             it.servers[from] = Standby;
             it.pass(20);
-            it.order(OrderKind::Release { region: REGIONS[from].to_owned() });
+            it.order(OrderKind::Release {
+                region: REGIONS[from].to_owned(),
+            });
         }
     }
 }
@@ -516,7 +577,10 @@ fn a_question_that_returns_after_another_one_is_sent_again() {
     let mut it = Installation::new(OneSite, &[]);
     let retry = |it: &mut Installation| {
         let execution = it.executions().pop().unwrap().id;
-        let of = pointsman_workflow::Subject::Stage { execution, stage: "promote".to_owned() };
+        let of = pointsman_workflow::Subject::Stage {
+            execution,
+            stage: "promote".to_owned(),
+        };
         it.order(OrderKind::Steer {
             of,
             verb: OrderVerb::Retry,
@@ -528,7 +592,11 @@ fn a_question_that_returns_after_another_one_is_sent_again() {
     it.within(120, |it| it.was_paged("promote is asking"));
     retry(&mut it);
     it.pass(30);
-    assert_eq!(it.times_paged("promote is asking"), 1, "the newest page still applies");
+    assert_eq!(
+        it.times_paged("promote is asking"),
+        1,
+        "the newest page still applies"
+    );
 
     it.servers[US] = Crashed;
     retry(&mut it);
@@ -543,11 +611,24 @@ fn a_question_that_returns_after_another_one_is_sent_again() {
 #[test]
 fn a_pause_and_the_question_of_a_stage_named_whole_are_each_sent_once() {
     let mut it = Installation::new(OneSite, &[]);
-    it.edit("  promote:", "  whole: {agent: approval, spec: {question: Really?}}\n  promote:");
+    it.edit(
+        "  promote:",
+        "  whole: {agent: approval, spec: {question: Really?}}\n  promote:",
+    );
     it.order(run_failover());
     it.is_asked_by("whole");
     let of = pointsman_workflow::Subject::Execution(it.executions().pop().unwrap().id);
-    it.order(OrderKind::Steer { of, verb: OrderVerb::Pause, question: None, even_if: EvenIf::default() });
+    it.order(OrderKind::Steer {
+        of,
+        verb: OrderVerb::Pause,
+        question: None,
+        even_if: EvenIf::default(),
+    });
     it.pass(30);
-    assert_eq!(["Really?", "paused ("].map(|words| it.times_paged(words)), [1, 1], "{:#?}", it.pages);
+    assert_eq!(
+        ["Really?", "paused ("].map(|words| it.times_paged(words)),
+        [1, 1],
+        "{:#?}",
+        it.pages
+    );
 }

@@ -1,4 +1,5 @@
-//! A world whose database is the model of `pointsman_testbed`, and which each site may see differently.
+//! A world whose database is the model of `pointsman_testbed`, and which each site may see
+//! differently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,8 @@ pub enum Web {
 pub struct Distortions {
     /// The hosts that a site cannot reach.
     pub cut: BTreeSet<(usize, Host)>,
-    /// A site in a region that is cut off, and that region. The site still reaches the region's web server.
+    /// A site in a region that is cut off, and that region. The site still reaches the region's web
+    /// server.
     pub inside: Option<(usize, usize)>,
     /// A site whose probes all fail on its own machine.
     pub unmeasured: Option<usize>,
@@ -65,19 +67,30 @@ impl Installation<Modelled> {
             story: Vec::new(),
             calls: Vec::new(),
         };
-        let ports =
-            [("db1.example.com port=5432", "db1 port=5430"), ("db2.example.com port=5432", "db2 port=5431")];
+        let ports = [
+            ("db1.example.com port=5432", "db1 port=5430"),
+            ("db2.example.com port=5432", "db2 port=5431"),
+        ];
         Self::in_world(world, layout, &[&ports, edits].concat())
     }
 
-    /// Lets every site test and rehearse, as its background task would. The exchange of the results takes a second.
+    /// Lets every site test and rehearse, as its background task would. The exchange of the results
+    /// takes a second.
     pub fn rehearse(&mut self) -> Vec<Rehearsal> {
-        let own =
-            Vec::from_iter((0..self.sites.len()).map(|site| self.rehearse_at(site).unwrap_or_default()));
+        let own = Vec::from_iter(
+            (0..self.sites.len()).map(|site| self.rehearse_at(site).unwrap_or_default()),
+        );
         for seconds in [1, 0] {
             for (site, own) in own.iter().enumerate() {
-                let Some(daemon) = &mut self.sites[site].daemon else { continue };
-                daemon.note_rehearsed(daemon.site_facts().combine(daemon.setup(), own.clone(), None).into());
+                let Some(daemon) = &mut self.sites[site].daemon else {
+                    continue;
+                };
+                daemon.note_rehearsed(
+                    daemon
+                        .site_facts()
+                        .combine(daemon.setup(), own.clone(), None)
+                        .into(),
+                );
                 let now = self.now;
                 self.sites[site].settle(now, true);
             }
@@ -106,7 +119,11 @@ impl Installation<Modelled> {
         let state = pointsman_report::rehearsal_state(daemon, self.sites[site].now(self.now));
         Some(rehearse(
             daemon.setup(),
-            Some(Evidence { state: &state, tests: &tests, busy: &daemon.situation().busy_workflows() }),
+            Some(Evidence {
+                state: &state,
+                tests: &tests,
+                busy: &daemon.situation().busy_workflows(),
+            }),
         ))
     }
 
@@ -122,14 +139,23 @@ impl Modelled {
     }
 
     fn unreached(&self, site: usize) -> Unreached {
-        let Distortions { cut, unmeasured, .. } = &self.distortions;
-        [EU, US].map(|region| *unmeasured == Some(site) || cut.contains(&(site, Host::Database(region))))
+        let Distortions {
+            cut, unmeasured, ..
+        } = &self.distortions;
+        [EU, US].map(|region| {
+            *unmeasured == Some(site) || cut.contains(&(site, Host::Database(region)))
+        })
     }
 
     fn renew_guards(&self, store: &mut Store) {
         for (at, region) in REGIONS.iter().enumerate() {
-            let Some(has_lease) = self.database.has_lease(at) else { return };
-            for (kind, value) in [("guard", Some(r#"{"lease":20}"#)), ("lease", has_lease.then_some("7"))] {
+            let Some(has_lease) = self.database.has_lease(at) else {
+                return;
+            };
+            for (kind, value) in [
+                ("guard", Some(r#"{"lease":20}"#)),
+                ("lease", has_lease.then_some("7")),
+            ] {
                 let key = format!("guards/db/{region}/{kind}/server");
                 if store.text(&key) != value {
                     store.set(&key, value);
@@ -140,23 +166,43 @@ impl Modelled {
 }
 
 impl World for Modelled {
-    fn show(&mut self, site: usize, Site { eyes, setup, round, life, .. }: &mut Site) {
+    fn show(
+        &mut self,
+        site: usize,
+        Site {
+            eyes,
+            setup,
+            round,
+            life,
+            ..
+        }: &mut Site,
+    ) {
         let is_unmeasured = self.distortions.unmeasured == Some(site);
         let round = round.insert(self.database.round(self.unreached(site)));
         round.linearizable = self.heartbeats.get(&(site, *life)).cloned();
         if is_unmeasured {
-            round.views.fill(NodeView::Unmeasured("no socket".to_owned()));
+            round
+                .views
+                .fill(NodeView::Unmeasured("no socket".to_owned()));
         }
-        let lacks_writer = self.web_needs_writer && !self.database.commits(EU) && !self.database.commits(US);
+        let lacks_writer =
+            self.web_needs_writer && !self.database.commits(EU) && !self.database.commits(US);
         for (id, check) in setup.config.checks.iter() {
-            let (CheckKind::Http(http), region) = (&check.kind, check.region.unwrap().0 as usize) else {
+            let (CheckKind::Http(http), region) = (&check.kind, check.region.unwrap().0 as usize)
+            else {
                 continue;
             };
             let is_inside = self.distortions.inside == Some((site, region));
-            let web = if is_inside { Web::Serves } else { self.web[region] };
+            let web = if is_inside {
+                Web::Serves
+            } else {
+                self.web[region]
+            };
             let result = match web {
                 _ if is_unmeasured => "unknown: no socket",
-                web if web == Web::Silent || self.distortions.cut.contains(&(site, Host::Web(region))) => {
+                web if web == Web::Silent
+                    || self.distortions.cut.contains(&(site, Host::Web(region))) =>
+                {
                     "silent: timeout"
                 }
                 _ if self.distortions.throttled == Some(region) => "unknown: status 429",
@@ -172,23 +218,34 @@ impl World for Modelled {
         if let Some(member) = site.out.heartbeat {
             self.heartbeats.insert(
                 (number, site.life),
-                Linearizable { at: now, member, result: self.database.heartbeat(member) },
+                Linearizable {
+                    at: now,
+                    member,
+                    result: self.database.heartbeat(member),
+                },
             );
         }
         for call in std::mem::take(&mut site.out.calls) {
             if let Some(op) = call.op.database() {
-                self.note(format_args!("{} calls {:?} {:?} in {}", site.name, call.act, op.role, op.region));
+                self.note(format_args!(
+                    "{} calls {:?} {:?} in {}",
+                    site.name, call.act, op.role, op.region
+                ));
                 let agent = self.database.call(&call, op, self.unreached(number));
                 self.calls.push((number, site.life, call, agent));
             } else {
                 let (takes, outcome) = site.eyes.call(&call).unwrap();
-                site.out.plans.push((now + takes, News::Ended(Box::new(call), Box::new(outcome))));
+                site.out
+                    .plans
+                    .push((now + takes, News::Ended(Box::new(call), Box::new(outcome))));
             }
         }
         for event in &site.out.events {
             use pointsman_decide::Event::{Flip, Sites, Trigger};
             match event {
-                Flip { region, to, why, .. } => {
+                Flip {
+                    region, to, why, ..
+                } => {
                     self.note(format_args!("{}: {region} is {to}: {why}", site.name));
                 }
                 Trigger { description, .. } | Sites { description, .. } => {
@@ -197,7 +254,10 @@ impl World for Modelled {
                 _ => {}
             }
         }
-        site.out.notices.iter().for_each(|page| self.note(format_args!("PAGE {page}")));
+        site.out
+            .notices
+            .iter()
+            .for_each(|page| self.note(format_args!("PAGE {page}")));
     }
 
     fn tick(&mut self, sites: &mut [Site], store: &mut Store, now: Mono) {
@@ -205,9 +265,12 @@ impl World for Modelled {
         self.database.tick(self.second);
         self.renew_guards(store);
         for (number, site) in sites.iter_mut().enumerate() {
-            let Some(daemon) = &mut site.daemon else { continue };
+            let Some(daemon) = &mut site.daemon else {
+                continue;
+            };
             if !daemon.situation().doubted_databases().is_empty() {
-                let op = pointsman_workflow::databases(&site.setup.config, &site.setup.workflows).remove(0);
+                let op = pointsman_workflow::databases(&site.setup.config, &site.setup.workflows)
+                    .remove(0);
                 let found = self.database.memories(&op, self.unreached(number));
                 site.has_read_promotion |= found.iter().any(|it| matches!(it.says, Ok(Some(_))));
                 daemon.promotions_read(&found);
@@ -218,7 +281,9 @@ impl World for Modelled {
         }
         for (number, life, call, mut agent) in std::mem::take(&mut self.calls) {
             let site = &mut sites[number];
-            let Some(daemon) = site.daemon.as_ref() else { continue };
+            let Some(daemon) = site.daemon.as_ref() else {
+                continue;
+            };
             if site.life != life {
                 continue;
             }
@@ -227,13 +292,22 @@ impl World for Modelled {
                 self.unreached(number),
                 daemon.engine().is_withdrawn(&call),
             );
-            if agent.has_acted() && call.op.database().is_some_and(|op| op.role == DatabaseRole::Writer) {
-                self.first_steps.entry(call.execution.0.clone()).or_insert(self.second);
+            if agent.has_acted()
+                && call
+                    .op
+                    .database()
+                    .is_some_and(|op| op.role == DatabaseRole::Writer)
+            {
+                self.first_steps
+                    .entry(call.execution.0.clone())
+                    .or_insert(self.second);
             }
             match outcome {
                 Some(outcome) => {
                     self.note(format_args!("the agent says {:?}", outcome.kind_and_text()));
-                    site.out.plans.push((now, News::Ended(Box::new(call), Box::new(outcome))));
+                    site.out
+                        .plans
+                        .push((now, News::Ended(Box::new(call), Box::new(outcome))));
                 }
                 None => self.calls.push((number, life, call, agent)),
             }

@@ -7,14 +7,17 @@ use pointsman_workflow::Rehearsal;
 
 use super::UNATTENDED;
 use super::installation::Layout::{OneSite, ThreeSites, TwoDataCentres};
-use super::installation::{CONFIGURATION, EU, FRA, Host, Installation, LON, NYC, US, WORKFLOW, setup};
+use super::installation::{
+    CONFIGURATION, EU, FRA, Host, Installation, LON, NYC, US, WORKFLOW, setup,
+};
 use super::modelled::{Modelled, Web};
 
 const PROMOTE: &str = "  promote: {agent: database, spec: {cluster: db, role: writer}}\n";
 const AT_RISK: &str = "at risk in the next outage";
 
 impl Installation<Modelled> {
-    /// `labels`: for the loss of the region and of the writer's host. `words` must be in the worst reason.
+    /// `labels`: for the loss of the region and of the writer's host. `words` must be in the worst
+    /// reason.
     #[track_caller]
     fn predicts(&mut self, labels: [&str; 2], words: &str) -> Vec<Rehearsal> {
         let all = self.rehearse();
@@ -34,13 +37,18 @@ fn the_prediction_follows_a_failover_through_quarantine_and_cooldown() {
     it.database.set_fault(EU, Some(Fault::PoweredOff));
     it.within(seconds, Installation::serves);
     it.pass(10);
-    assert_eq!(it.predicts(["fails"; 2], "eu-west")[0].lost.region, "us-east");
+    assert_eq!(
+        it.predicts(["fails"; 2], "eu-west")[0].lost.region,
+        "us-east"
+    );
 
     it.database.set_fault(EU, None);
     it.database.rebuild(EU);
     it.pass(70);
     assert!(it.predicts(["asks"; 2], "cooldown")[0].by_design);
-    it.order(OrderKind::Release { region: "eu-west".to_owned() });
+    it.order(OrderKind::Release {
+        region: "eu-west".to_owned(),
+    });
     it.predicts(["recovers"; 2], "");
 }
 
@@ -67,9 +75,24 @@ fn a_planned_move_leaves_the_next_failover_unattended() {
 fn each_configuration_gets_the_result_that_its_clients_would_see() {
     let before_promote = |stage: &str| format!("  first: {stage}\n{PROMOTE}");
     for (from, to, labels, words) in [
-        ("unreachable_writer: promote", "unreachable_writer: ask".to_owned(), ["asks"; 2], "no guard"),
-        ("silent_means: no_quorum", String::new(), ["recovers", "asks"], "silent_means"),
-        ("[no_quorum, unreachable]", "[unreachable]".to_owned(), ["recovers", "not_covered"], "turns"),
+        (
+            "unreachable_writer: promote",
+            "unreachable_writer: ask".to_owned(),
+            ["asks"; 2],
+            "no guard",
+        ),
+        (
+            "silent_means: no_quorum",
+            String::new(),
+            ["recovers", "asks"],
+            "silent_means",
+        ),
+        (
+            "[no_quorum, unreachable]",
+            "[unreachable]".to_owned(),
+            ["recovers", "not_covered"],
+            "turns",
+        ),
         (
             "agent: database,",
             "agent: database, attempt_timeout: 2s,".to_owned(),
@@ -77,7 +100,12 @@ fn each_configuration_gets_the_result_that_its_clients_would_see() {
             "attempt_timeout",
         ),
         (PROMOTE, String::new(), ["fails"; 2], "no new writer"),
-        (PROMOTE, before_promote("{agent: approval, spec: {question: Go}}"), ["asks"; 2], "first"),
+        (
+            PROMOTE,
+            before_promote("{agent: approval, spec: {question: Go}}"),
+            ["asks"; 2],
+            "first",
+        ),
         (
             PROMOTE,
             before_promote("{agent: http, spec: {url: 'http://192.0.2.10/stop'}}"),
@@ -113,7 +141,13 @@ fn each_configuration_gets_the_result_that_its_clients_would_see() {
 #[test]
 fn a_wait_lengthens_the_time_and_a_hook_is_taken_on_trust() {
     let mut it = Installation::modelled(OneSite, false, &[UNATTENDED]);
-    it.edit(PROMOTE, &format!("  warm: {{agent: wait, spec: {{for: 200s}}}}\n  hook: {{agent: http, spec: {{url: 'http://ops/'}}}}\n{PROMOTE}"));
+    it.edit(
+        PROMOTE,
+        &format!(
+            "  warm: {{agent: wait, spec: {{for: 200s}}}}\n  \
+             hook: {{agent: http, spec: {{url: 'http://ops/'}}}}\n{PROMOTE}"
+        ),
+    );
     let rehearsal = it.predicts(["recovers"; 2], "").remove(0);
     assert!(
         rehearsal.within_seconds > Some(210) && rehearsal.trusted.concat().contains("`hook`"),
@@ -164,9 +198,11 @@ fn the_channels_hear_once_of_a_lasting_risk_and_of_its_end_whichever_site_leads(
 #[test]
 fn a_question_is_news_only_after_an_unattended_recovery_was_predicted() {
     let mut it = Installation::modelled(OneSite, false, &[]);
-    for (from, to, pages) in
-        [(UNATTENDED.0, UNATTENDED.0, 0), (UNATTENDED.0, UNATTENDED.1, 0), (UNATTENDED.1, UNATTENDED.0, 1)]
-    {
+    for (from, to, pages) in [
+        (UNATTENDED.0, UNATTENDED.0, 0),
+        (UNATTENDED.0, UNATTENDED.1, 0),
+        (UNATTENDED.1, UNATTENDED.0, 1),
+    ] {
         it.edit(from, to);
         it.rehearse();
         it.pass(200);
@@ -185,7 +221,11 @@ fn only_the_other_channel_hears_of_one_that_fails_at_a_follower() {
         )],
     );
     for (result, pages) in [(Err("refused".to_owned()), 1), (Ok(()), 2)] {
-        it.sites[LON].daemon.as_mut().unwrap().note_channel("pager", ChannelTest::Connection, result);
+        it.sites[LON].daemon.as_mut().unwrap().note_channel(
+            "pager",
+            ChannelTest::Connection,
+            result,
+        );
         it.rehearse();
         it.pass(65);
         assert_eq!(it.times_paged("`pager`"), pages, "{:#?}", it.pages);
@@ -237,7 +277,12 @@ fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
     let sorted = without_promotion.clone() + PROMOTE;
     assert!(is_hazard(&old, &CONFIGURATION, &sorted, false));
     assert!(is_hazard(&old, &CONFIGURATION, &without_promotion, false));
-    assert!(is_hazard(&old, &CONFIGURATION, &WORKFLOW[..WORKFLOW.find("  dial:").unwrap()], false));
+    assert!(is_hazard(
+        &old,
+        &CONFIGURATION,
+        &WORKFLOW[..WORKFLOW.find("  dial:").unwrap()],
+        false
+    ));
     assert!(is_hazard(
         &old,
         &CONFIGURATION.replace("[no_quorum, unreachable]", "[unreachable]"),
@@ -246,7 +291,12 @@ fn a_change_that_ends_the_recovery_is_a_hazard_except_at_a_start() {
     ));
 
     let with_site = |site| CONFIGURATION.replace("\nsites:", &format!("\nsites:\n  {site}"));
-    assert!(is_hazard(&old, &with_site("fra2: {region: eu-west}"), WORKFLOW, false));
+    assert!(is_hazard(
+        &old,
+        &with_site("fra2: {region: eu-west}"),
+        WORKFLOW,
+        false
+    ));
     assert!(!is_hazard(&old, &with_site("ams1: {}"), WORKFLOW, false));
 
     let slower = CONFIGURATION.replace("for: 10s", "for: 30s");
@@ -263,5 +313,7 @@ fn the_channels_hear_of_a_promotion_that_does_not_end() {
     it.database.set_fault(EU, Some(Fault::Crashed));
     it.within(100, |it| it.was_paged("has not promoted `db`"));
     it.agents_hang = false;
-    it.within(100, |it| it.serves() && it.was_paged("no longer waits for a promotion"));
+    it.within(100, |it| {
+        it.serves() && it.was_paged("no longer waits for a promotion")
+    });
 }

@@ -63,7 +63,8 @@ impl World for Scripted {
         for (id, check) in setup.config.checks.iter() {
             let region = check.region.unwrap().0 as usize;
             let lacks_writer = self.web_needs_writer && !self.servers.contains(&Server::Writer);
-            let is_missing = matches!(&check.kind, CheckKind::Http(it) if it.url.path() == "/missing");
+            let is_missing =
+                matches!(&check.kind, CheckKind::Http(it) if it.url.path() == "/missing");
             let result = if self.cut.contains(&(site, Host::Web(region))) {
                 "silent: timeout"
             } else if is_missing {
@@ -73,14 +74,20 @@ impl World for Scripted {
             } else {
                 "error: status 503"
             };
-            eyes.check(setup.config.checks.name(id), self.web_result[region].unwrap_or(result));
+            eyes.check(
+                setup.config.checks.name(id),
+                self.web_result[region].unwrap_or(result),
+            );
         }
     }
 
     fn perform(&mut self, site: usize, caller: &mut Site, now: Mono) {
         for call in std::mem::take(&mut caller.out.calls) {
             let outcome = self.outcome(site, caller, &call, now);
-            caller.out.plans.push((now + self.stages_take, News::Ended(Box::new(call), Box::new(outcome))));
+            caller.out.plans.push((
+                now + self.stages_take,
+                News::Ended(Box::new(call), Box::new(outcome)),
+            ));
         }
     }
 }
@@ -99,23 +106,42 @@ impl Scripted {
         }
     }
 
-    /// The real rules decide on a promotion past a writer that does not answer, or is taken for lost.
+    /// The real rules decide on a promotion past a writer that does not answer, or is taken for
+    /// lost.
     fn outcome(&mut self, site: usize, caller: &mut Site, call: &Call, now: Mono) -> Outcome {
-        let Some(op) = call.op.database() else { return caller.eyes.call(call).unwrap().1 };
-        let own = REGIONS.iter().position(|region| *region == op.region).unwrap();
+        let Some(op) = call.op.database() else {
+            return caller.eyes.call(call).unwrap().1;
+        };
+        let own = REGIONS
+            .iter()
+            .position(|region| *region == op.region)
+            .unwrap();
         let answers = [EU, US].map(|region| !"x-".contains(self.letter(site, region)));
         if !answers[own] {
-            return Outcome::Unreachable { reason: "no answer".to_owned(), shut: None };
+            return Outcome::Unreachable {
+                reason: "no answer".to_owned(),
+                shut: None,
+            };
         }
         self.show(site, caller);
         let promotes = op.role == DatabaseRole::Writer;
         let now = caller.now(now);
         let Site { eyes, setup, .. } = caller;
         let is_ruled = promotes && (!answers[1 - own] || op.lost_writer.is_some());
-        eyes.agent("promote", &[if is_ruled { "rules" } else { "applied" }.to_owned()]);
-        let (_, outcome) = eyes.ruled(&setup.config, call, now).or_else(|| eyes.call(call)).unwrap();
+        eyes.agent(
+            "promote",
+            &[if is_ruled { "rules" } else { "applied" }.to_owned()],
+        );
+        let (_, outcome) = eyes
+            .ruled(&setup.config, call, now)
+            .or_else(|| eyes.call(call))
+            .unwrap();
         if call.act == Act::Apply && matches!(outcome, Outcome::Applied { .. }) {
-            self.servers[own] = if promotes { Server::Writer } else { Server::Fenced };
+            self.servers[own] = if promotes {
+                Server::Writer
+            } else {
+                Server::Fenced
+            };
             if promotes && answers[1 - own] {
                 self.servers[1 - own] = Server::Fenced;
             }

@@ -49,36 +49,53 @@ impl Kind {
     /// The server's configuration. Options that would shorten its answers are off.
     fn config(self, home: &Path, port: u16, zones: &[Made]) -> String {
         let home = home.display();
-        let files = zones.iter().enumerate().map(|(nth, made)| (&made.apex, format!("{home}/{nth}.zone")));
+        let files = zones
+            .iter()
+            .enumerate()
+            .map(|(nth, made)| (&made.apex, format!("{home}/{nth}.zone")));
         let mut text = match self {
             Self::Knot => format!(
-                "server:\n  rundir: {home}/knot\n  listen: 127.0.0.1@{port}\n  udp-workers: 1\n  tcp-workers: 1\n  background-workers: 1\n\
+                "server:\n  rundir: {home}/knot\n  listen: 127.0.0.1@{port}\n  udp-workers: 1\n  \
+                 tcp-workers: 1\n  background-workers: 1\n\
                  database:\n  storage: {home}/knot\n\
                  log:\n  - target: stderr\n    any: warning\n\
-                 template:\n  - id: default\n    storage: {home}/knot\n    semantic-checks: off\n    zonefile-sync: -1\n    journal-content: none\n\
+                 template:\n  - id: default\n    storage: {home}/knot\n    \
+                 semantic-checks: off\n    zonefile-sync: -1\n    journal-content: none\n\
                  zone:\n"
             ),
             Self::Nsd => format!(
-                "server:\n  ip-address: 127.0.0.1@{port}\n  username: \"\"\n  chroot: \"\"\n  zonesdir: {home}\n  database: \"\"\n\
-                 \x20 pidfile: {home}/nsd/pid\n  xfrdfile: {home}/nsd/xfrd\n  zonelistfile: {home}/nsd/list\n  xfrdir: {home}/nsd\n\
-                 \x20 rrl-ratelimit: 0\n  minimal-responses: no\n  refuse-any: no\n  ipv4-edns-size: 4096\n  server-count: 1\n\
+                "server:\n  ip-address: 127.0.0.1@{port}\n  username: \"\"\n  chroot: \"\"\n  \
+                 zonesdir: {home}\n  database: \"\"\n\
+                 \x20 pidfile: {home}/nsd/pid\n  xfrdfile: {home}/nsd/xfrd\n  \
+                 zonelistfile: {home}/nsd/list\n  xfrdir: {home}/nsd\n\
+                 \x20 rrl-ratelimit: 0\n  minimal-responses: no\n  refuse-any: no\n  \
+                 ipv4-edns-size: 4096\n  server-count: 1\n\
                  \x20 hide-version: yes\n\
                  remote-control:\n  control-enable: no\n"
             ),
             Self::Bind => format!(
-                "options {{ directory \"{home}/named\"; listen-on port {port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }};\n\
-                 recursion no; pid-file none; session-keyfile none; notify no; empty-zones-enable no;\n\
-                 minimal-responses no; minimal-any no; dnssec-validation no; answer-cookie no; max-udp-size 4096;\n\
-                 check-integrity no; check-names primary ignore; check-mx ignore; check-mx-cname ignore;\n\
-                 check-srv-cname ignore; check-sibling no; check-wildcard no; check-dup-records ignore;\n\
-                 check-spf ignore; zero-no-soa-ttl no; rrset-order {{ order none; }}; }};\ncontrols {{ }};\n"
+                "options {{ directory \"{home}/named\"; listen-on port {port} {{ 127.0.0.1; }}; \
+                 listen-on-v6 {{ none; }};\n\
+                 recursion no; pid-file none; session-keyfile none; notify no; empty-zones-enable \
+                 no;\n\
+                 minimal-responses no; minimal-any no; dnssec-validation no; answer-cookie no; \
+                 max-udp-size 4096;\n\
+                 check-integrity no; check-names primary ignore; check-mx ignore; check-mx-cname \
+                 ignore;\n\
+                 check-srv-cname ignore; check-sibling no; check-wildcard no; check-dup-records \
+                 ignore;\n\
+                 check-spf ignore; zero-no-soa-ttl no; rrset-order {{ order none; }}; }};\n\
+                 controls {{ }};\n"
             ),
         };
         for (apex, file) in files {
             match self {
                 Self::Knot => writeln!(text, "  - domain: {apex}\n    file: {file}"),
                 Self::Nsd => writeln!(text, "zone:\n  name: \"{apex}\"\n  zonefile: {file}"),
-                Self::Bind => writeln!(text, "zone \"{apex}\" {{ type primary; file \"{file}\"; }};"),
+                Self::Bind => writeln!(
+                    text,
+                    "zone \"{apex}\" {{ type primary; file \"{file}\"; }};"
+                ),
             }
             .unwrap();
         }
@@ -108,22 +125,36 @@ impl Peer {
         let config = home.join(format!("{kind:?}.conf"));
         std::fs::write(&config, kind.config(home, port, zones)).unwrap();
         let log = home.join(format!("{kind:?}.log"));
-        let program = Program::start(&mut kind.command(&program, &config), &format!("{kind:?}"), &log);
+        let program = Program::start(
+            &mut kind.command(&program, &config),
+            &format!("{kind:?}"),
+            &log,
+        );
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
         udp.connect(address).unwrap();
-        udp.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+        udp.set_read_timeout(Some(Duration::from_millis(200)))
+            .unwrap();
         let output = || std::fs::read_to_string(&log).unwrap_or_default();
         let mut waiting = zones.iter().peekable();
         let deadline = now() + START;
         while let Some(made) = waiting.peek() {
             crate::common::assert_servers_run();
-            assert!(now() < deadline, "{kind:?} does not serve {}:\n{}\n{}", made.apex, made.text, output());
+            assert!(
+                now() < deadline,
+                "{kind:?} does not serve {}:\n{}\n{}",
+                made.apex,
+                made.text,
+                output()
+            );
             let soa = ask(1, &Name::parse(&made.apex).unwrap(), RecordType::SOA, None);
             let mut buffer = [0; 4096];
-            let served = udp.send(&soa).and_then(|_| udp.recv(&mut buffer)).is_ok_and(|len| {
-                Message::read(&buffer[..len]).is_ok_and(|reply| reply.rcode() == Rcode::NOERROR)
-            });
+            let served = udp
+                .send(&soa)
+                .and_then(|_| udp.recv(&mut buffer))
+                .is_ok_and(|len| {
+                    Message::read(&buffer[..len]).is_ok_and(|reply| reply.rcode() == Rcode::NOERROR)
+                });
             if served {
                 waiting.next();
             } else {
@@ -133,18 +164,28 @@ impl Peer {
         // Drain late answers to the queries that waited for the server's start.
         while udp.recv(&mut [0; 4096]).is_ok() {}
         udp.set_read_timeout(Some(ANSWER)).unwrap();
-        Self { kind, address, udp, _program: program }
+        Self {
+            kind,
+            address,
+            udp,
+            _program: program,
+        }
     }
 
     /// Sends one query and returns the reply.
     pub fn ask(&self, query: &[u8], over_tcp: bool) -> Vec<u8> {
         if over_tcp {
-            return self.ask_tcp(query).unwrap_or_else(|why| panic!("{:?} over TCP: {why}", self.kind));
+            return self
+                .ask_tcp(query)
+                .unwrap_or_else(|why| panic!("{:?} over TCP: {why}", self.kind));
         }
         self.udp.send(query).unwrap();
         let mut buffer = vec![0; 65_535];
         loop {
-            let len = self.udp.recv(&mut buffer).unwrap_or_else(|why| panic!("{:?}: {why}", self.kind));
+            let len = self
+                .udp
+                .recv(&mut buffer)
+                .unwrap_or_else(|why| panic!("{:?}: {why}", self.kind));
             if buffer[..2] == query[..2] {
                 buffer.truncate(len);
                 return buffer;

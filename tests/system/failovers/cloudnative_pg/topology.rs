@@ -1,4 +1,5 @@
-//! Two regions, each with a real API server, CloudNativePG and PostgreSQL, and a daemon on a third host.
+//! Two regions, each with a real API server, CloudNativePG and PostgreSQL, and a daemon on a third
+//! host.
 
 use std::process::Command;
 use std::time::Duration;
@@ -27,20 +28,43 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// Starts a primary in `fra` and a replica cluster in `ams`. The calling thread moves to the daemon's host.
+    /// Starts a primary in `fra` and a replica cluster in `ams`. The calling thread moves to the
+    /// daemon's host.
     pub fn start() -> Self {
         let api = find_conda("kube-apiserver");
         let operator = cache().join("cloudnative-pg");
-        find("manager", "CloudNativePG (run tests/install-tools-long.sh)", &[operator.to_str().unwrap()]);
+        find(
+            "manager",
+            "CloudNativePG (run tests/install-tools-long.sh)",
+            &[operator.to_str().unwrap()],
+        );
         let net = Net::start(3);
         net.host(2).enter();
         let regions = [0, 1].map(|host| {
             let scratch = Scratch::new(NAMES[host]);
-            let mut command =
-                net.on(host, concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cloudnative-pg/region.py"));
-            command.current_dir(scratch.path()).arg(net.address(host)).arg(&api).arg(&operator);
-            let program = Program::start(&mut command, NAMES[host], &scratch.path().join("region.log"));
-            Region { _program: program, scratch, name: NAMES[host], address: net.address(host) }
+            let mut command = net.on(
+                host,
+                concat!(
+                    env!("CARGO_MANIFEST_DIR"),
+                    "/tests/cloudnative-pg/region.py"
+                ),
+            );
+            command
+                .current_dir(scratch.path())
+                .arg(net.address(host))
+                .arg(&api)
+                .arg(&operator);
+            let program = Program::start(
+                &mut command,
+                NAMES[host],
+                &scratch.path().join("region.log"),
+            );
+            Region {
+                _program: program,
+                scratch,
+                name: NAMES[host],
+                address: net.address(host),
+            }
         });
         let topology = Self { regions, net };
         let grants = [
@@ -80,7 +104,10 @@ impl Topology {
 
     /// Starts a daemon with the workflows `failover` and `rejoin`.
     pub fn daemon(&self, triggers: &[&str]) -> Replicated {
-        let members = self.regions.each_ref().map(|it| format!("host={} user=pointsman", it.address));
+        let members = self
+            .regions
+            .each_ref()
+            .map(|it| format!("host={} user=pointsman", it.address));
         let regions = self.regions.each_ref().map(|it| {
             let file = it.scratch.path().join("pointsman.kubeconfig");
             format!(
@@ -89,8 +116,8 @@ impl Topology {
             )
         });
         let setup = Setup {
-            options: "cloudnative_pg: {fra: default/shop, ams: default/shop}, unreachable_writer: promote, \
-                      maximum_lag_on_failover: 64MiB, maximum_lag_time_on_failover: 5m",
+            options: "cloudnative_pg: {fra: default/shop, ams: default/shop}, unreachable_writer: \
+                      promote, maximum_lag_on_failover: 64MiB, maximum_lag_time_on_failover: 5m",
             triggers,
             other_workflow: Some((
                 "rejoin",
@@ -101,7 +128,10 @@ impl Topology {
             ..Setup::default()
         };
         let site = Replicated::with_members("postgres", &members, "", setup);
-        site.daemon.write("failover.yaml", &site.daemon.read("failover.yaml").replace("20s", "120s"));
+        site.daemon.write(
+            "failover.yaml",
+            &site.daemon.read("failover.yaml").replace("20s", "120s"),
+        );
         site.reload(str::to_owned);
         site
     }
@@ -109,7 +139,11 @@ impl Topology {
 
 impl Region {
     fn ask(&self, method: &str, path: &str, body: &Value) -> Value {
-        let kind = if method == "PATCH" { "merge-patch+json" } else { "json" };
+        let kind = if method == "PATCH" {
+            "merge-patch+json"
+        } else {
+            "json"
+        };
         let mut curl = Command::new("curl");
         curl.current_dir(self.scratch.path()).args([
             "-s",
@@ -129,7 +163,11 @@ impl Region {
             &body.to_string(),
         ]);
         serde_json::from_slice(
-            &curl.arg(format!("https://{}:6443{path}", self.address)).output().unwrap().stdout,
+            &curl
+                .arg(format!("https://{}:6443{path}", self.address))
+                .output()
+                .unwrap()
+                .stdout,
         )
         .unwrap_or_default()
     }
@@ -138,7 +176,10 @@ impl Region {
     fn permit(&self) {
         let rule = json!({"apiGroups": ["postgresql.cnpg.io"], "resources": ["clusters"], "resourceNames": ["shop"], "verbs": ["get", "patch"]});
         let binding = json!({"subjects": [{"kind": "User", "name": "pointsman"}], "roleRef": {"kind": "Role", "name": "pointsman"}});
-        for (kind, mut object) in [("roles", json!({"rules": [rule]})), ("rolebindings", binding)] {
+        for (kind, mut object) in [
+            ("roles", json!({"rules": [rule]})),
+            ("rolebindings", binding),
+        ] {
             object["metadata"] = json!({"name": "pointsman"});
             self.ask(
                 "POST",
@@ -158,15 +199,24 @@ impl Region {
 
     #[track_caller]
     pub fn apply(&self, manager: &str, spec: &Value) {
-        let reply =
-            self.ask("PATCH", &format!("{CLUSTERS}/shop?fieldManager={manager}"), &json!({"spec": spec}));
+        let reply = self.ask(
+            "PATCH",
+            &format!("{CLUSTERS}/shop?fieldManager={manager}"),
+            &json!({"spec": spec}),
+        );
         assert_eq!(reply["kind"], "Cluster", "{reply}");
     }
 
     /// Deletes the Cluster, and what the garbage collector would delete with it. The volume stays.
     pub fn delete(&self) {
-        let owned = ["pods", "persistentvolumeclaims", "secrets", "services", "serviceaccounts"]
-            .map(|kind| format!("/api/v1/namespaces/default/{kind}"));
+        let owned = [
+            "pods",
+            "persistentvolumeclaims",
+            "secrets",
+            "services",
+            "serviceaccounts",
+        ]
+        .map(|kind| format!("/api/v1/namespaces/default/{kind}"));
         let others = [
             CLUSTERS,
             "/apis/batch/v1/namespaces/default/jobs",
@@ -180,7 +230,8 @@ impl Region {
     pub fn until_healthy(&self) {
         until("the Cluster to be healthy", SLOW, || {
             std::thread::sleep(Duration::from_millis(500));
-            self.cluster()["status"]["phase"] == "Cluster in healthy state" && self.sql("SELECT 1").is_ok()
+            self.cluster()["status"]["phase"] == "Cluster in healthy state"
+                && self.sql("SELECT 1").is_ok()
         });
     }
 
@@ -199,7 +250,8 @@ impl Region {
     }
 
     pub fn holds(&self, condition: &str) -> bool {
-        self.sql(&format!("SELECT {condition}")).is_ok_and(|it| it == "t")
+        self.sql(&format!("SELECT {condition}"))
+            .is_ok_and(|it| it == "t")
     }
 
     /// Commits an order as the application.

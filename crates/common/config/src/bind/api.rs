@@ -13,7 +13,8 @@ use crate::spec;
 
 /// A shift on call.
 const SIGN_IN_FOR: Duration = Duration::from_secs(8 * 3600);
-const SIGN_IN_SPANS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 3600);
+const SIGN_IN_SPANS: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(7 * 24 * 3600);
 const NAME_A_CERTIFICATE: &str = "name one: `api: {tls: {certificate: api.pem, key: api.key}}`";
 
 impl Binder<'_> {
@@ -34,7 +35,8 @@ impl Binder<'_> {
         for (name, role) in spec.roles.iter() {
             self.validate_name(name, "a role");
             let workflows = role.workflows.iter().flat_map(|names| &names.value);
-            api.named_workflows.extend(workflows.map(|name| (name.value.clone(), name.place.clone())));
+            api.named_workflows
+                .extend(workflows.map(|name| (name.value.clone(), name.place.clone())));
             api.roles.insert(name.value.clone(), self.api_role(role));
         }
         for (name, credential) in spec.credentials.iter() {
@@ -56,7 +58,10 @@ impl Binder<'_> {
             .collect();
         if groups.is_empty() {
             self.diagnostics
-                .error(&spec.issuer.place, "nobody can sign in, because `groups` is empty")
+                .error(
+                    &spec.issuer.place,
+                    "nobody can sign in, because `groups` is empty",
+                )
                 .help("give roles to a group of the provider: `groups: {GROUP: [ROLE]}`");
         }
         let mut persons = BTreeMap::new();
@@ -69,9 +74,15 @@ impl Binder<'_> {
             }
         }
         let issuer = self.url(&spec.issuer)?;
-        if issuer.scheme() != "https" || issuer.query().is_some() || issuer.path().contains("/.well-known/") {
+        if issuer.scheme() != "https"
+            || issuer.query().is_some()
+            || issuer.path().contains("/.well-known/")
+        {
             self.diagnostics
-                .error(&spec.issuer.place, "an issuer is an `https://` URL without `?` and `/.well-known/`")
+                .error(
+                    &spec.issuer.place,
+                    "an issuer is an `https://` URL without `?` and `/.well-known/`",
+                )
                 .help("copy the field `issuer` of the provider's discovery document");
         }
         Some(Oidc {
@@ -90,7 +101,8 @@ impl Binder<'_> {
         for role in roles {
             if !self.declared.contains(&("api.roles", role.value.clone())) {
                 let known: Vec<_> = api.roles.keys().collect();
-                self.diagnostics.error(&role.place, no_such("role", &role.value, &known));
+                self.diagnostics
+                    .error(&role.place, no_such("role", &role.value, &known));
             }
         }
         roles.iter().map(|role| role.value.clone()).collect()
@@ -102,15 +114,23 @@ impl Binder<'_> {
             && let Some(address) = listen.api.as_ref()
         {
             self.diagnostics
-                .error(&address.place, format!("{} needs a certificate", address.value))
+                .error(
+                    &address.place,
+                    format!("{} needs a certificate", address.value),
+                )
                 .help(NAME_A_CERTIFICATE);
         }
         if tls.value && spec.tls.is_none() {
-            self.diagnostics.error(&tls.place, "TLS needs a certificate").help(NAME_A_CERTIFICATE);
+            self.diagnostics
+                .error(&tls.place, "TLS needs a certificate")
+                .help(NAME_A_CERTIFICATE);
         }
         if require_login.value && !tls.value {
             self.diagnostics
-                .warn(&require_login.place, "tokens reach `listen.http` in clear text")
+                .warn(
+                    &require_login.place,
+                    "tokens reach `listen.http` in clear text",
+                )
                 .help("add `tls: true`, unless a proxy on this machine terminates TLS");
         }
         if listen.api.is_none()
@@ -146,7 +166,10 @@ impl Binder<'_> {
         for action in &spec.allow {
             if let Some(conflict) = role.conflict(action.value) {
                 self.diagnostics
-                    .error(&action.place, format!("`{}` {conflict}", action.value.as_str()))
+                    .error(
+                        &action.place,
+                        format!("`{}` {conflict}", action.value.as_str()),
+                    )
                     .help("move the action to another role; a credential can have several");
             }
         }
@@ -154,7 +177,9 @@ impl Binder<'_> {
     }
 
     fn scope(&mut self, names: Option<&spec::Names>) -> Scope {
-        let Some(names) = names else { return Scope::All };
+        let Some(names) = names else {
+            return Scope::All;
+        };
         if names.value.is_empty() {
             self.diagnostics
                 .error(&names.place, "the list is empty")
@@ -174,7 +199,13 @@ impl Binder<'_> {
         let proof = self.api_proof(name, spec, api);
         let ((Some(holder), None) | (None, Some(holder))) = (&spec.person, &spec.program) else {
             self.diagnostics
-                .error(&name.place, format!("credential `{}` needs either `person` or `program`", name.value))
+                .error(
+                    &name.place,
+                    format!(
+                        "credential `{}` needs either `person` or `program`",
+                        name.value
+                    ),
+                )
                 .help("the journal records this name, as in `person: alice`");
             return None;
         };
@@ -196,14 +227,20 @@ impl Binder<'_> {
     ) -> Option<ApiProof> {
         let (place, message, help) = match (&spec.token_sha256, &spec.certificate_name) {
             // The message does not quote the value, which may be the token itself.
-            (Some(hash), None) if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) => (
-                &name.place,
-                "has a `token_sha256` that is not 64 hexadecimal digits",
-                "`pointsman api token` prints a token and its hash",
-            ),
-            (Some(_), None) if spec.expires.is_none() => {
-                (&name.place, "is a token, and needs `expires`", "write it like `expires: 2030-01-31`")
+            (Some(hash), None)
+                if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
+            {
+                (
+                    &name.place,
+                    "has a `token_sha256` that is not 64 hexadecimal digits",
+                    "`pointsman api token` prints a token and its hash",
+                )
             }
+            (Some(_), None) if spec.expires.is_none() => (
+                &name.place,
+                "is a token, and needs `expires`",
+                "write it like `expires: 2030-01-31`",
+            ),
             (Some(hash), None) => return Some(ApiProof::Token(hash.to_ascii_lowercase())),
             (None, Some(subject)) if api.client_ca.is_none() => (
                 &subject.place,
@@ -217,15 +254,23 @@ impl Binder<'_> {
                 "`pointsman api token` prints a complete entry",
             ),
         };
-        self.diagnostics.error(place, format!("credential `{}` {message}", name.value)).help(help);
+        self.diagnostics
+            .error(place, format!("credential `{}` {message}", name.value))
+            .help(help);
         None
     }
 
     fn expiry(&mut self, text: &Placed<String>) -> Option<Timestamp> {
-        let parsed = text.value.parse().or_else(|_| format!("{}T00:00:00Z", text.value).parse());
+        let parsed = text
+            .value
+            .parse()
+            .or_else(|_| format!("{}T00:00:00Z", text.value).parse());
         if parsed.is_err() {
             self.diagnostics
-                .error(&text.place, format!("`{}` is neither a date nor a time", text.value))
+                .error(
+                    &text.place,
+                    format!("`{}` is neither a date nor a time", text.value),
+                )
                 .help("write it like 2030-01-31 or 2030-01-31T12:00:00Z");
         }
         parsed.ok()
@@ -248,8 +293,10 @@ impl Binder<'_> {
             } else {
                 continue;
             };
-            self.diagnostics
-                .error(&name.place, format!("credentials `{other_name}` and `{}` {problem}", name.value));
+            self.diagnostics.error(
+                &name.place,
+                format!("credentials `{other_name}` and `{}` {problem}", name.value),
+            );
         }
     }
 }

@@ -14,30 +14,53 @@ impl Binder<'_> {
         let from = self.region(&schedule.from)?;
         let to = schedule.to.as_ref().and_then(|name| self.region(name));
         if to == Some(from) {
-            self.diagnostics.error(&schedule.from.place, "`from` and `to` name the same region");
+            self.diagnostics
+                .error(&schedule.from.place, "`from` and `to` name the same region");
         }
         if schedule.at.is_empty() {
-            self.diagnostics.error(&schedule.from.place, "`at` is empty: the workflow would never start");
+            self.diagnostics.error(
+                &schedule.from.place,
+                "`at` is empty: the workflow would never start",
+            );
         }
         let time = |text: &str| Time::strptime("%H:%M", text).ok();
         let at = self.each(&schedule.at, time, "a time of the day, like `10:00`");
-        let days = self.each(&schedule.days, days, "a day of the month or a range, like `1-7`");
-        let except = self.each(&schedule.except, dates, "a date or a range, like `2026-12-24/2027-01-02`");
+        let days = self.each(
+            &schedule.days,
+            days,
+            "a day of the month or a range, like `1-7`",
+        );
+        let except = self.each(
+            &schedule.except,
+            dates,
+            "a date or a range, like `2026-12-24/2027-01-02`",
+        );
         let zone = match &schedule.zone {
             None => TimeZone::UTC,
-            Some(name) => match TimeZone::get(name) {
-                Ok(zone) => zone,
-                Err(_) => {
-                    self.diagnostics
+            Some(name) => {
+                match TimeZone::get(name) {
+                    Ok(zone) => zone,
+                    Err(_) => {
+                        self.diagnostics
                         .error(&name.place, format!("there is no time zone `{}` on this machine", name.value))
                         .help("a name like `Europe/Berlin`; Debian has them in the package `tzdata`");
-                    return None;
+                        return None;
+                    }
                 }
-            },
+            }
         };
-        let weekdays = schedule.weekdays.iter().map(|day| Weekday::from(*day)).collect();
-        let percent = schedule.drill.as_ref().and_then(|drill| drill.percent.as_ref());
-        if let Some(wrong) = percent.filter(|percent| !(1..=DRILL_PERCENT_MAX).contains(&percent.value)) {
+        let weekdays = schedule
+            .weekdays
+            .iter()
+            .map(|day| Weekday::from(*day))
+            .collect();
+        let percent = schedule
+            .drill
+            .as_ref()
+            .and_then(|drill| drill.percent.as_ref());
+        if let Some(wrong) =
+            percent.filter(|percent| !(1..=DRILL_PERCENT_MAX).contains(&percent.value))
+        {
             let message = format!("a drill takes 1 to {DRILL_PERCENT_MAX} percent of the clients");
             self.diagnostics.error(&wrong.place, message);
         }
@@ -50,12 +73,30 @@ impl Binder<'_> {
         let drill = schedule.drill.as_ref().map(|drill| ScheduledDrill {
             percent: percent.map_or(1, |percent| percent.value),
             whole,
-            lasts: drill.lasts.map_or(std::time::Duration::from_secs(900), |lasts| lasts.0),
+            lasts: drill
+                .lasts
+                .map_or(std::time::Duration::from_secs(900), |lasts| lasts.0),
         });
-        let if_writer_of = schedule.if_writer_of.as_ref().and_then(|name| self.cluster(name));
-        let when = Calendar { at, weekdays, days, except, zone };
+        let if_writer_of = schedule
+            .if_writer_of
+            .as_ref()
+            .and_then(|name| self.cluster(name));
+        let when = Calendar {
+            at,
+            weekdays,
+            days,
+            except,
+            zone,
+        };
         let place = schedule.from.place.clone();
-        Some(Scheduled { when, from, to, if_writer_of, drill, place })
+        Some(Scheduled {
+            when,
+            from,
+            to,
+            if_writer_of,
+            drill,
+            place,
+        })
     }
 
     fn each<T>(
@@ -69,8 +110,10 @@ impl Binder<'_> {
             match read(text) {
                 Some(value) => found.push(value),
                 None => {
-                    self.diagnostics
-                        .error(&text.place, format!("expected {expected}, found `{}`", text.value));
+                    self.diagnostics.error(
+                        &text.place,
+                        format!("expected {expected}, found `{}`", text.value),
+                    );
                 }
             }
         }

@@ -1,8 +1,9 @@
-//! Limits a saved configuration to the access that the files on disk still grant. The edit that made those files
-//! invalid may also have revoked a key, and a restart must not bring that key back.
+//! Limits a saved configuration to the access that the files on disk still grant. The edit that
+//! made those files invalid may also have revoked a key, and a restart must not bring that key
+//! back.
 //!
-//! Grants are compared as they are written. A misspelt restriction would be missing from the bound configuration, so
-//! that the grant would seem unchanged.
+//! Grants are compared as they are written. A misspelt restriction would be missing from the bound
+//! configuration, so that the grant would seem unchanged.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -15,8 +16,8 @@ use super::{Environment, ReadDirectory, include, parse_edited, readable_part, si
 use crate::model::{ApiProof, Config};
 use crate::yaml::{self, Key, Node, Value};
 
-/// The TSIG key of a suspended rule. The rule itself stays, because it also decides how serials are counted and whether
-/// stored updates are served.
+/// The TSIG key of a suspended rule. The rule itself stays, because it also decides how serials are
+/// counted and whether stored updates are served.
 const NO_KEY: &str = "suspended.invalid";
 /// The file of a suspended token. It cannot exist.
 const NO_FILE: &str = "/dev/null/suspended-until-the-configuration-is-valid";
@@ -32,17 +33,23 @@ impl CurrentFiles {
         environment: &Environment,
         read_directory: &mut ReadDirectory<'_>,
     ) -> Self {
-        let mut tree = yaml::parse(&readable_part(source)).unwrap_or_else(|_| Node::nowhere(Value::Null));
+        let mut tree =
+            yaml::parse(&readable_part(source)).unwrap_or_else(|_| Node::nowhere(Value::Null));
         let mut ignored = Diagnostics::default();
-        let mut readable =
-            |directory: &Path| Ok(read_directory(directory)?.iter().map(readable_part).collect());
+        let mut readable = |directory: &Path| {
+            Ok(read_directory(directory)?
+                .iter()
+                .map(readable_part)
+                .collect())
+        };
         include::merge(&mut tree, environment, &mut readable, &mut ignored);
         sites::choose(&mut tree, environment.site.as_deref(), &mut ignored);
         Self(tree)
     }
 }
 
-/// [`parse_with`](super::parse_with) for saved files. [`Config::suspended`] lists what `current` does not confirm.
+/// [`parse_with`](super::parse_with) for saved files. [`Config::suspended`] lists what `current`
+/// does not confirm.
 ///
 /// # Errors
 /// All errors in the saved files.
@@ -78,8 +85,12 @@ fn suspend_credentials(Config { api, suspended, .. }: &mut Config, trees: [&Node
     api.http_requires_login |= login.is_some_and(|node| node.value == Value::Bool(true));
     api.credentials.retain(|name, credential| {
         let is_confirmed = agree(trees, &["api", "credentials", name])
-            && credential.roles.iter().all(|role| agree(trees, &["api", "roles", role]))
-            && (matches!(credential.proof, ApiProof::Token(_)) || agree(trees, &["api", "client_ca"]));
+            && credential
+                .roles
+                .iter()
+                .all(|role| agree(trees, &["api", "roles", role]))
+            && (matches!(credential.proof, ApiProof::Token(_))
+                || agree(trees, &["api", "client_ca"]));
         suspended.extend((!is_confirmed).then(|| format!("the API credential {name}")));
         is_confirmed
     });
@@ -88,7 +99,9 @@ fn suspend_credentials(Config { api, suspended, .. }: &mut Config, trees: [&Node
 fn suspend_keys(config: &mut Config, trees: [&Node; 2]) {
     let written = trees[0].get("keys").into_iter().flat_map(Node::keys);
     let confirmed = written.filter(|key| agree(trees, &["keys", &key.text]));
-    let confirmed: Vec<Name> = confirmed.filter_map(|key| Name::parse(&key.text).ok()).collect();
+    let confirmed: Vec<Name> = confirmed
+        .filter_map(|key| Name::parse(&key.text).ok())
+        .collect();
     config.suspend_keys_except(&confirmed);
 }
 
@@ -96,7 +109,8 @@ impl Config {
     /// Removes all other TSIG keys, and the notifications that need them.
     pub fn suspend_keys_except(&mut self, kept: &[Name]) {
         let others = self.keys.extract_if(.., |key| !kept.contains(&key.name));
-        self.suspended.extend(others.map(|key| format!("the TSIG key {}", key.name)));
+        self.suspended
+            .extend(others.map(|key| format!("the TSIG key {}", key.name)));
         for zone in &mut self.zones {
             let notified = &mut Arc::make_mut(&mut zone.transfer).notify;
             notified.retain(|target| target.key.as_ref().is_none_or(|key| kept.contains(key)));
@@ -112,7 +126,9 @@ fn suspend_rules(config: &mut Config, trees: [&Node; 2]) {
         let is_confirmed =
             |key| entries.is_some_and(|(saved, current)| agree([saved, current], &[key, "allow"]));
         if !zone.updates.is_empty() && !is_confirmed("updates") {
-            zone.updates.iter_mut().for_each(|rule| rule.key = Some(no_key.clone()));
+            zone.updates
+                .iter_mut()
+                .for_each(|rule| rule.key = Some(no_key.clone()));
             config.suspended.push(format!("updates of {}", zone.name));
         }
         if !zone.transfer.allow.is_empty() && !is_confirmed("transfer") {
@@ -127,7 +143,10 @@ fn suspend_rules(config: &mut Config, trees: [&Node; 2]) {
 
 fn zones(tree: &Node) -> HashMap<Name, &Node> {
     let entries = match tree.get("zones") {
-        Some(Node { value: Value::List(entries), .. }) => entries.as_slice(),
+        Some(Node {
+            value: Value::List(entries),
+            ..
+        }) => entries.as_slice(),
         single => single.map_or(&[][..], std::slice::from_ref),
     };
     entries
@@ -140,12 +159,23 @@ fn zones(tree: &Node) -> HashMap<Name, &Node> {
 fn suspend_tokens(saved: &mut Node, mut current: Node) -> Vec<String> {
     let mut confirmed: HashMap<String, Vec<Node>> = HashMap::new();
     each_token(&mut current, "", &mut |owner, token| {
-        confirmed.entry(owner.to_owned()).or_default().push(token.clone());
+        confirmed
+            .entry(owner.to_owned())
+            .or_default()
+            .push(token.clone());
     });
     let mut suspended = Vec::new();
     each_token(saved, "", &mut |owner, token| {
-        if !confirmed.get(owner).into_iter().flatten().any(|it| it.is_like(token)) {
-            let file = Key { place: token.place.clone(), text: "file".to_owned() };
+        if !confirmed
+            .get(owner)
+            .into_iter()
+            .flatten()
+            .any(|it| it.is_like(token))
+        {
+            let file = Key {
+                place: token.place.clone(),
+                text: "file".to_owned(),
+            };
             token.value = Value::Map(vec![(file, Node::nowhere(Value::Text(NO_FILE.to_owned())))]);
             suspended.push(format!("the token of `{}`", owner.trim_start_matches('.')));
         }
@@ -155,7 +185,10 @@ fn suspend_tokens(saved: &mut Node, mut current: Node) -> Vec<String> {
 
 /// Visits the tokens that other programs present to the daemon, each with the path of its owner.
 fn each_token(node: &mut Node, path: &str, visit: &mut dyn FnMut(&str, &mut Node)) {
-    let named = node.get("file").or_else(|| node.get("name")).and_then(sites::text);
+    let named = node
+        .get("file")
+        .or_else(|| node.get("name"))
+        .and_then(sites::text);
     let owner = named.map_or_else(|| path.to_owned(), |name| format!("{path}[{name}]"));
     let is_inbound = match path.split(['.', '[']).nth(1) {
         Some("alertmanagers") => true,
@@ -164,7 +197,9 @@ fn each_token(node: &mut Node, path: &str, visit: &mut dyn FnMut(&str, &mut Node
         _ => false,
     };
     match &mut node.value {
-        Value::List(items) => items.iter_mut().for_each(|item| each_token(item, path, visit)),
+        Value::List(items) => items
+            .iter_mut()
+            .for_each(|item| each_token(item, path, visit)),
         Value::Map(entries) => {
             for (key, value) in entries {
                 if is_inbound && key.text == "token" && value.get("token").is_none() {

@@ -43,9 +43,28 @@ pub struct DatabaseHost<P = HostProduct> {
 impl DatabaseHost {
     /// The same host, for code that handles only this product.
     pub fn with<P>(&self, product: P) -> DatabaseHost<P> {
-        let Self { cluster, server, data, work, keep_for, stop, start, other_stages, product: _ } =
-            self.clone();
-        DatabaseHost { cluster, server, data, work, keep_for, product, stop, start, other_stages }
+        let Self {
+            cluster,
+            server,
+            data,
+            work,
+            keep_for,
+            stop,
+            start,
+            other_stages,
+            product: _,
+        } = self.clone();
+        DatabaseHost {
+            cluster,
+            server,
+            data,
+            work,
+            keep_for,
+            product,
+            stop,
+            start,
+            other_stages,
+        }
     }
 }
 
@@ -85,7 +104,8 @@ pub struct MysqlHost {
 pub enum CopyMethod {
     /// MariaDB: a stream from `mariadb-backup`.
     Backup {
-        /// The command that prints the stream. `${host}` and `${port}` stand for the writer's address.
+        /// The command that prints the stream. `${host}` and `${port}` stand for the writer's
+        /// address.
         command: Vec<String>,
         /// The directory with `mariadb-backup` and `mbstream`.
         tools: PathBuf,
@@ -161,19 +181,32 @@ pub fn parse_database_host(
     let tree = yaml::parse(source)?;
     let mut diagnostics = yaml::tag_warnings(source);
     let file: Option<File> = read(&tree, &mut diagnostics);
-    let host = file.and_then(|file| Binder::new(&tree, environment, &mut diagnostics).database_host(file));
+    let host =
+        file.and_then(|file| Binder::new(&tree, environment, &mut diagnostics).database_host(file));
     diagnostics.unless_fatal(host)
 }
 
 impl Binder<'_> {
     fn database_host(&mut self, file: File) -> Option<DatabaseHost> {
         let (data, product) = match (file.postgres, file.mariadb, file.mysql) {
-            (Some(own), None, None) => (own.data.clone(), self.postgres_host(own).map(HostProduct::Postgres)),
-            (None, Some(own), None) => (own.data.clone(), Some(HostProduct::Mysql(self.mariadb_host(own)))),
-            (None, None, Some(own)) => (own.data.clone(), Some(HostProduct::Mysql(self.mysql_host(own)))),
+            (Some(own), None, None) => (
+                own.data.clone(),
+                self.postgres_host(own).map(HostProduct::Postgres),
+            ),
+            (None, Some(own), None) => (
+                own.data.clone(),
+                Some(HostProduct::Mysql(self.mariadb_host(own))),
+            ),
+            (None, None, Some(own)) => (
+                own.data.clone(),
+                Some(HostProduct::Mysql(self.mysql_host(own))),
+            ),
             _ => {
                 self.diagnostics
-                    .error(&file.cluster.place, "the file must describe one database server")
+                    .error(
+                        &file.cluster.place,
+                        "the file must describe one database server",
+                    )
                     .help("write exactly one of `postgres`, `mariadb` and `mysql`");
                 return None;
             }
@@ -182,7 +215,10 @@ impl Binder<'_> {
         let work = self.path(&file.work.value);
         if work.starts_with(&data) || data.starts_with(&work) {
             self.diagnostics
-                .error(&file.work.place, "`work` and the data directory must not contain each other")
+                .error(
+                    &file.work.place,
+                    "`work` and the data directory must not contain each other",
+                )
                 .help("use a directory next to the data directory");
         }
         if let (Some(only), None) | (None, Some(only)) = (&file.stop, &file.start) {
@@ -192,11 +228,16 @@ impl Binder<'_> {
         }
         if file.stop.is_none() && matches!(product, Some(HostProduct::Mysql(_))) {
             self.diagnostics
-                .error(&file.cluster.place, "the agent cannot stop and start this server")
+                .error(
+                    &file.cluster.place,
+                    "the agent cannot stop and start this server",
+                )
                 .help("set `stop` and `start`");
         }
-        for command in
-            [&file.stop, &file.start].into_iter().flatten().filter(|command| command.value.is_empty())
+        for command in [&file.stop, &file.start]
+            .into_iter()
+            .flatten()
+            .filter(|command| command.value.is_empty())
         {
             self.diagnostics
                 .error(&command.place, "the command is empty")
@@ -215,10 +256,19 @@ impl Binder<'_> {
         })
     }
 
-    fn postgres_host(&mut self, Postgres { programs, login, slot, .. }: Postgres) -> Option<PostgresHost> {
+    fn postgres_host(
+        &mut self,
+        Postgres {
+            programs,
+            login,
+            slot,
+            ..
+        }: Postgres,
+    ) -> Option<PostgresHost> {
         let is_name = |letter: char| matches!(letter, 'a'..='z' | '0'..='9' | '_');
-        if let Some(slot) =
-            slot.as_ref().filter(|slot| slot.value.is_empty() || !slot.value.chars().all(is_name))
+        if let Some(slot) = slot
+            .as_ref()
+            .filter(|slot| slot.value.is_empty() || !slot.value.chars().all(is_name))
         {
             self.diagnostics
                 .error(&slot.place, "this is not the name of a replication slot")
@@ -226,22 +276,65 @@ impl Binder<'_> {
         }
         let programs = self.path(&programs);
         let slot = slot.map(|slot| slot.value);
-        Some(PostgresHost { programs, login: self.writer_login(&login)?, slot })
+        Some(PostgresHost {
+            programs,
+            login: self.writer_login(&login)?,
+            slot,
+        })
     }
 
-    fn mariadb_host(&mut self, Mariadb { program, options, tools, backup, .. }: Mariadb) -> MysqlHost {
-        if !backup.value.iter().skip(1).any(|argument| argument.contains("${host}")) {
+    fn mariadb_host(
+        &mut self,
+        Mariadb {
+            program,
+            options,
+            tools,
+            backup,
+            ..
+        }: Mariadb,
+    ) -> MysqlHost {
+        if !backup
+            .value
+            .iter()
+            .skip(1)
+            .any(|argument| argument.contains("${host}"))
+        {
             self.diagnostics
-                .error(&backup.place, "the command does not name the writer, which changes")
+                .error(
+                    &backup.place,
+                    "the command does not name the writer, which changes",
+                )
                 .help("list a program and its arguments, with `${host}` for the writer's host");
         }
-        let copy = CopyMethod::Backup { command: backup.value, tools: self.path(&tools) };
-        MysqlHost { program: self.path(&program), options: self.path(&options), copy }
+        let copy = CopyMethod::Backup {
+            command: backup.value,
+            tools: self.path(&tools),
+        };
+        MysqlHost {
+            program: self.path(&program),
+            options: self.path(&options),
+            copy,
+        }
     }
 
-    fn mysql_host(&self, Mysql { program, options, clone, .. }: Mysql) -> MysqlHost {
-        let copy = CopyMethod::Clone { user: clone.user, password: self.secret(clone.password) };
-        MysqlHost { program: self.path(&program), options: self.path(&options), copy }
+    fn mysql_host(
+        &self,
+        Mysql {
+            program,
+            options,
+            clone,
+            ..
+        }: Mysql,
+    ) -> MysqlHost {
+        let copy = CopyMethod::Clone {
+            user: clone.user,
+            password: self.secret(clone.password),
+        };
+        MysqlHost {
+            program: self.path(&program),
+            options: self.path(&options),
+            copy,
+        }
     }
 
     fn writer_login(&mut self, text: &Placed<String>) -> Option<Conninfo> {
@@ -254,9 +347,10 @@ impl Binder<'_> {
                 "other users could read this password in the list of processes",
                 "put the password into a password file, and add `passfile=FILE`",
             ),
-            Some(login) if Conninfo::ADDRESS.iter().any(|key| login.has(key)) => {
-                ("`login` names a server, but the writer changes", "remove `host`, `hostaddr` and `port`")
-            }
+            Some(login) if Conninfo::ADDRESS.iter().any(|key| login.has(key)) => (
+                "`login` names a server, but the writer changes",
+                "remove `host`, `hostaddr` and `port`",
+            ),
             Some(login) => return Some(login),
         };
         self.diagnostics.error(&text.place, message).help(help);

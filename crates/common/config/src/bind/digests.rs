@@ -6,10 +6,13 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use crate::model::ServiceDigest;
 use crate::yaml::{Key, Node, Value};
 
-/// By name. Each digest covers the service's entry and everything outside `services`, so no key can be forgotten.
+/// By name. Each digest covers the service's entry and everything outside `services`, so no key can
+/// be forgotten.
 pub(super) fn of_services(tree: &Node) -> HashMap<String, ServiceDigest> {
     let mut context = DefaultHasher::new();
-    let others = entries(tree).iter().filter(|(key, _)| key.text != "services");
+    let others = entries(tree)
+        .iter()
+        .filter(|(key, _)| key.text != "services");
     others.for_each(|entry| hash_entry(entry, &mut context));
     let services = tree.get("services").map(entries).unwrap_or_default();
     let digests = services.iter().map(|entry| {

@@ -7,8 +7,8 @@ use pointsman_base::{Prefix, show_span};
 
 use super::{Binder, Placed, spec};
 use crate::{
-    COOKIE_SECRETS_MAX, Chaos, CookieHandling, Cookies, CountAnswers, DnsOptions, Dnstap, EXEMPT_MAX,
-    IDENTITY_OCTETS_MAX, RateLimit,
+    COOKIE_SECRETS_MAX, Chaos, CookieHandling, Cookies, CountAnswers, DnsOptions, Dnstap,
+    EXEMPT_MAX, IDENTITY_OCTETS_MAX, RateLimit,
 };
 
 /// The highest `signatures_per_second`, above what any processor can sign.
@@ -41,7 +41,8 @@ impl Binder<'_> {
             nsid: self.identity(dns.nsid.as_ref()),
             chaos,
             cookies: self.cookies(&dns.cookies),
-            // From the size that every client accepts to the largest UDP answer that Pointsman sends.
+            // From the size that every client accepts to the largest UDP answer that Pointsman
+            // sends.
             unverified_udp_max: dns
                 .unverified_udp_max
                 .as_ref()
@@ -63,8 +64,12 @@ impl Binder<'_> {
                     .map(|names| names.value.iter().map(|name| name.value.clone()).collect()),
                 series_max: self.within(&count.series_max, 0..=SERIES_MAX, SERIES_DEFAULT),
             }),
-            shutdown_delay: self.dns_delay(dns.shutdown_delay.as_ref()).unwrap_or_default(),
-            announce_after: self.dns_delay(dns.announce_after.as_ref()).unwrap_or(ANNOUNCE_AFTER_DEFAULT),
+            shutdown_delay: self
+                .dns_delay(dns.shutdown_delay.as_ref())
+                .unwrap_or_default(),
+            announce_after: self
+                .dns_delay(dns.announce_after.as_ref())
+                .unwrap_or(ANNOUNCE_AFTER_DEFAULT),
         }
     }
 
@@ -72,7 +77,10 @@ impl Binder<'_> {
         let delay = delay?;
         if delay.value.0 > DELAY_MAX {
             self.diagnostics
-                .error(&delay.place, format!("the delay is longer than {}", show_span(DELAY_MAX)))
+                .error(
+                    &delay.place,
+                    format!("the delay is longer than {}", show_span(DELAY_MAX)),
+                )
                 .help("to withdraw a site for longer, use `pointsman site drain`");
         }
         Some(delay.value.0)
@@ -80,13 +88,20 @@ impl Binder<'_> {
 
     /// Checks the names in `count_answers`. The services must have been read.
     pub(super) fn check_counted_services(&mut self, dns: &spec::Dns) {
-        let Some(names) = dns.count_answers.as_ref().and_then(|count| count.services.as_ref()) else {
+        let Some(names) = dns
+            .count_answers
+            .as_ref()
+            .and_then(|count| count.services.as_ref())
+        else {
             return;
         };
         if names.value.is_empty() {
             self.diagnostics
                 .error(&names.place, "the list of services to count is empty")
-                .help("omit `services` to count all services, or remove `count_answers` to count none");
+                .help(
+                    "omit `services` to count all services, or remove `count_answers` to count \
+                     none",
+                );
         }
         for name in &names.value {
             self.service(name);
@@ -97,10 +112,16 @@ impl Binder<'_> {
     pub(super) fn resolvers(&mut self, dns: &spec::Dns) -> Vec<SocketAddr> {
         if let Some(surplus) = dns.resolvers.get(RESOLVERS_MAX) {
             self.diagnostics
-                .error(&surplus.place, format!("more than {RESOLVERS_MAX} resolvers"))
+                .error(
+                    &surplus.place,
+                    format!("more than {RESOLVERS_MAX} resolvers"),
+                )
                 .help("they are asked one after the other until one answers");
         }
-        dns.resolvers.iter().filter_map(|text| self.server(text)).collect()
+        dns.resolvers
+            .iter()
+            .filter_map(|text| self.server(text))
+            .collect()
     }
 
     fn identity(&mut self, text: Option<&Placed<String>>) -> Option<String> {
@@ -110,7 +131,9 @@ impl Binder<'_> {
             self.diagnostics
                 .error(
                     &text.place,
-                    format!("the identity has {len} octets, but must have 1 to {IDENTITY_OCTETS_MAX}"),
+                    format!(
+                        "the identity has {len} octets, but must have 1 to {IDENTITY_OCTETS_MAX}"
+                    ),
                 )
                 .help("use a short name such as the site's, or omit the key to reveal no identity");
             return None;
@@ -121,32 +144,49 @@ impl Binder<'_> {
     fn cookies(&mut self, cookies: &spec::Cookies) -> Cookies {
         if let Some(surplus) = cookies.secrets.get(COOKIE_SECRETS_MAX) {
             self.diagnostics
-                .error(&surplus.place, format!("more than {COOKIE_SECRETS_MAX} secrets"))
-                .help("first the secret that makes cookies, then those whose cookies are accepted as well");
+                .error(
+                    &surplus.place,
+                    format!("more than {COOKIE_SECRETS_MAX} secrets"),
+                )
+                .help(
+                    "first the secret that makes cookies, then those whose cookies are accepted as \
+                     well",
+                );
         }
         if cookies.handling == CookieHandling::Off
             && let Some(unused) = cookies.secrets.first()
         {
             self.diagnostics
-                .error(&unused.place, "a cookie secret cannot be combined with `handling: off`")
+                .error(
+                    &unused.place,
+                    "a cookie secret cannot be combined with `handling: off`",
+                )
                 .help("remove either `secrets` or `handling: off`");
         }
         let secrets = cookies.secrets.iter();
-        let secrets = secrets.map(|secret| (self.secret(secret.value.clone()), secret.place.clone()));
-        Cookies { handling: cookies.handling, secrets: secrets.collect() }
+        let secrets =
+            secrets.map(|secret| (self.secret(secret.value.clone()), secret.place.clone()));
+        Cookies {
+            handling: cookies.handling,
+            secrets: secrets.collect(),
+        }
     }
 
     fn rate_limit(&mut self, limit: &spec::RateLimit) -> RateLimit {
         let window = limit.window.as_ref().map_or(15, |window| {
             let seconds = window.value.0.as_secs();
             if !(1..=WINDOW_SECONDS_MAX).contains(&seconds) || window.value.0.subsec_nanos() > 0 {
-                self.diagnostics.error(&window.place, "the window is not a number of seconds from 1s to 1d");
+                self.diagnostics.error(
+                    &window.place,
+                    "the window is not a number of seconds from 1s to 1d",
+                );
                 return 1;
             }
             seconds as u32
         });
         if let Some(surplus) = limit.exempt.get(EXEMPT_MAX) {
-            self.diagnostics.error(&surplus.place, format!("more than {EXEMPT_MAX} networks"));
+            self.diagnostics
+                .error(&surplus.place, format!("more than {EXEMPT_MAX} networks"));
         }
         let mut exempt = Vec::new();
         for text in &limit.exempt {
@@ -165,8 +205,14 @@ impl Binder<'_> {
             && all < alike
         {
             self.diagnostics
-                .error(&placed.place, format!("{all} is below `responses_per_second`, which is {alike}"))
-                .help(format!("{} or so: a resolver asks for many names at once", alike * ALL_TO_ALIKE));
+                .error(
+                    &placed.place,
+                    format!("{all} is below `responses_per_second`, which is {alike}"),
+                )
+                .help(format!(
+                    "{} or so: a resolver asks for many names at once",
+                    alike * ALL_TO_ALIKE
+                ));
         }
         RateLimit {
             responses_per_second: alike as u32,

@@ -24,7 +24,9 @@ impl Environment {
 
     /// The state directory of a file that names none.
     pub fn default_state(&self) -> PathBuf {
-        self.state.clone().unwrap_or_else(|| self.path(Path::new("state")))
+        self.state
+            .clone()
+            .unwrap_or_else(|| self.path(Path::new("state")))
     }
 
     /// Where the control socket is, given what the file says.
@@ -37,7 +39,8 @@ impl Environment {
     }
 }
 
-/// Removes `.` and `..` from a path without asking the file system, so that the path reads well in messages.
+/// Removes `.` and `..` from a path without asking the file system, so that the path reads well in
+/// messages.
 pub(super) fn normal(path: &Path) -> PathBuf {
     let mut out = PathBuf::new();
     for part in path.components() {
@@ -51,7 +54,11 @@ pub(super) fn normal(path: &Path) -> PathBuf {
             part => out.push(part),
         }
     }
-    if out.as_os_str().is_empty() { PathBuf::from(".") } else { out }
+    if out.as_os_str().is_empty() {
+        PathBuf::from(".")
+    } else {
+        out
+    }
 }
 
 #[cfg(test)]
@@ -60,7 +67,10 @@ mod tests {
 
     #[test]
     fn paths_read_well() {
-        assert_eq!(normal(Path::new("config/../zones/./a.zone")), Path::new("zones/a.zone"));
+        assert_eq!(
+            normal(Path::new("config/../zones/./a.zone")),
+            Path::new("zones/a.zone")
+        );
         assert_eq!(normal(Path::new("../a")), Path::new("../a"));
         assert_eq!(normal(Path::new("/../a")), Path::new("/a"));
         assert_eq!(normal(Path::new("a/..")), Path::new("."));

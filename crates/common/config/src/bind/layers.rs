@@ -42,7 +42,12 @@ pub(super) struct Part {
 
 impl Binder<'_> {
     /// The layers of a region, or of a service in a region.
-    pub(super) fn layers(&mut self, service: Option<&str>, region: RegionId, spec: spec::Layers) -> Layers {
+    pub(super) fn layers(
+        &mut self,
+        service: Option<&str>,
+        region: RegionId,
+        spec: spec::Layers,
+    ) -> Layers {
         let layers = [
             (Layer::Reach, spec.reach),
             (Layer::Service, spec.service),
@@ -52,7 +57,14 @@ impl Binder<'_> {
         let mut bound = Layers::new();
         for (layer, node) in layers {
             let Some(node) = node else { continue };
-            let checks = self.layer(CheckScope { service, region: Some(region), layer }, &node);
+            let checks = self.layer(
+                CheckScope {
+                    service,
+                    region: Some(region),
+                    layer,
+                },
+                &node,
+            );
             if !checks.checks.is_empty() {
                 bound.insert(layer, checks);
             }
@@ -69,16 +81,24 @@ impl Binder<'_> {
     ) -> BTreeMap<RegionId, Layers> {
         let mut bound = BTreeMap::new();
         for (name, spec) in layers.0 {
-            let Some(region) = self.region(&name) else { continue };
+            let Some(region) = self.region(&name) else {
+                continue;
+            };
             if !regions.contains(&region) {
                 self.diagnostics
-                    .error(&name.place, format!("region `{}` is not in the policy", name.value))
+                    .error(
+                        &name.place,
+                        format!("region `{}` is not in the policy", name.value),
+                    )
                     .help("a service can have checks of its own only for regions in its policy");
                 continue;
             }
             let layers = self.layers(Some(&service.value), region, spec);
             if layers.is_empty() {
-                self.diagnostics.warn(&name.place, format!("no checks are given for `{}`", name.value));
+                self.diagnostics.warn(
+                    &name.place,
+                    format!("no checks are given for `{}`", name.value),
+                );
                 continue;
             }
             bound.insert(region, layers);
@@ -88,14 +108,26 @@ impl Binder<'_> {
 
     /// Reads the anchors, which show whether the site itself is blind.
     pub(super) fn self_check(&mut self, spec: Placed<spec::SelfCheck>) -> Option<SelfCheck> {
-        let spec::SelfCheck { anchors: items, at_least } = spec.value;
+        let spec::SelfCheck {
+            anchors: items,
+            at_least,
+        } = spec.value;
         let errors_before = self.diagnostics.errors();
-        let scope = CheckScope { service: None, region: None, layer: Layer::Reach };
+        let scope = CheckScope {
+            service: None,
+            region: None,
+            layer: Layer::Reach,
+        };
         let mut anchors = Vec::new();
         for item in &items.value {
-            let Some((check, part)) = self.check(scope, item) else { continue };
+            let Some((check, part)) = self.check(scope, item) else {
+                continue;
+            };
             if part.weight.is_some() || part.monitoring_only {
-                self.diagnostics.error(&item.place, "an anchor has neither `weight` nor `monitoring_only`");
+                self.diagnostics.error(
+                    &item.place,
+                    "an anchor has neither `weight` nor `monitoring_only`",
+                );
             }
             let name = self.check_name(scope, &check);
             match self.checks.push(&name, check) {
@@ -107,29 +139,45 @@ impl Binder<'_> {
         if self.diagnostics.errors() == errors_before && count == 0 {
             self.diagnostics
                 .error(&items.place, "there are no anchors")
-                .help("list targets that are independent of your regions, such as public resolvers");
+                .help(
+                    "list targets that are independent of your regions, such as public resolvers",
+                );
         }
-        let wanted = at_least.as_ref().map_or(count / 2 + 1, |at_least| at_least.value);
+        let wanted = at_least
+            .as_ref()
+            .map_or(count / 2 + 1, |at_least| at_least.value);
         if let Some(at_least) = at_least
             && self.diagnostics.errors() == errors_before
             && !(1..=count).contains(&wanted)
         {
             self.diagnostics
-                .error(&at_least.place, format!("`at_least: {wanted}` is out of range for {count} anchors"))
+                .error(
+                    &at_least.place,
+                    format!("`at_least: {wanted}` is out of range for {count} anchors"),
+                )
                 .help(format!("write a number from 1 to {count}"));
         }
-        (count > 0).then(|| SelfCheck { anchors, at_least: wanted.clamp(1, count) })
+        (count > 0).then(|| SelfCheck {
+            anchors,
+            at_least: wanted.clamp(1, count),
+        })
     }
 
     fn layer(&mut self, scope: CheckScope<'_>, node: &Node) -> LayerChecks {
         let Some((rule, items, at_least)) = self.rule(node) else {
-            return LayerChecks { checks: Vec::new(), votes: Vec::new(), needed: 0 };
+            return LayerChecks {
+                checks: Vec::new(),
+                votes: Vec::new(),
+                needed: 0,
+            };
         };
         let diagnostics = self.diagnostics.errors();
         let mut checks = Vec::new();
         let mut votes: Vec<(CheckId, u32)> = Vec::new();
         for item in &items {
-            let Some((check, part)) = self.check(scope, item) else { continue };
+            let Some((check, part)) = self.check(scope, item) else {
+                continue;
+            };
             let name = self.check_name(scope, &check);
             let Ok(id) = self.checks.push(&name, check) else {
                 self.diagnostics.error(&item.place, "too many checks");
@@ -149,9 +197,14 @@ impl Binder<'_> {
                 let wanted = u64::from(at_least.value);
                 // Checks that could not be read are missing in `total`, and were already reported.
                 if self.diagnostics.errors() == diagnostics && !(1..=total).contains(&wanted) {
-                    let what = format!("`at_least: {wanted}` is out of range for a total weight of {total}");
+                    let what = format!(
+                        "`at_least: {wanted}` is out of range for a total weight of {total}"
+                    );
                     self.diagnostics
-                        .error(&at_least.place, format!("{what}: the layer would always pass or always fail"))
+                        .error(
+                            &at_least.place,
+                            format!("{what}: the layer would always pass or always fail"),
+                        )
                         .help(format!("write a number from 1 to {total}"));
                 }
                 wanted.min(total)
@@ -159,7 +212,11 @@ impl Binder<'_> {
             // Already reported by `rule`.
             (Rule::AtLeast | Rule::Weights, None) => total,
         };
-        LayerChecks { checks, votes, needed }
+        LayerChecks {
+            checks,
+            votes,
+            needed,
+        }
     }
 
     /// How a layer counts its checks, the checks, and its `at_least`.
@@ -170,15 +227,17 @@ impl Binder<'_> {
             _ => {}
         }
         let spec: spec::Layer = read(node, self.diagnostics)?;
-        let forms =
-            "`[…]`, `{all: […]}`, `{any: […]}`, `{at_least: N, of: […]}` or `{weights: […], at_least: N}`";
+        let forms = "`[…]`, `{all: […]}`, `{any: […]}`, `{at_least: N, of: […]}` or `{weights: \
+                     […], at_least: N}`";
         let given = [
             (Rule::All, spec.all),
             (Rule::Any, spec.any),
             (Rule::AtLeast, spec.of),
             (Rule::Weights, spec.weights),
         ];
-        let mut given = given.into_iter().filter_map(|(rule, items)| Some((rule, items?)));
+        let mut given = given
+            .into_iter()
+            .filter_map(|(rule, items)| Some((rule, items?)));
         let (Some((rule, items)), None) = (given.next(), given.next()) else {
             self.diagnostics
                 .error(&node.place, "a layer must have exactly one list of checks")
@@ -192,7 +251,9 @@ impl Binder<'_> {
                     .help(format!("one of {forms}"));
             }
             (Rule::AtLeast | Rule::Weights, None) => {
-                self.diagnostics.error(&node.place, "`at_least` is missing").help(format!("one of {forms}"));
+                self.diagnostics
+                    .error(&node.place, "`at_least` is missing")
+                    .help(format!("one of {forms}"));
             }
             _ => {}
         }
@@ -203,7 +264,10 @@ impl Binder<'_> {
         let Some(weight) = weight else { return 1 };
         if !matches!(rule, Rule::Weights) {
             self.diagnostics
-                .error(&weight.place, "`weight` counts only in a layer that has `weights`")
+                .error(
+                    &weight.place,
+                    "`weight` counts only in a layer that has `weights`",
+                )
                 .help("write the layer as `{weights: […], at_least: N}`");
             return 1;
         }
@@ -211,7 +275,10 @@ impl Binder<'_> {
             self.diagnostics
                 .error(
                     &weight.place,
-                    format!("a weight of {} is not between 1 and {WEIGHT_MAX}", weight.value),
+                    format!(
+                        "a weight of {} is not between 1 and {WEIGHT_MAX}",
+                        weight.value
+                    ),
                 )
                 .help("`monitoring_only: true` takes a check out of the count");
             return 1;
@@ -219,18 +286,25 @@ impl Binder<'_> {
         weight.value
     }
 
-    /// Reports `weight` and `monitoring_only` among the defaults for all checks: they belong in a single check.
+    /// Reports `weight` and `monitoring_only` among the defaults for all checks: they belong in a
+    /// single check.
     pub(super) fn reject_per_check_keys(&mut self, defaults: &spec::Schedule) {
         let places: Vec<SourceSpan> = [
             defaults.weight.as_ref().map(|weight| weight.place.clone()),
-            defaults.monitoring_only.as_ref().map(|only| only.place.clone()),
+            defaults
+                .monitoring_only
+                .as_ref()
+                .map(|only| only.place.clone()),
         ]
         .into_iter()
         .flatten()
         .collect();
         for place in places {
             self.diagnostics
-                .error(&place, "this key belongs to a single check, not to the defaults")
+                .error(
+                    &place,
+                    "this key belongs to a single check, not to the defaults",
+                )
                 .help("write it in the check");
         }
     }
@@ -243,8 +317,13 @@ mod tests {
     use crate::{Config, Environment, Layer, parse};
 
     fn read(reach: &str, more: &str) -> Result<(Config, Diagnostics), Diagnostics> {
-        let environment =
-            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let environment = Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
         let text = format!(
             "\
 version: 1
@@ -266,7 +345,11 @@ services:
             Ok((_, warnings)) => warnings,
             Err(diagnostics) => diagnostics,
         };
-        diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+        diagnostics
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 
     const A: &str = "{tcp: {address: \"a:1\"}}";
@@ -276,7 +359,11 @@ services:
         let (config, _) =
             read(reach, "").unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let layer = &config.regions.get("eu").unwrap().layers[&Layer::Reach];
-        (layer.checks.len(), layer.votes.iter().map(|(_, weight)| *weight).collect(), layer.needed)
+        (
+            layer.checks.len(),
+            layer.votes.iter().map(|(_, weight)| *weight).collect(),
+            layer.needed,
+        )
     }
 
     #[test]
@@ -284,9 +371,15 @@ services:
         assert_eq!(shape(&format!("[{A}, {B}]")), (2, vec![1, 1], 2));
         assert_eq!(shape(&format!("{{all: [{A}, {B}]}}")), (2, vec![1, 1], 2));
         assert_eq!(shape(&format!("{{any: [{A}, {B}]}}")), (2, vec![1, 1], 1));
-        assert_eq!(shape(&format!("{{at_least: 2, of: [{A}, {B}, {A}]}}")), (3, vec![1, 1, 1], 2));
+        assert_eq!(
+            shape(&format!("{{at_least: 2, of: [{A}, {B}, {A}]}}")),
+            (3, vec![1, 1, 1], 2)
+        );
         let heavy = "{tcp: {address: \"h:1\", weight: 3}}";
-        assert_eq!(shape(&format!("{{weights: [{A}, {heavy}], at_least: 3}}")), (2, vec![1, 3], 3));
+        assert_eq!(
+            shape(&format!("{{weights: [{A}, {heavy}], at_least: 3}}")),
+            (2, vec![1, 3], 3)
+        );
         let shadow = "{tcp: {address: \"h:1\", monitoring_only: true}}";
         assert_eq!(shape(&format!("[{A}, {shadow}]")), (2, vec![1], 1));
         assert_eq!(shape(&format!("{{any: [{shadow}]}}")), (1, vec![], 0));
@@ -295,33 +388,62 @@ services:
     #[test]
     fn invalid_layers_are_rejected_with_a_hint() {
         for (reach, what) in [
-            (format!("{{at_least: 3, of: [{A}, {B}]}}"), "write a number from 1 to 2"),
-            (format!("{{at_least: 0, of: [{A}, {B}]}}"), "always pass or always fail"),
+            (
+                format!("{{at_least: 3, of: [{A}, {B}]}}"),
+                "write a number from 1 to 2",
+            ),
+            (
+                format!("{{at_least: 0, of: [{A}, {B}]}}"),
+                "always pass or always fail",
+            ),
             (format!("{{of: [{A}, {B}]}}"), "`at_least` is missing"),
-            (format!("{{any: [{A}], at_least: 1}}"), "goes with `of` or `weights`"),
+            (
+                format!("{{any: [{A}], at_least: 1}}"),
+                "goes with `of` or `weights`",
+            ),
             (format!("{{any: [{A}], all: [{B}]}}"), "exactly one list"),
             ("{}".to_owned(), "exactly one list"),
             (
                 "[{tcp: {address: \"a:1\", weight: 2}}]".to_owned(),
                 "counts only in a layer that has `weights`",
             ),
-            ("{weights: [{tcp: {address: \"a:1\", weight: 0}}], at_least: 1}".to_owned(), "monitoring_only"),
+            (
+                "{weights: [{tcp: {address: \"a:1\", weight: 0}}], at_least: 1}".to_owned(),
+                "monitoring_only",
+            ),
         ] {
             let messages = messages(&reach, "");
             assert!(messages.contains(what), "{reach}: {messages}");
-            let errors = messages.lines().filter(|line| !line.contains("has no checks that determine"));
+            let errors = messages
+                .lines()
+                .filter(|line| !line.contains("has no checks that determine"));
             assert_eq!(errors.count(), 1, "{messages}");
         }
-        let messages = messages(&format!("[{A}]"), ", layers: {us: {reach: [{tcp: {address: \"a:1\"}}]}}");
-        assert!(messages.contains("region `us` is not in the policy"), "{messages}");
+        let messages = messages(
+            &format!("[{A}]"),
+            ", layers: {us: {reach: [{tcp: {address: \"a:1\"}}]}}",
+        );
+        assert!(
+            messages.contains("region `us` is not in the policy"),
+            "{messages}"
+        );
     }
 
     #[test]
     fn a_services_checks_are_its_own() {
         let own = ", layers: {eu: {service: {any: [{tcp: {address: \"a:1\"}}]}, quorum: [db]}}";
-        let (config, _) = read(&format!("[{A}]"), own).unwrap_or_else(|bad| panic!("{}", bad.render(false)));
+        let (config, _) =
+            read(&format!("[{A}]"), own).unwrap_or_else(|bad| panic!("{}", bad.render(false)));
         let names: Vec<_> = config.checks.names().map(|name| name.to_string()).collect();
-        assert_eq!(names, ["eu/reach/tcp", "us/reach/tcp", "s/eu/service/tcp", "s/eu/quorum/db"]);
+        assert_eq!(
+            names,
+            [
+                "eu/reach/tcp",
+                "us/reach/tcp",
+                "s/eu/service/tcp",
+                "s/eu/quorum/db"
+            ]
+        );
         assert_eq!(config.regions.get("eu").unwrap().layers.len(), 1);
     }
 }

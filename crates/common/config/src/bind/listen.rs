@@ -10,7 +10,11 @@ use crate::read::Placed;
 use crate::spec;
 
 impl Binder<'_> {
-    pub(super) fn listen(&mut self, listen: &spec::Listen, certificate: Option<&CertificateFiles>) -> Listen {
+    pub(super) fn listen(
+        &mut self,
+        listen: &spec::Listen,
+        certificate: Option<&CertificateFiles>,
+    ) -> Listen {
         // Addresses in use: two listeners cannot share a TCP port, nor a UDP port.
         let mut tcp = Vec::new();
         let mut udp = Vec::new();
@@ -18,39 +22,80 @@ impl Binder<'_> {
         let tls = self.claimed(&listen.tls, &mut [&mut tcp]);
         let https = self.claimed(&listen.https, &mut [&mut tcp]);
         let quic = self.claimed(&listen.quic, &mut [&mut udp]);
-        let proxy: Vec<_> =
-            listen.proxy.iter().filter_map(|balanced| self.balanced(balanced, &mut tcp)).collect();
-        let balanced = listen.proxy.iter().filter(|balanced| balanced.carries != Carries::Dns);
-        let secure = [&listen.tls, &listen.https, &listen.quic].into_iter().flatten();
-        let mut secure = secure.chain(balanced.map(|balanced| &balanced.address)).peekable();
+        let proxy: Vec<_> = listen
+            .proxy
+            .iter()
+            .filter_map(|balanced| self.balanced(balanced, &mut tcp))
+            .collect();
+        let balanced = listen
+            .proxy
+            .iter()
+            .filter(|balanced| balanced.carries != Carries::Dns);
+        let secure = [&listen.tls, &listen.https, &listen.quic]
+            .into_iter()
+            .flatten();
+        let mut secure = secure
+            .chain(balanced.map(|balanced| &balanced.address))
+            .peekable();
         match certificate {
             Some(files) if secure.peek().is_none() => {
                 self.diagnostics
-                    .warn(&files.certificate_place, "no listener uses this certificate")
+                    .warn(
+                        &files.certificate_place,
+                        "no listener uses this certificate",
+                    )
                     .help("listen for TLS, as in `listen: {tls: [\"0.0.0.0:853\"]}`");
             }
             Some(_) => {}
             None => {
                 for address in secure {
                     self.diagnostics
-                        .error(&address.place, format!("{} needs a certificate", address.value))
+                        .error(
+                            &address.place,
+                            format!("{} needs a certificate", address.value),
+                        )
                         .help("name one: `tls: {certificate: server.pem, key: server.key}`");
                 }
             }
         }
-        let http = listen.http.as_ref().and_then(|text| self.socket_address(text));
+        let http = listen
+            .http
+            .as_ref()
+            .and_then(|text| self.socket_address(text));
         tcp.extend(http);
         let api = self.claimed(listen.api.as_slice(), &mut [&mut tcp]).pop();
-        let serving = self.claimed(listen.serving.as_slice(), &mut [&mut tcp]).pop();
-        let agent_check = self.claimed(listen.agent_check.as_slice(), &mut [&mut tcp]).pop();
+        let serving = self
+            .claimed(listen.serving.as_slice(), &mut [&mut tcp])
+            .pop();
+        let agent_check = self
+            .claimed(listen.agent_check.as_slice(), &mut [&mut tcp])
+            .pop();
         let control = self.environment.control(listen.control.as_deref());
-        Listen { dns, tls, https, quic, proxy, http, api, serving, agent_check, control }
+        Listen {
+            dns,
+            tls,
+            https,
+            quic,
+            proxy,
+            http,
+            api,
+            serving,
+            agent_check,
+            control,
+        }
     }
 
-    /// Warns of a serving listener without services, and the reverse. Of several sites, only some may need a listener.
+    /// Warns of a serving listener without services, and the reverse. Of several sites, only some
+    /// may need a listener.
     pub(super) fn warn_of_unused_serving(&mut self, listen: &spec::Listen, sites: usize) {
-        let service = self.services.values().find(|service| service.publish.has_serving());
-        match (listen.serving.as_ref().or(listen.agent_check.as_ref()), service) {
+        let service = self
+            .services
+            .values()
+            .find(|service| service.publish.has_serving());
+        match (
+            listen.serving.as_ref().or(listen.agent_check.as_ref()),
+            service,
+        ) {
             (Some(address), None) if self.diagnostics.errors() == 0 => {
                 self.diagnostics
                     .warn(&address.place, "this listener shows no service")
@@ -58,7 +103,10 @@ impl Binder<'_> {
             }
             (None, Some(service)) if sites <= 1 => {
                 self.diagnostics
-                    .warn(&service.place, "this service sets `publish`, but no listener shows it")
+                    .warn(
+                        &service.place,
+                        "this service sets `publish`, but no listener shows it",
+                    )
                     .help("set `listen.serving` or `listen.agent_check`");
             }
             _ => {}
@@ -75,10 +123,16 @@ impl Binder<'_> {
         }
     }
 
-    fn claimed(&mut self, texts: &[Placed<String>], taken: &mut [&mut Vec<SocketAddr>]) -> Vec<SocketAddr> {
+    fn claimed(
+        &mut self,
+        texts: &[Placed<String>],
+        taken: &mut [&mut Vec<SocketAddr>],
+    ) -> Vec<SocketAddr> {
         let mut addresses = Vec::new();
         for text in texts {
-            let Some(address) = self.socket_address(text) else { continue };
+            let Some(address) = self.socket_address(text) else {
+                continue;
+            };
             for taken in &mut *taken {
                 if !self.claim(address, &text.place, taken) {
                     break;
@@ -91,10 +145,16 @@ impl Binder<'_> {
 
     /// Notes an address as taken, and returns whether it was free. Port 0 is always free: the
     /// system picks another port each time.
-    fn claim(&mut self, address: SocketAddr, place: &SourceSpan, taken: &mut Vec<SocketAddr>) -> bool {
+    fn claim(
+        &mut self,
+        address: SocketAddr,
+        place: &SourceSpan,
+        taken: &mut Vec<SocketAddr>,
+    ) -> bool {
         let free = address.port() == 0 || !taken.contains(&address);
         if !free {
-            self.diagnostics.error(place, format!("{address} is listed twice"));
+            self.diagnostics
+                .error(place, format!("{address} is listed twice"));
         }
         taken.push(address);
         free
@@ -110,7 +170,11 @@ impl Binder<'_> {
         texts.iter().filter_map(parsed).collect()
     }
 
-    fn balanced(&mut self, balanced: &spec::Balanced, taken: &mut Vec<SocketAddr>) -> Option<Balanced> {
+    fn balanced(
+        &mut self,
+        balanced: &spec::Balanced,
+        taken: &mut Vec<SocketAddr>,
+    ) -> Option<Balanced> {
         let from = self.prefixes(&balanced.from.value);
         if balanced.from.value.is_empty() {
             self.diagnostics
@@ -120,13 +184,20 @@ impl Binder<'_> {
         for (prefix, text) in from.iter().zip(&balanced.from.value) {
             if prefix.len() == 0 {
                 self.diagnostics
-                    .warn(&text.place, "everybody may connect here, and claim any client address")
+                    .warn(
+                        &text.place,
+                        "everybody may connect here, and claim any client address",
+                    )
                     .help("list only the networks of the balancers");
             }
         }
         let address = self.socket_address(&balanced.address)?;
         self.claim(address, &balanced.address.place, taken);
-        Some(Balanced { address, from, carries: balanced.carries })
+        Some(Balanced {
+            address,
+            from,
+            carries: balanced.carries,
+        })
     }
 }
 
@@ -159,13 +230,22 @@ mod tests {
     #[test]
     fn takes_every_transport() {
         let (config, messages) = read(&format!(
-            "{TLS}\nlisten: {{dns: [\"[::]:53\"], tls: [\"[::]:853\"], quic: [\"[::]:853\"], https: [\"[::]:443\"], \
-             proxy: [{{address: \"[::]:5300\", from: [10.0.0.0/24, \"2001:db8::/64\"], carries: tls}}]}}"
+            "{TLS}\n\
+             listen: {{dns: [\"[::]:53\"], tls: [\"[::]:853\"], quic: [\"[::]:853\"], https: \
+             [\"[::]:443\"], proxy: [{{address: \"[::]:5300\", from: [10.0.0.0/24, \
+             \"2001:db8::/64\"], carries: tls}}]}}"
         ));
         let config = config.unwrap_or_else(|| panic!("{messages}"));
         assert_eq!(messages, "");
         assert_eq!(config.tls.unwrap().key, PathBuf::from("/etc/p/server.key"));
-        assert_eq!((config.listen.tls.len(), config.listen.quic.len(), config.listen.https.len()), (1, 1, 1));
+        assert_eq!(
+            (
+                config.listen.tls.len(),
+                config.listen.quic.len(),
+                config.listen.https.len()
+            ),
+            (1, 1, 1)
+        );
         let balanced = &config.listen.proxy[0];
         assert_eq!((balanced.from.len(), balanced.carries), (2, Carries::Tls));
     }
@@ -173,15 +253,26 @@ mod tests {
     #[test]
     fn says_what_is_wrong_with_a_listener() {
         for (lines, wanted) in [
-            ("listen: {dns: [], tls: [\"[::]:853\"]}", "[::]:853 needs a certificate"),
-            ("listen: {dns: [], quic: [\"[::]:853\"]}", "[::]:853 needs a certificate"),
             (
-                "listen: {dns: [], proxy: [{address: \"[::]:53\", from: [\"::1/128\"], carries: https}]}",
+                "listen: {dns: [], tls: [\"[::]:853\"]}",
+                "[::]:853 needs a certificate",
+            ),
+            (
+                "listen: {dns: [], quic: [\"[::]:853\"]}",
+                "[::]:853 needs a certificate",
+            ),
+            (
+                "listen: {dns: [], proxy: [{address: \"[::]:53\", from: [\"::1/128\"], carries: \
+                 https}]}",
                 "[::]:53 needs a certificate",
             ),
-            ("listen: {dns: [\"[::]:53\", \"[::]:53\"]}", "[::]:53 is listed twice"),
             (
-                "listen: {dns: [\"[::]:53\"], proxy: [{address: \"[::]:53\", from: [\"::1/128\"]}]}",
+                "listen: {dns: [\"[::]:53\", \"[::]:53\"]}",
+                "[::]:53 is listed twice",
+            ),
+            (
+                "listen: {dns: [\"[::]:53\"], proxy: [{address: \"[::]:53\", from: \
+                 [\"::1/128\"]}]}",
                 "[::]:53 is listed twice",
             ),
             (
@@ -192,8 +283,14 @@ mod tests {
                 "listen: {dns: [], proxy: [{address: \"[::]:53\", from: []}]}",
                 "`from` is empty: nobody may connect",
             ),
-            ("listen: {dns: [], proxy: [{address: \"[::]:53\", from: [nobody]}]}", "`nobody` is not an IP"),
-            ("listen: {dns: [], tls: [nowhere]}", "`nowhere` is not an address and a port"),
+            (
+                "listen: {dns: [], proxy: [{address: \"[::]:53\", from: [nobody]}]}",
+                "`nobody` is not an IP",
+            ),
+            (
+                "listen: {dns: [], tls: [nowhere]}",
+                "`nowhere` is not an address and a port",
+            ),
         ] {
             let (config, messages) = read(lines);
             assert!(
@@ -206,9 +303,16 @@ mod tests {
     #[test]
     fn warns_of_what_makes_little_sense() {
         let (config, messages) = read(&format!("{TLS}\nlisten: {{dns: []}}"));
-        assert!(config.is_some() && messages.contains("no listener uses this certificate"), "{messages}");
-        let (config, messages) = read("listen: {dns: [], proxy: [{address: \"[::]:53\", from: [\"::/0\"]}]}");
-        assert!(config.is_some() && messages.contains("everybody may connect here"), "{messages}");
+        assert!(
+            config.is_some() && messages.contains("no listener uses this certificate"),
+            "{messages}"
+        );
+        let (config, messages) =
+            read("listen: {dns: [], proxy: [{address: \"[::]:53\", from: [\"::/0\"]}]}");
+        assert!(
+            config.is_some() && messages.contains("everybody may connect here"),
+            "{messages}"
+        );
         // For port 0 the system picks a free port each time.
         let (config, messages) = read("listen: {dns: [\"[::]:0\", \"[::]:0\"]}");
         assert!(config.is_some(), "{messages}");

@@ -1,20 +1,23 @@
-//! Turns the types of `spec` into a [`Config`]: names resolve to ids, texts become values, limits apply.
+//! Turns the types of `spec` into a [`Config`]: names resolve to ids, texts become values, limits
+//! apply.
 //!
-//! Binding records each error and continues. A name that was declared but could not be read is not reported again where
-//! it is used.
+//! Binding records each error and continues. A name that was declared but could not be read is not
+//! reported again where it is used.
 
 mod agents;
 mod api;
+mod calendars;
 mod checks;
 mod clusters;
+mod confirm;
+mod countries;
 mod database_host;
 mod digests;
 mod dns_options;
-mod countries;
+mod dnssec;
 mod environment;
 mod geo;
 mod global_services;
-mod dnssec;
 mod include;
 mod layers;
 mod listen;
@@ -24,17 +27,15 @@ mod pgbouncer;
 mod policies;
 mod pools;
 mod records;
-mod confirm;
-mod salvage;
 mod reload_guard;
 mod returns;
+mod salvage;
 mod schedule;
 mod services;
 mod sites;
 mod steering;
 mod systems;
 mod values;
-mod calendars;
 mod workflows;
 mod zones;
 
@@ -61,8 +62,8 @@ use std::time::Duration;
 
 use pointsman_base::PoolId;
 use pointsman_base::{
-    CheckId, ClusterId, Diagnostics, GroupId, Index, Named, RegionId, SecretRef, ServiceId, SourceSpan,
-    SourceText, nearest,
+    CheckId, ClusterId, Diagnostics, GroupId, Index, Named, RegionId, SecretRef, ServiceId,
+    SourceSpan, SourceText, nearest,
 };
 use pointsman_wire::Name;
 
@@ -74,8 +75,8 @@ use super::yaml::{self, Node, Value};
 use crate::location::Location;
 use crate::model::Pool;
 use crate::model::{
-    Alertmanager, Check, Cluster, Config, DnsLimits, Exposed, Group, Kubernetes, Layers, Mode, Region,
-    Schedule, Service, ServiceDigest, is_workload,
+    Alertmanager, Check, Cluster, Config, DnsLimits, Exposed, Group, Kubernetes, Layers, Mode,
+    Region, Schedule, Service, ServiceDigest, is_workload,
 };
 
 /// Reads a configuration file that includes no directories.
@@ -86,7 +87,9 @@ pub fn parse(
     source: &Arc<SourceText>,
     environment: &Environment,
 ) -> Result<(Config, Diagnostics), Diagnostics> {
-    parse_with(source, environment, &mut |_| Err("`include` is not available here".to_owned()))
+    parse_with(source, environment, &mut |_| {
+        Err("`include` is not available here".to_owned())
+    })
 }
 
 /// Reads a configuration file and the directories that it includes.
@@ -111,7 +114,9 @@ fn parse_edited(
     let mut tree = yaml::parse(source)?;
     let mut diagnostics = yaml::tag_warnings(source);
     let mut blank_keys = BlankKey::all(&tree);
-    let Some(mut included) = include::merge(&mut tree, environment, read_directory, &mut diagnostics) else {
+    let Some(mut included) =
+        include::merge(&mut tree, environment, read_directory, &mut diagnostics)
+    else {
         return Err(diagnostics.sorted());
     };
     blank_keys.append(&mut included.blank_keys);
@@ -122,17 +127,26 @@ fn parse_edited(
     let config = file.map(|file| {
         for (required, example) in REQUIRED {
             if tree.get(required).is_none() {
-                diagnostics.error(&tree.place, format!("`{required}` is missing")).help(example);
+                diagnostics
+                    .error(&tree.place, format!("`{required}` is missing"))
+                    .help(example);
             }
         }
         let mut binder = Binder::new(&tree, environment, &mut diagnostics);
         binder.digest = included.digest(source);
         binder.service_digests = digests::of_services(&tree);
         binder.included = included;
-        Config { observers, blank_keys, ..binder.file(file) }
+        Config {
+            observers,
+            blank_keys,
+            ..binder.file(file)
+        }
     });
     let (config, mut warnings) = diagnostics.unless_fatal(config)?;
-    config.blank_keys.iter().for_each(|key| key.warn(&mut warnings));
+    config
+        .blank_keys
+        .iter()
+        .for_each(|key| key.warn(&mut warnings));
     Ok((config, warnings))
 }
 
@@ -141,10 +155,17 @@ pub(crate) const REQUIRED: [(&str, &str); 4] = [
     ("version", "write `version: 1`"),
     (
         "mode",
-        "write `mode: observe` (check and report), `answer` (serve DNS as well) or `act` (run workflows as well)",
+        "write `mode: observe` (check and report), `answer` (serve DNS as well) or `act` (run \
+         workflows as well)",
     ),
-    ("site", "give this daemon's site a name, as in `site: {name: fra1}`, or with `--site fra1`"),
-    ("listen", "say where to serve, as in `listen: {dns: [\"0.0.0.0:53\"]}`"),
+    (
+        "site",
+        "give this daemon's site a name, as in `site: {name: fra1}`, or with `--site fra1`",
+    ),
+    (
+        "listen",
+        "say where to serve, as in `listen: {dns: [\"0.0.0.0:53\"]}`",
+    ),
 ];
 
 /// Builds a configuration, part by part.
@@ -184,18 +205,36 @@ struct Binder<'a> {
 impl<'a> Binder<'a> {
     fn new(tree: &Node, environment: &'a Environment, diagnostics: &'a mut Diagnostics) -> Self {
         let mut declared = HashSet::new();
-        for section in ["clusters", "regions", "services", "pools", "keys", "alertmanagers"] {
+        for section in [
+            "clusters",
+            "regions",
+            "services",
+            "pools",
+            "keys",
+            "alertmanagers",
+        ] {
             for key in tree.get(section).into_iter().flat_map(Node::keys) {
                 declared.insert((section, key.text.clone()));
             }
         }
-        if let Some(Node { value: Value::Map(regions), .. }) = tree.get("regions") {
+        if let Some(Node {
+            value: Value::Map(regions),
+            ..
+        }) = tree.get("regions")
+        {
             let has_value = |node: &Node| !matches!(node.value, Value::Null);
-            let sized = regions.iter().filter(|(_, region)| region.get("capacity").is_some_and(has_value));
+            let sized = regions
+                .iter()
+                .filter(|(_, region)| region.get("capacity").is_some_and(has_value));
             declared.extend(sized.map(|(key, _)| ("regions.capacity", key.text.clone())));
         }
         let roles = tree.get("api").and_then(|api| api.get("roles"));
-        declared.extend(roles.into_iter().flat_map(Node::keys).map(|key| ("api.roles", key.text.clone())));
+        declared.extend(
+            roles
+                .into_iter()
+                .flat_map(Node::keys)
+                .map(|key| ("api.roles", key.text.clone())),
+        );
         Self {
             environment,
             diagnostics,
@@ -224,16 +263,23 @@ impl<'a> Binder<'a> {
     fn file(&mut self, file: spec::File) -> Config {
         if let Some(version) = file.version.filter(|version| version.value != 1) {
             self.diagnostics
-                .error(&version.place, format!("this program reads version 1, not {}", version.value))
+                .error(
+                    &version.place,
+                    format!("this program reads version 1, not {}", version.value),
+                )
                 .help("write `version: 1`");
         }
         let site_place = file.site.as_ref().map(|site| site.name.place.clone());
         let sites = file.sites.map(|sites| self.site_list(sites));
-        let (site, sites) = file.site.map_or_else(Default::default, |site| self.site(site, sites));
+        let (site, sites) = file
+            .site
+            .map_or_else(Default::default, |site| self.site(site, sites));
         self.site.clone_from(&site.name);
         let tls = file.tls.map(|tls| self.certificate(tls));
-        let listen =
-            file.listen.as_ref().map_or_else(Default::default, |listen| self.listen(listen, tls.as_ref()));
+        let listen = file
+            .listen
+            .as_ref()
+            .map_or_else(Default::default, |listen| self.listen(listen, tls.as_ref()));
         let dns = self.dns(&file.dns);
         let dns_options = self.dns_options(&file.dns);
         let resolvers = self.resolvers(&file.dns);
@@ -244,13 +290,19 @@ impl<'a> Binder<'a> {
         let zones = self.zones(file.zones, &keys, &names, &store);
         self.dnssec_on_many_sites(&zones, &names, &store);
         self.reject_per_check_keys(&file.defaults.check);
-        self.defaults = self.schedule(&file.defaults.check, &file.defaults.check.place, Schedule::DEFAULT);
+        self.defaults = self.schedule(
+            &file.defaults.check,
+            &file.defaults.check.place,
+            Schedule::DEFAULT,
+        );
         // Regions first, by name alone: clusters and regions refer to each other.
         self.region_names(&file.regions);
         let (sites, located) = self.located(sites);
         let evidence = self.evidence(file.evidence, &sites, &located, &store);
         for (name, cluster) in file.clusters.0 {
-            self.in_file_of(&cluster.place.clone(), |binder| binder.add_cluster(name, cluster));
+            self.in_file_of(&cluster.place.clone(), |binder| {
+                binder.add_cluster(name, cluster)
+            });
         }
         let alertmanagers = self.alertmanagers(file.alertmanagers);
         self.region_layers(file.regions, &file.services);
@@ -262,7 +314,9 @@ impl<'a> Binder<'a> {
         if let Some(listen) = &file.listen {
             self.warn_of_unused_serving(listen, sites.len());
         }
-        let global_services = file.global_services.map(|spec| self.global_services(&spec, &zones));
+        let global_services = file
+            .global_services
+            .map(|spec| self.global_services(&spec, &zones));
         self.check_counted_services(&file.dns);
         self.warn_of_unused_lag_bounds();
         self.refuse_checks_of_stopped_sentinels();
@@ -278,8 +332,13 @@ impl<'a> Binder<'a> {
         let aliases = self.aliases(file.aliases);
         let channels = self.channels(file.channels);
         let traces = file.traces.as_ref().and_then(|traces| self.hook(traces));
-        let outbound_proxy = file.outbound_proxy.and_then(|proxy| self.outbound_proxy(proxy));
-        let console_url = file.console_url.as_ref().and_then(|url| self.console_url(url));
+        let outbound_proxy = file
+            .outbound_proxy
+            .and_then(|proxy| self.outbound_proxy(proxy));
+        let console_url = file
+            .console_url
+            .as_ref()
+            .and_then(|url| self.console_url(url));
         Config {
             // The key is required, but may be blank.
             mode: file.mode.unwrap_or(Mode::Observe),
@@ -330,11 +389,21 @@ impl<'a> Binder<'a> {
 
     fn dns(&mut self, dns: &spec::Dns) -> DnsLimits {
         DnsLimits {
-            udp_threads: self.within(&dns.udp_threads, 1..=256, self.environment.processors.clamp(1, 256)),
+            udp_threads: self.within(
+                &dns.udp_threads,
+                1..=256,
+                self.environment.processors.clamp(1, 256),
+            ),
             tcp_connections_max: self.within(&dns.tcp_connections_max, 1..=100_000, 1000),
-            tcp_connections_per_client_max: self.within(&dns.tcp_connections_per_client_max, 1..=100_000, 20),
+            tcp_connections_per_client_max: self.within(
+                &dns.tcp_connections_per_client_max,
+                1..=100_000,
+                20,
+            ),
             tcp_idle: dns.tcp_idle.map_or(Duration::from_secs(10), |span| span.0),
-            open_after: dns.open_after.map_or(Duration::from_secs(10), |span| span.0),
+            open_after: dns
+                .open_after
+                .map_or(Duration::from_secs(10), |span| span.0),
         }
     }
 
@@ -348,7 +417,10 @@ impl<'a> Binder<'a> {
         if !allowed.contains(&value.value) {
             let low = allowed.start();
             let high = allowed.end();
-            self.diagnostics.error(&value.place, format!("{} is not between {low} and {high}", value.value));
+            self.diagnostics.error(
+                &value.place,
+                format!("{} is not between {low} and {high}", value.value),
+            );
             return default;
         }
         value.value
@@ -358,11 +430,20 @@ impl<'a> Binder<'a> {
         for (name, region) in regions.iter() {
             self.validate_name(name, "a region");
             let region = Region {
-                location: region.location.as_ref().map(|location| self.location(location)),
+                location: region
+                    .location
+                    .as_ref()
+                    .map(|location| self.location(location)),
                 capacity: region.capacity,
                 load: None,
-                capacity_hook: region.capacity_hook.as_ref().and_then(|hook| self.hook(hook)),
-                kubernetes: region.kubernetes.as_ref().map(|cluster| self.kubernetes(cluster, region)),
+                capacity_hook: region
+                    .capacity_hook
+                    .as_ref()
+                    .and_then(|hook| self.hook(hook)),
+                kubernetes: region
+                    .kubernetes
+                    .as_ref()
+                    .map(|cluster| self.kubernetes(cluster, region)),
                 layers: Layers::new(),
                 place: name.place.clone(),
             };
@@ -372,7 +453,11 @@ impl<'a> Binder<'a> {
         }
     }
 
-    fn kubernetes(&mut self, cluster: &Placed<spec::Kubernetes>, region: &spec::Region) -> Kubernetes {
+    fn kubernetes(
+        &mut self,
+        cluster: &Placed<spec::Kubernetes>,
+        region: &spec::Region,
+    ) -> Kubernetes {
         if region.capacity_hook.is_some() {
             self.diagnostics
                 .error(
@@ -381,43 +466,71 @@ impl<'a> Binder<'a> {
                 )
                 .help("drop one of them; a stage can have a `hook` of its own");
         }
-        for (name, _) in cluster.replicas.iter().filter(|(name, _)| !is_workload(&name.value)) {
+        for (name, _) in cluster
+            .replicas
+            .iter()
+            .filter(|(name, _)| !is_workload(&name.value))
+        {
             self.diagnostics
-                .error(&name.place, format!("`{}` is not a workload that can be scaled", name.value))
+                .error(
+                    &name.place,
+                    format!("`{}` is not a workload that can be scaled", name.value),
+                )
                 .help("write it like `deployment/web`, `statefulset/cart` or `rollout/api`");
         }
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        if let Some(name) = cluster.namespace.as_ref().filter(|name| !name.value.bytes().all(fits)) {
+        if let Some(name) = cluster
+            .namespace
+            .as_ref()
+            .filter(|name| !name.value.bytes().all(fits))
+        {
             self.diagnostics
-                .error(&name.place, format!("`{}` cannot name a namespace", name.value))
+                .error(
+                    &name.place,
+                    format!("`{}` cannot name a namespace", name.value),
+                )
                 .help("it consists of lower-case letters, digits and `-`");
         }
         Kubernetes {
             kubeconfig: cluster.kubeconfig.clone().map(|place| self.secret(place)),
             context: cluster.context.clone(),
             namespace: cluster.namespace.as_ref().map(|name| name.value.clone()),
-            replicas: cluster.replicas.iter().map(|(name, count)| (name.value.clone(), *count)).collect(),
+            replicas: cluster
+                .replicas
+                .iter()
+                .map(|(name, count)| (name.value.clone(), *count))
+                .collect(),
         }
     }
 
     fn region_layers(&mut self, regions: Entries<spec::Region>, services: &Entries<spec::Service>) {
-        let answers = services.iter().flat_map(|(_, service)| service.answers.iter());
-        let pooled: HashSet<_> =
-            answers.filter(|(_, it)| it.pool.is_some()).map(|(region, _)| &region.value).collect();
+        let answers = services
+            .iter()
+            .flat_map(|(_, service)| service.answers.iter());
+        let pooled: HashSet<_> = answers
+            .filter(|(_, it)| it.pool.is_some())
+            .map(|(region, _)| &region.value)
+            .collect();
         for (name, region) in regions.0 {
-            let Some(id) = self.regions.id(&name) else { continue };
+            let Some(id) = self.regions.id(&name) else {
+                continue;
+            };
             let errors_before = self.diagnostics.errors();
             self.regions[id].layers = self.layers(None, id, region.layers);
             // If a check had an error, a warning about missing checks would be misleading.
             if self.diagnostics.errors() == errors_before
                 && !pooled.contains(&name.value)
-                && !self.regions[id].layers.values().any(|layer| !layer.votes.is_empty())
+                && !self.regions[id]
+                    .layers
+                    .values()
+                    .any(|layer| !layer.votes.is_empty())
             {
                 self.diagnostics
                     .warn(
                         &name.place,
                         format!(
-                            "region `{}` has no checks that determine its health: its health stays unknown",
+                            "region `{}` has no checks that determine its health: its health stays \
+                             unknown",
                             name.value
                         ),
                     )
@@ -428,15 +541,26 @@ impl<'a> Binder<'a> {
     }
 
     fn location(&mut self, location: &Placed<spec::Location>) -> Location {
-        let spec::Location { latitude, longitude } = location.value;
+        let spec::Location {
+            latitude,
+            longitude,
+        } = location.value;
         if !(-90.0..=90.0).contains(&latitude) {
-            self.diagnostics.error(&location.place, format!("latitude {latitude} is not between -90 and 90"));
+            self.diagnostics.error(
+                &location.place,
+                format!("latitude {latitude} is not between -90 and 90"),
+            );
         }
         if !(-180.0..=180.0).contains(&longitude) {
-            self.diagnostics
-                .error(&location.place, format!("longitude {longitude} is not between -180 and 180"));
+            self.diagnostics.error(
+                &location.place,
+                format!("longitude {longitude} is not between -180 and 180"),
+            );
         }
-        Location { latitude, longitude }
+        Location {
+            latitude,
+            longitude,
+        }
     }
 
     // ── names ──
@@ -464,13 +588,18 @@ impl<'a> Binder<'a> {
         name: &Placed<String>,
     ) -> Option<I> {
         if found.is_none() && !self.declared.contains(&(section, name.value.clone())) {
-            let names = self.declared.iter().filter(|(in_section, _)| *in_section == section);
+            let names = self
+                .declared
+                .iter()
+                .filter(|(in_section, _)| *in_section == section);
             let near = nearest(&name.value, names.map(|(_, name)| name.as_str()));
             let help = match near {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("declare it under `{section}:`"),
             };
-            self.diagnostics.error(&name.place, format!("there is no {kind} `{}`", name.value)).help(help);
+            self.diagnostics
+                .error(&name.place, format!("there is no {kind} `{}`", name.value))
+                .help(help);
         }
         found
     }
@@ -491,7 +620,11 @@ impl<'a> Binder<'a> {
 
     /// Binds the part at `place`, whose relative paths start at the directory of its own file.
     fn in_file_of<T>(&mut self, place: &SourceSpan, bind: impl FnOnce(&mut Self) -> T) -> T {
-        let own = self.included.directory_of(place).unwrap_or(&self.environment.directory).to_owned();
+        let own = self
+            .included
+            .directory_of(place)
+            .unwrap_or(&self.environment.directory)
+            .to_owned();
         let outer = std::mem::replace(&mut self.directory, own);
         let bound = bind(self);
         self.directory = outer;
@@ -516,7 +649,8 @@ mod tests {
     }
 
     fn example() -> String {
-        std::fs::read_to_string(pointsman_test_support::repository().join("config/pointsman.yaml")).unwrap()
+        std::fs::read_to_string(pointsman_test_support::repository().join("config/pointsman.yaml"))
+            .unwrap()
     }
 
     fn messages(result: Result<(Config, Diagnostics), Diagnostics>) -> Vec<String> {
@@ -537,12 +671,23 @@ mod tests {
             (", host=c user=u", "", 10),
         ] {
             let text = format!(
-                "version: 1\nmode: observe\nsite: {{name: fra1}}\nlisten: {{dns: ['127.0.0.1:53']}}\n\
+                "version: 1\nmode: observe\nsite: {{name: fra1}}\n\
+                 listen: {{dns: ['127.0.0.1:53']}}\n\
                  regions: {{eu: {{layers: {{quorum: [db]}}}}, us: {{layers: {{quorum: [db]}}}}}}\n\
-                 clusters: {{db: {{postgres: {{across: {{eu: [host=a user=u], us: [host=b user=u{second}]}}{patroni}}}}}}}"
+                 clusters: {{db: {{postgres: {{across: {{eu: [host=a user=u], us: [host=b \
+                 user=u{second}]}}{patroni}}}}}}}"
             );
             let (config, _) = load(&text).unwrap();
-            assert_eq!(config.clusters.get("db").unwrap().time_to_truth_max().as_secs(), seconds, "{text}");
+            assert_eq!(
+                config
+                    .clusters
+                    .get("db")
+                    .unwrap()
+                    .time_to_truth_max()
+                    .as_secs(),
+                seconds,
+                "{text}"
+            );
         }
     }
 
@@ -552,11 +697,24 @@ mod tests {
             load(&example()).unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         assert!(warnings.is_empty(), "{}", warnings.render(false));
         let names: Vec<_> = config.groups.names().collect();
-        assert_eq!(names, ["sessions/eu-west", "sessions/us-east", "petstore-db"]);
+        assert_eq!(
+            names,
+            ["sessions/eu-west", "sessions/us-east", "petstore-db"]
+        );
         let checks: Vec<_> = config.checks.names().collect();
-        assert_eq!(checks[..3], ["eu-west/reach/tcp", "eu-west/service/http", "eu-west/quorum/sessions"]);
+        assert_eq!(
+            checks[..3],
+            [
+                "eu-west/reach/tcp",
+                "eu-west/service/http",
+                "eu-west/quorum/sessions"
+            ]
+        );
         let petstore = config.services.get("petstore").unwrap();
-        assert_eq!((petstore.switched_by, petstore.failback), (SwitchedBy::Workflow, Failback::Manual));
+        assert_eq!(
+            (petstore.switched_by, petstore.failback),
+            (SwitchedBy::Workflow, Failback::Manual)
+        );
         assert!(matches!(&petstore.policy, Policy::Failover(parts) if parts.len() == 2));
         assert_eq!(config.state_directory(), Path::new("/etc/pointsman/state"));
     }
@@ -571,15 +729,28 @@ mod tests {
             site: None,
         };
         for (text, found) in [
-            ("a: [\nlisten:\n  dns: []\n\n# here\n  control: x.sock\nregions: {{{\n", Some("x.sock")),
+            (
+                "a: [\nlisten:\n  dns: []\n\n# here\n  control: x.sock\nregions: {{{\n",
+                Some("x.sock"),
+            ),
             ("listen: {control: x.sock}", Some("x.sock")),
-            ("listen:\n  dns: []\nb: {control: y.sock}\nc: [\n", Some("control.sock")),
+            (
+                "listen:\n  dns: []\nb: {control: y.sock}\nc: [\n",
+                Some("control.sock"),
+            ),
             ("{listen: {control: x.sock}}", Some("x.sock")),
-            ("base: &base {control: x.sock}\nlisten: *base\n", Some("x.sock")),
+            (
+                "base: &base {control: x.sock}\nlisten: *base\n",
+                Some("x.sock"),
+            ),
             ("listen: {control: [\nb: 1\n", None),
         ] {
             let socket = control_socket(&SourceText::new("c.yaml", text), &environment).ok();
-            assert_eq!(socket, found.map(|found| Path::new("/etc/pointsman").join(found)), "{text}");
+            assert_eq!(
+                socket,
+                found.map(|found| Path::new("/etc/pointsman").join(found)),
+                "{text}"
+            );
         }
     }
 
@@ -595,7 +766,8 @@ mod tests {
             processors: 2,
             site: None,
         };
-        let (config, _) = parse(&SourceText::new("pointsman.yaml", example()), &environment).unwrap();
+        let (config, _) =
+            parse(&SourceText::new("pointsman.yaml", example()), &environment).unwrap();
         assert_eq!(config.state_directory(), state);
         assert_eq!(config.listen.control, runtime.join("control.sock"));
     }
@@ -603,10 +775,15 @@ mod tests {
     #[test]
     fn https_records_alone_leave_most_clients_without_an_address() {
         let addresses = "us-east: {a: [198.51.100.10], aaaa: [\"2001:db8:1::10\"]}";
-        let with =
-            |records: &str| messages(load(&example().replace(addresses, &format!("us-east: {{{records}}}"))));
+        let with = |records: &str| {
+            messages(load(
+                &example().replace(addresses, &format!("us-east: {{{records}}}")),
+            ))
+        };
         let warned = |records: &str| {
-            with(records).iter().any(|one| one.contains("A and AAAA queries get an empty answer"))
+            with(records)
+                .iter()
+                .any(|one| one.contains("A and AAAA queries get an empty answer"))
         };
         assert!(warned(r#"https: ["0 shop.cdn.example."]"#));
         assert!(!warned(r#"https: ["1 . alpn=h2"], a: [198.51.100.10]"#));
@@ -644,7 +821,10 @@ mod tests {
             ("cannot start on `unknown`", "no_quorum"),
         ];
         for (what, hint) in &expected {
-            let hits: Vec<_> = found.iter().filter(|message| message.contains(what)).collect();
+            let hits: Vec<_> = found
+                .iter()
+                .filter(|message| message.contains(what))
+                .collect();
             assert_eq!(hits.len(), 1, "{what}: {found:#?}");
             assert!(hits[0].contains(hint), "{hits:?}");
             assert!(hits[0].starts_with("pointsman.yaml:"), "{hits:?}");
@@ -665,11 +845,13 @@ mod tests {
             // As the first release stored it.
             ("verify-full", VerifyFull, "\"require\""),
         ] {
-            let text = example().replace("user=pointsman\"]", &format!("user=pointsman sslmode={mode}\"]"));
+            let text = example().replace(
+                "user=pointsman\"]",
+                &format!("user=pointsman sslmode={mode}\"]"),
+            );
             let (config, _) = load(&text).unwrap_or_else(|wrong| panic!("{wrong}"));
             let mut members = config.groups.values().flat_map(|group| &group.members);
-            let is_so =
-                |member: &Member| matches!(&member.endpoint, Endpoint::Postgres(target) if target.tls == tls);
+            let is_so = |member: &Member| matches!(&member.endpoint, Endpoint::Postgres(target) if target.tls == tls);
             assert!(members.any(is_so), "{mode}");
             assert_eq!(serde_json::to_string(&tls).unwrap(), stored);
             assert_eq!(serde_json::from_str::<PostgresTls>(stored).unwrap(), tls);
@@ -679,22 +861,60 @@ mod tests {
     #[test]
     fn refuses_what_would_be_dangerous() {
         for (from, to, complaint) in [
-            ("failback: manual", "failback: {auto: {after: 1m}}", "cannot fail back automatically"),
-            ("user=pointsman\"], us", "user=pointsman password=x\"], us", "must not carry a password"),
-            ("user=pointsman\"], us", "user=pointsman sslmode=verify\"], us", "`verify` is not an sslmode"),
-            ("timeout: 2s", "timeout: 7s", "does not fit into an interval"),
-            ("turns: [no_quorum, ", "turns: [healthy, ", "both on a loss and on a return"),
+            (
+                "failback: manual",
+                "failback: {auto: {after: 1m}}",
+                "cannot fail back automatically",
+            ),
+            (
+                "user=pointsman\"], us",
+                "user=pointsman password=x\"], us",
+                "must not carry a password",
+            ),
+            (
+                "user=pointsman\"], us",
+                "user=pointsman sslmode=verify\"], us",
+                "`verify` is not an sslmode",
+            ),
+            (
+                "timeout: 2s",
+                "timeout: 7s",
+                "does not fit into an interval",
+            ),
+            (
+                "turns: [no_quorum, ",
+                "turns: [healthy, ",
+                "both on a loss and on a return",
+            ),
             ("sites: [fra1]", "sites: [ams1]", "does not list `fra1`"),
             ("aaaa: [\"2001:db8::10\"]}", "aaaa: []}", ""),
-            ("{a: [192.0.2.10], aaaa: [\"2001:db8::10\"]}", "{}", "gives no records"),
-            ("ttl: {max: 60s}\n    all", "ttl: {min: 90s, max: 60s}\n    all", "`max` is below `min`"),
-            ("names: [petstore.gtm.example.com]", "names: [petstore.example.com]", "is in none of the zones"),
-            ("names: [petstore.gtm.example.com]", "names: [storefront.gtm.example.com]", "already belongs"),
+            (
+                "{a: [192.0.2.10], aaaa: [\"2001:db8::10\"]}",
+                "{}",
+                "gives no records",
+            ),
+            (
+                "ttl: {max: 60s}\n    all",
+                "ttl: {min: 90s, max: 60s}\n    all",
+                "`max` is below `min`",
+            ),
+            (
+                "names: [petstore.gtm.example.com]",
+                "names: [petstore.example.com]",
+                "is in none of the zones",
+            ),
+            (
+                "names: [petstore.gtm.example.com]",
+                "names: [storefront.gtm.example.com]",
+                "already belongs",
+            ),
         ] {
             let text = example().replacen(from, to, 1);
             assert_ne!(text, example(), "{from}");
             let found = messages(load(&text));
-            let hit = found.iter().any(|message| !complaint.is_empty() && message.contains(complaint));
+            let hit = found
+                .iter()
+                .any(|message| !complaint.is_empty() && message.contains(complaint));
             assert_eq!(hit, !complaint.is_empty(), "{to}: {found:#?}");
         }
     }

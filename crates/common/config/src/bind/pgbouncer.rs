@@ -1,4 +1,5 @@
-//! The file of `pointsman agent run --pgbouncer`, and the key with which the daemon's configuration names such an agent.
+//! The file of `pointsman agent run --pgbouncer`, and the key with which the daemon's configuration
+//! names such an agent.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -15,7 +16,8 @@ use crate::spec::{self, Span};
 use crate::yaml;
 
 const PAUSE_DEFAULT: Duration = Duration::from_secs(10);
-/// A pause must outlast the wait for open transactions, and end well before PgBouncer's default `query_wait_timeout`.
+/// A pause must outlast the wait for open transactions, and end well before PgBouncer's default
+/// `query_wait_timeout`.
 const PAUSE_RANGE: RangeInclusive<Duration> = Duration::from_secs(3)..=Duration::from_secs(60);
 
 /// A PgBouncer that an agent may pause.
@@ -56,7 +58,8 @@ pub fn parse_pgbouncer(
     let tree = yaml::parse(source)?;
     let mut diagnostics = yaml::tag_warnings(source);
     let file: Option<File> = read(&tree, &mut diagnostics);
-    let bound = file.and_then(|file| Binder::new(&tree, environment, &mut diagnostics).pgbouncer(file));
+    let bound =
+        file.and_then(|file| Binder::new(&tree, environment, &mut diagnostics).pgbouncer(file));
     diagnostics.unless_fatal(bound)
 }
 
@@ -66,16 +69,33 @@ impl Binder<'_> {
         databases.sort();
         databases.dedup();
         if databases.is_empty()
-            || databases.iter().any(|name| ["", "*", "pgbouncer"].contains(&name.as_str()))
+            || databases
+                .iter()
+                .any(|name| ["", "*", "pgbouncer"].contains(&name.as_str()))
         {
             self.diagnostics
-                .error(&file.databases.place, "`databases` must name the databases to pause")
-                .help("list the entries of PgBouncer's [databases] that lead to the writer, as in `databases: [shop]`");
+                .error(
+                    &file.databases.place,
+                    "`databases` must name the databases to pause",
+                )
+                .help(
+                    "list the entries of PgBouncer's [databases] that lead to the writer, as in \
+                     `databases: [shop]`",
+                );
         }
-        if let Some(span) = file.pause_max.as_ref().filter(|span| !PAUSE_RANGE.contains(&span.value.0)) {
-            self.diagnostics.error(&span.place, "`pause_max` must be between 3s and 1m");
+        if let Some(span) = file
+            .pause_max
+            .as_ref()
+            .filter(|span| !PAUSE_RANGE.contains(&span.value.0))
+        {
+            self.diagnostics
+                .error(&span.place, "`pause_max` must be between 3s and 1m");
         }
-        let socket = file.address.value.starts_with('/').then(|| PathBuf::from(&file.address.value));
+        let socket = file
+            .address
+            .value
+            .starts_with('/')
+            .then(|| PathBuf::from(&file.address.value));
         Some(PgBouncer {
             address: if socket.is_some() {
                 self.postgres_socket(&file.address)?
@@ -93,12 +113,18 @@ impl Binder<'_> {
     fn postgres_socket(&mut self, path: &Placed<String>) -> Option<HostPort> {
         let parts = path.value.rsplit_once("/.s.PGSQL.");
         let address = parts.and_then(|(directory, port)| {
-            Some(HostPort { host: directory.to_owned(), port: port.parse().ok()? })
+            Some(HostPort {
+                host: directory.to_owned(),
+                port: port.parse().ok()?,
+            })
         });
         if address.is_none() {
             self.diagnostics
                 .error(&path.place, "this is not the name of PgBouncer's socket")
-                .help("write its `unix_socket_dir` and its port, as in `/run/pgbouncer/.s.PGSQL.6432`");
+                .help(
+                    "write its `unix_socket_dir` and its port, as in \
+                     `/run/pgbouncer/.s.PGSQL.6432`",
+                );
         }
         address
     }
@@ -108,7 +134,10 @@ impl Binder<'_> {
         let cluster = self.cluster(name)?;
         if !matches!(self.clusters[cluster].kind, ClusterKind::Postgres(_)) {
             self.diagnostics
-                .error(&name.place, format!("`{}` is not a `postgres` cluster", name.value))
+                .error(
+                    &name.place,
+                    format!("`{}` is not a `postgres` cluster", name.value),
+                )
                 .help("name the cluster whose writer a workflow moves");
         }
         if agent.kafka.is_some() {

@@ -16,7 +16,9 @@ const DEPTH_MAX: usize = 8;
 /// How many parts a service's policy may have, nested ones included.
 const PARTS_MAX: usize = 1000;
 /// Every policy's name in a configuration.
-const POLICIES: [&str; 8] = ["failover", "weighted", "all", "several", "geo", "nearest", "fastest", "sticky"];
+const POLICIES: [&str; 8] = [
+    "failover", "weighted", "all", "several", "geo", "nearest", "fastest", "sticky",
+];
 const WEIGHT_MAX: u32 = 1_000_000;
 /// How many parts a `sticky` policy may have: buckets refer to them by a number of eight bits.
 const STICKY_MAX: usize = 255;
@@ -45,7 +47,10 @@ fn without_percent(node: &Node) -> Node {
         Value::Text(text) => Value::Text(text.trim_end_matches('%').trim_end().to_owned()),
         other => other.clone(),
     };
-    Node { place: node.place.clone(), value }
+    Node {
+        place: node.place.clone(),
+        value,
+    }
 }
 
 impl Binder<'_> {
@@ -55,14 +60,22 @@ impl Binder<'_> {
         let errors_before = self.diagnostics.errors();
         let policy = self.part(node, &mut extent);
         if extent.parts > PARTS_MAX {
-            self.diagnostics.error(&node.place, format!("the policy has more than {PARTS_MAX} parts"));
+            self.diagnostics.error(
+                &node.place,
+                format!("the policy has more than {PARTS_MAX} parts"),
+            );
         }
         let policy = policy.filter(|policy| !policy.regions().is_empty());
         if policy.is_none() && self.diagnostics.errors() == errors_before {
-            self.diagnostics.error(&node.place, "the policy names no region that exists");
+            self.diagnostics
+                .error(&node.place, "the policy names no region that exists");
         }
         let Extent { rules, nearest, .. } = extent;
-        policy.map(|policy| Bound { policy, rules, nearest })
+        policy.map(|policy| Bound {
+            policy,
+            rules,
+            nearest,
+        })
     }
 
     /// A region's name, or a policy.
@@ -75,32 +88,45 @@ impl Binder<'_> {
             let is_region = self.regions.id(name).is_some();
             if !is_region && POLICIES.contains(&name.as_str()) {
                 self.diagnostics
-                    .error(&node.place, format!("`{name}` does not say which regions it chooses from"))
+                    .error(
+                        &node.place,
+                        format!("`{name}` does not say which regions it chooses from"),
+                    )
                     .help("as in `failover: [eu-west, us-east]`");
                 return None;
             }
-            let name = Placed { value: name.clone(), place: node.place.clone() };
+            let name = Placed {
+                value: name.clone(),
+                place: node.place.clone(),
+            };
             return self.region(&name).map(Policy::Region);
         }
         if extent.depth == DEPTH_MAX {
             self.diagnostics
-                .error(&node.place, format!("policies are nested more than {DEPTH_MAX} levels deep"))
+                .error(
+                    &node.place,
+                    format!("policies are nested more than {DEPTH_MAX} levels deep"),
+                )
                 .help("flatten the policy: a `failover` inside a `failover` can be one list");
             return None;
         }
         extent.depth += 1;
         let errors_before = self.diagnostics.errors();
-        let policy =
-            read::<spec::Policy>(node, self.diagnostics).and_then(|spec| self.made_of(spec, node, extent));
+        let policy = read::<spec::Policy>(node, self.diagnostics)
+            .and_then(|spec| self.made_of(spec, node, extent));
         extent.depth -= 1;
-        // A part without regions would leave some clients without an answer, however fit the other parts are.
+        // A part without regions would leave some clients without an answer, however fit the other
+        // parts are.
         if let Some(empty) = policy.as_ref().filter(|policy| policy.regions().is_empty())
             && self.diagnostics.errors() == errors_before
         {
             self.diagnostics
                 .error(
                     &node.place,
-                    format!("this `{}` names no region: it could never answer", empty.as_str()),
+                    format!(
+                        "this `{}` names no region: it could never answer",
+                        empty.as_str()
+                    ),
                 )
                 .help("list at least one region, or leave the whole part out");
         }
@@ -114,14 +140,20 @@ impl Binder<'_> {
                 let parts = self.parts(&parts, extent);
                 if let Some(drawn) = parts.iter().find_map(first_random_policy) {
                     self.diagnostics
-                        .error(&node.place, format!("`all` cannot contain `{drawn}`, which picks one region"))
+                        .error(
+                            &node.place,
+                            format!("`all` cannot contain `{drawn}`, which picks one region"),
+                        )
                         .help(format!("swap the nesting: put `all` inside `{drawn}`"));
                 }
                 Policy::All(parts)
             }
             spec::Policy::Several(several) => self.several(several, extent)?,
             spec::Policy::Weighted(shares) => Policy::Weighted(
-                self.shares(&shares, false, extent).into_iter().map(|(w, _, p)| (w, p)).collect(),
+                self.shares(&shares, false, extent)
+                    .into_iter()
+                    .map(|(w, _, p)| (w, p))
+                    .collect(),
             ),
             spec::Policy::Nearest(names) => {
                 extent.nearest.push(node.place.clone());
@@ -129,8 +161,10 @@ impl Binder<'_> {
             }
             spec::Policy::Fastest(names) => {
                 let regions = self.regions_with_locations(&names, "fastest");
-                let names =
-                    regions.iter().map(|(region, _)| self.regions.name(*region).to_string()).collect();
+                let names = regions
+                    .iter()
+                    .map(|(region, _)| self.regions.name(*region).to_string())
+                    .collect();
                 Policy::Fastest(Fastest { regions, names })
             }
             spec::Policy::Geo(geo) => Policy::Geo(self.by_place(geo, extent)?),
@@ -150,7 +184,10 @@ impl Binder<'_> {
             if location.is_none() {
                 let name = self.regions.name(region).clone();
                 self.diagnostics
-                    .error(&place, format!("region `{name}` has no location, which `{policy}` needs"))
+                    .error(
+                        &place,
+                        format!("region `{name}` has no location, which `{policy}` needs"),
+                    )
                     .help("give the region a `location: {latitude: …, longitude: …}`");
             }
             Some((region, location?))
@@ -168,23 +205,40 @@ impl Binder<'_> {
                 .help("`several` accepts `failover`, `nearest`, `fastest`, `weighted` and `geo`");
         } else if count.value < 2 {
             self.diagnostics
-                .error(&count.place, format!("`several` needs a `count` of at least 2, not {}", count.value))
+                .error(
+                    &count.place,
+                    format!(
+                        "`several` needs a `count` of at least 2, not {}",
+                        count.value
+                    ),
+                )
                 .help("for one region, write its policy alone");
         } else if regions < usize::from(count.value) {
-            let message = format!("`count` is {}, but the policy has only {regions} regions", count.value);
-            self.diagnostics.error(&count.place, message).help("lower `count`, or list more regions");
+            let message = format!(
+                "`count` is {}, but the policy has only {regions} regions",
+                count.value
+            );
+            self.diagnostics
+                .error(&count.place, message)
+                .help("lower `count`, or list more regions");
         }
-        Some(Policy::Several { count: count.value.into(), of: Box::new(of) })
+        Some(Policy::Several {
+            count: count.value.into(),
+            of: Box::new(of),
+        })
     }
 
     fn parts(&mut self, nodes: &[Node], extent: &mut Extent) -> Vec<Policy> {
         let mut parts = Vec::new();
         for node in nodes {
-            let Some(part) = self.part(node, extent) else { continue };
+            let Some(part) = self.part(node, extent) else {
+                continue;
+            };
             match part {
                 Policy::Region(region) if parts.contains(&part) => {
                     let name = self.regions.name(region).clone();
-                    self.diagnostics.error(&node.place, format!("region `{name}` is named twice"));
+                    self.diagnostics
+                        .error(&node.place, format!("region `{name}` is named twice"));
                 }
                 part => parts.push(part),
             }
@@ -195,9 +249,14 @@ impl Binder<'_> {
     fn region_list(&mut self, names: &[Placed<String>]) -> Vec<(RegionId, SourceSpan)> {
         let mut regions: Vec<(RegionId, SourceSpan)> = Vec::new();
         for name in names {
-            let Some(region) = self.region(name) else { continue };
+            let Some(region) = self.region(name) else {
+                continue;
+            };
             if regions.iter().any(|(there, _)| *there == region) {
-                self.diagnostics.error(&name.place, format!("region `{}` is named twice", name.value));
+                self.diagnostics.error(
+                    &name.place,
+                    format!("region `{}` is named twice", name.value),
+                );
             } else {
                 regions.push((region, name.place.clone()));
             }
@@ -205,18 +264,29 @@ impl Binder<'_> {
         regions
     }
 
-    /// Reads `{region: weight}` or a list of `{weight: …, to: …}`; with `bare`, also a list of parts of
-    /// equal weight. Returns the weight, the name and the policy of each part.
-    fn shares(&mut self, node: &Node, bare: bool, extent: &mut Extent) -> Vec<(u32, String, Policy)> {
+    /// Reads `{region: weight}` or a list of `{weight: …, to: …}`; with `bare`, also a list of
+    /// parts of equal weight. Returns the weight, the name and the policy of each part.
+    fn shares(
+        &mut self,
+        node: &Node,
+        bare: bool,
+        extent: &mut Extent,
+    ) -> Vec<(u32, String, Policy)> {
         let mut shares: Vec<(u32, String, Policy)> = Vec::new();
         let mut take = |binder: &mut Self, weight: Option<Placed<u32>>, part: &Node| {
             if let Some(weight) = weight.as_ref().filter(|weight| weight.value > WEIGHT_MAX) {
-                binder.diagnostics.error(&weight.place, format!("a weight is at most {WEIGHT_MAX}"));
+                binder
+                    .diagnostics
+                    .error(&weight.place, format!("a weight is at most {WEIGHT_MAX}"));
             }
-            let Some(policy) = binder.part(part, extent) else { return };
+            let Some(policy) = binder.part(part, extent) else {
+                return;
+            };
             let name = policy.text(&|region| binder.regions.name(region));
             if shares.iter().any(|(_, there, _)| *there == name) {
-                binder.diagnostics.error(&part.place, format!("`{name}` is listed twice"));
+                binder
+                    .diagnostics
+                    .error(&part.place, format!("`{name}` is listed twice"));
                 return;
             }
             shares.push((weight.map_or(1, |weight| weight.value), name, policy));
@@ -224,8 +294,13 @@ impl Binder<'_> {
         match &node.value {
             Value::Map(entries) => {
                 for (key, weight) in entries {
-                    let name = Node { place: key.place.clone(), value: Value::Text(key.text.clone()) };
-                    let Some(weight) = read::<Placed<u32>>(&without_percent(weight), self.diagnostics) else {
+                    let name = Node {
+                        place: key.place.clone(),
+                        value: Value::Text(key.text.clone()),
+                    };
+                    let Some(weight) =
+                        read::<Placed<u32>>(&without_percent(weight), self.diagnostics)
+                    else {
                         continue;
                     };
                     take(self, Some(weight), &name);
@@ -249,7 +324,10 @@ impl Binder<'_> {
             }
         }
         if !shares.is_empty() && shares.iter().all(|(weight, ..)| *weight == 0) {
-            self.diagnostics.error(&node.place, "all weights are 0: nothing could ever be chosen");
+            self.diagnostics.error(
+                &node.place,
+                "all weights are 0: nothing could ever be chosen",
+            );
         }
         shares
     }
@@ -259,12 +337,20 @@ impl Binder<'_> {
         let mut seen = HashSet::new();
         if geo.rules.value.is_empty() {
             self.diagnostics
-                .error(&geo.rules.place, "no rules: everybody would get the default")
-                .help("write the default's policy instead, or add a rule such as `{countries: [DE], to: …}`");
+                .error(
+                    &geo.rules.place,
+                    "no rules: everybody would get the default",
+                )
+                .help(
+                    "write the default's policy instead, or add a rule such as `{countries: [DE], \
+                     to: …}`",
+                );
         }
         for rule in geo.rules.value {
             let who = self.who(&rule, &mut seen);
-            extent.rules.extend(who.iter().map(|who| (who.clone(), rule.place.clone())));
+            extent
+                .rules
+                .extend(who.iter().map(|who| (who.clone(), rule.place.clone())));
             let to = self.part(&rule.value.to, extent);
             rules.extend(who.zip(to).map(|(who, to)| GeoRule { who, to }));
         }
@@ -273,13 +359,25 @@ impl Binder<'_> {
     }
 
     fn who(&mut self, rule: &Placed<spec::GeoRule>, seen: &mut HashSet<String>) -> Option<Who> {
-        let spec::GeoRule { networks, asns, countries, continents, .. } = &rule.value;
-        let given = [networks.is_some(), asns.is_some(), countries.is_some(), continents.is_some()];
+        let spec::GeoRule {
+            networks,
+            asns,
+            countries,
+            continents,
+            ..
+        } = &rule.value;
+        let given = [
+            networks.is_some(),
+            asns.is_some(),
+            countries.is_some(),
+            continents.is_some(),
+        ];
         if given.iter().filter(|given| **given).count() != 1 {
             self.diagnostics
                 .error(
                     &rule.place,
-                    "a rule must have exactly one of `networks`, `asns`, `countries` and `continents`",
+                    "a rule must have exactly one of `networks`, `asns`, `countries` and \
+                     `continents`",
                 )
                 .help("write a separate rule for each; the most specific rule is tried first");
             return None;
@@ -305,21 +403,33 @@ impl Binder<'_> {
         if is_empty && self.diagnostics.errors() == errors_before {
             let condition = who.to_string();
             self.diagnostics
-                .error(&rule.place, format!("`{}` is empty: the rule never matches", condition.trim_end()))
+                .error(
+                    &rule.place,
+                    format!(
+                        "`{}` is empty: the rule never matches",
+                        condition.trim_end()
+                    ),
+                )
                 .help("list the clients that the rule applies to, or remove the rule");
         }
         (!is_empty).then_some(who)
     }
 
-    /// Warns of unknown country codes. They are not errors, because codes are assigned and withdrawn, and the geo
-    /// database may be more recent.
+    /// Warns of unknown country codes. They are not errors, because codes are assigned and
+    /// withdrawn, and the geo database may be more recent.
     fn warn_of_unknown_countries(&mut self, texts: &[Placed<String>]) {
         for text in texts {
-            let Ok(Country { code, .. }) = parse_country(&text.value) else { continue };
-            let Err(meant) = countries::validate(code) else { continue };
+            let Ok(Country { code, .. }) = parse_country(&text.value) else {
+                continue;
+            };
+            let Err(meant) = countries::validate(code) else {
+                continue;
+            };
             let code = code.escape_ascii();
-            let warning =
-                self.diagnostics.warn(&text.place, format!("`{code}` is not an ISO 3166 country code"));
+            let warning = self.diagnostics.warn(
+                &text.place,
+                format!("`{code}` is not an ISO 3166 country code"),
+            );
             warning.maybe_help(meant.map(|meant| format!("did you mean `{meant}`?")));
         }
     }
@@ -336,7 +446,9 @@ impl Binder<'_> {
             match parse(&text.value) {
                 Ok(_) if !seen.insert(format!("{kind} {}", text.value)) => {
                     let message = format!("{kind} {} is in another rule already", text.value);
-                    self.diagnostics.error(&text.place, message).help("the first rule would always win");
+                    self.diagnostics
+                        .error(&text.place, message)
+                        .help("the first rule would always win");
                 }
                 Ok(value) => values.push(value),
                 Err(why) => drop(self.diagnostics.error(&text.place, why)),
@@ -348,14 +460,18 @@ impl Binder<'_> {
     fn sticky(&mut self, sticky: spec::Sticky, node: &Node, extent: &mut Extent) -> Sticky {
         let mut among = self.shares(&sticky.among, true, extent);
         if among.len() > STICKY_MAX {
-            self.diagnostics.error(&node.place, format!("`sticky` has more than {STICKY_MAX} parts"));
+            self.diagnostics.error(
+                &node.place,
+                format!("`sticky` has more than {STICKY_MAX} parts"),
+            );
             among.truncate(STICKY_MAX);
         }
         let mut prefix = StickyPrefix::default();
         if let Some(given) = sticky.prefix {
-            for (bits, given, max) in
-                [(&mut prefix.ipv4, given.ipv4, 32), (&mut prefix.ipv6, given.ipv6, 128)]
-            {
+            for (bits, given, max) in [
+                (&mut prefix.ipv4, given.ipv4, 32),
+                (&mut prefix.ipv6, given.ipv6, 128),
+            ] {
                 let Some(given) = given else { continue };
                 if (1..=max).contains(&given.value) {
                     *bits = given.value;
@@ -365,12 +481,16 @@ impl Binder<'_> {
                 }
             }
         }
-        Sticky { among, prefix, salt: sticky.salt }
+        Sticky {
+            among,
+            prefix,
+            salt: sticky.salt,
+        }
     }
 }
 
-/// The kind of the first nested policy that determines how many regions are answered together, or that binds clients to
-/// a region.
+/// The kind of the first nested policy that determines how many regions are answered together, or
+/// that binds clients to a region.
 fn unfit_for_several(policy: &Policy) -> Option<&'static str> {
     match policy {
         Policy::All(_) | Policy::Several { .. } | Policy::Sticky(_) => Some(policy.as_str()),
@@ -402,13 +522,19 @@ fn parse_country(text: &String) -> Result<Country, String> {
         Some((code, part)) => (code, Some(part)),
         None => (text.as_str(), None),
     };
-    let is_upper = |text: &str| text.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit());
+    let is_upper = |text: &str| {
+        text.bytes()
+            .all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit())
+    };
     let part_fits = part.is_none_or(|part| (1..=3).contains(&part.len()) && is_upper(part));
     match <[u8; 2]>::try_from(code.as_bytes()) {
-        Ok(code) if code.iter().all(u8::is_ascii_uppercase) && part_fits => {
-            Ok(Country { code, part: part.map(str::to_owned) })
-        }
-        _ => Err(format!("`{text}` is not a country (ISO 3166, as in DE or US-CA)")),
+        Ok(code) if code.iter().all(u8::is_ascii_uppercase) && part_fits => Ok(Country {
+            code,
+            part: part.map(str::to_owned),
+        }),
+        _ => Err(format!(
+            "`{text}` is not a country (ISO 3166, as in DE or US-CA)"
+        )),
     }
 }
 
@@ -416,7 +542,10 @@ fn parse_continent(text: &String) -> Result<[u8; 2], String> {
     const CONTINENTS: [&str; 7] = ["AF", "AN", "AS", "EU", "NA", "OC", "SA"];
     match <[u8; 2]>::try_from(text.as_bytes()) {
         Ok(code) if CONTINENTS.contains(&text.as_str()) => Ok(code),
-        _ => Err(format!("`{text}` is not a continent: one of {}", CONTINENTS.join(", "))),
+        _ => Err(format!(
+            "`{text}` is not a continent: one of {}",
+            CONTINENTS.join(", ")
+        )),
     }
 }
 
@@ -428,8 +557,13 @@ mod tests {
 
     /// All messages about a service with this policy.
     fn messages(policy: &str) -> String {
-        let environment =
-            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let environment = Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
         let text = format!(
             "\
 version: 1
@@ -450,9 +584,21 @@ services:
     #[test]
     fn no_part_may_be_empty() {
         for (policy, message, underlined) in [
-            ("{failover: [eu, {failover: []}]}", "this `failover` names no region", "{failover: []}"),
-            ("{failover: [eu, {sticky: {among: []}}]}", "this `sticky` names no region", "{sticky:"),
-            ("{failover: [eu, {nearest: []}]}", "this `nearest` names no region", "{nearest: []}"),
+            (
+                "{failover: [eu, {failover: []}]}",
+                "this `failover` names no region",
+                "{failover: []}",
+            ),
+            (
+                "{failover: [eu, {sticky: {among: []}}]}",
+                "this `sticky` names no region",
+                "{sticky:",
+            ),
+            (
+                "{failover: [eu, {nearest: []}]}",
+                "this `nearest` names no region",
+                "{nearest: []}",
+            ),
             (
                 "{geo: {rules: [{countries: [DE], to: eu}], default: {failover: []}}}",
                 "this `failover` names no region",
@@ -468,16 +614,26 @@ services:
                 "`countries` is empty",
                 "{countries: []",
             ),
-            ("{sticky: {among: []}}", "this `sticky` names no region", "{sticky:"),
+            (
+                "{sticky: {among: []}}",
+                "this `sticky` names no region",
+                "{sticky:",
+            ),
         ] {
             let messages = messages(policy);
-            assert!(messages.starts_with("error: ") && messages.contains(message), "{policy}: {messages}");
+            assert!(
+                messages.starts_with("error: ") && messages.contains(message),
+                "{policy}: {messages}"
+            );
             assert_eq!(
                 messages.matches("error: ").count(),
                 1,
                 "the parts around it are not to blame: {messages}"
             );
-            let line = messages.lines().find(|line| line.contains("policy: ")).unwrap();
+            let line = messages
+                .lines()
+                .find(|line| line.contains("policy: "))
+                .unwrap();
             let marks = messages.lines().find(|line| line.contains('^')).unwrap();
             let at = marks.find('^').unwrap();
             assert!(line[at..].starts_with(underlined), "{policy}: {messages}");

@@ -19,7 +19,8 @@ const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 pub(super) enum Holding {
     /// The protocol has no request after which a connection is expected to be idle.
     Never,
-    /// Only with its own `hold_connection: true`, because a database session takes one of few slots.
+    /// Only with its own `hold_connection: true`, because a database session takes one of few
+    /// slots.
     IfAsked,
     ByDefault,
 }
@@ -61,7 +62,9 @@ impl Holding {
             | K::Cockroachdb(_)
             | K::Yugabytedb(_)
             | K::Tikv(_) => Self::ByDefault,
-            K::Postgres(_) | K::Mysql(_) | K::Galera(_) | K::MysqlGr(_) | K::Redis(_) => Self::IfAsked,
+            K::Postgres(_) | K::Mysql(_) | K::Galera(_) | K::MysqlGr(_) | K::Redis(_) => {
+                Self::IfAsked
+            }
             K::ZooKeeper(_)
             | K::Kafka(_)
             | K::Canary(_)
@@ -83,35 +86,53 @@ impl Binder<'_> {
     ) -> Schedule {
         let interval = spec.interval.map_or(default.interval, |span| span.0);
         // A shorter interval alone shortens an inherited timeout with it.
-        let timeout = spec.timeout.map_or(default.timeout.min(interval), |span| span.0);
+        let timeout = spec
+            .timeout
+            .map_or(default.timeout.min(interval), |span| span.0);
         let schedule = Schedule {
             interval,
             timeout,
             rise: spec.rise.unwrap_or(default.rise),
             fall: spec.fall.unwrap_or(default.fall),
             retry: self.retry(spec, interval, default.retry),
-            hold: spec.hold_connection.as_ref().map_or(default.hold, |hold| hold.value),
+            hold: spec
+                .hold_connection
+                .as_ref()
+                .map_or(default.hold, |hold| hold.value),
             jitter: self.jitter(spec.jitter.as_ref(), interval, default.jitter),
-            source: spec.source.as_ref().map_or(default.source, |node| self.source(node)),
+            source: spec
+                .source
+                .as_ref()
+                .map_or(default.source, |node| self.source(node)),
         };
         if interval < INTERVAL_MIN || interval > INTERVAL_MAX {
-            self.diagnostics
-                .error(place, format!("an interval of {} is not between 50ms and 1h", show_span(interval)));
+            self.diagnostics.error(
+                place,
+                format!(
+                    "an interval of {} is not between 50ms and 1h",
+                    show_span(interval)
+                ),
+            );
         }
         if timeout.is_zero() || timeout > interval {
             let timeout = show_span(timeout);
             let interval = show_span(interval);
             self.diagnostics
-                .error(place, format!("a timeout of {timeout} does not fit into an interval of {interval}"))
+                .error(
+                    place,
+                    format!("a timeout of {timeout} does not fit into an interval of {interval}"),
+                )
                 .help("a probe must be over before the next one starts");
         }
         if schedule.rise == 0 || schedule.fall == 0 {
-            self.diagnostics.error(place, "`rise` and `fall` must be at least 1");
+            self.diagnostics
+                .error(place, "`rise` and `fall` must be at least 1");
         }
         schedule
     }
 
-    /// Whether a check or cluster of the kind `name` holds connections. `key` is its own `hold_connection`.
+    /// Whether a check or cluster of the kind `name` holds connections. `key` is its own
+    /// `hold_connection`.
     pub(super) fn hold(
         &mut self,
         key: Option<&Placed<bool>>,
@@ -124,11 +145,17 @@ impl Binder<'_> {
             Some(key) if holding == Holding::Never => {
                 self.diagnostics
                     .error(&key.place, format!("`{name}` cannot hold a connection"))
-                    .help("remove `hold_connection`; docs/reference/sensing.md lists the checks and systems that can");
+                    .help(
+                        "remove `hold_connection`; docs/reference/sensing.md lists the checks and \
+                         systems that can",
+                    );
             }
             Some(key) if !schedule.is_eager() => {
                 self.diagnostics
-                    .error(&key.place, "`hold_connection` has no effect without early probes")
+                    .error(
+                        &key.place,
+                        "`hold_connection` has no effect without early probes",
+                    )
                     .help("set a `retry_interval` that is shorter than the interval");
             }
             _ => {}
@@ -159,16 +186,28 @@ impl Binder<'_> {
             let gap = show_span(gap);
             let interval = show_span(interval);
             self.diagnostics
-                .error(&retry.place, format!("a retry_interval of {gap} is not between 50ms and the interval, {interval}"))
-                .help("`retry_interval` is the delay after a result that contradicts the verdict; a value equal to \
-                 the interval disables early probes");
+                .error(
+                    &retry.place,
+                    format!(
+                        "a retry_interval of {gap} is not between 50ms and the interval, \
+                         {interval}"
+                    ),
+                )
+                .help(
+                    "`retry_interval` is the delay after a result that contradicts the verdict; a \
+                     value equal to the interval disables early probes",
+                );
         }
-        Retry { rise: gap, fall: gap, asked: true }
+        Retry {
+            rise: gap,
+            fall: gap,
+            asked: true,
+        }
     }
 
-    /// Warns if more than `probes_max` probes would run at once while all targets time out. The excess probes would
-    /// wait, and failures would be detected later than `pointsman check` reports. `place` is the location of the site's
-    /// name.
+    /// Warns if more than `probes_max` probes would run at once while all targets time out. The
+    /// excess probes would wait, and failures would be detected later than `pointsman check`
+    /// reports. `place` is the location of the site's name.
     pub(super) fn warn_of_probe_overload(&mut self, place: &SourceSpan, probes_max: usize) {
         // Each probe occupies a slot for the whole timeout, once per interval.
         let thousandths = |schedule: Schedule| {
@@ -176,26 +215,32 @@ impl Binder<'_> {
         };
         let asked = |kind: &CheckKind| !kind.is_passive() && !matches!(kind, CheckKind::Cluster(_));
         let checks = self.checks.values().filter(|check| asked(&check.kind));
-        let voters = self
-            .groups
-            .values()
-            .map(|group| group.members.len() as u128 * thousandths(self.clusters[group.cluster].schedule));
-        let needed =
-            checks.map(|check| thousandths(check.schedule)).chain(voters).sum::<u128>().div_ceil(1000);
+        let voters = self.groups.values().map(|group| {
+            group.members.len() as u128 * thousandths(self.clusters[group.cluster].schedule)
+        });
+        let needed = checks
+            .map(|check| thousandths(check.schedule))
+            .chain(voters)
+            .sum::<u128>()
+            .div_ceil(1000);
         if needed > probes_max as u128 {
             self.diagnostics
                 .warn(
                     place,
                     format!(
-                        "if no target answers, {needed} probes are under way at once, and `probes_max` allows {probes_max}: \
-                         the others wait, and failures are found later"
+                        "if no target answers, {needed} probes are under way at once, and \
+                         `probes_max` allows {probes_max}: the others wait, and failures are found \
+                         later"
                     ),
                 )
-                .help("raise `probes_max` of the site, or make timeouts shorter or intervals longer");
+                .help(
+                    "raise `probes_max` of the site, or make timeouts shorter or intervals longer",
+                );
         }
     }
 
-    /// Reads `5%`, `2.5%` or a span. An inherited span is shortened to half the interval, if that is shorter.
+    /// Reads `5%`, `2.5%` or a span. An inherited span is shortened to half the interval, if that
+    /// is shorter.
     fn jitter(&mut self, node: Option<&Node>, interval: Duration, default: Jitter) -> Jitter {
         let Some(node) = node else {
             return match default {
@@ -212,12 +257,18 @@ impl Binder<'_> {
             Some(_) => {
                 self.diagnostics
                     .error(&node.place, "the jitter is more than half the interval")
-                    .help("gaps between probes are the interval at most, and shorter by up to the jitter");
+                    .help(
+                        "gaps between probes are the interval at most, and shorter by up to the \
+                         jitter",
+                    );
                 default
             }
             None => {
                 self.diagnostics
-                    .error(&node.place, format!("`{}` is not a jitter", node.place.text()))
+                    .error(
+                        &node.place,
+                        format!("`{}` is not a jitter", node.place.text()),
+                    )
                     .help("write a share of the interval, such as 10%, or a span, such as 250ms");
                 default
             }
@@ -238,20 +289,30 @@ impl Binder<'_> {
             };
             let known = match address {
                 Some(address) if address.is_unspecified() || address.is_multicast() => {
-                    self.diagnostics.error(&node.place, format!("probes cannot be sent from {address}"));
+                    self.diagnostics
+                        .error(&node.place, format!("probes cannot be sent from {address}"));
                     continue;
                 }
                 Some(IpAddr::V4(v4)) => source.v4.replace(v4).is_some(),
                 Some(IpAddr::V6(v6)) => source.v6.replace(v6).is_some(),
                 None => {
                     self.diagnostics
-                        .error(&node.place, format!("`{}` is not an address", node.place.text()))
-                        .help("write an address of this machine, such as 192.0.2.1, or a list of an IPv4 and an IPv6 one");
+                        .error(
+                            &node.place,
+                            format!("`{}` is not an address", node.place.text()),
+                        )
+                        .help(
+                            "write an address of this machine, such as 192.0.2.1, or a list of an \
+                             IPv4 and an IPv6 one",
+                        );
                     continue;
                 }
             };
             if known {
-                self.diagnostics.error(&node.place, "`source` can have only one address of each family");
+                self.diagnostics.error(
+                    &node.place,
+                    "`source` can have only one address of each family",
+                );
             }
         }
         source
@@ -267,7 +328,9 @@ fn parse_jitter(text: &str) -> Option<Jitter> {
     if !digits(whole) || !digits(tenth) || tenth.len() != 1 {
         return None;
     }
-    Some(Jitter::PerMille(whole.parse::<u32>().ok()? * 10 + tenth.parse::<u32>().ok()?))
+    Some(Jitter::PerMille(
+        whole.parse::<u32>().ok()? * 10 + tenth.parse::<u32>().ok()?,
+    ))
 }
 
 #[cfg(test)]
@@ -279,10 +342,16 @@ mod tests {
         assert_eq!(parse_jitter("5%"), Some(Jitter::PerMille(50)));
         assert_eq!(parse_jitter("12.5 %"), Some(Jitter::PerMille(125)));
         assert_eq!(parse_jitter("0%"), Some(Jitter::PerMille(0)));
-        assert_eq!(parse_jitter("250ms"), Some(Jitter::Span(Duration::from_millis(250))));
+        assert_eq!(
+            parse_jitter("250ms"),
+            Some(Jitter::Span(Duration::from_millis(250)))
+        );
         for rubbish in ["5", "%", ".5%", "1.25%", "-5%", "five", "99999%"] {
             assert_eq!(parse_jitter(rubbish), None, "{rubbish}");
         }
-        assert_eq!(Jitter::PerMille(125).of(Duration::from_secs(8)), Duration::from_secs(1));
+        assert_eq!(
+            Jitter::PerMille(125).of(Duration::from_secs(8)),
+            Duration::from_secs(1)
+        );
     }
 }

@@ -28,19 +28,27 @@ impl Binder<'_> {
         for (name, service) in services.0 {
             self.validate_name(&name, "a service");
             for owner in &service.names {
-                let zone = zones.iter().find(|zone| owner.value.is_at_or_under(&zone.name));
+                let zone = zones
+                    .iter()
+                    .find(|zone| owner.value.is_at_or_under(&zone.name));
                 if let Some(zone) = zone
                     && !service.publish.has_dns()
                 {
-                    let message =
-                        format!("{} is in the zone {}, but would get no answers", owner.value, zone.name);
+                    let message = format!(
+                        "{} is in the zone {}, but would get no answers",
+                        owner.value, zone.name
+                    );
                     self.diagnostics.error(&owner.place, message).help(
-                        "write `publish: both`; `publish: serving` is for names that another DNS server has",
+                        "write `publish: both`; `publish: serving` is for names that another DNS \
+                         server has",
                     );
                 } else if zone.is_none() && service.publish.has_dns() {
                     let help = match zones {
                         [zone, ..] if owner.value.labels().eq([b"@".as_slice()]) => {
-                            format!("write the apex in full: {}", zone.name.to_string().trim_end_matches('.'))
+                            format!(
+                                "write the apex in full: {}",
+                                zone.name.to_string().trim_end_matches('.')
+                            )
                         }
                         [zone, ..] if owner.value.labels().count() == 1 => {
                             format!(
@@ -54,24 +62,39 @@ impl Binder<'_> {
                         }
                         _ => "add its zone under `zones:`".to_owned(),
                     };
-                    let names: Vec<String> = zones.iter().map(|zone| zone.name.to_string()).collect();
-                    let known = if names.is_empty() { "there are none".to_owned() } else { listed(&names) };
+                    let names: Vec<String> =
+                        zones.iter().map(|zone| zone.name.to_string()).collect();
+                    let known = if names.is_empty() {
+                        "there are none".to_owned()
+                    } else {
+                        listed(&names)
+                    };
                     let message = format!("{} is in none of the zones: {known}", owner.value);
                     self.diagnostics.error(&owner.place, message).help(help);
                 }
                 let claim = (name.value.clone(), owner.place.clone());
                 if let Some((other, place)) = taken.insert(owner.value.clone(), claim) {
                     self.diagnostics
-                        .error(&owner.place, format!("{} already belongs to a service", owner.value))
-                        .help(format!("service `{other}` has this name at {place}; remove one of the two"));
+                        .error(
+                            &owner.place,
+                            format!("{} already belongs to a service", owner.value),
+                        )
+                        .help(format!(
+                            "service `{other}` has this name at {place}; remove one of the two"
+                        ));
                 }
             }
             if service.names.is_empty() {
-                self.diagnostics.error(&name.place, format!("service `{}` has no names", name.value));
+                self.diagnostics.error(
+                    &name.place,
+                    format!("service `{}` has no names", name.value),
+                );
             }
-            // If a site overrides an included service, the name is in the included file and the keys are not.
+            // If a site overrides an included service, the name is in the included file and the
+            // keys are not.
             let place = service.answers.place.clone();
-            if let Some(bound) = self.in_file_of(&place, |binder| binder.one_service(&name, service, zones))
+            if let Some(bound) =
+                self.in_file_of(&place, |binder| binder.one_service(&name, service, zones))
                 && self.services.push(&name, bound).is_err()
             {
                 self.diagnostics.error(&name.place, "too many services");
@@ -86,12 +109,22 @@ impl Binder<'_> {
         zones: &[ZoneFile],
     ) -> Option<Service> {
         let errors_before = self.diagnostics.errors();
-        let Bound { policy, rules, nearest } = self.policy(&service.policy)?;
+        let Bound {
+            policy,
+            rules,
+            nearest,
+        } = self.policy(&service.policy)?;
         let regions = policy.regions();
         if service.switched_by == SwitchedBy::Workflow && policy.uses_latency() {
             self.diagnostics
-                .error(&service.policy.place, "a service switched by a workflow cannot use `fastest`")
-                .help("a new latency map would move its clients without the workflow: write `failover`");
+                .error(
+                    &service.policy.place,
+                    "a service switched by a workflow cannot use `fastest`",
+                )
+                .help(
+                    "a new latency map would move its clients without the workflow: write \
+                     `failover`",
+                );
         }
         let pools = self.pools_of(&service);
         let answers = self.answers(&service.answers, &pools, &service.names, zones);
@@ -108,25 +141,37 @@ impl Binder<'_> {
             }
         }
         for (region, _) in service.answers.iter() {
-            if self.regions.id(region).is_some_and(|id| !regions.contains(&id)) {
-                self.diagnostics
-                    .error(&region.place, format!("region `{}` is not in the policy", region.value));
+            if self
+                .regions
+                .id(region)
+                .is_some_and(|id| !regions.contains(&id))
+            {
+                self.diagnostics.error(
+                    &region.place,
+                    format!("region `{}` is not in the policy", region.value),
+                );
             }
         }
-        let leads = answers.values().any(|records| records.set(RecordType::CNAME).is_some());
+        let leads = answers
+            .values()
+            .any(|records| records.set(RecordType::CNAME).is_some());
         if leads && let Some(kind) = first_multi_region_policy(&policy) {
             let message = format!("`{kind}` would give several CNAMEs, and a name has one at most");
-            self.diagnostics.error(&service.policy.place, message).help("use `weighted`, or give addresses");
+            self.diagnostics
+                .error(&service.policy.place, message)
+                .help("use `weighted`, or give addresses");
         }
-        // Warn only if there were no errors: records that seem to be missing may be in a part that could not be read.
-        // By now all regions give a CNAME, or none does.
+        // Warn only if there were no errors: records that seem to be missing may be in a part that
+        // could not be read. By now all regions give a CNAME, or none does.
         let are_read = self.diagnostics.errors() == errors_before;
         // If all regions are answered together, the records of one make up for what another lacks.
         let is_together = matches!(&policy, Policy::All(parts) if parts.iter().all(|part| matches!(part, Policy::Region(_))));
         if are_read && !is_together {
             for (region, _) in service.answers.iter() {
                 let id = self.regions.id(region).filter(|id| regions.contains(id));
-                let Some(given) = id.and_then(|id| answers.get(&id)) else { continue };
+                let Some(given) = id.and_then(|id| answers.get(&id)) else {
+                    continue;
+                };
                 // Which families an alias target has is not known here.
                 let is_certain = |rtype: RecordType| {
                     aliases.is_empty() || !matches!(rtype, RecordType::A | RecordType::AAAA)
@@ -143,7 +188,8 @@ impl Binder<'_> {
                         ),
                     )
                     .help(
-                        "queries for that type get an empty answer there: give every region the same record types",
+                        "queries for that type get an empty answer there: give every region the \
+                         same record types",
                     );
                 }
             }
@@ -153,21 +199,36 @@ impl Binder<'_> {
         let failback = match (&service.failback, service.switched_by) {
             (Some(spec::Failback::Auto(_)), SwitchedBy::Workflow) => {
                 self.diagnostics
-                    .error(&name.place, "a service switched by a workflow cannot fail back automatically")
+                    .error(
+                        &name.place,
+                        "a service switched by a workflow cannot fail back automatically",
+                    )
                     .help("write `failback: manual`, and fail back with a workflow or a dial");
                 Failback::Manual
             }
-            (Some(spec::Failback::Auto(auto)), SwitchedBy::Health) => {
-                Failback::Auto { after: auto.after.map_or(DEFAULT_FAILBACK_AFTER, |after| after.0) }
-            }
+            (Some(spec::Failback::Auto(auto)), SwitchedBy::Health) => Failback::Auto {
+                after: auto.after.map_or(DEFAULT_FAILBACK_AFTER, |after| after.0),
+            },
             (Some(spec::Failback::Manual), _) | (None, SwitchedBy::Workflow) => Failback::Manual,
-            (None, SwitchedBy::Health) => Failback::Auto { after: DEFAULT_FAILBACK_AFTER },
+            (None, SwitchedBy::Health) => Failback::Auto {
+                after: DEFAULT_FAILBACK_AFTER,
+            },
         };
         let switched_by = service.switched_by;
-        let steered = Steered { policy: &policy, regions: &regions, layers: &layers, switched_by, failback };
+        let steered = Steered {
+            policy: &policy,
+            regions: &regions,
+            layers: &layers,
+            switched_by,
+            failback,
+        };
         let steering = self.steering(&service, &steered);
         Some(Service {
-            names: service.names.into_iter().map(|name| (name.value, name.place)).collect(),
+            names: service
+                .names
+                .into_iter()
+                .map(|name| (name.value, name.place))
+                .collect(),
             publish: service.publish,
             policy,
             regions,
@@ -184,7 +245,9 @@ impl Binder<'_> {
             all_down: service.all_down,
             failback,
             steering,
-            objectives: Objectives { rto: service.objectives.rto.map(|span| span.0) },
+            objectives: Objectives {
+                rto: service.objectives.rto.map(|span| span.0),
+            },
             digest: self.service_digests.remove(&name.value),
             place: name.place.clone(),
         })
@@ -195,15 +258,23 @@ impl Binder<'_> {
         let max = ttl.value.max.0;
         let bounds = match ttl.value.min {
             Some(min) => TtlBounds::between(min.0, max),
-            None => TtlBounds { min: DEFAULT_TTL.min.min(max), max, ..DEFAULT_TTL },
+            None => TtlBounds {
+                min: DEFAULT_TTL.min.min(max),
+                max,
+                ..DEFAULT_TTL
+            },
         };
         let whole = |span: Duration| span.subsec_nanos() == 0;
         if bounds.min < Duration::from_secs(1) || !whole(bounds.min) || !whole(bounds.max) {
-            self.diagnostics.error(&ttl.place, "a TTL is a whole number of seconds, at least 1s");
+            self.diagnostics.error(
+                &ttl.place,
+                "a TTL is a whole number of seconds, at least 1s",
+            );
         } else if bounds.max < bounds.min {
             self.diagnostics.error(&ttl.place, "`max` is below `min`");
         } else if bounds.max > TTL_MAX {
-            self.diagnostics.error(&ttl.place, format!("`max` is above {}", show_span(TTL_MAX)));
+            self.diagnostics
+                .error(&ttl.place, format!("`max` is above {}", show_span(TTL_MAX)));
         } else {
             return bounds;
         }
@@ -211,7 +282,8 @@ impl Binder<'_> {
     }
 }
 
-/// The record types that this region lacks and another one gives, each with the first region that gives it.
+/// The record types that this region lacks and another one gives, each with the first region that
+/// gives it.
 fn missing_record_types(
     given: &Records,
     regions: &[RegionId],
@@ -219,8 +291,10 @@ fn missing_record_types(
 ) -> Vec<(RecordType, RegionId)> {
     let mut lacks: Vec<(RecordType, RegionId)> = Vec::new();
     for region in regions {
-        let types =
-            answers.get(region).into_iter().flat_map(|records| records.sets().map(|(rtype, _)| rtype));
+        let types = answers
+            .get(region)
+            .into_iter()
+            .flat_map(|records| records.sets().map(|(rtype, _)| rtype));
         for rtype in types.filter(|rtype| given.set(*rtype).is_none()) {
             if lacks.iter().all(|(known, _)| *known != rtype) {
                 lacks.push((rtype, *region));
@@ -259,8 +333,13 @@ mod tests {
 
     /// The warnings, or the errors.
     fn messages(answers: &str) -> Result<String, String> {
-        let environment =
-            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let environment = Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
         let text = format!(
             "\
 version: 1
@@ -276,7 +355,11 @@ services:
 "
         );
         let shown = |diagnostics: Diagnostics| {
-            diagnostics.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+            diagnostics
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join("\n")
         };
         parse(&SourceText::new("c.yaml", text), &environment)
             .map(|(_, warnings)| shown(warnings))
@@ -286,22 +369,37 @@ services:
     #[test]
     fn missing_record_types_cause_warnings() {
         let messages = warned("{eu: {aaaa: [\"2001:db8::1\"]}, us: {a: [192.0.2.1]}}");
-        assert!(messages.contains("clients sent to eu get no A record, those sent to us do"), "{messages}");
+        assert!(
+            messages.contains("clients sent to eu get no A record, those sent to us do"),
+            "{messages}"
+        );
         assert!(
             messages.contains("clients sent to us get no AAAA record, those sent to eu do"),
             "{messages}"
         );
-        assert!(messages.lines().all(|line| line.starts_with("c.yaml:10:")), "{messages}");
+        assert!(
+            messages.lines().all(|line| line.starts_with("c.yaml:10:")),
+            "{messages}"
+        );
         let messages = warned("{eu: {a: [192.0.2.2], txt: [x]}, us: {a: [192.0.2.1]}}");
-        assert!(messages.contains("sent to us get no TXT") && messages.lines().count() == 1, "{messages}");
+        assert!(
+            messages.contains("sent to us get no TXT") && messages.lines().count() == 1,
+            "{messages}"
+        );
         assert_eq!(warned("{eu: {a: [192.0.2.2]}, us: {a: [192.0.2.1]}}"), "");
     }
 
     #[test]
     fn an_alias_stands_for_all_addresses_of_its_region() {
-        assert_eq!(warned("{eu: {alias: lb.example.net}, us: {a: [192.0.2.1]}}"), "");
         assert_eq!(
-            warned("{eu: {alias: lb.example.net., https: [1 .]}, us: {alias: lb.example.org, https: [1 .]}}"),
+            warned("{eu: {alias: lb.example.net}, us: {a: [192.0.2.1]}}"),
+            ""
+        );
+        assert_eq!(
+            warned(
+                "{eu: {alias: lb.example.net., https: [1 .]}, us: {alias: lb.example.org, https: \
+                 [1 .]}}"
+            ),
             ""
         );
         for (answers, complaint) in [
@@ -309,15 +407,24 @@ services:
                 "{eu: {alias: lb.example.net, a: [192.0.2.2]}, us: {a: [192.0.2.1]}}",
                 "leave out `a` and `aaaa`",
             ),
-            ("{eu: {alias: lb.example.net, cname: x}, us: {cname: y}}", "cannot be combined with a `cname`"),
-            ("{eu: {alias: lb}, us: {a: [192.0.2.1]}}", "lb. is not the full name of a host"),
+            (
+                "{eu: {alias: lb.example.net, cname: x}, us: {cname: y}}",
+                "cannot be combined with a `cname`",
+            ),
+            (
+                "{eu: {alias: lb}, us: {a: [192.0.2.1]}}",
+                "lb. is not the full name of a host",
+            ),
             (
                 "{eu: {kubernetes: {ingress: shop/web}}, us: {a: [192.0.2.1]}}",
                 "region `eu` has no Kubernetes",
             ),
         ] {
             let messages = messages(answers).unwrap_err();
-            assert!(messages.contains(complaint) && messages.contains("c.yaml:10:"), "{answers}: {messages}");
+            assert!(
+                messages.contains(complaint) && messages.contains("c.yaml:10:"),
+                "{answers}: {messages}"
+            );
         }
     }
 }

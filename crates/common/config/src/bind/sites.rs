@@ -46,16 +46,24 @@ pub struct SiteList {
 impl SiteList {
     /// Empty if the file is not YAML.
     pub fn of(source: &Arc<SourceText>) -> Self {
-        let Ok(tree) = yaml::parse(source) else { return Self::default() };
-        let mut sites = Self { own: tree.at(&["site", "name"]).map(name), ..Self::default() };
+        let Ok(tree) = yaml::parse(source) else {
+            return Self::default();
+        };
+        let mut sites = Self {
+            own: tree.at(&["site", "name"]).map(name),
+            ..Self::default()
+        };
         match tree.get("sites").map(|sites| &sites.value) {
             Some(Value::List(names)) => sites.listed.extend(names.iter().map(name)),
             Some(Value::Map(entries)) => {
                 for (site, about) in entries {
                     sites.listed.push(site.text.clone());
-                    sites
-                        .overriding
-                        .extend(about.keys().any(|key| key.text != "region").then(|| site.text.clone()));
+                    sites.overriding.extend(
+                        about
+                            .keys()
+                            .any(|key| key.text != "region")
+                            .then(|| site.text.clone()),
+                    );
                 }
             }
             _ => {}
@@ -83,31 +91,46 @@ pub(super) fn text(node: &Node) -> Option<String> {
 
 /// The sites whose entries in `sites` set the mode `observe`.
 pub(super) fn observers(tree: &Node) -> Vec<String> {
-    let Some(Value::Map(entries)) = tree.get("sites").map(|sites| &sites.value) else { return Vec::new() };
-    let observing =
-        entries.iter().filter(|(_, about)| about.get("mode").and_then(text).as_deref() == Some("observe"));
+    let Some(Value::Map(entries)) = tree.get("sites").map(|sites| &sites.value) else {
+        return Vec::new();
+    };
+    let observing = entries
+        .iter()
+        .filter(|(_, about)| about.get("mode").and_then(text).as_deref() == Some("observe"));
     observing.map(|(site, _)| site.text.clone()).collect()
 }
 
-/// Applies this site's entry in `sites` on top of the common configuration. `named` is the site's name if the caller
-/// overrides the name in the file.
+/// Applies this site's entry in `sites` on top of the common configuration. `named` is the site's
+/// name if the caller overrides the name in the file.
 pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Diagnostics) {
     if let Some(name) = named {
-        let name = Node { place: tree.place.clone(), value: Value::Text(name.to_owned()) };
+        let name = Node {
+            place: tree.place.clone(),
+            value: Value::Text(name.to_owned()),
+        };
         put(tree, &["site", "name"], &name);
     }
     let name = tree.get("site").and_then(|site| text(site.get("name")?));
-    let Some(sites) = tree.get("sites").cloned() else { return };
-    let Value::Map(entries) = &sites.value else { return };
+    let Some(sites) = tree.get("sites").cloned() else {
+        return;
+    };
+    let Value::Map(entries) = &sites.value else {
+        return;
+    };
     let mut listed = Vec::new();
     for (site, about) in entries {
         let mut about = about.clone();
         if let Value::Map(keys) = &mut about.value {
-            let (shared, own) = std::mem::take(keys).into_iter().partition(|(key, _)| key.text == "region");
+            let (shared, own) = std::mem::take(keys)
+                .into_iter()
+                .partition(|(key, _)| key.text == "region");
             *keys = shared;
             for (key, node) in own {
                 if SAME_AT_ALL_SITES.contains(&key.text.as_str()) {
-                    diagnostics.error(&key.place, format!("`{}` must be the same at all sites", key.text));
+                    diagnostics.error(
+                        &key.place,
+                        format!("`{}` must be the same at all sites", key.text),
+                    );
                 } else if name.as_deref() == Some(&site.text) {
                     match key.text.as_str() {
                         own if OF_THE_SITE.contains(&own) => put(tree, &["site", own], &node),
@@ -118,13 +141,25 @@ pub(super) fn choose(tree: &mut Node, named: Option<&str>, diagnostics: &mut Dia
         }
         listed.push((site.clone(), about));
     }
-    let listed = Node { place: sites.place.clone(), value: Value::Map(listed) };
+    let listed = Node {
+        place: sites.place.clone(),
+        value: Value::Map(listed),
+    };
     put(tree, &["sites"], &listed);
 }
 
-/// Replaces the keys of a section by those of a site. A section that is no mapping is replaced as a whole.
+/// Replaces the keys of a section by those of a site. A section that is no mapping is replaced as a
+/// whole.
 fn replace(tree: &mut Node, section: &str, key: &Key, own: &Node) {
-    let is_map = |node: Option<&Node>| matches!(node, Some(Node { value: Value::Map(_), .. }));
+    let is_map = |node: Option<&Node>| {
+        matches!(
+            node,
+            Some(Node {
+                value: Value::Map(_),
+                ..
+            })
+        )
+    };
     match &own.value {
         Value::Map(keys) if is_map(tree.get(section)) => {
             for (key, node) in keys {
@@ -137,18 +172,25 @@ fn replace(tree: &mut Node, section: &str, key: &Key, own: &Node) {
 
 fn put(tree: &mut Node, path: &[&str], node: &Node) {
     let [first, rest @ ..] = path else { return };
-    let key = Key { place: node.place.clone(), text: (*first).to_owned() };
+    let key = Key {
+        place: node.place.clone(),
+        text: (*first).to_owned(),
+    };
     if rest.is_empty() {
         return put_at(tree, &key, node);
     }
-    let mut inner =
-        tree.get(first).cloned().unwrap_or(Node { place: node.place.clone(), value: Value::Map(Vec::new()) });
+    let mut inner = tree.get(first).cloned().unwrap_or(Node {
+        place: node.place.clone(),
+        value: Value::Map(Vec::new()),
+    });
     put(&mut inner, rest, node);
     put_at(tree, &key, &inner);
 }
 
 fn put_at(tree: &mut Node, key: &Key, node: &Node) {
-    let Value::Map(entries) = &mut tree.value else { return };
+    let Value::Map(entries) = &mut tree.value else {
+        return;
+    };
     match entries.iter_mut().find(|(known, _)| known.text == key.text) {
         Some((_, known)) => known.clone_from(node),
         None => entries.push((key.clone(), node.clone())),
@@ -164,8 +206,13 @@ impl Binder<'_> {
                 for node in names {
                     match text(&node) {
                         Some(value) => {
-                            listed
-                                .push(ListedSite { name: Placed { value, place: node.place }, region: None });
+                            listed.push(ListedSite {
+                                name: Placed {
+                                    value,
+                                    place: node.place,
+                                },
+                                region: None,
+                            });
                         }
                         None => {
                             self.diagnostics.error(
@@ -179,22 +226,39 @@ impl Binder<'_> {
             Value::Map(entries) => {
                 for (key, about) in entries {
                     let region = about.get("region").and_then(|region| {
-                        Some(Placed { value: text(region)?, place: region.place.clone() })
+                        Some(Placed {
+                            value: text(region)?,
+                            place: region.place.clone(),
+                        })
                     });
-                    listed.push(ListedSite { name: Placed { value: key.text, place: key.place }, region });
+                    listed.push(ListedSite {
+                        name: Placed {
+                            value: key.text,
+                            place: key.place,
+                        },
+                        region,
+                    });
                 }
             }
             _ => {
                 self.diagnostics
-                    .error(&sites.place, format!("expected a list of sites, found {}", sites.shown()))
-                    .help("write `sites: [fra1, ams1]`, or a mapping with what differs at each site");
+                    .error(
+                        &sites.place,
+                        format!("expected a list of sites, found {}", sites.shown()),
+                    )
+                    .help(
+                        "write `sites: [fra1, ams1]`, or a mapping with what differs at each site",
+                    );
             }
         }
         let mut seen = HashSet::new();
         for ListedSite { name, .. } in &listed {
             self.validate_name(name, "a site");
             if !seen.insert(name.value.clone()) {
-                self.diagnostics.error(&name.place, format!("site `{}` is listed twice", name.value));
+                self.diagnostics.error(
+                    &name.place,
+                    format!("site `{}` is listed twice", name.value),
+                );
             }
         }
         listed
@@ -210,25 +274,43 @@ impl Binder<'_> {
         let location = site.location.map(|location| self.location(&location));
         let probes_max = self.within(&site.probes_max, 1..=100_000, PROBES_MAX);
         let name = site.name.value.clone();
-        let alone = || vec![ListedSite { name: site.name.clone(), region: None }];
+        let alone = || {
+            vec![ListedSite {
+                name: site.name.clone(),
+                region: None,
+            }]
+        };
         let listed = listed.unwrap_or_else(alone);
         if !listed.iter().any(|listed| listed.name.value == name) {
             self.diagnostics
                 .error(&site.name.place, format!("`sites` does not list `{name}`"))
                 .help("`sites` lists every site that shares this configuration, this one too");
         }
-        (Site { name, location, probes_max }, listed)
+        (
+            Site {
+                name,
+                location,
+                probes_max,
+            },
+            listed,
+        )
     }
 
     /// The names of all sites, and the regions in which some of them lie.
-    pub(super) fn located(&mut self, sites: Vec<ListedSite>) -> (Vec<String>, BTreeMap<String, RegionId>) {
+    pub(super) fn located(
+        &mut self,
+        sites: Vec<ListedSite>,
+    ) -> (Vec<String>, BTreeMap<String, RegionId>) {
         let mut located = BTreeMap::new();
         for site in &sites {
             if let Some(region) = site.region.as_ref().and_then(|region| self.region(region)) {
                 located.insert(site.name.value.clone(), region);
             }
         }
-        (sites.into_iter().map(|site| site.name.value).collect(), located)
+        (
+            sites.into_iter().map(|site| site.name.value).collect(),
+            located,
+        )
     }
 
     /// How many sites must see a region lost before a workflow starts for it.
@@ -246,7 +328,10 @@ impl Binder<'_> {
             }
             Some(evidence) => {
                 self.diagnostics
-                    .warn(&evidence.sites.place, "`evidence` has no effect with a single site")
+                    .warn(
+                        &evidence.sites.place,
+                        "`evidence` has no effect with a single site",
+                    )
                     .help("`sites` lists every site that shares this configuration");
                 return 1;
             }
@@ -254,19 +339,26 @@ impl Binder<'_> {
         };
         if store.etcd.is_some() && sites.len() > 1 {
             for (id, region) in self.regions.iter() {
-                let outside = sites.iter().filter(|site| located.get(*site) != Some(&id)).count();
+                let outside = sites
+                    .iter()
+                    .filter(|site| located.get(*site) != Some(&id))
+                    .count();
                 if outside < needed {
                     let name = self.regions.name(id);
                     self.diagnostics
                         .warn(
                             &region.place,
                             format!(
-                                "{outside} of {} sites are outside {name}, but {needed} must confirm its loss: \
-                                 no workflow starts automatically for this region",
+                                "{outside} of {} sites are outside {name}, but {needed} must \
+                                 confirm its loss: no workflow starts automatically for this \
+                                 region",
                                 sites.len()
                             ),
                         )
-                        .help("an operator must approve instead; add a site outside the region for automatic starts");
+                        .help(
+                            "an operator must approve instead; add a site outside the region for \
+                             automatic starts",
+                        );
                 }
             }
         }
@@ -275,24 +367,40 @@ impl Binder<'_> {
 
     pub(super) fn store(&mut self, store: Option<spec::Store>) -> Store {
         let spec::Store { embedded, etcd } = store.unwrap_or_default();
-        let path = embedded.map_or_else(|| self.environment.default_state(), |it| self.path(&it.path));
-        Store { path, etcd: etcd.map(|etcd| self.etcd_store(etcd)) }
+        let path = embedded.map_or_else(
+            || self.environment.default_state(),
+            |it| self.path(&it.path),
+        );
+        Store {
+            path,
+            etcd: etcd.map(|etcd| self.etcd_store(etcd)),
+        }
     }
 
     pub(super) fn etcd_store(&mut self, etcd: spec::EtcdStore) -> EtcdStore {
-        let endpoints: Vec<_> = etcd.endpoints.value.iter().filter_map(|text| self.base_url(text)).collect();
+        let endpoints: Vec<_> = etcd
+            .endpoints
+            .value
+            .iter()
+            .filter_map(|text| self.base_url(text))
+            .collect();
         if etcd.endpoints.value.is_empty() {
             self.diagnostics
                 .error(&etcd.endpoints.place, "no endpoint of etcd is named")
-                .help("write `endpoints: [\"https://etcd-1.example.net:2379\"]`, with every member");
+                .help(
+                    "write `endpoints: [\"https://etcd-1.example.net:2379\"]`, with every member",
+                );
         }
-        let mut prefix = etcd.prefix.map_or_else(|| "/pointsman/".to_owned(), |prefix| prefix.value);
+        let mut prefix = etcd
+            .prefix
+            .map_or_else(|| "/pointsman/".to_owned(), |prefix| prefix.value);
         if !prefix.ends_with('/') {
             prefix.push('/');
         }
         let lease = etcd.lease.map_or(LEASE, |lease| {
             if !(LEASE_MIN..=LEASE_MAX).contains(&lease.value.0) {
-                self.diagnostics.error(&lease.place, "`lease` must be between 2s and 60s");
+                self.diagnostics
+                    .error(&lease.place, "`lease` must be between 2s and 60s");
             }
             lease.value.0
         });
@@ -306,7 +414,15 @@ impl Binder<'_> {
             }
             retain.value.0
         });
-        EtcdStore { endpoints, prefix, access: self.access(etcd.tls), user, lease, secret, retain_history }
+        EtcdStore {
+            endpoints,
+            prefix,
+            access: self.access(etcd.tls),
+            user,
+            lease,
+            secret,
+            retain_history,
+        }
     }
 }
 
@@ -333,12 +449,20 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
 
     fn environment(site: Option<&str>) -> Environment {
         let site = site.map(str::to_owned);
-        Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site }
+        Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site,
+        }
     }
 
     fn load(text: &str, site: Option<&str>) -> Result<(Config, Vec<String>), String> {
         match parse(&SourceText::new("c.yaml", text), &environment(site)) {
-            Ok((config, warnings)) => Ok((config, warnings.iter().map(ToString::to_string).collect())),
+            Ok((config, warnings)) => {
+                Ok((config, warnings.iter().map(ToString::to_string).collect()))
+            }
             Err(diagnostics) => Err(diagnostics.render(false)),
         }
     }
@@ -347,21 +471,38 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
     fn one_file_serves_all_sites() {
         let (fra, warnings) = load(FILE, Some("fra1")).unwrap();
         assert_eq!(warnings, [""; 0]);
-        assert_eq!((fra.site.name.as_str(), fra.sites.len(), fra.evidence), ("fra1", 3, 2));
+        assert_eq!(
+            (fra.site.name.as_str(), fra.sites.len(), fra.evidence),
+            ("fra1", 3, 2)
+        );
         assert_eq!(fra.site.location.unwrap().latitude, 50.0);
         assert_eq!(fra.site_regions.keys().collect::<Vec<_>>(), ["fra1"]);
         assert_eq!(fra.listen.dns[0].to_string(), "127.0.0.1:53");
         let etcd = fra.store.etcd.unwrap();
-        assert_eq!((etcd.prefix.as_str(), etcd.lease), ("/gtm/", Duration::from_secs(5)));
+        assert_eq!(
+            (etcd.prefix.as_str(), etcd.lease),
+            ("/gtm/", Duration::from_secs(5))
+        );
         let (nyc, _) = load(FILE, Some("nyc1")).unwrap();
         assert_eq!(
-            (nyc.listen.dns[0].to_string().as_str(), nyc.listen.http.is_some()),
+            (
+                nyc.listen.dns[0].to_string().as_str(),
+                nyc.listen.http.is_some()
+            ),
             ("127.0.0.2:53", true)
         );
         assert!(nyc.store.path.ends_with("nyc1") && nyc.store.etcd.is_some());
-        let socket = |site| control_socket(&SourceText::new("c.yaml", FILE), &environment(site)).unwrap();
-        assert!(socket(Some("nyc1")).ends_with("nyc1.sock") && socket(Some("sin1")).ends_with("here.sock"));
-        assert!(load(FILE, Some("ams1")).unwrap_err().contains("`sites` does not list `ams1`"));
+        let socket =
+            |site| control_socket(&SourceText::new("c.yaml", FILE), &environment(site)).unwrap();
+        assert!(
+            socket(Some("nyc1")).ends_with("nyc1.sock")
+                && socket(Some("sin1")).ends_with("here.sock")
+        );
+        assert!(
+            load(FILE, Some("ams1"))
+                .unwrap_err()
+                .contains("`sites` does not list `ams1`")
+        );
         assert!(load(FILE, None).unwrap_err().contains("--site fra1"));
     }
 
@@ -374,7 +515,12 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
             warnings[0].contains("1 of 2 sites are outside eu, but 2 must confirm its loss"),
             "{warnings:?}"
         );
-        let asked = |sites: &str| load(&format!("{FILE}evidence: {{sites: {sites}}}\n"), Some("fra1"));
+        let asked = |sites: &str| {
+            load(
+                &format!("{FILE}evidence: {{sites: {sites}}}\n"),
+                Some("fra1"),
+            )
+        };
         assert_eq!(asked("3").unwrap().0.evidence, 3);
         assert!(asked("1").unwrap_err().contains("1 is not between 2 and 3"));
     }
@@ -382,6 +528,10 @@ store: {etcd: {endpoints: [\"http://127.0.0.1:2379\"], prefix: /gtm}}
     #[test]
     fn what_is_the_same_everywhere_cannot_differ() {
         let text = FILE.replace("  sin1:", "  sin1: {evidence: {sites: 2}}");
-        assert!(load(&text, Some("fra1")).unwrap_err().contains("`evidence` must be the same at all sites"));
+        assert!(
+            load(&text, Some("fra1"))
+                .unwrap_err()
+                .contains("`evidence` must be the same at all sites")
+        );
     }
 }

@@ -16,7 +16,10 @@ impl Binder<'_> {
             Ok(address) => Some(address),
             Err(_) => {
                 self.diagnostics
-                    .error(&text.place, format!("`{}` is not an address and a port", text.value))
+                    .error(
+                        &text.place,
+                        format!("`{}` is not an address and a port", text.value),
+                    )
                     .help("write it like \"127.0.0.1:53\" or \"[::1]:53\"");
                 None
             }
@@ -39,7 +42,9 @@ impl Binder<'_> {
     }
 
     fn noted<T>(&mut self, place: &SourceSpan, parsed: Result<T, InvalidValue>) -> Option<T> {
-        parsed.map_err(|invalid| invalid.note(place, self.diagnostics)).ok()
+        parsed
+            .map_err(|invalid| invalid.note(place, self.diagnostics))
+            .ok()
     }
 
     /// Reads the value of a header: a text, or a reference to a secret.
@@ -74,7 +79,9 @@ pub struct InvalidValue {
 impl InvalidValue {
     /// Records this as an error at `place`.
     pub fn note(self, place: &SourceSpan, diagnostics: &mut Diagnostics) {
-        diagnostics.error(place, self.message).maybe_help(self.help.map(str::to_owned));
+        diagnostics
+            .error(place, self.message)
+            .maybe_help(self.help.map(str::to_owned));
     }
 }
 
@@ -84,16 +91,23 @@ impl InvalidValue {
 /// What is wrong with it.
 pub fn parse_host_port(text: &str) -> Result<HostPort, InvalidValue> {
     let parsed = text.rsplit_once(':').and_then(|(host, port)| {
-        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+        let bare = host
+            .strip_prefix('[')
+            .and_then(|host| host.strip_suffix(']'));
         let host = match bare {
             Some(bare) => bare.parse::<std::net::Ipv6Addr>().ok().map(|_| bare),
             None => (!host.is_empty() && !host.contains([':', '/', '@', ' '])).then_some(host),
         }?;
-        Some(HostPort { host: host.to_owned(), port: port.parse().ok().filter(|port| *port != 0)? })
+        Some(HostPort {
+            host: host.to_owned(),
+            port: port.parse().ok().filter(|port| *port != 0)?,
+        })
     });
     parsed.ok_or_else(|| InvalidValue {
         message: format!("`{text}` is not a host and a port"),
-        help: Some("write it like \"db.example.com:5432\", \"192.0.2.1:80\" or \"[2001:db8::1]:80\""),
+        help: Some(
+            "write it like \"db.example.com:5432\", \"192.0.2.1:80\" or \"[2001:db8::1]:80\"",
+        ),
     })
 }
 
@@ -116,7 +130,10 @@ pub fn parse_url(text: &str) -> Result<Url, InvalidValue> {
         }
         Ok(url) => return Ok(url),
     };
-    Err(InvalidValue { message, help: None })
+    Err(InvalidValue {
+        message,
+        help: None,
+    })
 }
 
 /// Reads `200` or `200-299`.
@@ -124,11 +141,22 @@ pub fn parse_url(text: &str) -> Result<Url, InvalidValue> {
 /// # Errors
 /// What is wrong with it.
 pub fn parse_status(node: &Node) -> Result<StatusRange, InvalidValue> {
-    let code = |text: &str| text.trim().parse::<u16>().ok().filter(|code| (100..=599).contains(code));
+    let code = |text: &str| {
+        text.trim()
+            .parse::<u16>()
+            .ok()
+            .filter(|code| (100..=599).contains(code))
+    };
     let range = match &node.value {
-        Value::Int(number) => code(&number.to_string()).map(|code| StatusRange { first: code, last: code }),
+        Value::Int(number) => code(&number.to_string()).map(|code| StatusRange {
+            first: code,
+            last: code,
+        }),
         Value::Text(text) => text.split_once('-').and_then(|(first, last)| {
-            let range = StatusRange { first: code(first)?, last: code(last)? };
+            let range = StatusRange {
+                first: code(first)?,
+                last: code(last)?,
+            };
             (range.first <= range.last).then_some(range)
         }),
         _ => None,

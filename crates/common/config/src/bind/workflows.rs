@@ -12,8 +12,8 @@ use crate::read::{Entries, Placed, read};
 use crate::spec;
 use crate::yaml::{Node, Value};
 
-/// The default cooldown. It equals the time for which orchestrator blocks further recoveries of a cluster
-/// (`RecoveryPeriodBlockSeconds`).
+/// The default cooldown. It equals the time for which orchestrator blocks further recoveries of a
+/// cluster (`RecoveryPeriodBlockSeconds`).
 const COOLDOWN: Duration = Duration::from_secs(3600);
 const COOLDOWN_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 
@@ -30,19 +30,28 @@ impl Binder<'_> {
         let mut bound: Vec<WorkflowUse> = Vec::new();
         let mut positions = BTreeMap::new();
         for workflow in workflows {
-            for name in
-                workflow.channels.iter().filter(|name| channels.iter().all(|it| it.value != name.value))
+            for name in workflow
+                .channels
+                .iter()
+                .filter(|name| channels.iter().all(|it| it.value != name.value))
             {
                 let known = Vec::from_iter(channels.iter().map(|it| &it.value));
-                self.diagnostics.error(&name.place, no_such("channel", name, &known));
+                self.diagnostics
+                    .error(&name.place, no_such("channel", name, &known));
             }
             let place = workflow.file.place.clone();
             let next = self.in_file_of(&place, |binder| binder.workflow(workflow));
-            let position = *positions.entry((next.file.clone(), next.name.clone())).or_insert(bound.len());
+            let position = *positions
+                .entry((next.file.clone(), next.name.clone()))
+                .or_insert(bound.len());
             match bound.get_mut(position) {
                 Some(known) => {
-                    known.activate = known.activate.filter(|region| next.activate == Some(*region));
-                    known.deactivate = known.deactivate.filter(|region| next.deactivate == Some(*region));
+                    known.activate = known
+                        .activate
+                        .filter(|region| next.activate == Some(*region));
+                    known.deactivate = known
+                        .deactivate
+                        .filter(|region| next.deactivate == Some(*region));
                     known.when.extend(next.when);
                     known.scope = known.scope.max(next.scope);
                     known.after.extend(next.after);
@@ -54,22 +63,32 @@ impl Binder<'_> {
                         let other = known.parameters.insert(name.clone(), value.clone());
                         if other.is_some_and(|other| other != value) {
                             self.diagnostics
-                                .error(&next.place, format!("`{name}` has another value in an entry above"))
-                                .help(format!("entries with the same file are one workflow: give it once, or give each entry a `name`; the first entry is at {}", known.place));
+                                .error(
+                                    &next.place,
+                                    format!("`{name}` has another value in an entry above"),
+                                )
+                                .help(format!(
+                                    "entries with the same file are one workflow: give it once, or \
+                                     give each entry a `name`; the first entry is at {}",
+                                    known.place
+                                ));
                         }
                     }
                 }
                 None => bound.push(next),
             }
         }
-        bound.iter().for_each(|workflow| self.refuse_mixed_triggers(workflow));
+        bound
+            .iter()
+            .for_each(|workflow| self.refuse_mixed_triggers(workflow));
         for workflow in bound.iter_mut().filter(|it| it.channels.is_empty()) {
             workflow.channels = self.default_channels(channels, Some(&workflow.place));
         }
         bound
     }
 
-    /// The channels of the main file and of the file with this place; all channels if those files have none.
+    /// The channels of the main file and of the file with this place; all channels if those files
+    /// have none.
     pub(super) fn default_channels(
         &self,
         all: &[Placed<String>],
@@ -80,32 +99,56 @@ impl Binder<'_> {
                 || place.is_some_and(|place| place.source().name() == it.place.source().name())
         };
         let has_near = all.iter().any(is_near);
-        all.iter().filter(|it| is_near(it) || !has_near).map(|it| it.value.clone()).collect()
+        all.iter()
+            .filter(|it| is_near(it) || !has_near)
+            .map(|it| it.value.clone())
+            .collect()
     }
 
     fn workflow(&mut self, workflow: spec::WorkflowUse) -> WorkflowUse {
-        let activate = workflow.activate.as_ref().and_then(|name| self.region(name));
-        let deactivate = workflow.deactivate.as_ref().and_then(|name| self.region(name));
+        let activate = workflow
+            .activate
+            .as_ref()
+            .and_then(|name| self.region(name));
+        let deactivate = workflow
+            .deactivate
+            .as_ref()
+            .and_then(|name| self.region(name));
         if let (Some(to), Some(from), Some(name)) = (activate, deactivate, &workflow.activate)
             && to == from
         {
-            self.diagnostics.error(&name.place, "`activate` and `deactivate` name the same region");
+            self.diagnostics.error(
+                &name.place,
+                "`activate` and `deactivate` name the same region",
+            );
         }
         let triggers = match &workflow.when {
             None => &[][..],
-            Some(Node { value: Value::List(triggers), place }) => {
+            Some(Node {
+                value: Value::List(triggers),
+                place,
+            }) => {
                 if triggers.is_empty() {
                     self.diagnostics
-                        .error(place, "`when` is empty: nothing would ever start the workflow")
+                        .error(
+                            place,
+                            "`when` is empty: nothing would ever start the workflow",
+                        )
                         .help("omit `when` if only an operator starts the workflow");
                 }
                 triggers
             }
             Some(trigger) => std::slice::from_ref(trigger),
         };
-        let (returns, flips): (Vec<_>, Vec<_>) = triggers.iter().partition(|node| is_return_trigger(node));
-        let returns = returns.into_iter().filter_map(|node| self.return_trigger(node, &workflow)).collect();
-        let when = flips.into_iter().filter_map(|trigger| self.trigger(trigger, activate, deactivate));
+        let (returns, flips): (Vec<_>, Vec<_>) =
+            triggers.iter().partition(|node| is_return_trigger(node));
+        let returns = returns
+            .into_iter()
+            .filter_map(|node| self.return_trigger(node, &workflow))
+            .collect();
+        let when = flips
+            .into_iter()
+            .filter_map(|trigger| self.trigger(trigger, activate, deactivate));
         let when = when.collect();
         let mut parameters = BTreeMap::new();
         for (name, node) in &workflow.parameters.0 {
@@ -115,19 +158,35 @@ impl Binder<'_> {
                     parameters.insert(name.value.clone(), node.place.text().to_owned());
                 }
                 _ => {
-                    self.diagnostics.error(&node.place, "expected a text, a number or a boolean");
+                    self.diagnostics
+                        .error(&node.place, "expected a text, a number or a boolean");
                 }
             }
         }
-        let schedules = workflow.schedule.iter().filter_map(|schedule| self.scheduled(schedule)).collect();
-        workflow.name.iter().for_each(|name| self.validate_name(name, "a workflow"));
+        let schedules = workflow
+            .schedule
+            .iter()
+            .filter_map(|schedule| self.scheduled(schedule))
+            .collect();
+        workflow
+            .name
+            .iter()
+            .for_each(|name| self.validate_name(name, "a workflow"));
         WorkflowUse {
             when,
             returns,
             name: workflow.name.as_ref().map(|name| name.value.clone()),
             scope: workflow.scope,
-            after: workflow.after.into_iter().map(|name| (name.value, name.place)).collect(),
-            channels: workflow.channels.into_iter().map(|name| name.value).collect(),
+            after: workflow
+                .after
+                .into_iter()
+                .map(|name| (name.value, name.place))
+                .collect(),
+            channels: workflow
+                .channels
+                .into_iter()
+                .map(|name| name.value)
+                .collect(),
             parameters,
             schedules,
             token: workflow.webhook.map(|webhook| self.secret(webhook.token)),
@@ -146,8 +205,10 @@ impl Binder<'_> {
     ) -> Option<Trigger> {
         let trigger: spec::Trigger = read(node, self.diagnostics)?;
         if trigger.turns.is_empty() {
-            self.diagnostics
-                .error(&trigger.region.place, "`turns` is empty: nothing would ever start the workflow");
+            self.diagnostics.error(
+                &trigger.region.place,
+                "`turns` is empty: nothing would ever start the workflow",
+            );
         }
         for health in &trigger.turns {
             if health.value == Health::Unknown {
@@ -157,15 +218,26 @@ impl Binder<'_> {
                         "a workflow cannot start on `unknown`, which never counts as a flip",
                     )
                     .help(
-                        "name the health that was found: `no_quorum`, `unreachable`, `degraded` or `healthy`",
+                        "name the health that was found: `no_quorum`, `unreachable`, `degraded` or \
+                         `healthy`",
                     );
             }
         }
-        let named = |wanted: fn(Health) -> bool| trigger.turns.iter().find(|health| wanted(health.value));
-        if let (Some(_), Some(bad)) = (named(|health| health == Health::Healthy), named(Health::is_bad)) {
-            self.diagnostics.error(&bad.place, "a workflow cannot start both on a loss and on a return").help(
-                "a loss moves traffic away from the region and a return moves it back: use two workflows, with one trigger each",
-            );
+        let named =
+            |wanted: fn(Health) -> bool| trigger.turns.iter().find(|health| wanted(health.value));
+        if let (Some(_), Some(bad)) = (
+            named(|health| health == Health::Healthy),
+            named(Health::is_bad),
+        ) {
+            self.diagnostics
+                .error(
+                    &bad.place,
+                    "a workflow cannot start both on a loss and on a return",
+                )
+                .help(
+                    "a loss moves traffic away from the region and a return moves it back: use two \
+                     workflows, with one trigger each",
+                );
         }
         let has_own_cooldown = trigger.cooldown.is_some();
         let cooldown = trigger.cooldown.map_or(COOLDOWN, |cooldown| {
@@ -205,7 +277,10 @@ impl Binder<'_> {
         bound
     }
 
-    pub(super) fn channels(&mut self, channels: Entries<spec::Channel>) -> BTreeMap<String, Channel> {
+    pub(super) fn channels(
+        &mut self,
+        channels: Entries<spec::Channel>,
+    ) -> BTreeMap<String, Channel> {
         let mut bound = BTreeMap::new();
         for (name, channel) in channels.0 {
             self.validate_name(&name, "a channel");
@@ -225,7 +300,10 @@ impl Binder<'_> {
             Some(url) => self.url(url)?.to_string(),
             None => PAGERDUTY.to_owned(),
         };
-        Some(Channel::Pagerduty { url, key: self.header(&service.key)? })
+        Some(Channel::Pagerduty {
+            url,
+            key: self.header(&service.key)?,
+        })
     }
 
     fn mail(&mut self, mail: &spec::Mail) -> Option<MailServer> {
@@ -235,7 +313,10 @@ impl Binder<'_> {
             });
             if !is_one {
                 self.diagnostics
-                    .error(&address.place, format!("`{}` is not a mail address", address.value))
+                    .error(
+                        &address.place,
+                        format!("`{}` is not a mail address", address.value),
+                    )
                     .help("write it like `on-call@example.com`");
             }
         }
@@ -252,24 +333,42 @@ impl Binder<'_> {
                         .error(&user.place, "the password would be sent in the clear")
                         .help("leave out `tls: never`, or the login");
                 }
-                Some((user.value.clone(), HeaderValue::Secret(self.secret(password.clone()))))
+                Some((
+                    user.value.clone(),
+                    HeaderValue::Secret(self.secret(password.clone())),
+                ))
             }
             (user, _) => {
                 let place = user.as_ref().map_or(&mail.server.place, |user| &user.place);
-                self.diagnostics.error(place, "a login takes both `username` and `password`");
+                self.diagnostics
+                    .error(place, "a login takes both `username` and `password`");
                 None
             }
         };
-        let to = mail.to.value.iter().map(|address| address.value.clone()).collect();
+        let to = mail
+            .to
+            .value
+            .iter()
+            .map(|address| address.value.clone())
+            .collect();
         let server = self.host_port(&mail.server)?;
         let from = mail.from.value.clone();
-        Some(MailServer { server, tls: mail.tls, login, from, to })
+        Some(MailServer {
+            server,
+            tls: mail.tls,
+            login,
+            from,
+            to,
+        })
     }
 
     pub(super) fn hook(&mut self, hook: &spec::Webhook) -> Option<Hook> {
         let url = match &hook.url.value {
             Value::Text(text) => {
-                let text = Placed { value: text.clone(), place: hook.url.place.clone() };
+                let text = Placed {
+                    value: text.clone(),
+                    place: hook.url.place.clone(),
+                };
                 HeaderValue::Plain(self.url(&text)?.to_string())
             }
             _ => self.header(&hook.url)?,
@@ -305,8 +404,13 @@ mod tests {
     use crate::{Config, Environment, parse};
 
     fn read(workflows: &str) -> Result<Config, String> {
-        let environment =
-            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let environment = Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
         let text = format!(
             "\
 version: 1
@@ -334,30 +438,61 @@ workflows:
             let each = uses.flat_map(|use_| use_.when.iter().map(move |when| (use_, when)));
             each.map(|(use_, when)| {
                 let region = |id| config.regions.name(id).to_string();
-                (use_.file.clone(), region(when.region), when.cooldown.as_secs(), when.activate.map(region))
+                (
+                    use_.file.clone(),
+                    region(when.region),
+                    when.cooldown.as_secs(),
+                    when.activate.map(region),
+                )
             })
             .collect::<Vec<_>>()
         };
         let file = || std::path::PathBuf::from("/etc/x/f.yaml");
-        let both = [(file(), "eu".to_owned(), 3600, None), (file(), "us".to_owned(), 300, None)];
-        assert_eq!(triggers(&format!("  - {{file: f.yaml, when: {one}}}\n")), both[..1]);
-        assert_eq!(triggers(&format!("  - {{file: f.yaml, when: [{one}, {other}]}}\n")), both);
-        let apart = format!("  - {{file: f.yaml, when: {one}}}\n  - {{file: f.yaml, when: {other}}}\n");
+        let both = [
+            (file(), "eu".to_owned(), 3600, None),
+            (file(), "us".to_owned(), 300, None),
+        ];
+        assert_eq!(
+            triggers(&format!("  - {{file: f.yaml, when: {one}}}\n")),
+            both[..1]
+        );
+        assert_eq!(
+            triggers(&format!("  - {{file: f.yaml, when: [{one}, {other}]}}\n")),
+            both
+        );
+        let apart =
+            format!("  - {{file: f.yaml, when: {one}}}\n  - {{file: f.yaml, when: {other}}}\n");
         assert_eq!(triggers(&apart), both);
         assert_eq!(read(&apart).unwrap().workflows.len(), 1);
         // Each trigger keeps the `activate` and `deactivate` of its own entry.
         let named = triggers(&apart.replacen("when:", "activate: us, when:", 1));
-        assert_eq!([named[0].3.as_deref(), named[1].3.as_deref()], [Some("us"), None]);
+        assert_eq!(
+            [named[0].3.as_deref(), named[1].3.as_deref()],
+            [Some("us"), None]
+        );
     }
 
     #[test]
     fn errors_in_triggers_are_reported() {
-        let error = |when: &str| read(&format!("  - {{file: f.yaml, when: {when}}}\n")).unwrap_err();
-        assert!(error("[]").contains("c.yaml:9:26: `when` is empty"), "{}", error("[]"));
+        let error =
+            |when: &str| read(&format!("  - {{file: f.yaml, when: {when}}}\n")).unwrap_err();
+        assert!(
+            error("[]").contains("c.yaml:9:26: `when` is empty"),
+            "{}",
+            error("[]")
+        );
         let long = "{region: eu, turns: [unreachable], for: 10s, cooldown: 30d}";
-        assert!(error(long).contains("`cooldown` is above 168h"), "{}", error(long));
+        assert!(
+            error(long).contains("`cooldown` is above 168h"),
+            "{}",
+            error(long)
+        );
         let unknown = "[{region: eu, turns: [unreachable], for: 10s, cooldwn: 30m}]";
-        assert!(error(unknown).contains("did you mean `cooldown`?"), "{}", error(unknown));
+        assert!(
+            error(unknown).contains("did you mean `cooldown`?"),
+            "{}",
+            error(unknown)
+        );
         assert_eq!(super::COOLDOWN, Duration::from_secs(3600));
     }
 }

@@ -222,8 +222,9 @@ impl ApiRole {
             [&self.services, &self.regions, &self.workflows].map(|scope| *scope != Scope::All);
         match action {
             Action::Read | Action::OverrideGuards => None,
-            Action::Dial => (workflows && !services && !regions)
-                .then_some("is not limited by `workflows`, so its role needs `services` or `regions` too"),
+            Action::Dial => (workflows && !services && !regions).then_some(
+                "is not limited by `workflows`, so its role needs `services` or `regions` too",
+            ),
             Action::Drain | Action::Force | Action::Release if services => {
                 Some("affects every service in a region, so its role cannot have `services`")
             }
@@ -235,8 +236,8 @@ impl ApiRole {
             | Action::Steer
             | Action::Resolve
             | Action::TestReadiness => (services && !workflows).then_some(
-                "applies to workflows, which also change databases and run programs, so a role with `services` \
-                 needs `workflows` too",
+                "applies to workflows, which also change databases and run programs, so a role \
+                 with `services` needs `workflows` too",
             ),
             Action::ExportZones
             | Action::ReadConfig
@@ -246,8 +247,10 @@ impl ApiRole {
             | Action::Adopt
             | Action::Revoke
             | Action::Reload
-            | Action::Upgrade => (services || regions || workflows)
-                .then_some("affects everything, so its role cannot have `services`, `regions` or `workflows`"),
+            | Action::Upgrade => (services || regions || workflows).then_some(
+                "affects everything, so its role cannot have `services`, `regions` or \
+                 `workflows`",
+            ),
         }
     }
 }

@@ -39,7 +39,11 @@ impl Schedule {
         timeout: Duration::from_secs(2),
         rise: 3,
         fall: 2,
-        retry: Retry { rise: RETRY, fall: RETRY, asked: false },
+        retry: Retry {
+            rise: RETRY,
+            fall: RETRY,
+            asked: false,
+        },
         hold: true,
         jitter: Jitter::DEFAULT,
         source: Source { v4: None, v6: None },
@@ -60,7 +64,8 @@ impl Schedule {
         self.falling() < self.interval
     }
 
-    /// Whether the last probe's connection stays open, so that its closing can cause an early probe.
+    /// Whether the last probe's connection stays open, so that its closing can cause an early
+    /// probe.
     pub fn holds_connection(&self) -> bool {
         self.hold && self.is_eager()
     }
@@ -69,34 +74,43 @@ impl Schedule {
 /// The default of `retry_interval`.
 const RETRY: Duration = Duration::from_millis(300);
 
-/// Early probes per second, over all targets: however many targets fail together, their early probes cause no storm.
+/// Early probes per second, over all targets: however many targets fail together, their early
+/// probes cause no storm.
 pub const RETRIES_PER_SECOND: u32 = 1000;
 
-/// Gaps between probes while results contradict the known state of a target. A gap longer than the interval
-/// counts as the interval.
+/// Gaps between probes while results contradict the known state of a target. A gap longer than the
+/// interval counts as the interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Retry {
     /// While a failing check sees its target pass.
     pub rise: Duration,
     /// While a passing check sees its target fail.
     pub fall: Duration,
-    /// Whether the configuration sets `retry_interval`. Then it also applies to checks that set `rise` or
-    /// `fall` themselves; the built-in default does not.
+    /// Whether the configuration sets `retry_interval`. Then it also applies to checks that set
+    /// `rise` or `fall` themselves; the built-in default does not.
     pub asked: bool,
 }
 
 impl Retry {
     /// No early probes: the next one always waits for the interval.
-    pub const NEVER: Self = Self { rise: Duration::MAX, fall: Duration::MAX, asked: true };
+    pub const NEVER: Self = Self {
+        rise: Duration::MAX,
+        fall: Duration::MAX,
+        asked: true,
+    };
 
     /// The same gaps, but none shorter than `gap`.
     pub fn at_least(self, gap: Duration) -> Self {
-        Self { rise: self.rise.max(gap), fall: self.fall.max(gap), ..self }
+        Self {
+            rise: self.rise.max(gap),
+            fall: self.fall.max(gap),
+            ..self
+        }
     }
 }
 
-/// How much shorter than the interval a gap between two probes may be. Each gap is random, so that the probes of many
-/// targets and sites do not synchronise.
+/// How much shorter than the interval a gap between two probes may be. Each gap is random, so that
+/// the probes of many targets and sites do not synchronise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Jitter {
     /// Thousandths of the interval.
@@ -155,7 +169,8 @@ pub struct Check {
     pub schedule: Schedule,
 }
 
-/// What a check does. The large kinds are boxed, because a site can have tens of thousands of small ones.
+/// What a check does. The large kinds are boxed, because a site can have tens of thousands of small
+/// ones.
 #[derive(Clone, Debug)]
 pub enum CheckKind {
     /// Opens a TCP connection; may send something and expect an answer.
@@ -203,11 +218,13 @@ impl CheckKind {
         }
     }
 
-    /// Whether another probe right away could give a new result. What others report, what Prometheus has
-    /// scraped, and what Kubernetes has heard of its nodes would be the same.
+    /// Whether another probe right away could give a new result. What others report, what
+    /// Prometheus has scraped, and what Kubernetes has heard of its nodes would be the same.
     pub(crate) fn can_retry_early(&self) -> bool {
         match self {
-            Self::Prometheus(_) | Self::Kubernetes(_) | Self::Push(_) | Self::Alertmanager(_) => false,
+            Self::Prometheus(_) | Self::Kubernetes(_) | Self::Push(_) | Self::Alertmanager(_) => {
+                false
+            }
             Self::Tcp(_)
             | Self::Tls(_)
             | Self::Http(_)
@@ -219,7 +236,8 @@ impl CheckKind {
         }
     }
 
-    /// Whether a second probe may start while the first one has no answer yet. A program is never run twice at once.
+    /// Whether a second probe may start while the first one has no answer yet. A program is never
+    /// run twice at once.
     pub fn allows_concurrent_probes(&self) -> bool {
         match self {
             Self::Exec(_) => false,
@@ -284,7 +302,8 @@ pub struct TcpTls {
 pub struct TlsCheck {
     /// Where to connect to.
     pub address: HostPort,
-    /// The name to ask for (SNI), for which the certificate must be valid; the host of `address` by default.
+    /// The name to ask for (SNI), for which the certificate must be valid; the host of `address` by
+    /// default.
     pub server_name: String,
     /// Certificate authorities to trust, as a PEM file; the system's roots by default.
     pub ca: Option<PathBuf>,
@@ -358,7 +377,10 @@ impl HttpCheck {
             version: HttpVersion::default(),
             method: HttpMethod::default(),
             body: Vec::new(),
-            status: vec![StatusRange { first: 200, last: 299 }],
+            status: vec![StatusRange {
+                first: 200,
+                last: 299,
+            }],
             headers: BTreeMap::new(),
             connect: None,
             ca: None,
@@ -372,7 +394,11 @@ impl HttpCheck {
 
     /// Whether any test needs the body of the answer.
     pub fn reads_body(&self) -> bool {
-        self.expect.is_some() || self.application.as_ref().is_some_and(|it| it.body.is_some())
+        self.expect.is_some()
+            || self
+                .application
+                .as_ref()
+                .is_some_and(|it| it.body.is_some())
     }
 }
 
@@ -552,7 +578,9 @@ pub enum HeaderValue {
 }
 
 /// A host and a port.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
+)]
 pub struct HostPort {
     /// An address or a name.
     pub host: String,

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use pointsman_base::{CheckId, ClusterId, GroupId, Named, RegionId, SecretRef, ServiceId, SourceSpan};
+use pointsman_base::{
+    CheckId, ClusterId, GroupId, Named, RegionId, SecretRef, ServiceId, SourceSpan,
+};
 use pointsman_wire::Name;
 
 use super::{
     Alertmanager, Alias, Api, CertificateFiles, Channel, Check, Cluster, DnsLimits, Exposed, Geo,
-    GlobalServices, Group, Hook, LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck, Service,
-    Site, Store, TsigKey, WorkflowUse, ZoneFile,
+    GlobalServices, Group, Hook, LayerChecks, Listen, Region, ReloadGuard, RemoteAgent, SelfCheck,
+    Service, Site, Store, TsigKey, WorkflowUse, ZoneFile,
 };
 use crate::{BlankKey, DnsOptions};
 
@@ -22,7 +24,8 @@ pub struct Config {
     pub site: Site,
     /// Every site that shares this configuration, this one among them.
     pub sites: Vec<String>,
-    /// The regions in which sites lie, by the site's name. A site has no say in the loss of its own region.
+    /// The regions in which sites lie, by the site's name. A site has no say in the loss of its own
+    /// region.
     pub site_regions: BTreeMap<String, RegionId>,
     /// The sites that serve no DNS, as far as this file says.
     pub observers: Vec<String>,
@@ -52,17 +55,18 @@ pub struct Config {
     pub geo: Geo,
     /// Clusters: stateful systems that need a quorum.
     pub clusters: Named<ClusterId, Cluster>,
-    /// The groups of voters of all clusters. A group has its cluster's name, with `/region` added if it lies inside
-    /// one region.
+    /// The groups of voters of all clusters. A group has its cluster's name, with `/region` added
+    /// if it lies inside one region.
     pub groups: Named<GroupId, Group>,
     /// Regions: failure domains that serve users.
     pub regions: Named<RegionId, Region>,
     /// Alertmanagers that send alerts to Pointsman, by name.
     pub alertmanagers: BTreeMap<String, Alertmanager>,
-    /// All checks: of regions, of services, and anchors. A check is named `region/layer/kind`, with `service/` before
-    /// it if it is a service's own; an anchor `self_check/kind`.
+    /// All checks: of regions, of services, and anchors. A check is named `region/layer/kind`, with
+    /// `service/` before it if it is a service's own; an anchor `self_check/kind`.
     pub checks: Named<CheckId, Check>,
-    /// Anchors, which show whether this site itself is blind. Without them only its regions are compared.
+    /// Anchors, which show whether this site itself is blind. Without them only its regions are
+    /// compared.
     pub self_check: Option<SelfCheck>,
     /// Whether changed files are applied automatically.
     pub follow: bool,
@@ -98,7 +102,8 @@ pub struct Config {
     pub secrets: Vec<SecretRef>,
     /// The keys without a value, in the file and in the included files.
     pub blank_keys: Vec<BlankKey>,
-    /// The access that this saved configuration had granted, and that the files on disk do not confirm.
+    /// The access that this saved configuration had granted, and that the files on disk do not
+    /// confirm.
     pub suspended: Vec<String>,
     /// Where state is kept.
     pub store: Store,
@@ -107,7 +112,9 @@ pub struct Config {
 }
 
 /// How much the daemon may do.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     /// Check and report only.
@@ -122,8 +129,17 @@ impl Config {
     /// Describes an alias target: its name, or the Kubernetes object that it represents.
     pub fn describe_target(&self, target: &Name) -> String {
         match self.exposed.get(target) {
-            Some(Exposed { kind, namespace, name, region }) => {
-                format!("{} {namespace}/{name} in {}", kind.as_str(), self.regions.name(*region))
+            Some(Exposed {
+                kind,
+                namespace,
+                name,
+                region,
+            }) => {
+                format!(
+                    "{} {namespace}/{name} in {}",
+                    kind.as_str(),
+                    self.regions.name(*region)
+                )
             }
             None => target.to_string(),
         }
@@ -131,10 +147,15 @@ impl Config {
 }
 
 impl Config {
-    /// The agent that carries out stages of this kind if they have no `runs_on`; `None`: this daemon.
+    /// The agent that carries out stages of this kind if they have no `runs_on`; `None`: this
+    /// daemon.
     pub fn carrier(&self, kind: &str) -> Option<&str> {
-        let carries = |agent: &RemoteAgent| agent.carries.iter().any(|carried| carried.as_str() == kind);
-        self.agents.iter().find(|(_, agent)| carries(agent)).map(|(name, _)| name.as_str())
+        let carries =
+            |agent: &RemoteAgent| agent.carries.iter().any(|carried| carried.as_str() == kind);
+        self.agents
+            .iter()
+            .find(|(_, agent)| carries(agent))
+            .map(|(name, _)| name.as_str())
     }
 
     /// The team whose included file has this place.
@@ -147,13 +168,18 @@ impl Config {
         &self.store.path
     }
 
-    /// The layers that decide whether a region serves a service: the region's, and the service's own there.
+    /// The layers that decide whether a region serves a service: the region's, and the service's
+    /// own there.
     pub fn layers_of<'a>(
         &'a self,
         service: &'a Service,
         region: RegionId,
     ) -> impl Iterator<Item = &'a LayerChecks> {
-        let own = service.layers.get(&region).into_iter().flat_map(BTreeMap::values);
+        let own = service
+            .layers
+            .get(&region)
+            .into_iter()
+            .flat_map(BTreeMap::values);
         self.regions[region].layers.values().chain(own)
     }
 }

@@ -21,7 +21,10 @@ pub struct Geo {
 impl Geo {
     /// All files, each before those that override it.
     pub fn files(&self) -> impl Iterator<Item = &GeoFile> {
-        self.databases.iter().chain(&self.networks).chain(&self.latency)
+        self.databases
+            .iter()
+            .chain(&self.networks)
+            .chain(&self.latency)
     }
 }
 

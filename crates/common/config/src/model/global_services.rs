@@ -44,13 +44,18 @@ pub struct Claim {
 impl GlobalServices {
     /// The gateway of this name, if the namespace may use it.
     pub fn gateway_for(&self, namespace: &str, name: &str) -> Option<&SharedGateway> {
-        self.gateways.get(name).filter(|it| it.users.iter().any(|user| user == "*" || user == namespace))
+        self.gateways
+            .get(name)
+            .filter(|it| it.users.iter().any(|user| user == "*" || user == namespace))
     }
 
-    /// What is answered for an address that a region's cluster reports. The narrowest network decides.
+    /// What is answered for an address that a region's cluster reports. The narrowest network
+    /// decides.
     pub fn public(&self, region: &str, address: IpAddr) -> Vec<IpAddr> {
         let networks = self.public_addresses.get(region).into_iter().flatten();
-        let found = networks.filter(|(it, _)| it.contains(address)).max_by_key(|(it, _)| it.len());
+        let found = networks
+            .filter(|(it, _)| it.contains(address))
+            .max_by_key(|(it, _)| it.len());
         found.map_or_else(|| vec![address], |(_, public)| public.clone())
     }
 
@@ -63,7 +68,10 @@ impl GlobalServices {
     pub fn claims_for(&self, namespace: &str, name: &Name) -> impl Iterator<Item = &Name> {
         let is_below = move |above: Name| *name != above && name.is_at_or_under(&above);
         let is_listed = move |listed: &String| listed == "*" || listed == namespace;
-        let own = self.claims.iter().filter(move |claim| claim.namespaces.iter().any(is_listed));
+        let own = self
+            .claims
+            .iter()
+            .filter(move |claim| claim.namespaces.iter().any(is_listed));
         own.flat_map(|claim| &claim.names).filter(move |allowed| {
             *allowed == name || (allowed.is_wildcard() && allowed.parent().is_some_and(is_below))
         })

@@ -7,13 +7,15 @@ use pointsman_base::{RegionId, SecretRef};
 /// A region's Kubernetes cluster, and what can be scaled in it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Kubernetes {
-    /// Where the kubeconfig file is kept; `None`: the service account of the pod that the daemon runs in.
+    /// Where the kubeconfig file is kept; `None`: the service account of the pod that the daemon
+    /// runs in.
     pub kubeconfig: Option<SecretRef>,
     /// The context in that file; `None`: its current one.
     pub context: Option<String>,
     /// The workloads' namespace; `None`: that of the context.
     pub namespace: Option<String>,
-    /// How many pods each workload has at 100 %. Empty: all that have an autoscaler, at its maximum.
+    /// How many pods each workload has at 100 %. Empty: all that have an autoscaler, at its
+    /// maximum.
     pub replicas: BTreeMap<String, u32>,
 }
 
@@ -52,11 +54,15 @@ impl ExposedKind {
     }
 }
 
-/// Whether a text names a workload that can be scaled: `deployment/web`, `statefulset/cart` or `rollout/api`.
+/// Whether a text names a workload that can be scaled: `deployment/web`, `statefulset/cart` or
+/// `rollout/api`.
 pub fn is_workload(text: &str) -> bool {
-    let name =
-        ["deployment/", "statefulset/", "rollout/"].into_iter().find_map(|kind| text.strip_prefix(kind));
+    let name = ["deployment/", "statefulset/", "rollout/"]
+        .into_iter()
+        .find_map(|kind| text.strip_prefix(kind));
     // Names are those of DNS (RFC 1123), and become part of a URL.
-    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
+    let fits = |byte: u8| {
+        byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.')
+    };
     name.is_some_and(|name| !name.is_empty() && name.len() <= 253 && name.bytes().all(fits))
 }

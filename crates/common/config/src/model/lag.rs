@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use pointsman_base::{parse_span, show_span};
 
-/// How far a region's copy of a cluster's data may be behind, and how long a region that was further
-/// behind must stay within that to count as caught up.
+/// How far a region's copy of a cluster's data may be behind, and how long a region that was
+/// further behind must stay within that to count as caught up.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LagBound {
     /// The largest lag allowed.
@@ -94,9 +94,14 @@ impl std::str::FromStr for Lag {
         if let Ok(count) = text.parse() {
             return Ok(Self::Entries(count));
         }
-        let size = SIZES.iter().find_map(|(unit, shift)| Some((text.strip_suffix(unit)?.trim_end(), shift)));
+        let size = SIZES
+            .iter()
+            .find_map(|(unit, shift)| Some((text.strip_suffix(unit)?.trim_end(), shift)));
         if let Some((number, shift)) = size {
-            let bytes = number.parse::<u64>().ok().and_then(|number| number.checked_mul(1 << shift));
+            let bytes = number
+                .parse::<u64>()
+                .ok()
+                .and_then(|number| number.checked_mul(1 << shift));
             return bytes
                 .map(Self::Bytes)
                 .ok_or_else(|| format!("`{text}` is not a size; write it like 16MiB"));
@@ -104,7 +109,9 @@ impl std::str::FromStr for Lag {
         let span = parse_span(text).map_err(|_| {
             format!("`{text}` is neither a size (16MiB), nor a number of entries, nor a time (10s)")
         })?;
-        Ok(Self::Micros(u64::try_from(span.as_micros()).unwrap_or(u64::MAX)))
+        Ok(Self::Micros(
+            u64::try_from(span.as_micros()).unwrap_or(u64::MAX),
+        ))
     }
 }
 

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use pointsman_base::CheckId;
 
 /// Layers of a region, from the bottom up: the first one that fails is the reason shown.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum Layer {
     /// Can the region be reached?
@@ -20,7 +22,12 @@ pub enum Layer {
 
 impl Layer {
     /// All layers, from the bottom up.
-    pub const ALL: [Layer; 4] = [Layer::Reach, Layer::Service, Layer::Quorum, Layer::Replication];
+    pub const ALL: [Layer; 4] = [
+        Layer::Reach,
+        Layer::Service,
+        Layer::Quorum,
+        Layer::Replication,
+    ];
 
     /// As written in the configuration and in labels.
     pub fn as_str(self) -> &'static str {
@@ -57,7 +64,10 @@ impl LayerChecks {
 
     /// The sum of all weights.
     pub fn total(&self) -> u64 {
-        self.votes.iter().map(|(_, weight)| u64::from(*weight)).sum()
+        self.votes
+            .iter()
+            .map(|(_, weight)| u64::from(*weight))
+            .sum()
     }
 
     /// Whether every check must pass.

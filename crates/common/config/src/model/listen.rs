@@ -19,7 +19,8 @@ pub struct Listen {
     pub quic: Vec<SocketAddr>,
     /// TCP listeners behind load balancers.
     pub proxy: Vec<Balanced>,
-    /// HTTP: status, metrics and health for everybody, and reports from targets and Alertmanagers with a token.
+    /// HTTP: status, metrics and health for everybody, and reports from targets and Alertmanagers
+    /// with a token.
     pub http: Option<SocketAddr>,
     /// HTTPS: everything that the control socket offers, for callers with a credential.
     pub api: Option<SocketAddr>,
@@ -36,12 +37,14 @@ impl Listen {
     pub const POLLERS_MAX: usize = 1024;
 }
 
-/// A listener for load balancers only, which first say for which client they connect (PROXY protocol, version 2).
+/// A listener for load balancers only, which first say for which client they connect (PROXY
+/// protocol, version 2).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Balanced {
     /// Where to listen, on TCP.
     pub address: SocketAddr,
-    /// The networks of the load balancers. Any other client is disconnected: it could claim to be anybody.
+    /// The networks of the load balancers. Any other client is disconnected: it could claim to be
+    /// anybody.
     pub from: Vec<Prefix>,
     /// What is spoken after the PROXY header.
     pub carries: Carries,
@@ -78,8 +81,8 @@ pub struct CertificateFiles {
 pub struct DnsLimits {
     /// Threads that answer UDP, each with a socket of its own per address.
     pub udp_threads: usize,
-    /// TCP connections open at once, over all clients. Those over TLS, HTTPS and QUIC together have a second limit of
-    /// the same size.
+    /// TCP connections open at once, over all clients. Those over TLS, HTTPS and QUIC together have
+    /// a second limit of the same size.
     pub tcp_connections_max: usize,
     /// TCP connections open at once from one IPv4 address or IPv6 /64.
     pub tcp_connections_per_client_max: usize,

@@ -8,7 +8,8 @@ use url::Url;
 
 use super::{Access, Schedule};
 
-/// The load of a region, in the unit of its `capacity`. A region with load has a capacity above zero.
+/// The load of a region, in the unit of its `capacity`. A region with load has a capacity above
+/// zero.
 #[derive(Clone, Debug)]
 pub struct Load {
     /// Where the numbers come from.
@@ -21,7 +22,8 @@ pub struct Load {
 
 impl Load {
     /// The accepted values of `stale_after`.
-    pub const STALE_AFTER: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
+    pub const STALE_AFTER: RangeInclusive<Duration> =
+        Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
 }
 
 /// Where the load of a region comes from.

@@ -66,7 +66,11 @@ impl JsonTest {
     /// # Errors
     /// What is there instead, as a message.
     pub fn check(&self, document: &Value) -> Result<(), String> {
-        let place = if self.pointer.is_empty() { "the document" } else { self.pointer.as_str() };
+        let place = if self.pointer.is_empty() {
+            "the document"
+        } else {
+            self.pointer.as_str()
+        };
         let Some(found) = document.pointer(&self.pointer) else {
             return Err(format!("there is no `{place}`, wanted {}", self.wanted()));
         };
@@ -84,7 +88,11 @@ impl JsonTest {
         if holds {
             Ok(())
         } else {
-            Err(format!("`{place}` is {}, wanted {}", shown(found.to_string().as_bytes()), self.wanted()))
+            Err(format!(
+                "`{place}` is {}, wanted {}",
+                shown(found.to_string().as_bytes()),
+                self.wanted()
+            ))
         }
     }
 
@@ -118,13 +126,15 @@ mod tests {
 
     #[test]
     fn octets_are_matched() {
-        let contains = |wanted: &[u8], answer: &[u8]| Match::Contains(wanted.to_vec()).holds(answer);
+        let contains =
+            |wanted: &[u8], answer: &[u8]| Match::Contains(wanted.to_vec()).holds(answer);
         assert!(contains(b"PONG", b"+PONG\r\n") && contains(b"\xff\x00", b"a\xff\x00b"));
         assert!(!contains(b"PONG", b"+PON") && !contains(b"pong", b"+PONG"));
         let equals = |wanted: &str, answer: &[u8]| Match::Equals(wanted.to_owned()).holds(answer);
         assert!(equals("ok", b"ok\r\n") && !equals("ok", b"not ok"));
-        let regex =
-            |wanted: &str, answer: &[u8]| Match::Regex(Regex::new(wanted).unwrap().into()).holds(answer);
+        let regex = |wanted: &str, answer: &[u8]| {
+            Match::Regex(Regex::new(wanted).unwrap().into()).holds(answer)
+        };
         assert!(regex("^SSH-2\\.0-", b"SSH-2.0-OpenSSH_9.2") && !regex("^OK$", b"NOT OK"));
         // Octets that are not UTF-8 must not break the match.
         assert!(regex("ab", b"\xff\xfeab"));
@@ -134,7 +144,11 @@ mod tests {
     fn values_are_found_by_their_pointer() {
         let document = json!({"status": "green", "shards": {"lost": 0, "a/b": true}, "list": [{"n": 1.0}], "none": null});
         let test = |pointer: &str, wanted: Value| {
-            JsonTest { pointer: pointer.to_owned(), wanted: JsonWanted::Scalar(wanted) }.check(&document)
+            JsonTest {
+                pointer: pointer.to_owned(),
+                wanted: JsonWanted::Scalar(wanted),
+            }
+            .check(&document)
         };
         for (pointer, wanted) in [
             ("/status", json!("green")),
@@ -145,12 +159,25 @@ mod tests {
         ] {
             assert_eq!(test(pointer, wanted), Ok(()), "{pointer}");
         }
-        assert_eq!(test("/status", json!("red")).unwrap_err(), "`/status` is \"green\", wanted \"red\"");
-        assert_eq!(test("/shards/lost", json!("0")).unwrap_err(), "`/shards/lost` is 0, wanted \"0\"");
-        assert_eq!(test("/nowhere", json!(1)).unwrap_err(), "there is no `/nowhere`, wanted 1");
+        assert_eq!(
+            test("/status", json!("red")).unwrap_err(),
+            "`/status` is \"green\", wanted \"red\""
+        );
+        assert_eq!(
+            test("/shards/lost", json!("0")).unwrap_err(),
+            "`/shards/lost` is 0, wanted \"0\""
+        );
+        assert_eq!(
+            test("/nowhere", json!(1)).unwrap_err(),
+            "there is no `/nowhere`, wanted 1"
+        );
         let text = |pointer: &str, regex: &str| {
             let wanted = JsonWanted::Text(Match::Regex(Regex::new(regex).unwrap().into()));
-            JsonTest { pointer: pointer.to_owned(), wanted }.check(&document)
+            JsonTest {
+                pointer: pointer.to_owned(),
+                wanted,
+            }
+            .check(&document)
         };
         assert_eq!(text("/status", "^(green|yellow)$"), Ok(()));
         assert_eq!(text("/shards/lost", "^0$"), Ok(()));

@@ -1,4 +1,5 @@
-//! The validated configuration: names are resolved to IDs, texts are parsed, and limits are checked.
+//! The validated configuration: names are resolved to IDs, texts are parsed, and limits are
+//! checked.
 
 mod agents;
 mod api;
@@ -16,8 +17,8 @@ mod load;
 mod matching;
 mod outbound_proxy;
 mod passive;
-mod regions;
 mod pools;
+mod regions;
 mod scopes;
 mod services;
 mod sites;

@@ -20,17 +20,22 @@ pub struct OutboundProxy {
 }
 
 impl OutboundProxy {
-    /// Whether it carries the requests to the host of a URL. Its own loopback would be another machine.
+    /// Whether it carries the requests to the host of a URL. Its own loopback would be another
+    /// machine.
     pub fn carries(&self, host: &str) -> bool {
         let host = host.trim_matches(['[', ']', '.']);
         let is_within = |domain: &str| {
-            host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+            host.strip_suffix(domain)
+                .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
         };
         match host.parse::<IpAddr>() {
             Ok(address) => {
-                !address.is_loopback() && !self.direct_networks.iter().any(|it| it.contains(address))
+                !address.is_loopback()
+                    && !self.direct_networks.iter().any(|it| it.contains(address))
             }
-            Err(_) => !is_within("localhost") && !self.direct_domains.iter().any(|it| is_within(it)),
+            Err(_) => {
+                !is_within("localhost") && !self.direct_domains.iter().any(|it| is_within(it))
+            }
         }
     }
 }
@@ -42,15 +47,30 @@ mod tests {
     #[test]
     fn exceptions_match_whole_labels_and_networks() {
         let proxy = OutboundProxy {
-            address: HostPort { host: "proxy".to_owned(), port: 3128 },
+            address: HostPort {
+                host: "proxy".to_owned(),
+                port: 3128,
+            },
             login: None,
             direct_domains: vec!["corp.example".to_owned()],
             direct_networks: vec!["10.0.0.0/8".parse().unwrap()],
         };
-        for host in ["corp.example", "a.b.corp.example.", "10.1.2.3", "localhost", "127.0.0.2", "[::1]"] {
+        for host in [
+            "corp.example",
+            "a.b.corp.example.",
+            "10.1.2.3",
+            "localhost",
+            "127.0.0.2",
+            "[::1]",
+        ] {
             assert!(!proxy.carries(host), "{host}");
         }
-        for host in ["mycorp.example", "corp.example.net", "192.0.2.1", "[2001:db8::1]"] {
+        for host in [
+            "mycorp.example",
+            "corp.example.net",
+            "192.0.2.1",
+            "[2001:db8::1]",
+        ] {
             assert!(proxy.carries(host), "{host}");
         }
     }

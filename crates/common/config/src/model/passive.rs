@@ -30,8 +30,8 @@ impl PushCheck {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Silence {
-    /// The target's health is unknown. The reporting program may have died, its token may have changed, or its network
-    /// path may be blocked, and Pointsman cannot tell which.
+    /// The target's health is unknown. The reporting program may have died, its token may have
+    /// changed, or its network path may be blocked, and Pointsman cannot tell which.
     #[default]
     Unknown,
     /// The check fails, unless this site may be the reason for the silence.
@@ -58,7 +58,8 @@ pub struct AlertmanagerCheck {
     pub matchers: Vec<LabelMatcher>,
 }
 
-/// A test of one label of an alert. A missing label counts as empty (Prometheus, "Querying basics").
+/// A test of one label of an alert. A missing label counts as empty (Prometheus, "Querying
+/// basics").
 #[derive(Clone, Debug)]
 pub struct LabelMatcher {
     /// The name of the label.

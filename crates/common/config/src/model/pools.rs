@@ -25,7 +25,9 @@ impl Pool {
 
     /// Whether an address is one of its members.
     pub fn has(&self, address: IpAddr) -> bool {
-        self.members.binary_search_by_key(&address, |member| member.address).is_ok()
+        self.members
+            .binary_search_by_key(&address, |member| member.address)
+            .is_ok()
     }
 }
 

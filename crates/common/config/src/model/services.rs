@@ -23,24 +23,28 @@ pub struct Service {
     pub policy: Policy,
     /// The regions of the policy, each once, in its order.
     pub regions: Vec<RegionId>,
-    /// The conditions of the policy's geo rules with their locations, for warnings about rules that can never match.
+    /// The conditions of the policy's geo rules with their locations, for warnings about rules that
+    /// can never match.
     pub rules: Vec<(Who, SourceSpan)>,
     /// The locations of `nearest` in the policy, for warnings about missing geo data.
     pub nearest: Vec<SourceSpan>,
-    /// Whether to use the client subnet that a resolver sends (RFC 7871); otherwise the resolver's own address counts.
+    /// Whether to use the client subnet that a resolver sends (RFC 7871); otherwise the resolver's
+    /// own address counts.
     pub ecs: bool,
-    /// Decides, together with its network, what a `sticky` policy binds a client to: a hash of the service's name,
-    /// which is the same after a restart and on every site.
+    /// Decides, together with its network, what a `sticky` policy binds a client to: a hash of the
+    /// service's name, which is the same after a restart and on every site.
     pub salt: u64,
     /// What switches its answers between regions.
     pub switched_by: SwitchedBy,
     /// The records of each region, without the addresses of its alias target.
     pub answers: BTreeMap<RegionId, Records>,
-    /// The alias targets: names whose addresses regions answer with, and where the configuration names them.
+    /// The alias targets: names whose addresses regions answer with, and where the configuration
+    /// names them.
     pub aliases: BTreeMap<RegionId, (Name, SourceSpan)>,
     /// The regions whose addresses in `answers` are those of a pool.
     pub pools: BTreeMap<RegionId, Arc<Pool>>,
-    /// Checks of the service's own, by region. Where they fail, only this service leaves the region.
+    /// Checks of the service's own, by region. Where they fail, only this service leaves the
+    /// region.
     pub layers: BTreeMap<RegionId, Layers>,
     /// Bounds of the answers' TTL.
     pub ttl: TtlBounds,
@@ -63,14 +67,15 @@ pub struct Service {
 pub struct ServiceDigest(pub(crate) u64);
 
 impl Service {
-    /// Whether a reload leaves this service and everything outside `services` as they are written. The IDs of regions
-    /// are then the same, but those of services, checks and pools may differ, and so may geolocation data.
+    /// Whether a reload leaves this service and everything outside `services` as they are written.
+    /// The IDs of regions are then the same, but those of services, checks and pools may differ,
+    /// and so may geolocation data.
     pub fn is_unchanged_from(&self, before: &Self) -> bool {
         self.digest.is_some() && self.digest == before.digest
     }
 
-    /// A service that answers one name with the addresses of another, as an ALIAS record does: it has one region, which
-    /// is always fit.
+    /// A service that answers one name with the addresses of another, as an ALIAS record does: it
+    /// has one region, which is always fit.
     pub fn of_alias(name: Name, target: Name, ttl: TtlBounds) -> Self {
         let place = SourceSpan::whole(&SourceText::new(name.to_string(), ""));
         let region = RegionId(0);
@@ -135,13 +140,14 @@ pub enum SwitchedBy {
     Workflow,
 }
 
-/// The records that a region gives for a service: sets of records, the lowest type first. No set is empty, and no
-/// record is there twice.
+/// The records that a region gives for a service: sets of records, the lowest type first. No set is
+/// empty, and no record is there twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Records(Vec<(RecordType, Vec<Box<[u8]>>)>);
 
 impl Records {
-    /// Adds a record, its data in wire form with names uncompressed; `false` if it is there already.
+    /// Adds a record, its data in wire form with names uncompressed; `false` if it is there
+    /// already.
     pub fn add(&mut self, rtype: RecordType, rdata: &[u8]) -> bool {
         let at = match self.0.binary_search_by_key(&rtype, |(rtype, _)| *rtype) {
             Ok(at) => at,
@@ -168,14 +174,19 @@ impl Records {
 
     /// The records of one type.
     pub fn set(&self, rtype: RecordType) -> Option<&[Box<[u8]>]> {
-        let at = self.0.binary_search_by_key(&rtype, |(rtype, _)| *rtype).ok()?;
+        let at = self
+            .0
+            .binary_search_by_key(&rtype, |(rtype, _)| *rtype)
+            .ok()?;
         Some(&self.0[at].1)
     }
 
     /// All sets, the lowest type first.
     #[inline]
     pub fn sets(&self) -> impl ExactSizeIterator<Item = (RecordType, &[Box<[u8]>])> + Clone {
-        self.0.iter().map(|(rtype, rdatas)| (*rtype, rdatas.as_slice()))
+        self.0
+            .iter()
+            .map(|(rtype, rdatas)| (*rtype, rdatas.as_slice()))
     }
 
     /// Whether there are no records.
@@ -187,7 +198,8 @@ impl Records {
 /// Bounds of a TTL. Between them, the TTL is the time in which the answer cannot change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TtlBounds {
-    /// The TTL just before a workflow moves the service. It is below `min` only if the configuration sets no minimum.
+    /// The TTL just before a workflow moves the service. It is below `min` only if the
+    /// configuration sets no minimum.
     pub before_move: Duration,
     /// The shortest TTL at any other time.
     pub min: Duration,
@@ -198,7 +210,11 @@ pub struct TtlBounds {
 impl TtlBounds {
     /// Bounds that also hold before a move.
     pub const fn between(min: Duration, max: Duration) -> Self {
-        Self { before_move: min, min, max }
+        Self {
+            before_move: min,
+            min,
+            max,
+        }
     }
 
     /// Whether the TTL falls below `min` before a move.
@@ -237,6 +253,7 @@ pub enum Failback {
 /// What the operator requires of a service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Objectives {
-    /// The longest time from the moment a region breaks until the last client that honours TTLs has moved elsewhere.
+    /// The longest time from the moment a region breaks until the last client that honours TTLs has
+    /// moved elsewhere.
     pub rto: Option<Duration>,
 }

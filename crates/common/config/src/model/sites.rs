@@ -22,7 +22,8 @@ impl Site {
     }
 }
 
-/// Anchors: targets that have nothing to do with any region, and so show whether this site is blind.
+/// Anchors: targets that have nothing to do with any region, and so show whether this site is
+/// blind.
 #[derive(Clone, Debug)]
 pub struct SelfCheck {
     /// The checks of the anchors; there is at least one.

@@ -32,9 +32,11 @@ pub struct EtcdStore {
     pub user: Option<EtcdUser>,
     /// The leader site loses leadership if it is unresponsive for this long.
     pub lease: Duration,
-    /// Encrypts the keys of signed zones, so that the sites can share them; `None`: an operator copies them.
+    /// Encrypts the keys of signed zones, so that the sites can share them; `None`: an operator
+    /// copies them.
     pub secret: Option<SecretRef>,
-    /// How much history the leader keeps when it compacts the whole cluster; `None`: Pointsman does not compact.
+    /// How much history the leader keeps when it compacts the whole cluster; `None`: Pointsman does
+    /// not compact.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retain_history: Option<Duration>,
 }
@@ -45,7 +47,8 @@ impl Store {
         self.etcd.as_ref().is_some_and(|etcd| etcd.secret.is_some())
     }
 
-    /// The default directory of a zone's keys. It has the zone's name, written as one path component.
+    /// The default directory of a zone's keys. It has the zone's name, written as one path
+    /// component.
     pub fn key_directory(&self, zone: &Name) -> PathBuf {
         self.path.join("keys").join(component(zone))
     }
@@ -68,7 +71,8 @@ impl Store {
     /// The file in which the last served version of a view is kept.
     pub fn kept_view(&self, zone: &Name, label: &str) -> PathBuf {
         // No name of a zone has an `@`: a master file reads it as the origin.
-        self.kept_zones().join(format!("{}@{}", component(zone), label.replace('/', "%2f")))
+        self.kept_zones()
+            .join(format!("{}@{}", component(zone), label.replace('/', "%2f")))
     }
 }
 
@@ -93,6 +97,9 @@ mod urls {
 
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Url>, D::Error> {
         let texts = Vec::<String>::deserialize(from)?;
-        texts.iter().map(|text| text.parse().map_err(D::Error::custom)).collect()
+        texts
+            .iter()
+            .map(|text| text.parse().map_err(D::Error::custom))
+            .collect()
     }
 }

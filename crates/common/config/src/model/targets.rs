@@ -24,7 +24,10 @@ impl CheckKind {
         match self {
             Self::Tcp(tcp) => Some(tcp.address.clone()),
             Self::Tls(tls) => Some(tls.address.clone()),
-            Self::Http(http) => http.connect.clone().or_else(|| HostPort::of_url(http.url.as_str())),
+            Self::Http(http) => http
+                .connect
+                .clone()
+                .or_else(|| HostPort::of_url(http.url.as_str())),
             _ => None,
         }
     }
@@ -46,23 +49,38 @@ impl Endpoint {
 impl Config {
     /// The servers of all checks and clusters, each with its region.
     pub fn servers(&self) -> impl Iterator<Item = (RegionId, HostPort)> {
-        let checks = self.checks.values().filter_map(|check| check.region.zip(check.kind.address()));
+        let checks = self
+            .checks
+            .values()
+            .filter_map(|check| check.region.zip(check.kind.address()));
         let members = self.groups.values().flat_map(|group| &group.members);
         checks.chain(members.filter_map(|member| Some((member.region, member.endpoint.address()?))))
     }
 
-    /// Another region with a layer that has exactly the checks of this region's layer, and a server of those checks.
-    /// Both regions then fail together.
+    /// Another region with a layer that has exactly the checks of this region's layer, and a server
+    /// of those checks. Both regions then fail together.
     pub fn twin_of(&self, region: RegionId) -> Option<(RegionId, HostPort)> {
         let identity = |layer: &LayerChecks| -> BTreeSet<String> {
-            layer.deciding().map(|id| format!("{:?}", self.checks[id].kind)).collect()
+            layer
+                .deciding()
+                .map(|id| format!("{:?}", self.checks[id].kind))
+                .collect()
         };
         self.regions[region].layers.iter().find_map(|(layer, own)| {
-            let server = own.deciding().find_map(|id| self.checks[id].kind.address())?;
+            let server = own
+                .deciding()
+                .find_map(|id| self.checks[id].kind.address())?;
             let own = identity(own);
             let mut others = self.regions.iter().filter(|(id, _)| *id != region);
             Some((
-                others.find(|(_, other)| other.layers.get(layer).is_some_and(|it| identity(it) == own))?.0,
+                others
+                    .find(|(_, other)| {
+                        other
+                            .layers
+                            .get(layer)
+                            .is_some_and(|it| identity(it) == own)
+                    })?
+                    .0,
                 server,
             ))
         })

@@ -25,7 +25,8 @@ pub struct WorkflowUse {
     pub when: Vec<Trigger>,
     /// The returns of replaced writers that start it. Empty if `when` is not.
     pub returns: Vec<ReturnTrigger>,
-    /// The region to move to. `None`: the one that came back, or after a loss another one that is fit.
+    /// The region to move to. `None`: the one that came back, or after a loss another one that is
+    /// fit.
     pub activate: Option<RegionId>,
     /// The region to leave. `None`: the one that was lost, or after a return the other one.
     pub deactivate: Option<RegionId>,
@@ -56,7 +57,8 @@ pub struct Scheduled {
     pub place: SourceSpan,
 }
 
-/// The largest share of clients that a drill may move, in percent. To move more, run the workflow itself.
+/// The largest share of clients that a drill may move, in percent. To move more, run the workflow
+/// itself.
 pub const DRILL_PERCENT_MAX: u32 = 50;
 
 /// A scheduled drill.
@@ -79,9 +81,11 @@ pub struct Trigger {
     pub turns: Vec<Health>,
     /// How long it must stay in such a state before the workflow starts.
     pub hold: Duration,
-    /// If the workflow would move to a region that was left less than this ago, an operator is asked first.
+    /// If the workflow would move to a region that was left less than this ago, an operator is
+    /// asked first.
     pub cooldown: Duration,
-    /// The file sets `cooldown`. Only then does it also follow a move that an operator makes out of a healthy region.
+    /// The file sets `cooldown`. Only then does it also follow a move that an operator makes out of
+    /// a healthy region.
     pub has_own_cooldown: bool,
     /// The region to move to. `None`: as in [`WorkflowUse`].
     pub activate: Option<RegionId>,
@@ -92,8 +96,9 @@ pub struct Trigger {
 }
 
 impl Trigger {
-    /// Whether the workflow leaves the region that flips; otherwise it moves there. A trigger with `healthy` waits
-    /// for a region to come back; one with `degraded` and without `healthy` waits for a region to get worse.
+    /// Whether the workflow leaves the region that flips; otherwise it moves there. A trigger with
+    /// `healthy` waits for a region to come back; one with `degraded` and without `healthy` waits
+    /// for a region to get worse.
     pub fn leaves(&self) -> bool {
         !self.turns.contains(&Health::Healthy)
     }
@@ -110,7 +115,8 @@ impl Trigger {
     }
 }
 
-/// Starts a workflow when a region answers after a promotion elsewhere, and does not follow the new writer.
+/// Starts a workflow when a region answers after a promotion elsewhere, and does not follow the new
+/// writer.
 #[derive(Clone, Debug)]
 pub struct ReturnTrigger {
     /// The region that returns.
@@ -119,19 +125,30 @@ pub struct ReturnTrigger {
     pub cluster: ClusterId,
     /// How long the region must have been back before the workflow starts.
     pub hold: Duration,
-    /// A server that refuses connections counts as back, because a guard keeps a replaced writer from starting.
+    /// A server that refuses connections counts as back, because a guard keeps a replaced writer
+    /// from starting.
     pub even_if_stopped: bool,
     /// Where the configuration names it.
     pub place: SourceSpan,
 }
 
 impl ReturnTrigger {
-    /// The regions that can have the writer when this one returns; empty if the cluster has no server in this one.
+    /// The regions that can have the writer when this one returns; empty if the cluster has no
+    /// server in this one.
     pub fn other_regions(&self, config: &Config) -> BTreeSet<RegionId> {
-        let groups = config.clusters[self.cluster].groups.iter().map(|group| &config.groups[*group]);
-        let members = groups.filter(|group| group.inside.is_none()).flat_map(|group| &group.members);
+        let groups = config.clusters[self.cluster]
+            .groups
+            .iter()
+            .map(|group| &config.groups[*group]);
+        let members = groups
+            .filter(|group| group.inside.is_none())
+            .flat_map(|group| &group.members);
         let mut regions: BTreeSet<RegionId> = members.map(|member| member.region).collect();
-        if regions.remove(&self.region) { regions } else { BTreeSet::new() }
+        if regions.remove(&self.region) {
+            regions
+        } else {
+            BTreeSet::new()
+        }
     }
 }
 

@@ -16,14 +16,15 @@ pub struct ZoneFile {
     pub name: Name,
     /// Its master file.
     pub file: PathBuf,
-    /// Records that replace the common ones for clients in some networks. The first matching view applies.
+    /// Records that replace the common ones for clients in some networks. The first matching view
+    /// applies.
     pub views: Vec<ViewFile>,
     /// Whether a changed file is reloaded automatically.
     pub follow: bool,
     /// Where its serial comes from.
     pub serial: SerialPolicy,
-    /// The site that counts the serial, if that does not come from the file. Only this site then lets secondary
-    /// servers fetch the zone.
+    /// The site that counts the serial, if that does not come from the file. Only this site then
+    /// lets secondary servers fetch the zone.
     pub primary: Option<String>,
     /// What secondary servers may fetch, and which are notified.
     pub transfer: Arc<TransferRules>,
@@ -58,11 +59,14 @@ impl ReloadGuard {
     /// The limits for an owner of names that is left with nothing, however few it had.
     #[must_use]
     pub fn for_emptied(self, is_emptied: bool) -> Self {
-        Self { min_names: if is_emptied { 1 } else { self.min_names }, ..self }
+        Self {
+            min_names: if is_emptied { 1 } else { self.min_names },
+            ..self
+        }
     }
 
-    /// The stricter of each setting. A change is judged by the earlier settings too, because a file that was cut off
-    /// may have lost them.
+    /// The stricter of each setting. A change is judged by the earlier settings too, because a file
+    /// that was cut off may have lost them.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         Self {
@@ -92,7 +96,8 @@ pub struct UpdateRule {
     pub key: Option<Name>,
     /// The network that they come from; `None`: any.
     pub from: Option<Prefix>,
-    /// Patterns of names, in full or relative to the zone: `*` stands for any letters and dots. Empty: all names.
+    /// Patterns of names, in full or relative to the zone: `*` stands for any letters and dots.
+    /// Empty: all names.
     pub names: Vec<String>,
     /// Types of records. Empty: all but SOA, NS and DS.
     pub types: Vec<RecordType>,
@@ -105,8 +110,8 @@ pub struct Dnssec {
     pub policy: KeyPolicy,
     /// The directory of the key files.
     pub directory: PathBuf,
-    /// All name servers of the parent zone, which are asked for this zone's DS set; if the list is empty, no server
-    /// is asked. `None`: the system's resolver is asked.
+    /// All name servers of the parent zone, which are asked for this zone's DS set; if the list is
+    /// empty, no server is asked. `None`: the system's resolver is asked.
     pub parent: Option<Vec<SocketAddr>>,
     /// How often the parent is asked.
     pub ask_every: Duration,
@@ -121,7 +126,8 @@ pub enum SerialPolicy {
     /// The serial in the zone's file.
     #[default]
     Keep,
-    /// A counter in the store, which goes up by one with each change. The file's serial is taken where it is ahead.
+    /// A counter in the store, which goes up by one with each change. The file's serial is taken
+    /// where it is ahead.
     Increment,
     /// The time of the change, or one more than the last serial if that is not behind.
     Unixtime,
@@ -136,7 +142,8 @@ pub struct TransferRules {
     pub notify: Vec<NotifyTarget>,
     /// What secondary servers get for names that services answer.
     pub dynamic_names: DynamicNames,
-    /// The zone is signed here, but secondary servers get it without signatures and sign it themselves.
+    /// The zone is signed here, but secondary servers get it without signatures and sign it
+    /// themselves.
     pub unsigned: bool,
 }
 

@@ -14,7 +14,8 @@ pub(super) enum PathSegment {
     Item(usize),
 }
 
-/// Why a value did not fit. `path` is collected on the way out, so that the innermost segment comes first.
+/// Why a value did not fit. `path` is collected on the way out, so that the innermost segment comes
+/// first.
 #[derive(Debug)]
 pub(super) struct Fault {
     pub message: String,
@@ -28,13 +29,21 @@ pub(super) struct Fault {
 
 impl Fault {
     pub fn new(message: String) -> Self {
-        Self { message, help: None, place: None, path: Vec::new(), missing: false, secret: false }
+        Self {
+            message,
+            help: None,
+            place: None,
+            path: Vec::new(),
+            missing: false,
+            secret: false,
+        }
     }
 
-    /// A reference to a secret was expected. The value found may be the secret itself, so it is not quoted.
+    /// A reference to a secret was expected. The value found may be the secret itself, so it is not
+    /// quoted.
     pub fn inline_secret() -> Self {
-        let help =
-            "keep the secret elsewhere, and write `{file: PATH}`, `{env: NAME}` or `{credential: NAME}`";
+        let help = "keep the secret elsewhere, and write `{file: PATH}`, `{env: NAME}` or \
+                    `{credential: NAME}`";
         Self {
             help: Some(help.to_owned()),
             secret: true,
@@ -47,7 +56,8 @@ impl Fault {
         self.at(place)
     }
 
-    /// Blames a short form as a whole: the keys of the mapping that it was read as are not in the file.
+    /// Blames a short form as a whole: the keys of the mapping that it was read as are not in the
+    /// file.
     pub fn whole(mut self, place: &SourceSpan) -> Self {
         self.path.clear();
         self.at(place)
@@ -68,7 +78,11 @@ impl fmt::Display for Fault {
 impl std::error::Error for Fault {}
 
 pub(super) fn choices(expected: &[&str]) -> String {
-    expected.iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
+    expected
+        .iter()
+        .map(|name| format!("`{name}`"))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 pub(super) fn suggestion(written: &str, expected: &[&str]) -> String {
@@ -101,7 +115,10 @@ impl de::Error for Fault {
             Unexpected::Bool(value) => format!("`{value}`"),
             other => other.to_string(),
         };
-        Self::new(format!("expected {}, found {found}", short::plain(&expected.to_string())))
+        Self::new(format!(
+            "expected {}, found {found}",
+            short::plain(&expected.to_string())
+        ))
     }
 
     fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {

@@ -29,7 +29,14 @@ fn load(text: &str) -> (Option<Outer>, Vec<String>) {
     let tree = super::super::yaml::parse(&SourceText::new("f", text)).unwrap();
     let mut diagnostics = Diagnostics::default();
     let value = read(&tree, &mut diagnostics);
-    (value, diagnostics.sorted().iter().map(ToString::to_string).collect())
+    (
+        value,
+        diagnostics
+            .sorted()
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+    )
 }
 
 #[test]
@@ -40,14 +47,17 @@ fn reads_what_fits() {
     let outer = outer.unwrap();
     assert_eq!(outer.count, 3);
     assert!(matches!(&outer.kinds[0], Kind::Plain));
-    assert!(matches!(&outer.kinds[1], Kind::Deep(inner) if inner.word.place.to_string() == "f:2:30"));
+    assert!(
+        matches!(&outer.kinds[1], Kind::Deep(inner) if inner.word.place.to_string() == "f:2:30")
+    );
     assert_eq!(outer.named.0[1].0.value, "b");
 }
 
 #[test]
 fn reports_every_error_at_once() {
     let (outer, diagnostics) = load(
-        "count: many\nconut: 3\nkinds: [plian, {deep: {word: [a], worm: 1}}, plain]\nnamed:\n  a: {}\n  b: {word: ok}\n",
+        "count: many\nconut: 3\nkinds: [plian, {deep: {word: [a], worm: 1}}, plain]\nnamed:\n  \
+         a: {}\n  b: {word: ok}\n",
     );
     assert!(outer.is_none(), "the count is required and was wrong");
     assert_eq!(
@@ -76,13 +86,28 @@ fn two_shapes_share_a_mapping() {
         let tree = super::super::yaml::parse(&SourceText::new("f", text)).unwrap();
         let mut diagnostics = Diagnostics::default();
         let value: Option<Beside<Pace, Inner>> = read(&tree, &mut diagnostics);
-        (value, diagnostics.sorted().iter().map(ToString::to_string).collect::<Vec<_>>())
+        (
+            value,
+            diagnostics
+                .sorted()
+                .iter()
+                .map(ToString::to_string)
+                .collect::<Vec<_>>(),
+        )
     };
     let (value, diagnostics) = load("rise: 3\nword: x\n");
     let value = value.unwrap();
     assert_eq!(diagnostics, [""; 0]);
-    assert_eq!((value.shared.rise, value.shared.fall, value.own.word.value.as_str()), (Some(3), None, "x"));
-    // Each error is reported once, at its place, and the suggestions include the keys of both types.
+    assert_eq!(
+        (
+            value.shared.rise,
+            value.shared.fall,
+            value.own.word.value.as_str()
+        ),
+        (Some(3), None, "x")
+    );
+    // Each error is reported once, at its place, and the suggestions include the keys of both
+    // types.
     let (value, diagnostics) = load("rice: 1\nfall: x\nword: y\nwort: z\n");
     assert_eq!(value.unwrap().own.word.value, "y");
     assert_eq!(
@@ -103,7 +128,14 @@ fn what_can_mean_one_thing_only_is_taken() {
     let (outer, diagnostics) = load("count: \"3\"\nkinds: plain\nnamed: {a: {word: 1.10}}\n");
     assert_eq!(diagnostics, [""; 0]);
     let outer = outer.unwrap();
-    assert_eq!((outer.count, outer.kinds.len(), outer.named.0[0].1.word.value.as_str()), (3, 1, "1.10"));
+    assert_eq!(
+        (
+            outer.count,
+            outer.kinds.len(),
+            outer.named.0[0].1.word.value.as_str()
+        ),
+        (3, 1, "1.10")
+    );
     let (_, diagnostics) = load("count: 70000\nkinds: a b\nnamed: {a: x}\n");
     assert_eq!(
         diagnostics,
@@ -117,7 +149,11 @@ fn what_can_mean_one_thing_only_is_taken() {
 
 #[test]
 fn what_is_left_is_usable() {
-    let (outer, diagnostics) = load("count: 1\nkinds: [what, plain]\nnamed: {a: {}, b: {word: ok}}\n");
+    let (outer, diagnostics) =
+        load("count: 1\nkinds: [what, plain]\nnamed: {a: {}, b: {word: ok}}\n");
     let outer = outer.unwrap();
-    assert_eq!((outer.kinds.len(), outer.named.0.len(), diagnostics.len()), (1, 1, 2));
+    assert_eq!(
+        (outer.kinds.len(), outer.named.0.len(), diagnostics.len()),
+        (1, 1, 2)
+    );
 }

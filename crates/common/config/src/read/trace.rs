@@ -1,7 +1,7 @@
 //! Asks a type what it would read, by running its `Deserialize` without a file.
 //!
-//! Each run follows a path of positions into the type, puts one question to the part that it arrives at, and returns
-//! the answer as its error.
+//! Each run follows a path of positions into the type, puts one question to the part that it
+//! arrives at, and returns the answer as its error.
 
 use std::any::type_name;
 use std::fmt;
@@ -35,8 +35,9 @@ pub(crate) enum Answer {
     Refused,
 }
 
-/// What a part of a type reads. Positions number the keys of a struct, the variants of an enum and the halves of a
-/// [`Beside`](super::Beside). The content of an option, list or map is at position 0.
+/// What a part of a type reads. Positions number the keys of a struct, the variants of an enum and
+/// the halves of a [`Beside`](super::Beside). The content of an option, list or map is at position
+/// 0.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Kind {
     Bool,
@@ -58,7 +59,9 @@ pub(crate) enum Kind {
 
 /// Puts a question to the part of `T` at `path`.
 pub(crate) fn ask<T: DeserializeOwned>(path: &[usize], question: Question) -> Answer {
-    T::deserialize(Tracer { path, question }).err().unwrap_or(Answer::Accepted)
+    T::deserialize(Tracer { path, question })
+        .err()
+        .unwrap_or(Answer::Accepted)
 }
 
 /// The keys of a struct. Other types have none.
@@ -75,23 +78,36 @@ struct Tracer<'a> {
     question: Question,
 }
 
-const SAMPLE: Tracer<'static> = Tracer { path: &[], question: Question::Sample };
+const SAMPLE: Tracer<'static> = Tracer {
+    path: &[],
+    question: Question::Sample,
+};
 
 impl Tracer<'_> {
     /// Ends the run if this is the part whose kind is asked for.
     fn is(self, kind: Kind) -> Result<(), Answer> {
-        if self.path.is_empty() && self.question == Question::Kind { Err(Answer::Kind(kind)) } else { Ok(()) }
+        if self.path.is_empty() && self.question == Question::Kind {
+            Err(Answer::Kind(kind))
+        } else {
+            Ok(())
+        }
     }
 
     /// The next position on the path, and the tracer for the part there.
     fn next(self) -> Option<(usize, Self)> {
-        self.path.split_first().map(|(position, path)| (*position, Self { path, ..self }))
+        self.path
+            .split_first()
+            .map(|(position, path)| (*position, Self { path, ..self }))
     }
 
     /// Ends the run if this part was asked whether it accepts something.
     fn answer<T>(self, read: Result<T, Answer>) -> Result<T, Answer> {
         let value = read?;
-        if self.question == Question::Sample { Ok(value) } else { Err(Answer::Accepted) }
+        if self.question == Question::Sample {
+            Ok(value)
+        } else {
+            Err(Answer::Accepted)
+        }
     }
 }
 
@@ -167,12 +183,16 @@ impl<'de> Deserializer<'de> for Tracer<'_> {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Answer> {
         self.is(Kind::List)?;
-        visitor.visit_seq(SeqDeserializer::new(self.next().map(|(_, item)| item).into_iter()))
+        visitor.visit_seq(SeqDeserializer::new(
+            self.next().map(|(_, item)| item).into_iter(),
+        ))
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Answer> {
         self.is(Kind::Map)?;
-        visitor.visit_map(MapDeserializer::new(self.next().map(|(_, value)| (SAMPLE, value)).into_iter()))
+        visitor.visit_map(MapDeserializer::new(
+            self.next().map(|(_, value)| (SAMPLE, value)).into_iter(),
+        ))
     }
 
     fn deserialize_tuple_struct<V: Visitor<'de>>(
@@ -224,7 +244,10 @@ fn pairs<'de, 'a>(tracer: Tracer<'a>, keys: &[&'static str]) -> Pairs<'de, 'a> {
     let pairs = if let Some((position, value)) = tracer.next() {
         vec![(keys[position], value)]
     } else {
-        let given = keys.iter().copied().filter(|key| tracer.question != Question::Without(key));
+        let given = keys
+            .iter()
+            .copied()
+            .filter(|key| tracer.question != Question::Without(key));
         let unknown = (tracer.question == Question::UnknownKey).then_some("?");
         given.chain(unknown).map(|key| (key, SAMPLE)).collect()
     };

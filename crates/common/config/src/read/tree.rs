@@ -3,7 +3,9 @@
 use std::cell::RefCell;
 
 use pointsman_base::SourceSpan;
-use serde::de::{DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor};
+use serde::de::{
+    DeserializeSeed, Deserializer, EnumAccess, MapAccess, SeqAccess, VariantAccess, Visitor,
+};
 use serde::forward_to_deserialize_any;
 
 use super::fault::{Fault, PathSegment, choices, unknown_key};
@@ -11,8 +13,8 @@ use crate::short;
 use crate::yaml::{Key, Node, Value};
 
 thread_local! {
-    /// Carries the place of a [`Placed`], or a whole [`Node`], past serde, which knows neither: the reader puts it
-    /// here right before their `Deserialize` picks it up.
+    /// Carries the place of a [`Placed`], or a whole [`Node`], past serde, which knows neither: the
+    /// reader puts it here right before their `Deserialize` picks it up.
     pub(super) static HANDED: RefCell<Option<Node>> = const { RefCell::new(None) };
 }
 
@@ -53,8 +55,16 @@ impl<'de> Deserializer<'de> for At<'_> {
             },
             Value::Float(value) => visitor.visit_f64(*value),
             Value::Text(text) => visitor.visit_str(text),
-            Value::List(items) => visitor.visit_seq(Items { items, position: 0, lone: false }),
-            Value::Map(entries) => visitor.visit_map(Pairs { entries, position: 0, pass: &|_| true }),
+            Value::List(items) => visitor.visit_seq(Items {
+                items,
+                position: 0,
+                lone: false,
+            }),
+            Value::Map(entries) => visitor.visit_map(Pairs {
+                entries,
+                position: 0,
+                pass: &|_| true,
+            }),
         }
         .map_err(|fault| fault.at(place))
     }
@@ -69,7 +79,11 @@ impl<'de> Deserializer<'de> for At<'_> {
     /// A mapping that is left empty (`checks:` and nothing after it) is an empty mapping.
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.node.value {
-            Value::Null => visitor.visit_map(Pairs { entries: &[], position: 0, pass: &|_| true }),
+            Value::Null => visitor.visit_map(Pairs {
+                entries: &[],
+                position: 0,
+                pass: &|_| true,
+            }),
             _ => self.deserialize_any(visitor),
         }
         .map_err(|fault| fault.at(&self.node.place))
@@ -86,7 +100,11 @@ impl<'de> Deserializer<'de> for At<'_> {
         }
         let place = &self.node.place;
         match short::mapping(name, self.node) {
-            Some(entries) => visitor.visit_map(Pairs { entries: &entries, position: 0, pass: &|_| true }),
+            Some(entries) => visitor.visit_map(Pairs {
+                entries: &entries,
+                position: 0,
+                pass: &|_| true,
+            }),
             None => Err(no_mapping(self.node, fields)),
         }
         .map_err(|fault| fault.whole(place))
@@ -94,10 +112,16 @@ impl<'de> Deserializer<'de> for At<'_> {
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.node.value {
-            Value::Null => visitor.visit_seq(Items { items: &[], position: 0, lone: false }),
-            ref value if short::is_list_of_one(value) => {
-                visitor.visit_seq(Items { items: std::slice::from_ref(self.node), position: 0, lone: true })
-            }
+            Value::Null => visitor.visit_seq(Items {
+                items: &[],
+                position: 0,
+                lone: false,
+            }),
+            ref value if short::is_list_of_one(value) => visitor.visit_seq(Items {
+                items: std::slice::from_ref(self.node),
+                position: 0,
+                lone: true,
+            }),
             _ => self.deserialize_any(visitor),
         }
         .map_err(|fault| fault.at(&self.node.place))
@@ -112,7 +136,10 @@ impl<'de> Deserializer<'de> for At<'_> {
             HANDED.set(Some(if name == NODE {
                 self.node.clone()
             } else {
-                Node { place: self.node.place.clone(), value: Value::Null }
+                Node {
+                    place: self.node.place.clone(),
+                    value: Value::Null,
+                }
             }));
         }
         visitor.visit_newtype_struct(self)
@@ -127,20 +154,31 @@ impl<'de> Deserializer<'de> for At<'_> {
         let place = &self.node.place;
         match &self.node.value {
             _ if name == "SecretRef"
-                && !self.node.keys().any(|key| variants.contains(&key.text.as_str())) =>
+                && !self
+                    .node
+                    .keys()
+                    .any(|key| variants.contains(&key.text.as_str())) =>
             {
                 Err(Fault::inline_secret().at(place))
             }
             Value::Text(variant) => visitor
-                .visit_enum(Variant { name: variant, place, body: None })
+                .visit_enum(Variant {
+                    name: variant,
+                    place,
+                    body: None,
+                })
                 .map_err(|fault| fault.at(place)),
             Value::Map(entries) => match entries.as_slice() {
-                [(key, body)] => {
-                    visitor.visit_enum(Variant { name: &key.text, place: &key.place, body: Some(body) })
-                }
+                [(key, body)] => visitor.visit_enum(Variant {
+                    name: &key.text,
+                    place: &key.place,
+                    body: Some(body),
+                }),
                 _ => {
-                    let mut fault =
-                        Fault::new(format!("expected exactly one kind, found {} keys", entries.len()));
+                    let mut fault = Fault::new(format!(
+                        "expected exactly one kind, found {} keys",
+                        entries.len()
+                    ));
                     fault.help = Some(format!("one of {}", choices(variants)));
                     fault.missing = entries.is_empty();
                     Err(fault.at(place))
@@ -161,7 +199,10 @@ impl<'de> Deserializer<'de> for At<'_> {
         visitor: V,
     ) -> Result<V::Value, Fault> {
         match name {
-            BESIDE => visitor.visit_seq(Halves { node: self.node, shared: None }),
+            BESIDE => visitor.visit_seq(Halves {
+                node: self.node,
+                shared: None,
+            }),
             _ => self.deserialize_any(visitor),
         }
     }
@@ -173,7 +214,9 @@ impl<'de> Deserializer<'de> for At<'_> {
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match &self.node.value {
-            Value::Text(text) if text == "true" || text == "false" => visitor.visit_bool(text == "true"),
+            Value::Text(text) if text == "true" || text == "false" => {
+                visitor.visit_bool(text == "true")
+            }
             _ => self.deserialize_any(visitor),
         }
     }
@@ -188,9 +231,9 @@ impl<'de> Deserializer<'de> for At<'_> {
             Value::Float(number) if self.node.place.text().contains("${") => {
                 visitor.visit_str(&number.to_string())
             }
-            Value::Int(_) | Value::Float(_) if !self.node.place.text().is_empty() => {
-                visitor.visit_str(self.node.place.text()).map_err(|fault: Fault| fault.at(&self.node.place))
-            }
+            Value::Int(_) | Value::Float(_) if !self.node.place.text().is_empty() => visitor
+                .visit_str(self.node.place.text())
+                .map_err(|fault: Fault| fault.at(&self.node.place)),
             _ => self.deserialize_any(visitor),
         }
     }
@@ -206,12 +249,17 @@ impl<'de> Deserializer<'de> for At<'_> {
 
 fn no_mapping(node: &Node, fields: &[&str]) -> Fault {
     let mut fault = Fault::new(format!("expected a mapping, found {}", node.shown()));
-    let first: Vec<_> = fields.iter().take(3).map(|field| format!("{field}: …")).collect();
+    let first: Vec<_> = fields
+        .iter()
+        .take(3)
+        .map(|field| format!("{field}: …"))
+        .collect();
     fault.help = (!first.is_empty()).then(|| format!("write `{{{}}}`", first.join(", ")));
     fault
 }
 
-/// Gives the same mapping to both types of a [`Beside`]: first to the shared one, then to the thing's own.
+/// Gives the same mapping to both types of a [`Beside`]: first to the shared one, then to the
+/// thing's own.
 struct Halves<'a> {
     node: &'a Node,
     /// The keys of the shared type, once that has been read.
@@ -221,9 +269,17 @@ struct Halves<'a> {
 impl<'de> SeqAccess<'de> for Halves<'_> {
     type Error = Fault;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Fault> {
         let taken = self.shared;
-        seed.deserialize(Half { node: self.node, taken, fields: &mut self.shared }).map(Some)
+        seed.deserialize(Half {
+            node: self.node,
+            taken,
+            fields: &mut self.shared,
+        })
+        .map(Some)
     }
 }
 
@@ -258,7 +314,11 @@ impl<'de> Deserializer<'de> for Half<'_> {
         let Some(taken) = self.taken else {
             let pass = |key: &str| fields.contains(&key);
             return visitor
-                .visit_map(Pairs { entries, position: 0, pass: &pass })
+                .visit_map(Pairs {
+                    entries,
+                    position: 0,
+                    pass: &pass,
+                })
                 .map_err(|fault| fault.at(place));
         };
         let stranger = |(_, (key, _)): &(usize, &(Key, Node))| {
@@ -269,7 +329,13 @@ impl<'de> Deserializer<'de> for Half<'_> {
             return Err(fault.inside(PathSegment::Key(position), &key.place));
         }
         let pass = |key: &str| !taken.contains(&key);
-        visitor.visit_map(Pairs { entries, position: 0, pass: &pass }).map_err(|fault| fault.at(place))
+        visitor
+            .visit_map(Pairs {
+                entries,
+                position: 0,
+                pass: &pass,
+            })
+            .map_err(|fault| fault.at(place))
     }
 
     forward_to_deserialize_any! {
@@ -288,12 +354,21 @@ struct Items<'a> {
 impl<'de> SeqAccess<'de> for Items<'_> {
     type Error = Fault;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Fault> {
-        let Some(node) = self.items.get(self.position) else { return Ok(None) };
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, Fault> {
+        let Some(node) = self.items.get(self.position) else {
+            return Ok(None);
+        };
         let segment = PathSegment::Item(self.position);
         self.position += 1;
         seed.deserialize(At { node }).map(Some).map_err(|fault| {
-            if self.lone { fault.at(&node.place) } else { fault.inside(segment, &node.place) }
+            if self.lone {
+                fault.at(&node.place)
+            } else {
+                fault.inside(segment, &node.place)
+            }
         })
     }
 }
@@ -308,11 +383,19 @@ struct Pairs<'a> {
 impl<'de> MapAccess<'de> for Pairs<'_> {
     type Error = Fault;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Fault> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Fault> {
         let rest = self.entries.iter().skip(self.position);
         self.position += rest.take_while(|(key, _)| !(self.pass)(&key.text)).count();
-        let Some((key, _)) = self.entries.get(self.position) else { return Ok(None) };
-        let node = Node { place: key.place.clone(), value: Value::Text(key.text.clone()) };
+        let Some((key, _)) = self.entries.get(self.position) else {
+            return Ok(None);
+        };
+        let node = Node {
+            place: key.place.clone(),
+            value: Value::Text(key.text.clone()),
+        };
         seed.deserialize(At { node: &node })
             .map(Some)
             .map_err(|fault| fault.inside(PathSegment::Key(self.position), &key.place))
@@ -322,7 +405,8 @@ impl<'de> MapAccess<'de> for Pairs<'_> {
         let (_, node) = &self.entries[self.position];
         let segment = PathSegment::Key(self.position);
         self.position += 1;
-        seed.deserialize(At { node }).map_err(|fault| fault.inside(segment, &node.place))
+        seed.deserialize(At { node })
+            .map_err(|fault| fault.inside(segment, &node.place))
     }
 }
 
@@ -338,9 +422,21 @@ impl<'a, 'de> EnumAccess<'de> for Variant<'a> {
     type Variant = Body<'a>;
 
     fn variant_seed<V: DeserializeSeed<'de>>(self, seed: V) -> Result<(V::Value, Body<'a>), Fault> {
-        let node = Node { place: self.place.clone(), value: Value::Text(self.name.to_owned()) };
-        let kind = seed.deserialize(At { node: &node }).map_err(|fault| fault.at(self.place))?;
-        Ok((kind, Body { kind: self.name.to_owned(), place: self.place.clone(), body: self.body }))
+        let node = Node {
+            place: self.place.clone(),
+            value: Value::Text(self.name.to_owned()),
+        };
+        let kind = seed
+            .deserialize(At { node: &node })
+            .map_err(|fault| fault.at(self.place))?;
+        Ok((
+            kind,
+            Body {
+                kind: self.name.to_owned(),
+                place: self.place.clone(),
+                body: self.body,
+            },
+        ))
     }
 }
 
@@ -352,8 +448,9 @@ struct Body<'a> {
 
 impl Body<'_> {
     fn node(&self) -> Result<&Node, Fault> {
-        self.body
-            .ok_or_else(|| Fault::new(format!("`{}` needs settings of its own", self.kind)).at(&self.place))
+        self.body.ok_or_else(|| {
+            Fault::new(format!("`{}` needs settings of its own", self.kind)).at(&self.place)
+        })
     }
 }
 
@@ -362,19 +459,31 @@ impl<'de> VariantAccess<'de> for Body<'_> {
 
     fn unit_variant(self) -> Result<(), Fault> {
         match self.body {
-            None | Some(Node { value: Value::Null, .. }) => Ok(()),
-            Some(body) => Err(Fault::new(format!("`{}` takes no settings", self.kind)).at(&body.place)),
+            None
+            | Some(Node {
+                value: Value::Null, ..
+            }) => Ok(()),
+            Some(body) => {
+                Err(Fault::new(format!("`{}` takes no settings", self.kind)).at(&body.place))
+            }
         }
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Fault> {
         if self.body.is_none() {
             // Try an empty mapping: all of its settings may have defaults.
-            let empty = Node { place: self.place.clone(), value: Value::Null };
+            let empty = Node {
+                place: self.place.clone(),
+                value: Value::Null,
+            };
             return seed.deserialize(At { node: &empty }).map_err(|fault| {
                 if fault.missing {
-                    let mut needs = Fault::new(format!("`{}` needs settings of its own", self.kind));
-                    needs.help = Some(format!("{}: write `{{{}: {{…}}}}`", fault.message, self.kind));
+                    let mut needs =
+                        Fault::new(format!("`{}` needs settings of its own", self.kind));
+                    needs.help = Some(format!(
+                        "{}: write `{{{}: {{…}}}}`",
+                        fault.message, self.kind
+                    ));
                     needs.at(&self.place)
                 } else {
                     fault.at(&self.place)
@@ -382,12 +491,15 @@ impl<'de> VariantAccess<'de> for Body<'_> {
             });
         }
         let node = self.node()?;
-        seed.deserialize(At { node }).map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
+        seed.deserialize(At { node })
+            .map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, _len: usize, visitor: V) -> Result<V::Value, Fault> {
         let node = self.node()?;
-        At { node }.deserialize_seq(visitor).map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
+        At { node }
+            .deserialize_seq(visitor)
+            .map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
     }
 
     fn struct_variant<V: Visitor<'de>>(
@@ -396,6 +508,8 @@ impl<'de> VariantAccess<'de> for Body<'_> {
         visitor: V,
     ) -> Result<V::Value, Fault> {
         let node = self.node()?;
-        At { node }.deserialize_map(visitor).map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
+        At { node }
+            .deserialize_map(visitor)
+            .map_err(|fault| fault.inside(PathSegment::Key(0), &node.place))
     }
 }

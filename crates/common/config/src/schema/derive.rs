@@ -1,4 +1,5 @@
-//! Derives a [`Shape`] from the type that a value is read into, with the leniencies of [`crate::read`].
+//! Derives a [`Shape`] from the type that a value is read into, with the leniencies of
+//! [`crate::read`].
 
 use std::any::type_name;
 
@@ -21,7 +22,11 @@ pub type Forms = fn(&str, &str) -> Option<Shape>;
 /// # Panics
 /// `forms` lacks a value that `T` reads as a plain `Node`. Every test of the schemas then fails.
 pub fn shape_of<T: DeserializeOwned>(forms: Forms) -> Shape {
-    Walk { ask: ask::<T>, forms }.shape(&[], ("", ""))
+    Walk {
+        ask: ask::<T>,
+        forms,
+    }
+    .shape(&[], ("", ""))
 }
 
 /// The definitions that derived shapes refer to.
@@ -34,7 +39,10 @@ pub fn common_definitions() -> Definitions {
     );
     // Editors show the title above the description of each key that takes a duration.
     let duration = Shape::With(Box::new(duration), json!({"title": "duration with a unit"}));
-    Definitions::from([("duration", duration), ("secret", shape_of::<SecretRef>(|_, _| None))])
+    Definitions::from([
+        ("duration", duration),
+        ("secret", shape_of::<SecretRef>(|_, _| None)),
+    ])
 }
 
 struct Walk {
@@ -63,9 +71,11 @@ impl Walk {
             Kind::Number => quotable("number", r"^[-+]?[\d.]+([eE][-+]?\d+)?$", "a number"),
             Kind::Text(name) if name == type_name::<Span>() => duration(),
             Kind::Text(_) => Shape::Text,
-            Kind::Any(name) if name == type_name::<Lag>() => {
-                quotable("integer", r"^\s*\+?\d", "a size such as 16MiB, a number, or a time such as 10s")
-            }
+            Kind::Any(name) if name == type_name::<Lag>() => quotable(
+                "integer",
+                r"^\s*\+?\d",
+                "a size such as 16MiB, a number, or a time such as 10s",
+            ),
             Kind::Any(name) if name == type_name::<LostMax>() => {
                 quotable("integer", r"^\+?\d+%?$", "a number, or a share such as 10%")
             }
@@ -81,14 +91,23 @@ impl Walk {
             Kind::List => Shape::OneOrMore(inner()),
             Kind::Map => Shape::Map(inner()),
             Kind::Enum("SecretRef", _) if !path.is_empty() => Shape::Named("secret"),
-            Kind::Enum(name, variants) => Shape::Kinds(self.fields(path, name, variants, |_| false)),
+            Kind::Enum(name, variants) => {
+                Shape::Kinds(self.fields(path, name, variants, |_| false))
+            }
             Kind::Struct(..) => {
                 let (name, record) = self.record(path);
                 with_short_form(name, record)
             }
             Kind::Beside => {
-                let [(_, shared), (name, own)] = [0, 1].map(|half| self.record(&[path, &[half]].concat()));
-                with_short_form(name, Record { fields: [own.fields, shared.fields].concat(), closed: true })
+                let [(_, shared), (name, own)] =
+                    [0, 1].map(|half| self.record(&[path, &[half]].concat()));
+                with_short_form(
+                    name,
+                    Record {
+                        fields: [own.fields, shared.fields].concat(),
+                        closed: true,
+                    },
+                )
             }
         }
     }
@@ -98,9 +117,20 @@ impl Walk {
             panic!("both halves of a `Beside` must be structs");
         };
         // Otherwise every key would seem to be required.
-        assert!(self.accepts(path, Question::Without("")), "`{name}` refuses the sample values");
-        let fields = self.fields(path, name, keys, |key| !self.accepts(path, Question::Without(key)));
-        (name, Record { fields, closed: !self.accepts(path, Question::UnknownKey) })
+        assert!(
+            self.accepts(path, Question::Without("")),
+            "`{name}` refuses the sample values"
+        );
+        let fields = self.fields(path, name, keys, |key| {
+            !self.accepts(path, Question::Without(key))
+        });
+        (
+            name,
+            Record {
+                fields,
+                closed: !self.accepts(path, Question::UnknownKey),
+            },
+        )
     }
 
     fn fields(
@@ -112,7 +142,12 @@ impl Walk {
     ) -> Vec<Field> {
         let field = |(position, key): (usize, &'static str)| {
             let shape = self.shape(&[path, &[position]].concat(), (owner, key));
-            Field { owner, key, required: is_required(key), shape }
+            Field {
+                owner,
+                key,
+                required: is_required(key),
+                shape,
+            }
         };
         keys.iter().copied().enumerate().map(field).collect()
     }
@@ -140,7 +175,12 @@ fn with_short_form(name: &str, record: Record) -> Shape {
     let address = Node::nowhere(Value::Text("192.0.2.1".to_owned()));
     let entries = short::mapping(name, &address).unwrap_or_default();
     let stands_for = |field: &&Field| entries.iter().any(|(key, _)| key.text == field.key);
-    let short = match record.fields.iter().find(stands_for).map(|field| &field.shape) {
+    let short = match record
+        .fields
+        .iter()
+        .find(stands_for)
+        .map(|field| &field.shape)
+    {
         None => return Shape::Record(record),
         // The short form is never a mapping.
         Some(Shape::Either(_)) => Shape::Text,

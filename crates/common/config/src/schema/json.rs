@@ -7,13 +7,13 @@ use super::shape::{Definitions, Field, Record, Shape};
 
 const DEFINITIONS: &str = "#/definitions/";
 
-/// The schema of files with the shape `root`. `reference`: such a file, whose comments describe its keys.
+/// The schema of files with the shape `root`. `reference`: such a file, whose comments describe its
+/// keys.
 pub fn schema(title: &str, root: &Shape, definitions: &Definitions, reference: &str) -> Value {
-    Writer { descriptions: Descriptions::read(reference, root, definitions) }.document(
-        title,
-        root,
-        definitions,
-    )
+    Writer {
+        descriptions: Descriptions::read(reference, root, definitions),
+    }
+    .document(title, root, definitions)
 }
 
 pub(super) struct Writer {
@@ -45,9 +45,15 @@ impl Writer {
             return schema;
         }
         // One schema with several types gives clearer errors than alternatives do.
-        let kinds = if schema.get("enum").is_none() { schema.get("type") } else { None };
+        let kinds = if schema.get("enum").is_none() {
+            schema.get("type")
+        } else {
+            None
+        };
         match kinds.cloned() {
-            Some(Value::Array(kinds)) => schema["type"] = [kinds, vec![json!("null")]].concat().into(),
+            Some(Value::Array(kinds)) => {
+                schema["type"] = [kinds, vec![json!("null")]].concat().into()
+            }
             Some(kind) => schema["type"] = json!([kind, "null"]),
             None => return any_of(vec![schema, json!({"type": "null"})]),
         }
@@ -77,9 +83,12 @@ impl Writer {
             }
             Shape::Record(record) => self.record(record, location),
             Shape::Kinds(kinds) => self.kinds(kinds, location),
-            Shape::Either(shapes) => {
-                any_of(shapes.iter().map(|shape| self.present(shape, location)).collect())
-            }
+            Shape::Either(shapes) => any_of(
+                shapes
+                    .iter()
+                    .map(|shape| self.present(shape, location))
+                    .collect(),
+            ),
             // The record states the cases.
             Shape::Depends(..) => json!({}),
             Shape::With(shape, keywords) => with(self.present(shape, location), keywords.clone()),
@@ -88,9 +97,14 @@ impl Writer {
     }
 
     fn record(&self, record: &Record, location: &str) -> Value {
-        let mut schema = json!({"type": "object", "properties": self.properties(&record.fields, location)});
-        let required: Vec<_> =
-            record.fields.iter().filter(|field| field.required).map(|field| field.key).collect();
+        let mut schema =
+            json!({"type": "object", "properties": self.properties(&record.fields, location)});
+        let required: Vec<_> = record
+            .fields
+            .iter()
+            .filter(|field| field.required)
+            .map(|field| field.key)
+            .collect();
         if !required.is_empty() {
             schema["required"] = required.into();
         }
@@ -99,9 +113,12 @@ impl Writer {
         }
         let mut conditions = Vec::new();
         for Field { key, shape, .. } in &record.fields {
-            let Shape::Depends(other, cases) = shape else { continue };
+            let Shape::Depends(other, cases) = shape else {
+                continue;
+            };
             for (case, shape) in cases {
-                let mut then = json!({"properties": {*key: self.value(shape, &below(location, key))}});
+                let mut then =
+                    json!({"properties": {*key: self.value(shape, &below(location, key))}});
                 if !shape.may_be_empty() {
                     then["required"] = json!([key]);
                 }
@@ -116,10 +133,15 @@ impl Writer {
     }
 
     fn kinds(&self, kinds: &[Field], location: &str) -> Value {
-        let words: Vec<_> =
-            kinds.iter().filter(|kind| kind.shape.may_be_empty()).map(|kind| kind.key).collect();
-        // yaml-language-server suggests no key on an empty line if `maxProperties` is next to `properties`.
-        let mut mapping = json!({"type": "object", "minProperties": 1, "allOf": [{"maxProperties": 1}]});
+        let words: Vec<_> = kinds
+            .iter()
+            .filter(|kind| kind.shape.may_be_empty())
+            .map(|kind| kind.key)
+            .collect();
+        // yaml-language-server suggests no key on an empty line if `maxProperties` is next to
+        // `properties`.
+        let mut mapping =
+            json!({"type": "object", "minProperties": 1, "allOf": [{"maxProperties": 1}]});
         let word = json!({"type": "string", "enum": words});
         // Editors report the errors of the first alternative, so the usual form comes first.
         if kinds.iter().all(|kind| matches!(kind.shape, Shape::Null)) {
@@ -130,7 +152,11 @@ impl Writer {
         }
         mapping["properties"] = self.properties(kinds, location);
         mapping["additionalProperties"] = false.into();
-        if words.is_empty() { mapping } else { any_of(vec![mapping, word]) }
+        if words.is_empty() {
+            mapping
+        } else {
+            any_of(vec![mapping, word])
+        }
     }
 
     fn properties(&self, fields: &[Field], location: &str) -> Value {
@@ -148,7 +174,11 @@ impl Writer {
 
 /// Adds keywords to a schema. Draft 7 ignores keywords next to `$ref`.
 fn with(schema: Value, keywords: Value) -> Value {
-    let mut schema = if schema.get("$ref").is_some() { json!({"allOf": [schema]}) } else { schema };
+    let mut schema = if schema.get("$ref").is_some() {
+        json!({"allOf": [schema]})
+    } else {
+        schema
+    };
     if let (Value::Object(schema), Value::Object(keywords)) = (&mut schema, keywords) {
         schema.extend(keywords);
     }
@@ -157,12 +187,18 @@ fn with(schema: Value, keywords: Value) -> Value {
 
 /// Alternatives, without nesting.
 fn any_of(schemas: Vec<Value>) -> Value {
-    let flat = schemas.into_iter().flat_map(|schema| match schema.get("anyOf") {
-        Some(Value::Array(inner)) if schema.as_object().is_some_and(|keywords| keywords.len() == 1) => {
-            inner.clone()
-        }
-        _ => vec![schema],
-    });
+    let flat = schemas
+        .into_iter()
+        .flat_map(|schema| match schema.get("anyOf") {
+            Some(Value::Array(inner))
+                if schema
+                    .as_object()
+                    .is_some_and(|keywords| keywords.len() == 1) =>
+            {
+                inner.clone()
+            }
+            _ => vec![schema],
+        });
     match <[Value; 1]>::try_from(flat.collect::<Vec<_>>()) {
         Ok([only]) => only,
         Err(several) => json!({"anyOf": several}),
@@ -174,7 +210,11 @@ fn references(schema: &Value) -> Vec<String> {
     match schema {
         Value::Array(items) => items.iter().flat_map(references).collect(),
         Value::Object(keywords) => match keywords.get("$ref").and_then(Value::as_str) {
-            Some(target) => target.strip_prefix(DEFINITIONS).map(str::to_owned).into_iter().collect(),
+            Some(target) => target
+                .strip_prefix(DEFINITIONS)
+                .map(str::to_owned)
+                .into_iter()
+                .collect(),
             None => keywords.values().flat_map(references).collect(),
         },
         _ => Vec::new(),

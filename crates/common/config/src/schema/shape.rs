@@ -32,7 +32,8 @@ pub enum Shape {
     Kinds(Vec<Field>),
     /// Any of several shapes.
     Either(Vec<Self>),
-    /// The shape of a record's key that depends on the value of this other key: one shape for each value.
+    /// The shape of a record's key that depends on the value of this other key: one shape for each
+    /// value.
     Depends(&'static str, Vec<(&'static str, Self)>),
     /// A shape with further keywords of JSON Schema.
     With(Box<Self>, Value),
@@ -83,7 +84,10 @@ impl Shape {
     pub fn status() -> Self {
         Self::Either(vec![
             Self::Scalar(json!({"type": "integer", "minimum": 100, "maximum": 599})),
-            Self::matching(r"^\s*[1-5]\d\d\s*-\s*[1-5]\d\d\s*$", "a status code, or a range such as 200-299"),
+            Self::matching(
+                r"^\s*[1-5]\d\d\s*-\s*[1-5]\d\d\s*$",
+                "a status code, or a range such as 200-299",
+            ),
         ])
     }
 

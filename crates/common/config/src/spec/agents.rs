@@ -52,9 +52,17 @@ pub struct EtcdAgents {
 impl EtcdAgents {
     /// As `store` has it. `prefix`: the default.
     pub fn store(self, prefix: &str) -> EtcdStore {
-        let Self { endpoints, prefix: named, tls, username, password } = self;
-        let prefix =
-            named.unwrap_or_else(|| Placed { value: prefix.to_owned(), place: endpoints.place.clone() });
+        let Self {
+            endpoints,
+            prefix: named,
+            tls,
+            username,
+            password,
+        } = self;
+        let prefix = named.unwrap_or_else(|| Placed {
+            value: prefix.to_owned(),
+            place: endpoints.place.clone(),
+        });
         EtcdStore {
             endpoints,
             prefix: Some(prefix),

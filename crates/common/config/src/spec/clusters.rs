@@ -8,15 +8,18 @@ use serde::Deserialize;
 
 use super::Span;
 use crate::model::{
-    CanaryMethod, CrashingWriter, ExitCodes, KafkaMechanism, Lag, Level, LostMax, MongodbMechanism, NatsTls,
-    SilentMeans, UnreachableWriter, WithoutStandby,
+    CanaryMethod, CrashingWriter, ExitCodes, KafkaMechanism, Lag, Level, LostMax, MongodbMechanism,
+    NatsTls, SilentMeans, UnreachableWriter, WithoutStandby,
 };
 use crate::read::{Beside, Entries, Placed};
 use crate::yaml::Node;
 
 #[derive(Deserialize, Debug)]
 #[serde(rename_all = "snake_case")]
-#[allow(clippy::large_enum_variant, reason = "read once, and taken apart at once")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "read once, and taken apart at once"
+)]
 pub enum Cluster {
     Etcd(Framed<Etcd>),
     Consul(Framed<Consul>),

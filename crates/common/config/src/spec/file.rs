@@ -6,9 +6,9 @@ use serde::Deserialize;
 
 use super::values::not_empty;
 use super::{
-    Alertmanager, Alias, Api, Certificate, Channel, Cluster, Dns, Evidence, Geo, GlobalServices, Listen,
-    OutboundProxy, Region, ReloadGuard, RemoteAgent, Schedule, SelfCheck, Service, Site, Store, TsigKey,
-    Webhook, WorkflowUse, Zone,
+    Alertmanager, Alias, Api, Certificate, Channel, Cluster, Dns, Evidence, Geo, GlobalServices,
+    Listen, OutboundProxy, Region, ReloadGuard, RemoteAgent, Schedule, SelfCheck, Service, Site,
+    Store, TsigKey, Webhook, WorkflowUse, Zone,
 };
 use crate::model::Mode;
 use crate::read::{Entries, Placed};
@@ -18,8 +18,8 @@ use crate::yaml::Node;
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct File {
-    // `version`, `mode`, `site` and `listen` are required. They are optional here so that an error in one of them does
-    // not hide the errors in the rest of the file.
+    // `version`, `mode`, `site` and `listen` are required. They are optional here so that an error
+    // in one of them does not hide the errors in the rest of the file.
     pub version: Option<Placed<u32>>,
     pub mode: Option<Mode>,
     pub site: Option<Site>,

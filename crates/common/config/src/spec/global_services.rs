@@ -1,4 +1,5 @@
-//! `global_services`, and the keys of a `GlobalService` object that are read like those of a service.
+//! `global_services`, and the keys of a `GlobalService` object that are read like those of a
+//! service.
 
 use pointsman_wire::Name;
 use serde::Deserialize;

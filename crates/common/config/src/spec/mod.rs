@@ -1,4 +1,5 @@
-//! The configuration file as types, one field for each key. [`super::bind`] turns them into [`super::Config`].
+//! The configuration file as types, one field for each key. [`super::bind`] turns them into
+//! [`super::Config`].
 
 mod agents;
 mod api;
@@ -10,9 +11,9 @@ mod geo;
 mod global_services;
 mod listen;
 mod load;
+mod pools;
 mod regions;
 mod schedule;
-mod pools;
 mod services;
 mod sites;
 mod store;

@@ -10,8 +10,8 @@ use serde::de::{self, Deserializer, Visitor};
 
 use crate::read::Placed;
 
-/// Reads a section whose presence enables a feature. An empty section is an error, because it would silently disable
-/// the feature.
+/// Reads a section whose presence enables a feature. An empty section is an error, because it would
+/// silently disable the feature.
 pub(super) fn not_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     section: D,
 ) -> Result<Option<T>, D::Error> {
@@ -26,7 +26,8 @@ pub(super) fn not_empty<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 
         fn visit_none<E: de::Error>(self) -> Result<Self::Value, E> {
             Err(E::custom(
-                "expected a mapping, found nothing: write `{}` for the defaults, or leave the key out",
+                "expected a mapping, found nothing: write `{}` for the defaults, or leave the key \
+                 out",
             ))
         }
 

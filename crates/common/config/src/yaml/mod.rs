@@ -1,7 +1,7 @@
 //! YAML text → a tree in which every value knows its place.
 //!
-//! Reading a file in two steps (tree, then types) lets [`super::read`] report every error at once: an invalid value is
-//! removed from the tree, and reading continues.
+//! Reading a file in two steps (tree, then types) lets [`super::read`] report every error at once:
+//! an invalid value is removed from the tree, and reading continues.
 
 mod simple;
 mod tags;
@@ -70,13 +70,19 @@ impl Value {
 impl Node {
     /// A value that is in no file.
     pub(crate) fn nowhere(value: Value) -> Self {
-        Self { place: SourceSpan::whole(&SourceText::new("", "")), value }
+        Self {
+            place: SourceSpan::whole(&SourceText::new("", "")),
+            value,
+        }
     }
 
     /// The value of a key, if this is a mapping that has it.
     pub fn get(&self, key: &str) -> Option<&Node> {
         match &self.value {
-            Value::Map(entries) => entries.iter().find(|(k, _)| k.text == key).map(|(_, node)| node),
+            Value::Map(entries) => entries
+                .iter()
+                .find(|(k, _)| k.text == key)
+                .map(|(_, node)| node),
             _ => None,
         }
     }
@@ -94,10 +100,15 @@ impl Node {
         match (&self.value, &other.value) {
             (Value::List(mine), Value::List(theirs)) => {
                 mine.len() == theirs.len()
-                    && mine.iter().zip(theirs).all(|(mine, theirs)| mine.is_like(theirs))
+                    && mine
+                        .iter()
+                        .zip(theirs)
+                        .all(|(mine, theirs)| mine.is_like(theirs))
             }
             (Value::Map(mine), Value::Map(theirs)) => {
-                let has = |(key, node): &(Key, Node)| other.get(&key.text).is_some_and(|it| node.is_like(it));
+                let has = |(key, node): &(Key, Node)| {
+                    other.get(&key.text).is_some_and(|it| node.is_like(it))
+                };
                 mine.len() == theirs.len() && mine.iter().all(has)
             }
             (mine, theirs) => mine == theirs,
@@ -144,7 +155,10 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
     if let Some(at) = source.first_invalid_utf8() {
         let mut diagnostics = Diagnostics::default();
         diagnostics
-            .error(&SourceSpan::new(source, at..at + 1), "this is not UTF-8, which YAML has to be")
+            .error(
+                &SourceSpan::new(source, at..at + 1),
+                "this is not UTF-8, which YAML has to be",
+            )
             .help("save the file as UTF-8; `iconv -f latin1 -t utf-8` converts from Latin-1");
         return Err(diagnostics);
     }
@@ -152,7 +166,8 @@ pub fn parse(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
 }
 
 fn parse_fully(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
-    // Proportional to the file, so that thousands of services can share an anchor and an alias bomb stops at once.
+    // Proportional to the file, so that thousands of services can share an anchor and an alias bomb
+    // stops at once.
     let replayed_max = (20_000 + 20 * source.text().len()).min(NODES_MAX);
     let options = serde_yaml::options! {
         // `on`, `off`, `yes` and `no` are texts in our files, not booleans.
@@ -171,7 +186,9 @@ fn parse_fully(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
     match read {
         Ok(raw) => build(source, raw),
         Err(error) => {
-            let noticed = error.location().map_or_else(|| SourceSpan::whole(source), |at| place(source, at));
+            let noticed = error
+                .location()
+                .map_or_else(|| SourceSpan::whole(source), |at| place(source, at));
             let message = plain_message(&error);
             // A duplicate key is wrong right where the parser noticed it.
             let began = if message.starts_with("duplicate") {
@@ -181,9 +198,9 @@ fn parse_fully(source: &Arc<SourceText>) -> Result<Node, Diagnostics> {
             };
             let mut diagnostics = Diagnostics::default();
             match began {
-                Some(SyntaxError { at, message, help }) => {
-                    diagnostics.error(&SourceSpan::new(source, at), message).help(help)
-                }
+                Some(SyntaxError { at, message, help }) => diagnostics
+                    .error(&SourceSpan::new(source, at), message)
+                    .help(help),
                 None => diagnostics.error(&noticed, message),
             };
             Err(diagnostics)
@@ -208,7 +225,10 @@ fn plain_message(error: &serde_yaml::Error) -> String {
     };
     match message.split_once(", set DuplicateKeyPolicy") {
         Some((message, _)) => message.to_owned(),
-        None => message.strip_suffix(" at line").unwrap_or(message).to_owned(),
+        None => message
+            .strip_suffix(" at line")
+            .unwrap_or(message)
+            .to_owned(),
     }
 }
 
@@ -219,20 +239,33 @@ fn place(source: &Arc<SourceText>, at: Location) -> SourceSpan {
         // The location counts characters only: find the octet.
         _ => {
             let mut bytes = source.text().char_indices().map(|(byte, _)| byte);
-            (bytes.nth(span.offset() as usize).unwrap_or(source.text().len()), 1)
+            (
+                bytes
+                    .nth(span.offset() as usize)
+                    .unwrap_or(source.text().len()),
+                1,
+            )
         }
     };
     SourceSpan::new(source, start..start.saturating_add(len))
 }
 
 fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostics> {
-    // Readers take the spelling of a number from its place, which for an alias must be that of the anchor.
+    // Readers take the spelling of a number from its place, which for an alias must be that of the
+    // anchor.
     let is_spelled = match &raw.value {
         Raw::Bool(_) | Raw::Int(_) | Raw::Float(_) => true,
         Raw::Text(text) => text.contains("${"),
         Raw::Null | Raw::List(_) | Raw::Map(_) => false,
     };
-    let place = place(source, if is_spelled { raw.defined } else { raw.referenced });
+    let place = place(
+        source,
+        if is_spelled {
+            raw.defined
+        } else {
+            raw.referenced
+        },
+    );
     let value = match raw.value {
         Raw::Null => Value::Null,
         Raw::Bool(value) => Value::Bool(value),
@@ -241,9 +274,12 @@ fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostic
         Raw::Float(_) if !looks_like_a_number(place.text()) => Value::Text(place.text().to_owned()),
         Raw::Float(value) => Value::Float(value),
         Raw::Text(value) => Value::Text(value),
-        Raw::List(items) => {
-            Value::List(items.into_iter().map(|item| build(source, item)).collect::<Result<_, _>>()?)
-        }
+        Raw::List(items) => Value::List(
+            items
+                .into_iter()
+                .map(|item| build(source, item))
+                .collect::<Result<_, _>>()?,
+        ),
         Raw::Map(entries) => {
             let mut built: Vec<(Key, Node)> = Vec::with_capacity(entries.len());
             for (key, value) in entries {
@@ -255,7 +291,13 @@ fn build(source: &Arc<SourceText>, raw: Spanned<Raw>) -> Result<Node, Diagnostic
                     Value::Text(text) => text,
                     _ => key.place.text().to_owned(),
                 };
-                built.push((Key { place: key.place, text }, build(source, value)?));
+                built.push((
+                    Key {
+                        place: key.place,
+                        text,
+                    },
+                    build(source, value)?,
+                ));
             }
             Value::Map(built)
         }
@@ -353,9 +395,15 @@ mod tests {
 
     #[test]
     fn keeps_order_places_and_words() {
-        let source = SourceText::new("f", "b: [x, 5]\na: {on: yes}\nn: ~\nversion: 1.10\nzip: 012\n");
+        let source = SourceText::new(
+            "f",
+            "b: [x, 5]\na: {on: yes}\nn: ~\nversion: 1.10\nzip: 012\n",
+        );
         let node = parse(&source).unwrap();
-        let keys: Vec<_> = node.keys().map(|key| (key.text.as_str(), key.place.to_string())).collect();
+        let keys: Vec<_> = node
+            .keys()
+            .map(|key| (key.text.as_str(), key.place.to_string()))
+            .collect();
         assert_eq!(keys[0], ("b", "f:1:1".to_owned()));
         assert_eq!(keys[1], ("a", "f:2:1".to_owned()));
         assert_eq!(
@@ -363,25 +411,45 @@ mod tests {
             Some(&Value::Text("yes".into()))
         );
         assert_eq!(node.get("n").map(|n| &n.value), Some(&Value::Null));
-        assert_eq!(node.get("zip").map(|n| &n.value), Some(&Value::Text("012".into())));
-        let Some(Value::List(items)) = node.get("b").map(|n| &n.value) else { panic!() };
+        assert_eq!(
+            node.get("zip").map(|n| &n.value),
+            Some(&Value::Text("012".into()))
+        );
+        let Some(Value::List(items)) = node.get("b").map(|n| &n.value) else {
+            panic!()
+        };
         assert_eq!(items[1].place.to_string(), "f:1:8");
     }
 
     #[test]
     fn refuses_what_is_not_yaml_with_its_place() {
-        assert_eq!(first_error("a: 1\na: 2\n"), "f:2:1: duplicate mapping key: a");
-        assert!(first_error("a: [1\n").starts_with("f:1:4: "), "{}", first_error("a: [1\n"));
-        assert!(first_error("a:\n\t- b").starts_with("f:2:"), "{}", first_error("a:\n\t- b"));
+        assert_eq!(
+            first_error("a: 1\na: 2\n"),
+            "f:2:1: duplicate mapping key: a"
+        );
+        assert!(
+            first_error("a: [1\n").starts_with("f:1:4: "),
+            "{}",
+            first_error("a: [1\n")
+        );
+        assert!(
+            first_error("a:\n\t- b").starts_with("f:2:"),
+            "{}",
+            first_error("a:\n\t- b")
+        );
         assert!(first_error("x: &a [*a]").starts_with("f:1:"));
         assert!(first_error("a: 1\n---\nb: 2\n").starts_with("f:3:1: multiple YAML documents"));
     }
 
     #[test]
     fn rejects_invalid_utf8_at_its_location() {
-        let reported =
-            parse(&SourceText::from_octets("f", b"a: 1\n# f\xfcr\n".to_vec())).unwrap_err().to_string();
-        assert!(reported.starts_with("f:2:4: this is not UTF-8"), "{reported}");
+        let reported = parse(&SourceText::from_octets("f", b"a: 1\n# f\xfcr\n".to_vec()))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            reported.starts_with("f:2:4: this is not UTF-8"),
+            "{reported}"
+        );
     }
 
     #[test]
@@ -389,14 +457,25 @@ mod tests {
         let text = "a: &all {x: &one 1.10, y: 012, z: 7}\nb: *one\nc: {<<: *all}\nd: *all\n";
         let tree = parse(&SourceText::new("f", text)).unwrap();
         let paths = [&["b"][..], &["c", "x"], &["c", "y"], &["d", "z"]];
-        assert_eq!(paths.map(|path| tree.at(path).unwrap().place.text()), ["1.10", "1.10", "012", "7"]);
+        assert_eq!(
+            paths.map(|path| tree.at(path).unwrap().place.text()),
+            ["1.10", "1.10", "012", "7"]
+        );
     }
 
     #[test]
     fn more_than_ten_thousand_entries_can_share_an_anchor() {
         let uses = String::from_iter((0..12_000).map(|n| format!("s{n}: {{<<: *base}}\n")));
-        let tree = parse(&SourceText::new("f", format!("base: &base {{a: [x, y]}}\n{uses}"))).unwrap();
-        assert!(tree.get("s11999").unwrap().is_like(tree.get("base").unwrap()));
+        let tree = parse(&SourceText::new(
+            "f",
+            format!("base: &base {{a: [x, y]}}\n{uses}"),
+        ))
+        .unwrap();
+        assert!(
+            tree.get("s11999")
+                .unwrap()
+                .is_like(tree.get("base").unwrap())
+        );
     }
 
     #[test]

@@ -22,13 +22,18 @@ pub fn tag_warnings(source: &Arc<SourceText>) -> Diagnostics {
         let help = match tag.to_ascii_lowercase().as_str() {
             standard if standard == "!" || standard.starts_with("tag:yaml.org") => continue,
             "!env" | "!env_var" => "for a secret from the environment, write `{env: NAME}`",
-            "!vault" | "!secret" | "!file" => "for a secret, write `{file: PATH}` or `{credential: NAME}`",
+            "!vault" | "!secret" | "!file" => {
+                "for a secret, write `{file: PATH}` or `{credential: NAME}`"
+            }
             "!include" => "to read further files, write `include: DIRECTORY` in the main file",
             _ => "remove it, or quote the value if the `!` is part of it",
         };
         let place = SourceSpan::new(source, span.byte_range().unwrap_or_default());
         diagnostics
-            .warn(&place, format!("the tag `{tag}` is not evaluated, so this value is taken literally"))
+            .warn(
+                &place,
+                format!("the tag `{tag}` is not evaluated, so this value is taken literally"),
+            )
             .help(help);
     }
     diagnostics

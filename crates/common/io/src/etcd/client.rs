@@ -20,14 +20,14 @@ use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
 use super::messages::{
-    Compact, Done, Found, Grant, Granted, Keep, LogIn, LoggedIn, MemberStatus, Nothing, Page, Range,
-    Transaction, Watch, WatchFrom, Watched,
+    Compact, Done, Found, Grant, Granted, Keep, LogIn, LoggedIn, MemberStatus, Nothing, Page,
+    Range, Transaction, Watch, WatchFrom, Watched,
 };
 use super::{EtcdError, EtcdErrorKind};
 use crate::{Clock, Trust, read_secret};
 
-/// Timeout of one request. Shorter than the 7 s after which etcd gives up on a write without a quorum, so that
-/// another member is tried sooner.
+/// Timeout of one request. Shorter than the 7 s after which etcd gives up on a write without a
+/// quorum, so that another member is tried sooner.
 const REQUEST_WAIT: Duration = Duration::from_secs(2);
 const CONNECT_WAIT: Duration = Duration::from_secs(1);
 /// Time between the attempts to connect to two members.
@@ -56,7 +56,10 @@ pub fn below(prefix: &str) -> Range {
     if let Some(last) = end.last_mut() {
         *last += 1;
     }
-    Range { key: prefix.into(), end }
+    Range {
+        key: prefix.into(),
+        end,
+    }
 }
 
 impl Client {
@@ -64,22 +67,34 @@ impl Client {
     pub async fn failed_members(store: &EtcdStore) -> Vec<String> {
         let mut each = Vec::new();
         for url in &store.endpoints {
-            let member = EtcdStore { endpoints: vec![url.clone()], ..store.clone() };
+            let member = EtcdStore {
+                endpoints: vec![url.clone()],
+                ..store.clone()
+            };
             each.push(async move {
                 // The first attempt may meet an election.
                 Self::connect(&member).await.err()?;
                 Self::connect(&member).await.err()
             });
         }
-        futures_util::future::join_all(each).await.into_iter().flatten().map(String::from).collect()
+        futures_util::future::join_all(each)
+            .await
+            .into_iter()
+            .flatten()
+            .map(String::from)
+            .collect()
     }
 
-    /// Connects to the first member that proves a quorum. Attempts start in the configured order, slightly staggered,
-    /// so that the nearest member can be listed first. A failed member is retried until all members have failed, so
-    /// that a member that has recovered is used without waiting for another one to time out.
+    /// Connects to the first member that proves a quorum. Attempts start in the configured order,
+    /// slightly staggered, so that the nearest member can be listed first. A failed member is
+    /// retried until all members have failed, so that a member that has recovered is used without
+    /// waiting for another one to time out.
     pub async fn connect(options: &EtcdStore) -> Result<Self, EtcdError> {
         let attempt = |nth: usize, wait: Duration| {
-            let url = options.endpoints[nth].as_str().trim_end_matches('/').to_owned();
+            let url = options.endpoints[nth]
+                .as_str()
+                .trim_end_matches('/')
+                .to_owned();
             let options = options.clone();
             async move {
                 tokio::time::sleep(wait).await;
@@ -88,7 +103,10 @@ impl Client {
         };
         let mut attempts = JoinSet::new();
         for (nth, _) in options.endpoints.iter().enumerate() {
-            attempts.spawn(attempt(nth, STAGGER * u32::try_from(nth).unwrap_or(u32::MAX)));
+            attempts.spawn(attempt(
+                nth,
+                STAGGER * u32::try_from(nth).unwrap_or(u32::MAX),
+            ));
         }
         let mut failures = BTreeMap::new();
         while let Some(done) = attempts.join_next().await {
@@ -103,7 +121,9 @@ impl Client {
                 }
             }
         }
-        Err(EtcdError::other(failures.into_values().collect::<Vec<_>>().join("; ")))
+        Err(EtcdError::other(
+            failures.into_values().collect::<Vec<_>>().join("; "),
+        ))
     }
 
     /// Connects to a member and verifies with a linearizable read that it has a quorum.
@@ -114,7 +134,13 @@ impl Client {
         let client = client.with_token(token);
 
         let key = format!("{}head", options.prefix).into();
-        client.all(Range { key, end: Vec::new() }).await.map_err(named)?;
+        client
+            .all(Range {
+                key,
+                end: Vec::new(),
+            })
+            .await
+            .map_err(named)?;
         Ok(client)
     }
 
@@ -127,25 +153,43 @@ impl Client {
             let access = options.access.clone();
             let tls = tokio::task::spawn_blocking(move || tls(&access)).await;
             let (tls, verifier) = tls.map_err(|why| why.to_string())??;
-            endpoint =
-                endpoint.tls_config_with_verifier(tls, verifier).map_err(|why| named(innermost(&why)))?;
+            endpoint = endpoint
+                .tls_config_with_verifier(tls, verifier)
+                .map_err(|why| named(innermost(&why)))?;
         }
 
         let connected = tokio::time::timeout(REQUEST_WAIT, endpoint.connect()).await;
         let channel = connected.map_err(|_| named("no connection in time".to_owned()))?;
-        Ok(Self { channel: channel.map_err(|why| named(innermost(&why)))?, token: None })
+        Ok(Self {
+            channel: channel.map_err(|why| named(innermost(&why)))?,
+            token: None,
+        })
     }
 
     /// Returns `None` if no user is configured, or etcd has authentication disabled.
-    pub(super) async fn log_in(&self, options: &EtcdStore) -> Result<Option<LoginToken>, EtcdError> {
-        let Some(user) = &options.user else { return Ok(None) };
+    pub(super) async fn log_in(
+        &self,
+        options: &EtcdStore,
+    ) -> Result<Option<LoginToken>, EtcdError> {
+        let Some(user) = &options.user else {
+            return Ok(None);
+        };
         let password = read_secret(&user.password, Clock.deadline(REQUEST_WAIT)).await;
-        let password = password.map_err(|why| EtcdError::other(why.description))?.reveal().to_owned();
+        let password = password
+            .map_err(|why| EtcdError::other(why.description))?
+            .reveal()
+            .to_owned();
 
         // Some versions of etcd refuse even a login that carries an expired token.
         let anonymous = self.clone().with_token(None);
-        let log_in = LogIn { name: user.name.clone(), password };
-        match anonymous.ask("etcdserverpb.Auth/Authenticate", log_in).await {
+        let log_in = LogIn {
+            name: user.name.clone(),
+            password,
+        };
+        match anonymous
+            .ask("etcdserverpb.Auth/Authenticate", log_in)
+            .await
+        {
             Ok(LoggedIn { token }) => Ok(token.parse().ok()),
             // Credentials are rolled out before `etcdctl auth enable`.
             Err(why) if why.kind() == EtcdErrorKind::AuthenticationOff => Ok(None),
@@ -168,18 +212,25 @@ impl Client {
 
     /// Reads one page of a range.
     pub async fn page(&self, page: Page) -> Result<Found, EtcdError> {
-        let wait = if page.end.is_empty() { REQUEST_WAIT } else { PAGE_WAIT };
+        let wait = if page.end.is_empty() {
+            REQUEST_WAIT
+        } else {
+            PAGE_WAIT
+        };
         self.ask_within("etcdserverpb.KV/Range", page, wait).await
     }
 
     /// The status of the member that answers.
     pub async fn status(&self) -> Result<MemberStatus, EtcdError> {
-        self.ask("etcdserverpb.Maintenance/Status", Nothing {}).await
+        self.ask("etcdserverpb.Maintenance/Status", Nothing {})
+            .await
     }
 
     /// Discards the history before a revision.
     pub async fn compact(&self, revision: i64) -> Result<(), EtcdError> {
-        self.ask("etcdserverpb.KV/Compact", Compact { revision }).await.map(|Nothing {}| ())
+        self.ask("etcdserverpb.KV/Compact", Compact { revision })
+            .await
+            .map(|Nothing {}| ())
     }
 
     /// Runs a transaction.
@@ -189,22 +240,35 @@ impl Client {
 
     /// Creates a lease, and returns its ID.
     pub async fn grant(&self, span: Duration) -> Result<i64, EtcdError> {
-        let grant = Grant { seconds: span.as_secs().cast_signed() };
-        self.ask("etcdserverpb.Lease/LeaseGrant", grant).await.map(|granted: Granted| granted.id)
+        let grant = Grant {
+            seconds: span.as_secs().cast_signed(),
+        };
+        self.ask("etcdserverpb.Lease/LeaseGrant", grant)
+            .await
+            .map(|granted: Granted| granted.id)
     }
 
     /// Ends a lease, which deletes its keys.
     pub async fn revoke(&self, lease: i64) -> Result<(), EtcdError> {
-        self.ask("etcdserverpb.Lease/LeaseRevoke", Keep { id: lease }).await.map(|Nothing {}| ())
+        self.ask("etcdserverpb.Lease/LeaseRevoke", Keep { id: lease })
+            .await
+            .map(|Nothing {}| ())
     }
 
-    /// Opens a keep-alive stream and renews the lease once. Each [`Keep`] sent afterwards renews it again and gets
-    /// one response.
-    pub async fn renew(&self, lease: i64) -> Result<(mpsc::Sender<Keep>, Streaming<Granted>), EtcdError> {
+    /// Opens a keep-alive stream and renews the lease once. Each [`Keep`] sent afterwards renews it
+    /// again and gets one response.
+    pub async fn renew(
+        &self,
+        lease: i64,
+    ) -> Result<(mpsc::Sender<Keep>, Streaming<Granted>), EtcdError> {
         let (sender, receiver) = mpsc::channel(4);
         // Etcd starts its response only after the first message.
-        sender.try_send(Keep { id: lease }).map_err(EtcdError::other)?;
-        self.stream("etcdserverpb.Lease/LeaseKeepAlive", receiver).await.map(|answers| (sender, answers))
+        sender
+            .try_send(Keep { id: lease })
+            .map_err(EtcdError::other)?;
+        self.stream("etcdserverpb.Lease/LeaseKeepAlive", receiver)
+            .await
+            .map(|answers| (sender, answers))
     }
 
     /// Renews a lease once. Returns whether it still existed.
@@ -214,7 +278,8 @@ impl Client {
         Ok(answer.is_some_and(|answer| answer.seconds > 0))
     }
 
-    /// Reports changes below a prefix from a revision on. The watch ends when the sender is dropped.
+    /// Reports changes below a prefix from a revision on. The watch ends when the sender is
+    /// dropped.
     pub async fn watch(
         &self,
         prefix: &str,
@@ -223,8 +288,12 @@ impl Client {
         let (sender, receiver) = mpsc::channel(4);
         let Range { key, end } = below(prefix);
         let create = Some(WatchFrom { key, end, revision });
-        sender.try_send(Watch { create }).map_err(EtcdError::other)?;
-        self.stream("etcdserverpb.Watch/Watch", receiver).await.map(|changes| (sender, changes))
+        sender
+            .try_send(Watch { create })
+            .map_err(EtcdError::other)?;
+        self.stream("etcdserverpb.Watch/Watch", receiver)
+            .await
+            .map(|changes| (sender, changes))
     }
 
     async fn ask<Q, A>(&self, method: &'static str, question: Q) -> Result<A, EtcdError>
@@ -249,7 +318,8 @@ impl Client {
         let request = self.request(question);
         let answer = async {
             ready(&mut grpc).await?;
-            grpc.unary(request, path(method), ProstCodec::<Q, A>::default()).await
+            grpc.unary(request, path(method), ProstCodec::<Q, A>::default())
+                .await
         };
         limited(wait, answer).await.map(tonic::Response::into_inner)
     }
@@ -267,15 +337,20 @@ impl Client {
         let request = self.request(RequestStream(questions));
         let answer = async {
             ready(&mut grpc).await?;
-            grpc.streaming(request, path(method), ProstCodec::<Q, A>::default()).await
+            grpc.streaming(request, path(method), ProstCodec::<Q, A>::default())
+                .await
         };
-        limited(REQUEST_WAIT, answer).await.map(tonic::Response::into_inner)
+        limited(REQUEST_WAIT, answer)
+            .await
+            .map(tonic::Response::into_inner)
     }
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         // A member without a leader must fail the request instead of answering from stale data.
-        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        request
+            .metadata_mut()
+            .insert("hasleader", MetadataValue::from_static("true"));
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.clone());
         }
@@ -298,11 +373,15 @@ impl<T> Stream for RequestStream<T> {
 }
 
 async fn ready(grpc: &mut Grpc<Channel>) -> Result<(), Status> {
-    grpc.ready().await.map_err(|why| Status::unavailable(innermost(&why)))
+    grpc.ready()
+        .await
+        .map_err(|why| Status::unavailable(innermost(&why)))
 }
 
 fn path(method: &'static str) -> PathAndQuery {
-    format!("/{method}").parse().expect("the names of etcd's methods are paths")
+    format!("/{method}")
+        .parse()
+        .expect("the names of etcd's methods are paths")
 }
 
 async fn limited<T>(
@@ -324,7 +403,8 @@ fn innermost(error: &dyn std::error::Error) -> String {
 }
 
 fn tls(access: &Access) -> Result<(ClientTlsConfig, Arc<dyn ServerCertVerifier>), String> {
-    let read = |path: &Path| std::fs::read(path).map_err(|why| format!("{}: {why}", path.display()));
+    let read =
+        |path: &Path| std::fs::read(path).map_err(|why| format!("{}: {why}", path.display()));
     let mut tls = ClientTlsConfig::new();
     if let Some((certificate, key)) = &access.identity {
         tls = tls.identity(Identity::from_pem(read(certificate)?, read(key)?));

@@ -1,8 +1,10 @@
-//! A connection that is kept between requests, and replaced as soon as another member answers sooner.
+//! A connection that is kept between requests, and replaced as soon as another member answers
+//! sooner.
 //!
-//! After a partition, a connection with unacknowledged data is in TCP's exponential backoff: if the partition lasted 7 s,
-//! the next retransmission can be 6 s away. A new connection works at once. So a request that is overdue is also sent
-//! over new connections, again and again, and the first answer counts.
+//! After a partition, a connection with unacknowledged data is in TCP's exponential backoff: if the
+//! partition lasted 7 s, the next retransmission can be 6 s away. A new connection works at once.
+//! So a request that is overdue is also sent over new connections, again and again, and the first
+//! answer counts.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,7 +20,8 @@ use super::client::{LoginToken, STAGGER};
 use super::{Client, EtcdError, EtcdErrorKind};
 use crate::{Clock, Deadline};
 
-/// How long a rejected password is not sent to a member again. Each check costs etcd about 0.1 s of CPU time.
+/// How long a rejected password is not sent to a member again. Each check costs etcd about 0.1 s of
+/// CPU time.
 const REJECTED_FOR: Duration = Duration::from_secs(2);
 
 /// The way to a cluster of etcd members.
@@ -26,7 +29,8 @@ const REJECTED_FOR: Duration = Duration::from_secs(2);
 pub struct Connection {
     store: EtcdStore,
     kept: Mutex<Kept>,
-    /// One lock for each member, so that parallel attempts do not all log in. It holds the last rejection.
+    /// One lock for each member, so that parallel attempts do not all log in. It holds the last
+    /// rejection.
     logins: Vec<tokio::sync::Mutex<Option<Rejection>>>,
 }
 
@@ -75,30 +79,52 @@ enum Attempt<T> {
 impl Connection {
     /// Connects to no member yet.
     pub fn new(store: EtcdStore) -> Self {
-        let logins = store.endpoints.iter().map(|_| tokio::sync::Mutex::default()).collect();
-        Self { store, kept: Mutex::default(), logins }
+        let logins = store
+            .endpoints
+            .iter()
+            .map(|_| tokio::sync::Mutex::default())
+            .collect();
+        Self {
+            store,
+            kept: Mutex::default(),
+            logins,
+        }
     }
 
     /// Begins a request that does no harm if several members get it, even late.
-    pub fn repeat<'a, T: Send + 'a>(&'a self, send: &'a SendRequest<'a, T>) -> RepeatedRequest<'a, T> {
-        let mut request =
-            RepeatedRequest { connection: self, send, attempts: FuturesUnordered::new(), last_began: None };
+    pub fn repeat<'a, T: Send + 'a>(
+        &'a self,
+        send: &'a SendRequest<'a, T>,
+    ) -> RepeatedRequest<'a, T> {
+        let mut request = RepeatedRequest {
+            connection: self,
+            send,
+            attempts: FuturesUnordered::new(),
+            last_began: None,
+        };
 
         if let Some(current) = self.kept().current.clone() {
-            let attempt = async move { self.send_over(current, send).await.unwrap_or(Attempt::KeptFailed) };
+            let attempt = async move {
+                self.send_over(current, send)
+                    .await
+                    .unwrap_or(Attempt::KeptFailed)
+            };
             request.attempts.push(attempt.boxed());
             request.last_began = Some(Clock.mono());
         }
         request
     }
 
-    /// The connection that has just answered a repeated request, for a request that must be sent only once.
+    /// The connection that has just answered a repeated request, for a request that must be sent
+    /// only once.
     ///
     /// # Errors
     /// The last repeated request has failed.
     pub fn current(&self) -> Result<Client, EtcdError> {
         let current = self.kept().current.clone();
-        current.map(|it| it.client).ok_or_else(|| EtcdError::other("no member of etcd is connected"))
+        current
+            .map(|it| it.client)
+            .ok_or_else(|| EtcdError::other("no member of etcd is connected"))
     }
 
     fn kept(&self) -> MutexGuard<'_, Kept> {
@@ -112,7 +138,12 @@ impl Connection {
         let url = self.store.endpoints[member].as_str().trim_end_matches('/');
         let client = match Client::dial(&self.store, url).await {
             Ok(client) => client.with_token(self.kept().token.clone()),
-            Err(why) => return Attempt::Failed { member, error: EtcdError::other(why) },
+            Err(why) => {
+                return Attempt::Failed {
+                    member,
+                    error: EtcdError::other(why),
+                };
+            }
         };
 
         let sent = self.send_over(MemberClient { member, client }, send).await;
@@ -142,7 +173,8 @@ impl Connection {
         Ok(Attempt::Answered(to, value))
     }
 
-    /// Returns a token that is newer than the one which the member has rejected; `None` if etcd needs none.
+    /// Returns a token that is newer than the one which the member has rejected; `None` if etcd
+    /// needs none.
     async fn log_in(&self, at: &MemberClient) -> Result<Option<LoginToken>, EtcdError> {
         let mut rejection = self.logins[at.member].lock().await;
         if let Some(rejection) = rejection.as_ref().filter(|it| !it.until.over()) {
@@ -158,7 +190,10 @@ impl Connection {
         match &token {
             Ok(token) => self.kept().token.clone_from(token),
             Err(error) if error.kind() == EtcdErrorKind::WrongLogin => {
-                *rejection = Some(Rejection { error: error.clone(), until: Clock.deadline(REJECTED_FOR) });
+                *rejection = Some(Rejection {
+                    error: error.clone(),
+                    until: Clock.deadline(REJECTED_FOR),
+                });
             }
             Err(_) => {}
         }
@@ -167,12 +202,12 @@ impl Connection {
 }
 
 impl<'a, T: Send + 'a> RepeatedRequest<'a, T> {
-    /// Waits for the first answer. Whenever the newest attempt is `overdue_after` old, the request is also sent to all
-    /// members over new connections.
+    /// Waits for the first answer. Whenever the newest attempt is `overdue_after` old, the request
+    /// is also sent to all members over new connections.
     ///
     /// # Errors
-    /// Every member has failed, or none has answered by the deadline. The attempts that are under way continue in the
-    /// next call.
+    /// Every member has failed, or none has answered by the deadline. The attempts that are under
+    /// way continue in the next call.
     pub async fn first_answer(
         &mut self,
         deadline: Deadline,
@@ -181,7 +216,9 @@ impl<'a, T: Send + 'a> RepeatedRequest<'a, T> {
         let mut failures = BTreeMap::new();
 
         while failures.len() < self.connection.store.endpoints.len() && !deadline.over() {
-            let waited = self.last_began.map_or(Duration::MAX, |began| Clock.mono().since(began));
+            let waited = self
+                .last_began
+                .map_or(Duration::MAX, |began| Clock.mono().since(began));
             let due_in = overdue_after().saturating_sub(waited);
             if due_in.is_zero() {
                 self.try_all_members();
@@ -208,12 +245,15 @@ impl<'a, T: Send + 'a> RepeatedRequest<'a, T> {
         if failures.is_empty() {
             return Err(EtcdError::other("etcd does not answer in time"));
         }
-        Err(EtcdError::other(failures.into_values().collect::<Vec<_>>().join("; ")))
+        Err(EtcdError::other(
+            failures.into_values().collect::<Vec<_>>().join("; "),
+        ))
     }
 
     fn try_all_members(&mut self) {
         for member in 0..self.connection.store.endpoints.len() {
-            self.attempts.push(self.connection.send_over_new(member, self.send).boxed());
+            self.attempts
+                .push(self.connection.send_over_new(member, self.send).boxed());
         }
         self.last_began = Some(Clock.mono());
     }

@@ -15,7 +15,8 @@ pub struct EtcdError {
 pub enum EtcdErrorKind {
     /// The login token has expired. Etcd drops a token that was not used for five minutes.
     LoginExpired,
-    /// The request names no user. Authentication may have been switched on since the connection was made.
+    /// The request names no user. Authentication may have been switched on since the connection was
+    /// made.
     NoUser,
     /// A login was attempted, but etcd has authentication disabled.
     AuthenticationOff,
@@ -31,7 +32,8 @@ pub enum EtcdErrorKind {
     Compacted,
     /// The store has not reached the revision.
     FutureRevision,
-    /// Etcd has given up for lack of a quorum. "leader changed" does not count: such a request may be repeated at once.
+    /// Etcd has given up for lack of a quorum. "leader changed" does not count: such a request may
+    /// be repeated at once.
     NoQuorum,
     /// The member is a learner, which does not serve this request.
     Learner,
@@ -40,7 +42,8 @@ pub enum EtcdErrorKind {
 }
 
 impl EtcdErrorKind {
-    /// Classifies a message of etcd. Etcd identifies its errors by their text, as its own client does.
+    /// Classifies a message of etcd. Etcd identifies its errors by their text, as its own client
+    /// does.
     pub fn of(message: &str) -> Self {
         let texts = [
             ("invalid auth token", Self::LoginExpired),
@@ -58,26 +61,38 @@ impl EtcdErrorKind {
             ("permission denied", Self::Permanent),
             ("requested lease not found", Self::NoSuchLease),
             ("required revision has been compacted", Self::Compacted),
-            ("required revision is a future revision", Self::FutureRevision),
+            (
+                "required revision is a future revision",
+                Self::FutureRevision,
+            ),
             ("authentication failed", Self::WrongLogin),
             ("not supported for learner", Self::Learner),
             ("request timed out", Self::NoQuorum),
             ("context deadline exceeded", Self::NoQuorum),
             ("no leader", Self::NoQuorum),
         ];
-        texts.into_iter().find(|(text, _)| message.contains(text)).map_or(Self::Other, |(_, kind)| kind)
+        texts
+            .into_iter()
+            .find(|(text, _)| message.contains(text))
+            .map_or(Self::Other, |(_, kind)| kind)
     }
 }
 
 impl EtcdError {
     /// An error that etcd has reported.
     pub fn reported(message: String) -> Self {
-        Self { kind: EtcdErrorKind::of(&message), message }
+        Self {
+            kind: EtcdErrorKind::of(&message),
+            message,
+        }
     }
 
     /// A failure without a message from etcd.
     pub fn other(why: impl ToString) -> Self {
-        Self { kind: EtcdErrorKind::Other, message: why.to_string() }
+        Self {
+            kind: EtcdErrorKind::Other,
+            message: why.to_string(),
+        }
     }
 
     /// What callers react to.

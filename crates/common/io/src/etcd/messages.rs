@@ -26,7 +26,10 @@ pub struct Pair {
 impl Pair {
     /// Key and value, if both are UTF-8. Pointsman writes only UTF-8.
     pub fn texts(&self) -> Option<(&str, &str)> {
-        Some((std::str::from_utf8(&self.key).ok()?, std::str::from_utf8(&self.value).ok()?))
+        Some((
+            std::str::from_utf8(&self.key).ok()?,
+            std::str::from_utf8(&self.value).ok()?,
+        ))
     }
 }
 
@@ -119,7 +122,9 @@ pub struct RequestOp {
 
 impl From<Operation> for RequestOp {
     fn from(operation: Operation) -> Self {
-        Self { operation: Some(operation) }
+        Self {
+            operation: Some(operation),
+        }
     }
 }
 
@@ -152,7 +157,11 @@ impl Compare {
             Expected::Revision(_) => 2,
             Expected::Value(_) => 3,
         };
-        Self { target, key: key.into(), expected: Some(expected) }
+        Self {
+            target,
+            key: key.into(),
+            expected: Some(expected),
+        }
     }
 }
 

@@ -26,31 +26,45 @@ pub(super) enum Framing {
 }
 
 impl Framing {
-    /// The framing of an HTTP/1 answer; `None` unless the server keeps the connection open after it.
+    /// The framing of an HTTP/1 answer; `None` unless the server keeps the connection open after
+    /// it.
     pub(super) fn of(method: &Method, exchange: &Exchange) -> Option<Self> {
         let headers = &exchange.answer.headers;
         let status = exchange.answer.status;
-        let persists = exchange.version == Version::HTTP_11 || has_token(headers, &CONNECTION, "keep-alive");
+        let persists =
+            exchange.version == Version::HTTP_11 || has_token(headers, &CONNECTION, "keep-alive");
         if !persists || has_token(headers, &CONNECTION, "close") || status.is_informational() {
             return None;
         }
-        if method == Method::HEAD || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED) {
+        if method == Method::HEAD
+            || matches!(status, StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
+        {
             return Some(Self::Length(0));
         }
         if headers.contains_key(TRANSFER_ENCODING) {
             return has_token(headers, &TRANSFER_ENCODING, "chunked").then_some(Self::Chunked);
         }
-        headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok().map(Self::Length)
+        headers
+            .get(CONTENT_LENGTH)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+            .map(Self::Length)
     }
 
     /// Whether these bytes are a whole body; `None` if they are malformed, or the body is too long.
     fn is_complete(self, body: &[u8]) -> Option<bool> {
         let mut rest = match self {
-            Self::Length(length) => return (length <= REST_BYTES_MAX).then_some(body.len() >= length),
+            Self::Length(length) => {
+                return (length <= REST_BYTES_MAX).then_some(body.len() >= length);
+            }
             Self::Chunked if body.len() > REST_BYTES_MAX => return None,
             Self::Chunked => body,
         };
-        while let httparse::Status::Complete((start, size)) = httparse::parse_chunk_size(rest).ok()? {
+        while let httparse::Status::Complete((start, size)) =
+            httparse::parse_chunk_size(rest).ok()?
+        {
             if size == 0 {
                 // An empty line follows the last chunk and any trailers.
                 return Some(rest.ends_with(b"\r\n\r\n"));
@@ -64,11 +78,17 @@ impl Framing {
 }
 
 fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
-    let values = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).any(|found| found.trim().eq_ignore_ascii_case(token))
+    let values = headers
+        .get_all(name)
+        .iter()
+        .filter_map(|value| value.to_str().ok());
+    values
+        .flat_map(|value| value.split(','))
+        .any(|found| found.trim().eq_ignore_ascii_case(token))
 }
 
-/// Holds a connection of the head-only client. `body`: the bytes that arrived together with the head.
+/// Holds a connection of the head-only client. `body`: the bytes that arrived together with the
+/// head.
 pub(super) async fn hold_stream(
     mut stream: impl AsyncRead + Unpin,
     framing: Framing,
@@ -77,7 +97,11 @@ pub(super) async fn hold_stream(
     let rest = async {
         while !framing.is_complete(&body)? {
             body.reserve(4096);
-            stream.read_buf(&mut body).await.ok().filter(|read| *read > 0)?;
+            stream
+                .read_buf(&mut body)
+                .await
+                .ok()
+                .filter(|read| *read > 0)?;
         }
         Some(())
     };
@@ -88,9 +112,13 @@ pub(super) async fn hold_stream(
     closed(stream).await
 }
 
-/// Holds a connection of hyper, which answers pings and ends it after a GOAWAY. The connection stays open as long as
-/// `sender` exists.
-pub(super) async fn hold_connection<S>(connection: impl Future, sender: S, mut body: Incoming) -> Ending {
+/// Holds a connection of hyper, which answers pings and ends it after a GOAWAY. The connection
+/// stays open as long as `sender` exists.
+pub(super) async fn hold_connection<S>(
+    connection: impl Future,
+    sender: S,
+    mut body: Incoming,
+) -> Ending {
     let rest = async {
         let mut bytes = 0;
         while let Some(frame) = body.frame().await {
@@ -119,21 +147,51 @@ mod tests {
     #[test]
     fn only_a_server_that_agrees_keeps_its_connection() {
         let of = |method: Method, version, headers: &[(&'static str, &'static str)]| {
-            let headers = headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
-            let answer =
-                Answer { status: StatusCode::OK, headers: headers.collect(), body: "".into(), cut: false };
-            Framing::of(&method, &Exchange { answer, trailers: None, version })
+            let headers = headers
+                .iter()
+                .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()));
+            let answer = Answer {
+                status: StatusCode::OK,
+                headers: headers.collect(),
+                body: "".into(),
+                cut: false,
+            };
+            Framing::of(
+                &method,
+                &Exchange {
+                    answer,
+                    trailers: None,
+                    version,
+                },
+            )
         };
         let length = ("content-length", "2");
         let old = Version::HTTP_10;
         let new = Version::HTTP_11;
         assert_eq!(of(Method::GET, new, &[length]), Some(Framing::Length(2)));
         assert_eq!(of(Method::HEAD, new, &[length]), Some(Framing::Length(0)));
-        assert_eq!(of(Method::GET, new, &[("transfer-encoding", "Chunked"), length]), Some(Framing::Chunked));
-        assert_eq!(of(Method::GET, old, &[length, ("connection", "Keep-Alive")]), Some(Framing::Length(2)));
+        assert_eq!(
+            of(
+                Method::GET,
+                new,
+                &[("transfer-encoding", "Chunked"), length]
+            ),
+            Some(Framing::Chunked)
+        );
+        assert_eq!(
+            of(Method::GET, old, &[length, ("connection", "Keep-Alive")]),
+            Some(Framing::Length(2))
+        );
         assert_eq!(of(Method::GET, old, &[length]), None);
-        assert_eq!(of(Method::GET, new, &[length, ("connection", "te, close")]), None);
-        assert_eq!(of(Method::GET, new, &[]), None, "the body ends with the connection");
+        assert_eq!(
+            of(Method::GET, new, &[length, ("connection", "te, close")]),
+            None
+        );
+        assert_eq!(
+            of(Method::GET, new, &[]),
+            None,
+            "the body ends with the connection"
+        );
     }
 
     #[test]
@@ -141,7 +199,11 @@ mod tests {
         let chunked: &[u8] = b"7\r\n0\r\n\r\nab\r\n1;x=y\r\nc\r\n0\r\nserver-timing: a\r\n\r\n";
         for (framing, body) in [(Framing::Chunked, chunked), (Framing::Length(3), b"abc")] {
             for end in 0..=body.len() {
-                assert_eq!(framing.is_complete(&body[..end]), Some(end == body.len()), "{framing:?} {end}");
+                assert_eq!(
+                    framing.is_complete(&body[..end]),
+                    Some(end == body.len()),
+                    "{framing:?} {end}"
+                );
             }
         }
         assert_eq!(Framing::Chunked.is_complete(b"ffffffffffffffff\r\n"), None);

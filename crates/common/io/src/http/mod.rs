@@ -1,5 +1,5 @@
-//! HTTP/1.1 and HTTP/2 for probes, with one connection per request: a probe must open a fresh connection to
-//! the address that it was given, and time every phase.
+//! HTTP/1.1 and HTTP/2 for probes, with one connection per request: a probe must open a fresh
+//! connection to the address that it was given, and time every phase.
 
 mod head;
 mod idle;
@@ -40,8 +40,14 @@ const H1: &[u8] = b"http/1.1";
 ///
 /// # Errors
 /// No valid answer within the contact's budget.
-pub async fn exchange(contact: &mut Contact, net: &Net, request: Request<'_>) -> Result<Answer, Failure> {
-    whole_exchange(contact, net, request).await.map(|exchange| exchange.answer)
+pub async fn exchange(
+    contact: &mut Contact,
+    net: &Net,
+    request: Request<'_>,
+) -> Result<Answer, Failure> {
+    whole_exchange(contact, net, request)
+        .await
+        .map(|exchange| exchange.answer)
 }
 
 /// Like [`exchange`], and also returns the trailers and the HTTP version.
@@ -60,7 +66,9 @@ pub async fn whole_exchange(
     if request.url.scheme() != "https" {
         return match request.version {
             HttpVersion::V2 => Box::pin(over_h2(contact, stream, to, &request, offer)).await,
-            HttpVersion::Auto | HttpVersion::V1_1 => over_h1(contact, stream, to, &request, offer).await,
+            HttpVersion::Auto | HttpVersion::V1_1 => {
+                over_h1(contact, stream, to, &request, offer).await
+            }
         };
     }
     let trust = match &request.own_trust {
@@ -73,12 +81,14 @@ pub async fn whole_exchange(
         HttpVersion::V1_1 => &[],
         HttpVersion::V2 => &[H2],
     };
-    // Boxed, like the futures below, so that thousands of checks over plain TCP do not reserve memory for
-    // TLS.
+    // Boxed, like the futures below, so that thousands of checks over plain TCP do not reserve
+    // memory for TLS.
     let stream = Box::pin(contact.secure_for(&trust, name, to, stream, offered)).await?;
     let agreed = stream.get_ref().1.alpn_protocol() == Some(H2);
     match request.version {
-        HttpVersion::V2 if !agreed => Err(Failure::rubbish(format!("{to} does not offer HTTP/2 (ALPN)"))),
+        HttpVersion::V2 if !agreed => Err(Failure::rubbish(format!(
+            "{to} does not offer HTTP/2 (ALPN)"
+        ))),
         _ if agreed => Box::pin(over_h2(contact, stream, to, &request, offer)).await,
         _ => Box::pin(over_h1(contact, stream, to, &request, offer)).await,
     }
@@ -119,7 +129,8 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let message = message(request, Version::HTTP_11, offer.is_some())?;
-    // The bytes kept of an answer are limited in `read`; the bytes received are limited by the deadline only.
+    // The bytes kept of an answer are limited in `read`; the bytes received are limited by the
+    // deadline only.
     let (stream, meter) = Metered::new(stream, u64::MAX);
     let stream = TokioIo::new(stream.closing(request.close));
     let peer = contact.peer;
@@ -166,7 +177,10 @@ where
             .await?;
         let (exchange, open) = converse(sender.send_request(message), connection, request).await?;
         if let Some((offer, (connection, body))) = offer.zip(open) {
-            offer.hold(peer, idle::hold_connection(connection, (sender, executor.clone()), body));
+            offer.hold(
+                peer,
+                idle::hold_connection(connection, (sender, executor.clone()), body),
+            );
         }
         Ok(exchange)
     };
@@ -177,9 +191,10 @@ where
 /// A connection that is still open, and the unread part of its answer.
 type Open<C> = (Pin<Box<C>>, Incoming);
 
-/// Reads an answer while it runs the connection that moves the bytes. The connection may end first; the answer that
-/// it brought can still be read. If the exchange fails, the connection's error is preferred, because it holds
-/// the cause, such as a TLS alert that came before the request was written.
+/// Reads an answer while it runs the connection that moves the bytes. The connection may end first;
+/// the answer that it brought can still be read. If the exchange fails, the connection's error is
+/// preferred, because it holds the cause, such as a TLS alert that came before the request was
+/// written.
 async fn converse<C: Future<Output = Result<(), hyper::Error>>>(
     answer: impl Future<Output = Result<hyper::Response<Incoming>, hyper::Error>>,
     connection: C,
@@ -196,10 +211,14 @@ async fn converse<C: Future<Output = Result<(), hyper::Error>>>(
         }
     };
     if answer.is_err() && ended.is_none() {
-        ended = tokio::time::timeout(CLOSE_REASON_WAIT, &mut connection).await.ok();
+        ended = tokio::time::timeout(CLOSE_REASON_WAIT, &mut connection)
+            .await
+            .ok();
     }
     match (answer, ended) {
-        (Ok((exchange, body)), ended) => Ok((exchange, ended.is_none().then_some((connection, body)))),
+        (Ok((exchange, body)), ended) => {
+            Ok((exchange, ended.is_none().then_some((connection, body))))
+        }
         (Err(_), Some(Err(deeper))) => Err(deeper),
         (Err(error), _) => Err(error),
     }
@@ -222,8 +241,8 @@ fn conclude(
     }
 }
 
-/// Runs the background tasks of an HTTP/2 connection, and aborts them when the last clone is dropped, so that no
-/// connection stays open by accident.
+/// Runs the background tasks of an HTTP/2 connection, and aborts them when the last clone is
+/// dropped, so that no connection stays open by accident.
 #[derive(Clone, Default)]
 struct ScopedExecutor(Arc<Mutex<JoinSet<()>>>);
 
@@ -232,7 +251,10 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     fn execute(&self, work: F) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).spawn(work);
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .spawn(work);
     }
 }
 
@@ -241,17 +263,22 @@ fn failure_of(error: &hyper::Error, peer: &HostPort, heard: bool, what: &str) ->
         return too_long(peer);
     }
     if error.is_parse() {
-        return Failure::rubbish(format!("{peer} does not speak {what}: {}", causes::innermost(error)));
+        return Failure::rubbish(format!(
+            "{peer} does not speak {what}: {}",
+            causes::innermost(error)
+        ));
     }
     // An error in HTTP/2 itself. I/O errors below it are classified as for any other connection.
     if let Some(h2) = causes::find::<h2::Error>(error) {
         return match h2.get_io() {
             Some(io) => Failure::of_talk(io, peer, heard),
-            None => Failure::rubbish(format!("{peer} aborts the connection, or does not speak {what}: {h2}")),
+            None => Failure::rubbish(format!(
+                "{peer} aborts the connection, or does not speak {what}: {h2}"
+            )),
         };
     }
-    // TLS errors are checked first: a rejected certificate also ends in a closed connection, like many other
-    // failures.
+    // TLS errors are checked first: a rejected certificate also ends in a closed connection, like
+    // many other failures.
     if let Some(tls) = causes::find::<rustls::Error>(error) {
         return Failure::of_tls(tls, peer);
     }
@@ -281,12 +308,20 @@ fn message(
     let mut message = hyper::Request::new(Full::new(request.body.clone()));
     *message.method_mut() = request.method.clone();
     let mut headers = request.headers.clone();
-    headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
-    headers.entry(ACCEPT_ENCODING).or_insert(HeaderValue::from_static(ENCODING));
+    headers
+        .entry(USER_AGENT)
+        .or_insert(HeaderValue::from_static(AGENT));
+    headers
+        .entry(ACCEPT_ENCODING)
+        .or_insert(HeaderValue::from_static(ENCODING));
     if version == Version::HTTP_2 {
-        // HTTP/2 has the host in `:authority`, and no `Connection` header (RFC 9113 §8.2.2, §8.3.1).
+        // HTTP/2 has the host in `:authority`, and no `Connection` header (RFC 9113 §8.2.2,
+        // §8.3.1).
         let named = headers.remove(HOST);
-        let authority = named.as_ref().and_then(|host| host.to_str().ok()).unwrap_or(&host);
+        let authority = named
+            .as_ref()
+            .and_then(|host| host.to_str().ok())
+            .unwrap_or(&host);
         *message.uri_mut() = uri(&format!("{}://{authority}{target}", request.url.scheme()))?;
         *message.version_mut() = Version::HTTP_2;
     } else {
@@ -307,12 +342,18 @@ async fn read(
 ) -> Result<(Exchange, Incoming), hyper::Error> {
     let (head, mut body) = answer.into_parts();
     let bytes_max = request.body_bytes_max;
-    let sink = if head.status.is_success() { request.sink.as_ref() } else { None };
+    let sink = if head.status.is_success() {
+        request.sink.as_ref()
+    } else {
+        None
+    };
     let mut read = Vec::new();
     let mut cut = false;
     let mut trailers = None;
     while bytes_max > 0 && !cut {
-        let Some(frame) = body.frame().await else { break };
+        let Some(frame) = body.frame().await else {
+            break;
+        };
         match (frame?.into_data(), sink) {
             // Boxed, so that probes do not reserve memory for it.
             (Ok(data), Some(sink)) => cut = Box::pin(sink.send(data)).await.is_err(),
@@ -327,5 +368,17 @@ async fn read(
     let status = head.status;
     let headers = head.headers;
     let version = head.version;
-    Ok((Exchange { answer: Answer { status, headers, body: read.into(), cut }, trailers, version }, body))
+    Ok((
+        Exchange {
+            answer: Answer {
+                status,
+                headers,
+                body: read.into(),
+                cut,
+            },
+            trailers,
+            version,
+        },
+        body,
+    ))
 }

@@ -23,8 +23,8 @@ pub(super) const CLOSE_REASON_WAIT: Duration = Duration::from_millis(100);
 /// The `User-Agent` that targets see.
 pub const AGENT: &str = concat!("pointsman/", env!("CARGO_PKG_VERSION"));
 
-/// The `Accept-Encoding` sent to targets: bodies must not be compressed. Without this header a server may
-/// choose any encoding (RFC 9110 §12.5.3), and some then compress.
+/// The `Accept-Encoding` sent to targets: bodies must not be compressed. Without this header a
+/// server may choose any encoding (RFC 9110 §12.5.3), and some then compress.
 pub(crate) const ENCODING: &str = "identity";
 
 /// An HTTP request, and how to send it.
@@ -48,7 +48,8 @@ pub struct Request<'a> {
     pub own_trust: Option<Arc<Trust>>,
     /// Bytes of the answer's body to read. Any further ones are left unread.
     pub body_bytes_max: usize,
-    /// Receives the body of a successful answer as it arrives, without a limit. `body_bytes_max` must not be 0.
+    /// Receives the body of a successful answer as it arrives, without a limit. `body_bytes_max`
+    /// must not be 0.
     pub sink: Option<tokio::sync::mpsc::Sender<Bytes>>,
     /// How to close the connection.
     pub close: Close,

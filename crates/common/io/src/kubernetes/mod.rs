@@ -1,4 +1,5 @@
-//! A minimal client for the Kubernetes API: it reads, lists and watches objects, and patches their fields.
+//! A minimal client for the Kubernetes API: it reads, lists and watches objects, and patches their
+//! fields.
 
 mod watch;
 
@@ -23,7 +24,8 @@ use super::{Close, Contact, Deadline, Failure, Net, TrustFiles};
 use crate::kube_access::config;
 use crate::kube_access::throttle::Lane;
 
-/// How long a request waits for a server that answers 429. After that it fails, so that the delay is reported.
+/// How long a request waits for a server that answers 429. After that it fails, so that the delay
+/// is reported.
 const THROTTLED_MAX: Duration = Duration::from_secs(5);
 /// Largest answer that is read: a list of some thousand objects.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -74,17 +76,27 @@ struct Call<'a> {
 
 impl<'a> Call<'a> {
     fn get(path: &'a str) -> Self {
-        Self { method: Method::GET, path, body: None, sink: None }
+        Self {
+            method: Method::GET,
+            path,
+            body: None,
+            sink: None,
+        }
     }
 
     fn with_body(method: Method, path: &'a str, body: &'a Value) -> Self {
-        Self { method, path, body: Some(body), sink: None }
+        Self {
+            method,
+            path,
+            body: Some(body),
+            sink: None,
+        }
     }
 }
 
 impl Api {
-    /// Loads credentials from a context of a kubeconfig file (`None`: the current context), or without a file from
-    /// the service account of this pod.
+    /// Loads credentials from a context of a kubeconfig file (`None`: the current context), or
+    /// without a file from the service account of this pod.
     ///
     /// # Errors
     /// The kubeconfig, or a file that it names, cannot be read.
@@ -101,13 +113,18 @@ impl Api {
     /// # Errors
     /// See [`ApiError`].
     pub async fn get(&self, net: &Net, path: &str, deadline: Deadline) -> Result<Value, ApiError> {
-        self.parse(&self.send(net, Call::get(path), &mut contact(deadline)).await?)
+        self.parse(
+            &self
+                .send(net, Call::get(path), &mut contact(deadline))
+                .await?,
+        )
     }
 
     /// Patches fields of an object (RFC 7396). With `try_only` the request is a dry run.
     ///
     /// # Errors
-    /// See [`ApiError`]. Status 409 means that the object's `resourceVersion` differs from the one in `change`.
+    /// See [`ApiError`]. Status 409 means that the object's `resourceVersion` differs from the one
+    /// in `change`.
     pub async fn merge(
         &self,
         net: &Net,
@@ -119,18 +136,30 @@ impl Api {
         let dry = if try_only { "&dryRun=All" } else { "" };
         let path = format!("{path}?fieldManager={MANAGER}{dry}");
         self.parse(
-            &self.send(net, Call::with_body(Method::PATCH, &path, change), &mut contact(deadline)).await?,
+            &self
+                .send(
+                    net,
+                    Call::with_body(Method::PATCH, &path, change),
+                    &mut contact(deadline),
+                )
+                .await?,
         )
     }
 
     fn parse(&self, body: &[u8]) -> Result<Value, ApiError> {
         let host = self.server.host_str().unwrap_or_default();
-        let invalid = |_| Failure::rubbish(format!("{host} does not answer like Kubernetes")).into();
+        let invalid =
+            |_| Failure::rubbish(format!("{host} does not answer like Kubernetes")).into();
         serde_json::from_slice(body).map_err(invalid)
     }
 
     /// Sends a request no sooner than the server has asked for, and again if it answers 429.
-    async fn send(&self, net: &Net, call: Call<'_>, contact: &mut Contact) -> Result<Bytes, ApiError> {
+    async fn send(
+        &self,
+        net: &Net,
+        call: Call<'_>,
+        contact: &mut Contact,
+    ) -> Result<Bytes, ApiError> {
         let lane = Lane::of(&self.server, &call.method, call.path);
         let patience = contact.deadline().within(THROTTLED_MAX);
         let mut refusal = None;
@@ -139,8 +168,9 @@ impl Api {
                 if delay >= patience.left() {
                     return Err(refusal.unwrap_or_else(|| ApiError::Refused {
                         status: StatusCode::TOO_MANY_REQUESTS.as_u16(),
-                        description: "the API server has answered 429, and its Retry-After has not passed"
-                            .to_owned(),
+                        description:
+                            "the API server has answered 429, and its Retry-After has not passed"
+                                .to_owned(),
                     }));
                 }
                 tokio::time::sleep(delay).await;
@@ -152,16 +182,29 @@ impl Api {
         }
     }
 
-    async fn send_once(&self, net: &Net, call: Call<'_>, contact: &mut Contact) -> Result<Bytes, ApiError> {
-        let Call { method, path, body: change, sink } = call;
+    async fn send_once(
+        &self,
+        net: &Net,
+        call: Call<'_>,
+        contact: &mut Contact,
+    ) -> Result<Bytes, ApiError> {
+        let Call {
+            method,
+            path,
+            body: change,
+            sink,
+        } = call;
         let base = self.server.as_str().trim_end_matches('/');
         let url = Url::parse(&format!("{base}{path}"))
             .map_err(|_| Failure::unmeasured(format!("{base}{path} is not a valid URL")))?;
         let mut headers = self.headers.clone();
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         if change.is_some() {
-            let kind =
-                if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+            let kind = if method == Method::PATCH {
+                "application/merge-patch+json"
+            } else {
+                "application/json"
+            };
             headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
         }
         let files = TrustFiles::default();
@@ -178,13 +221,22 @@ impl Api {
         let answer = exchange(contact, net, request).await?;
         let host = url.host_str().unwrap_or_default();
         if answer.status == StatusCode::TOO_MANY_REQUESTS {
-            let seconds =
-                answer.headers.get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.trim().parse().ok());
-            net.kubernetes_throttle.delay(Lane::of(&self.server, &method, path), seconds);
+            let seconds = answer
+                .headers
+                .get(RETRY_AFTER)
+                .and_then(|it| it.to_str().ok()?.trim().parse().ok());
+            net.kubernetes_throttle
+                .delay(Lane::of(&self.server, &method, path), seconds);
         }
         if answer.cut {
-            let description = format!("the answer of {host} is larger than {} MiB", BODY_BYTES_MAX >> 20);
-            return Err(ApiError::Refused { status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(), description });
+            let description = format!(
+                "the answer of {host} is larger than {} MiB",
+                BODY_BYTES_MAX >> 20
+            );
+            return Err(ApiError::Refused {
+                status: StatusCode::PAYLOAD_TOO_LARGE.as_u16(),
+                description,
+            });
         }
         if answer.status.is_success() {
             return Ok(answer.body);
@@ -195,7 +247,10 @@ impl Api {
             "" => format!("{host} answers {status}"),
             message => message.to_owned(),
         };
-        Err(ApiError::Refused { status, description })
+        Err(ApiError::Refused {
+            status,
+            description,
+        })
     }
 }
 
@@ -221,10 +276,17 @@ pub async fn read(
 ///
 /// # Errors
 /// As for [`Api::merge`].
-pub async fn patch(net: &Net, cluster: &Kubernetes, path: &str, change: &Value) -> Result<(), ApiError> {
+pub async fn patch(
+    net: &Net,
+    cluster: &Kubernetes,
+    path: &str,
+    change: &Value,
+) -> Result<(), ApiError> {
     let path = format!("{path}?fieldManager={MANAGER}");
     let request = Call::with_body(Method::PATCH, &path, change);
-    call(net, cluster, request, &mut Contact::new(REQUEST_TIME_MAX)).await.map(drop)
+    call(net, cluster, request, &mut Contact::new(REQUEST_TIME_MAX))
+        .await
+        .map(drop)
 }
 
 /// Like [`patch`], within a deadline. With `try_only` the request is a dry run.
@@ -241,16 +303,30 @@ pub async fn merge(
 ) -> Result<(), ApiError> {
     let dry = if try_only { "&dryRun=All" } else { "" };
     let path = format!("{path}?fieldManager={MANAGER}{dry}");
-    call(net, cluster, Call::with_body(Method::PATCH, &path, change), &mut contact(deadline)).await.map(drop)
+    call(
+        net,
+        cluster,
+        Call::with_body(Method::PATCH, &path, change),
+        &mut contact(deadline),
+    )
+    .await
+    .map(drop)
 }
 
 /// Creates an object in a cluster.
 ///
 /// # Errors
 /// See [`ApiError`].
-pub async fn create(net: &Net, cluster: &Kubernetes, path: &str, object: &Value) -> Result<(), ApiError> {
+pub async fn create(
+    net: &Net,
+    cluster: &Kubernetes,
+    path: &str,
+    object: &Value,
+) -> Result<(), ApiError> {
     let request = Call::with_body(Method::POST, path, object);
-    call(net, cluster, request, &mut Contact::new(REQUEST_TIME_MAX)).await.map(drop)
+    call(net, cluster, request, &mut Contact::new(REQUEST_TIME_MAX))
+        .await
+        .map(drop)
 }
 
 async fn call(
@@ -259,7 +335,9 @@ async fn call(
     request: Call<'_>,
     contact: &mut Contact,
 ) -> Result<Bytes, ApiError> {
-    Ok(Box::pin(call_with_access(net, cluster, request, contact)).await?.1)
+    Ok(Box::pin(call_with_access(net, cluster, request, contact))
+        .await?
+        .1)
 }
 
 /// Sends a request with the cached credentials, and returns them with the body.

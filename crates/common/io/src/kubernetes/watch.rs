@@ -19,7 +19,8 @@ use crate::{Clock, Contact, Failure, Net};
 
 const PAGE_OBJECTS: usize = 500;
 const PAGE_TIME_MAX: Duration = Duration::from_secs(30);
-/// The server is asked to end a watch after this time. That is its only sign of life while nothing changes.
+/// The server is asked to end a watch after this time. That is its only sign of life while nothing
+/// changes.
 const WATCH_TIME: Duration = Duration::from_secs(30);
 /// A server that has not ended a watch this much later is silent.
 const WATCH_GRACE: Duration = Duration::from_secs(10);
@@ -71,7 +72,10 @@ fn with_query(path: &str, pairs: &[(&str, &str)]) -> String {
 }
 
 fn invalid(path: &str) -> ApiError {
-    Failure::rubbish(format!("the response for {path} is not that of a Kubernetes API")).into()
+    Failure::rubbish(format!(
+        "the response for {path} is not that of a Kubernetes API"
+    ))
+    .into()
 }
 
 /// Passes all objects at a path to `each`. Returns the version to [`watch`] from.
@@ -88,7 +92,14 @@ pub async fn list(
     let mut next = String::new();
     loop {
         let query = with_query(path, &[("limit", &limit.to_string()), ("continue", &next)]);
-        let body = match call(net, cluster, Call::get(&query), &mut Contact::new(PAGE_TIME_MAX)).await {
+        let body = match call(
+            net,
+            cluster,
+            Call::get(&query),
+            &mut Contact::new(PAGE_TIME_MAX),
+        )
+        .await
+        {
             Err(why) if why.is(StatusCode::PAYLOAD_TOO_LARGE) && limit > 1 => {
                 limit = limit.div_ceil(4);
                 continue;
@@ -99,7 +110,10 @@ pub async fn list(
         if page.metadata.resource_version.is_empty() {
             return Err(invalid(path));
         }
-        page.items.iter().flatten().for_each(|item| each(item.get()));
+        page.items
+            .iter()
+            .flatten()
+            .for_each(|item| each(item.get()));
         if page.metadata.r#continue.is_empty() {
             return Ok(page.metadata.resource_version);
         }
@@ -107,11 +121,12 @@ pub async fn list(
     }
 }
 
-/// Passes each object that has changed after `version` to `each`, with whether it was deleted, until the server ends
-/// the watch. The next call continues from the new `version`.
+/// Passes each object that has changed after `version` to `each`, with whether it was deleted,
+/// until the server ends the watch. The next call continues from the new `version`.
 ///
 /// # Errors
-/// See [`ApiError`]. Status 410 means that the version is too old, and the objects must be listed again.
+/// See [`ApiError`]. Status 410 means that the version is too old, and the objects must be listed
+/// again.
 pub async fn watch(
     net: &Net,
     cluster: &Kubernetes,
@@ -130,10 +145,22 @@ pub async fn watch(
         ],
     );
     let (sink, mut chunks) = mpsc::channel::<Bytes>(4);
-    let request = Call { method: Method::GET, path: &query, body: None, sink: Some(sink) };
+    let request = Call {
+        method: Method::GET,
+        path: &query,
+        body: None,
+        sink: Some(sink),
+    };
     // A slow credential plugin must not use up the watch's time.
-    let api = net.kubernetes.of(cluster).api(cluster, Clock.deadline(PAGE_TIME_MAX)).await?;
-    let delay = |seconds| net.kubernetes_throttle.delay(Lane::of(&api.server, &Method::GET, path), seconds);
+    let api = net
+        .kubernetes
+        .of(cluster)
+        .api(cluster, Clock.deadline(PAGE_TIME_MAX))
+        .await?;
+    let delay = |seconds| {
+        net.kubernetes_throttle
+            .delay(Lane::of(&api.server, &Method::GET, path), seconds)
+    };
     let mut contact = Contact::new(WATCH_TIME + WATCH_GRACE);
     let read = async {
         let mut line = Vec::new();
@@ -154,7 +181,8 @@ pub async fn watch(
     tokio::try_join!(call(net, cluster, request, &mut contact), read).map(drop)
 }
 
-/// `None` if the line is not an event. `delay` is given the seconds that an error with status 429 asks for.
+/// `None` if the line is not an event. `delay` is given the seconds that an error with status 429
+/// asks for.
 fn pass_on(
     line: &[u8],
     version: &mut String,
@@ -168,7 +196,10 @@ fn pass_on(
             if head.code == StatusCode::TOO_MANY_REQUESTS {
                 delay(head.details["retryAfterSeconds"].as_u64());
             }
-            return Some(Err(ApiError::Refused { status: head.code, description: head.message }));
+            return Some(Err(ApiError::Refused {
+                status: head.code,
+                description: head.message,
+            }));
         }
         EventKind::Bookmark => {}
         kind => each(event.object.get(), kind == EventKind::Deleted),

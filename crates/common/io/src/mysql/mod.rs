@@ -1,11 +1,11 @@
-//! A minimal client for MySQL and MariaDB: short sessions with a few text queries, bounded in time and
-//! memory. They end when dropped.
+//! A minimal client for MySQL and MariaDB: short sessions with a few text queries, bounded in time
+//! and memory. They end when dropped.
 //!
-//! Supported parts of the protocol (MySQL Internals, "Client/Server Protocol"): handshake v10, TLS before any
-//! credential is sent, `mysql_native_password`, `caching_sha2_password`, and `COM_QUERY` with text results.
-//! The full exchange of `caching_sha2_password` sends the password itself, so it is only done over TLS;
-//! without TLS the login works only while the server has the password in its cache. Compression, prepared
-//! statements and file transfers are not supported.
+//! Supported parts of the protocol (MySQL Internals, "Client/Server Protocol"): handshake v10, TLS
+//! before any credential is sent, `mysql_native_password`, `caching_sha2_password`, and `COM_QUERY`
+//! with text results. The full exchange of `caching_sha2_password` sends the password itself, so it
+//! is only done over TLS; without TLS the login works only while the server has the password in its
+//! cache. Compression, prepared statements and file transfers are not supported.
 //!
 //! ```text
 //! greeting → [SSL request → TLS] → login → { auth switch → answer | more data → answer }* → OK
@@ -67,7 +67,8 @@ pub struct Login<'a> {
     pub user: &'a str,
     /// Place of the password; `None` for a user without one.
     pub password: Option<&'a SecretRef>,
-    /// CA certificates to trust; `None` for a connection without TLS. The server's name is verified.
+    /// CA certificates to trust; `None` for a connection without TLS. The server's name is
+    /// verified.
     pub tls: Option<&'a TrustFiles>,
 }
 
@@ -90,7 +91,10 @@ impl std::error::Error for MysqlFailure {}
 
 impl From<Failure> for MysqlFailure {
     fn from(failure: Failure) -> Self {
-        Self { failure, code: None }
+        Self {
+            failure,
+            code: None,
+        }
     }
 }
 
@@ -134,7 +138,11 @@ impl Session {
     ///
     /// # Errors
     /// The server cannot be reached, rejects the login, or the contact's budget is used up.
-    pub async fn open(contact: &mut Contact, net: &Net, login: &Login<'_>) -> Result<Self, MysqlFailure> {
+    pub async fn open(
+        contact: &mut Contact,
+        net: &Net,
+        login: &Login<'_>,
+    ) -> Result<Self, MysqlFailure> {
         let password = match login.password {
             Some(place) => Some(read_secret(place, contact.deadline()).await?),
             None => None,
@@ -143,7 +151,9 @@ impl Session {
             Some(files) => Some(net.trust(files, contact.deadline()).await?),
             None => None,
         };
-        let stream = contact.connect(net, login.address, Close::Gracefully).await?;
+        let stream = contact
+            .connect(net, login.address, Close::Gracefully)
+            .await?;
         let (wire, meter) = metered(stream, ANSWER_BYTES_MAX);
         let mut session = Self {
             wire,
@@ -168,7 +178,8 @@ impl Session {
         let greeting = Greeting::parse(&packet).ok_or_else(|| session.invalid_response())?;
         session.id = greeting.id;
         session.version = greeting.version.clone();
-        let mut flags = LONG_PASSWORD | PROTOCOL_41 | TRANSACTIONS | SECURE_CONNECTION | PLUGIN_AUTH;
+        let mut flags =
+            LONG_PASSWORD | PROTOCOL_41 | TRANSACTIONS | SECURE_CONNECTION | PLUGIN_AUTH;
         if let Some(trust) = &trusted {
             if greeting.flags & SSL == 0 {
                 let description = format!("{} does not offer TLS", login.address);
@@ -190,9 +201,12 @@ impl Session {
             };
         }
         let tls_left_out = trusted.is_none() && greeting.flags & SSL != 0;
-        match deadline.bound(session.log_in(login, flags, greeting, password.as_ref())).await {
-            // `require_secure_transport` causes error 3159, or 1045 in older versions of MariaDB. A user that must use
-            // TLS also gets 1045.
+        match deadline
+            .bound(session.log_in(login, flags, greeting, password.as_ref()))
+            .await
+        {
+            // `require_secure_transport` causes error 3159, or 1045 in older versions of MariaDB. A
+            // user that must use TLS also gets 1045.
             Ok(Err(mut denied)) if tls_left_out && matches!(denied.code, Some(1045 | 3159)) => {
                 denied.failure.description += "; it offers TLS, and may require it: add `tls`";
                 Err(denied)
@@ -210,9 +224,13 @@ impl Session {
         password: Option<&Secret>,
     ) -> Result<(), MysqlFailure> {
         let secret = password.map_or("", Secret::reveal);
-        // Starts with the server's preferred plugin if it is known here. Otherwise the server switches to
-        // another one.
-        let mut plugin = if greeting.plugin == SHA2 { SHA2 } else { NATIVE };
+        // Starts with the server's preferred plugin if it is known here. Otherwise the server
+        // switches to another one.
+        let mut plugin = if greeting.plugin == SHA2 {
+            SHA2
+        } else {
+            NATIVE
+        };
         let mut nonce = greeting.nonce;
         let mut packet = login_head(flags);
         packet.extend_from_slice(login.user.as_bytes());
@@ -248,7 +266,8 @@ impl Session {
                     nonce = given.strip_suffix(&[0]).unwrap_or(given).to_vec();
                     self.send(&mut scramble(plugin, secret, &nonce)).await?;
                 }
-                // `caching_sha2_password` answers 3 if the password is in the server's cache; OK follows.
+                // `caching_sha2_password` answers 3 if the password is in the server's cache; OK
+                // follows.
                 Some((0x01, [3])) if plugin == SHA2 => {}
                 // 4: the password is not in the cache, and must be sent itself.
                 Some((0x01, [4])) if plugin == SHA2 && login.tls.is_some() => {
@@ -258,7 +277,8 @@ impl Session {
                 }
                 Some((0x01, [4])) if plugin == SHA2 => {
                     let description = format!(
-                        "{} requires the clear-text password of {}, which is only sent over TLS: configure `tls`",
+                        "{} requires the clear-text password of {}, which is only sent over TLS: \
+                         configure `tls`",
                         self.address, login.user
                     );
                     return Err(Failure::denied(description).into());
@@ -281,11 +301,17 @@ impl Session {
     ///
     /// # Errors
     /// The query fails, or the contact's budget is used up.
-    pub async fn named(&mut self, contact: &Contact, sql: &str) -> Result<Vec<NamedRow>, MysqlFailure> {
+    pub async fn named(
+        &mut self,
+        contact: &Contact,
+        sql: &str,
+    ) -> Result<Vec<NamedRow>, MysqlFailure> {
         let (names, rows) = self.answer(contact, sql).await?;
         let by_name = |row: Row| {
-            let cells =
-                names.iter().zip(row).filter_map(|(name, cell)| Some((name.to_ascii_lowercase(), cell?)));
+            let cells = names
+                .iter()
+                .zip(row)
+                .filter_map(|(name, cell)| Some((name.to_ascii_lowercase(), cell?)));
             cells.collect()
         };
         Ok(rows.into_iter().map(by_name).collect())
@@ -341,7 +367,8 @@ impl Session {
                 _ if is_end(&packet) => return Ok((names, rows)),
                 Some(0xff) => return Err(self.server_error(&packet, classify_query)),
                 _ if rows.len() == ROWS_MAX => {
-                    let description = format!("{} answers with more than {ROWS_MAX} rows", self.address);
+                    let description =
+                        format!("{} answers with more than {ROWS_MAX} rows", self.address);
                     return Err(Failure::rubbish(description).into());
                 }
                 _ => rows.push(row(&packet, columns).ok_or_else(|| self.invalid_response())?),
@@ -351,7 +378,9 @@ impl Session {
 
     /// Sends a payload as one packet with its header.
     async fn send(&mut self, payload: &mut Vec<u8>) -> Result<(), Failure> {
-        let length = u32::try_from(payload.len()).expect("what we send is short").to_le_bytes();
+        let length = u32::try_from(payload.len())
+            .expect("what we send is short")
+            .to_le_bytes();
         let mut packet = vec![length[0], length[1], length[2], self.sequence];
         packet.append(payload);
         self.sequence = self.sequence.wrapping_add(1);
@@ -359,31 +388,43 @@ impl Session {
             self.wire.write_all(&packet).await?;
             self.wire.flush().await
         };
-        sent.await.map_err(|error| talk(&error, &self.address, false))
+        sent.await
+            .map_err(|error| talk(&error, &self.address, false))
     }
 
     async fn receive(&mut self) -> Result<Vec<u8>, Failure> {
         let failed = |error: io::Error, heard| talk(&error, &self.address, heard);
         let heard = self.meter.heard();
         let mut header = [0; 4];
-        self.wire.read_exact(&mut header).await.map_err(|error| match error.kind() {
-            // The connection ended between two packets, so no answer was broken off.
-            io::ErrorKind::UnexpectedEof => failed(error, false),
-            _ => failed(error, heard),
-        })?;
-        let length = usize::from(header[0]) | usize::from(header[1]) << 8 | usize::from(header[2]) << 16;
+        self.wire
+            .read_exact(&mut header)
+            .await
+            .map_err(|error| match error.kind() {
+                // The connection ended between two packets, so no answer was broken off.
+                io::ErrorKind::UnexpectedEof => failed(error, false),
+                _ => failed(error, heard),
+            })?;
+        let length =
+            usize::from(header[0]) | usize::from(header[1]) << 8 | usize::from(header[2]) << 16;
         if length > PACKET_BYTES_MAX {
             return Err(self.invalid_response().failure);
         }
         self.sequence = header[3].wrapping_add(1);
         let mut payload = vec![0; length];
-        self.wire.read_exact(&mut payload).await.map_err(|error| failed(error, true))?;
+        self.wire
+            .read_exact(&mut payload)
+            .await
+            .map_err(|error| failed(error, true))?;
         Ok(payload)
     }
 
     /// The failure for an answer that is not MySQL's protocol.
     fn invalid_response(&self) -> MysqlFailure {
-        Failure::rubbish(format!("{} does not answer like a MySQL server", self.address)).into()
+        Failure::rubbish(format!(
+            "{} does not answer like a MySQL server",
+            self.address
+        ))
+        .into()
     }
 
     /// Decodes an ERR packet: error number, `#` and SQL state, message.
@@ -396,10 +437,16 @@ impl Session {
             Some(b'#') => rest.get(6..).unwrap_or_default(),
             _ => rest,
         };
-        let message: String =
-            String::from_utf8_lossy(rest).chars().filter(|c| !c.is_control()).take(200).collect();
+        let message: String = String::from_utf8_lossy(rest)
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(200)
+            .collect();
         let description = format!("{} says: {message} (error {code})", self.address);
-        MysqlFailure { failure: classify(code, description), code: Some(code) }
+        MysqlFailure {
+            failure: classify(code, description),
+            code: Some(code),
+        }
     }
 }
 
@@ -446,7 +493,12 @@ struct Greeting {
 
 impl Greeting {
     fn parse(packet: &[u8]) -> Option<Self> {
-        let (10, rest) = packet.split_first().map(|(version, rest)| (*version, rest))? else { return None };
+        let (10, rest) = packet
+            .split_first()
+            .map(|(version, rest)| (*version, rest))?
+        else {
+            return None;
+        };
         let end = rest.iter().position(|byte| *byte == 0)?;
         let version = String::from_utf8_lossy(&rest[..end]).into_owned();
         let rest = rest.get(end + 1..)?;
@@ -455,11 +507,16 @@ impl Greeting {
         let low = u16::from_le_bytes(rest.get(13..15)?.try_into().ok()?);
         let high = u16::from_le_bytes(rest.get(18..20)?.try_into().ok()?);
         let length = usize::from(*rest.get(20)?);
-        // Ten reserved bytes, then the rest of the nonce: at least 13 bytes, the last of which is zero.
+        // Ten reserved bytes, then the rest of the nonce: at least 13 bytes, the last of which is
+        // zero.
         let more = length.saturating_sub(8).max(13);
         let second = rest.get(31..31 + more)?;
         nonce.extend_from_slice(second.strip_suffix(&[0]).unwrap_or(second));
-        let plugin = rest.get(31 + more..)?.split(|byte| *byte == 0).next().unwrap_or_default();
+        let plugin = rest
+            .get(31 + more..)?
+            .split(|byte| *byte == 0)
+            .next()
+            .unwrap_or_default();
         Some(Self {
             version,
             id,
@@ -480,7 +537,11 @@ fn scramble(plugin: &str, password: &str, nonce: &[u8]) -> Vec<u8> {
     if password.is_empty() {
         return Vec::new();
     }
-    let algorithm = if plugin == SHA2 { &SHA256 } else { &SHA1_FOR_LEGACY_USE_ONLY };
+    let algorithm = if plugin == SHA2 {
+        &SHA256
+    } else {
+        &SHA1_FOR_LEGACY_USE_ONLY
+    };
     let hash = |parts: &[&[u8]]| -> Digest {
         let mut context = Context::new(algorithm);
         for part in parts {
@@ -495,10 +556,15 @@ fn scramble(plugin: &str, password: &str, nonce: &[u8]) -> Vec<u8> {
         SHA2 => hash(&[twice.as_ref(), nonce]),
         _ => hash(&[nonce, twice.as_ref()]),
     };
-    once.as_ref().iter().zip(mask.as_ref()).map(|(one, other)| one ^ other).collect()
+    once.as_ref()
+        .iter()
+        .zip(mask.as_ref())
+        .map(|(one, other)| one ^ other)
+        .collect()
 }
 
-/// Decodes the description of a column. Its name comes after those of catalog, schema, and table, the last one twice.
+/// Decodes the description of a column. Its name comes after those of catalog, schema, and table,
+/// the last one twice.
 fn column(mut packet: &[u8]) -> Option<String> {
     for _ in 0..4 {
         (_, packet) = cell(packet)?;
@@ -522,10 +588,16 @@ fn cell(packet: &[u8]) -> Option<(Option<String>, &[u8])> {
     let (first, rest) = packet.split_first()?;
     let (length, rest) = match first {
         0xfb => return Some((None, rest)),
-        0xfc => (u64::from(u16::from_le_bytes(rest.get(..2)?.try_into().ok()?)), rest.get(2..)?),
+        0xfc => (
+            u64::from(u16::from_le_bytes(rest.get(..2)?.try_into().ok()?)),
+            rest.get(2..)?,
+        ),
         0xfd => {
             let bytes = rest.get(..3)?;
-            (u64::from(u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0])), rest.get(3..)?)
+            (
+                u64::from(u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0])),
+                rest.get(3..)?,
+            )
         }
         0xfe | 0xff => return None,
         short => (u64::from(*short), rest),
@@ -555,8 +627,14 @@ mod tests {
         packet.extend_from_slice(&[0; 10]);
         packet.extend_from_slice(b"ijklmnopqrst\0mysql_native_password\0");
         let greeting = Greeting::parse(&packet).unwrap();
-        assert_eq!((greeting.id, greeting.nonce.as_slice()), (7, b"abcdefghijklmnopqrst".as_slice()));
-        assert_eq!((greeting.plugin.as_str(), greeting.flags), (NATIVE, 0x81ff_f7fe));
+        assert_eq!(
+            (greeting.id, greeting.nonce.as_slice()),
+            (7, b"abcdefghijklmnopqrst".as_slice())
+        );
+        assert_eq!(
+            (greeting.plugin.as_str(), greeting.flags),
+            (NATIVE, 0x81ff_f7fe)
+        );
         for cut in 0..packet.len() - NATIVE.len() - 1 {
             assert_eq!(Greeting::parse(&packet[..cut]), None, "{cut}");
         }
@@ -565,8 +643,14 @@ mod tests {
 
     #[test]
     fn proves_what_the_servers_can_verify() {
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-        // A server stores H(H(password)). From the proof it recovers H(password), and hashes that to compare.
+        let hex = |bytes: &[u8]| {
+            bytes
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect::<String>()
+        };
+        // A server stores H(H(password)). From the proof it recovers H(password), and hashes that
+        // to compare.
         let nonce = b"01234567890123456789";
         for (plugin, algorithm) in [(NATIVE, &SHA1_FOR_LEGACY_USE_ONLY), (SHA2, &SHA256)] {
             let hash = |bytes: &[u8]| ring::digest::digest(algorithm, bytes).as_ref().to_vec();
@@ -576,7 +660,11 @@ mod tests {
                 _ => hash(&[nonce.to_vec(), kept.clone()].concat()),
             };
             let proof = scramble(plugin, "secret", nonce);
-            let once: Vec<u8> = proof.iter().zip(&mask).map(|(one, other)| one ^ other).collect();
+            let once: Vec<u8> = proof
+                .iter()
+                .zip(&mask)
+                .map(|(one, other)| one ^ other)
+                .collect();
             assert_eq!(hex(&hash(&once)), hex(&kept), "{plugin}");
             assert!(scramble(plugin, "", nonce).is_empty());
         }
@@ -600,7 +688,12 @@ mod tests {
     #[test]
     fn reads_rows() {
         let packet = [b"\x03abc".as_slice(), b"\xfb", b"\xfc\x04\x00long", b"\x00"].concat();
-        let expected = vec![Some("abc".to_owned()), None, Some("long".to_owned()), Some(String::new())];
+        let expected = vec![
+            Some("abc".to_owned()),
+            None,
+            Some("long".to_owned()),
+            Some(String::new()),
+        ];
         assert_eq!(row(&packet, 4), Some(expected));
         assert_eq!(row(&packet, 3), None);
         for cut in 0..packet.len() {

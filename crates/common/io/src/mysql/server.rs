@@ -36,7 +36,8 @@ pub enum ServerRole {
 pub struct ServerState {
     /// The product.
     pub product: Product,
-    /// The ID by which replicas identify the server: its UUID, or its `server_id` if it has no UUID.
+    /// The ID by which replicas identify the server: its UUID, or its `server_id` if it has no
+    /// UUID.
     pub id: String,
     /// The host and port that the server reports for itself.
     pub host: String,
@@ -85,7 +86,9 @@ impl ServerState {
     /// The server's role.
     pub fn role(&self) -> ServerRole {
         match (&self.source, self.read_only) {
-            (Some(source), false) if source.started || source.applies => ServerRole::WritableReplica,
+            (Some(source), false) if source.started || source.applies => {
+                ServerRole::WritableReplica
+            }
             (_, false) => ServerRole::Writer,
             (Some(_), true) => ServerRole::Replica,
             (None, true) => ServerRole::Idle,
@@ -117,14 +120,24 @@ impl Source {
 impl Session {
     /// The server's product.
     pub fn product(&self) -> Product {
-        if self.version.contains("MariaDB") { Product::Mariadb } else { Product::Mysql }
+        if self.version.contains("MariaDB") {
+            Product::Mariadb
+        } else {
+            Product::Mysql
+        }
     }
 
     /// The server's version. MariaDB puts `5.5.5-` before its own, for old clients.
     pub fn version_number(&self) -> (u32, u32, u32) {
         let own = self.version.strip_prefix("5.5.5-").unwrap_or(&self.version);
-        let digits = |part: &str| part.chars().take_while(char::is_ascii_digit).collect::<String>();
-        let mut parts = own.splitn(3, '.').map(|part| digits(part).parse().unwrap_or_default());
+        let digits = |part: &str| {
+            part.chars()
+                .take_while(char::is_ascii_digit)
+                .collect::<String>()
+        };
+        let mut parts = own
+            .splitn(3, '.')
+            .map(|part| digits(part).parse().unwrap_or_default());
         let mut next = || parts.next().unwrap_or_default();
         (next(), next(), next())
     }
@@ -147,15 +160,23 @@ impl Session {
                 "SELECT @@global.server_uuid AS id, @@hostname AS host, @@port AS port, \
                  @@global.read_only AS read_only, @@global.super_read_only AS super_read_only, \
                  @@global.gtid_executed AS executed, '' AS applied",
-                if has_old_terms { "SHOW SLAVE STATUS" } else { "SHOW REPLICA STATUS" },
+                if has_old_terms {
+                    "SHOW SLAVE STATUS"
+                } else {
+                    "SHOW REPLICA STATUS"
+                },
             ),
         };
-        // Read the replication status first, so that a transaction that is applied between the two queries is not
-        // missed.
+        // Read the replication status first, so that a transaction that is applied between the two
+        // queries is not missed.
         let replication = self.named(contact, replication).await?;
         let variables = self.named(contact, variables).await?;
-        let invalid_response =
-            || Failure::rubbish(format!("{} does not report GTIDs as MySQL or MariaDB do", self.address));
+        let invalid_response = || {
+            Failure::rubbish(format!(
+                "{} does not report GTIDs as MySQL or MariaDB do",
+                self.address
+            ))
+        };
         let variables = variables.into_iter().next().ok_or_else(invalid_response)?;
         state(product, &variables, &replication).ok_or_else(|| invalid_response().into())
     }
@@ -171,9 +192,15 @@ fn state(product: Product, variables: &NamedRow, replication: &[NamedRow]) -> Op
     let executed = read(text("executed")?)?.and(read(text("applied")?)?);
     let replication: Vec<NamedRow> = replication.iter().map(with_new_terms).collect();
     // MariaDB's receiver position implies all earlier transactions of the log.
-    let position = if product == Product::Mysql { "retrieved_gtid_set" } else { "gtid_io_pos" };
+    let position = if product == Product::Mysql {
+        "retrieved_gtid_set"
+    } else {
+        "gtid_io_pos"
+    };
     let waiting = replication.iter().filter_map(|row| row.get(position));
-    let received = waiting.filter_map(|text| read(text)).fold(executed.clone(), GtidSet::and);
+    let received = waiting
+        .filter_map(|text| read(text))
+        .fold(executed.clone(), GtidSet::and);
     Some(ServerState {
         product,
         id: text("id")?.to_owned(),
@@ -190,18 +217,31 @@ fn state(product: Product, variables: &NamedRow, replication: &[NamedRow]) -> Op
 /// Translates the column names of MariaDB and older MySQL (master, slave) to source and replica.
 fn with_new_terms(row: &NamedRow) -> NamedRow {
     let renamed = |name: &String| name.replace("master", "source").replace("slave", "replica");
-    row.iter().map(|(name, value)| (renamed(name), value.clone())).collect()
+    row.iter()
+        .map(|(name, value)| (renamed(name), value.clone()))
+        .collect()
 }
 
 fn source(row: &NamedRow) -> Option<Source> {
     let text = |name: &str| row.get(name).map_or("", String::as_str);
     let number = |name: &str| text(name).parse::<u64>().unwrap_or_default();
     let errors = ["last_io_error", "last_sql_error"].map(text);
-    let errors: Vec<&str> = errors.into_iter().filter(|error| !error.is_empty()).collect();
+    let errors: Vec<&str> = errors
+        .into_iter()
+        .filter(|error| !error.is_empty())
+        .collect();
     let uuid = text("source_uuid");
     Some(Source {
-        id: if uuid.is_empty() { text("source_server_id") } else { uuid }.to_owned(),
-        address: HostPort { host: text("source_host").to_owned(), port: text("source_port").parse().ok()? },
+        id: if uuid.is_empty() {
+            text("source_server_id")
+        } else {
+            uuid
+        }
+        .to_owned(),
+        address: HostPort {
+            host: text("source_host").to_owned(),
+            port: text("source_port").parse().ok()?,
+        },
         channel: format!("{}{}", text("channel_name"), text("connection_name")),
         started: !matches!(text("replica_io_running"), "" | "No"),
         connected: text("replica_io_running") == "Yes",
@@ -224,24 +264,31 @@ mod tests {
 
     fn named(pairs: &str) -> NamedRow {
         let pairs = pairs.split('|').map(|pair| pair.split_once('=').unwrap());
-        pairs.map(|(name, value)| (name.trim().to_ascii_lowercase(), value.trim().to_owned())).collect()
+        pairs
+            .map(|(name, value)| (name.trim().to_ascii_lowercase(), value.trim().to_owned()))
+            .collect()
     }
 
     #[test]
     fn a_mariadb_replica_has_what_it_applied_and_what_waits() {
-        let variables =
-            named("id=2|host=db2|port=3306|read_only=1|super_read_only=0|executed=0-1-90|applied=0-1-95");
+        let variables = named(
+            "id=2|host=db2|port=3306|read_only=1|super_read_only=0|executed=0-1-90|applied=0-1-95",
+        );
         // Columns of 10.11 and 11.4, with the old names.
         let replica = named(
             "Connection_name=|Master_Host=db1|Master_Port=3306|Slave_IO_Running=Yes|Slave_SQL_Running=No|\
-             Read_Master_Log_Pos=3517|Last_IO_Error=|Last_SQL_Error=Duplicate entry '7' for key 'PRIMARY'|\
+             Read_Master_Log_Pos=3517|Last_IO_Error=|Last_SQL_Error=Duplicate entry '7' for key \
+             'PRIMARY'|\
              Master_Server_Id=1|Using_Gtid=Slave_Pos|Gtid_IO_Pos=0-1-100|SQL_Delay=0",
         );
         let state = state(Product::Mariadb, &variables, &[replica]).unwrap();
         assert_eq!((state.executed.count(), state.received.count()), (95, 100));
         assert!(state.read_only && !state.super_read_only);
         let source = state.source.unwrap();
-        assert_eq!((source.id.as_str(), source.by_gtid, source.read), ("1", true, 3517));
+        assert_eq!(
+            (source.id.as_str(), source.by_gtid, source.read),
+            ("1", true, 3517)
+        );
         assert_eq!(
             source.trouble().unwrap(),
             "its applier thread is stopped: Duplicate entry '7' for key 'PRIMARY'"
@@ -256,14 +303,26 @@ mod tests {
         ));
         let replica = named(&format!(
             "Source_Host=db1|Source_Port=3306|Replica_IO_Running=Connecting|Replica_SQL_Running=Yes|Source_UUID={A}|\
-             Source_Server_Id=1|Auto_Position=1|Retrieved_Gtid_Set={A}:50-100|Last_IO_Error=Can't connect|Last_SQL_Error="
+             Source_Server_Id=1|Auto_Position=1|Retrieved_Gtid_Set={A}:50-100|Last_IO_Error=Can't \
+             connect|Last_SQL_Error="
         ));
         let state = state(Product::Mysql, &variables, &[replica]).unwrap();
         assert_eq!((state.executed.count(), state.received.count()), (90, 100));
         let source = state.source.unwrap();
-        assert_eq!((source.id.as_str(), source.by_gtid, source.runs()), (A, true, false));
-        assert_eq!(source.trouble().unwrap(), "it is not connected to db1:3306: Can't connect");
+        assert_eq!(
+            (source.id.as_str(), source.by_gtid, source.runs()),
+            (A, true, false)
+        );
+        assert_eq!(
+            source.trouble().unwrap(),
+            "it is not connected to db1:3306: Can't connect"
+        );
         // Without replication there is no row.
-        assert_eq!(super::state(Product::Mysql, &variables, &[]).unwrap().source, None);
+        assert_eq!(
+            super::state(Product::Mysql, &variables, &[])
+                .unwrap()
+                .source,
+            None
+        );
     }
 }

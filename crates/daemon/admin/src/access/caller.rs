@@ -21,7 +21,8 @@ use crate::problem::Problem;
 /// The sender of a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Caller {
-    /// A user of the control socket, who may do everything. `None`: the kernel has not reported the user.
+    /// A user of the control socket, who may do everything. `None`: the kernel has not reported the
+    /// user.
     Local { uid: Option<u32> },
     /// The holder of a credential.
     Remote(Arc<Whoami>),
@@ -49,11 +50,23 @@ pub struct Whoami {
 
 impl Whoami {
     pub(super) fn of(api: &Api, name: &str, credential: &ApiCredential) -> Self {
-        let ApiCredential { holder, is_program, expires, roles, proof: _ } = credential;
+        let ApiCredential {
+            holder,
+            is_program,
+            expires,
+            roles,
+            proof: _,
+        } = credential;
         let identity = if *is_program {
-            Identity::Program { name: holder.clone(), credential: name.to_owned() }
+            Identity::Program {
+                name: holder.clone(),
+                credential: name.to_owned(),
+            }
         } else {
-            Identity::Person { name: holder.clone(), credential: name.to_owned() }
+            Identity::Person {
+                name: holder.clone(),
+                credential: name.to_owned(),
+            }
         };
 
         Self {
@@ -71,8 +84,14 @@ impl Whoami {
         let credential = Identity::sso_credential(&user.subject);
         let person = oidc.persons.get(&user.subject);
         let identity = match person {
-            Some(name) => Identity::Person { name: name.clone(), credential: credential.clone() },
-            None => Identity::Unlinked { name: user.name.clone(), credential: credential.clone() },
+            Some(name) => Identity::Person {
+                name: name.clone(),
+                credential: credential.clone(),
+            },
+            None => Identity::Unlinked {
+                name: user.name.clone(),
+                credential: credential.clone(),
+            },
         };
         Self {
             name: identity.name().to_owned(),
@@ -81,7 +100,11 @@ impl Whoami {
             expires: None,
             roles: named_roles(
                 api,
-                user.groups.iter().flatten().filter_map(|group| oidc.groups.get(group)).flatten(),
+                user.groups
+                    .iter()
+                    .flatten()
+                    .filter_map(|group| oidc.groups.get(group))
+                    .flatten(),
             ),
             keys: person
                 .map(|name| AccessKey::person(name))
@@ -93,8 +116,14 @@ impl Whoami {
     }
 }
 
-fn named_roles<'a>(api: &Api, names: impl IntoIterator<Item = &'a String>) -> BTreeMap<String, ApiRole> {
-    names.into_iter().filter_map(|name| Some((name.clone(), api.roles.get(name)?.clone()))).collect()
+fn named_roles<'a>(
+    api: &Api,
+    names: impl IntoIterator<Item = &'a String>,
+) -> BTreeMap<String, ApiRole> {
+    names
+        .into_iter()
+        .filter_map(|name| Some((name.clone(), api.roles.get(name)?.clone())))
+        .collect()
 }
 
 impl Caller {
@@ -102,11 +131,15 @@ impl Caller {
     pub(crate) fn owner(&self, claimed: Option<&str>) -> Result<String, Denied> {
         match self {
             Self::Local { uid } => Ok(local_owner(claimed.unwrap_or("unknown"), *uid)),
-            Self::Remote(holder) => match claimed.filter(|name| !name.is_empty() && *name != holder.name) {
-                Some(other) => Err(Reason::Forbidden
-                    .because(format!("{} cannot act as `{other}`: leave the owner out", holder.owner))),
-                None => Ok(holder.owner.clone()),
-            },
+            Self::Remote(holder) => {
+                match claimed.filter(|name| !name.is_empty() && *name != holder.name) {
+                    Some(other) => Err(Reason::Forbidden.because(format!(
+                        "{} cannot act as `{other}`: leave the owner out",
+                        holder.owner
+                    ))),
+                    None => Ok(holder.owner.clone()),
+                }
+            }
         }
     }
 
@@ -130,7 +163,8 @@ impl Caller {
         match self {
             Self::Remote(holder) if !reach.is_allowed(action, holder.roles.values()) => {
                 Err(Reason::Forbidden.because(format!(
-                    "{} has no role that allows `{}` for everything that this request can affect: {reach}",
+                    "{} has no role that allows `{}` for everything that this request can affect: \
+                     {reach}",
                     holder.owner,
                     action.as_str()
                 )))
@@ -145,7 +179,8 @@ impl Caller {
     }
 }
 
-/// A name that looks like the holder of a credential gets square brackets, so that it misleads no reader either.
+/// A name that looks like the holder of a credential gets square brackets, so that it misleads no
+/// reader either.
 fn local_owner(claimed: &str, uid: Option<u32>) -> String {
     let name = if claimed.contains("credential ") || claimed.contains("unlinked, ") {
         claimed.replace('(', "[").replace(')', "]")
@@ -162,7 +197,8 @@ pub(crate) async fn whoami(Extension(caller): Extension<Caller>) -> Response {
     match caller {
         Caller::Remote(holder) => Json(&*holder).into_response(),
         Caller::Local { .. } => Problem::NotFound(
-            "the control socket has no credentials, and allows everything: add `--server`".to_owned(),
+            "the control socket has no credentials, and allows everything: add `--server`"
+                .to_owned(),
         )
         .into_response(),
     }

@@ -8,7 +8,8 @@ use axum::response::{IntoResponse, Response};
 use super::caller::Whoami;
 use crate::problem::problem;
 
-/// A denied request. Its response carries it as an extension, from which the gate logs and counts it.
+/// A denied request. Its response carries it as an extension, from which the gate logs and counts
+/// it.
 #[derive(Clone, Debug)]
 pub(crate) struct Denied {
     pub(super) reason: Reason,
@@ -19,7 +20,10 @@ pub(crate) struct Denied {
 
 impl Denied {
     pub(super) fn of(self, holder: impl Into<Arc<Whoami>>) -> Self {
-        Self { holder: Some(holder.into()), ..self }
+        Self {
+            holder: Some(holder.into()),
+            ..self
+        }
     }
 
     /// For a route that checks a token of its own.
@@ -29,7 +33,10 @@ impl Denied {
 
     /// Puts an explanation before the message.
     pub(crate) fn after(self, explanation: &str) -> Self {
-        Self { detail: format!("{explanation}: {}", self.detail), ..self }
+        Self {
+            detail: format!("{explanation}: {}", self.detail),
+            ..self
+        }
     }
 }
 
@@ -59,7 +66,11 @@ impl Reason {
     ];
 
     pub(super) fn because(self, detail: impl Into<String>) -> Denied {
-        Denied { reason: self, detail: detail.into(), holder: None }
+        Denied {
+            reason: self,
+            detail: detail.into(),
+            holder: None,
+        }
     }
 
     pub(super) fn label(self) -> &'static str {
@@ -84,17 +95,19 @@ impl IntoResponse for Denied {
                 (StatusCode::UNAUTHORIZED, &[("www-authenticate", "Bearer")])
             }
             // Each further guess then costs a new connection.
-            Reason::Throttled => {
-                (StatusCode::TOO_MANY_REQUESTS, &[("retry-after", "60"), ("connection", "close")])
-            }
+            Reason::Throttled => (
+                StatusCode::TOO_MANY_REQUESTS,
+                &[("retry-after", "60"), ("connection", "close")],
+            ),
             Reason::Forbidden | Reason::CrossSite => (StatusCode::FORBIDDEN, &[]),
             Reason::ProviderUnavailable => (StatusCode::BAD_GATEWAY, &[]),
         };
         let mut response = problem(status, &self.detail);
         for (name, value) in headers {
-            response
-                .headers_mut()
-                .insert(header::HeaderName::from_static(name), HeaderValue::from_static(value));
+            response.headers_mut().insert(
+                header::HeaderName::from_static(name),
+                HeaderValue::from_static(value),
+            );
         }
         response.extensions_mut().insert(self);
         response

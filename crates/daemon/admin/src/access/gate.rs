@@ -39,7 +39,8 @@ pub(crate) enum Permission {
     Login,
     /// A role with this action.
     Action(Action),
-    /// The actions of the order in the body. The handler must take it as [`Authorised`](crate::order::Authorised).
+    /// The actions of the order in the body. The handler must take it as
+    /// [`Authorised`](crate::order::Authorised).
     OfOrder,
 }
 
@@ -107,7 +108,10 @@ pub(crate) async fn check(
     request.extensions_mut().insert(connection.clone());
     request.extensions_mut().insert(Arc::clone(&gate));
     let mut caller = None;
-    let mut response = match gate.admit(permission, &connection, request, is_cross_site, &mut caller).await {
+    let mut response = match gate
+        .admit(permission, &connection, request, is_cross_site, &mut caller)
+        .await
+    {
         Ok(request) => next.run(request).await,
         Err(response) => *response,
     };
@@ -116,7 +120,12 @@ pub(crate) async fn check(
         // This is how the console learns that it must show its sign-in form.
         let is_visit = denied.reason == Reason::NoCredential && uri.path().starts_with("/v1/page/");
         if !is_visit {
-            gate.log(&denied, &format!("{method} {}", uri.path()), connection.address, caller.as_ref());
+            gate.log(
+                &denied,
+                &format!("{method} {}", uri.path()),
+                connection.address,
+                caller.as_ref(),
+            );
         }
     }
     if gate.listener == Listener::Api {
@@ -128,14 +137,16 @@ pub(crate) async fn check(
 impl Gate {
     /// The way to the identity provider.
     pub(super) fn net(&self) -> Net {
-        self.net.through(self.handle.config().outbound_proxy.as_ref())
+        self.net
+            .through(self.handle.config().outbound_proxy.as_ref())
     }
 
     pub(crate) fn new(listener: Listener, handle: Handle, tls: Option<Arc<ApiTls>>) -> Self {
         for reason in Reason::ALL {
             counter!("pointsman_api_denied_total", "why" => reason.label()).increment(0);
         }
-        // Browsers share cookies between ports, and sites can share a name. `__Host-` keeps sibling domains from setting it.
+        // Browsers share cookies between ports, and sites can share a name. `__Host-` keeps sibling
+        // domains from setting it.
         let prefix = if tls.is_some() { "__Host-" } else { "" };
         let place = stable_hash(format!("{listener:?} {}", handle.config().site.name).as_bytes());
         let cookie_name = format!("{prefix}pointsman-{:08x}", place as u32);
@@ -150,7 +161,8 @@ impl Gate {
         }
     }
 
-    /// Replaces a trusted proxy's address by the client's. Returns whether a page of another origin has sent the request.
+    /// Replaces a trusted proxy's address by the client's. Returns whether a page of another origin
+    /// has sent the request.
     fn locate(&self, connection: &mut Connection, headers: &HeaderMap) -> bool {
         let proxies = &self.handle.config().api.trusted_proxies;
         let is_proxied = origin::is_trusted(connection.address, proxies);
@@ -164,7 +176,11 @@ impl Gate {
             .iter()
             .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
         pairs.find_map(|pair| {
-            str::from_utf8(pair).ok()?.trim().strip_prefix(&self.cookie_name)?.strip_prefix('=')
+            str::from_utf8(pair)
+                .ok()?
+                .trim()
+                .strip_prefix(&self.cookie_name)?
+                .strip_prefix('=')
         })
     }
 
@@ -179,7 +195,8 @@ impl Gate {
         }
     }
 
-    /// Returns the request with its [`Caller`] and [`Listener`]. `known` gets the caller even if the request is denied.
+    /// Returns the request with its [`Caller`] and [`Listener`]. `known` gets the caller even if
+    /// the request is denied.
     async fn admit(
         &self,
         permission: Permission,
@@ -189,12 +206,14 @@ impl Gate {
         known: &mut Option<Caller>,
     ) -> Result<Request, Box<Response>> {
         let deny = |denied: Denied| Box::new(denied.into_response());
-        let foreign = || deny(Reason::CrossSite.because("a page of another origin has sent this request"));
+        let foreign =
+            || deny(Reason::CrossSite.because("a page of another origin has sent this request"));
         let action = match permission {
             Permission::Public if is_cross_site => return Err(foreign()),
             Permission::Public | Permission::OwnToken => return Ok(request),
             Permission::Action(Action::Read)
-                if self.listener == Listener::Http && !self.handle.config().api.http_requires_login =>
+                if self.listener == Listener::Http
+                    && !self.handle.config().api.http_requires_login =>
             {
                 return Ok(request);
             }
@@ -202,8 +221,17 @@ impl Gate {
             Permission::Login | Permission::OfOrder => None,
         };
         let (mut head, mut content) = request.into_parts();
-        if let Some(session) = self.cookie(&head.headers).and_then(|cookie| self.sessions.find(cookie)) {
-            session.recheck(&self.net(), &self.handle.config().api, !head.method.is_safe()).await;
+        if let Some(session) = self
+            .cookie(&head.headers)
+            .and_then(|cookie| self.sessions.find(cookie))
+        {
+            session
+                .recheck(
+                    &self.net(),
+                    &self.handle.config().api,
+                    !head.method.is_safe(),
+                )
+                .await;
             head.extensions.insert(HasSession);
         }
         let mut caller = self.log_in(&head.headers, connection).await.map_err(deny)?;
@@ -221,21 +249,27 @@ impl Gate {
         if let Caller::Remote(holder) = &caller
             && (bearer(&head.headers).is_some() || head.extensions.get::<HasSession>().is_none())
             && head.uri.path() != "/v1/sign-in"
-            && self.throttle().is_first_use(&holder.credential, connection.address, Clock.mono())
+            && self
+                .throttle()
+                .is_first_use(&holder.credential, connection.address, Clock.mono())
         {
-            self.actor(holder, connection).signed_in(if bearer(&head.headers).is_some() {
-                "token"
-            } else {
-                "certificate"
-            });
+            self.actor(holder, connection)
+                .signed_in(if bearer(&head.headers).is_some() {
+                    "token"
+                } else {
+                    "certificate"
+                });
         }
-        action.map_or(Ok(()), |action| caller.has(action)).map_err(deny)?;
+        action
+            .map_or(Ok(()), |action| caller.has(action))
+            .map_err(deny)?;
         head.extensions.insert(caller);
         head.extensions.insert(self.listener);
         Ok(Request::from_parts(head, content))
     }
 
-    /// A token takes precedence over a cookie, and both over a certificate, which a browser may send without being asked to.
+    /// A token takes precedence over a cookie, and both over a certificate, which a browser may
+    /// send without being asked to.
     async fn log_in(&self, headers: &HeaderMap, connection: &Connection) -> Result<Caller, Denied> {
         let config = self.handle.config();
         let now = Clock.now();
@@ -258,32 +292,40 @@ impl Gate {
                 login::by_certificate(&config.api, ca.as_ref(), &connection.certificates, now.wall)
             }
             (None, _) if self.cookie(headers).is_some() => {
-                return Err(
-                    Reason::NoCredential.because("the sign-in has ended, or the daemon has restarted")
-                );
+                return Err(Reason::NoCredential
+                    .because("the sign-in has ended, or the daemon has restarted"));
             }
             (None, _) => {
                 return Err(Reason::NoCredential.because(
-                    "no credential: send a token as `Authorization: Bearer TOKEN`, or a client certificate",
+                    "no credential: send a token as `Authorization: Bearer TOKEN`, or a client \
+                     certificate",
                 ));
             }
         };
-        found.and_then(|holder| self.unless_revoked(holder)).map(Caller::Remote).map_err(|denied| {
-            if self.throttle().note_failure(connection.address, now.mono) {
-                Denied {
-                    reason: Reason::Throttled,
-                    detail: format!("too many failed logins from this address; {}", denied.detail),
-                    ..denied
+        found
+            .and_then(|holder| self.unless_revoked(holder))
+            .map(Caller::Remote)
+            .map_err(|denied| {
+                if self.throttle().note_failure(connection.address, now.mono) {
+                    Denied {
+                        reason: Reason::Throttled,
+                        detail: format!(
+                            "too many failed logins from this address; {}",
+                            denied.detail
+                        ),
+                        ..denied
+                    }
+                } else {
+                    denied
                 }
-            } else {
-                denied
-            }
-        })
+            })
     }
 
     fn log(&self, denied: &Denied, request: &str, client: IpAddr, caller: Option<&Caller>) {
         let why = denied.reason.label();
-        let Some(unlogged) = self.throttle().take_line(caller.is_some(), Clock.mono()) else { return };
+        let Some(unlogged) = self.throttle().take_line(caller.is_some(), Clock.mono()) else {
+            return;
+        };
         let owner = caller
             .and_then(|caller| caller.owner(None).ok())
             .or_else(|| Some(denied.holder.as_ref()?.owner.clone()));
@@ -295,7 +337,14 @@ impl Gate {
         let request = legible(&request);
         let detail = legible(&detail);
         warn!(
-            event = "api.denied", why, %client, owner = owner.as_deref(), person, credential, site, unlogged,
+            event = "api.denied",
+            why,
+            %client,
+            owner = owner.as_deref(),
+            person,
+            credential,
+            site,
+            unlogged,
             "{request} from {client} is denied: {detail}"
         );
     }
@@ -308,12 +357,17 @@ impl Gate {
 /// Forbids framing, and keeps responses out of caches and other sites' pages.
 fn protect(headers: &mut HeaderMap) {
     for (name, value) in [
-        ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
+        (
+            "content-security-policy",
+            "default-src 'none'; frame-ancestors 'none'",
+        ),
         ("x-frame-options", "DENY"),
         ("x-content-type-options", "nosniff"),
         ("cross-origin-resource-policy", "same-origin"),
         ("cache-control", "no-store"),
     ] {
-        headers.entry(name).or_insert(HeaderValue::from_static(value));
+        headers
+            .entry(name)
+            .or_insert(HeaderValue::from_static(value));
     }
 }

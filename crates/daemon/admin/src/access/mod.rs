@@ -6,7 +6,8 @@
 //! - `denied`: the response to a denied request
 //! - `throttle`: limits failed logins and log lines
 //! - `origin`: where a request comes from, also behind a proxy
-//! - `sign_in`, `sessions`: the routes with which a browser signs in, and what its cookie stands for
+//! - `sign_in`, `sessions`: the routes with which a browser signs in, and what its cookie stands
+//!   for
 //! - `provider`: the client of an OpenID Connect provider
 
 mod caller;

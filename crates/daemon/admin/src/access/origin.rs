@@ -6,10 +6,13 @@ use axum::http::{HeaderMap, header};
 use pointsman_base::Prefix;
 
 pub(super) fn is_trusted(address: IpAddr, proxies: &[Prefix]) -> bool {
-    proxies.iter().any(|proxy| proxy.contains(address.to_canonical()))
+    proxies
+        .iter()
+        .any(|proxy| proxy.contains(address.to_canonical()))
 }
 
-/// The nearest address that is no trusted proxy. Entries to the left of it are the client's own claims.
+/// The nearest address that is no trusted proxy. Entries to the left of it are the client's own
+/// claims.
 pub(super) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Prefix]) -> IpAddr {
     let entries = headers
         .get_all("x-forwarded-for")
@@ -17,7 +20,10 @@ pub(super) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Prefix]) -> I
         .flat_map(|line| line.as_bytes().split(|byte| *byte == b','));
     let mut hops = entries.rev().map_while(|entry| {
         let entry = str::from_utf8(entry).ok()?.trim();
-        entry.parse().ok().or_else(|| Some(entry.parse::<SocketAddr>().ok()?.ip()))
+        entry
+            .parse()
+            .ok()
+            .or_else(|| Some(entry.parse::<SocketAddr>().ok()?.ip()))
     });
     let mut client = peer;
     while is_trusted(client, proxies)
@@ -28,18 +34,32 @@ pub(super) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Prefix]) -> I
     client.to_canonical()
 }
 
-/// Browsers send a client certificate with the requests of any page, and a cookie with those of a sibling domain. Other
-/// clients send neither header.
+/// Browsers send a client certificate with the requests of any page, and a cookie with those of a
+/// sibling domain. Other clients send neither header.
 pub(super) fn is_cross_site(headers: &HeaderMap, has_tls: bool, is_proxied: bool) -> bool {
-    let forwarded = if is_proxied { headers.get("x-forwarded-host") } else { None };
+    let forwarded = if is_proxied {
+        headers.get("x-forwarded-host")
+    } else {
+        None
+    };
     let host = forwarded.or(headers.get(header::HOST));
     let is_own = |origin: &[u8]| {
-        let plain = if has_tls { None } else { origin.strip_prefix(b"http://") };
+        let plain = if has_tls {
+            None
+        } else {
+            origin.strip_prefix(b"http://")
+        };
         let rest = origin.strip_prefix(b"https://").or(plain);
         host.is_some_and(|host| rest == Some(host.as_bytes()))
     };
-    headers.get_all(header::ORIGIN).iter().any(|origin| !is_own(origin.as_bytes()))
-        || headers.get_all("sec-fetch-site").iter().any(|site| site != "same-origin" && site != "none")
+    headers
+        .get_all(header::ORIGIN)
+        .iter()
+        .any(|origin| !is_own(origin.as_bytes()))
+        || headers
+            .get_all("sec-fetch-site")
+            .iter()
+            .any(|site| site != "same-origin" && site != "none")
 }
 
 #[cfg(test)]
@@ -51,8 +71,16 @@ mod tests {
         for (peer, lines, expected) in [
             ("192.0.2.9", &["192.0.2.1"][..], "192.0.2.9"),
             ("10.0.0.1", &[], "10.0.0.1"),
-            ("::ffff:10.0.0.1", &["192.0.2.66, 192.0.2.1:4711, 10.0.0.2"], "192.0.2.1"),
-            ("10.0.0.1", &["192.0.2.66", "[2001:db8::1]:4711"], "2001:db8::1"),
+            (
+                "::ffff:10.0.0.1",
+                &["192.0.2.66, 192.0.2.1:4711, 10.0.0.2"],
+                "192.0.2.1",
+            ),
+            (
+                "10.0.0.1",
+                &["192.0.2.66", "[2001:db8::1]:4711"],
+                "2001:db8::1",
+            ),
             ("10.0.0.1", &["192.0.2.66, unknown"], "10.0.0.1"),
             ("10.0.0.1", &["ü, 192.0.2.1"], "192.0.2.1"),
         ] {
@@ -61,7 +89,12 @@ mod tests {
                 .map(|line| ("x-forwarded-for".parse().unwrap(), line.parse().unwrap()))
                 .collect();
             assert_eq!(
-                client(peer.parse().unwrap(), &headers, &["10.0.0.0/8".parse().unwrap()]).to_string(),
+                client(
+                    peer.parse().unwrap(),
+                    &headers,
+                    &["10.0.0.0/8".parse().unwrap()]
+                )
+                .to_string(),
                 expected
             );
         }

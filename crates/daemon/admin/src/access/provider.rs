@@ -1,7 +1,7 @@
 //! The client of an OpenID Connect provider: the authorization code flow with PKCE, and refresh.
 //!
-//! The provider is contacted only on behalf of a browser, and nothing of it is cached. So it cannot delay a start, and a
-//! new signing key works at once.
+//! The provider is contacted only on behalf of a browser, and nothing of it is cached. So it cannot
+//! delay a start, and a new signing key works at once.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use std::time::Duration;
 use openid::biscuit::jwa::{Algorithm, SignatureAlgorithm};
 use openid::biscuit::jwk::{AlgorithmParameters, JWK, JWKSet};
 use openid::{
-    Bearer, Client, CompactJson, Discovered, Empty, IdToken, Options, Pkce, PkceSha256, StandardClaims,
-    validation,
+    Bearer, Client, CompactJson, Discovered, Empty, IdToken, Options, Pkce, PkceSha256,
+    StandardClaims, validation,
 };
 use pointsman_base::percent_encoded;
 use pointsman_config::Oidc;
@@ -63,8 +63,8 @@ fn unavailable(why: impl ToString) -> Failure {
     Failure::Unavailable(why.to_string())
 }
 
-/// One attempt to sign in. Only the browser's tab keeps its secret, so strangers cannot fill a table of attempts, and a
-/// code is useless in any other tab.
+/// One attempt to sign in. Only the browser's tab keeps its secret, so strangers cannot fill a
+/// table of attempts, and a code is useless in any other tab.
 pub(super) struct Attempt {
     pub(super) secret: String,
     pub(super) page: String,
@@ -86,7 +86,11 @@ struct Claims(Map<String, Value>);
 impl CompactJson for Claims {}
 
 /// Where the browser signs in.
-pub(super) async fn authorization_url(net: &Net, oidc: &Oidc, attempt: &Attempt) -> Result<Url, Failure> {
+pub(super) async fn authorization_url(
+    net: &Net,
+    oidc: &Oidc,
+    attempt: &Attempt,
+) -> Result<Url, Failure> {
     let client = discover(net, oidc, Some(attempt), Clock.deadline(WAIT)).await?;
     let mut url = client.auth_url(&Options {
         scope: Some(scopes(&oidc.issuer, &oidc.scopes).join(" ")),
@@ -94,7 +98,8 @@ pub(super) async fn authorization_url(net: &Net, oidc: &Oidc, attempt: &Attempt)
         nonce: Some(attempt.derive("nonce")),
         ..Options::default()
     });
-    url.query_pairs_mut().extend_pairs(refresh_parameters(&oidc.issuer));
+    url.query_pairs_mut()
+        .extend_pairs(refresh_parameters(&oidc.issuer));
     Ok(url)
 }
 
@@ -104,9 +109,15 @@ fn is_google(issuer: &Url) -> bool {
 
 fn scopes<'a>(issuer: &Url, configured: &'a [String]) -> Vec<&'a str> {
     let mut scopes = vec!["openid"];
-    scopes.extend(configured.iter().map(String::as_str).filter(|it| *it != "openid"));
+    scopes.extend(
+        configured
+            .iter()
+            .map(String::as_str)
+            .filter(|it| *it != "openid"),
+    );
 
-    // Google rejects `offline_access`. It has no `preferred_username`, so only `email` gives a user a name.
+    // Google rejects `offline_access`. It has no `preferred_username`, so only `email` gives a user
+    // a name.
     if is_google(issuer) {
         scopes.retain(|it| !matches!(*it, "offline_access" | "email"));
         scopes.push("email");
@@ -116,9 +127,10 @@ fn scopes<'a>(issuer: &Url, configured: &'a [String]) -> Vec<&'a str> {
 
 /// The parameters that request a refresh token.
 ///
-/// A provider ignores a parameter that it does not know (RFC 6749 §3.1), so all get `access_type`. Google issues the
-/// token only when the user consents, and by default asks for consent only at the first sign-in. Other providers do not
-/// get `prompt`, because they may refuse a user who is not allowed to consent.
+/// A provider ignores a parameter that it does not know (RFC 6749 §3.1), so all get `access_type`.
+/// Google issues the token only when the user consents, and by default asks for consent only at the
+/// first sign-in. Other providers do not get `prompt`, because they may refuse a user who is not
+/// allowed to consent.
 fn refresh_parameters(issuer: &Url) -> &'static [(&'static str, &'static str)] {
     if is_google(issuer) {
         &[("access_type", "offline"), ("prompt", "consent")]
@@ -128,7 +140,12 @@ fn refresh_parameters(issuer: &Url) -> &'static [(&'static str, &'static str)] {
 }
 
 /// Exchanges the code with which the browser has returned.
-pub(super) async fn redeem(net: &Net, oidc: &Oidc, attempt: &Attempt, code: &str) -> Result<User, Failure> {
+pub(super) async fn redeem(
+    net: &Net,
+    oidc: &Oidc,
+    attempt: &Attempt,
+    code: &str,
+) -> Result<User, Failure> {
     let deadline = Clock.deadline(WAIT);
     let client = token_client(net, oidc, deadline).await?;
     let verifier = attempt.derive("verifier");
@@ -147,40 +164,54 @@ pub(super) async fn redeem(net: &Net, oidc: &Oidc, attempt: &Attempt, code: &str
     Ok(user)
 }
 
-/// Asks whether a user is still signed in, and in which groups. `on_unavailable` hears why only the groups stay unknown.
+/// Asks whether a user is still signed in, and in which groups. `on_unavailable` hears why only the
+/// groups stay unknown.
 pub(super) async fn refresh(
     net: &Net,
     oidc: &Oidc,
     user: User,
     on_unavailable: fn(&str),
 ) -> Result<User, Failure> {
-    let Some(token) = user.refresh_token.clone() else { return Ok(user) };
+    let Some(token) = user.refresh_token.clone() else {
+        return Ok(user);
+    };
     let deadline = Clock.deadline(WAIT);
     let client = token_client(net, oidc, deadline).await?;
-    let mut grant =
-        request_token(&client, &[("grant_type", "refresh_token"), ("refresh_token", &token)], deadline)
-            .await?;
+    let mut grant = request_token(
+        &client,
+        &[("grant_type", "refresh_token"), ("refresh_token", &token)],
+        deadline,
+    )
+    .await?;
     grant.refresh_token.get_or_insert(token);
     // OpenID Connect Core §12.2: the response need not have an ID token.
     let mut current = match grant.id_token {
-        None => User { refresh_token: grant.refresh_token.clone(), ..user.clone() },
-        Some(_) => User { needs_userinfo: user.needs_userinfo, ..verify(&client, oidc, &grant, None)? },
+        None => User {
+            refresh_token: grant.refresh_token.clone(),
+            ..user.clone()
+        },
+        Some(_) => User {
+            needs_userinfo: user.needs_userinfo,
+            ..verify(&client, oidc, &grant, None)?
+        },
     };
     if current.subject != user.subject {
         return Err(refused("its subject has changed"));
     }
     if user.needs_userinfo {
-        current.groups = match groups_in_userinfo(&client, oidc, &grant, &user.subject, deadline).await {
-            // The old refresh token may be spent, so the new one must be kept.
-            Err(Failure::Unavailable(why)) => {
-                on_unavailable(&why);
-                user.groups
-            }
-            groups => groups?,
-        };
+        current.groups =
+            match groups_in_userinfo(&client, oidc, &grant, &user.subject, deadline).await {
+                // The old refresh token may be spent, so the new one must be kept.
+                Err(Failure::Unavailable(why)) => {
+                    on_unavailable(&why);
+                    user.groups
+                }
+                groups => groups?,
+            };
     } else if current.groups.is_none() {
-        // A refreshed ID token may have fewer claims than the first one, as at Google. But the claim may also be missing
-        // because the user has left all groups, so the old groups do not count while userinfo is unavailable.
+        // A refreshed ID token may have fewer claims than the first one, as at Google. But the
+        // claim may also be missing because the user has left all groups, so the old groups do not
+        // count while userinfo is unavailable.
         match groups_in_userinfo(&client, oidc, &grant, &user.subject, deadline).await {
             Err(Failure::Unavailable(_)) => {}
             groups => current.groups = groups?,
@@ -189,34 +220,54 @@ pub(super) async fn refresh(
     Ok(current)
 }
 
-/// The library's own request loses the errors that RFC 6749 does not list, and providers use those for a blocked user.
+/// The library's own request loses the errors that RFC 6749 does not list, and providers use those
+/// for a blocked user.
 async fn request_token(
     client: &Client,
     form: &[(&str, &str)],
     deadline: Deadline,
 ) -> Result<Bearer, Failure> {
     let offers = |method: &str| {
-        client.config().token_endpoint_auth_methods_supported.iter().flatten().any(|it| it == method)
+        client
+            .config()
+            .token_endpoint_auth_methods_supported
+            .iter()
+            .flatten()
+            .any(|it| it == method)
     };
-    let is_about_client =
-        |error: &str| matches!(error, "invalid_client" | "unauthorized_client" | "unsupported_grant_type");
+    let is_about_client = |error: &str| {
+        matches!(
+            error,
+            "invalid_client" | "unauthorized_client" | "unsupported_grant_type"
+        )
+    };
     let only_posts = offers("client_secret_post") && !offers("client_secret_basic");
     let (mut status, mut answer) = post_form(client, form, only_posts, deadline).await?;
     // A provider that offers both may allow only one for this client.
-    if !only_posts && offers("client_secret_post") && answer["error"].as_str().is_some_and(is_about_client) {
+    if !only_posts
+        && offers("client_secret_post")
+        && answer["error"].as_str().is_some_and(is_about_client)
+    {
         (status, answer) = post_form(client, form, true, deadline).await?;
     }
     let Some(error) = answer["error"].as_str() else {
         return serde_json::from_value(answer)
             .map_err(|_| unavailable(format!("status {status} without a token")));
     };
-    let why =
-        answer["error_description"].as_str().map_or_else(|| error.to_owned(), |it| format!("{error}: {it}"));
-    let is_temporary = matches!(error, "server_error" | "temporarily_unavailable" | "slow_down")
-        || !matches!(status.as_u16(), 200 | 400 | 401 | 403);
+    let why = answer["error_description"]
+        .as_str()
+        .map_or_else(|| error.to_owned(), |it| format!("{error}: {it}"));
+    let is_temporary = matches!(
+        error,
+        "server_error" | "temporarily_unavailable" | "slow_down"
+    ) || !matches!(status.as_u16(), 200 | 400 | 401 | 403);
     Err(match error {
-        _ if is_about_client(error) => unavailable(format!("{why}; check `client_id` and `client_secret`")),
-        _ if is_temporary && error != "invalid_grant" => unavailable(format!("status {status}: {why}")),
+        _ if is_about_client(error) => {
+            unavailable(format!("{why}; check `client_id` and `client_secret`"))
+        }
+        _ if is_temporary && error != "invalid_grant" => {
+            unavailable(format!("status {status}: {why}"))
+        }
         _ => Failure::Refused(format!("the provider has refused the sign-in ({why})")),
     })
 }
@@ -231,21 +282,45 @@ async fn post_form(
     let id = &*client.client_id;
     let secret = client.client_secret.as_deref().unwrap_or_default();
     let mut form = form.to_vec();
-    let mut request = client.http_client.post(client.config().token_endpoint.clone());
+    let mut request = client
+        .http_client
+        .post(client.config().token_endpoint.clone());
     if has_secret_in_body {
         form.extend([("client_id", id), ("client_secret", secret)]);
     } else {
         // RFC 6749 §2.3.1 encodes both here as well.
         request = request.basic_auth(encoded(id), Some(encoded(secret)));
     }
-    let body = Vec::from_iter(form.iter().map(|(key, value)| format!("{key}={}", encoded(value)))).join("&");
-    exchange(request.header("content-type", "application/x-www-form-urlencoded").body(body), deadline).await
+    let body = Vec::from_iter(
+        form.iter()
+            .map(|(key, value)| format!("{key}={}", encoded(value))),
+    )
+    .join("&");
+    exchange(
+        request
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(body),
+        deadline,
+    )
+    .await
 }
 
-async fn exchange(request: RequestBuilder, deadline: Deadline) -> Result<(StatusCode, Value), Failure> {
-    let response = request.header("accept", "application/json").timeout(deadline.left()).send().await;
-    let response = response
-        .map_err(|why| if why.is_timeout() { unavailable("no answer in time") } else { unavailable(why) })?;
+async fn exchange(
+    request: RequestBuilder,
+    deadline: Deadline,
+) -> Result<(StatusCode, Value), Failure> {
+    let response = request
+        .header("accept", "application/json")
+        .timeout(deadline.left())
+        .send()
+        .await;
+    let response = response.map_err(|why| {
+        if why.is_timeout() {
+            unavailable("no answer in time")
+        } else {
+            unavailable(why)
+        }
+    })?;
     Ok((response.status(), response.json().await.unwrap_or_default()))
 }
 
@@ -257,18 +332,35 @@ async fn groups_in_userinfo(
     subject: &str,
     deadline: Deadline,
 ) -> Result<Option<BTreeSet<String>>, Failure> {
-    let Some(url) = client.config().userinfo_endpoint.as_ref().filter(|it| it.scheme() == "https") else {
+    let Some(url) = client
+        .config()
+        .userinfo_endpoint
+        .as_ref()
+        .filter(|it| it.scheme() == "https")
+    else {
         return Ok(None);
     };
-    match exchange(client.http_client.get(url.clone()).bearer_auth(&grant.access_token), deadline).await? {
-        (StatusCode::OK, Value::Object(claims)) if claims.get("sub").is_some_and(|it| it == subject) => {
+    match exchange(
+        client
+            .http_client
+            .get(url.clone())
+            .bearer_auth(&grant.access_token),
+        deadline,
+    )
+    .await?
+    {
+        (StatusCode::OK, Value::Object(claims))
+            if claims.get("sub").is_some_and(|it| it == subject) =>
+        {
             Ok(groups(&claims, &oidc.groups_claim))
         }
-        (StatusCode::OK, Value::Object(_)) => Err(Failure::Refused(format!("{url} describes another user"))),
-        (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Ok(None),
-        (status, _) => {
-            Err(unavailable(format!("{url} answers with status {status}, and without claims in JSON")))
+        (StatusCode::OK, Value::Object(_)) => {
+            Err(Failure::Refused(format!("{url} describes another user")))
         }
+        (StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _) => Ok(None),
+        (status, _) => Err(unavailable(format!(
+            "{url} answers with status {status}, and without claims in JSON"
+        ))),
     }
 }
 
@@ -279,23 +371,37 @@ async fn discover(
     deadline: Deadline,
 ) -> Result<Client, Failure> {
     // The library's own discovery would keep the slash with which some issuers end.
-    let url = format!("{}/.well-known/openid-configuration", oidc.issuer.as_str().trim_end_matches('/'));
-    let document: openid::Config = fetch(net, oidc, url.parse().map_err(unavailable)?, deadline).await?;
+    let url = format!(
+        "{}/.well-known/openid-configuration",
+        oidc.issuer.as_str().trim_end_matches('/')
+    );
+    let document: openid::Config =
+        fetch(net, oidc, url.parse().map_err(unavailable)?, deadline).await?;
     if document.issuer != oidc.issuer {
         return Err(unavailable(format!(
             "it calls itself {}: write that as `api.oidc.issuer`",
             document.issuer
         )));
     }
-    if let Some(url) = [&document.authorization_endpoint, &document.token_endpoint, &document.jwks_uri]
-        .into_iter()
-        .find(|url| url.scheme() != "https")
+    if let Some(url) = [
+        &document.authorization_endpoint,
+        &document.token_endpoint,
+        &document.jwks_uri,
+    ]
+    .into_iter()
+    .find(|url| url.scheme() != "https")
     {
         return Err(unavailable(format!("its endpoint {url} has no TLS")));
     }
-    let http = web::client(net, &Method::POST, &document.token_endpoint, oidc.ca.as_deref(), deadline)
-        .await
-        .map_err(unavailable)?;
+    let http = web::client(
+        net,
+        &Method::POST,
+        &document.token_endpoint,
+        oidc.ca.as_deref(),
+        deadline,
+    )
+    .await
+    .map_err(unavailable)?;
     let mut client = Client::new(
         Discovered::from(document),
         oidc.client_id.clone(),
@@ -308,15 +414,23 @@ async fn discover(
     Ok(client)
 }
 
-/// The keys are fetched before a code or a refresh token is spent, because either may work only once.
+/// The keys are fetched before a code or a refresh token is spent, because either may work only
+/// once.
 async fn token_client(net: &Net, oidc: &Oidc, deadline: Deadline) -> Result<Client, Failure> {
     let mut client = discover(net, oidc, None, deadline).await?;
     let set: Value = fetch(net, oidc, client.config().jwks_uri.clone(), deadline).await?;
     // A key of another kind must not make the whole set unreadable.
-    let keys =
-        set["keys"].as_array().into_iter().flatten().filter_map(|key| JWK::<Empty>::deserialize(key).ok());
-    client.jwks = Some(JWKSet { keys: keys.collect() });
-    let secret = read_secret(&oidc.client_secret, deadline).await.map_err(unavailable)?;
+    let keys = set["keys"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|key| JWK::<Empty>::deserialize(key).ok());
+    client.jwks = Some(JWKSet {
+        keys: keys.collect(),
+    });
+    let secret = read_secret(&oidc.client_secret, deadline)
+        .await
+        .map_err(unavailable)?;
     client.client_secret = Some(secret.reveal().to_owned());
     Ok(client)
 }
@@ -327,10 +441,20 @@ async fn fetch<T: DeserializeOwned>(
     url: Url,
     deadline: Deadline,
 ) -> Result<T, Failure> {
-    let request = web::Request { method: Method::GET, url, headers: Default::default(), body: None };
-    let answer = web::send_trusting(net, request, oidc.ca.as_deref(), deadline).await.map_err(unavailable)?;
+    let request = web::Request {
+        method: Method::GET,
+        url,
+        headers: Default::default(),
+        body: None,
+    };
+    let answer = web::send_trusting(net, request, oidc.ca.as_deref(), deadline)
+        .await
+        .map_err(unavailable)?;
     if !answer.status.is_success() {
-        return Err(unavailable(format!("{} answers with status {}", answer.url, answer.status)));
+        return Err(unavailable(format!(
+            "{} answers with status {}",
+            answer.url, answer.status
+        )));
     }
     serde_json::from_str(&answer.body)
         .map_err(|why| unavailable(format!("{} cannot be read: {why}", answer.url)))
@@ -340,13 +464,22 @@ async fn fetch<T: DeserializeOwned>(
 fn decode(client: &Client, encoded: &str) -> Result<IdToken<Claims>, Failure> {
     use SignatureAlgorithm::{PS256, PS384, PS512, RS256, RS384, RS512};
     let token = IdToken::<Claims>::new_encoded(encoded);
-    let algorithm = token.unverified_header().map_err(refused)?.registered.algorithm;
+    let algorithm = token
+        .unverified_header()
+        .map_err(refused)?
+        .registered
+        .algorithm;
     if ![RS256, RS384, RS512, PS256, PS384, PS512].contains(&algorithm) {
-        return Err(refused("it must be signed with RSA, such as RS256 or PS256"));
+        return Err(refused(
+            "it must be signed with RSA, such as RS256 or PS256",
+        ));
     }
     let keys = client.jwks.iter().flat_map(|it| &it.keys);
-    let mut keys =
-        keys.filter(|key| key.common.algorithm.is_none_or(|it| it == Algorithm::Signature(algorithm)));
+    let mut keys = keys.filter(|key| {
+        key.common
+            .algorithm
+            .is_none_or(|it| it == Algorithm::Signature(algorithm))
+    });
     let decoded = keys.find_map(|key| match &key.algorithm {
         AlgorithmParameters::RSA(key) => token.decode(&key.jws_public_key_secret(), algorithm).ok(),
         _ => None,
@@ -354,9 +487,19 @@ fn decode(client: &Client, encoded: &str) -> Result<IdToken<Claims>, Failure> {
     decoded.ok_or_else(|| refused("none of the provider's keys has signed it"))
 }
 
-fn verify(client: &Client, oidc: &Oidc, grant: &Bearer, nonce: Option<&str>) -> Result<User, Failure> {
-    let token =
-        decode(client, grant.id_token.as_ref().ok_or_else(|| refused("the provider has sent none"))?)?;
+fn verify(
+    client: &Client,
+    oidc: &Oidc,
+    grant: &Bearer,
+    nonce: Option<&str>,
+) -> Result<User, Failure> {
+    let token = decode(
+        client,
+        grant
+            .id_token
+            .as_ref()
+            .ok_or_else(|| refused("the provider has sent none"))?,
+    )?;
     let Claims(claims) = token.payload().map_err(refused)?;
     // The library would also parse the profile, and refuse a user whose picture is no URL.
     let checked = ["iss", "sub", "aud", "azp", "exp", "iat", "nonce"]
@@ -364,17 +507,33 @@ fn verify(client: &Client, oidc: &Oidc, grant: &Bearer, nonce: Option<&str>) -> 
         .filter_map(|key| Some((key, claims.get(key)?.clone())));
     let standard: StandardClaims = serde_json::from_value(checked.collect()).map_err(refused)?;
     validation::validate_token_issuer(&standard, client.config()).map_err(refused)?;
-    validation::validate_token_aud(&standard, &oidc.client_id)
-        .map_err(|_| refused(format!("its audience is not the client `{}`", oidc.client_id)))?;
+    validation::validate_token_aud(&standard, &oidc.client_id).map_err(|_| {
+        refused(format!(
+            "its audience is not the client `{}`",
+            oidc.client_id
+        ))
+    })?;
     validation::validate_token_nonce(&standard, nonce).map_err(refused)?;
     validation::validate_token_exp(&standard, None)
         .map_err(|why| refused(format!("{why}; check the clocks")))?;
     let text = |key: &str| claims.get(key)?.as_str().filter(|text| !text.is_empty());
-    let name = text("preferred_username").or(text("email")).unwrap_or("user").chars().take(NAME_MAX);
+    let name = text("preferred_username")
+        .or(text("email"))
+        .unwrap_or("user")
+        .chars()
+        .take(NAME_MAX);
     Ok(User {
-        subject: text("sub").ok_or_else(|| refused("it has no subject"))?.to_owned(),
+        subject: text("sub")
+            .ok_or_else(|| refused("it has no subject"))?
+            .to_owned(),
         name: name
-            .map(|char| if char.is_ascii_alphanumeric() || "-.@".contains(char) { char } else { '_' })
+            .map(|char| {
+                if char.is_ascii_alphanumeric() || "-.@".contains(char) {
+                    char
+                } else {
+                    '_'
+                }
+            })
             .collect(),
         groups: groups(claims, &oidc.groups_claim),
         needs_userinfo: false,
@@ -382,14 +541,21 @@ fn verify(client: &Client, oidc: &Oidc, grant: &Bearer, nonce: Option<&str>) -> 
     })
 }
 
-/// A name with dots is that of a claim, as in a URL, or else a path. Some providers send a single group without a list.
+/// A name with dots is that of a claim, as in a URL, or else a path. Some providers send a single
+/// group without a list.
 fn groups(claims: &Map<String, Value>, name: &str) -> Option<BTreeSet<String>> {
     let Some(value) = claims.get(name) else {
         let (first, rest) = name.split_once('.')?;
         return groups(claims.get(first)?.as_object()?, rest);
     };
-    let list = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    Some(list.iter().filter_map(|group| Some(group.as_str()?.to_owned())).collect())
+    let list = value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice);
+    Some(
+        list.iter()
+            .filter_map(|group| Some(group.as_str()?.to_owned()))
+            .collect(),
+    )
 }
 
 #[cfg(test)]
@@ -402,10 +568,16 @@ mod tests {
 
         let google = Url::parse("https://accounts.google.com").unwrap();
         assert_eq!(scopes(&google, &configured), ["openid", "profile", "email"]);
-        assert_eq!(refresh_parameters(&google), [("access_type", "offline"), ("prompt", "consent")]);
+        assert_eq!(
+            refresh_parameters(&google),
+            [("access_type", "offline"), ("prompt", "consent")]
+        );
 
         let other = Url::parse("https://id.example.com/accounts.google.com").unwrap();
-        assert_eq!(scopes(&other, &configured), ["openid", "profile", "offline_access"]);
+        assert_eq!(
+            scopes(&other, &configured),
+            ["openid", "profile", "offline_access"]
+        );
         assert_eq!(refresh_parameters(&other), [("access_type", "offline")]);
     }
 }

@@ -1,5 +1,5 @@
-//! The browsers that are signed in at one listener. A session remembers only who has signed in: each request takes the
-//! roles from the current configuration.
+//! The browsers that are signed in at one listener. A session remembers only who has signed in:
+//! each request takes the roles from the current configuration.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -48,7 +48,8 @@ pub(super) struct Vouched {
     provider: Oidc,
     /// The provider's last answer.
     user: Mutex<Result<User, String>>,
-    /// When the provider was last asked. It is locked meanwhile, because a refresh token may work only once.
+    /// When the provider was last asked. It is locked meanwhile, because a refresh token may work
+    /// only once.
     asked: Arc<tokio::sync::Mutex<Mono>>,
 }
 
@@ -57,17 +58,36 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Sessions {
-    pub(super) fn begin(&self, cookie: &str, holder: Arc<Whoami>, basis: Basis, revocations: &Revocations) {
+    pub(super) fn begin(
+        &self,
+        cookie: &str,
+        holder: Arc<Whoami>,
+        basis: Basis,
+        revocations: &Revocations,
+    ) {
         let mut sessions = lock(&self.0);
         let is_own = |session: &Session| session.holder.credential == holder.credential;
         let has_too_many = sessions.values().filter(|it| is_own(it)).count() >= PER_CREDENTIAL_MAX;
         let is_full = sessions.len() >= SESSIONS_MAX;
-        let displaceable = sessions.iter().filter(|(_, it)| if has_too_many { is_own(it) } else { is_full });
-        if let Some(oldest) = displaceable.min_by_key(|(_, it)| it.began).map(|(key, _)| key.clone()) {
+        let displaceable = sessions
+            .iter()
+            .filter(|(_, it)| if has_too_many { is_own(it) } else { is_full });
+        if let Some(oldest) = displaceable
+            .min_by_key(|(_, it)| it.began)
+            .map(|(key, _)| key.clone())
+        {
             sessions.remove(&oldest);
         }
         let times_barred = revocations.times_barred(&holder.keys);
-        sessions.insert(hash(cookie), Arc::new(Session { holder, basis, began: Clock.mono(), times_barred }));
+        sessions.insert(
+            hash(cookie),
+            Arc::new(Session {
+                holder,
+                basis,
+                began: Clock.mono(),
+                times_barred,
+            }),
+        );
     }
 
     pub(super) fn find(&self, cookie: &str) -> Option<Arc<Session>> {
@@ -101,22 +121,37 @@ impl Session {
             return Err(ended("it is older than `api.sign_in_for`"));
         }
         match &self.basis {
-            Basis::Token(proof) => login::by_proof(api, std::slice::from_ref(proof), "the token", now.wall),
+            Basis::Token(proof) => {
+                login::by_proof(api, std::slice::from_ref(proof), "the token", now.wall)
+            }
             Basis::Provider(vouched) => {
-                let oidc = vouched.provider_in(api).ok_or_else(|| ended("`api.oidc` has changed"))?;
+                let oidc = vouched
+                    .provider_in(api)
+                    .ok_or_else(|| ended("`api.oidc` has changed"))?;
                 let user = lock(&vouched.user);
                 login::by_user(api, oidc, user.as_ref().map_err(|why| ended(why))?)
             }
         }
     }
 
-    /// Asks the provider again if its last answer is too old. Without a new answer, the last one stays valid.
+    /// Asks the provider again if its last answer is too old. Without a new answer, the last one
+    /// stays valid.
     pub(super) async fn recheck(&self, net: &Net, api: &Api, is_order: bool) {
-        let Basis::Provider(vouched) = &self.basis else { return };
-        let Some(oidc) = vouched.provider_in(api) else { return };
+        let Basis::Provider(vouched) = &self.basis else {
+            return;
+        };
+        let Some(oidc) = vouched.provider_in(api) else {
+            return;
+        };
         let checked = async {
             let mut asked = Arc::clone(&vouched.asked).lock_owned().await;
-            if Clock.mono().since(*asked) < if is_order { ORDER_AGE_MAX } else { READ_AGE_MAX } {
+            if Clock.mono().since(*asked)
+                < if is_order {
+                    ORDER_AGE_MAX
+                } else {
+                    READ_AGE_MAX
+                }
+            {
                 return;
             }
             let vouched = Arc::clone(vouched);
@@ -143,11 +178,15 @@ fn log_unavailable(why: &str) {
 
 impl Vouched {
     fn provider_in<'a>(&self, api: &'a Api) -> Option<&'a Oidc> {
-        api.oidc.as_ref().filter(|oidc| oidc.has_same_users(&self.provider))
+        api.oidc
+            .as_ref()
+            .filter(|oidc| oidc.has_same_users(&self.provider))
     }
 
     async fn refresh(&self, net: &Net, oidc: &Oidc) {
-        let Ok(user) = lock(&self.user).clone() else { return };
+        let Ok(user) = lock(&self.user).clone() else {
+            return;
+        };
         match provider::refresh(net, oidc, user, log_unavailable).await {
             Ok(user) => *lock(&self.user) = Ok(user),
             Err(Failure::Refused(why)) => *lock(&self.user) = Err(why),

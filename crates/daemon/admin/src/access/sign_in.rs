@@ -1,7 +1,7 @@
 //! The routes with which a browser signs in and out.
 //!
-//! The provider sends the browser back to the console's own address, and the page posts the code from there. So the
-//! daemon never redirects, and need not know its public address.
+//! The provider sends the browser back to the console's own address, and the page posts the code
+//! from there. So the daemon never redirects, and need not know its public address.
 
 use std::sync::Arc;
 
@@ -27,15 +27,22 @@ use crate::inbound::{bearer, body};
 use crate::problem::Problem;
 
 const BODY_BYTES_MAX: usize = 16 * 1024;
-/// Strangers can start a sign-in. This limits the load that they put on the provider, and the connections that wait for it.
+/// Strangers can start a sign-in. This limits the load that they put on the provider, and the
+/// connections that wait for it.
 static UNDER_WAY: Semaphore = Semaphore::const_new(32);
 
 type Outcome = axum::response::Result<Response>;
 
 fn offered<'a>(gate: &Gate, config: &'a Config) -> Result<&'a Oidc, Problem> {
-    let oidc = if gate.listener == Listener::Api { config.api.oidc.as_ref() } else { None };
+    let oidc = if gate.listener == Listener::Api {
+        config.api.oidc.as_ref()
+    } else {
+        None
+    };
     oidc.ok_or_else(|| {
-        Problem::NotFound("single sign-on needs `api.oidc`, and the address of `listen.api`".to_owned())
+        Problem::NotFound(
+            "single sign-on needs `api.oidc`, and the address of `listen.api`".to_owned(),
+        )
     })
 }
 
@@ -54,11 +61,19 @@ pub(crate) async fn with_token(
 ) -> Outcome {
     let (Some(token), Some(Extension(Caller::Remote(holder)))) = (bearer(&headers), caller) else {
         return Err(Problem::Bad(
-            "send a token as `Authorization: Bearer TOKEN`, to a listener that needs one".to_owned(),
+            "send a token as `Authorization: Bearer TOKEN`, to a listener that needs one"
+                .to_owned(),
         )
         .into());
     };
-    Ok(begin(&gate, &connection, &headers, holder, Basis::Token(ApiProof::Token(hash(token))), "token")?)
+    Ok(begin(
+        &gate,
+        &connection,
+        &headers,
+        holder,
+        Basis::Token(ApiProof::Token(hash(token))),
+        "token",
+    )?)
 }
 
 #[derive(Deserialize)]
@@ -71,7 +86,10 @@ pub(crate) async fn start(Extension(gate): Extension<Arc<Gate>>, request: Reques
     let config = gate.handle.config();
     let oidc = offered(&gate, &config)?;
     let Start { page } = read(request).await?;
-    let attempt = Attempt { secret: random_secret().map_err(Problem::Broken)?, page };
+    let attempt = Attempt {
+        secret: random_secret().map_err(Problem::Broken)?,
+        page,
+    };
     let url = limited(provider::authorization_url(&gate.net(), oidc, &attempt)).await?;
     Ok(Json(json!({"url": url.as_str(), "secret": attempt.secret})).into_response())
 }
@@ -92,7 +110,12 @@ pub(crate) async fn finish(
 ) -> Outcome {
     let config = gate.handle.config();
     let oidc = offered(&gate, &config)?;
-    let Finish { page, secret, state, code } = read(request).await?;
+    let Finish {
+        page,
+        secret,
+        state,
+        code,
+    } = read(request).await?;
     let attempt = Attempt { secret, page };
     if state != attempt.state() {
         return Err(Reason::CrossSite
@@ -101,18 +124,28 @@ pub(crate) async fn finish(
     }
     let user = limited(provider::redeem(&gate.net(), oidc, &attempt, &code)).await?;
     let holder = gate.unless_revoked(login::by_user(&config.api, oidc, &user)?)?;
-    Caller::Remote(Arc::clone(&holder)).has(Action::Read).map_err(|denied| denied.of(Arc::clone(&holder)))?;
+    Caller::Remote(Arc::clone(&holder))
+        .has(Action::Read)
+        .map_err(|denied| denied.of(Arc::clone(&holder)))?;
     if !user.can_be_refreshed() {
         warn!(
             event = "api.no_refresh_token",
-            "the sign-in of {} cannot be checked again, because the provider has issued no refresh token. If the user is \
-             disabled there, the sign-in stays valid for up to {}. Add `offline_access` to `api.oidc.scopes`, and allow \
-             refresh tokens for the client at the provider",
+            "the sign-in of {} cannot be checked again, because the provider has issued no refresh \
+             token. If the user is disabled there, the sign-in stays valid for up to {}. Add \
+             `offline_access` to `api.oidc.scopes`, and allow refresh tokens for the client at the \
+             provider",
             holder.owner,
             show_span(config.api.sign_in_for)
         );
     }
-    Ok(begin(&gate, &connection, &headers, holder, Basis::of_user(oidc, user), oidc.issuer.as_str())?)
+    Ok(begin(
+        &gate,
+        &connection,
+        &headers,
+        holder,
+        Basis::of_user(oidc, user),
+        oidc.issuer.as_str(),
+    )?)
 }
 
 pub(crate) async fn sign_out(
@@ -120,7 +153,10 @@ pub(crate) async fn sign_out(
     Extension(connection): Extension<Connection>,
     headers: HeaderMap,
 ) -> Response {
-    if let Some(session) = gate.cookie(&headers).and_then(|cookie| gate.sessions.end(cookie)) {
+    if let Some(session) = gate
+        .cookie(&headers)
+        .and_then(|cookie| gate.sessions.end(cookie))
+    {
         gate.actor(&session.holder, &connection).signed_out();
     }
     with_cookie(&gate, &headers, "", 0)
@@ -132,10 +168,13 @@ async fn read<T: DeserializeOwned>(request: Request) -> axum::response::Result<T
 
 async fn limited<T>(step: impl Future<Output = Result<T, Failure>>) -> Result<T, Denied> {
     let unavailable = |why: &str| {
-        Reason::ProviderUnavailable
-            .because(format!("the provider cannot be used, but tokens and certificates still work: {why}"))
+        Reason::ProviderUnavailable.because(format!(
+            "the provider cannot be used, but tokens and certificates still work: {why}"
+        ))
     };
-    let _turn = UNDER_WAY.try_acquire().map_err(|_| unavailable("too many sign-ins wait for it"))?;
+    let _turn = UNDER_WAY
+        .try_acquire()
+        .map_err(|_| unavailable("too many sign-ins wait for it"))?;
     step.await.map_err(|failure| match failure {
         Failure::Refused(why) => Reason::WrongCredential.because(why),
         Failure::Unavailable(why) => unavailable(&why),
@@ -155,15 +194,25 @@ fn begin(
         gate.sessions.end(earlier);
     }
     gate.actor(&holder, connection).signed_in(method);
-    gate.sessions.begin(&cookie, holder, basis, &gate.handle.revocations());
-    Ok(with_cookie(gate, headers, &cookie, gate.handle.config().api.sign_in_for.as_secs()))
+    gate.sessions
+        .begin(&cookie, holder, basis, &gate.handle.revocations());
+    Ok(with_cookie(
+        gate,
+        headers,
+        &cookie,
+        gate.handle.config().api.sign_in_for.as_secs(),
+    ))
 }
 
 fn with_cookie(gate: &Gate, request: &HeaderMap, value: &str, seconds: u64) -> Response {
     // The gate accepts such an origin only on a listener without TLS.
-    let is_plain = request.get(header::ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"http:"));
+    let is_plain = request
+        .get(header::ORIGIN)
+        .is_some_and(|origin| origin.as_bytes().starts_with(b"http:"));
     let secure = if is_plain { "" } else { "; Secure" };
-    let cookie =
-        format!("{}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}", gate.cookie_name);
+    let cookie = format!(
+        "{}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}",
+        gate.cookie_name
+    );
     ([(header::SET_COOKIE, cookie)], Json(json!({}))).into_response()
 }

@@ -1,6 +1,7 @@
 //! Limits failed logins and the log lines about logins.
 //!
-//! Only requests that have already failed are limited here, so a valid credential is never locked out.
+//! Only requests that have already failed are limited here, so a valid credential is never locked
+//! out.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -16,14 +17,16 @@ const FAILURES_MAX: u32 = 10;
 const ADDRESSES_MAX: usize = 4096;
 /// Log lines in a window, separately for callers with and without a valid credential.
 const LINES_MAX: u32 = 30;
-/// Tokens and certificates come with every request. Their use counts as a new sign-in after this long.
+/// Tokens and certificates come with every request. Their use counts as a new sign-in after this
+/// long.
 const USE_LASTS: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     began: Option<Mono>,
     failures: HashMap<IpAddr, u32>,
-    /// Without and with a valid credential, so that strangers cannot hide what known callers have tried.
+    /// Without and with a valid credential, so that strangers cannot hide what known callers have
+    /// tried.
     lines: [u32; 2],
     unlogged: u64,
     /// When the use of a credential from an address was last logged.

@@ -20,8 +20,8 @@ pub(super) fn document(routes: &[Route]) -> Value {
         "info": {
             "title": "Pointsman",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "The API at `listen.api`. A client certificate can take the place of the token. \
-                            `x-permission` names the action that a role must allow.",
+            "description": "The API at `listen.api`. A client certificate can take the place of \
+                            the token. `x-permission` names the action that a role must allow.",
         },
         "paths": paths,
         "components": {
@@ -33,8 +33,14 @@ pub(super) fn document(routes: &[Route]) -> Value {
 
 fn operation(route: &Route) -> Value {
     let description = route.path.split(|char: char| !char.is_ascii_alphanumeric());
-    let description: Vec<_> = description.filter(|word| !word.is_empty() && *word != "v1").collect();
-    let name = if description.is_empty() { "index".to_owned() } else { description.join("_") };
+    let description: Vec<_> = description
+        .filter(|word| !word.is_empty() && *word != "v1")
+        .collect();
+    let name = if description.is_empty() {
+        "index".to_owned()
+    } else {
+        description.join("_")
+    };
     let problem = json!({"application/problem+json": {"schema": reference("Problem")}});
     let mut operation = json!({
         "operationId": format!("{}_{name}", route.method),
@@ -55,10 +61,16 @@ fn operation(route: &Route) -> Value {
 
 fn parameters(route: &Route) -> Vec<Value> {
     let parameter = |name: &str, place: &str, required: bool, kind: &str| json!({"name": name, "in": place, "required": required, "schema": {"type": kind}});
-    let in_path = route.path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
-    let mut all: Vec<_> = in_path.map(|name| parameter(name, "path", true, "string")).collect();
+    let in_path = route
+        .path
+        .split('/')
+        .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'));
+    let mut all: Vec<_> = in_path
+        .map(|name| parameter(name, "path", true, "string"))
+        .collect();
     if let Some(Shape::Record(query)) = route.query.map(|shape| shape()) {
-        let each = |field: &Field| parameter(field.key, "query", field.required, type_of(&field.shape));
+        let each =
+            |field: &Field| parameter(field.key, "query", field.required, type_of(&field.shape));
         all.extend(query.fields.iter().map(each));
     }
     if route.permission == Permission::OfOrder {
@@ -90,11 +102,15 @@ fn reference(name: &str) -> Value {
 /// The schemas of responses.
 fn answers() -> Map<String, Value> {
     let text = json!({"type": "string"});
-    let scope = json!({"type": ["array", "null"], "items": text, "description": "`null` means all"});
+    let scope =
+        json!({"type": ["array", "null"], "items": text, "description": "`null` means all"});
     let actions = orders::enumeration::<pointsman_config::Action>();
     let all = [
         ("Answer", json!({"said": text})),
-        ("Problem", json!({"title": text, "status": {"type": "integer"}, "detail": text})),
+        (
+            "Problem",
+            json!({"title": text, "status": {"type": "integer"}, "detail": text}),
+        ),
         (
             "Role",
             json!({
@@ -111,8 +127,10 @@ fn answers() -> Map<String, Value> {
             }),
         ),
     ];
-    let mut all: Map<String, Value> =
-        all.into_iter().map(|(name, properties)| (name.to_owned(), orders::record(&properties))).collect();
+    let mut all: Map<String, Value> = all
+        .into_iter()
+        .map(|(name, properties)| (name.to_owned(), orders::record(&properties)))
+        .collect();
     all["Answer"]["properties"]["kind"] = json!({"type": "string", "description": "Where an order is stored: `stored`, `local` or `not_stored`."});
     all["Problem"]["properties"]["kind"] = json!({
         "type": "string",
@@ -120,7 +138,8 @@ fn answers() -> Map<String, Value> {
     });
     all["Answer"]["properties"]["repeated"] = json!({
         "type": "boolean",
-        "description": "Present if the order was given before with the same idempotency key. Nothing was done, and `said` is the first answer.",
+        "description": "Present if the order was given before with the same idempotency key. \
+                        Nothing was done, and `said` is the first answer.",
     });
     all
 }

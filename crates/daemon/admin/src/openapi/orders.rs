@@ -1,8 +1,9 @@
 //! Derives the schemas of orders from their types.
 //!
-//! Orders have flattened fields, which cannot be traced as the configuration is. So each kind of order has a sample in
-//! which every field is set. Its JSON gives the names and types, and a field is required if the order cannot be read
-//! without it. A new field does not compile until it is in its sample.
+//! Orders have flattened fields, which cannot be traced as the configuration is. So each kind of
+//! order has a sample in which every field is set. Its JSON gives the names and types, and a field
+//! is required if the order cannot be read without it. A new field does not compile until it is in
+//! its sample.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,7 +22,12 @@ use serde_json::{Map, Value, json};
 fn samples() -> Vec<OrderKind> {
     let text = String::new;
     let expires = Timestamp::UNIX_EPOCH;
-    let even_if = EvenIf { unfit: true, standby: true, contradictory: true, unapproved: false };
+    let even_if = EvenIf {
+        unfit: true,
+        standby: true,
+        contradictory: true,
+        unapproved: false,
+    };
     vec![
         OrderKind::Override {
             region: text(),
@@ -31,18 +37,31 @@ fn samples() -> Vec<OrderKind> {
             even_if_overloaded: true,
         },
         OrderKind::Release { region: text() },
-        OrderKind::DrainPart { target: DrainTarget::of_place("", ""), expires, even_if_empty: true },
-        OrderKind::ReleasePart { target: DrainTarget::of_place("", "") },
+        OrderKind::DrainPart {
+            target: DrainTarget::of_place("", ""),
+            expires,
+            even_if_empty: true,
+        },
+        OrderKind::ReleasePart {
+            target: DrainTarget::of_place("", ""),
+        },
         OrderKind::Dial {
             service: text(),
             shares: BTreeMap::from([(text(), 1)]),
             expires: Some(expires),
-            even_if: EvenIf { unapproved: true, ..even_if },
+            even_if: EvenIf {
+                unapproved: true,
+                ..even_if
+            },
         },
         OrderKind::ReleaseDial { service: text() },
         OrderKind::AutomationOff { expires },
         OrderKind::AutomationOn,
-        OrderKind::DrainSite { site: text(), expires, even_if_last: true },
+        OrderKind::DrainSite {
+            site: text(),
+            expires,
+            even_if_last: true,
+        },
         OrderKind::ReleaseSite { site: text() },
         OrderKind::Run {
             workflow: text(),
@@ -60,16 +79,26 @@ fn samples() -> Vec<OrderKind> {
             whole: true,
             expires,
         },
-        OrderKind::ConfirmStandby { cluster: text(), server: text() },
+        OrderKind::ConfirmStandby {
+            cluster: text(),
+            server: text(),
+        },
         OrderKind::evacuate("", Goal::Return, 1),
-        OrderKind::SteerEvacuation { region: text(), action: EvacuationVerb::Pause },
+        OrderKind::SteerEvacuation {
+            region: text(),
+            action: EvacuationVerb::Pause,
+        },
         OrderKind::Adopt,
         OrderKind::AdoptCopy { site: text() },
         OrderKind::StartEmpty,
         OrderKind::Revoke(Revocable::Person(text())),
         OrderKind::Reinstate(Revocable::Person(text())),
         OrderKind::RollWithout { site: text() },
-        OrderKind::ResetUpdates { zone: text(), name: Some(text()), rtype: Some(text()) },
+        OrderKind::ResetUpdates {
+            zone: text(),
+            name: Some(text()),
+            rtype: Some(text()),
+        },
         OrderKind::Steer {
             of: Subject::Obligation(ObligationId(1)),
             verb: OrderVerb::Approve,
@@ -84,15 +113,25 @@ pub(super) fn schemas() -> Map<String, Value> {
     let execution = || ExecutionId(String::new());
     let subjects = [
         Subject::Execution(execution()),
-        Subject::Stage { execution: execution(), stage: String::new() },
+        Subject::Stage {
+            execution: execution(),
+            stage: String::new(),
+        },
         Subject::Obligation(ObligationId(1)),
     ];
     let subjects = variants::<Subject>(subjects.iter().map(|it| json!(it)), "Subject", &mut all);
     all.insert("Subject".to_owned(), subjects);
-    let targets = [Revocable::Credential(String::new()), Revocable::Person(String::new())];
+    let targets = [
+        Revocable::Credential(String::new()),
+        Revocable::Person(String::new()),
+    ];
     let targets = variants::<Revocable>(targets.iter().map(|it| json!(it)), "Revocable", &mut all);
     all.insert("Revocable".to_owned(), targets);
-    let goals = [Goal::DrainFor(1), Goal::Return, Goal::Database(String::new())];
+    let goals = [
+        Goal::DrainFor(1),
+        Goal::Return,
+        Goal::Database(String::new()),
+    ];
     let goals = variants::<Goal>(goals.iter().map(|it| json!(it)), "Goal", &mut all);
     all.insert("Goal".to_owned(), goals);
     let what = variants::<OrderKind>(samples().iter().map(|it| json!(it)), "Order", &mut all);
@@ -110,7 +149,8 @@ pub(super) fn schemas() -> Map<String, Value> {
     all
 }
 
-/// The schema of an enum. Its variants with content are added to `named`, as `DialOrder` and its content `Dial`.
+/// The schema of an enum. Its variants with content are added to `named`, as `DialOrder` and its
+/// content `Dial`.
 fn variants<T: DeserializeOwned>(
     samples: impl Iterator<Item = Value>,
     suffix: &str,
@@ -124,13 +164,19 @@ fn variants<T: DeserializeOwned>(
     let mut cases = Vec::new();
     let mut description = Vec::new();
     for sample in samples {
-        let Some((tag, content)) = sample.as_object().and_then(|sample| sample.iter().next()) else {
+        let Some((tag, content)) = sample.as_object().and_then(|sample| sample.iter().next())
+        else {
             description.push(sample);
             continue;
         };
-        let name: String = tag.split('_').map(|verb| verb[..1].to_uppercase() + &verb[1..]).collect();
+        let name: String = tag
+            .split('_')
+            .map(|verb| verb[..1].to_uppercase() + &verb[1..])
+            .collect();
         let content = match content {
-            _ if tag == "revoke" || tag == "reinstate" => json!({"$ref": "#/components/schemas/Revocable"}),
+            _ if tag == "revoke" || tag == "reinstate" => {
+                json!({"$ref": "#/components/schemas/Revocable"})
+            }
             Value::Object(fields) => add(name.clone(), struct_variant::<T>(tag, fields)),
             other => field(tag, other),
         };
@@ -147,7 +193,10 @@ fn struct_variant<T: DeserializeOwned>(tag: &str, fields: &Map<String, Value>) -
         T::deserialize(&json!({tag: rest})).is_err()
     };
     let required: Vec<_> = fields.keys().filter(is_required).collect();
-    let properties: Map<_, _> = fields.iter().map(|(key, value)| (key.clone(), field(key, value))).collect();
+    let properties: Map<_, _> = fields
+        .iter()
+        .map(|(key, value)| (key.clone(), field(key, value)))
+        .collect();
     json!({"type": "object", "required": required, "properties": properties})
 }
 
@@ -157,7 +206,9 @@ fn field(key: &str, sample: &Value) -> Value {
         ("action", _) => enumeration::<EvacuationVerb>(),
         ("goal", _) => json!({"$ref": "#/components/schemas/Goal"}),
         ("word", _) => enumeration::<OrderVerb>(),
-        ("target", _) => json!({"type": "string", "description": "An IP address, or SERVICE/REGION."}),
+        ("target", _) => {
+            json!({"type": "string", "description": "An IP address, or SERVICE/REGION."})
+        }
         ("of", _) => json!({"$ref": "#/components/schemas/Subject"}),
         (_, Value::Bool(_)) => json!({"type": "boolean"}),
         (_, Value::Number(_)) => json!({"type": "integer", "minimum": 0}),
@@ -174,7 +225,11 @@ fn field(key: &str, sample: &Value) -> Value {
 
 /// An object that needs all of these properties.
 pub(super) fn record(properties: &Value) -> Value {
-    let required: Vec<_> = properties.as_object().into_iter().flat_map(Map::keys).collect();
+    let required: Vec<_> = properties
+        .as_object()
+        .into_iter()
+        .flat_map(Map::keys)
+        .collect();
     json!({"type": "object", "required": required, "properties": properties})
 }
 
@@ -185,7 +240,9 @@ pub(super) fn enumeration<T: DeserializeOwned>() -> Value {
 
 /// Serde lists an enum's variants when it is given an unknown one.
 fn variant_names<T: DeserializeOwned>() -> &'static [&'static str] {
-    T::deserialize(StrDeserializer::<Expected>::new("?")).err().map_or(&[], |expected| expected.0)
+    T::deserialize(StrDeserializer::<Expected>::new("?"))
+        .err()
+        .map_or(&[], |expected| expected.0)
 }
 
 #[derive(Debug)]

@@ -12,28 +12,48 @@ use pointsman_workflow::{ExecutionView, LOST_TRANSACTIONS, OrderVerb, State, Tur
 /// The key figures of an execution, as labels and values.
 pub fn figures(report: &Report) -> Vec<(&str, String)> {
     let after = |then: Option<Timestamp>, from: Option<Timestamp>| {
-        Some(rounded_span(Duration::try_from(then?.duration_since(from?)).unwrap_or_default()))
+        Some(rounded_span(
+            Duration::try_from(then?.duration_since(from?)).unwrap_or_default(),
+        ))
     };
     let execution = &report.execution;
-    let since = |span: Option<String>| span.map_or_else(String::new, |span| format!(", {span} after that"));
-    let mut figures = Vec::from_iter(report.verdicts.iter().map(|it| (it.about.as_str(), it.what.clone())));
+    let since =
+        |span: Option<String>| span.map_or_else(String::new, |span| format!(", {span} after that"));
+    let mut figures = Vec::from_iter(
+        report
+            .verdicts
+            .iter()
+            .map(|it| (it.about.as_str(), it.what.clone())),
+    );
     if let Some(broke) = report.broke {
         figures.push(("failure began", moment(broke)));
     }
     if let Some(known) = report.known {
-        figures.push(("failure detected", moment(known) + &since(after(report.known, report.broke))));
+        figures.push((
+            "failure detected",
+            moment(known) + &since(after(report.known, report.broke)),
+        ));
     }
     let started = Some(execution.started);
     let first = report.known.or(report.broke);
-    figures.push(("workflow started", moment(execution.started) + &since(after(started, first))));
+    figures.push((
+        "workflow started",
+        moment(execution.started) + &since(after(started, first)),
+    ));
     if let Some(moved) = report.moved {
         let whole = after(report.moved, report.broke.or(started)).unwrap_or_default();
-        let kept = report
-            .ttl
-            .map_or_else(String::new, |ttl| format!("; resolvers may keep old answers for {ttl} s (TTL)"));
-        figures.push(("clients were moved", format!("{}, {whole} after the beginning{kept}", moment(moved))));
+        let kept = report.ttl.map_or_else(String::new, |ttl| {
+            format!("; resolvers may keep old answers for {ttl} s (TTL)")
+        });
+        figures.push((
+            "clients were moved",
+            format!("{}, {whole} after the beginning{kept}", moment(moved)),
+        ));
     }
-    let approvals = execution.turns.iter().filter(|turn| matches!(turn.order, Some((OrderVerb::Approve, _))));
+    let approvals = execution
+        .turns
+        .iter()
+        .filter(|turn| matches!(turn.order, Some((OrderVerb::Approve, _))));
     let approvers = Vec::from_iter(BTreeSet::from_iter(approvals.filter_map(Turn::person)));
     figures.extend((!approvers.is_empty()).then(|| ("approved by", approvers.join(", "))));
     for figure in report.drain.iter().flat_map(Drain::figures) {
@@ -52,7 +72,9 @@ pub fn figures(report: &Report) -> Vec<(&str, String)> {
         };
         figures.push((what, format!("{value} {unit}")));
     }
-    if !report.measured.contains_key(LOST_TRANSACTIONS) && execution.losses.iter().any(|loss| loss.at_least) {
+    if !report.measured.contains_key(LOST_TRANSACTIONS)
+        && execution.losses.iter().any(|loss| loss.at_least)
+    {
         figures.push(("lost", "an unknown number of transactions".to_owned()));
     }
     if let Some(ended) = execution.ended {
@@ -76,9 +98,12 @@ pub fn title(execution: &ExecutionView) -> String {
     )
 }
 
-/// The style of the report's page, which shares its theme with the status page. The server's policy names it by its
-/// digest.
-pub(super) const STYLE: &str = concat!(include_str!("web/theme.css"), include_str!("web/report.css"));
+/// The style of the report's page, which shares its theme with the status page. The server's policy
+/// names it by its digest.
+pub(super) const STYLE: &str = concat!(
+    include_str!("web/theme.css"),
+    include_str!("web/report.css")
+);
 
 /// The report as a self-contained HTML file.
 pub fn page(report: &Report) -> String {
@@ -91,9 +116,11 @@ pub fn page(report: &Report) -> String {
     };
     let mut out = format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n<title>{}</title>\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n<style>{STYLE}</style>\n\
+         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
+         <style>{STYLE}</style>\n\
          <main>\n<header class=\"heading\">\n<p class=\"quiet\">Pointsman incident report</p>\n\
-         <h1>{} <span class=\"badge {tone}\">{}</span></h1>\n<p>From {} to {}, because {}</p>\n</header>\n",
+         <h1>{} <span class=\"badge {tone}\">{}</span></h1>\n<p>From {} to {}, because {}</p>\n\
+         </header>\n",
         escaped(&title(execution)),
         escaped(&execution.id.0),
         execution.state.describe(),
@@ -102,17 +129,28 @@ pub fn page(report: &Report) -> String {
         escaped(&execution.cause.to_string()),
     );
     out.push_str(&open_decisions(execution));
-    out.push_str("<section class=\"panel\">\n<header><h2>Key figures</h2></header>\n<dl class=\"facts\">\n");
+    out.push_str(
+        "<section class=\"panel\">\n<header><h2>Key figures</h2></header>\n<dl class=\"facts\">\n",
+    );
     for (what, value) in figures(report) {
-        let _ = writeln!(out, "<dt>{}</dt><dd>{}</dd>", escaped(what), escaped(&value));
+        let _ = writeln!(
+            out,
+            "<dt>{}</dt><dd>{}</dd>",
+            escaped(what),
+            escaped(&value)
+        );
     }
     out.push_str(
         "</dl>\n</section>\n<section class=\"panel\">\n<header><h2>What happened</h2></header>\n\
-         <table class=\"steps\">\n<thead><tr><th>Time (UTC)</th><th>About</th><th>What</th></tr></thead>\n",
+         <table class=\"steps\">\n\
+         <thead><tr><th>Time (UTC)</th><th>About</th><th>What</th></tr></thead>\n",
     );
     for step in &report.steps {
-        let (class, label) =
-            if step.by_person { (" class=\"person\"", "<b>Operator:</b> ") } else { ("", "") };
+        let (class, label) = if step.by_person {
+            (" class=\"person\"", "<b>Operator:</b> ")
+        } else {
+            ("", "")
+        };
         let _ = writeln!(
             out,
             "<tr{class}><td><time datetime=\"{}\">{}</time></td><td>{}</td><td>{label}{}</td></tr>",
@@ -131,12 +169,14 @@ fn open_decisions(execution: &ExecutionView) -> String {
     if execution.decisions.is_empty() {
         return String::new();
     }
-    let mut out =
-        "<section class=\"panel\">\n<header><h2>Waits for an operator</h2></header>\n<dl class=\"facts\">\n"
-            .to_owned();
+    let mut out = "<section class=\"panel\">\n<header><h2>Waits for an operator</h2></header>\n\
+                   <dl class=\"facts\">\n"
+        .to_owned();
     for decision in &execution.decisions {
-        let about =
-            decision.stage.as_ref().map_or("the execution".to_owned(), |stage| format!("stage {stage}"));
+        let about = decision
+            .stage
+            .as_ref()
+            .map_or("the execution".to_owned(), |stage| format!("stage {stage}"));
         let what = escaped(&decision.describe()).replace('\n', "<br>");
         let _ = writeln!(out, "<dt>{}</dt><dd>{what}</dd>", escaped(&about));
     }
@@ -145,5 +185,9 @@ fn open_decisions(execution: &ExecutionView) -> String {
 
 /// Escapes a text for HTML. Control characters and direction marks are written out.
 fn escaped(text: &str) -> String {
-    legible_lines(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+    legible_lines(text)
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
+        .replace('"', "&quot;")
 }

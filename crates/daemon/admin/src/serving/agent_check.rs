@@ -1,4 +1,5 @@
-//! HAProxy's agent check: reads one line with a question, and writes one line with the state of a server.
+//! HAProxy's agent check: reads one line with a question, and writes one line with the state of a
+//! server.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,7 +26,8 @@ pub(super) async fn serve(mut listener: UntilReplaced, feed: Feed) {
         if open.len() >= Listen::POLLERS_MAX {
             open.retain(|task| !task.is_finished());
         }
-        // HAProxy sends its line at once, so the oldest connection is the least likely to be a check.
+        // HAProxy sends its line at once, so the oldest connection is the least likely to be a
+        // check.
         if open.len() >= Listen::POLLERS_MAX {
             open.pop_front().inspect(|oldest| oldest.abort());
         }
@@ -35,8 +37,10 @@ pub(super) async fn serve(mut listener: UntilReplaced, feed: Feed) {
 
 async fn answer(mut stream: TcpStream, feed: Feed) {
     let mut line = String::new();
-    let mut reader = BufReader::with_capacity(LINE_BYTES_MAX, (&mut stream).take(LINE_BYTES_MAX as u64));
-    // After an error the line has no end, and is refused: a part of a name may be the name of another region.
+    let mut reader =
+        BufReader::with_capacity(LINE_BYTES_MAX, (&mut stream).take(LINE_BYTES_MAX as u64));
+    // After an error the line has no end, and is refused: a part of a name may be the name of
+    // another region.
     let _ = timeout(LINE_WAIT, reader.read_line(&mut line)).await;
     let question = line.strip_suffix('\n').unwrap_or_default().trim();
     let reply = reply(ask(newest(&feed).as_deref(), question, "agent_check"));
@@ -44,16 +48,30 @@ async fn answer(mut stream: TcpStream, feed: Feed) {
     let _ = stream.write_all(reply.as_bytes()).await;
 }
 
-/// HAProxy keeps whatever a reply does not mention. Each reply therefore has health, mode and weight, or none of them.
+/// HAProxy keeps whatever a reply does not mention. Each reply therefore has health, mode and
+/// weight, or none of them.
 fn reply(answer: Result<Standing, Unanswered>) -> String {
     match answer {
-        Ok(Standing { state: State::Serving, percent, .. }) => format!("up ready {percent}%\n"),
-        Ok(Standing { state: State::Idle, .. }) => "up drain 0%\n".to_owned(),
-        Ok(Standing { state: State::Down, .. }) => "down ready 0%\n".to_owned(),
-        Ok(Standing { state: State::Unknown, .. }) => "#this site does not know the state\n".to_owned(),
+        Ok(Standing {
+            state: State::Serving,
+            percent,
+            ..
+        }) => format!("up ready {percent}%\n"),
+        Ok(Standing {
+            state: State::Idle, ..
+        }) => "up drain 0%\n".to_owned(),
+        Ok(Standing {
+            state: State::Down, ..
+        }) => "down ready 0%\n".to_owned(),
+        Ok(Standing {
+            state: State::Unknown,
+            ..
+        }) => "#this site does not know the state\n".to_owned(),
         // `down` would take all servers of a renamed service away.
         Err(Unanswered::Missing(missing @ Missing::Service)) => format!("#{missing}\n"),
         Err(Unanswered::Missing(missing)) => format!("down ready 0% #{missing}\n"),
-        Err(Unanswered::Invalid) => format!("#set agent-send to {}, with a newline\n", Question::SYNTAX),
+        Err(Unanswered::Invalid) => {
+            format!("#set agent-send to {}, with a newline\n", Question::SYNTAX)
+        }
     }
 }

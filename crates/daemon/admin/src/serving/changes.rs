@@ -1,7 +1,7 @@
 //! The stream of changes, as server-sent events.
 //!
-//! Each event is the difference between what the client has and the newest state. No events are queued, so a slow client
-//! skips states, and never falls behind.
+//! Each event is the difference between what the client has and the newest state. No events are
+//! queued, so a slow client skips states, and never falls behind.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -34,9 +34,16 @@ pub(super) fn body(
     resumes: Option<String>,
     permit: OwnedSemaphorePermit,
 ) -> Body {
-    let subscriber = Subscriber { feed, listings, resumes, sent: None, _permit: permit };
-    let events =
-        stream::unfold(subscriber, |mut it| async move { Some((stream::iter(it.next().await?), it)) });
+    let subscriber = Subscriber {
+        feed,
+        listings,
+        resumes,
+        sent: None,
+        _permit: permit,
+    };
+    let events = stream::unfold(subscriber, |mut it| async move {
+        Some((stream::iter(it.next().await?), it))
+    });
     Body::from_stream(events.flatten().map(Ok::<_, Infallible>))
 }
 
@@ -49,7 +56,10 @@ impl Subscriber {
             if state.is_replaced {
                 return None;
             }
-            if let Some(event) = state.snapshot.and_then(|snapshot| self.event(&self.listings.of(snapshot))) {
+            if let Some(event) = state
+                .snapshot
+                .and_then(|snapshot| self.event(&self.listings.of(snapshot)))
+            {
                 return Some(event);
             }
             match heartbeat.bound(self.feed.changed()).await {
@@ -66,6 +76,10 @@ impl Subscriber {
             None if self.resumes.as_deref() == Some(now.version()) => return Some(vec![HEARTBEAT]),
             None => ("state", now.whole()),
         };
-        Some(vec![format!("event: {kind}\nid: {}\ndata: ", now.version()).into(), data, "\n\n".into()])
+        Some(vec![
+            format!("event: {kind}\nid: {}\ndata: ", now.version()).into(),
+            data,
+            "\n\n".into(),
+        ])
     }
 }

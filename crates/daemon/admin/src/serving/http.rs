@@ -39,9 +39,16 @@ struct Shared {
 }
 
 pub(super) async fn serve(listener: UntilReplaced, feed: Feed) {
-    // A poller that kept its connection could send a request just as the connection times out, and count a failure.
+    // A poller that kept its connection could send a request just as the connection times out, and
+    // count a failure.
     let headers = async |response: Response| {
-        ([(header::CACHE_CONTROL, "no-store"), (header::CONNECTION, "close")], response)
+        (
+            [
+                (header::CACHE_CONTROL, "no-store"),
+                (header::CONNECTION, "close"),
+            ],
+            response,
+        )
     };
     let router = Router::new()
         .route("/v1/serving", get(list))
@@ -63,12 +70,17 @@ fn usage(status: StatusCode) -> Response {
 }
 
 async fn question(State(shared): State<Shared>, uri: Uri) -> Response {
-    let text = uri.path_and_query().and_then(|it| it.as_str().strip_prefix(QUESTIONS)).unwrap_or_default();
+    let text = uri
+        .path_and_query()
+        .and_then(|it| it.as_str().strip_prefix(QUESTIONS))
+        .unwrap_or_default();
     let snapshot = newest(&shared.feed);
     let standing = match ask(snapshot.as_deref(), text, "serving") {
         Ok(standing) => standing,
         Err(Unanswered::Invalid) => return usage(StatusCode::BAD_REQUEST),
-        Err(Unanswered::Missing(missing)) => return problem(StatusCode::NOT_FOUND, &missing.to_string()),
+        Err(Unanswered::Missing(missing)) => {
+            return problem(StatusCode::NOT_FOUND, &missing.to_string());
+        }
     };
     let mut body = json!(standing);
     if let Some(snapshot) = snapshot {
@@ -76,27 +88,52 @@ async fn question(State(shared): State<Shared>, uri: Uri) -> Response {
         body["shared_state"] = json!(snapshot.shared_state());
     }
     let serves = standing.state == serving::State::Serving;
-    (if serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, Json(body)).into_response()
+    (
+        if serves {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        },
+        Json(body),
+    )
+        .into_response()
 }
 
 async fn list(State(shared): State<Shared>) -> Response {
     match newest(&shared.feed) {
-        Some(it) => {
-            ([(header::CONTENT_TYPE, "application/json")], shared.listings.of(it).whole()).into_response()
-        }
-        None => {
-            problem(StatusCode::SERVICE_UNAVAILABLE, "this site is starting: ask another site, or try again")
-        }
+        Some(it) => (
+            [(header::CONTENT_TYPE, "application/json")],
+            shared.listings.of(it).whole(),
+        )
+            .into_response(),
+        None => problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "this site is starting: ask another site, or try again",
+        ),
     }
 }
 
-async fn stream(State(Shared { feed, listings, streams }): State<Shared>, headers: HeaderMap) -> Response {
+async fn stream(
+    State(Shared {
+        feed,
+        listings,
+        streams,
+    }): State<Shared>,
+    headers: HeaderMap,
+) -> Response {
     let Ok(permit) = streams.try_acquire_owned() else {
-        let detail = format!("{STREAMS_MAX} streams are open: ask another site, or poll /v1/serving");
+        let detail =
+            format!("{STREAMS_MAX} streams are open: ask another site, or poll /v1/serving");
         return problem(StatusCode::TOO_MANY_REQUESTS, &detail);
     };
-    let resumes = headers.get("last-event-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
+    let resumes = headers
+        .get("last-event-id")
+        .and_then(|id| id.to_str().ok())
+        .map(str::to_owned);
     // Without the second header, an nginx in front of the listener holds events back.
-    let headers = [("content-type", "text/event-stream"), ("x-accel-buffering", "no")];
+    let headers = [
+        ("content-type", "text/event-stream"),
+        ("x-accel-buffering", "no"),
+    ];
     (headers, changes::body(feed, listings, resumes, permit)).into_response()
 }

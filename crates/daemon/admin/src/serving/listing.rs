@@ -20,13 +20,24 @@ impl Listing {
     fn of(snapshot: Arc<ServingState>) -> Self {
         let each = snapshot.services().iter();
         let services: BTreeMap<_, _> = each
-            .map(|(name, it)| (Arc::clone(name), format!("{}:{}", json!(**name), json!(it.view()))))
+            .map(|(name, it)| {
+                (
+                    Arc::clone(name),
+                    format!("{}:{}", json!(**name), json!(it.view())),
+                )
+            })
             .collect();
         let whole = document(&snapshot, services.values().cloned().collect());
-        Self { version: format!("{:016x}", stable_hash(&whole)), snapshot, services, whole }
+        Self {
+            version: format!("{:016x}", stable_hash(&whole)),
+            snapshot,
+            services,
+            whole,
+        }
     }
 
-    /// A hash of the content. Unlike a generation, it means the same at every site and after a restart.
+    /// A hash of the content. Unlike a generation, it means the same at every site and after a
+    /// restart.
     pub(super) fn version(&self) -> &str {
         &self.version
     }
@@ -37,16 +48,29 @@ impl Listing {
 
     /// Like [`Self::whole`], with only the services that have changed. A removed service is `null`.
     pub(super) fn since(&self, earlier: &Self) -> Bytes {
-        let changed = self.services.iter().filter(|(name, it)| earlier.services.get(*name) != Some(it));
-        let removed = earlier.services.keys().filter(|name| !self.services.contains_key(*name));
+        let changed = self
+            .services
+            .iter()
+            .filter(|(name, it)| earlier.services.get(*name) != Some(it));
+        let removed = earlier
+            .services
+            .keys()
+            .filter(|name| !self.services.contains_key(*name));
         let removed = removed.map(|name| format!("{}:null", json!(**name)));
-        document(&self.snapshot, changed.map(|(_, it)| it.clone()).chain(removed).collect())
+        document(
+            &self.snapshot,
+            changed.map(|(_, it)| it.clone()).chain(removed).collect(),
+        )
     }
 }
 
 fn document(snapshot: &ServingState, services: Vec<String>) -> Bytes {
-    format!(r#"{{"shared_state":"{}","services":{{{}}}}}"#, snapshot.shared_state(), services.join(","))
-        .into()
+    format!(
+        r#"{{"shared_state":"{}","services":{{{}}}}}"#,
+        snapshot.shared_state(),
+        services.join(",")
+    )
+    .into()
 }
 
 /// Keeps the listing that was rendered last.

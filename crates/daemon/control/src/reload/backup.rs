@@ -15,13 +15,22 @@ impl Reloader {
     pub async fn backup(&self) -> Result<Vec<u8>, String> {
         let _turn = self.turn.lock().await;
         let query = self.handle.query(|daemon, running| {
-            let gap = daemon.storage().knowledge().and_then(|knowledge| knowledge.gap().cloned());
-            (Arc::clone(&daemon.setup().config), running.journal.clone(), gap)
+            let gap = daemon
+                .storage()
+                .knowledge()
+                .and_then(|knowledge| knowledge.gap().cloned());
+            (
+                Arc::clone(&daemon.setup().config),
+                running.journal.clone(),
+                gap,
+            )
         });
         let (config, store, gap) = query.await.map_err(|gone| gone.to_string())?;
         // A scheduled job would replace a good backup with an empty one.
         if let Some(gap) = gap {
-            return Err(format!("this site has no shared state, because {gap}; back up another site"));
+            return Err(format!(
+                "this site has no shared state, because {gap}; back up another site"
+            ));
         }
         let store = store.ok_or("this site's store is not open; `pointsman status` shows why")?;
         let pack = move || {
@@ -30,7 +39,11 @@ impl Reloader {
             backup::pack(&config, file)
         };
         let archive = blocking(pack).await??;
-        info!(event = "store.backup", bytes = archive.len(), "a backup was made, with the private keys");
+        info!(
+            event = "store.backup",
+            bytes = archive.len(),
+            "a backup was made, with the private keys"
+        );
         Ok(archive)
     }
 }

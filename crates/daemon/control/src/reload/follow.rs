@@ -1,7 +1,8 @@
 //! Reloads a configuration with `follow: true` when its files change.
 //!
-//! Each version of the files is read once, by an operator's reload or by this task. So a version that was refused is
-//! reported once, and stays refused until the files change again or an operator reloads them.
+//! Each version of the files is read once, by an operator's reload or by this task. So a version
+//! that was refused is reported once, and stays refused until the files change again or an operator
+//! reloads them.
 
 use std::path::Path;
 
@@ -31,13 +32,19 @@ struct Follower {
 }
 
 impl Follower {
-    /// Returns the files and their stamps if they differ from those that were `read` last, and are complete.
+    /// Returns the files and their stamps if they differ from those that were `read` last, and are
+    /// complete.
     fn poll(&mut self, path: &Path, read: &Stamps) -> Option<(ConfigFiles, Stamps)> {
         let files = self.files.take().unwrap_or_else(|| ConfigFiles::find(path));
         let seen = files.stamps();
-        let is_due = !self.is_being_written(&files) && self.change.poll(&seen, read) == FileAction::Read;
+        let is_due =
+            !self.is_being_written(&files) && self.change.poll(&seen, read) == FileAction::Read;
         // The configuration may name other files now. These must be stable too.
-        let named = if is_due { ConfigFiles::find(path) } else { files.clone() };
+        let named = if is_due {
+            ConfigFiles::find(path)
+        } else {
+            files.clone()
+        };
         let due = (is_due && named == files).then_some((files, seen));
         self.files = Some(named);
         due
@@ -48,7 +55,11 @@ impl Follower {
         let files = files.all();
         let now = Clock.mono();
         self.open = self.open.take().or_else(|| OpenFiles::new().ok());
-        let Some(file) = self.open.as_mut().and_then(|open| open.among(files.iter()).pop_first()) else {
+        let Some(file) = self
+            .open
+            .as_mut()
+            .and_then(|open| open.among(files.iter()).pop_first())
+        else {
             self.warn_at = None;
             return false;
         };
@@ -57,8 +68,8 @@ impl Follower {
             let span = show_span(OPEN_MAX);
             warn!(
                 event = "config.still_open",
-                "the configuration is not reloaded, because a writer has had {file} open for more than {span}; \
-                 `pointsman reload` loads the file as it is"
+                "the configuration is not reloaded, because a writer has had {file} open for more \
+                 than {span}; `pointsman reload` loads the file as it is"
             );
             self.warn_at = Some(now + OPEN_MAX * 10);
         }
@@ -76,7 +87,9 @@ impl Reloader {
     pub(super) async fn note_reading(&self) -> Result<(), DaemonStopped> {
         let path = self.path.clone();
         let stamps = if self.is_following().await? {
-            blocking(move || ConfigFiles::current_stamps(&path)).await.unwrap_or_default()
+            blocking(move || ConfigFiles::current_stamps(&path))
+                .await
+                .unwrap_or_default()
         } else {
             Stamps::new()
         };
@@ -93,10 +106,13 @@ impl Reloader {
     }
 
     async fn is_following(&self) -> Result<bool, DaemonStopped> {
-        self.handle.query(|daemon, _| daemon.setup().config.follow).await
+        self.handle
+            .query(|daemon, _| daemon.setup().config.follow)
+            .await
     }
 
-    /// The next process reads the files itself, and every reload would make the successor of an upgrade start again.
+    /// The next process reads the files itself, and every reload would make the successor of an
+    /// upgrade start again.
     async fn is_leaving(&self) -> Result<bool, DaemonStopped> {
         self.handle.query(|_, running| running.is_leaving).await
     }
@@ -112,7 +128,11 @@ impl Reloader {
         let is_paused = self.turn.lock().await.is_rolled_back() || self.is_leaving().await?;
         // The files may be on a slow network mount.
         let polled = blocking(move || {
-            let due = if is_paused { None } else { polling.poll(&path, &read) };
+            let due = if is_paused {
+                None
+            } else {
+                polling.poll(&path, &read)
+            };
             (polling, due)
         });
         if let Ok((polled, due)) = polled.await {
@@ -135,10 +155,17 @@ impl Reloader {
         let request = ReloadRequest::unattended(None, "the files have changed");
         // A file that is cut off may lack the key. Restoring that file would then have no effect.
         let prepared = self.prepare(&state, &request).await.and_then(|prepared| {
-            if prepared.setup.config.follow { Ok(prepared) } else { Err(NOT_FOLLOWED.to_owned().into()) }
+            if prepared.setup.config.follow {
+                Ok(prepared)
+            } else {
+                Err(NOT_FOLLOWED.to_owned().into())
+            }
         });
-        // Files that have changed while they were read may be a mixture of two versions. A later poll reads them again.
-        let is_stable = blocking(move || files.stamps()).await.is_ok_and(|after| after == seen);
+        // Files that have changed while they were read may be a mixture of two versions. A later
+        // poll reads them again.
+        let is_stable = blocking(move || files.stamps())
+            .await
+            .is_ok_and(|after| after == seen);
         if !is_stable || self.is_leaving().await? {
             return Ok(());
         }

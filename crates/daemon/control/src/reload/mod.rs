@@ -1,4 +1,5 @@
-//! Applies a new configuration, or one zone file: on SIGHUP, on request, or when followed files change.
+//! Applies a new configuration, or one zone file: on SIGHUP, on request, or when followed files
+//! change.
 
 mod backup;
 mod declared;
@@ -57,17 +58,34 @@ pub struct ReloadRequest {
 impl ReloadRequest {
     fn unattended(zone: Option<&Name>, reason: &str) -> Self {
         let zone = zone.map(ToString::to_string);
-        Self { zone, accepted: Vec::new(), confirm_within: None, by: By::daemon(reason) }
+        Self {
+            zone,
+            accepted: Vec::new(),
+            confirm_within: None,
+            by: By::daemon(reason),
+        }
     }
 
     /// The zone to reload; `None`: everything.
     fn zone_in<'c>(&self, config: &'c Config) -> Result<Option<&'c ZoneFile>, String> {
-        let Some(zone) = &self.zone else { return Ok(None) };
-        let name = Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
-        config.zones.iter().find(|zone| zone.name == name).map(Some).ok_or_else(|| {
-            let names: Vec<_> = config.zones.iter().map(|zone| zone.name.to_string()).collect();
-            format!("there is no zone {name}; there are {}", names.join(", "))
-        })
+        let Some(zone) = &self.zone else {
+            return Ok(None);
+        };
+        let name =
+            Name::parse(zone).map_err(|why| format!("`{zone}` is not a domain name: {why}"))?;
+        config
+            .zones
+            .iter()
+            .find(|zone| zone.name == name)
+            .map(Some)
+            .ok_or_else(|| {
+                let names: Vec<_> = config
+                    .zones
+                    .iter()
+                    .map(|zone| zone.name.to_string())
+                    .collect();
+                format!("there is no zone {name}; there are {}", names.join(", "))
+            })
     }
 
     /// Ends the message of a refusal.
@@ -92,14 +110,33 @@ pub struct Reloaded {
 }
 
 impl Reloaded {
-    fn new(headline: String, changes: Diff, hazards: Vec<HazardFinding>, notes: Vec<String>) -> Self {
-        let warned = hazards.iter().filter(|finding| finding.verdict == HazardVerdict::Warned);
-        let notes: Vec<_> =
-            warned.map(|it| format!("warning: {}", it.hazard.description)).chain(notes).collect();
-        let parts = [headline, changes.details(Diff::SUMMARY_ENTRIES), notes.join("\n")];
-        let parts: Vec<_> =
-            parts.iter().map(|part| part.trim_end()).filter(|part| !part.is_empty()).collect();
-        Self { message: parts.join("\n\n"), review: Review::new(Some(changes), hazards) }
+    fn new(
+        headline: String,
+        changes: Diff,
+        hazards: Vec<HazardFinding>,
+        notes: Vec<String>,
+    ) -> Self {
+        let warned = hazards
+            .iter()
+            .filter(|finding| finding.verdict == HazardVerdict::Warned);
+        let notes: Vec<_> = warned
+            .map(|it| format!("warning: {}", it.hazard.description))
+            .chain(notes)
+            .collect();
+        let parts = [
+            headline,
+            changes.details(Diff::SUMMARY_ENTRIES),
+            notes.join("\n"),
+        ];
+        let parts: Vec<_> = parts
+            .iter()
+            .map(|part| part.trim_end())
+            .filter(|part| !part.is_empty())
+            .collect();
+        Self {
+            message: parts.join("\n\n"),
+            review: Review::new(Some(changes), hazards),
+        }
     }
 }
 
@@ -125,20 +162,25 @@ struct Prepared {
     trial: Option<TrialState>,
 }
 
-/// Reloads the configuration that the daemon was started with. A bad configuration never replaces a good one.
+/// Reloads the configuration that the daemon was started with. A bad configuration never replaces a
+/// good one.
 ///
-/// A zone whose file has errors keeps its current version. Everything else is applied if it is valid together with that
-/// version. The configuration and the workflows refer to each other, so they are applied together or not at all. An
-/// operator can also reload a single zone, regardless of errors elsewhere.
+/// A zone whose file has errors keeps its current version. Everything else is applied if it is
+/// valid together with that version. The configuration and the workflows refer to each other, so
+/// they are applied together or not at all. An operator can also reload a single zone, regardless
+/// of errors elsewhere.
 #[derive(Debug)]
 pub struct Reloader {
     path: PathBuf,
     pub(super) handle: Handle,
-    /// Lets one reload run at a time: two that read the files at once could be applied in the wrong order.
+    /// Lets one reload run at a time: two that read the files at once could be applied in the wrong
+    /// order.
     pub(super) turn: Mutex<TrialState>,
-    /// The hashes of held deletions of Kubernetes objects that were accepted and are not applied yet.
+    /// The hashes of held deletions of Kubernetes objects that were accepted and are not applied
+    /// yet.
     accepted_deletions: std::sync::Mutex<Vec<String>>,
-    /// The stamps of the files when they were last read for a reload or the start; empty if they are unknown.
+    /// The stamps of the files when they were last read for a reload or the start; empty if they
+    /// are unknown.
     read: watch::Sender<Stamps>,
 }
 
@@ -157,13 +199,18 @@ impl Reloader {
     /// Reads all files, or that of one zone, and applies them if they are valid.
     ///
     /// # Errors
-    /// All errors in the files, rendered for a person, and what happens now: the old configuration stays, or
-    /// the old version of some zones does.
+    /// All errors in the files, rendered for a person, and what happens now: the old configuration
+    /// stays, or the old version of some zones does.
     pub async fn reload(&self, request: ReloadRequest) -> Result<Reloaded, ReloadRefused> {
-        let config = self.handle.query(|daemon, _| Arc::clone(&daemon.setup().config)).await?;
+        let config = self
+            .handle
+            .query(|daemon, _| Arc::clone(&daemon.setup().config))
+            .await?;
         let zone = request.zone_in(&config)?.map(|zone| zone.name.clone());
         match &zone {
-            Some(name) => info!(event = "daemon.reloading", zone = %name, "reading the zone {name}"),
+            Some(name) => {
+                info!(event = "daemon.reloading", zone = %name, "reading the zone {name}")
+            }
             None => {
                 self.fetch_keys().await;
                 self.log_reading();
@@ -180,7 +227,14 @@ impl Reloader {
     /// Fetches the shared keys of the zones that the files sign.
     async fn fetch_keys(&self) {
         // A large configuration takes long to read, and a reload cannot change the store.
-        if self.handle.config().store.etcd.as_ref().is_none_or(|etcd| etcd.secret.is_none()) {
+        if self
+            .handle
+            .config()
+            .store
+            .etcd
+            .as_ref()
+            .is_none_or(|etcd| etcd.secret.is_none())
+        {
             return;
         }
         let path = self.path.clone();
@@ -214,7 +268,9 @@ impl Reloader {
         }
         self.handle.saved().await?;
         let outcome = applied.as_ref().map(drop).map_err(Clone::clone);
-        self.handle.reloaded(zone.clone(), outcome, Some(request.by)).await?;
+        self.handle
+            .reloaded(zone.clone(), outcome, Some(request.by))
+            .await?;
         let (setup, reloaded) = applied?;
         if zone.is_none() {
             log_refused(&setup);
@@ -222,7 +278,8 @@ impl Reloader {
         unless_refused(&setup, zone.as_ref(), "applied; ", reloaded)
     }
 
-    /// The warning that a refused reload has not ended the access that the configuration file no longer grants.
+    /// The warning that a refused reload has not ended the access that the configuration file no
+    /// longer grants.
     async fn warn_of_kept_access(&self) -> Option<String> {
         let served = self.handle.config();
         if served.api.credentials.is_empty() && served.api.oidc.is_none() {
@@ -230,12 +287,16 @@ impl Reloader {
         }
         let path = self.path.clone();
         let kept = match blocking(move || sys::load_config(&path)).await.ok()? {
-            Ok((new, _)) => Some(listed(&pointsman_diff::revoked_access(&served.api, &new.api)))
-                .filter(|it| !it.is_empty())?,
+            Ok((new, _)) => Some(listed(&pointsman_diff::revoked_access(
+                &served.api,
+                &new.api,
+            )))
+            .filter(|it| !it.is_empty())?,
             Err(_) => "any API credential".to_owned(),
         };
         Some(format!(
-            "\nwarning: the reload has not removed {kept}; `pointsman api revoke` ends access at once"
+            "\nwarning: the reload has not removed {kept}; `pointsman api revoke` ends access at \
+             once"
         ))
     }
 
@@ -243,7 +304,10 @@ impl Reloader {
     pub async fn reload_unattended(&self, zone: Option<&Name>, reason: &str) -> bool {
         let request = ReloadRequest::unattended(zone, reason);
         // Errors are logged where the reload is refused.
-        self.reload(request).await.inspect(|reloaded| info!("reloaded: {}", reloaded.message)).is_ok()
+        self.reload(request)
+            .await
+            .inspect(|reloaded| info!("reloaded: {}", reloaded.message))
+            .is_ok()
     }
 
     /// Returns what [`Self::reload`] would, and changes nothing.
@@ -252,17 +316,29 @@ impl Reloader {
     /// Why the reload would be refused.
     pub async fn preview(&self, request: ReloadRequest) -> Result<Reloaded, ReloadRefused> {
         let state = self.turn.lock().await;
-        let Prepared { before, setup, changes, hazards, .. } = self.prepare(&state, &request).await?;
+        let Prepared {
+            before,
+            setup,
+            changes,
+            hazards,
+            ..
+        } = self.prepare(&state, &request).await?;
         let zone = request.zone_in(&before.config)?.map(|zone| &zone.name);
         let deletions = self.held_deletions(&request.accepted).await?;
         let headline = format!("dry run: {}", deletions.headline(changes.headline()));
         drop(state);
-        let probed = probe::changed_checks(Arc::clone(&before.config), Arc::clone(&setup.config)).await;
+        let probed =
+            probe::changed_checks(Arc::clone(&before.config), Arc::clone(&setup.config)).await;
         unless_refused(
             &setup,
             zone,
             "",
-            Reloaded::new(headline, changes, hazards, [deletions.warnings, probed].concat()),
+            Reloaded::new(
+                headline,
+                changes,
+                hazards,
+                [deletions.warnings, probed].concat(),
+            ),
         )
     }
 
@@ -272,13 +348,22 @@ impl Reloader {
     /// The daemon has ended.
     pub async fn copy_served(&self) -> Result<Served, ReloadRefused> {
         let (setup, conditions) = self.served().await?;
-        let objects = self.handle.query(|daemon, _| Arc::clone(daemon.ledger())).await?;
+        let objects = self
+            .handle
+            .query(|daemon, _| Arc::clone(daemon.ledger()))
+            .await?;
         let objects = Some(objects).filter(|objects| !objects.is_empty());
-        Ok(Served { configuration: blocking(move || Saved::of(&setup)).await?, conditions, objects })
+        Ok(Served {
+            configuration: blocking(move || Saved::of(&setup)).await?,
+            conditions,
+            objects,
+        })
     }
 
     async fn served(&self) -> Result<(Arc<Setup>, TrafficConditions), DaemonStopped> {
-        self.handle.query(|daemon, _| (Arc::clone(daemon.setup()), daemon.conditions())).await
+        self.handle
+            .query(|daemon, _| (Arc::clone(daemon.setup()), daemon.conditions()))
+            .await
     }
 
     /// Saves what a daemon has started with, and logs the zones whose files were refused.
@@ -290,9 +375,9 @@ impl Reloader {
         }
     }
 
-    /// Hands over to a new process. The served version of each zone is saved first: if the new process finds
-    /// a zone file broken it serves the saved version, which must not be older than what is served now.
-    /// `wait`: how long to wait for running stages.
+    /// Hands over to a new process. The served version of each zone is saved first: if the new
+    /// process finds a zone file broken it serves the saved version, which must not be older than
+    /// what is served now. `wait`: how long to wait for running stages.
     ///
     /// # Errors
     /// The daemon has ended.
@@ -308,8 +393,8 @@ impl Reloader {
         }
     }
 
-    /// Saves the signatures of updated names. A successor has little time to sign them, because it reads them from the
-    /// store.
+    /// Saves the signatures of updated names. A successor has little time to sign them, because it
+    /// reads them from the store.
     async fn keep_signatures(&self) -> Result<(), DaemonStopped> {
         let query = self.handle.query(|daemon, _| {
             (
@@ -319,28 +404,45 @@ impl Reloader {
             )
         });
         let (setup, image, keys) = query.await?;
-        if setup.image.lags_by_more_than(INLINE_NAMES_MAX, image.updates()) {
+        if setup
+            .image
+            .lags_by_more_than(INLINE_NAMES_MAX, image.updates())
+        {
             // After a failure the successor signs them.
-            let _ = spawn_blocking(move || signatures::sign_image(&setup, &image, &keys, None)).await;
+            let _ =
+                spawn_blocking(move || signatures::sign_image(&setup, &image, &keys, None)).await;
         }
         Ok(())
     }
 
-    async fn prepare(&self, state: &TrialState, request: &ReloadRequest) -> Result<Prepared, ReloadRefused> {
+    async fn prepare(
+        &self,
+        state: &TrialState,
+        request: &ReloadRequest,
+    ) -> Result<Prepared, ReloadRefused> {
         let (before, conditions) = self.served().await?;
-        let zone = request.zone_in(&before.config)?.map(|zone| zone.name.clone());
+        let zone = request
+            .zone_in(&before.config)?
+            .map(|zone| zone.name.clone());
         let path = self.path.clone();
         let accepted = request.accepted.clone();
         let served = Arc::clone(&before);
-        let (loaded, review) =
-            blocking(move || sys::load_to_reload(&path, zone.as_ref(), &served, &conditions, &accepted))
-                .await?;
+        let (loaded, review) = blocking(move || {
+            sys::load_to_reload(&path, zone.as_ref(), &served, &conditions, &accepted)
+        })
+        .await?;
         let refused = |why: ReloadRefused| why.with_review(review.clone());
         let setup = reported(loaded, request.on_error()).map_err(refused)?;
         self.ensure_applicable(&setup).await.map_err(refused)?;
         let changes = review.changes.unwrap_or_default();
         let trial = state.after(request, [&before, &setup], &changes, Clock.now())?;
-        Ok(Prepared { before, setup, changes, hazards: review.hazards, trial })
+        Ok(Prepared {
+            before,
+            setup,
+            changes,
+            hazards: review.hazards,
+            trial,
+        })
     }
 
     async fn ensure_applicable(&self, setup: &Arc<Setup>) -> Result<(), ReloadRefused> {
@@ -357,10 +459,17 @@ impl Reloader {
         state: &mut TrialState,
         request: &ReloadRequest,
         zone: Option<Name>,
-        Prepared { before, setup, changes, hazards, trial }: Prepared,
+        Prepared {
+            before,
+            setup,
+            changes,
+            hazards,
+            trial,
+        }: Prepared,
     ) -> Result<(Arc<Setup>, Reloaded), ReloadRefused> {
         let deletions = self.held_deletions(&request.accepted).await?;
-        let headline = HazardFinding::with_accepted(deletions.headline(changes.headline()), &hazards);
+        let headline =
+            HazardFinding::with_accepted(deletions.headline(changes.headline()), &hazards);
         let mut notes = Vec::new();
         let tried = trial.as_ref().filter(|trial| trial.is_pending());
         if let Some(next) = tried {
@@ -368,7 +477,10 @@ impl Reloader {
         }
         let prefix = if tried.is_some() { "unconfirmed: " } else { "" };
         let change = (format!("{prefix}{headline}"), request.by.clone());
-        match self.replace(&before, setup, change, request.on_error()).await {
+        match self
+            .replace(&before, setup, change, request.on_error())
+            .await
+        {
             Ok(more) => notes.extend(more),
             Err(why) => {
                 // Undoes `begin_trial`.
@@ -379,9 +491,9 @@ impl Reloader {
         self.accept_deletions(deletions.hashes);
         notes.extend(deletions.warnings);
         let (served, kept) = self.keep(zone).await?;
-        notes.extend(
-            kept.err().map(|why| format!("warning: the change could not be saved for the next start: {why}")),
-        );
+        notes.extend(kept.err().map(|why| {
+            format!("warning: the change could not be saved for the next start: {why}")
+        }));
         if let Some(next) = trial {
             self.enter(state, next).await?;
             notes.extend(state.instructions(&served));
@@ -389,7 +501,8 @@ impl Reloader {
         Ok((served, Reloaded::new(headline, changes, hazards, notes)))
     }
 
-    /// Serves another setup. Returns what the operator must know. `on_error` ends the error message.
+    /// Serves another setup. Returns what the operator must know. `on_error` ends the error
+    /// message.
     async fn replace(
         &self,
         before: &Arc<Setup>,
@@ -408,14 +521,15 @@ impl Reloader {
                 .collect::<Vec<_>>()
         });
         let in_force = query.await?;
-        // Reloading one zone leaves the keys as they are, taken from the table: those in the setup may have
-        // been rolled since. A zone that was vacant has no keys in force, so that they are made.
+        // Reloading one zone leaves the keys as they are, taken from the table: those in the setup
+        // may have been rolled since. A zone that was vacant has no keys in force, so that they are
+        // made.
         let had_keys = |zone: &ZoneFile| {
             let vacant = |setup: &Setup| setup.image.is_vacant(zone.name.as_wire());
             zone.dnssec.is_none() || !vacant(&before) || vacant(&setup)
         };
-        let same_keys =
-            Arc::ptr_eq(before.file_config(), setup.file_config()) && setup.config.zones.iter().all(had_keys);
+        let same_keys = Arc::ptr_eq(before.file_config(), setup.file_config())
+            && setup.config.zones.iter().all(had_keys);
         let setup = if same_keys {
             setup.with_keys(in_force.clone())
         } else {
@@ -423,12 +537,19 @@ impl Reloader {
         };
         let is_lost = |zone: &&Name| in_force.iter().any(|keys| keys.zone() == *zone);
         if !same_keys && let Some(zone) = setup.awaits_keys.iter().find(is_lost) {
-            return Err(format!("the key files of {zone} are gone: {}; {on_error}", sys::FIND_KEYS).into());
+            return Err(format!(
+                "the key files of {zone} are gone: {}; {on_error}",
+                sys::FIND_KEYS
+            )
+            .into());
         }
         let (compiled, notes) = self.compile(&setup).await?;
         // New alias targets need addresses before the first client asks.
         let next = Arc::clone(&setup);
-        let unknown = self.handle.query(move |daemon, _| daemon.aliases().unknown_aliases(&next)).await?;
+        let unknown = self
+            .handle
+            .query(move |daemon, _| daemon.aliases().unknown_aliases(&next))
+            .await?;
         let mut found = Vec::new();
         let looked_up = aliases::resolve(unknown, &setup.config, &mut found);
         // Whatever was not found by then is looked up while the new configuration is served.
@@ -439,8 +560,8 @@ impl Reloader {
         Ok(doubts.into_iter().chain(notes).collect())
     }
 
-    /// Puts the stored updates into the zones of a new setup, and signs them. Also returns what the operator must know
-    /// about updates in the zones that were read.
+    /// Puts the stored updates into the zones of a new setup, and signs them. Also returns what the
+    /// operator must know about updates in the zones that were read.
     async fn compile(&self, setup: &Arc<Setup>) -> Result<(Compiled, Vec<String>), String> {
         let query = self.handle.query(|daemon, _| {
             (
@@ -454,15 +575,20 @@ impl Reloader {
         let setup = Arc::clone(setup);
         let compiled = spawn_blocking(move || {
             let image = setup.image.reusing(&served).with_updates(&updates);
-            let earlier =
-                if Arc::ptr_eq(setup.file_config(), before.file_config()) { signed.as_deref() } else { None };
+            let earlier = if Arc::ptr_eq(setup.file_config(), before.file_config()) {
+                signed.as_deref()
+            } else {
+                None
+            };
             let signed = signatures::sign_image(&setup, &image, &setup.keys, earlier);
             let read = (0..setup.config.zones.len() as u16)
                 .filter(|zone| !setup.image.shares_zone(*zone, &before.image));
             let notes = read.flat_map(|zone| {
                 let overridden = decide::overridden(&image, zone);
                 overridden.iter().for_each(|line| warn!("{line}"));
-                decide::conflicts(&image, zone).into_iter().chain(overridden)
+                decide::conflicts(&image, zone)
+                    .into_iter()
+                    .chain(overridden)
             });
             let notes = notes.collect();
             (Compiled { image, signed }, notes)
@@ -470,10 +596,14 @@ impl Reloader {
         compiled.await.map_err(|why| why.to_string())
     }
 
-    /// Adds the updates that were stored during a reload, so that few are left for the control loop.
+    /// Adds the updates that were stored during a reload, so that few are left for the control
+    /// loop.
     async fn catch_up(&self, mut compiled: Compiled, setup: &Setup) -> Result<Compiled, String> {
         for _ in 0..CATCH_UPS_MAX {
-            let updates = self.handle.query(|daemon, _| daemon.stored_updates().clone()).await;
+            let updates = self
+                .handle
+                .query(|daemon, _| daemon.stored_updates().clone())
+                .await;
             let updates = updates.map_err(|gone| gone.to_string())?;
             let config = Arc::clone(&setup.config);
             if !compiled.image.lags_by_more_than(INLINE_NAMES_MAX, &updates) {
@@ -493,8 +623,9 @@ fn log_refused(setup: &Setup) {
     }
 }
 
-/// Fails with the errors of the refused zones, and what is served instead. `only`: the zone that was read; errors in
-/// the others were reported when those were read. `outcome` says what became of the other files.
+/// Fails with the errors of the refused zones, and what is served instead. `only`: the zone that
+/// was read; errors in the others were reported when those were read. `outcome` says what became of
+/// the other files.
 fn unless_refused(
     setup: &Setup,
     only: Option<&Name>,
@@ -503,8 +634,16 @@ fn unless_refused(
 ) -> Result<Reloaded, ReloadRefused> {
     let mut messages = Vec::new();
     let mut diagnostics = Diagnostics::default();
-    for (zone, errors) in setup.refused.iter().filter(|(zone, _)| only.is_none_or(|only| only == *zone)) {
-        messages.push(format!("{}{zone} {}", errors.render(false), setup.in_place_of(zone)));
+    for (zone, errors) in setup
+        .refused
+        .iter()
+        .filter(|(zone, _)| only.is_none_or(|only| only == *zone))
+    {
+        messages.push(format!(
+            "{}{zone} {}",
+            errors.render(false),
+            setup.in_place_of(zone)
+        ));
         diagnostics.extend(errors.clone());
     }
     if messages.is_empty() {
@@ -515,7 +654,10 @@ fn unless_refused(
     } else {
         String::new()
     };
-    Err(ReloadRefused::in_files(messages.join("\n") + &rest, diagnostics).with_review(reloaded.review))
+    Err(
+        ReloadRefused::in_files(messages.join("\n") + &rest, diagnostics)
+            .with_review(reloaded.review),
+    )
 }
 
 async fn compare(setups: [&Arc<Setup>; 2], conditions: TrafficConditions) -> Result<Diff, String> {
@@ -524,7 +666,9 @@ async fn compare(setups: [&Arc<Setup>; 2], conditions: TrafficConditions) -> Res
 }
 
 /// Runs blocking work on another thread. The error is that of a panic.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
     spawn_blocking(work).await.map_err(|why| why.to_string())
 }
 
@@ -551,7 +695,10 @@ fn reported(
         Err(diagnostics) => {
             let errors = diagnostics.errors();
             let plural = if errors == 1 { "" } else { "s" };
-            let message = format!("{}{errors} error{plural}; {on_error}", diagnostics.render(false));
+            let message = format!(
+                "{}{errors} error{plural}; {on_error}",
+                diagnostics.render(false)
+            );
             Err(ReloadRefused::in_files(message, diagnostics))
         }
     }

@@ -17,18 +17,29 @@ const TARGETS_MAX: usize = 100;
 /// The warnings, followed by a summary; empty if no check has changed.
 pub(super) async fn changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<String> {
     let config = Arc::clone(&new);
-    let (checks, groups) = super::blocking(move || changed(&old, &config)).await.unwrap_or_default();
+    let (checks, groups) = super::blocking(move || changed(&old, &config))
+        .await
+        .unwrap_or_default();
     let net = Net::new();
     let mut probes = JoinSet::new();
     let all = checks.len() + groups.len();
     let is_canary = |id: &GroupId| {
-        matches!(new.clusters[new.groups[*id].cluster].kind.profile().family, SystemFamily::Canary)
+        matches!(
+            new.clusters[new.groups[*id].cluster].kind.profile().family,
+            SystemFamily::Canary
+        )
     };
-    for id in groups.into_iter().filter(|id| !is_canary(id)).take(TARGETS_MAX) {
+    for id in groups
+        .into_iter()
+        .filter(|id| !is_canary(id))
+        .take(TARGETS_MAX)
+    {
         probes.spawn(group(net.clone(), Arc::clone(&new), id));
     }
-    for id in
-        checks.into_iter().filter(|id| only_reads(&new.checks[*id].kind)).take(TARGETS_MAX - probes.len())
+    for id in checks
+        .into_iter()
+        .filter(|id| only_reads(&new.checks[*id].kind))
+        .take(TARGETS_MAX - probes.len())
     {
         probes.spawn(check(net.clone(), Arc::clone(&new), id));
     }
@@ -38,14 +49,24 @@ pub(super) async fn changed_checks(old: Arc<Config>, new: Arc<Config>) -> Vec<St
     let failed = notes.len();
     let skipped = all - probed;
     notes.extend((all > 0).then(|| {
-        format!("new and changed checks: {} passed, {failed} failed, {skipped} not probed", probed - failed)
+        format!(
+            "new and changed checks: {} passed, {failed} failed, {skipped} not probed",
+            probed - failed
+        )
     }));
     notes
 }
 
 fn changed(old: &Config, new: &Config) -> (Vec<CheckId>, Vec<GroupId>) {
-    let known: BTreeSet<_> = old.checks.ids().map(|id| check_fingerprint(old, id)).collect();
-    let own = new.checks.ids().filter(|id| !matches!(new.checks[*id].kind, CheckKind::Cluster(_)));
+    let known: BTreeSet<_> = old
+        .checks
+        .ids()
+        .map(|id| check_fingerprint(old, id))
+        .collect();
+    let own = new
+        .checks
+        .ids()
+        .filter(|id| !matches!(new.checks[*id].kind, CheckKind::Cluster(_)));
     let identity = |config: &Config, id: GroupId| {
         let group = &config.groups[id];
         format!(
@@ -55,9 +76,15 @@ fn changed(old: &Config, new: &Config) -> (Vec<CheckId>, Vec<GroupId>) {
         )
     };
     let groups = new.groups.ids().filter(|id| {
-        old.groups.id(new.groups.name(*id)).is_none_or(|before| identity(old, before) != identity(new, *id))
+        old.groups
+            .id(new.groups.name(*id))
+            .is_none_or(|before| identity(old, before) != identity(new, *id))
     });
-    (own.filter(|id| !known.contains(&check_fingerprint(new, *id))).collect(), groups.collect())
+    (
+        own.filter(|id| !known.contains(&check_fingerprint(new, *id)))
+            .collect(),
+        groups.collect(),
+    )
 }
 
 /// Whether a probe has no effect. Checks that wait for reports cannot be probed at all.
@@ -71,34 +98,46 @@ fn only_reads(kind: &CheckKind) -> bool {
         | CheckKind::Icmp(_)
         | CheckKind::Prometheus(_)
         | CheckKind::Kubernetes(_) => true,
-        CheckKind::Exec(_) | CheckKind::Push(_) | CheckKind::Alertmanager(_) | CheckKind::Cluster(_) => false,
+        CheckKind::Exec(_)
+        | CheckKind::Push(_)
+        | CheckKind::Alertmanager(_)
+        | CheckKind::Cluster(_) => false,
     }
 }
 
 async fn check(net: Net, config: Arc<Config>, id: CheckId) -> Option<String> {
     let check = &config.checks[id];
-    match pointsman_probe::check(&net, id, &check.kind, check.schedule.timeout).await?.finding {
+    match pointsman_probe::check(&net, id, &check.kind, check.schedule.timeout)
+        .await?
+        .finding
+    {
         Finding::Pass(_) => None,
-        Finding::Fail(why) | Finding::Unknown(why) | Finding::Hold(why) => {
-            Some(format!("warning: the check {} does not pass: {why}", config.checks.name(id)))
-        }
+        Finding::Fail(why) | Finding::Unknown(why) | Finding::Hold(why) => Some(format!(
+            "warning: the check {} does not pass: {why}",
+            config.checks.name(id)
+        )),
     }
 }
 
 async fn group(net: Net, config: Arc<Config>, id: GroupId) -> Option<String> {
     let group = &config.groups[id];
     let cluster = &config.clusters[config.groups[id].cluster];
-    let views = pointsman_probe::cluster::views(&net, cluster, group, cluster.schedule.timeout).await;
-    group.members.iter().zip(views).find_map(|(member, view)| match view {
-        NodeView::Answered(_) => None,
-        NodeView::Refused(why)
-        | NodeView::Silent(why)
-        | NodeView::Denied(why)
-        | NodeView::Rubbish(why)
-        | NodeView::Unmeasured(why) => Some(format!(
-            "warning: {} of `{}` cannot be checked: {why}",
-            member.endpoint,
-            config.groups.name(id)
-        )),
-    })
+    let views =
+        pointsman_probe::cluster::views(&net, cluster, group, cluster.schedule.timeout).await;
+    group
+        .members
+        .iter()
+        .zip(views)
+        .find_map(|(member, view)| match view {
+            NodeView::Answered(_) => None,
+            NodeView::Refused(why)
+            | NodeView::Silent(why)
+            | NodeView::Denied(why)
+            | NodeView::Rubbish(why)
+            | NodeView::Unmeasured(why) => Some(format!(
+                "warning: {} of `{}` cannot be checked: {why}",
+                member.endpoint,
+                config.groups.name(id)
+            )),
+        })
 }

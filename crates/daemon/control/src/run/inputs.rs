@@ -1,4 +1,5 @@
-//! Handles the inputs of the control loop: probe results, store events, control messages and the timer.
+//! Handles the inputs of the control loop: probe results, store events, control messages and the
+//! timer.
 
 use std::sync::Arc;
 
@@ -36,7 +37,10 @@ impl Control {
             }),
             ProbeReport::Round(round) => {
                 let voters = round.views.iter().map(NodeView::as_str).collect();
-                Some(TraceEvent::Round { group: config.groups.name(round.group).to_string(), voters })
+                Some(TraceEvent::Round {
+                    group: config.groups.name(round.group).to_string(),
+                    voters,
+                })
             }
             ProbeReport::Load(_) | ProbeReport::Hints(_) => None,
         });
@@ -50,7 +54,9 @@ impl Control {
                 self.daemon.round(round, now);
             }
             ProbeReport::Load(sample) => self.daemon.load(sample, now),
-            ProbeReport::Hints(hints) => hints.into_iter().for_each(|hint| self.daemon.hint(hint, now)),
+            ProbeReport::Hints(hints) => hints
+                .into_iter()
+                .for_each(|hint| self.daemon.hint(hint, now)),
         }
         if let Some((listener, traced)) = self.listener.as_ref().zip(traced) {
             // An error means that the listener has gone.
@@ -58,13 +64,20 @@ impl Control {
         }
     }
 
-    /// Handles the events that both stores have ready. A decision visits every service, so it should cover them all.
+    /// Handles the events that both stores have ready. A decision visits every service, so it
+    /// should cover them all.
     pub(super) fn take_store_events(&mut self, inputs: &mut Inputs) {
         if let Ok(event) = inputs.stored.try_recv() {
             self.stored(event);
         }
         for _ in 0..SHARED_EVENTS_MAX {
-            let Some(event) = self.shared.as_mut().and_then(store::SharedStore::ready_event) else { break };
+            let Some(event) = self
+                .shared
+                .as_mut()
+                .and_then(store::SharedStore::ready_event)
+            else {
+                break;
+            };
             self.shared(event);
         }
     }
@@ -109,9 +122,14 @@ impl Control {
             ControlMessage::Order(order, reply) => self.order(order, reply),
             ControlMessage::Reloaded(zone, taken, by) => {
                 if let Err(ReloadRefused { message, .. }) = &taken {
-                    error!(target: LOG_TARGET, event = "daemon.reload_failed", "the configuration was not applied: {message}");
+                    error!(
+                        target: LOG_TARGET,
+                        event = "daemon.reload_failed",
+                        "the configuration was not applied: {message}"
+                    );
                 }
-                self.daemon.reloaded(zone, taken.err().map(|why| why.brief), by, Clock.now());
+                self.daemon
+                    .reloaded(zone, taken.err().map(|why| why.brief), by, Clock.now());
             }
             ControlMessage::Keys(setup, zones, served, keys) => {
                 self.daemon.serves_keys(served);
@@ -126,7 +144,9 @@ impl Control {
                     .for_each(|(channel, result)| self.daemon.note_channel(&channel, test, result));
             }
             ControlMessage::Saved => {
-                if let (true, Some(upgrade)) = (std::mem::take(&mut self.is_saving), &mut self.upgrade) {
+                if let (true, Some(upgrade)) =
+                    (std::mem::take(&mut self.is_saving), &mut self.upgrade)
+                {
                     upgrade.note_reload();
                 }
             }
@@ -163,7 +183,8 @@ impl Control {
                 if let Some(why) = &why {
                     error!(
                         target: LOG_TARGET, event = "geo.reload_failed",
-                        "the new geo databases cannot be loaded, so the previous ones stay in use: {why}"
+                        "the new geo databases cannot be loaded, so the previous ones stay in use: \
+                         {why}"
                     );
                 }
                 self.daemon.geo_in_trouble(why);
@@ -178,10 +199,15 @@ impl Control {
             ControlMessage::Stop => {
                 if !self.is_stopping() {
                     self.systemd.stopping();
-                    info!(target: LOG_TARGET, event = "daemon.stopping", calls = self.calls.len(), "pointsman stops");
+                    info!(
+                        target: LOG_TARGET,
+                        event = "daemon.stopping",
+                        calls = self.calls.len(),
+                        "pointsman stops"
+                    );
                 }
-                // Dropping the successor kills it and its answer channel, which tells the client that the
-                // upgrade failed.
+                // Dropping the successor kills it and its answer channel, which tells the client
+                // that the upgrade failed.
                 self.successor = None;
                 self.begin_to_stop();
                 self.stop_probes().await;
@@ -189,9 +215,12 @@ impl Control {
         }
     }
 
-    /// Receives the fencing state that databases keep, and adopts it if an operator's order asked for that.
+    /// Receives the fencing state that databases keep, and adopts it if an operator's order asked
+    /// for that.
     pub(super) fn fences_found(&mut self, found: &[NodeMemory], asked: Option<Asked>) {
-        let Some((order, reply)) = asked else { return self.daemon.fences_read(found, Clock.now()) };
+        let Some((order, reply)) = asked else {
+            return self.daemon.fences_read(found, Clock.now());
+        };
         let result = self.daemon.adopt(found, &order, Clock.now());
         self.await_reply(result, reply);
     }
@@ -201,7 +230,9 @@ impl Control {
             && request.idempotency_key.is_none()
             && self.daemon.decides()
         {
-            return self.fences.start_round(&self.daemon, Some((request.order, reply)));
+            return self
+                .fences
+                .start_round(&self.daemon, Some((request.order, reply)));
         }
         let result = self.daemon.order(request, Clock.now());
         self.await_reply(result, reply);
@@ -224,7 +255,8 @@ impl Control {
         let old = Arc::clone(self.daemon.setup().file_config());
         if self.is_stopping() {
             return Err(
-                "the daemon is stopping or hands over to another process: try again in a moment".to_owned()
+                "the daemon is stopping or hands over to another process: try again in a moment"
+                    .to_owned(),
             );
         }
         // This was checked before the keys were made; orders given since then count too.
@@ -250,7 +282,8 @@ impl Control {
             self.durations = Durations::of(&setup.config);
         }
         telemetry::start_counters(&setup);
-        self.daemon.reconfigure_with(setup, &image, description, Some(by));
+        self.daemon
+            .reconfigure_with(setup, &image, description, Some(by));
         self.daemon.sign(signed);
         self.systemd.ready();
         let aliases = self
@@ -263,8 +296,8 @@ impl Control {
         Ok(doubts.into_iter().chain(unresolved).collect())
     }
 
-    /// Returns whether the setup is applied. A renewal of signatures or a key rollover goes first: objects that change
-    /// without a pause would otherwise cancel it every time.
+    /// Returns whether the setup is applied. A renewal of signatures or a key rollover goes first:
+    /// objects that change without a pause would otherwise cancel it every time.
     fn redeclare(&mut self, setup: Arc<Setup>, Compiled { image, signed }: Compiled) -> bool {
         if self.is_stopping() || !self.signatures.are_settled_for(signed.as_ref()) {
             return false;
@@ -285,13 +318,19 @@ impl Control {
     }
 
     /// Receives the state of the zones' keys, unless it belongs to a setup that has been replaced.
-    fn keys(&mut self, setup: &Arc<Setup>, zones: Vec<ZoneKeysView>, keys: Option<Vec<Arc<ZoneKeys>>>) {
+    fn keys(
+        &mut self,
+        setup: &Arc<Setup>,
+        zones: Vec<ZoneKeysView>,
+        keys: Option<Vec<Arc<ZoneKeys>>>,
+    ) {
         if !Arc::ptr_eq(setup, self.daemon.setup()) {
             return;
         }
         self.daemon.show_keys(zones);
         if let Some(keys) = keys {
-            self.signatures.set_keys(keys, setup, self.daemon.publisher().image());
+            self.signatures
+                .set_keys(keys, setup, self.daemon.publisher().image());
         }
     }
 
@@ -303,7 +342,8 @@ impl Control {
         self.show_status();
         let now = Clock.now();
         let setup = Arc::clone(self.daemon.setup());
-        self.signatures.renew(&setup, self.daemon.publisher().image(), now.wall);
+        self.signatures
+            .renew(&setup, self.daemon.publisher().image(), now.wall);
         self.unmeasured.log_changes(&self.daemon, now.mono);
         self.stale_load.log_changes(&self.daemon, now.mono);
         self.collect_answers_if_due(now.mono);

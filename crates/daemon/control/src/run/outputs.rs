@@ -1,4 +1,5 @@
-//! Carries out decisions: publishes tables, starts agent calls, logs events and writes to the stores.
+//! Carries out decisions: publishes tables, starts agent calls, logs events and writes to the
+//! stores.
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ use crate::{event_log, telemetry};
 impl Control {
     pub(super) fn decide(&mut self) {
         let now = Clock.now();
-        self.daemon.note_process(self.process.borrow_and_update().clone());
+        self.daemon
+            .note_process(self.process.borrow_and_update().clone());
         let effects = self.daemon.conclude(now);
         if let Some(table) = effects.publish {
             let zones = Arc::clone(table.zones());
@@ -30,16 +32,18 @@ impl Control {
         }
         self.feed.publish_revocations(&self.daemon);
         self.beacon.publish(self.daemon.anycast().announcement());
-        // A process that was suspended may have lost leadership without knowing it. The current leader site makes these
-        // calls.
+        // A process that was suspended may have lost leadership without knowing it. The current
+        // leader site makes these calls.
         let leads = self.shared.as_ref().is_none_or(SharedStore::leads);
         if leads {
             for call in effects.calls {
                 self.perform(call);
             }
         }
-        self.calls.call_off(|call| self.daemon.situation().waits_in_vain(call));
-        self.calls.withdraw(|call| self.daemon.engine().is_withdrawn(call));
+        self.calls
+            .call_off(|call| self.daemon.situation().waits_in_vain(call));
+        self.calls
+            .withdraw(|call| self.daemon.engine().is_withdrawn(call));
         if let Some(probes) = &self.probes {
             probes.probe_early(effects.early_probes);
             probes.send_heartbeats(&effects.heartbeats);
@@ -59,7 +63,15 @@ impl Control {
         }
         for over in aftermath.settled {
             telemetry::execution_over(&over.workflow, over.state);
-            info!(target: LOG_TARGET, event = "workflow.over", execution = %over.id, state = ?over.state, "{} is over: {:?}", over.id, over.state);
+            info!(
+                target: LOG_TARGET,
+                event = "workflow.over",
+                execution = %over.id,
+                state = ?over.state,
+                "{} is over: {:?}",
+                over.id,
+                over.state
+            );
         }
         for notice in aftermath.notices {
             self.notices.send(notice, &self.daemon.setup().config);
@@ -88,16 +100,27 @@ impl Control {
         if let Some(listener) = &self.listener {
             let execution = call.execution.to_string();
             let stage = call.stage.clone();
-            let _ = listener.send(TraceEvent::Call { execution, stage, agent: call.op.agent(), outcome });
+            let _ = listener.send(TraceEvent::Call {
+                execution,
+                stage,
+                agent: call.op.agent(),
+                outcome,
+            });
         }
     }
 
     fn write(&mut self, write: Write) {
-        let mut batch = Batch { frames: write.frames, ..Batch::default() };
+        let mut batch = Batch {
+            frames: write.frames,
+            ..Batch::default()
+        };
         batch.workflow(write.entries);
-        batch
-            .puts
-            .extend(write.state.into_iter().map(|(key, value)| (key, value.map(|value| value.to_string()))));
+        batch.puts.extend(
+            write
+                .state
+                .into_iter()
+                .map(|(key, value)| (key, value.map(|value| value.to_string()))),
+        );
         let Some(store) = &mut self.store else { return };
         if let Err(why) = store.append(batch) {
             self.daemon.store_failed(&why.to_string(), Clock.now());
@@ -106,8 +129,15 @@ impl Control {
 
     /// Ends the recording of answers, just before the store is closed.
     pub(super) fn end_recording(&mut self, kind: FrameKind) {
-        if let Some(frame) = self.daemon.recorder().last_frame(self.daemon.storage(), kind, Clock.now()) {
-            self.write(Write { frames: vec![frame], ..Write::default() });
+        if let Some(frame) =
+            self.daemon
+                .recorder()
+                .last_frame(self.daemon.storage(), kind, Clock.now())
+        {
+            self.write(Write {
+                frames: vec![frame],
+                ..Write::default()
+            });
         }
     }
 
@@ -123,7 +153,8 @@ impl Control {
         }
     }
 
-    /// Leaves the shared store. `for_good`: another site leads at once; otherwise this one is back in a moment.
+    /// Leaves the shared store. `for_good`: another site leads at once; otherwise this one is back
+    /// in a moment.
     pub(super) async fn leave(&mut self, for_good: bool) {
         if let Some(shared) = self.shared.take() {
             shared.end(for_good).await;

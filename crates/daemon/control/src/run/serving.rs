@@ -22,17 +22,24 @@ use crate::restore::ALIVE;
 const CATCH_UP_MAX: Duration = Duration::from_secs(45);
 
 impl Control {
-    /// Starts serving DNS after the first round of checks or after `open_after`, or at once if the stored state is
-    /// recent.
+    /// Starts serving DNS after the first round of checks or after `open_after`, or at once if the
+    /// stored state is recent.
     pub(super) fn open_if_due(&mut self) {
-        if self.server.is_some() || self.is_stopping() || self.daemon.setup().config.mode == Mode::Observe {
+        if self.server.is_some()
+            || self.is_stopping()
+            || self.daemon.setup().config.mode == Mode::Observe
+        {
             return;
         }
         let first_round = self.daemon.senses().first_round_over();
-        let patience = if self.daemon.is_catching_up() { CATCH_UP_MAX } else { Duration::ZERO };
+        let patience = if self.daemon.is_catching_up() {
+            CATCH_UP_MAX
+        } else {
+            Duration::ZERO
+        };
         let late = Clock.mono() >= self.open_at + patience;
-        // Orders that were given elsewhere meanwhile must count from the first answer on. Alias targets need their
-        // addresses, and zones need their dynamic updates.
+        // Orders that were given elsewhere meanwhile must count from the first answer on. Alias
+        // targets need their addresses, and zones need their dynamic updates.
         let has_updates = self.daemon.amendment().is_none();
         let is_prepared = self.daemon.storage().has_joined()
             && self.daemon.aliases().has_asked_for_aliases()
@@ -41,13 +48,23 @@ impl Control {
         if !(late || ((first_round || self.fresh) && is_prepared)) {
             return;
         }
-        let Some(sockets) = self.sockets.take() else { return };
+        let Some(sockets) = self.sockets.take() else {
+            return;
+        };
         let addresses = sockets.udp_addresses();
         let limits = self.daemon.setup().config.dns.clone();
         let opened = Clock.now();
-        match DnsServer::start(sockets, Arc::clone(&self.table), &limits, Some(self.updates.clone())) {
+        match DnsServer::start(
+            sockets,
+            Arc::clone(&self.table),
+            &limits,
+            Some(self.updates.clone()),
+        ) {
             Ok(server) => {
-                self.socket_tests = Some(self.beacon.test_sockets(addresses.clone(), server.udp_received()));
+                self.socket_tests = Some(
+                    self.beacon
+                        .test_sockets(addresses.clone(), server.udp_received()),
+                );
                 self.server = Some(server);
             }
             Err(why) => return self.give_up(&format!("DNS cannot be served: {why}")),
@@ -59,7 +76,8 @@ impl Control {
         self.wake = Some(opened.mono);
         if matches!(self.daemon.storage().knowledge(), Some(Knowledge::Older(_))) {
             warn!(
-                target: LOG_TARGET, "the shared store cannot be used: DNS is served from this site's copy"
+                target: LOG_TARGET,
+                "the shared store cannot be used: DNS is served from this site's copy"
             );
         }
         let basis = match (first_round, self.fresh) {
@@ -68,9 +86,18 @@ impl Control {
             _ => "although the first round of checks is not over",
         };
         let generation = self.table.load().generation();
-        info!(target: LOG_TARGET, event = "daemon.serving", ?addresses, table = generation.0, "DNS is served {basis}");
+        info!(
+            target: LOG_TARGET,
+            event = "daemon.serving",
+            ?addresses,
+            table = generation.0,
+            "DNS is served {basis}"
+        );
         if !first_round && !self.fresh {
-            warn!(target: LOG_TARGET, "some checks have not answered yet; `pointsman status` shows which");
+            warn!(
+                target: LOG_TARGET,
+                "some checks have not answered yet; `pointsman status` shows which"
+            );
         }
         let _ = self.serving.send(true);
         self.systemd.ready();
@@ -87,7 +114,8 @@ impl Control {
             _ => format!("serving {} addresses", config.listen.dns.len()),
         };
         if reported.refused_reloads().next().is_some() {
-            line += "; files were refused, so a saved configuration is running: see `pointsman status`";
+            line +=
+                "; files were refused, so a saved configuration is running: see `pointsman status`";
         }
         let down = reported.listener_faults().iter().filter(|it| it.is_down);
         line.extend(down.map(|it| format!("; `{}` serves no clients", it.listener)));
@@ -104,35 +132,54 @@ impl Control {
             _ if gap == self.logged_gap.as_ref() => return,
             Some(gap) => error!(
                 target: LOG_TARGET, event = "site.state_missing",
-                "some names get SERVFAIL, because this site has no shared state: {gap}; see `pointsman status`"
+                "some names get SERVFAIL, because this site has no shared state: {gap}; see \
+                 `pointsman status`"
             ),
             None => {
-                info!(target: LOG_TARGET, event = "site.state_loaded", "this site has a state to answer from");
+                info!(
+                    target: LOG_TARGET,
+                    event = "site.state_loaded",
+                    "this site has a state to answer from"
+                );
             }
         }
         self.logged_gap = gap.cloned();
     }
 
-    /// Starts to notify secondary servers once DNS is served, because they ask for the zone at once.
+    /// Starts to notify secondary servers once DNS is served, because they ask for the zone at
+    /// once.
     pub(super) fn notify_if_due(&mut self) {
         if self.notifier.is_none() && self.server.is_some() && !self.is_stopping() {
             let listen = &self.daemon.setup().config.listen;
             let local = listen.dns.iter().map(SocketAddr::ip).collect();
-            self.notifier = Some(Notifier::start(Arc::clone(self.table.load().zones()), local));
+            self.notifier = Some(Notifier::start(
+                Arc::clone(self.table.load().zones()),
+                local,
+            ));
         }
     }
 
     /// The TLS certificate that clients are shown, or will be once DNS is served.
     pub(super) fn certificate(&self) -> Option<&Arc<Certificate>> {
         let waiting = self.sockets.as_ref().and_then(Sockets::certificate);
-        self.server.as_ref().and_then(DnsServer::certificate).or(waiting)
+        self.server
+            .as_ref()
+            .and_then(DnsServer::certificate)
+            .or(waiting)
     }
 
     pub(super) fn running(&self) -> Running {
         let counts = self.server.as_ref().map_or(self.counts, DnsServer::counts);
-        let answers = self.server.as_ref().map(DnsServer::answers).cloned().unwrap_or_default();
+        let answers = self
+            .server
+            .as_ref()
+            .map(DnsServer::answers)
+            .cloned()
+            .unwrap_or_default();
         let notified = self.notifier.as_ref().map_or([0; 3], Notifier::counts);
-        let certificate_ends = self.certificate().and_then(|certificate| certificate.ends());
+        let certificate_ends = self
+            .certificate()
+            .and_then(|certificate| certificate.ends());
         let serving = self.server.is_some();
         let journal = self.store.as_ref().map(EmbeddedStore::reader);
         let is_leaving = self.is_stopping() || self.beacon.is_stopping() || self.upgrade.is_some();
@@ -150,7 +197,12 @@ impl Control {
 
     /// Keeps the rates of answers current, also while nobody asks for them.
     pub(super) fn collect_answers_if_due(&self, now: Mono) {
-        if let Some(meter) = self.server.as_ref().map(DnsServer::answers).filter(|meter| meter.is_due(now)) {
+        if let Some(meter) = self
+            .server
+            .as_ref()
+            .map(DnsServer::answers)
+            .filter(|meter| meter.is_due(now))
+        {
             let meter = meter.clone();
             tokio::task::spawn_blocking(move || meter.read(|_, _| ()));
         }
@@ -179,10 +231,14 @@ impl Control {
         self.stop_at.is_some()
     }
 
-    /// Stops the daemon because of a fault that only a new process can repair. The service manager starts
-    /// one, which serves from the state that this one leaves.
+    /// Stops the daemon because of a fault that only a new process can repair. The service manager
+    /// starts one, which serves from the state that this one leaves.
     pub(super) fn give_up(&mut self, why: &str) {
-        error!(target: LOG_TARGET, event = "daemon.broken", "{why}; exiting so that the service manager restarts the daemon");
+        error!(
+            target: LOG_TARGET,
+            event = "daemon.broken",
+            "{why}; exiting so that the service manager restarts the daemon"
+        );
         self.beacon.report_stopping();
         self.stop_at.get_or_insert(Clock.mono() + STOP_WAIT);
         self.daemon.stop();

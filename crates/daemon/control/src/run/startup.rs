@@ -32,7 +32,8 @@ use crate::telemetry::Durations;
 use crate::unmeasured::Unmeasured;
 use crate::{signatures, telemetry};
 
-/// If the state of an earlier process is at most this old, DNS is served from it without waiting for checks.
+/// If the state of an earlier process is at most this old, DNS is served from it without waiting
+/// for checks.
 const FRESH: Duration = Duration::from_secs(300);
 
 impl Control {
@@ -46,28 +47,60 @@ impl Control {
         service: Option<Service>,
     ) -> Result<(Self, Inputs), StoreError> {
         telemetry::describe();
-        let DaemonOptions { setup, signed, sockets, listener, systemd, succession, succeeds } = options;
+        let DaemonOptions {
+            setup,
+            signed,
+            sockets,
+            listener,
+            systemd,
+            succession,
+            succeeds,
+        } = options;
         let now = Clock.now();
         let (stored_sender, stored) = mpsc::unbounded_channel();
         let directory = setup.config.state_directory().to_owned();
-        let mode = if setup.config.store.etcd.is_some() { StoreMode::Shared } else { StoreMode::Single };
+        let mode = if setup.config.store.etcd.is_some() {
+            StoreMode::Shared
+        } else {
+            StoreMode::Single
+        };
         let opened = tokio::task::spawn_blocking(move || {
-            // The store's writer thread must never block on this channel, so it is unbounded; it stays short
-            // because there is one write at a time.
-            restore::open(&directory, mode, move |event| drop(stored_sender.send(event)), now)
+            // The store's writer thread must never block on this channel, so it is unbounded; it
+            // stays short because there is one write at a time.
+            restore::open(
+                &directory,
+                mode,
+                move |event| drop(stored_sender.send(event)),
+                now,
+            )
         });
-        let opened =
-            opened.await.unwrap_or_else(|why| Ok(Opened::nothing(Err(why.to_string()), false, false)));
-        let Opened { store, restored, instance, alive, new, is_retryable } = opened?;
+        let opened = opened
+            .await
+            .unwrap_or_else(|why| Ok(Opened::nothing(Err(why.to_string()), false, false)));
+        let Opened {
+            store,
+            restored,
+            instance,
+            alive,
+            new,
+            is_retryable,
+        } = opened?;
         let (store, storeless) = match store {
             Ok(store) => (Some(store), None),
             Err(why) => {
                 let why = if is_retryable {
-                    format!("{why}; it is tried again every {}", show_span(catch_up::EVERY))
+                    format!(
+                        "{why}; it is tried again every {}",
+                        show_span(catch_up::EVERY)
+                    )
                 } else {
                     format!("{why}; fix that, then restart the daemon")
                 };
-                error!(target: LOG_TARGET, %why, "no store to write to: DNS will be served, workflows are paused");
+                error!(
+                    target: LOG_TARGET,
+                    %why,
+                    "no store to write to: DNS will be served, workflows are paused"
+                );
                 (None, Some(why))
             }
         };
@@ -77,7 +110,12 @@ impl Control {
         );
         // Every process stores at least when it was alive.
         let is_empty = alive.is_none() && restored.head == 0;
-        let mut daemon = Daemon::new(Arc::clone(&setup), restored, storeless, fastrand::Rng::with_seed(seed));
+        let mut daemon = Daemon::new(
+            Arc::clone(&setup),
+            restored,
+            storeless,
+            fastrand::Rng::with_seed(seed),
+        );
         if is_empty {
             daemon.starts_without_state();
         }
@@ -98,7 +136,13 @@ impl Control {
         }
         if new && shared.is_none() {
             let directory = setup.config.state_directory().display();
-            warn!(target: LOG_TARGET, event = "store.new", %directory, "the state directory {directory} is new: earlier dials, overrides and executions are unknown");
+            warn!(
+                target: LOG_TARGET,
+                event = "store.new",
+                %directory,
+                "the state directory {directory} is new: earlier dials, overrides and executions \
+                 are unknown"
+            );
         }
         daemon.begin_reading_fences(new, now);
         let fresh = daemon.situation().knows_every_region() && is_fresh(alive, now);
@@ -107,9 +151,15 @@ impl Control {
         daemon.sign(signed);
         let effects = daemon.conclude(now);
         feed.publish_revocations(&daemon);
-        let compiled = effects.publish.expect("the first conclusion always compiles a table");
+        let compiled = effects
+            .publish
+            .expect("the first conclusion always compiles a table");
         let (server, socket_tests, table) = match service {
-            Some(Service { server, socket_tests, table }) => {
+            Some(Service {
+                server,
+                socket_tests,
+                table,
+            }) => {
                 publish(&table, compiled);
                 (Some(server), socket_tests, table)
             }
@@ -117,8 +167,9 @@ impl Control {
         };
         let net = Net::new();
         let guards = shared.as_ref().zip(setup.config.store.etcd.clone());
-        let guards =
-            guards.map_or_else(Guards::default, |(shared, etcd)| Guards::at(etcd, shared.joined_since()));
+        let guards = guards.map_or_else(Guards::default, |(shared, etcd)| {
+            Guards::at(etcd, shared.joined_since())
+        });
         let durations = Durations::of(&setup.config);
         telemetry::start_counters(&setup);
         let (probes, reports) = Probes::start_with(&net, inbox, &setup.config);
@@ -147,7 +198,11 @@ impl Control {
             updates,
             store,
             shared,
-            catch_up: if is_retryable { CatchUp::from(now.mono) } else { CatchUp::default() },
+            catch_up: if is_retryable {
+                CatchUp::from(now.mono)
+            } else {
+                CatchUp::default()
+            },
             logged_gap: None,
             shown_status: String::new(),
             replies: BTreeMap::new(),
@@ -171,7 +226,12 @@ impl Control {
 fn is_fresh(alive: Option<pointsman_base::Timestamp>, now: Now) -> bool {
     let age = alive.and_then(|alive| Duration::try_from(now.wall.duration_since(alive)).ok());
     if let Some(age) = age {
-        info!(target: LOG_TARGET, age = %show_span(age), "the previous process was last alive {} ago", rounded_span(age));
+        info!(
+            target: LOG_TARGET,
+            age = %show_span(age),
+            "the previous process was last alive {} ago",
+            rounded_span(age)
+        );
     }
     age.is_some_and(|age| age <= FRESH)
 }

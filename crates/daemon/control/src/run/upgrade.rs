@@ -21,15 +21,16 @@ use tokio::task::JoinError;
 use tokio::time::interval;
 
 use super::{
-    Control, DaemonEnd, DaemonOptions, Ended, LOG_TARGET, PendingUpgrade, REPORTS_MAX, Reply, Service, TICK,
+    Control, DaemonEnd, DaemonOptions, Ended, LOG_TARGET, PendingUpgrade, REPORTS_MAX, Reply,
+    Service, TICK,
 };
 use crate::handle::ControlMessage;
 use crate::pending_upgrade::{Action, UPGRADE_WAIT_MAX, UpgradeObstacle, Waiting};
 
 /// Time that a successor has to read and compile everything, signatures included.
 const PREPARE_WAIT: Duration = Duration::from_secs(120);
-/// Time that a successor has to serve once it may open the store, in addition to the time that the first
-/// round of checks may take (`open_after`).
+/// Time that a successor has to serve once it may open the store, in addition to the time that the
+/// first round of checks may take (`open_after`).
 const TAKE_OVER_WAIT: Duration = Duration::from_secs(30);
 /// Time for the answer to the upgrade order to leave before this process ends.
 const REPLY_WAIT: Duration = Duration::from_millis(100);
@@ -41,7 +42,8 @@ impl PendingUpgrade {
 }
 
 impl Control {
-    /// Starts a successor in the background; nothing else changes until it is prepared and no stage is running.
+    /// Starts a successor in the background; nothing else changes until it is prepared and no stage
+    /// is running.
     pub(super) fn upgrade(&mut self, wait: Duration, reply: Reply) {
         let refused = match &self.succession {
             _ if self.is_stopping() || self.beacon.is_stopping() => "the daemon is stopping",
@@ -50,9 +52,18 @@ impl Control {
             Some(_) => {
                 let now = Clock.mono();
                 let wait = wait.min(UPGRADE_WAIT_MAX);
-                let waiting = Waiting { deadline: now + wait, prepared_at: now, outdated: false };
-                self.upgrade =
-                    Some(PendingUpgrade { reply, wait, waiting, successor: None, has_waited: false });
+                let waiting = Waiting {
+                    deadline: now + wait,
+                    prepared_at: now,
+                    outdated: false,
+                };
+                self.upgrade = Some(PendingUpgrade {
+                    reply,
+                    wait,
+                    waiting,
+                    successor: None,
+                    has_waited: false,
+                });
                 return self.start_successor();
             }
         };
@@ -60,19 +71,32 @@ impl Control {
     }
 
     fn start_successor(&mut self) {
-        let Some(succession) = self.succession.clone() else { return };
-        info!(target: LOG_TARGET, event = "daemon.upgrading", program = %succession.program().display(), "a successor is started");
+        let Some(succession) = self.succession.clone() else {
+            return;
+        };
+        info!(
+            target: LOG_TARGET,
+            event = "daemon.upgrading",
+            program = %succession.program().display(),
+            "a successor is started"
+        );
         self.preparing.spawn_blocking(move || {
             let program = succession.program().display();
-            let mut successor = succession.begin().map_err(|why| format!("cannot start {program}: {why}"))?;
-            successor.prepared(PREPARE_WAIT).map_err(|why| format!("{program}: {why}"))?;
+            let mut successor = succession
+                .begin()
+                .map_err(|why| format!("cannot start {program}: {why}"))?;
+            successor
+                .prepared(PREPARE_WAIT)
+                .map_err(|why| format!("{program}: {why}"))?;
             Ok(successor)
         });
     }
 
     /// The successor is prepared, or has failed.
     pub(super) fn prepared(&mut self, prepared: Result<Result<Successor, String>, JoinError>) {
-        let Some(mut upgrade) = self.upgrade.take() else { return };
+        let Some(mut upgrade) = self.upgrade.take() else {
+            return;
+        };
         match prepared.unwrap_or_else(|broken| Err(format!("the upgrade panicked: {broken}"))) {
             Ok(successor) => {
                 upgrade.successor = Some(successor);
@@ -83,14 +107,17 @@ impl Control {
         }
     }
 
-    /// Begins the handover if a successor is prepared and nothing is in the way, or gives the upgrade up.
+    /// Begins the handover if a successor is prepared and nothing is in the way, or gives the
+    /// upgrade up.
     ///
-    /// Every durable start of a stage must have been turned into a call, so call this only after a decision and before
-    /// the store reports another write.
+    /// Every durable start of a stage must have been turned into a call, so call this only after a
+    /// decision and before the store reports another write.
     pub(super) fn upgrade_if_due(&mut self) {
         // A successor may start from the saved configuration, so that must be the served one.
         let is_due = |upgrade: &mut PendingUpgrade| upgrade.successor.is_some() && !self.is_saving;
-        let Some(mut upgrade) = self.upgrade.take_if(is_due) else { return };
+        let Some(mut upgrade) = self.upgrade.take_if(is_due) else {
+            return;
+        };
         if self.is_stopping() || self.beacon.is_stopping() {
             return drop(upgrade.reply.send(Err("the daemon is stopping".to_owned())));
         }
@@ -98,12 +125,23 @@ impl Control {
             return fail_upgrade("the command that requested it has ended", upgrade.reply);
         }
         let obstacle = self.obstacle();
-        match (upgrade.waiting.action(obstacle.as_ref(), Clock.mono()), obstacle) {
+        match (
+            upgrade.waiting.action(obstacle.as_ref(), Clock.mono()),
+            obstacle,
+        ) {
             (Action::HandOver, _) => {
-                let Some(successor) = upgrade.successor else { return };
+                let Some(successor) = upgrade.successor else {
+                    return;
+                };
                 let id = successor.id();
                 let calls = self.calls.len();
-                info!(target: LOG_TARGET, event = "daemon.handing_over", successor = id, calls, "process {id} is prepared");
+                info!(
+                    target: LOG_TARGET,
+                    event = "daemon.handing_over",
+                    successor = id,
+                    calls,
+                    "process {id} is prepared"
+                );
                 self.successor = Some((successor, upgrade.reply));
                 return self.begin_to_stop();
             }
@@ -118,7 +156,11 @@ impl Control {
                 self.start_successor();
             }
             (_, Some(obstacle @ UpgradeObstacle::Stages(_))) if !upgrade.has_waited => {
-                info!(target: LOG_TARGET, event = "daemon.upgrade_waiting", "the upgrade waits for {obstacle}");
+                info!(
+                    target: LOG_TARGET,
+                    event = "daemon.upgrade_waiting",
+                    "the upgrade waits for {obstacle}"
+                );
                 upgrade.has_waited = true;
             }
             _ => {}
@@ -128,19 +170,22 @@ impl Control {
 
     fn obstacle(&self) -> Option<UpgradeObstacle> {
         UpgradeObstacle::of_stages(self.calls.running_stages()).or_else(|| {
-            // Without an open execution no write is about a stage, so a failing store does not prevent an upgrade.
+            // Without an open execution no write is about a stage, so a failing store does not
+            // prevent an upgrade.
             let is_open = || !self.daemon.executions(Clock.now(), 0).is_empty();
             (!self.daemon.is_settled() && is_open()).then_some(UpgradeObstacle::UnfinishedWrite)
         })
     }
 
-    /// What the requested upgrade waits for; `None` if there is no such upgrade, or nothing is in its way.
+    /// What the requested upgrade waits for; `None` if there is no such upgrade, or nothing is in
+    /// its way.
     pub(super) fn shown_obstacle(&self) -> Option<UpgradeObstacle> {
         self.upgrade.as_ref().and_then(|_| self.obstacle())
     }
 
-    /// Closes the store and lets the successor open it. Until the successor serves, this process answers by its
-    /// own checks; if the successor never serves, this process resumes from the store.
+    /// Closes the store and lets the successor open it. Until the successor serves, this process
+    /// answers by its own checks; if the successor never serves, this process resumes from the
+    /// store.
     pub(super) async fn hand_over(
         mut self,
         mut successor: Successor,
@@ -170,8 +215,11 @@ impl Control {
                 }
                 1.. = reports.recv_many(&mut arrived, REPORTS_MAX) => {
                     let now = Clock.now();
-                    arrived.drain(..).for_each(|report| self.report(report, now));
-                    // This only publishes tables: the daemon has no store, and starts no stage while it is stopping.
+                    arrived
+                        .drain(..)
+                        .for_each(|report| self.report(report, now));
+                    // This only publishes tables: the daemon has no store, and starts no stage
+                    // while it is stopping.
                     if self.daemon.has_news() {
                         self.decide();
                     }
@@ -183,16 +231,23 @@ impl Control {
             Ok((Ok(()), successor)) => {
                 let id = successor.id();
                 let took = rounded_span(Clock.mono().since(began));
-                info!(target: LOG_TARGET, event = "daemon.succeeded", successor = id, "process {id} serves; this one ends");
+                info!(
+                    target: LOG_TARGET,
+                    event = "daemon.succeeded",
+                    successor = id,
+                    "process {id} serves; this one ends"
+                );
                 self.systemd.succeeded_by(id);
                 self.feed.report_replaced();
-                let _ =
-                    reply.send(Ok(format!("process {id} has taken over; the store changed hands in {took}")));
+                let _ = reply.send(Ok(format!(
+                    "process {id} has taken over; the store changed hands in {took}"
+                )));
                 self.socket_tests = None;
                 let server = self.server.take();
                 let mut ending = tokio::spawn(async move {
-                    // At once, because this table misses the updates that the successor acknowledges. Dropping the
-                    // server joins its threads, which would block this one.
+                    // At once, because this table misses the updates that the successor
+                    // acknowledges. Dropping the server joins its threads, which would block this
+                    // one.
                     let stopped = tokio::task::spawn_blocking(move || {
                         drop(server);
                         // Tells the successor that it may read QUIC packets now.
@@ -212,7 +267,9 @@ impl Control {
                 self.end().await;
                 return Ended::For(DaemonEnd::Succeeded);
             }
-            Ok((Err(why), successor)) => format!("process {} did not take over: {why}", successor.id()),
+            Ok((Err(why), successor)) => {
+                format!("process {} did not take over: {why}", successor.id())
+            }
             Err(broken) => format!("the upgrade panicked: {broken}"),
         };
         fail_upgrade(&failed, reply);
@@ -226,16 +283,40 @@ impl Control {
 
     /// Starts the control loop again from the store, while the same threads keep answering queries.
     pub(super) fn again(self) -> Ended {
-        let Self { daemon, table, server, socket_tests, sockets, listener, systemd, succession, .. } = self;
+        let Self {
+            daemon,
+            table,
+            server,
+            socket_tests,
+            sockets,
+            listener,
+            systemd,
+            succession,
+            ..
+        } = self;
         let setup = daemon.setup_to_resume();
         let signed = daemon.publisher().signed().cloned();
-        let options =
-            DaemonOptions { setup, signed, sockets, listener, systemd, succession, succeeds: false };
-        Ended::Again(Box::new(options), server.map(|server| Service { server, socket_tests, table }))
+        let options = DaemonOptions {
+            setup,
+            signed,
+            sockets,
+            listener,
+            systemd,
+            succession,
+            succeeds: false,
+        };
+        Ended::Again(
+            Box::new(options),
+            server.map(|server| Service {
+                server,
+                socket_tests,
+                table,
+            }),
+        )
     }
 
-    /// Answers a control message while the store is another process's: the state can be read but not changed.
-    /// Returns whether the message was to stop.
+    /// Answers a control message while the store is another process's: the state can be read but
+    /// not changed. Returns whether the message was to stop.
     fn answer_during_handover(&self, message: ControlMessage) -> bool {
         let busy = || "the daemon hands over to another process: try again in a moment".to_owned();
         match message {
@@ -277,6 +358,10 @@ fn fail_upgrade(why: &str, reply: Reply) {
 
 /// Logs a failed upgrade and returns the answer for the operator who asked for it.
 pub(crate) fn no_upgrade(why: &str) -> String {
-    error!(target: LOG_TARGET, event = "daemon.upgrade_failed", "no upgrade: {why}; this process keeps running");
+    error!(
+        target: LOG_TARGET,
+        event = "daemon.upgrade_failed",
+        "no upgrade: {why}; this process keeps running"
+    );
     format!("{why}\nthe current daemon keeps running")
 }

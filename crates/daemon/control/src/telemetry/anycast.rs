@@ -9,7 +9,10 @@ pub(super) fn describe() {
         "pointsman_anycast_state",
         "1 for the advice to a BGP speaker: announce, last_resort or withdraw."
     );
-    describe_gauge!("pointsman_site_drained", "1 while an operator has drained this site.");
+    describe_gauge!(
+        "pointsman_site_drained",
+        "1 while an operator has drained this site."
+    );
 }
 
 pub(super) fn refresh(daemon: &Daemon) {
@@ -17,5 +20,7 @@ pub(super) fn refresh(daemon: &Daemon) {
         gauge!("pointsman_anycast_state", "state" => state.as_str())
             .set(u8::from(daemon.anycast().announcement().state == state));
     }
-    gauge!("pointsman_site_drained").set(u8::from(daemon.anycast().own_drain(daemon.setup()).is_some()));
+    gauge!("pointsman_site_drained").set(u8::from(
+        daemon.anycast().own_drain(daemon.setup()).is_some(),
+    ));
 }

@@ -4,16 +4,25 @@ use metrics::{describe_gauge, gauge};
 use pointsman_decide::Daemon;
 
 pub(super) fn describe() {
-    describe_gauge!("pointsman_kubernetes_watch_up", "1 while a region's cluster is being watched, else 0.");
+    describe_gauge!(
+        "pointsman_kubernetes_watch_up",
+        "1 while a region's cluster is being watched, else 0."
+    );
     describe_gauge!(
         "pointsman_kubernetes_held_deletions",
-        "GlobalService objects that are still served although a region's cluster no longer has them."
+        "GlobalService objects that are still served although a region's cluster no longer has \
+         them."
     );
-    describe_gauge!("pointsman_kubernetes_objects", "GlobalService objects that are served, or rejected.");
+    describe_gauge!(
+        "pointsman_kubernetes_objects",
+        "GlobalService objects that are served, or rejected."
+    );
 }
 
 pub(super) fn refresh(daemon: &Daemon) {
-    let Some(view) = daemon.reported().declared_view(daemon.setup()) else { return };
+    let Some(view) = daemon.reported().declared_view(daemon.setup()) else {
+        return;
+    };
     gauge!("pointsman_kubernetes_objects", "state" => "served").set(view.served as f64);
     gauge!("pointsman_kubernetes_objects", "state" => "rejected").set(view.rejected.len() as f64);
     for cluster in &view.clusters {

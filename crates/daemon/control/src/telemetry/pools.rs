@@ -6,7 +6,10 @@ use pointsman_decide::Daemon;
 use pointsman_decide::view::AddressState;
 
 pub(super) fn describe() {
-    describe_gauge!("pointsman_pool_addresses", "Number of a pool's addresses in each state.");
+    describe_gauge!(
+        "pointsman_pool_addresses",
+        "Number of a pool's addresses in each state."
+    );
     describe_gauge!(
         "pointsman_pool_below_minimum",
         "1 if an address family of a pool is below at_least, else 0."
@@ -24,15 +27,21 @@ pub(super) fn refresh(daemon: &Daemon, now: Now) {
         let notable = AddressState::NOTABLE.map(|state| (state, pool.in_state(state).count()));
         let healthy = (AddressState::Healthy, pool.total - pool.addresses.len());
         for (state, count) in notable.into_iter().chain([healthy]) {
-            let labels =
-                [("pool", name.clone()), ("region", region.clone()), ("state", state.as_str().to_owned())];
+            let labels = [
+                ("pool", name.clone()),
+                ("region", region.clone()),
+                ("state", state.as_str().to_owned()),
+            ];
             gauge!("pointsman_pool_addresses", &labels).set(count as f64);
         }
         gauge!("pointsman_pool_below_minimum", "pool" => name, "region" => region)
             .set(f64::from(pool.below_minimum));
     }
     let drains = daemon.traffic().drains();
-    let services = drains.keys().filter(|target| target.place().is_some()).count();
+    let services = drains
+        .keys()
+        .filter(|target| target.place().is_some())
+        .count();
     gauge!("pointsman_part_drains", "kind" => "service").set(services as f64);
     gauge!("pointsman_part_drains", "kind" => "address").set((drains.len() - services) as f64);
 }

@@ -19,7 +19,8 @@ pub(super) fn describe() {
     );
     describe_gauge!(
         "pointsman_forecast_load",
-        "Load of a region after the loss of another, in the worst case and without further spill; NaN if unknown."
+        "Load of a region after the loss of another, in the worst case and without further spill; \
+         NaN if unknown."
     );
     describe_gauge!(
         "pointsman_forecast_shortfall",
@@ -28,13 +29,11 @@ pub(super) fn describe() {
 }
 
 pub(super) fn refresh(daemon: &Daemon, now: Mono) {
-    for (region, view) in daemon
-        .setup()
-        .config
-        .regions
-        .names()
-        .zip(daemon.balancer().steering_views(daemon.setup(), daemon.traffic()))
-    {
+    for (region, view) in daemon.setup().config.regions.names().zip(
+        daemon
+            .balancer()
+            .steering_views(daemon.setup(), daemon.traffic()),
+    ) {
         let labels = [("region", region.to_owned())];
         gauge!("pointsman_region_keep_ratio", &labels).set(view.keep);
         gauge!("pointsman_region_ramp_services", &labels).set(view.ramps as f64);

@@ -1,5 +1,5 @@
-//! Lends groups of the daemon's fields to its parts. A method would borrow the whole daemon, so that no part could
-//! change its own state meanwhile.
+//! Lends groups of the daemon's fields to its parts. A method would borrow the whole daemon, so
+//! that no part could change its own state meanwhile.
 
 macro_rules! situation {
     ($daemon:ident) => {

@@ -15,8 +15,8 @@ use pointsman_store_protocol::{Changes, Key, SharedEvent, StateKey};
 use pointsman_table::Signed;
 use pointsman_wire::Name;
 use pointsman_workflow::{
-    By, Call, DatabaseRole, ExecutionView, LateOutcome, NodeMemory, Op, Outcome, OutcomeReceipt, Readiness,
-    Receipt, Refusal,
+    By, Call, DatabaseRole, ExecutionView, LateOutcome, NodeMemory, Op, Outcome, OutcomeReceipt,
+    Readiness, Receipt, Refusal,
 };
 use serde::Serialize;
 
@@ -47,21 +47,24 @@ impl Daemon {
         self.anycast.keep_announcement(&mut self.storage);
     }
 
-    /// Records that queries have been answered all along, as in an upgrade, so that the advice does not change.
+    /// Records that queries have been answered all along, as in an upgrade, so that the advice does
+    /// not change.
     pub fn continues_to_serve(&mut self) {
         self.anycast.continues_to_serve();
     }
 
-    /// Records that the databases' fencing tokens are about to be read; until then no role is changed. `new`: there was
-    /// no state directory.
+    /// Records that the databases' fencing tokens are about to be read; until then no role is
+    /// changed. `new`: there was no state directory.
     pub fn begin_reading_fences(&mut self, new: bool, now: Now) {
-        self.arming.begin_reading_fences(&mut self.engine, &mut self.storage, new, now);
+        self.arming
+            .begin_reading_fences(&mut self.engine, &mut self.storage, new, now);
         self.notices.stale = true;
     }
 
     /// Compares the fencing tokens that were read from the databases with the state.
     pub fn fences_read(&mut self, found: &[NodeMemory], now: Now) {
-        self.arming.fences_read(&mut self.engine, &mut self.storage, found, now);
+        self.arming
+            .fences_read(&mut self.engine, &mut self.storage, found, now);
         self.notices.stale = true;
     }
 
@@ -94,11 +97,18 @@ impl Daemon {
         self.reported.show_keys(zones);
     }
 
-    /// Records the result of a reload: of one zone, or with `None` of the whole configuration. `trouble`: why it was
-    /// refused. `by`: who asked for it and why, for the history.
+    /// Records the result of a reload: of one zone, or with `None` of the whole configuration.
+    /// `trouble`: why it was refused. `by`: who asked for it and why, for the history.
     /// Without `by` nobody has asked for a reload, and the journal gets no entry.
-    pub fn reloaded(&mut self, zone: Option<Name>, trouble: Option<String>, by: Option<By>, now: Now) {
-        self.reported.reloaded(&mut self.storage, zone, trouble, by, now);
+    pub fn reloaded(
+        &mut self,
+        zone: Option<Name>,
+        trouble: Option<String>,
+        by: Option<By>,
+        now: Now,
+    ) {
+        self.reported
+            .reloaded(&mut self.storage, zone, trouble, by, now);
     }
 
     /// Records the reload that is rolled back unless it is confirmed.
@@ -108,7 +118,8 @@ impl Daemon {
 
     /// Journals what this process serves differently from the last one.
     pub fn changed_at_start(&mut self, description: String, by: By, now: Now) {
-        self.storage.changed_at_start(&self.setup, description, by, now);
+        self.storage
+            .changed_at_start(&self.setup, description, by, now);
     }
 
     /// Journals that an operator has confirmed that reload.
@@ -129,7 +140,8 @@ impl Daemon {
     /// Processes the result of one check's probe.
     pub fn sample(&mut self, sample: &Sample, now: Now) {
         let change = self.senses.sample(sample, now);
-        self.events.extend(report_changes(&self.setup, &self.senses, change));
+        self.events
+            .extend(report_changes(&self.setup, &self.senses, change));
     }
 
     /// Asks for early probes of a target that may have failed.
@@ -142,8 +154,8 @@ impl Daemon {
         self.readings.record(&self.setup.config, sample, now.mono);
     }
 
-    /// Whether results since the last conclusion may change what was decided. If not, the next conclusion can wait
-    /// for the next tick or another input.
+    /// Whether results since the last conclusion may change what was decided. If not, the next
+    /// conclusion can wait for the next tick or another input.
     pub fn has_news(&self) -> bool {
         self.senses.has_news()
     }
@@ -156,14 +168,18 @@ impl Daemon {
         let cluster = config.groups[group].cluster;
         let name = config.clusters.name(cluster);
         if let Some(writer) = round.apply_heartbeat(&config.clusters[cluster], now.mono)
-            && self.oversight.allows_heartbeat(self.situation(), name, writer)
+            && self
+                .oversight
+                .allows_heartbeat(self.situation(), name, writer)
         {
             self.heartbeats.push((group, writer));
         }
         let was_stuck = self.nodes.was_stuck(name);
-        self.oversight.share_rewinds(&mut self.positions, &self.storage, name);
+        self.oversight
+            .share_rewinds(&mut self.positions, &self.storage, name);
         self.positions.round(&config, &round, now);
-        self.oversight.share_rewinds(&mut self.positions, &self.storage, name);
+        self.oversight
+            .share_rewinds(&mut self.positions, &self.storage, name);
         self.refusals.round(&config, &round, now.mono);
         let needs_heartbeat = config.clusters[cluster].kind.heartbeat().is_some()
             && (was_stuck || self.senses.groups[group].has_stuck_writer());
@@ -182,16 +198,24 @@ impl Daemon {
             now,
         );
         let has_worked = self.senses.groups[group].has_worked();
-        let clues =
-            WriterClues { was_stuck, ..self.oversight.writer_clues(name, has_worked, self.storage.sites()) };
+        let clues = WriterClues {
+            was_stuck,
+            ..self
+                .oversight
+                .writer_clues(name, has_worked, self.storage.sites())
+        };
         let changes = self.senses.round(&config, &round, clues, now);
         self.senses.groups[group].round = Some(round);
-        self.events.extend(report_changes(&self.setup, &self.senses, changes));
+        self.events
+            .extend(report_changes(&self.setup, &self.senses, changes));
 
         let roles = self.situation().roles(cluster);
-        self.writers.locate_writer(&self.setup, &mut self.storage, cluster, roles, began, now);
-        if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group]) {
-            self.storage.put_local(StateKey::Group(config.groups.name(group)), &well);
+        self.writers
+            .locate_writer(&self.setup, &mut self.storage, cluster, roles, began, now);
+        if let Some(well) = self.senses.groups[group].take_working_endpoints(&config.groups[group])
+        {
+            self.storage
+                .put_local(StateKey::Group(config.groups.name(group)), &well);
         }
     }
 
@@ -204,8 +228,12 @@ impl Daemon {
             self.writers.promoted(&op.cluster, &op.region);
         }
         self.notices.channels.note_call(call, &outcome);
-        self.oversight.oversee_outcome(&self.storage, call, &outcome);
-        if matches!((&outcome, call.op.inner()), (Outcome::Stale { .. }, Op::Database(_))) {
+        self.oversight
+            .oversee_outcome(&self.storage, call, &outcome);
+        if matches!(
+            (&outcome, call.op.inner()),
+            (Outcome::Stale { .. }, Op::Database(_))
+        ) {
             self.arming.reread_fences(&mut self.engine);
             self.notices.stale = true;
         }
@@ -219,7 +247,9 @@ impl Daemon {
 
     /// The last write is durable; its first record has the index `first`.
     pub fn stored(&mut self, first: u64, now: Now) {
-        let Some(written) = self.storage.stored(first) else { return };
+        let Some(written) = self.storage.stored(first) else {
+            return;
+        };
         if !self.storage.is_shared() {
             self.updates.written();
         }
@@ -230,7 +260,8 @@ impl Daemon {
 
     /// The workflow engine's last records are durable; the first of them has the index `first`.
     fn engine_stored(&mut self, first: u64, settled: Vec<ExecutionView>, now: Now) {
-        self.notices.note_ends(&self.setup, &mut self.storage, &settled);
+        self.notices
+            .note_ends(&self.setup, &mut self.storage, &settled);
         edit_traffic!(self, release_drills(&settled, now));
         edit_traffic!(self, forget_drills(&settled, now));
         self.settled.extend(settled);
@@ -248,13 +279,18 @@ impl Daemon {
                     }
                 }
             }
-            Err(fault) => self.events.push(Event::Store { healthy: false, reason: fault.to_string() }),
+            Err(fault) => self.events.push(Event::Store {
+                healthy: false,
+                reason: fault.to_string(),
+            }),
         }
     }
 
     /// The last write has failed, and nothing of it is durable.
     pub fn store_failed(&mut self, why: &str, now: Now) {
-        let Some(written) = self.storage.write_failed(why, now.mono) else { return };
+        let Some(written) = self.storage.write_failed(why, now.mono) else {
+            return;
+        };
         if written.engine {
             for receipt in self.engine.store_failed(why, now.mono, &mut self.rng) {
                 self.refused(receipt, &Refusal::NotStored(why.to_owned()));
@@ -264,18 +300,20 @@ impl Daemon {
 
     pub(crate) fn refused(&mut self, receipt: Receipt, refusal: &Refusal) {
         if !self.triggers.settle(receipt, Err(refusal)) {
-            self.answers.reply(&mut self.replies, receipt, &Err(refusal.clone().into()));
+            self.answers
+                .reply(&mut self.replies, receipt, &Err(refusal.clone().into()));
         }
     }
 
-    /// Records that the store's file cannot be reopened, so it is unknown whether the last write is durable. `None`
-    /// clears the error.
+    /// Records that the store's file cannot be reopened, so it is unknown whether the last write is
+    /// durable. `None` clears the error.
     pub fn store_in_trouble(&mut self, why: Option<String>) {
         self.storage.note_disk_trouble(why);
     }
 
-    /// Marks this process as the successor of another one, which may still have to resume from the store. Until
-    /// [`Daemon::established`], only reserved numbers are written, no workflow starts, and no order is confirmed.
+    /// Marks this process as the successor of another one, which may still have to resume from the
+    /// store. Until [`Daemon::established`], only reserved numbers are written, no workflow starts,
+    /// and no order is confirmed.
     pub fn succeeds(&mut self) {
         self.storage.hold();
         // Even if there are none: the clusters are watched only after the handover.
@@ -287,15 +325,25 @@ impl Daemon {
         self.storage.release();
     }
 
-    /// Records the results of resolving alias targets. Results for targets that are not in use yet are kept for the
-    /// next configuration.
+    /// Records the results of resolving alias targets. Results for targets that are not in use yet
+    /// are kept for the next configuration.
     pub fn resolved(&mut self, lookups: Vec<Lookup>, now: Now) {
         for lookup in lookups {
             let target = self.setup.config.describe_target(&lookup.target);
-            if let Some(Changed { state, addresses, reason, only_addresses }) =
-                self.aliases.take(&self.publisher.image, lookup, now)
+            if let Some(Changed {
+                state,
+                addresses,
+                reason,
+                only_addresses,
+            }) = self.aliases.take(&self.publisher.image, lookup, now)
             {
-                self.events.push(Event::Alias { target, state, addresses, reason, only_addresses });
+                self.events.push(Event::Alias {
+                    target,
+                    state,
+                    addresses,
+                    reason,
+                    only_addresses,
+                });
             }
         }
         self.outside.nameless = self.aliases.gone();
@@ -311,10 +359,13 @@ impl Daemon {
         self.positions.keep(all, now, &mut self.storage);
     }
 
-    /// Applies signatures for the zones of the current setup; the next table has them. Names that were updated after
-    /// the signatures were made are signed here.
+    /// Applies signatures for the zones of the current setup; the next table has them. Names that
+    /// were updated after the signatures were made are signed here.
     pub fn sign(&mut self, mut signed: Option<Arc<Signed>>) {
-        if let Some(signed) = signed.as_mut().filter(|signed| !signed.is_for(self.publisher.image())) {
+        if let Some(signed) = signed
+            .as_mut()
+            .filter(|signed| !signed.is_for(self.publisher.image()))
+        {
             Arc::make_mut(signed).follow(self.publisher.image(), &self.setup.config.services);
         }
         self.publisher.sign(signed);
@@ -347,11 +398,18 @@ impl Daemon {
     /// Records whether a channel has accepted a message.
     pub fn notice_ended(&mut self, call: &Call, outcome: &Outcome, now: Now) {
         self.notices.channels.note_call(call, outcome);
-        self.notices.notice_ended(&self.setup, &mut self.storage, &mut self.rng, call, outcome, now);
+        self.notices.notice_ended(
+            &self.setup,
+            &mut self.storage,
+            &mut self.rng,
+            call,
+            outcome,
+            now,
+        );
     }
 
-    /// Gives a simulated daemon the waits, ramps, floors and spill of a real one. Its own have advanced while its
-    /// checks settled. `loads`: by region.
+    /// Gives a simulated daemon the waits, ramps, floors and spill of a real one. Its own have
+    /// advanced while its checks settled. `loads`: by region.
     pub fn assume(&mut self, present: &LiveState, loads: &BTreeMap<String, f64>, now: Now) {
         let config = &self.setup.config;
         self.assumed_quarantine =
@@ -360,11 +418,18 @@ impl Daemon {
             self.traffic.assume(config, conditions, now.mono);
         }
         self.balancer = Balancer::restored(&present.state).without_rounds();
-        self.traffic.set_allowances(self.balancer.allowances(config));
-        for (region, &value) in loads.iter().filter_map(|(name, load)| Some((config.regions.id(name)?, load)))
+        self.traffic
+            .set_allowances(self.balancer.allowances(config));
+        for (region, &value) in loads
+            .iter()
+            .filter_map(|(name, load)| Some((config.regions.id(name)?, load)))
         {
-            let result = Ok(Reading { value, age: Duration::ZERO });
-            self.readings.record(config, LoadSample { region, result }, now.mono);
+            let result = Ok(Reading {
+                value,
+                age: Duration::ZERO,
+            });
+            self.readings
+                .record(config, LoadSample { region, result }, now.mono);
         }
     }
 
@@ -376,7 +441,9 @@ impl Daemon {
     /// Handles an event of the shared store.
     pub fn shared(&mut self, event: SharedEvent, now: Now) {
         self.storage.watch_clock(now);
-        let Some(sites) = self.storage.sites_mut() else { return };
+        let Some(sites) = self.storage.sites_mut() else {
+            return;
+        };
         sites.note_event(&event);
         match event {
             SharedEvent::Reading | SharedEvent::Usage(_) | SharedEvent::Trouble(_) => {}
@@ -397,7 +464,9 @@ impl Daemon {
 
     fn joined(&mut self, content: BTreeMap<String, String>, now: Now) {
         self.deposed("this site has to read the shared store again", now);
-        let Some(sites) = self.storage.sites_mut() else { return };
+        let Some(sites) = self.storage.sites_mut() else {
+            return;
+        };
         let rest = sites.join(&self.setup.config, content, now);
         let tables = sites.peer_tables();
         self.apply_site_keys(rest, now);
@@ -408,25 +477,35 @@ impl Daemon {
     }
 
     fn shared_changed(&mut self, changes: Changes, now: Now) {
-        let Some(sites) = self.storage.sites_mut() else { return };
+        let Some(sites) = self.storage.sites_mut() else {
+            return;
+        };
         let (durable, rest) = sites.sort_changes(changes, now);
         self.apply_shared(&durable, now);
         let orders = self.apply_site_keys(rest, now);
         self.review_store(false, now);
         if self.storage.sites().is_some_and(Sites::leads) {
-            orders.into_iter().for_each(|(key, text)| self.carry_out(key, &text, now));
+            orders
+                .into_iter()
+                .for_each(|(key, text)| self.carry_out(key, &text, now));
         }
     }
 
     /// Processes the keys that are not durable. Returns the new orders among them.
     fn apply_site_keys(&mut self, keys: Changes, now: Now) -> Vec<(String, String)> {
         for (key, text) in &keys {
-            let changes =
-                self.storage.sites_mut().map(|sites| sites.apply_site_key(key, text.as_deref(), now));
+            let changes = self
+                .storage
+                .sites_mut()
+                .map(|sites| sites.apply_site_key(key, text.as_deref(), now));
             self.apply_changes(changes.unwrap_or_default(), now);
         }
-        let orders = keys.into_iter().filter(|(key, _)| matches!(Key::parse(key), Key::Order(_)));
-        orders.filter_map(|(key, text)| Some((key, text?))).collect()
+        let orders = keys
+            .into_iter()
+            .filter(|(key, _)| matches!(Key::parse(key), Key::Order(_)));
+        orders
+            .filter_map(|(key, text)| Some((key, text?)))
+            .collect()
     }
 
     /// Passes what follows from an input of the sites to the parts that it concerns.
@@ -435,15 +514,21 @@ impl Daemon {
             match change {
                 SitesChange::Store(write) => self.storage.write_local(write),
                 SitesChange::Steered(..) if self.storage.storeless().is_some() => {}
-                SitesChange::Steered(at, order) => self.storage.remark(at, Remark::Steered { order }),
+                SitesChange::Steered(at, order) => {
+                    self.storage.remark(at, Remark::Steered { order })
+                }
                 SitesChange::RegionSuspected(name) => {
                     if let Some(region) = self.setup.config.regions.id(&name) {
-                        self.senses.suspect_region(&self.setup.config, region, now.mono);
+                        self.senses
+                            .suspect_region(&self.setup.config, region, now.mono);
                     }
                 }
-                SitesChange::Reply(key, reply) => self.replies.end_leader_wait(&key, Pending::Nothing(reply)),
+                SitesChange::Reply(key, reply) => {
+                    self.replies.end_leader_wait(&key, Pending::Nothing(reply))
+                }
                 SitesChange::OwedOrderSettled(what, refusal) => {
-                    self.events.extend(refusal.map(|reason| Event::OrderDropped { reason }));
+                    self.events
+                        .extend(refusal.map(|reason| Event::OrderDropped { reason }));
                     // The stored value was held back for the order.
                     if let Some(subject) = subject(&what)
                         && !self.storage.decides()
@@ -454,20 +539,40 @@ impl Daemon {
                         );
                     }
                 }
-                SitesChange::Notice { incident, state, message, is_settled } => {
+                SitesChange::Notice {
+                    incident,
+                    state,
+                    message,
+                    is_settled,
+                } => {
                     self.emit([Notice::new(&incident, state, &message, is_settled)]);
                 }
-                SitesChange::Restored { description, chosen_by } => self.events.push(match chosen_by {
-                    Some((owner, reason)) => {
-                        Event::Adopted { epoch: self.storage.epoch(), owner, reason, description }
-                    }
-                    None => Event::Sites { what: SitesEvent::Restored, description },
+                SitesChange::Restored {
+                    description,
+                    chosen_by,
+                } => self.events.push(match chosen_by {
+                    Some((owner, reason)) => Event::Adopted {
+                        epoch: self.storage.epoch(),
+                        owner,
+                        reason,
+                        description,
+                    },
+                    None => Event::Sites {
+                        what: SitesEvent::Restored,
+                        description,
+                    },
                 }),
                 SitesChange::ClockSkew(description) => {
-                    self.events.push(Event::Sites { what: SitesEvent::ClockSkew, description });
+                    self.events.push(Event::Sites {
+                        what: SitesEvent::ClockSkew,
+                        description,
+                    });
                 }
                 SitesChange::CopyDiscarded(description) => {
-                    self.events.push(Event::Sites { what: SitesEvent::CopyDiscarded, description });
+                    self.events.push(Event::Sites {
+                        what: SitesEvent::CopyDiscarded,
+                        description,
+                    });
                 }
             }
         }
@@ -475,7 +580,9 @@ impl Daemon {
 
     /// Applies changes of the durable keys to this site's copy, and to what is in force here.
     fn apply_shared(&mut self, changes: &Changes, now: Now) {
-        let Some(sites) = self.storage.sites_mut() else { return };
+        let Some(sites) = self.storage.sites_mut() else {
+            return;
+        };
         if changes.is_empty() {
             return;
         }
@@ -493,10 +600,16 @@ impl Daemon {
             match Key::parse(key) {
                 // The leader too publishes a version only once it is written.
                 Key::State(key @ StateKey::Zone(_)) => {
-                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now));
+                    edit_traffic!(
+                        self,
+                        take_over(&mut self.oversight, &mut self.publisher, key, now)
+                    );
                 }
                 Key::State(key) if !leads => {
-                    edit_traffic!(self, take_over(&mut self.oversight, &mut self.publisher, key, now));
+                    edit_traffic!(
+                        self,
+                        take_over(&mut self.oversight, &mut self.publisher, key, now)
+                    );
                 }
                 _ => {}
             }
@@ -511,7 +624,10 @@ impl Daemon {
         {
             match sites.engine_after(changes, &mut self.engine, now) {
                 Ok(engine) => self.engine = engine,
-                Err(reason) => self.events.push(Event::Store { healthy: false, reason }),
+                Err(reason) => self.events.push(Event::Store {
+                    healthy: false,
+                    reason,
+                }),
             }
         }
     }
@@ -521,19 +637,25 @@ impl Daemon {
         self.storage.starts_without_state();
     }
 
-    /// Starts to lead, if this process holds the key `leader` and can use the store. `resumed`: the leader before was
-    /// an earlier process of this site.
+    /// Starts to lead, if this process holds the key `leader` and can use the store. `resumed`: the
+    /// leader before was an earlier process of this site.
     pub(crate) fn begin_to_lead(&mut self, resumed: bool, now: Now) {
-        let Some(sites) = self.storage.sites_mut() else { return };
-        let Some(owed) = sites.prepare_to_lead() else { return };
+        let Some(sites) = self.storage.sites_mut() else {
+            return;
+        };
+        let Some(owed) = sites.prepare_to_lead() else {
+            return;
+        };
         let logged = self.events.len();
         edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
         if !owed.is_empty() {
-            // These orders were not released, so no such event is logged. They are carried out or reported below,
-            // before any answer changes.
+            // These orders were not released, so no such event is logged. They are carried out or
+            // reported below, before any answer changes.
             self.events.truncate(logged);
         }
-        let Some((state, failure)) = self.storage.begin_term(&mut self.engine, &mut self.rng, resumed, now)
+        let Some((state, failure)) =
+            self.storage
+                .begin_term(&mut self.engine, &mut self.rng, resumed, now)
         else {
             return;
         };
@@ -552,7 +674,8 @@ impl Daemon {
         self.evacuations = Evacuations::read(&state);
         self.oversight.retry_fences(&mut self.engine);
         if self.arming.is_unverified() {
-            self.arming.begin_reading_fences(&mut self.engine, &mut self.storage, false, now);
+            self.arming
+                .begin_reading_fences(&mut self.engine, &mut self.storage, false, now);
             self.notices.stale = true;
         }
         self.traffic.mark_all_ordered();
@@ -579,13 +702,17 @@ impl Daemon {
             self.answers.reply(
                 &mut self.replies,
                 receipt,
-                &Err(Refused::outcome_unknown(&format!("this site has lost leadership ({why})"))),
+                &Err(Refused::outcome_unknown(&format!(
+                    "this site has lost leadership ({why})"
+                ))),
             );
         }
         self.replies.forget_sites();
         self.answers.waiting.clear();
         self.triggers.abandon_starts();
-        let Some(state) = self.storage.end_term(why, now) else { return };
+        let Some(state) = self.storage.end_term(why, now) else {
+            return;
+        };
         self.updates.abandon();
         let site = self.setup.config.site.name.clone();
         self.events.push(Event::Leader {
@@ -599,21 +726,30 @@ impl Daemon {
         self.evacuations = Evacuations::read(&state);
 
         edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
-        self.events.extend(self.storage.follow_engine(&mut self.engine, now));
+        self.events
+            .extend(self.storage.follow_engine(&mut self.engine, now));
     }
 
-    /// Compares the store with this site's copy and with those of other sites, and begins or ends recovery.
-    /// `is_new`: the store's whole content has just been read.
+    /// Compares the store with this site's copy and with those of other sites, and begins or ends
+    /// recovery. `is_new`: the store's whole content has just been read.
     fn review_store(&mut self, is_new: bool, now: Now) {
-        let (config, Some(sites)) = (&self.setup.config, self.storage.sites_mut()) else { return };
-        let Some(StoreReview { is_taken, is_over, is_alarming }) = sites.judge_store(config, is_new, now)
+        let (config, Some(sites)) = (&self.setup.config, self.storage.sites_mut()) else {
+            return;
+        };
+        let Some(StoreReview {
+            is_taken,
+            is_over,
+            is_alarming,
+        }) = sites.judge_store(config, is_new, now)
         else {
             return;
         };
         if is_taken {
             self.take_store(now);
         }
-        let Some(sites) = self.storage.sites_mut() else { return };
+        let Some(sites) = self.storage.sites_mut() else {
+            return;
+        };
         if is_taken && is_over {
             let changes = sites.end_recovery(now);
             self.apply_changes(changes, now);
@@ -626,26 +762,38 @@ impl Daemon {
     /// Replaces this site's copy by the store's content.
     fn take_store(&mut self, now: Now) {
         self.cease_to_lead("the store has lost shared state", now);
-        let Some((changes, local)) = self.storage.sites_mut().and_then(|sites| sites.discard_copy(now))
+        let Some((changes, local)) = self
+            .storage
+            .sites_mut()
+            .and_then(|sites| sites.discard_copy(now))
         else {
             return;
         };
         self.apply_changes(local, now);
         self.apply_shared(&changes, now);
         edit_traffic!(self, resync(&mut self.oversight, &mut self.publisher, now));
-        self.events.extend(self.storage.follow_engine(&mut self.engine, now));
+        self.events
+            .extend(self.storage.follow_engine(&mut self.engine, now));
     }
 
-    /// Records which keys this site serves, for the other sites. They must be keys from the store: a step that only
-    /// this site has made can still be replaced by an earlier one.
+    /// Records which keys this site serves, for the other sites. They must be keys from the store:
+    /// a step that only this site has made can still be replaced by an earlier one.
     pub fn serves_keys(&mut self, keys: ServedKeys) {
         if let Some(sites) = self.storage.sites_mut() {
             sites.serves_keys(keys);
         }
     }
 
-    /// Serves the result of an amendment, unless the zones or their signatures were replaced while it was compiled.
-    pub fn amend(&mut self, Amended { base, new, progress }: Amended) {
+    /// Serves the result of an amendment, unless the zones or their signatures were replaced while
+    /// it was compiled.
+    pub fn amend(
+        &mut self,
+        Amended {
+            base,
+            new,
+            progress,
+        }: Amended,
+    ) {
         let epoch = |signed: Option<&Arc<Signed>>| signed.map(|signed| signed.epoch());
         if !Arc::ptr_eq(&base.image, self.publisher.image())
             || epoch(base.signed.as_ref()) != epoch(self.publisher.signed())
@@ -657,7 +805,11 @@ impl Daemon {
             self.outside.nameless = self.aliases.gone();
             self.publisher.forget_answers();
         }
-        self.events.extend(self.publisher.amended(&self.setup, new, self.storage.storeless().is_some()));
+        self.events.extend(self.publisher.amended(
+            &self.setup,
+            new,
+            self.storage.storeless().is_some(),
+        ));
         self.updates.served = progress;
     }
 }

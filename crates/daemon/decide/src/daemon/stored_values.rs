@@ -13,12 +13,16 @@ use crate::traffic::anycast::SiteOrder;
 use crate::traffic::policy_change::StoredHome;
 use crate::zones::serials::SharedVersion;
 
-/// Checks that this release can read a value. Taking an unreadable value for a missing one would end a drain or
-/// a dial. Only what this site measures again within seconds is not checked.
+/// Checks that this release can read a value. Taking an unreadable value for a missing one would
+/// end a drain or a dial. Only what this site measures again within seconds is not checked.
 ///
 /// # Errors
 /// What is wrong with the value.
-pub(crate) fn check_value(key: StateKey<'_>, text: &str, is_shared: bool) -> Result<(), serde_json::Error> {
+pub(crate) fn check_value(
+    key: StateKey<'_>,
+    text: &str,
+    is_shared: bool,
+) -> Result<(), serde_json::Error> {
     fn is<T: DeserializeOwned>(text: &str) -> Result<(), serde_json::Error> {
         serde_json::from_str::<T>(text).map(drop)
     }
@@ -32,7 +36,9 @@ pub(crate) fn check_value(key: StateKey<'_>, text: &str, is_shared: bool) -> Res
         StateKey::SiteDrain(_) => is::<SiteOrder>(text),
         StateKey::Ordered(_) => is::<OrderStamp>(text),
         StateKey::Update(_) => is::<ZoneHead>(text),
-        StateKey::Records(set) => read_set(set, Some(text)).map(drop).map_err(serde::de::Error::custom),
+        StateKey::Records(set) => read_set(set, Some(text))
+            .map(drop)
+            .map_err(serde::de::Error::custom),
         StateKey::Zone(_) if is_shared => is::<SharedVersion>(text),
         StateKey::Access(_) => is::<AccessRecord>(text),
         StateKey::Ahead => is::<Ahead>(text),

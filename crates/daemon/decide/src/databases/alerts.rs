@@ -1,5 +1,5 @@
-//! Turns the problems of one cluster into alerts: a problem must last before it is reported, and must stay away before
-//! it counts as resolved.
+//! Turns the problems of one cluster into alerts: a problem must last before it is reported, and
+//! must stay away before it counts as resolved.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,7 +67,8 @@ pub(crate) enum AlertChange {
 }
 
 impl Alerts {
-    /// Processes the problems of one round of probes. `grace`: how long each kind may last without an alert.
+    /// Processes the problems of one round of probes. `grace`: how long each kind may last without
+    /// an alert.
     pub(super) fn update(
         &mut self,
         problems: &[Problem],
@@ -77,16 +78,27 @@ impl Alerts {
         self.first_update.get_or_insert(now.mono);
         let mut changes = Vec::new();
         self.tracked.retain(|kind, tracked| {
-            if problems.iter().any(|problem| AlertKind::of(problem) == *kind) {
+            if problems
+                .iter()
+                .any(|problem| AlertKind::of(problem) == *kind)
+            {
                 return true;
             }
-            let is_over = now.mono.since(*tracked.absent_since.get_or_insert(now.mono)) >= RESOLVED_AFTER;
+            let is_over = now
+                .mono
+                .since(*tracked.absent_since.get_or_insert(now.mono))
+                >= RESOLVED_AFTER;
             changes.extend((tracked.raised && is_over).then_some(AlertChange::Resolved(*kind)));
             tracked.raised && !is_over
         });
         for problem in problems {
             let kind = AlertKind::of(problem);
-            let new = || Tracked { problem: problem.clone(), since: now, raised: false, absent_since: None };
+            let new = || Tracked {
+                problem: problem.clone(),
+                since: now,
+                raised: false,
+                absent_since: None,
+            };
             let tracked = self.tracked.entry(kind).or_insert_with(new);
             tracked.problem = problem.clone();
             tracked.absent_since = None;
@@ -106,13 +118,18 @@ impl Alerts {
 
     /// Whether the newest round has shown this problem.
     pub(crate) fn is_present(&self, kind: AlertKind) -> bool {
-        self.tracked.get(&kind).is_some_and(|tracked| tracked.absent_since.is_none())
+        self.tracked
+            .get(&kind)
+            .is_some_and(|tracked| tracked.absent_since.is_none())
     }
 
-    /// Whether this problem has been absent long enough to resolve an alert, also one of an earlier process.
+    /// Whether this problem has been absent long enough to resolve an alert, also one of an earlier
+    /// process.
     pub(super) fn is_resolved(&self, kind: AlertKind, now: Mono) -> bool {
         !self.tracked.contains_key(&kind)
-            && self.first_update.is_some_and(|at| now.since(at) >= RESOLVED_AFTER)
+            && self
+                .first_update
+                .is_some_and(|at| now.since(at) >= RESOLVED_AFTER)
     }
 }
 
@@ -120,9 +137,13 @@ impl Alerts {
 mod tests {
     use super::*;
 
-    /// One round a second, with `!` where no server writes. Returns `+` where the alert begins and `-` where it ends.
+    /// One round a second, with `!` where no server writes. Returns `+` where the alert begins and
+    /// `-` where it ends.
     fn changes(rounds: &str) -> String {
-        let start = Now { mono: Mono::default(), wall: Timestamp::UNIX_EPOCH };
+        let start = Now {
+            mono: Mono::default(),
+            wall: Timestamp::UNIX_EPOCH,
+        };
         let mut alerts = Alerts::default();
         let each = rounds.chars().zip(0..).map(|(round, second)| {
             let problems = Vec::from_iter((round == '!').then_some(Problem::NoWriter));

@@ -9,7 +9,12 @@ use crate::situation::Situation;
 
 impl Oversight {
     /// What is recorded about the writer of a cluster.
-    pub fn writer_history(&self, situation: Situation<'_>, cluster: &str, now: Now) -> WriterHistory {
+    pub fn writer_history(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        now: Now,
+    ) -> WriterHistory {
         let history = &self.history;
         let current = history.last(situation.engine, cluster);
         let promotion = current.or_else(|| history.stored(cluster)).cloned();
@@ -27,14 +32,27 @@ impl Situation<'_> {
         let id = self.engine.holder(cluster)?.id;
         let plan = self.engine.plan(id)?;
         let view = self.engine.execution(&id.0, now)?;
-        let completed = self.engine.last_promotion(cluster).filter(|last| last.execution == *id);
+        let completed = self
+            .engine
+            .last_promotion(cluster)
+            .filter(|last| last.execution == *id);
         let open = plan.all_stages().filter_map(|stage| {
-            let op =
-                stage.op.database().filter(|op| op.cluster == cluster && op.role == DatabaseRole::Writer)?;
-            let attempted = view.stages.iter().any(|it| it.name == stage.name && it.attempts > 0);
-            let open =
-                OpenPromotion { region: op.region.clone(), by: format!("{id}/{}", stage.name), attempted };
-            completed.is_none_or(|last| last.stage != stage.name).then_some(open)
+            let op = stage
+                .op
+                .database()
+                .filter(|op| op.cluster == cluster && op.role == DatabaseRole::Writer)?;
+            let attempted = view
+                .stages
+                .iter()
+                .any(|it| it.name == stage.name && it.attempts > 0);
+            let open = OpenPromotion {
+                region: op.region.clone(),
+                by: format!("{id}/{}", stage.name),
+                attempted,
+            };
+            completed
+                .is_none_or(|last| last.stage != stage.name)
+                .then_some(open)
         });
         Some(open.collect())
     }

@@ -28,15 +28,20 @@ pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             names(database, servers.iter().copied())
         ),
         Problem::ReplacedWriter(server) => {
-            let promoted = last.map(|last| database.successor(last).servers).unwrap_or_default();
+            let promoted = last
+                .map(|last| database.successor(last).servers)
+                .unwrap_or_default();
             format!(
-                "Writes to `{cluster}` can be lost: {} accepts writes, but the last promotion replaced it, and {}.",
+                "Writes to `{cluster}` can be lost: {} accepts writes, but the last promotion \
+                 replaced it, and {}.",
                 database.name_of(*server),
                 roles(database, promoted)
             )
         }
         Problem::MisdirectedClients(routes) => {
-            let each = routes.iter().map(|route| format!("`{}` to {}", route.service, route.region));
+            let each = routes
+                .iter()
+                .map(|route| format!("`{}` to {}", route.service, route.region));
             format!(
                 "Clients cannot write to `{cluster}`: DNS points {}, but the writer is in {}.",
                 each.collect::<Vec<_>>().join(", "),
@@ -44,32 +49,36 @@ pub(crate) fn problem(database: &Database, problem: &Problem, last: Option<&Prom
             )
         }
         Problem::UnfencedServers(servers) => format!(
-            "`{cluster}` may have a second writer: Pointsman cannot reach {} to fence it, and keeps trying.",
+            "`{cluster}` may have a second writer: Pointsman cannot reach {} to fence it, and \
+             keeps trying.",
             names(database, servers.iter().copied())
         ),
         Problem::StrandedStandbys(servers) => format!(
-            "Reads from `{cluster}` in {} return old data: nothing arrives there from the writer in {}.",
+            "Reads from `{cluster}` in {} return old data: nothing arrives there from the writer \
+             in {}.",
             names(database, servers.iter().copied()),
             names(database, database.having(NodeRole::Writer))
         ),
         Problem::DivergedStandbys(servers) => format!(
-            "Reads from `{cluster}` in {} may return wrong data, and a failover needs an approval: the writer's log went \
-             backwards, as after a restore.",
+            "Reads from `{cluster}` in {} may return wrong data, and a failover needs an approval: \
+             the writer's log went backwards, as after a restore.",
             names(database, servers.iter().copied())
         ),
         Problem::IdleSlots(slots) => format!(
-            "Disks of `{cluster}` can fill up: unused replication slots on {} keep log files, and may keep VACUUM on the \
-             writer from removing rows.",
+            "Disks of `{cluster}` can fill up: unused replication slots on {} keep log files, and \
+             may keep VACUUM on the writer from removing rows.",
             names(database, slots.iter().map(|(server, _)| *server))
         ),
         Problem::LoweredDurability(server) | Problem::Asynchronous(server, _) => format!(
-            "Writes to `{cluster}` can be lost with one server: {} commits without a synchronous standby.",
+            "Writes to `{cluster}` can be lost with one server: {} commits without a synchronous \
+             standby.",
             database.name_of(*server)
         ),
     }
 }
 
-/// Sentences that name the sites which reach a server that this site does not, each followed by a space.
+/// Sentences that name the sites which reach a server that this site does not, each followed by a
+/// space.
 pub(crate) fn disagreement(database: &Database, site: &str) -> String {
     let each = database.hidden().iter().map(|(region, hidden)| {
         let (does, sites) = if hidden.writes_for.is_empty() {
@@ -91,18 +100,25 @@ pub(crate) fn resolved(database: Option<&Database>, cluster: &str, kind: AlertKi
         None => "no workflow moves this database any more".to_owned(),
         Some(database) => roles(database, 0..database.probed().len()),
     };
-    format!("The alert {} for `{cluster}` is resolved: {state}.", kind.as_str())
+    format!(
+        "The alert {} for `{cluster}` is resolved: {state}.",
+        kind.as_str()
+    )
 }
 
 pub(super) fn undone(database: &Database, server: usize, last: &Promotion) -> String {
     let cluster = &database.scope.op.cluster;
     let server = database.name_of(server);
-    format!("{server} accepts writes to `{cluster}` although {} was promoted; fencing it again", last.region)
+    format!(
+        "{server} accepts writes to `{cluster}` although {} was promoted; fencing it again",
+        last.region
+    )
 }
 
 pub(super) fn superseded(database: &Database, last: &Promotion) -> String {
     format!(
-        "the writer of `{}` was moved without a workflow ({}); the promotion of {} is no longer enforced",
+        "the writer of `{}` was moved without a workflow ({}); the promotion of {} is no longer \
+         enforced",
         database.scope.op.cluster,
         roles(database, 0..database.probed().len()),
         last.region
@@ -110,7 +126,10 @@ pub(super) fn superseded(database: &Database, last: &Promotion) -> String {
 }
 
 fn names(database: &Database, servers: impl Iterator<Item = usize>) -> String {
-    servers.map(|server| database.name_of(server)).collect::<Vec<_>>().join(" and ")
+    servers
+        .map(|server| database.name_of(server))
+        .collect::<Vec<_>>()
+        .join(" and ")
 }
 
 fn roles(database: &Database, servers: impl IntoIterator<Item = usize>) -> String {

@@ -1,7 +1,8 @@
 //! The last completed promotion of each cluster.
 //!
-//! The journal is the source, because it also has the promotions of sites that run an earlier release. The stored copy
-//! outlasts the journal's oldest executions, and says whether the promotion still describes the cluster.
+//! The journal is the source, because it also has the promotions of sites that run an earlier
+//! release. The stored copy outlasts the journal's oldest executions, and says whether the
+//! promotion still describes the cluster.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,12 @@ impl History {
 
     /// The last promotion of a cluster; `None` if there was none, or it is superseded.
     pub(super) fn last<'a>(&'a self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
-        let stored = || self.0.get(cluster).filter(|entry| !entry.superseded).map(|entry| &entry.promotion);
+        let stored = || {
+            self.0
+                .get(cluster)
+                .filter(|entry| !entry.superseded)
+                .map(|entry| &entry.promotion)
+        };
         self.unstored(engine, cluster).or_else(stored)
     }
 
@@ -43,9 +49,13 @@ impl History {
     fn unstored<'a>(&self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
         // A later attempt of the same stage may record its promotion again.
         let is_new = |last: &&Promotion| {
-            self.0.get(cluster).map(|entry| &entry.promotion).is_none_or(|stored| {
-                last.follows(stored) || (last.execution == stored.execution && last.token > stored.token)
-            })
+            self.0
+                .get(cluster)
+                .map(|entry| &entry.promotion)
+                .is_none_or(|stored| {
+                    last.follows(stored)
+                        || (last.execution == stored.execution && last.token > stored.token)
+                })
         };
         engine.last_promotion(cluster).filter(is_new)
     }
@@ -53,26 +63,44 @@ impl History {
     /// Stores the journal's last promotion of a cluster, if it is new.
     pub(super) fn keep(&mut self, engine: &Engine, cluster: &str) {
         if let Some(promotion) = self.unstored(engine, cluster).cloned() {
-            self.0.set(cluster, Some(Entry { promotion, superseded: false }));
+            self.0.set(
+                cluster,
+                Some(Entry {
+                    promotion,
+                    superseded: false,
+                }),
+            );
         }
     }
 
     /// Stops using the last promotion of a cluster.
     pub(super) fn supersede(&mut self, engine: &Engine, cluster: &str) {
         if let Some(promotion) = self.last(engine, cluster).cloned() {
-            self.0.set(cluster, Some(Entry { promotion, superseded: true }));
+            self.0.set(
+                cluster,
+                Some(Entry {
+                    promotion,
+                    superseded: true,
+                }),
+            );
         }
     }
 
-    /// Keeps the last promotion of a cluster only if all servers answer and it is the newest record that they have.
+    /// Keeps the last promotion of a cluster only if all servers answer and it is the newest record
+    /// that they have.
     pub(super) fn adopt(&mut self, engine: &Engine, cluster: &str, found: &[NodeMemory]) {
         let own = found.iter().filter(|memory| memory.cluster == cluster);
         let records: Option<Vec<_>> = own.map(|memory| memory.says.as_ref().ok()).collect();
-        let newest =
-            records.into_iter().flatten().flatten().max_by_key(|record| (record.token, &record.writer));
-        let agrees = newest.zip(self.last(engine, cluster)).is_some_and(|(record, last)| {
-            last.token == Some(record.token) && record.writer.as_ref() == Some(&last.region)
-        });
+        let newest = records
+            .into_iter()
+            .flatten()
+            .flatten()
+            .max_by_key(|record| (record.token, &record.writer));
+        let agrees = newest
+            .zip(self.last(engine, cluster))
+            .is_some_and(|(record, last)| {
+                last.token == Some(record.token) && record.writer.as_ref() == Some(&last.region)
+            });
         if !agrees {
             self.supersede(engine, cluster);
         }
@@ -97,11 +125,17 @@ mod tests {
 
     #[test]
     fn adopting_keeps_only_a_promotion_that_the_databases_confirm() {
-        let stored = json!({"execution": "move-7-abcd", "region": "us", "token": {"epoch": 2, "index": 8}});
+        let stored =
+            json!({"execution": "move-7-abcd", "region": "us", "token": {"epoch": 2, "index": 8}});
         let record = |epoch, writer: &str| {
             let token = Token { epoch, index: 8 };
             let writer = Some(writer.to_owned());
-            Ok(Some(Fence { token, by: String::new(), writer, since: Timestamp::UNIX_EPOCH }))
+            Ok(Some(Fence {
+                token,
+                by: String::new(),
+                writer,
+                since: Timestamp::UNIX_EPOCH,
+            }))
         };
         for (other, kept) in [
             (Ok(None), true),
@@ -119,8 +153,17 @@ mod tests {
             let mut state = BTreeMap::from([(format!("{PROMOTIONS}db"), stored.clone())]);
             let mut history = History::read(&state);
             history.adopt(&engine, "db", &found);
-            state.extend(history.take_changes().into_iter().map(|(key, value)| (key, value.unwrap())));
-            assert_eq!(History::read(&state).last(&engine, "db").is_some(), kept, "{found:?}");
+            state.extend(
+                history
+                    .take_changes()
+                    .into_iter()
+                    .map(|(key, value)| (key, value.unwrap())),
+            );
+            assert_eq!(
+                History::read(&state).last(&engine, "db").is_some(),
+                kept,
+                "{found:?}"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps the lost transactions that agents have counted, and reports them.
 //!
-//! A count often comes from an obligation, long after its execution has ended. The journal does not read settled
-//! obligations back, so the counts have state keys of their own.
+//! A count often comes from an obligation, long after its execution has ended. The journal does not
+//! read settled obligations back, so the counts have state keys of their own.
 
 mod collect;
 
@@ -10,13 +10,15 @@ use std::collections::BTreeMap;
 use pointsman_base::Timestamp;
 use pointsman_store_protocol::LOSSES;
 use pointsman_workflow::{
-    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST, LOST_TRANSACTIONS,
+    Call, CountedLoss, DatabaseOp, DatabaseRole, ExecutionId, ExecutionView, LOST_AT_LEAST,
+    LOST_TRANSACTIONS,
 };
 use serde_json::Value;
 
 use crate::storage::map::{StateChange, Stored};
 
-/// Maximum number of counts that are kept for one execution, and of executions with counts. The oldest are dropped.
+/// Maximum number of counts that are kept for one execution, and of executions with counts. The
+/// oldest are dropped.
 const COUNTS_MAX: usize = 32;
 const EXECUTIONS_MAX: usize = 1000;
 /// Maximum number of characters that are kept of an agent's text.
@@ -53,7 +55,10 @@ struct LossMessage {
 
 impl Losses {
     pub(super) fn read(state: &BTreeMap<String, Value>) -> Self {
-        Self { counted: Stored::read(LOSSES, state), heard: Vec::new() }
+        Self {
+            counted: Stored::read(LOSSES, state),
+            heard: Vec::new(),
+        }
     }
 
     pub(super) fn follow(&mut self, key: &str, text: Option<&str>) {
@@ -80,7 +85,10 @@ impl Losses {
         counts.drain(..counts.len().saturating_sub(COUNTS_MAX));
         self.counted.set(&execution.0, Some(counts));
         if self.counted.iter().count() > EXECUTIONS_MAX {
-            let oldest = self.counted.iter().min_by_key(|(_, counts)| counts.last().map(|loss| loss.at));
+            let oldest = self
+                .counted
+                .iter()
+                .min_by_key(|(_, counts)| counts.last().map(|loss| loss.at));
             let oldest = oldest.map(|(id, _)| id.to_owned()).unwrap_or_default();
             self.counted.set(&oldest, None);
         }
@@ -89,17 +97,28 @@ impl Losses {
 
     /// Processes one outcome, and says what to report about it.
     fn take(&mut self, heard: &Heard, op: &DatabaseOp, at: Timestamp) -> Vec<LossMessage> {
-        let Heard { call, detail, outputs } = heard;
+        let Heard {
+            call,
+            detail,
+            outputs,
+        } = heard;
         let cluster = &op.cluster;
         let execution = &call.execution;
         let incident = |kind: &str| format!("{execution}-{kind}-{}", call.token.index);
         let mut notices = Vec::new();
-        let estimates = ESTIMATES.iter().filter_map(|(key, unit)| Some((outputs.get(*key)?, *unit)));
+        let estimates = ESTIMATES
+            .iter()
+            .filter_map(|(key, unit)| Some((outputs.get(*key)?, *unit)));
         let estimates: Vec<_> = estimates.collect();
         // An operator who has approved the promotion has seen the estimate in the question.
         if !estimates.is_empty() && op.role == DatabaseRole::Writer && !call.approved {
-            let harmless = estimates.iter().all(|(amount, _)| amount.parse() == Ok(0.0));
-            let amounts: Vec<_> = estimates.iter().map(|(amount, unit)| format!("{amount} {unit}")).collect();
+            let harmless = estimates
+                .iter()
+                .all(|(amount, _)| amount.parse() == Ok(0.0));
+            let amounts: Vec<_> = estimates
+                .iter()
+                .map(|(amount, unit)| format!("{amount} {unit}"))
+                .collect();
             let lack = if harmless {
                 String::new()
             } else {
@@ -111,17 +130,27 @@ impl Losses {
                 ""
             };
             let message = format!(
-                "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an operator{lack}. The exact \
-                 loss is counted when the old writer can be reached{unless}.\n{detail}",
+                "Recent writes to `{cluster}` may be lost: {execution} promoted {} without an \
+                 operator{lack}. The exact loss is counted when the old writer can be \
+                 reached{unless}.\n{detail}",
                 op.region,
             );
-            notices.push(LossMessage { incident: incident("estimate"), message, harmless });
+            notices.push(LossMessage {
+                incident: incident("estimate"),
+                message,
+                harmless,
+            });
         }
-        let Some(transactions) = outputs.get(LOST_TRANSACTIONS).and_then(|count| count.parse().ok()) else {
+        let Some(transactions) = outputs
+            .get(LOST_TRANSACTIONS)
+            .and_then(|count| count.parse().ok())
+        else {
             return notices;
         };
         let fence = op.owed.as_deref();
-        let region = fence.and_then(|fence| fence.within.clone()).unwrap_or_else(|| op.region.clone());
+        let region = fence
+            .and_then(|fence| fence.within.clone())
+            .unwrap_or_else(|| op.region.clone());
         let loss = CountedLoss {
             cluster: cluster.clone(),
             region: (op.role == DatabaseRole::Reader).then_some(region),
@@ -136,7 +165,11 @@ impl Losses {
         let harmless = transactions == 0 && !loss.at_least;
         let is_news = !harmless || fence.is_some_and(|fence| !fence.undone);
         if self.keep(execution, loss) && is_news {
-            notices.push(LossMessage { incident: incident("loss"), message, harmless });
+            notices.push(LossMessage {
+                incident: incident("loss"),
+                message,
+                harmless,
+            });
         }
         notices
     }

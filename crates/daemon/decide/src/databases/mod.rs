@@ -39,7 +39,9 @@ pub use self::alerts::AlertView;
 pub(crate) use self::returned::add_rejoins;
 pub use crate::events::database::{AlertKind, DatabaseEvent};
 pub use losses::add_stored_losses;
-pub use pointsman_promotion::oversight::{Assessment, KnownRoles, Problem, Route, Server, Successor, assess};
+pub use pointsman_promotion::oversight::{
+    Assessment, KnownRoles, Problem, Route, Server, Successor, assess,
+};
 pub use protection::ProtectionView;
 pub use replication::Unprotected;
 pub(super) use returned::AfterPromotion;
@@ -58,7 +60,8 @@ const NOTIFIED: &str = "alert/";
 
 /// What the triggers are about to do. An alert waits while the repair is on its way.
 pub(crate) trait PendingMoves {
-    /// Whether a trigger of the workflow waits for the end of its hold-down, and has not run for this outage yet.
+    /// Whether a trigger of the workflow waits for the end of its hold-down, and has not run for
+    /// this outage yet.
     fn holds_down(&self, setup: &Setup, engine: &Engine, workflow: usize) -> bool;
     /// Whether a trigger takes care of the region's servers.
     fn will_rejoin(&self, cluster: &str, region: &str) -> bool;
@@ -102,7 +105,11 @@ impl Oversight {
     }
 
     /// Starts from the stored state: the one that the sites share, and this site's `own`.
-    pub(super) fn new(setup: &Setup, state: &BTreeMap<String, Value>, own: &BTreeMap<String, Value>) -> Self {
+    pub(super) fn new(
+        setup: &Setup,
+        state: &BTreeMap<String, Value>,
+        own: &BTreeMap<String, Value>,
+    ) -> Self {
         let mut oversight = Self {
             databases: Database::all(setup),
             protection: Protection::read(own),
@@ -157,7 +164,11 @@ impl Oversight {
         Arc::make_mut(&mut self.reported).retain(|cluster, _| is_watched(cluster));
     }
 
-    pub(crate) fn last_promotion<'a>(&'a self, engine: &'a Engine, cluster: &str) -> Option<&'a Promotion> {
+    pub(crate) fn last_promotion<'a>(
+        &'a self,
+        engine: &'a Engine,
+        cluster: &str,
+    ) -> Option<&'a Promotion> {
         self.history.last(engine, cluster)
     }
 

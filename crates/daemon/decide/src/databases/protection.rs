@@ -1,4 +1,5 @@
-//! Tracks for each database whether it could survive the loss of its writer's region, and since when it could not.
+//! Tracks for each database whether it could survive the loss of its writer's region, and since
+//! when it could not.
 //!
 //! Each site judges from its own probes and keeps the time in its own state.
 
@@ -14,9 +15,11 @@ use serde_json::Value;
 use super::replication::{Finding, Unprotected};
 use crate::storage::map::Stored;
 
-/// Prefix of the state keys that say since when a database is unprotected; the cluster's name follows.
+/// Prefix of the state keys that say since when a database is unprotected; the cluster's name
+/// follows.
 const KEY: &str = "unprotected/";
-/// How long a change must last. Servers are probed at slightly different times, so a single round may show a lag.
+/// How long a change must last. Servers are probed at slightly different times, so a single round
+/// may show a lag.
 const CHANGES_AFTER: Duration = Duration::from_secs(3);
 
 /// Whether a database could survive the loss of its writer's region, as shown.
@@ -58,7 +61,10 @@ pub(super) struct Period {
 
 impl Protection {
     pub(super) fn read(state: &BTreeMap<String, Value>) -> Self {
-        Self { tracked: BTreeMap::new(), unprotected: Stored::read(KEY, state) }
+        Self {
+            tracked: BTreeMap::new(),
+            unprotected: Stored::read(KEY, state),
+        }
     }
 
     /// Forgets the databases that are no longer watched.
@@ -71,8 +77,10 @@ impl Protection {
     pub(super) fn update(&mut self, cluster: &str, finding: Finding, now: Now) {
         let is_protected = finding.reason.is_none();
         let mut since = now;
-        let contradicted =
-            self.tracked.get_mut(cluster).filter(|it| it.finding.reason.is_none() != is_protected);
+        let contradicted = self
+            .tracked
+            .get_mut(cluster)
+            .filter(|it| it.finding.reason.is_none() != is_protected);
         if let Some(tracked) = contradicted {
             since = *tracked.contradicted.get_or_insert(now);
             if now.mono.since(since.mono) < CHANGES_AFTER {
@@ -80,16 +88,34 @@ impl Protection {
             }
         }
         if self.unprotected.get(cluster).is_none() != is_protected {
-            self.unprotected.set(cluster, (!is_protected).then_some(Period { since: since.wall }));
+            self.unprotected.set(
+                cluster,
+                (!is_protected).then_some(Period { since: since.wall }),
+            );
         }
-        self.tracked.insert(cluster.to_owned(), Tracked { finding, contradicted: None });
+        self.tracked.insert(
+            cluster.to_owned(),
+            Tracked {
+                finding,
+                contradicted: None,
+            },
+        );
     }
 
-    /// Discards what earlier rounds have found in favour of a database, without waiting for [`CHANGES_AFTER`].
+    /// Discards what earlier rounds have found in favour of a database, without waiting for
+    /// [`CHANGES_AFTER`].
     fn end(&mut self, cluster: &str, now: Now) {
         if self.tracked.remove(cluster).is_some() {
-            let description = "the writer has moved, and no standby is known to follow it yet".to_owned();
-            self.update(cluster, Finding { reason: Some(Unprotected::NotStreaming), description }, now);
+            let description =
+                "the writer has moved, and no standby is known to follow it yet".to_owned();
+            self.update(
+                cluster,
+                Finding {
+                    reason: Some(Unprotected::NotStreaming),
+                    description,
+                },
+                now,
+            );
         }
     }
 
@@ -100,7 +126,9 @@ impl Protection {
             protected: finding.map(|finding| finding.reason.is_none()),
             reason: finding.and_then(|finding| finding.reason),
             since: self.unprotected.get(cluster).map(|period| period.since),
-            why: finding.map_or("not measured yet", |finding| &finding.description).to_owned(),
+            why: finding
+                .map_or("not measured yet", |finding| &finding.description)
+                .to_owned(),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Determines from one round of probes which standbys follow the only writer, and whether the database could survive
-//! the loss of the writer's region.
+//! Determines from one round of probes which standbys follow the only writer, and whether the
+//! database could survive the loss of the writer's region.
 
 use std::time::Duration;
 
@@ -76,7 +76,9 @@ impl<'a> Replication<'a> {
 
     /// Primaries that let applications in, even if their commits hang.
     fn unfenced(self) -> Vec<usize> {
-        self.servers().filter(|at| matches!(self.role(*at), NodeRole::Writer | NodeRole::Stuck)).collect()
+        self.servers()
+            .filter(|at| matches!(self.role(*at), NodeRole::Writer | NodeRole::Stuck))
+            .collect()
     }
 
     /// The server that accepts writes, if no other lets applications in.
@@ -89,8 +91,12 @@ impl<'a> Replication<'a> {
 
     /// The only server that lets applications in, if its commits wait for a synchronous standby.
     pub(super) fn waiting_writer(self) -> Option<usize> {
-        let [server] = self.unfenced()[..] else { return None };
-        facts(&self.views[server]).is_some_and(|it| it.commits_wait && !it.read_only).then_some(server)
+        let [server] = self.unfenced()[..] else {
+            return None;
+        };
+        facts(&self.views[server])
+            .is_some_and(|it| it.commits_wait && !it.read_only)
+            .then_some(server)
     }
 
     /// Whether a standby is known to stream from another server than the writer.
@@ -100,10 +106,12 @@ impl<'a> Replication<'a> {
             .is_some_and(|sender| sender != writer)
     }
 
-    /// The standbys that answer and do not get the only writer's log. A delayed standby connects only once it has
-    /// replayed the log that it has, so it is never among them.
+    /// The standbys that answer and do not get the only writer's log. A delayed standby connects
+    /// only once it has replayed the log that it has, so it is never among them.
     pub(super) fn stranded(self) -> Vec<usize> {
-        let Some(writer) = self.only_writer() else { return Vec::new() };
+        let Some(writer) = self.only_writer() else {
+            return Vec::new();
+        };
         let is_stranded = |at: &usize| {
             facts(&self.views[*at]).is_some_and(|it| it.standby && !it.replays_late)
                 && !self.follows(*at, writer)
@@ -111,14 +119,20 @@ impl<'a> Replication<'a> {
         self.servers().filter(is_stranded).collect()
     }
 
-    /// Whether a server is a standby that streams from the writer, directly or through other standbys.
+    /// Whether a server is a standby that streams from the writer, directly or through other
+    /// standbys.
     pub(crate) fn follows(self, server: usize, writer: usize) -> bool {
-        let Some(own) = facts(&self.views[writer]) else { return false };
+        let Some(own) = facts(&self.views[writer]) else {
+            return false;
+        };
         let mut link = server;
         // A chain that is longer than the cluster is a circle.
         for _ in self.servers() {
-            let streams = |it: &&DatabaseFacts| it.standby && it.streaming && it.system == own.system;
-            let Some(standby) = facts(&self.views[link]).filter(streams) else { return false };
+            let streams =
+                |it: &&DatabaseFacts| it.standby && it.streaming && it.system == own.system;
+            let Some(standby) = facts(&self.views[link]).filter(streams) else {
+                return false;
+            };
             match self.sender(standby) {
                 Some(sender) if sender == writer => return true,
                 Some(sender) => link = sender,
@@ -142,18 +156,27 @@ impl<'a> Replication<'a> {
                 let address = &self.op.nodes[*at].target.address;
                 (&address.host, address.port) == (host, *port)
             }
-            None => facts(&self.views[*at]).is_some_and(|it| standby.source.as_ref() == Some(&it.name)),
+            None => {
+                facts(&self.views[*at]).is_some_and(|it| standby.source.as_ref() == Some(&it.name))
+            }
         })
     }
 
-    /// Judges a standby that knows its sender by an address that is not in the configuration, or does not name it.
-    fn follows_by_timeline(self, server: usize, standby: &DatabaseFacts, writer: &DatabaseFacts) -> bool {
+    /// Judges a standby that knows its sender by an address that is not in the configuration, or
+    /// does not name it.
+    fn follows_by_timeline(
+        self,
+        server: usize,
+        standby: &DatabaseFacts,
+        writer: &DatabaseFacts,
+    ) -> bool {
         let is_fenced = |at: usize| self.role(at) == NodeRole::Fenced;
         // Patroni begins timelines in a fenced region too, so their numbers prove nothing there.
         if self.op.patroni.is_some() && self.in_region(self.region(server)).any(is_fenced) {
             return false;
         }
-        // Without `pg_monitor` a standby reports no sender, and only the timeline of its last checkpoint.
+        // Without `pg_monitor` a standby reports no sender, and only the timeline of its last
+        // checkpoint.
         let may_be_later =
             standby.sender.is_none() && standby.source.is_none() && !self.servers().any(is_fenced);
         standby.timeline == writer.timeline || (standby.timeline < writer.timeline && may_be_later)
@@ -162,40 +185,60 @@ impl<'a> Replication<'a> {
     /// Whether the database is protected; `None` if this round cannot tell.
     /// `hidden_writer`: a standby streams from a server that does not answer.
     pub(super) fn protection(self, positions: &Positions, hidden_writer: bool) -> Option<Finding> {
-        let unprotected = |reason, description| Some(Finding { reason: Some(reason), description });
+        let unprotected = |reason, description| {
+            Some(Finding {
+                reason: Some(reason),
+                description,
+            })
+        };
         // The probe itself has failed, so the server may be in any state.
         let is_unmeasured = |at: usize| {
-            matches!(self.views[at], NodeView::Denied(_) | NodeView::Rubbish(_) | NodeView::Unmeasured(_))
+            matches!(
+                self.views[at],
+                NodeView::Denied(_) | NodeView::Rubbish(_) | NodeView::Unmeasured(_)
+            )
         };
         let Some(writer) = self.only_writer() else {
             let is_unknown = hidden_writer
                 || self.servers().any(is_unmeasured)
                 || self.servers().all(|at| self.role(at) == NodeRole::Silent);
-            let names: Vec<String> = self.unfenced().into_iter().map(|at| self.name(at)).collect();
+            let names: Vec<String> = self
+                .unfenced()
+                .into_iter()
+                .map(|at| self.name(at))
+                .collect();
             return match names.len() {
                 0 if is_unknown => None,
                 0 | 1 => unprotected(Unprotected::NoWriter, "no server accepts writes".to_owned()),
-                _ => {
-                    unprotected(Unprotected::SeveralWriters, format!("{} accept writes", names.join(" and ")))
-                }
+                _ => unprotected(
+                    Unprotected::SeveralWriters,
+                    format!("{} accept writes", names.join(" and ")),
+                ),
             };
         };
-        let remote = || self.servers().filter(move |at| self.region(*at) != self.region(writer));
+        let remote = || {
+            self.servers()
+                .filter(move |at| self.region(*at) != self.region(writer))
+        };
         let findings = remote().map(|server| self.protection_by(server, writer, positions));
         // The later a reason is declared, the closer its server is to protecting the database.
         match findings.min_by_key(|finding| finding.reason.map(std::cmp::Reverse)) {
             Some(best) if best.reason.is_some() && remote().any(is_unmeasured) => None,
             Some(best) => Some(best),
-            None => {
-                unprotected(Unprotected::NoStandby, format!("all servers are in {}", self.region(writer)))
-            }
+            None => unprotected(
+                Unprotected::NoStandby,
+                format!("all servers are in {}", self.region(writer)),
+            ),
         }
     }
 
     fn protection_by(self, server: usize, writer: usize, positions: &Positions) -> Finding {
         let name = self.name(server);
         let source = self.name(writer);
-        let unprotected = |reason, description| Finding { reason: Some(reason), description };
+        let unprotected = |reason, description| Finding {
+            reason: Some(reason),
+            description,
+        };
         let standby = facts(&self.views[server]).filter(|it| it.standby);
         let Some((standby, own)) = standby.zip(facts(&self.views[writer])) else {
             let state = match self.role(server) {
@@ -208,16 +251,20 @@ impl<'a> Replication<'a> {
             return unprotected(Unprotected::NoStandby, description);
         };
         if self.has_diverged(positions, server, writer) {
-            let description =
-                format!("the standby in {name} may have other data, because the writer's log went backwards");
+            let description = format!(
+                "the standby in {name} may have other data, because the writer's log went \
+                 backwards"
+            );
             return unprotected(Unprotected::Diverged, description);
         }
         if !self.follows(server, writer) {
-            let description = format!("the standby in {name} does not stream from the writer in {source}");
+            let description =
+                format!("the standby in {name} does not stream from the writer in {source}");
             return unprotected(Unprotected::NotStreaming, description);
         }
         if standby.replays_late {
-            let description = format!("the replay of the standby in {name} is paused, delayed or filtered");
+            let description =
+                format!("the replay of the standby in {name} is paused, delayed or filtered");
             return unprotected(Unprotected::Delayed, description);
         }
         let bounds = self.op.maximum_lag;
@@ -225,24 +272,38 @@ impl<'a> Replication<'a> {
             .of(&self.op.cluster)
             .filter(|log| (log.system, log.timeline) == (own.system, own.timeline));
         let exceeded = if own.received.saturating_sub(standby.received) > bounds.log {
-            format!("{} (`maximum_lag_on_failover`)", bounds.size(self.op.unit()))
+            format!(
+                "{} (`maximum_lag_on_failover`)",
+                bounds.size(self.op.unit())
+            )
         } else if log.is_some_and(|log| log.lacked_by(standby.received).behind > bounds.time) {
-            format!("{} (`maximum_lag_time_on_failover`)", pointsman_base::show_span(bounds.time))
-        } else if log
-            .is_some_and(|log| log.lacked_by(standby.replayed).behind > bounds.time.max(REPLAY_LAG_MIN))
-        {
-            let description =
-                format!("the standby in {name} receives the log, but does not keep up with applying it");
+            format!(
+                "{} (`maximum_lag_time_on_failover`)",
+                pointsman_base::show_span(bounds.time)
+            )
+        } else if log.is_some_and(|log| {
+            log.lacked_by(standby.replayed).behind > bounds.time.max(REPLAY_LAG_MIN)
+        }) {
+            let description = format!(
+                "the standby in {name} receives the log, but does not keep up with applying it"
+            );
             return unprotected(Unprotected::NotApplying, description);
         } else if log.is_some_and(WriterLog::was_rewound) {
-            let description = "the writer or its log has changed outside a workflow, so a failover asks until all servers \
-                               answer and follow it: repair the others, or remove them from the configuration";
+            let description = "the writer or its log has changed outside a workflow, so a failover \
+                 asks until all servers answer and follow it: repair the others, or remove them \
+                 from the configuration";
             return unprotected(Unprotected::Diverged, description.to_owned());
         } else {
             let description = format!("the standby in {name} streams from the writer in {source}");
-            return Finding { reason: None, description };
+            return Finding {
+                reason: None,
+                description,
+            };
         };
-        unprotected(Unprotected::Lagging, format!("the standby in {name} is behind by more than {exceeded}"))
+        unprotected(
+            Unprotected::Lagging,
+            format!("the standby in {name} is behind by more than {exceeded}"),
+        )
     }
 }
 
@@ -273,7 +334,11 @@ mod tests {
     }
 
     fn server(change: impl FnOnce(&mut DatabaseFacts)) -> NodeView {
-        let mut facts = DatabaseFacts { timeline: 2, received: END, ..DatabaseFacts::default() };
+        let mut facts = DatabaseFacts {
+            timeline: 2,
+            received: END,
+            ..DatabaseFacts::default()
+        };
         change(&mut facts);
         NodeView::Answered(Facts::Database(facts))
     }
@@ -300,32 +365,67 @@ mod tests {
             ("ab", vec![writer(), of(0)], protected),
             ("aab", vec![writer(), of(0), of(1)], protected),
             ("abc", vec![writer(), denied(), of(0)], protected),
-            ("ab", vec![writer(), standby(0, |it| it.received -= 1 << 20)], protected),
-            ("ab", vec![writer(), standby(0, |it| it.received -= (1 << 20) + 1)], not(Lagging)),
-            ("ab", vec![writer(), standby(0, |it| it.replays_late = true)], not(Delayed)),
-            ("ab", vec![writer(), standby(0, |it| it.streaming = false)], not(NotStreaming)),
-            ("ab", vec![writer(), standby(0, |it| it.system = 7)], not(NotStreaming)),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.received -= 1 << 20)],
+                protected,
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.received -= (1 << 20) + 1)],
+                not(Lagging),
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.replays_late = true)],
+                not(Delayed),
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.streaming = false)],
+                not(NotStreaming),
+            ),
+            (
+                "ab",
+                vec![writer(), standby(0, |it| it.system = 7)],
+                not(NotStreaming),
+            ),
             ("abc", vec![writer(), fenced(), of(1)], not(NotStreaming)),
             ("abc", vec![writer(), of(2), of(1)], not(NotStreaming)),
             // The sender is not in the configuration.
             ("ab", vec![writer(), of(9)], protected),
-            ("ab", vec![writer(), standby(9, |it| it.timeline = 1)], not(NotStreaming)),
+            (
+                "ab",
+                vec![writer(), standby(9, |it| it.timeline = 1)],
+                not(NotStreaming),
+            ),
             ("aab", vec![writer(), of(0), fenced()], not(NoStandby)),
             ("aa", vec![writer(), of(0)], not(NoStandby)),
             ("ab", vec![writer(), silent()], not(NoStandby)),
             ("abc", vec![writer(), writer(), of(0)], not(SeveralWriters)),
-            ("ab", vec![server(|it| it.commits_wait = true), of(0)], not(NoWriter)),
+            (
+                "ab",
+                vec![server(|it| it.commits_wait = true), of(0)],
+                not(NoWriter),
+            ),
             ("ab", vec![fenced(), of(0)], not(NoWriter)),
             ("ab", vec![writer(), denied()], None),
             ("ab", vec![denied(), of(0)], None),
             ("ab", vec![silent(), silent()], None),
         ] {
-            let found =
-                Replication { op: &op(regions), views: &views }.protection(&Positions::default(), false);
+            let found = Replication {
+                op: &op(regions),
+                views: &views,
+            }
+            .protection(&Positions::default(), false);
             assert_eq!(found.map(|it| it.reason), expected, "{regions}: {views:#?}");
         }
         assert_eq!(
-            Replication { op: &op("ab"), views: &[silent(), of(0)] }.protection(&Positions::default(), true),
+            Replication {
+                op: &op("ab"),
+                views: &[silent(), of(0)]
+            }
+            .protection(&Positions::default(), true),
             None
         );
     }
@@ -334,10 +434,23 @@ mod tests {
     fn a_small_lag_counts_once_it_is_older_than_the_time_bound() {
         let views = [server(|_| {}), standby(0, |it| it.received -= 1)];
         for (seconds, reason) in [(10, None), (11, Some(Lagging))] {
-            let mut log = WriterLog::new(0, 2, LogMark { position: END, at: Timestamp::UNIX_EPOCH });
-            log.note(LogMark { position: END, at: Timestamp::UNIX_EPOCH + Duration::from_secs(seconds) });
-            let found = Replication { op: &op("ab"), views: &views }
-                .protection(&Positions::with_log(&op("ab").cluster, log), false);
+            let mut log = WriterLog::new(
+                0,
+                2,
+                LogMark {
+                    position: END,
+                    at: Timestamp::UNIX_EPOCH,
+                },
+            );
+            log.note(LogMark {
+                position: END,
+                at: Timestamp::UNIX_EPOCH + Duration::from_secs(seconds),
+            });
+            let found = Replication {
+                op: &op("ab"),
+                views: &views,
+            }
+            .protection(&Positions::with_log(&op("ab").cluster, log), false);
             assert_eq!(found.unwrap().reason, reason);
         }
     }

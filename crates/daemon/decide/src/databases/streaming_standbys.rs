@@ -1,4 +1,5 @@
-//! Remembers which standbys streamed when the writer last answered. Only those can tell that a silent writer is lost.
+//! Remembers which standbys streamed when the writer last answered. Only those can tell that a
+//! silent writer is lost.
 //!
 //! This is stored, because a daemon that restarts during the outage cannot measure it again.
 
@@ -28,26 +29,50 @@ fn address(database: &Database, server: usize) -> String {
 
 impl Oversight {
     pub(super) fn note_followers(&mut self, cluster: &str) {
-        let Some(database) = self.databases.get(cluster) else { return };
-        let mut writers = database.having(NodeRole::Writer).chain(database.having(NodeRole::Stuck));
-        let (Some(writer), None) = (writers.next(), writers.next()) else { return };
+        let Some(database) = self.databases.get(cluster) else {
+            return;
+        };
+        let mut writers = database
+            .having(NodeRole::Writer)
+            .chain(database.having(NodeRole::Stuck));
+        let (Some(writer), None) = (writers.next(), writers.next()) else {
+            return;
+        };
         let writer = address(database, writer);
-        let before = self.followers.get(cluster).filter(|before| before.writer == writer);
-        let standbys = database.probed().iter().enumerate().filter_map(|(server, probed)| {
-            let address = address(database, server);
-            let streamed = before.is_some_and(|before| before.standbys.contains(&address));
-            (probed.streaming || (probed.role == NodeRole::Silent && streamed)).then_some(address)
-        });
-        let followers = Followers { writer, standbys: standbys.collect() };
+        let before = self
+            .followers
+            .get(cluster)
+            .filter(|before| before.writer == writer);
+        let standbys = database
+            .probed()
+            .iter()
+            .enumerate()
+            .filter_map(|(server, probed)| {
+                let address = address(database, server);
+                let streamed = before.is_some_and(|before| before.standbys.contains(&address));
+                (probed.streaming || (probed.role == NodeRole::Silent && streamed))
+                    .then_some(address)
+            });
+        let followers = Followers {
+            writer,
+            standbys: standbys.collect(),
+        };
         if before != Some(&followers) {
             self.followers.set(cluster, Some(followers));
         }
     }
 
-    /// What helps to judge the silence of a cluster's writer. It is empty for a cluster that no workflow moves.
-    /// `has_worked`: the configured addresses are known to be right.
-    pub(crate) fn writer_clues(&self, cluster: &str, has_worked: bool, sites: Option<&Sites>) -> WriterClues {
-        let Some(database) = self.databases.get(cluster) else { return WriterClues::default() };
+    /// What helps to judge the silence of a cluster's writer. It is empty for a cluster that no
+    /// workflow moves. `has_worked`: the configured addresses are known to be right.
+    pub(crate) fn writer_clues(
+        &self,
+        cluster: &str,
+        has_worked: bool,
+        sites: Option<&Sites>,
+    ) -> WriterClues {
+        let Some(database) = self.databases.get(cluster) else {
+            return WriterClues::default();
+        };
         let known = self.followers.get(cluster);
         let servers = || 0..database.scope.op.nodes.len();
         let writer = match known {
@@ -61,15 +86,21 @@ impl Oversight {
                 }
             }
         };
-        let Some(writer) = writer else { return WriterClues::default() };
+        let Some(writer) = writer else {
+            return WriterClues::default();
+        };
         let region = database.region_of(writer);
-        let in_region = servers().filter(|at| database.region_of(*at) == region).count();
-        let has_followed =
-            |at: &usize| known.is_some_and(|known| known.standbys.contains(&address(database, *at)));
+        let in_region = servers()
+            .filter(|at| database.region_of(*at) == region)
+            .count();
+        let has_followed = |at: &usize| {
+            known.is_some_and(|known| known.standbys.contains(&address(database, *at)))
+        };
         WriterClues {
             writer: Some(writer),
             followers: servers().filter(has_followed).collect(),
-            is_stopped: sites.is_some_and(|sites| sites.guards_have_stopped(cluster, region, in_region)),
+            is_stopped: sites
+                .is_some_and(|sites| sites.guards_have_stopped(cluster, region, in_region)),
             is_managed: database.scope.op.elects_locally(),
             is_doubtful: database.writes_for_other_sites(),
             was_stuck: false,
@@ -80,5 +111,9 @@ impl Oversight {
 /// A silent server, if all others are standbys.
 fn only_possible_writer(database: &Database) -> Option<usize> {
     let standbys = database.having(NodeRole::Standby).count();
-    if standbys + 1 == database.probed().len() { database.having(NodeRole::Silent).next() } else { None }
+    if standbys + 1 == database.probed().len() {
+        database.having(NodeRole::Silent).next()
+    } else {
+        None
+    }
 }

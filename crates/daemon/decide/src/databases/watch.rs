@@ -28,12 +28,14 @@ use crate::storage::Storage;
 const UNFENCED_GRACE: Duration = Duration::from_secs(5);
 /// How long clients may be unable to write without an alert, while no move is under way.
 const OUTAGE_GRACE: Duration = Duration::from_secs(10);
-/// The same while a move is under way or about to start. A promotion may wait 60 s for a standby's timeout.
+/// The same while a move is under way or about to start. A promotion may wait 60 s for a standby's
+/// timeout.
 const MOVE_GRACE: Duration = Duration::from_secs(120);
 
 /// How long a standby stays connected to a dead writer by default.
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long a standby may be without the writer's log, which leaves time to restart it or to copy a small Redis server.
+/// How long a standby may be without the writer's log, which leaves time to restart it or to copy a
+/// small Redis server.
 const STRANDED_GRACE: Duration = Duration::from_secs(30);
 
 /// What one round says about a database, and how long each problem may last without an alert.
@@ -56,12 +58,16 @@ impl Oversight {
         let config = &setup.config;
         let name: &str = config.clusters.name(config.groups[round.group].cluster);
 
-        let Some(database) = self.databases.get_mut(name) else { return };
+        let Some(database) = self.databases.get_mut(name) else {
+            return;
+        };
         // A blind site would wrongly record all servers as unreachable.
         if senses.self_check.blind().is_some() || self.called.contains(name) {
             return;
         }
-        let Some(news) = database.take_round(round, now.mono) else { return };
+        let Some(news) = database.take_round(round, now.mono) else {
+            return;
+        };
         self.role_changes += u64::from(news.changed);
         self.probed.insert(name.to_owned());
         if news.changed {
@@ -76,7 +82,8 @@ impl Oversight {
         }
     }
 
-    /// Retries the fences of the servers that answer. A new leader would otherwise begin their backoff again.
+    /// Retries the fences of the servers that answer. A new leader would otherwise begin their
+    /// backoff again.
     pub(crate) fn retry_fences(&self, engine: &mut Engine) {
         for (name, database) in &self.databases {
             let servers = database.scope.op.nodes.iter().zip(database.probed());
@@ -86,12 +93,22 @@ impl Oversight {
         }
     }
 
-    /// Whether this site may commit a heartbeat at a server. It must know that no promotion has replaced the server.
-    pub(crate) fn allows_heartbeat(&self, situation: Situation<'_>, cluster: &str, server: usize) -> bool {
-        let node = self.databases.get(cluster).and_then(|database| database.scope.op.nodes.get(server));
+    /// Whether this site may commit a heartbeat at a server. It must know that no promotion has
+    /// replaced the server.
+    pub(crate) fn allows_heartbeat(
+        &self,
+        situation: Situation<'_>,
+        cluster: &str,
+        server: usize,
+    ) -> bool {
+        let node = self
+            .databases
+            .get(cluster)
+            .and_then(|database| database.scope.op.nodes.get(server));
         // A `reader` stage leaves a fence owed before any promotion.
-        let is_replaced =
-            node.zip(self.history.last(situation.engine, cluster)).is_some_and(|(node, last)| {
+        let is_replaced = node
+            .zip(self.history.last(situation.engine, cluster))
+            .is_some_and(|(node, last)| {
                 last.region != node.region && situation.engine.owes_fence(cluster, node)
             });
         !is_replaced && situation.obstacle_to_heartbeats().is_none()
@@ -99,18 +116,27 @@ impl Oversight {
 
     /// Adds the token of its cluster's last promotion to an operation.
     pub(crate) fn add_last_promotion(&self, engine: &Engine, op: &mut DatabaseOp) {
-        op.promoted = self.history.last(engine, &op.cluster).and_then(|last| last.token);
+        op.promoted = self
+            .history
+            .last(engine, &op.cluster)
+            .and_then(|last| last.token);
     }
 
-    /// Directs the restoration of synchronous replication to the writer, if its address has changed. A fence keeps its
-    /// address, because the replaced server may still run there.
+    /// Directs the restoration of synchronous replication to the writer, if its address has
+    /// changed. A fence keeps its address, because the replaced server may still run there.
     pub(crate) fn readdress(&self, op: &mut DatabaseOp) {
         let restores = op.owed.as_mut().and_then(|owed| owed.restores.as_mut());
-        let Some(((server, _), database)) = restores.zip(self.databases.get(&op.cluster)) else { return };
+        let Some(((server, _), database)) = restores.zip(self.databases.get(&op.cluster)) else {
+            return;
+        };
         let nodes = &database.scope.op.nodes;
-        let Some(writer) = database.replication().only_writer().map(|at| &nodes[at]) else { return };
-        let is_in_region =
-            op.nodes.iter().any(|it| it.target.address == *server && it.region == writer.region);
+        let Some(writer) = database.replication().only_writer().map(|at| &nodes[at]) else {
+            return;
+        };
+        let is_in_region = op
+            .nodes
+            .iter()
+            .any(|it| it.target.address == *server && it.region == writer.region);
         if is_in_region && nodes.iter().all(|it| it.target.address != *server) {
             server.clone_from(&writer.target.address);
             op.nodes.clone_from(nodes);
@@ -131,7 +157,9 @@ impl Oversight {
 
     /// Whether an alert about a database is raised.
     pub fn has_database_alert(&self, cluster: &str, kind: AlertKind) -> bool {
-        self.databases.get(cluster).is_some_and(|database| database.alerts.raised(kind).is_some())
+        self.databases
+            .get(cluster)
+            .is_some_and(|database| database.alerts.raised(kind).is_some())
     }
 
     fn known_roles(
@@ -141,21 +169,31 @@ impl Oversight {
         database: &Database,
     ) -> KnownRoles {
         let op = &database.scope.op;
-        let servers = op.nodes.iter().zip(database.probed()).map(|(node, probed)| Server {
-            region: node.region.clone(),
-            role: probed.role,
-            fence_owed: situation.engine.owes_fence(&op.cluster, node),
-        });
+        let servers = op
+            .nodes
+            .iter()
+            .zip(database.probed())
+            .map(|(node, probed)| Server {
+                region: node.region.clone(),
+                role: probed.role,
+                fence_owed: situation.engine.owes_fence(&op.cluster, node),
+            });
         let last = self.history.last(situation.engine, &op.cluster);
         let round = database.replication();
         let mut stranded = round.stranded();
-        // Before any move, the operator may have set standbys up in ways that the probes cannot follow. No standby should
-        // follow a writer that the last promotion has replaced.
+        // Before any move, the operator may have set standbys up in ways that the probes cannot
+        // follow. No standby should follow a writer that the last promotion has replaced.
         let has_moved = last.map_or(op.sentinels.is_some(), |last| {
-            round.only_writer().is_some_and(|writer| round.region(writer) == last.region)
+            round
+                .only_writer()
+                .is_some_and(|writer| round.region(writer) == last.region)
         });
-        stranded.retain(|at| has_moved && !triggers.will_rejoin(&op.cluster, database.region_of(*at)));
-        let lowered = situation.engine.restoration(&op.cluster).map(|(_, server)| server);
+        stranded
+            .retain(|at| has_moved && !triggers.will_rejoin(&op.cluster, database.region_of(*at)));
+        let lowered = situation
+            .engine
+            .restoration(&op.cluster)
+            .map(|(_, server)| server);
         KnownRoles {
             stranded,
             commits_alone: lowered.and_then(|server| {
@@ -170,7 +208,10 @@ impl Oversight {
             hidden_writer: database.has_hidden_writer(),
             spanning_patroni: op.spanning_patroni().is_some(),
             has_provider: op.provider.is_some(),
-            changing_roles: situation.engine.holder(&op.cluster).is_some_and(|holder| holder.changes_roles),
+            changing_roles: situation
+                .engine
+                .holder(&op.cluster)
+                .is_some_and(|holder| holder.changes_roles),
             armed: situation.engine.is_armed(),
             automation: situation.gate() == Gate::Open,
         }
@@ -186,16 +227,27 @@ impl Oversight {
         kind: AlertKind,
     ) -> Duration {
         let scope = &database.scope;
-        if self.notified.get(&notified_key(&scope.op.cluster, kind)).is_some() {
+        if self
+            .notified
+            .get(&notified_key(&scope.op.cluster, kind))
+            .is_some()
+        {
             return Duration::ZERO;
         }
         let is_moving = || {
-            engine.holder(&scope.op.cluster).is_some_and(|holder| holder.runs && !holder.is_for_return)
-                || scope.workflows.iter().any(|workflow| triggers.holds_down(setup, engine, *workflow))
+            engine
+                .holder(&scope.op.cluster)
+                .is_some_and(|holder| holder.runs && !holder.is_for_return)
+                || scope
+                    .workflows
+                    .iter()
+                    .any(|workflow| triggers.holds_down(setup, engine, *workflow))
         };
-        // The time in which a server may restart, and in which a trigger would notice that it has not.
+        // The time in which a server may restart, and in which a trigger would notice that it has
+        // not.
         let cluster = &setup.config.clusters[scope.id];
-        let restart = cluster.time_to_truth_max() + cluster.schedule.interval * cluster.schedule.fall;
+        let restart =
+            cluster.time_to_truth_max() + cluster.schedule.interval * cluster.schedule.fall;
         match kind {
             AlertKind::NoWriter if is_moving() || scope.op.spanning_patroni().is_some() => {
                 restart + MOVE_GRACE
@@ -203,8 +255,11 @@ impl Oversight {
             AlertKind::NoWriter => restart + OUTAGE_GRACE,
             AlertKind::UnreachableWriter => restart + STANDBY_TIMEOUT,
             AlertKind::MisdirectedClients if is_moving() => MOVE_GRACE,
-            // One of two writers has become unreachable. The new alert must begin before the old one ends.
-            AlertKind::ReplacedWriter if database.alerts.raised(AlertKind::SeveralWriters).is_some() => {
+            // One of two writers has become unreachable. The new alert must begin before the old
+            // one ends.
+            AlertKind::ReplacedWriter
+                if database.alerts.raised(AlertKind::SeveralWriters).is_some() =>
+            {
                 Duration::ZERO
             }
             AlertKind::MisdirectedClients | AlertKind::ReplacedWriter => OUTAGE_GRACE,
@@ -217,11 +272,14 @@ impl Oversight {
             AlertKind::LoweredDurability | AlertKind::DivergedStandbys => Duration::ZERO,
             AlertKind::IdleSlots if engine.holder(&scope.op.cluster).is_some() => MOVE_GRACE,
             AlertKind::IdleSlots => STRANDED_GRACE,
-            AlertKind::SeveralWriters | AlertKind::UnfencedServers | AlertKind::Other => UNFENCED_GRACE,
+            AlertKind::SeveralWriters | AlertKind::UnfencedServers | AlertKind::Other => {
+                UNFENCED_GRACE
+            }
         }
     }
 
-    /// Keeps the recorded promotion current, and restores fences. Also returns whether it has opened an obligation.
+    /// Keeps the recorded promotion current, and restores fences. Also returns whether it has
+    /// opened an obligation.
     #[must_use]
     pub(crate) fn act_on(
         &mut self,
@@ -232,20 +290,34 @@ impl Oversight {
     ) -> (Vec<Event>, bool) {
         let mut events = Vec::new();
         let history = &mut self.history;
-        let Some(database) = self.databases.get_mut(cluster) else { return (events, false) };
+        let Some(database) = self.databases.get_mut(cluster) else {
+            return (events, false);
+        };
         let mut report = |what, description| {
-            events.push(Event::Database { cluster: cluster.to_owned(), what, description });
+            events.push(Event::Database {
+                cluster: cluster.to_owned(),
+                what,
+                description,
+            });
         };
         history.keep(engine, cluster);
         let last = history.last(engine, cluster).cloned();
-        let restorable =
-            if assessment.may_restore { last.as_ref().and_then(|last| last.token) } else { None };
+        let restorable = if assessment.may_restore {
+            last.as_ref().and_then(|last| last.token)
+        } else {
+            None
+        };
         engine.allow_restoring(cluster, restorable);
         let is_superseded = database.stays_superseded(assessment, now.mono);
-        let Some(last) = last else { return (events, false) };
+        let Some(last) = last else {
+            return (events, false);
+        };
         if is_superseded {
             history.supersede(engine, cluster);
-            report(DatabaseEvent::Superseded, describe::superseded(database, &last));
+            report(
+                DatabaseEvent::Superseded,
+                describe::superseded(database, &last),
+            );
         }
         let mut fences = Vec::new();
         for server in database.take_restorable(&last, assessment, now.mono) {
@@ -253,9 +325,15 @@ impl Oversight {
             // Under Patroni one obligation covers all servers of a region.
             if !fences.contains(&owed.what) {
                 fences.push(owed.what.clone());
-                report(DatabaseEvent::FenceUndone, describe::undone(database, server, &last));
+                report(
+                    DatabaseEvent::FenceUndone,
+                    describe::undone(database, server, &last),
+                );
                 engine.owe(
-                    Subject::Stage { execution: last.execution.clone(), stage: last.stage.clone() },
+                    Subject::Stage {
+                        execution: last.execution.clone(),
+                        stage: last.stage.clone(),
+                    },
                     owed,
                 );
             }
@@ -266,7 +344,11 @@ impl Oversight {
     /// Notifies the channels of an alert, unless this or an earlier leader has done so.
     pub(crate) fn notify_of(&mut self, alert: &AlertView) -> Notice {
         let key = notified_key(&alert.cluster, alert.kind);
-        let notified = Notified { cluster: alert.cluster.clone(), kind: alert.kind, since: alert.since };
+        let notified = Notified {
+            cluster: alert.cluster.clone(),
+            kind: alert.kind,
+            since: alert.since,
+        };
         let notice = Notice::new(&notified.incident(), "raised", &alert.message(), false);
         self.notified.set(&key, Some(notified));
         notice.for_database(&alert.cluster).stored()
@@ -276,9 +358,14 @@ impl Oversight {
     fn resolve_notified(&mut self, now: Now) -> Vec<Output> {
         let mut outputs = Vec::new();
         let databases = &self.databases;
-        let over = self.notified.iter().filter(|(_, Notified { cluster, kind, .. })| {
-            databases.get(cluster).is_none_or(|database| database.alerts.is_resolved(*kind, now.mono))
-        });
+        let over = self
+            .notified
+            .iter()
+            .filter(|(_, Notified { cluster, kind, .. })| {
+                databases
+                    .get(cluster)
+                    .is_none_or(|database| database.alerts.is_resolved(*kind, now.mono))
+            });
         let over = over.filter(|(_, notified)| notified.kind != AlertKind::Other);
         let over: Vec<Notified> = over.map(|(_, notified)| notified.clone()).collect();
         for notified in over {
@@ -310,8 +397,12 @@ impl Oversight {
     #[must_use]
     pub(crate) fn report_and_store(&mut self, storage: &mut Storage, now: Now) -> Vec<Output> {
         let mut outputs = Vec::new();
-        for (key, value) in
-            self.protection.unprotected.take_changes().into_iter().chain(self.followers.take_changes())
+        for (key, value) in self
+            .protection
+            .unprotected
+            .take_changes()
+            .into_iter()
+            .chain(self.followers.take_changes())
         {
             storage.set_local(key, value.as_ref());
         }
@@ -342,17 +433,24 @@ impl Oversight {
         }
         let has_moved = self.history.stored(cluster).is_some();
         let is_alerting = database.alerts.is_present(AlertKind::DivergedStandbys);
-        assessment.problems.extend(database.replication().differences(
-            situation.positions,
-            has_moved,
-            is_alerting,
-        ));
-        let grace = AlertKind::ALL
-            .map(|kind| (kind, self.grace(situation.setup, situation.engine, triggers, database, kind)));
+        assessment
+            .problems
+            .extend(database.replication().differences(
+                situation.positions,
+                has_moved,
+                is_alerting,
+            ));
+        let grace = AlertKind::ALL.map(|kind| {
+            (
+                kind,
+                self.grace(situation.setup, situation.engine, triggers, database, kind),
+            )
+        });
         Some(Review { assessment, grace })
     }
 
-    /// Raises and resolves alerts; `None` if the round is not conclusive. `restores`: a fence is being restored.
+    /// Raises and resolves alerts; `None` if the round is not conclusive. `restores`: a fence is
+    /// being restored.
     pub(crate) fn update_alerts(
         &mut self,
         cluster: &str,
@@ -380,13 +478,18 @@ impl Oversight {
         cluster: &str,
         kind: AlertKind,
     ) -> bool {
-        let is_present = self.databases.get(cluster).is_some_and(|it| it.alerts.is_present(kind));
+        let is_present = self
+            .databases
+            .get(cluster)
+            .is_some_and(|it| it.alerts.is_present(kind));
         let key = notified_key(cluster, kind);
         if !is_present || self.notified.get(&key).is_some() {
             return false;
         }
         // The question of an open execution has already said that nobody can write.
-        let holder = engine.holder(cluster).filter(|holder| !holder.is_for_return);
+        let holder = engine
+            .holder(cluster)
+            .filter(|holder| !holder.is_for_return);
         let has_asked = holder.is_some_and(|holder| has_asked(holder.id));
         kind != AlertKind::NoWriter || !has_asked
     }
@@ -399,7 +502,9 @@ impl Situation<'_> {
         if sites.cut_off().is_some() || self.storage.lacks_orders() {
             return Some("this site lacks the current shared state".to_owned());
         }
-        sites.unaware_of_heartbeats().map(|site| format!("the site {site} must be upgraded first"))
+        sites
+            .unaware_of_heartbeats()
+            .map(|site| format!("the site {site} must be upgraded first"))
     }
 
     /// Where DNS sends the clients that must be able to write.
@@ -410,9 +515,14 @@ impl Situation<'_> {
         }
         let writer = self.writer_of(database.scope.id);
         let routes = database.scope.services.iter().flat_map(|service| {
-            let mut regions: Vec<RegionId> =
-                self.traffic.choice(*service).into_iter().flat_map(|choice| choice.regions()).collect();
-            // A policy may answer with standby regions on purpose, as long as it includes the writer's.
+            let mut regions: Vec<RegionId> = self
+                .traffic
+                .choice(*service)
+                .into_iter()
+                .flat_map(|choice| choice.regions())
+                .collect();
+            // A policy may answer with standby regions on purpose, as long as it includes the
+            // writer's.
             if config.services[*service].switched_by == SwitchedBy::Health
                 && writer.is_none_or(|writer| regions.contains(&writer))
             {
@@ -430,7 +540,12 @@ impl Situation<'_> {
 impl Notified {
     /// The key by which a channel matches the end of an alert with its beginning.
     fn incident(&self) -> String {
-        format!("{}-{}-{}", self.cluster, self.kind.as_str(), self.since.strftime("%Y%m%dT%H%M%SZ"))
+        format!(
+            "{}-{}-{}",
+            self.cluster,
+            self.kind.as_str(),
+            self.since.strftime("%Y%m%dT%H%M%SZ")
+        )
     }
 }
 

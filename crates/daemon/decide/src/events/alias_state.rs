@@ -11,7 +11,8 @@ pub enum AliasState {
     Unresolved,
     /// Its addresses are answered.
     Current,
-    /// Lookups fail, and the TTL of the last known addresses has expired. These addresses are still served.
+    /// Lookups fail, and the TTL of the last known addresses has expired. These addresses are still
+    /// served.
     Stale,
     /// It has no address any more.
     Gone,

@@ -9,8 +9,8 @@ pub(crate) enum Output {
     Notice(Notice),
 }
 
-/// A message about something other than an execution. Each channel gets it once. It replaces an older message about the
-/// same incident that was not accepted yet.
+/// A message about something other than an execution. Each channel gets it once. It replaces an
+/// older message about the same incident that was not accepted yet.
 #[derive(Debug)]
 #[must_use]
 pub(crate) struct Notice {
@@ -39,19 +39,35 @@ pub(crate) enum Recipients {
 impl Notice {
     pub fn new(incident: &str, state: &str, message: &str, is_settled: bool) -> Self {
         let [incident, state, message] = [incident, state, message].map(str::to_owned);
-        Self { incident, state, message, is_settled, recipients: Recipients::General, is_stored: false }
+        Self {
+            incident,
+            state,
+            message,
+            is_settled,
+            recipients: Recipients::General,
+            is_stored: false,
+        }
     }
 
     pub fn for_workflow(self, workflow: &str) -> Self {
-        Self { recipients: Recipients::Workflow(workflow.to_owned()), ..self }
+        Self {
+            recipients: Recipients::Workflow(workflow.to_owned()),
+            ..self
+        }
     }
 
     pub fn for_database(self, cluster: &str) -> Self {
-        Self { recipients: Recipients::Database(cluster.to_owned()), ..self }
+        Self {
+            recipients: Recipients::Database(cluster.to_owned()),
+            ..self
+        }
     }
 
     pub fn stored(self) -> Self {
-        Self { is_stored: true, ..self }
+        Self {
+            is_stored: true,
+            ..self
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Journal records that only the history reads. They are not logged, and earlier releases skip them.
+//! Journal records that only the history reads. They are not logged, and earlier releases skip
+//! them.
 #![allow(missing_docs, reason = "each variant describes its fields")]
 
 use pointsman_base::Timestamp;
@@ -20,17 +21,34 @@ pub enum Remark {
         reason: Option<String>,
     },
     /// A reload was confirmed, and so is not rolled back.
-    ReloadConfirmed { owner: Option<String>, reason: Option<String> },
-    /// An order to an execution. The shared store forgets it when the execution ends, so each site keeps a copy.
+    ReloadConfirmed {
+        owner: Option<String>,
+        reason: Option<String>,
+    },
+    /// An order to an execution. The shared store forgets it when the execution ends, so each site
+    /// keeps a copy.
     Steered { order: ExecutionOrder },
     /// An operator has lifted a safeguard of the sites.
-    Waiver { what: String, owner: String, reason: String },
+    Waiver {
+        what: String,
+        owner: String,
+        reason: String,
+    },
     /// An evacuation was ordered or steered, or has ended.
-    Evacuation { what: String, owner: String, reason: String },
+    Evacuation {
+        what: String,
+        owner: String,
+        reason: String,
+    },
     /// This site has applied a revocation or a reinstatement.
     Access { record: AccessRecord },
     /// A site was drained until `expires`, or its drain has ended.
-    SiteDrain { site: String, expires: Option<Timestamp>, owner: Option<String>, reason: String },
+    SiteDrain {
+        site: String,
+        expires: Option<Timestamp>,
+        owner: Option<String>,
+        reason: String,
+    },
 }
 
 impl Remark {

@@ -18,21 +18,40 @@ fn channels_of<'a>(setup: &'a Setup, workflow: &str) -> Option<&'a BTreeSet<Stri
 
 impl Notices {
     /// Notes which channels get a notice.
-    pub(super) fn direct(&mut self, setup: &Setup, Notice { incident, state, recipients, .. }: &Notice) {
+    pub(super) fn direct(
+        &mut self,
+        setup: &Setup,
+        Notice {
+            incident,
+            state,
+            recipients,
+            ..
+        }: &Notice,
+    ) {
         let Setup { config, fleet, .. } = setup;
         match recipients {
             Recipients::General => {}
             Recipients::Except(channel) => {
-                self.delivered.insert(incident.clone(), [(state.clone(), [channel.clone()].into())].into());
+                self.delivered.insert(
+                    incident.clone(),
+                    [(state.clone(), [channel.clone()].into())].into(),
+                );
             }
             Recipients::Workflow(name) => {
-                self.audiences.extend(channels_of(setup, name).map(|it| (incident.clone(), it.clone())));
+                self.audiences
+                    .extend(channels_of(setup, name).map(|it| (incident.clone(), it.clone())));
             }
             Recipients::Database(cluster) => {
-                let promoters = config.clusters.id(cluster).into_iter().flat_map(|id| fleet.promoters(id));
-                let channels =
-                    promoters.flat_map(|at| &config.workflows[*at].channels).chain(&config.general_channels);
-                self.audiences.insert(incident.clone(), channels.cloned().collect());
+                let promoters = config
+                    .clusters
+                    .id(cluster)
+                    .into_iter()
+                    .flat_map(|id| fleet.promoters(id));
+                let channels = promoters
+                    .flat_map(|at| &config.workflows[*at].channels)
+                    .chain(&config.general_channels);
+                self.audiences
+                    .insert(incident.clone(), channels.cloned().collect());
             }
         }
     }
@@ -50,7 +69,9 @@ impl Notices {
         let own = if self.is_message(about) {
             self.audiences.get(about)
         } else {
-            ExecutionId(about.to_owned()).workflow().and_then(|it| channels_of(setup, it))
+            ExecutionId(about.to_owned())
+                .workflow()
+                .and_then(|it| channels_of(setup, it))
         };
         own.unwrap_or(&setup.config.general_channels)
             .iter()

@@ -23,7 +23,10 @@ pub(crate) struct ChannelHealth(BTreeMap<String, (ChannelTest, String)>);
 impl ChannelHealth {
     pub(crate) fn note(&mut self, channel: &str, test: ChannelTest, result: Result<(), String>) {
         // A server that rejects our key still accepts connections.
-        let has_rejected = self.0.get(channel).is_some_and(|(failed, _)| *failed == ChannelTest::Message);
+        let has_rejected = self
+            .0
+            .get(channel)
+            .is_some_and(|(failed, _)| *failed == ChannelTest::Message);
         match result {
             _ if has_rejected && test == ChannelTest::Connection => {}
             Ok(()) => drop(self.0.remove(channel)),
@@ -32,7 +35,9 @@ impl ChannelHealth {
     }
 
     pub(crate) fn note_call(&mut self, call: &Call, outcome: &Outcome) {
-        let (Op::Notify(op), Act::Apply) = (&call.op, call.act) else { return };
+        let (Op::Notify(op), Act::Apply) = (&call.op, call.act) else {
+            return;
+        };
         let why = || Err(outcome.kind_and_text().1.to_owned());
         match outcome {
             Outcome::Applied { .. } => self.note(&op.channel, ChannelTest::Message, Ok(())),
@@ -49,7 +54,10 @@ impl ChannelHealth {
     }
 
     pub(crate) fn faults(&self, config: &Config) -> Vec<SiteFault> {
-        let configured = self.0.iter().filter(|(name, _)| config.channels.contains_key(*name));
+        let configured = self
+            .0
+            .iter()
+            .filter(|(name, _)| config.channels.contains_key(*name));
         let fault = |(name, (_, why)): (&String, &(_, String))| SiteFault {
             site: config.site.name.clone(),
             channel: Some(name.clone()),

@@ -6,8 +6,8 @@ use pointsman_base::{Now, Token, is_span_unit, stable_hash};
 use pointsman_config::Channel;
 use pointsman_routing::Setup;
 use pointsman_workflow::{
-    Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Moved, NotifyOp, Op, OrderVerb,
-    Outcome, Receiver, State, spans,
+    Act, Call, Cause, Collector, Decision, ExecutionId, ExecutionView, Moved, NotifyOp, Op,
+    OrderVerb, Outcome, Receiver, State, spans,
 };
 
 use super::{
@@ -24,10 +24,15 @@ use crate::workflows::schedule::SCHEDULE;
 const WHOLE: &str = "whole";
 
 impl Notices {
-    /// Queues notifications of ended executions. The channels are notified if an execution failed, moved something
-    /// after a flip, moved a writer on a schedule, or had a question that was sent.
+    /// Queues notifications of ended executions. The channels are notified if an execution failed,
+    /// moved something after a flip, moved a writer on a schedule, or had a question that was sent.
     /// The trace collector gets every execution.
-    pub(crate) fn note_ends(&mut self, setup: &Setup, storage: &mut Storage, ended: &[ExecutionView]) {
+    pub(crate) fn note_ends(
+        &mut self,
+        setup: &Setup,
+        storage: &mut Storage,
+        ended: &[ExecutionView],
+    ) {
         self.stale = true;
         let config = &setup.config;
         let traced = config.traces.is_some();
@@ -37,14 +42,25 @@ impl Notices {
                 let id = &view.id.0;
                 let channels = self.audience(setup, id);
                 let mut without_incidents = channels.clone();
-                without_incidents.retain(|name| !matches!(config.channels[name], Channel::Pagerduty { .. }));
+                without_incidents
+                    .retain(|name| !matches!(config.channels[name], Channel::Pagerduty { .. }));
                 let asked = self.pending_of(id).any(|(_, it)| it.under_way);
-                // A workflow that notifies has chosen its messages. Only the incidents that it has opened must be resolved.
-                let notified = view.stages.iter().any(|stage| stage.agent == "notify" && stage.attempts > 0);
+                // A workflow that notifies has chosen its messages. Only the incidents that it has
+                // opened must be resolved.
+                let notified = view
+                    .stages
+                    .iter()
+                    .any(|stage| stage.agent == "notify" && stage.attempts > 0);
                 let moved = view.moves.iter().any(|moved| moved.done.is_some());
-                let has_dialled = view.moves.iter().any(|it| matches!(it.what, Moved::Service(_)));
+                let has_dialled = view
+                    .moves
+                    .iter()
+                    .any(|it| matches!(it.what, Moved::Service(_)));
                 let is_failback = matches!(&view.cause, Cause::Person(by) if by.who == SCHEDULE)
-                    && view.moves.iter().any(|it| !matches!(it.what, Moved::Service(_)));
+                    && view
+                        .moves
+                        .iter()
+                        .any(|it| !matches!(it.what, Moved::Service(_)));
                 let concerns_people = view.state == State::Failed
                     || (moved
                         && !notified
@@ -55,9 +71,11 @@ impl Notices {
                     || self.delivered.contains_key(id);
                 let resolves = notified && without_incidents != channels;
                 if concerns_people || resolves || traced {
-                    // A question that timed out may have arrived, so its incident must be resolved too.
+                    // A question that timed out may have arrived, so its incident must be resolved
+                    // too.
                     let attempted = self.pending_of(id).filter(|(_, it)| it.attempts > 0);
-                    let attempted = Vec::from_iter(attempted.map(|((_, subject, _), _)| subject.clone()));
+                    let attempted =
+                        Vec::from_iter(attempted.map(|((_, subject, _), _)| subject.clone()));
                     let told = self.delivered.entry(id.clone()).or_default();
                     for subject in attempted {
                         told.entry(subject).or_default();
@@ -65,7 +83,12 @@ impl Notices {
                     if !concerns_people {
                         told.insert(
                             OVER.to_owned(),
-                            if resolves { &without_incidents } else { &channels }.clone(),
+                            if resolves {
+                                &without_incidents
+                            } else {
+                                &channels
+                            }
+                            .clone(),
                         );
                     }
                     let told = told.clone();
@@ -89,15 +112,22 @@ impl Notices {
         let about = &call.stage;
         let which = (execution.clone(), about.clone(), op.channel.clone());
         let has_set_pause = self.slow_down(&op.channel, outcome, now.mono);
-        let Some(pending) = self.pending.get_mut(&which) else { return };
+        let Some(pending) = self.pending.get_mut(&which) else {
+            return;
+        };
         let taken = matches!(outcome, Outcome::Applied { .. });
-        let is_message = self.messages.contains_key(&(execution.clone(), about.clone()));
-        let given_up =
-            (about == OVER || about == TRACE || is_message) && pending.attempts >= RETRY.max_attempts;
+        let is_message = self
+            .messages
+            .contains_key(&(execution.clone(), about.clone()));
+        let given_up = (about == OVER || about == TRACE || is_message)
+            && pending.attempts >= RETRY.max_attempts;
         if !taken && !given_up {
             pending.under_way = false;
-            pending.until =
-                if has_set_pause { now.mono } else { now.mono + RETRY.wait(pending.attempts, rng) };
+            pending.until = if has_set_pause {
+                now.mono
+            } else {
+                now.mono + RETRY.wait(pending.attempts, rng)
+            };
             return;
         }
         for other in std::mem::take(&mut pending.merged) {
@@ -118,14 +148,18 @@ impl Notices {
         let channels = self.audience(setup, execution);
         let message = (execution.clone(), about.clone());
         let told = self.delivered.entry(execution.clone()).or_default();
-        // The stage's earlier questions are sent again if they return. Their keys stay, to resolve their incidents.
+        // The stage's earlier questions are sent again if they return. Their keys stay, to resolve
+        // their incidents.
         let asking = stage_of_question(about);
-        for (_, channels) in
-            told.iter_mut().filter(|(it, _)| asking.is_some() && stage_of_question(it) == asking)
+        for (_, channels) in told
+            .iter_mut()
+            .filter(|(it, _)| asking.is_some() && stage_of_question(it) == asking)
         {
             channels.remove(channel);
         }
-        told.entry(about.clone()).or_default().insert(channel.clone());
+        told.entry(about.clone())
+            .or_default()
+            .insert(channel.clone());
         let key = format!("{KEY}{execution}");
         if self.messages.contains_key(&message) {
             if told.get(about).is_some_and(|told| channels.is_subset(told)) {
@@ -163,32 +197,61 @@ impl Notices {
         let collector = situation.setup.config.traces.is_some();
         let mut traces: Vec<(String, String)> = Vec::new();
         let mut wanted: Vec<(String, String, (String, bool))> = Vec::new();
-        // Only the leader reports on executions and stored announcements. Any site reports what only it knows.
+        // Only the leader reports on executions and stored announcements. Any site reports what
+        // only it knows.
         let leads = situation.storage.decides();
-        let mut waiting =
-            if channels.is_empty() || !leads { Vec::new() } else { situation.engine.waiting(now) };
+        let mut waiting = if channels.is_empty() || !leads {
+            Vec::new()
+        } else {
+            situation.engine.waiting(now)
+        };
         oversight.add_headlines(situation, nodes, &mut waiting);
         let console = situation.setup.config.console_url.as_deref();
         for view in &waiting {
             let ask = |decision: &Decision| {
-                (view.id.0.clone(), subject(decision), (question(view, decision, console), false))
+                (
+                    view.id.0.clone(),
+                    subject(decision),
+                    (question(view, decision, console), false),
+                )
             };
             wanted.extend(view.decisions.iter().map(ask));
         }
         let reported = &self.messages;
-        let own = reported.iter().filter(|((of, _), _)| leads || !self.announced.contains(of));
-        wanted.extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
+        let own = reported
+            .iter()
+            .filter(|((of, _), _)| leads || !self.announced.contains(of));
+        wanted
+            .extend(own.map(|((of, state), message)| (of.clone(), state.clone(), message.clone())));
         let mut routine = BTreeMap::new();
-        let told: Vec<String> =
-            self.delivered.keys().filter(|about| leads && !self.is_message(about)).cloned().collect();
-        let disarmed = if leads { situation.arming.disarmed() } else { None };
+        let told: Vec<String> = self
+            .delivered
+            .keys()
+            .filter(|about| leads && !self.is_message(about))
+            .cloned()
+            .collect();
+        let disarmed = if leads {
+            situation.arming.disarmed()
+        } else {
+            None
+        };
         if let Some(why) = &disarmed {
-            let about = format!("disarmed-{:08x}", stable_hash(numberless(why).as_bytes()) >> 32);
+            let about = format!(
+                "disarmed-{:08x}",
+                stable_hash(numberless(why).as_bytes()) >> 32
+            );
             wanted.push((STATE.to_owned(), about, (why.clone(), false)));
         }
-        for execution in told.into_iter().filter(|told| told != STATE || disarmed.is_none()) {
+        for execution in told
+            .into_iter()
+            .filter(|told| told != STATE || disarmed.is_none())
+        {
             let is_wanted = collector || !channels.is_empty();
-            let view = if is_wanted { oversight.execution(situation, nodes, &execution, now) } else { None };
+            let view = if is_wanted {
+                oversight.execution(situation, nodes, &execution, now)
+            } else {
+                None
+            };
             match view {
                 Some(view) if view.ended.is_some() => {
                     if collector {
@@ -198,7 +261,10 @@ impl Notices {
                     let settled = view.state != State::Failed;
                     // The message about a promotion says what it has lost.
                     if view.state == State::Succeeded
-                        && view.moves.iter().all(|it| matches!(it.what, Moved::Service(_)))
+                        && view
+                            .moves
+                            .iter()
+                            .all(|it| matches!(it.what, Moved::Service(_)))
                     {
                         routine.insert(
                             execution.clone(),
@@ -240,47 +306,65 @@ impl Notices {
     pub(crate) fn take_due(&mut self, setup: &Setup, storage: &Storage, now: Now) -> Vec<Call> {
         let epoch = storage.epoch();
         let config = &setup.config;
-        let calls = self.dequeue(config, now.mono).into_iter().filter_map(|(which, merged)| {
-            let (execution, about, channel) = &which;
-            let pending = self.pending.get_mut(&which)?;
-            let to = match about.as_str() {
-                TRACE => Receiver::Traces { traces: Collector::from(config.traces.as_ref()?) },
-                _ => Receiver::from(config.channels.get(channel)?),
-            };
-            pending.under_way = true;
-            pending.attempts += 1;
-            let (incident, resolves) = incidents(about, pending.settled, self.delivered.get(execution));
-            Some(Call {
-                execution: ExecutionId(execution.clone()),
-                stage: about.clone(),
-                attempt: pending.attempts,
-                act: Act::Apply,
-                token: Token { epoch, index: 0 },
-                op: Op::Notify(NotifyOp {
-                    channel: channel.clone(),
-                    to,
-                    message: merged.unwrap_or_else(|| pending.text.clone()),
-                    settled: pending.settled,
-                    incident,
-                    resolves,
-                }),
-                timeout: CALL_TIMEOUT,
-                began: None,
-                approved: false,
-                asked: String::new(),
-                hazards: None,
-            })
-        });
+        let calls = self
+            .dequeue(config, now.mono)
+            .into_iter()
+            .filter_map(|(which, merged)| {
+                let (execution, about, channel) = &which;
+                let pending = self.pending.get_mut(&which)?;
+                let to = match about.as_str() {
+                    TRACE => Receiver::Traces {
+                        traces: Collector::from(config.traces.as_ref()?),
+                    },
+                    _ => Receiver::from(config.channels.get(channel)?),
+                };
+                pending.under_way = true;
+                pending.attempts += 1;
+                let (incident, resolves) =
+                    incidents(about, pending.settled, self.delivered.get(execution));
+                Some(Call {
+                    execution: ExecutionId(execution.clone()),
+                    stage: about.clone(),
+                    attempt: pending.attempts,
+                    act: Act::Apply,
+                    token: Token { epoch, index: 0 },
+                    op: Op::Notify(NotifyOp {
+                        channel: channel.clone(),
+                        to,
+                        message: merged.unwrap_or_else(|| pending.text.clone()),
+                        settled: pending.settled,
+                        incident,
+                        resolves,
+                    }),
+                    timeout: CALL_TIMEOUT,
+                    began: None,
+                    approved: false,
+                    asked: String::new(),
+                    hazards: None,
+                })
+            });
         calls.collect()
     }
 }
 
-/// The incident that a message opens at a pager, and those that it resolves. Each question and the failure of an
-/// execution get an incident of their own, because an earlier one may have been acknowledged.
-fn incidents(subject: &str, settled: bool, sent: Option<&SentNotice>) -> (Option<String>, Vec<String>) {
+/// The incident that a message opens at a pager, and those that it resolves. Each question and the
+/// failure of an execution get an incident of their own, because an earlier one may have been
+/// acknowledged.
+fn incidents(
+    subject: &str,
+    settled: bool,
+    sent: Option<&SentNotice>,
+) -> (Option<String>, Vec<String>) {
     let is_urgent = subject.contains(QUESTION) || (subject == OVER && !settled);
-    let questions = sent.into_iter().flat_map(BTreeMap::keys).filter(|sent| sent.contains(QUESTION));
-    let questions = if subject == OVER { questions.cloned().collect() } else { Default::default() };
+    let questions = sent
+        .into_iter()
+        .flat_map(BTreeMap::keys)
+        .filter(|sent| sent.contains(QUESTION));
+    let questions = if subject == OVER {
+        questions.cloned().collect()
+    } else {
+        Default::default()
+    };
     (is_urgent.then(|| subject.to_owned()), questions)
 }
 
@@ -289,20 +373,34 @@ fn incidents(subject: &str, settled: bool, sent: Option<&SentNotice>) -> (Option
 /// A question with a larger amount is a new one, because the earlier approval does not cover it.
 fn subject(decision: &Decision) -> String {
     let stage = decision.stage.as_deref().unwrap_or(WHOLE);
-    let hazards = decision.hazards.iter().map(|hazard| serde_json::json!(hazard).to_string());
+    let hazards = decision
+        .hazards
+        .iter()
+        .map(|hazard| serde_json::json!(hazard).to_string());
     let identity = match hazards.collect::<BTreeSet<_>>() {
         hazards if hazards.is_empty() => numberless(&decision.what),
         // A question that can no longer be approved needs another answer.
         hazards => {
-            format!("{} {}", String::from_iter(hazards), decision.choices.contains(&OrderVerb::Approve))
+            format!(
+                "{} {}",
+                String::from_iter(hazards),
+                decision.choices.contains(&OrderVerb::Approve)
+            )
         }
     };
-    format!("{stage}{QUESTION}{:08x}", stable_hash(identity.as_bytes()) >> 32)
+    format!(
+        "{stage}{QUESTION}{:08x}",
+        stable_hash(identity.as_bytes()) >> 32
+    )
 }
 
-/// Excludes [`WHOLE`]: a stage may have that name too, and two open questions would then replace each other without end.
+/// Excludes [`WHOLE`]: a stage may have that name too, and two open questions would then replace
+/// each other without end.
 fn stage_of_question(subject: &str) -> Option<&str> {
-    subject.rsplit_once(QUESTION).map(|(stage, _)| stage).filter(|stage| *stage != WHOLE)
+    subject
+        .rsplit_once(QUESTION)
+        .map(|(stage, _)| stage)
+        .filter(|stage| *stage != WHOLE)
 }
 
 /// The text with every word that contains a digit replaced by `#`.
@@ -310,7 +408,13 @@ fn numberless(text: &str) -> String {
     let numberless = text
         .split_whitespace()
         .filter(|word| !is_span_unit(word))
-        .map(|word| if word.contains(|c: char| c.is_ascii_digit()) { "#" } else { word });
+        .map(|word| {
+            if word.contains(|c: char| c.is_ascii_digit()) {
+                "#"
+            } else {
+                word
+            }
+        });
     numberless.collect::<Vec<_>>().join(" ")
 }
 
@@ -326,8 +430,10 @@ fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) ->
     text += &cause(view);
     let link = console.map(|console| link(console, &view.id, decision));
     // Each command has a line of its own, so that it can be copied.
-    for line in
-        std::iter::once(&view.headline).chain(&link).chain(&decision.commands).filter(|line| !line.is_empty())
+    for line in std::iter::once(&view.headline)
+        .chain(&link)
+        .chain(&decision.commands)
+        .filter(|line| !line.is_empty())
     {
         text.push('\n');
         text.push_str(line);
@@ -338,7 +444,12 @@ fn question(view: &ExecutionView, decision: &Decision, console: Option<&str>) ->
 /// A line that says why a trigger has started the execution.
 fn cause(view: &ExecutionView) -> String {
     match &view.cause {
-        Cause::Flip { region, health, why, .. } => {
+        Cause::Flip {
+            region,
+            health,
+            why,
+            ..
+        } => {
             format!("\nIt started because {region} turned {health}: {why}")
         }
         Cause::Person(by) if by.who == SCHEDULE => format!("\nIt started because {}", by.why),
@@ -346,7 +457,8 @@ fn cause(view: &ExecutionView) -> String {
     }
 }
 
-/// The page of an execution. All of it is after `#`, so a chat program that fetches the link requests only the page.
+/// The page of an execution. All of it is after `#`, so a chat program that fetches the link
+/// requests only the page.
 fn link(console: &str, execution: &ExecutionId, decision: &Decision) -> String {
     let encoded = |byte: u8| {
         if byte.is_ascii_alphanumeric() || b"-_.".contains(&byte) {
@@ -356,14 +468,24 @@ fn link(console: &str, execution: &ExecutionId, decision: &Decision) -> String {
         }
     };
     let execution: String = execution.0.bytes().map(encoded).collect();
-    let question = decision.question.as_ref().map_or_else(String::new, |id| format!("?question={id}"));
+    let question = decision
+        .question
+        .as_ref()
+        .map_or_else(String::new, |id| format!("?question={id}"));
     format!("{console}#/executions/{execution}{question}")
 }
 
 fn end(view: &ExecutionView) -> String {
-    let why = view.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+    let why = view
+        .why
+        .as_ref()
+        .map_or_else(String::new, |why| format!(": {why}"));
     let cause = cause(view);
-    let headline = if view.headline.is_empty() { String::new() } else { format!("\n{}", view.headline) };
+    let headline = if view.headline.is_empty() {
+        String::new()
+    } else {
+        format!("\n{}", view.headline)
+    };
     format!(
         "{} (from {} to {}) has ended, {}{why}{cause}{headline}",
         view.id,
@@ -380,11 +502,16 @@ mod tests {
     #[test]
     fn questions_and_failures_open_incidents_of_their_own() {
         let question = format!("promote{QUESTION}1");
-        let sent =
-            SentNotice::from([(question.clone(), BTreeSet::new()), (TRACE.to_owned(), BTreeSet::new())]);
+        let sent = SentNotice::from([
+            (question.clone(), BTreeSet::new()),
+            (TRACE.to_owned(), BTreeSet::new()),
+        ]);
         let next = format!("promote{QUESTION}2");
         assert_eq!(incidents(&next, false, Some(&sent)), (Some(next), vec![]));
-        assert_eq!(incidents(OVER, false, Some(&sent)), (Some(OVER.to_owned()), vec![question.clone()]));
+        assert_eq!(
+            incidents(OVER, false, Some(&sent)),
+            (Some(OVER.to_owned()), vec![question.clone()])
+        );
         assert_eq!(incidents(OVER, true, Some(&sent)), (None, vec![question]));
         // An alert is raised and resolved under one key.
         assert_eq!(incidents("raised", false, None), (None, vec![]));
@@ -404,9 +531,18 @@ mod tests {
             })
         };
         let asked = about("asking: 23s ago fra was 57480 bytes ahead. Promote?");
-        assert_eq!(asked, about("asking: 1m4s ago fra was 0 bytes ahead. Promote?"));
-        assert_eq!(about("no answer after 950 ms: ask"), about("no answer after 1.2 s: ask"));
-        assert_ne!(asked, about("asking: 23s ago ams was 57480 bytes ahead. Promote?"));
+        assert_eq!(
+            asked,
+            about("asking: 1m4s ago fra was 0 bytes ahead. Promote?")
+        );
+        assert_eq!(
+            about("no answer after 950 ms: ask"),
+            about("no answer after 1.2 s: ask")
+        );
+        assert_ne!(
+            asked,
+            about("asking: 23s ago ams was 57480 bytes ahead. Promote?")
+        );
     }
 
     #[test]
@@ -425,9 +561,17 @@ mod tests {
                 declined_question: None,
             })
         };
-        let loss = |amount| Hazard::Loss { at_least: Some(amount) };
-        assert_eq!(about("one text", &[loss(1)]), about("another text", &[loss(1)]));
+        let loss = |amount| Hazard::Loss {
+            at_least: Some(amount),
+        };
+        assert_eq!(
+            about("one text", &[loss(1)]),
+            about("another text", &[loss(1)])
+        );
         assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(2)]));
-        assert_ne!(about("one text", &[loss(1)]), about("one text", &[loss(1), Hazard::WriterAlive]));
+        assert_ne!(
+            about("one text", &[loss(1)]),
+            about("one text", &[loss(1), Hazard::WriterAlive])
+        );
     }
 }

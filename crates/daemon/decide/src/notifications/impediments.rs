@@ -1,4 +1,5 @@
-//! Notifies the channels while a failover could not start, so that operators hear of it before the outage.
+//! Notifies the channels while a failover could not start, so that operators hear of it before the
+//! outage.
 
 mod sharing;
 
@@ -72,8 +73,14 @@ pub(crate) struct Impediments {
 
 impl Impediments {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let open = state.get(KEY).and_then(|it| Vec::<Impediment>::deserialize(it).ok()).unwrap_or_default();
-        Self { present: open.into_iter().map(|it| (it, State::Inherited)).collect(), ..Self::default() }
+        let open = state
+            .get(KEY)
+            .and_then(|it| Vec::<Impediment>::deserialize(it).ok())
+            .unwrap_or_default();
+        Self {
+            present: open.into_iter().map(|it| (it, State::Inherited)).collect(),
+            ..Self::default()
+        }
     }
 
     fn open(&self) -> BTreeSet<Impediment> {
@@ -106,9 +113,17 @@ impl Impediments {
         self.next_review = now + REVIEW_EVERY;
         let site = &situation.setup.config.site.name;
         let mut earlier = std::mem::take(&mut self.present);
-        let faults = delivery.site_faults(&situation.setup.config, reported).into_iter().rev();
+        let faults = delivery
+            .site_faults(&situation.setup.config, reported)
+            .into_iter()
+            .rev();
         let channels: BTreeMap<_, _> = faults
-            .filter_map(|it| Some((Impediment::Channel(it.channel?), format!("at {}, {}", it.site, it.why))))
+            .filter_map(|it| {
+                Some((
+                    Impediment::Channel(it.channel?),
+                    format!("at {}, {}", it.site, it.why),
+                ))
+            })
             // A site that has lost the lead still reports the end of what it has raised.
             .filter(|(it, _)| {
                 situation.storage.decides()
@@ -148,7 +163,9 @@ impl Impediments {
 impl Impediment {
     fn notify_after(&self) -> Duration {
         match self {
-            Self::Outdated | Self::Stranded(_) | Self::Tied(_) | Self::ManyTied(_) => NOTIFY_SOON_AFTER,
+            Self::Outdated | Self::Stranded(_) | Self::Tied(_) | Self::ManyTied(_) => {
+                NOTIFY_SOON_AFTER
+            }
             _ => NOTIFY_AFTER,
         }
     }
@@ -159,7 +176,10 @@ impl Impediment {
         match self {
             Self::Stranded(cluster) | Self::ManyTied(cluster) => notice.for_database(cluster),
             Self::Tied(workflow) | Self::Rejoin(workflow, _) => notice.for_workflow(workflow),
-            Self::Channel(channel) => Notice { recipients: Recipients::Except(channel.clone()), ..notice },
+            Self::Channel(channel) => Notice {
+                recipients: Recipients::Except(channel.clone()),
+                ..notice
+            },
             _ => notice,
         }
     }
@@ -185,17 +205,22 @@ impl Impediment {
                 format!("Questions and alerts may not reach the channel `{channel}`: {why}")
             }
             Self::Stranded(_) | Self::Tied(_) | Self::ManyTied(_) => why.to_owned(),
-            Self::Rejoin(_, region) => format!("{region} may have no standby for the next failover: {why}"),
+            Self::Rejoin(_, region) => {
+                format!("{region} may have no standby for the next failover: {why}")
+            }
             Self::Promotion => format!("Clients are still waiting for a failover: {why}"),
             Self::Outdated => format!("Clients that reach only {site} fail: {why}"),
             Self::Disk => format!(
-                "Failovers and orders at {site} are at risk, because it cannot store its state: {why}"
+                "Failovers and orders at {site} are at risk, because it cannot store its state: \
+                 {why}"
             ),
             Self::Unjudged(region) => format!(
-                "An outage of {region} may start no failover, because {site} cannot determine its health: {why}"
+                "An outage of {region} may start no failover, because {site} cannot determine its \
+                 health: {why}"
             ),
             Self::Heartbeat(group) => format!(
-                "Writes to `{group}` may fail without starting a failover, because the heartbeat of {site} does not pass: {why}"
+                "Writes to `{group}` may fail without starting a failover, because the heartbeat \
+                 of {site} does not pass: {why}"
             ),
         }
     }
@@ -203,15 +228,21 @@ impl Impediment {
     fn describe_end(&self, site: &str) -> String {
         match self {
             Self::Channel(channel) => format!("The channel `{channel}` no longer fails."),
-            Self::Rejoin(workflow, region) => format!("{site} no longer retries `{workflow}` for {region}."),
+            Self::Rejoin(workflow, region) => {
+                format!("{site} no longer retries `{workflow}` for {region}.")
+            }
             Self::Promotion => format!("{site} no longer waits for a promotion."),
             Self::Stranded(name) | Self::Tied(name) | Self::ManyTied(name) => {
                 format!("{site} no longer waits for an order to move `{name}`.")
             }
             Self::Outdated => format!("{site} answers all services again."),
             Self::Disk => format!("{site} stores its state again."),
-            Self::Unjudged(region) => format!("{site} no longer waits to learn the health of {region}."),
-            Self::Heartbeat(group) => format!("{site} no longer waits for a heartbeat of `{group}`."),
+            Self::Unjudged(region) => {
+                format!("{site} no longer waits to learn the health of {region}.")
+            }
+            Self::Heartbeat(group) => {
+                format!("{site} no longer waits for a heartbeat of `{group}`.")
+            }
         }
     }
 }
@@ -221,49 +252,93 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let disk = self.storage.disk_trouble();
         let mut all = Vec::from_iter(disk.map(|why| (Impediment::Disk, why.to_owned())));
-        all.extend(self.describe_doubted_dials().map(|why| (Impediment::Outdated, why)));
-        // One site's doubt is harmless while the others agree, and only the leader knows whether they do.
+        all.extend(
+            self.describe_doubted_dials()
+                .map(|why| (Impediment::Outdated, why)),
+        );
+        // One site's doubt is harmless while the others agree, and only the leader knows whether
+        // they do.
         if self.storage.decides() && config.mode == Mode::Act {
             for (region, own) in self.senses.regions.iter() {
                 // A loss that this site sees is reported as a stalled failover.
                 if self.agreed(region).is_current()
-                    || self.agreement().consensus(region).is_some_and(|it| it.sites >= config.evidence)
+                    || self
+                        .agreement()
+                        .consensus(region)
+                        .is_some_and(|it| it.sites >= config.evidence)
                     || own.known_health().is_some_and(Health::is_bad)
                     || !self.would_leave(region)
                 {
                     continue;
                 }
-                let why = if own.unknown_since().is_some() { own.why() } else { self.agreed(region).why() };
-                all.push((Impediment::Unjudged(config.regions.name(region).to_string()), why.to_string()));
+                let why = if own.unknown_since().is_some() {
+                    own.why()
+                } else {
+                    self.agreed(region).why()
+                };
+                all.push((
+                    Impediment::Unjudged(config.regions.name(region).to_string()),
+                    why.to_string(),
+                ));
             }
             let heartbeats = config.groups.ids().filter_map(|id| {
                 let why = self.heartbeat_trouble(id)?;
-                Some((Impediment::Heartbeat(config.groups.name(id).to_string()), why))
+                Some((
+                    Impediment::Heartbeat(config.groups.name(id).to_string()),
+                    why,
+                ))
             });
             all.extend(heartbeats);
-            all.extend(self.awaited_promotion().map(|why| (Impediment::Promotion, why)));
-            all.extend(self.engine.open().iter().filter_map(|id| self.failing_rejoin(id, now)));
+            all.extend(
+                self.awaited_promotion()
+                    .map(|why| (Impediment::Promotion, why)),
+            );
+            all.extend(
+                self.engine
+                    .open()
+                    .iter()
+                    .filter_map(|id| self.failing_rejoin(id, now)),
+            );
         }
         all
     }
 
-    /// The attempts of a stage may take many minutes, and its failure is reported only after the last one.
+    /// The attempts of a stage may take many minutes, and its failure is reported only after the
+    /// last one.
     fn awaited_promotion(&self) -> Option<String> {
         let config = &self.setup.config;
         config.clusters.names().find_map(|cluster| {
-            let id = self.engine.holder(cluster).filter(|it| it.runs && it.changes_roles)?.id;
+            let id = self
+                .engine
+                .holder(cluster)
+                .filter(|it| it.runs && it.changes_roles)?
+                .id;
             let plan = self.engine.plan(id).filter(|plan| !plan.only_rejoins())?;
-            self.for_triggers_of(&plan.workflow).agreed(config.regions.id(&plan.deactivate)?).last_health().is_bad().then(|| {
-                format!("{id} has not promoted `{cluster}` in {} yet. Read that server's log, and the output of `pointsman workflow show {id}`.", plan.activate)
-            })
+            self.for_triggers_of(&plan.workflow)
+                .agreed(config.regions.id(&plan.deactivate)?)
+                .last_health()
+                .is_bad()
+                .then(|| {
+                    format!(
+                        "{id} has not promoted `{cluster}` in {} yet. Read that server's log, and \
+                         the output of `pointsman workflow show {id}`.",
+                        plan.activate
+                    )
+                })
         })
     }
 
     fn failing_rejoin(&self, id: &ExecutionId, now: Now) -> Option<(Impediment, String)> {
         self.engine.plan(id).filter(|plan| plan.only_rejoins())?;
         // A question has its own message.
-        let view = self.engine.execution(&id.0, now).filter(|it| it.decisions.is_empty())?;
-        let stage = view.stages.iter().find(|it| it.attempts > HARMLESS_ATTEMPTS && it.ended.is_none())?;
+        let view = self
+            .engine
+            .execution(&id.0, now)
+            .filter(|it| it.decisions.is_empty())?;
+        let stage = view
+            .stages
+            .iter()
+            .find(|it| it.attempts > HARMLESS_ATTEMPTS && it.ended.is_none())?;
         let why = format!(
             "it has not rejoined in {} attempts. `pointsman workflow show {id}` says why.",
             stage.attempts
@@ -273,18 +348,30 @@ impl Situation<'_> {
 
     fn heartbeat_trouble(&self, group: GroupId) -> Option<String> {
         let config = &self.setup.config;
-        config.clusters[config.groups[group].cluster].kind.heartbeat()?;
-        self.obstacle_to_heartbeats().or_else(|| match &self.senses.groups[group].proof.as_ref()?.result {
-            LinearizableResult::Unmeasured(why) => Some(why.clone()),
-            _ => None,
+        config.clusters[config.groups[group].cluster]
+            .kind
+            .heartbeat()?;
+        self.obstacle_to_heartbeats().or_else(|| {
+            match &self.senses.groups[group].proof.as_ref()?.result {
+                LinearizableResult::Unmeasured(why) => Some(why.clone()),
+                _ => None,
+            }
         })
     }
 
     /// Whether the loss of a region would have to start a workflow.
     fn would_leave(&self, region: RegionId) -> bool {
-        self.setup.workflows.iter().zip(&self.setup.config.workflows).any(|(workflow, use_)| {
-            use_.when.iter().any(|trigger| trigger.region == region && trigger.leaves())
-                && self.still_in(workflow, region).is_none_or(|still| !still.is_empty())
-        })
+        self.setup
+            .workflows
+            .iter()
+            .zip(&self.setup.config.workflows)
+            .any(|(workflow, use_)| {
+                use_.when
+                    .iter()
+                    .any(|trigger| trigger.region == region && trigger.leaves())
+                    && self
+                        .still_in(workflow, region)
+                        .is_none_or(|still| !still.is_empty())
+            })
     }
 }

@@ -28,22 +28,37 @@ pub(super) struct Pace {
 }
 
 impl Notices {
-    /// Each message that its channel has places for, with the time when it is due and the number of those places.
+    /// Each message that its channel has places for, with the time when it is due and the number of
+    /// those places.
     fn queue(&self) -> impl Iterator<Item = (&Which, &Pending, Mono, usize)> {
         let mut taken: BTreeMap<&str, usize> = BTreeMap::new();
         for ((.., channel), _) in self.pending.iter().filter(|(_, it)| it.under_way) {
             *taken.entry(channel).or_default() += 1;
         }
-        self.pending.iter().filter(|(_, it)| !it.under_way).filter_map(
-            move |(which @ (_, about, channel), it)| {
+        self.pending
+            .iter()
+            .filter(|(_, it)| !it.under_way)
+            .filter_map(move |(which @ (_, about, channel), it)| {
                 let pace = self.paces.get(channel).copied().unwrap_or_default();
-                let places =
-                    if pace.is_limited { 1 } else { UNDER_WAY_MAX << u32::from(about.contains(QUESTION)) };
-                let free = places.saturating_sub(taken.get(&**channel).copied().unwrap_or_default());
-                let collected = it.routine.as_ref().map(|_| pace.collects_until).unwrap_or_default();
-                (free > 0).then_some((which, it, it.until.max(pace.paused_until).max(collected), free))
-            },
-        )
+                let places = if pace.is_limited {
+                    1
+                } else {
+                    UNDER_WAY_MAX << u32::from(about.contains(QUESTION))
+                };
+                let free =
+                    places.saturating_sub(taken.get(&**channel).copied().unwrap_or_default());
+                let collected = it
+                    .routine
+                    .as_ref()
+                    .map(|_| pace.collects_until)
+                    .unwrap_or_default();
+                (free > 0).then_some((
+                    which,
+                    it,
+                    it.until.max(pace.paused_until).max(collected),
+                    free,
+                ))
+            })
     }
 
     /// When the next message is due.
@@ -54,7 +69,8 @@ impl Notices {
     /// The messages to send now, each with its text if it stands for several.
     pub(super) fn dequeue(&mut self, config: &Config, now: Mono) -> Vec<(Which, Option<String>)> {
         for (name, pace) in &mut self.paces {
-            pace.is_limited = pace.is_limited && self.pending.keys().any(|(.., channel)| channel == name);
+            pace.is_limited =
+                pace.is_limited && self.pending.keys().any(|(.., channel)| channel == name);
         }
         let mut due = Vec::from_iter(self.queue().filter(|(_, _, at, _)| *at <= now));
         due.sort_by_key(|((_, about, _), it, ..)| {
@@ -64,12 +80,14 @@ impl Notices {
         let mut chosen = Vec::new();
         let mut successes: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
         for (which @ (execution, _, channel), pending, _, free) in due {
-            let routine =
-                if matches!(config.channels.get(channel), Some(Channel::Slack(_) | Channel::Mail(_))) {
-                    pending.routine.clone()
-                } else {
-                    None
-                };
+            let routine = if matches!(
+                config.channels.get(channel),
+                Some(Channel::Slack(_) | Channel::Mail(_))
+            ) {
+                pending.routine.clone()
+            } else {
+                None
+            };
             let sent = sent.entry(channel).or_default();
             if routine.is_none() || !successes.contains_key(channel) {
                 if *sent >= free {
@@ -79,12 +97,17 @@ impl Notices {
                 chosen.push((which.clone(), routine.is_some()));
             }
             if let Some(way) = routine {
-                successes.entry(channel.clone()).or_default().push((execution.clone(), way));
+                successes
+                    .entry(channel.clone())
+                    .or_default()
+                    .push((execution.clone(), way));
             }
         }
         let each = chosen.into_iter().map(|(which, merges)| {
             let text = if merges {
-                successes.get(&which.2).and_then(|all| self.merge(&which, all, now))
+                successes
+                    .get(&which.2)
+                    .and_then(|all| self.merge(&which, all, now))
             } else {
                 None
             };
@@ -96,28 +119,47 @@ impl Notices {
     /// Lets the first of these successes, each an execution and its move, stand for all.
     fn merge(&mut self, first: &Which, all: &[(String, String)], now: Mono) -> Option<String> {
         // The others stay in the queue, and are not due until this attempt has ended.
-        self.paces.entry(first.2.clone()).or_default().collects_until =
-            now + COLLECT_FOR.max(super::CALL_TIMEOUT);
+        self.paces
+            .entry(first.2.clone())
+            .or_default()
+            .collects_until = now + COLLECT_FOR.max(super::CALL_TIMEOUT);
         self.pending.get_mut(first)?.merged = all[1..].iter().map(|(id, _)| id.clone()).collect();
         let mut ways: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for (id, way) in all {
-            ways.entry(way).or_default().push(ExecutionId(id.clone()).workflow().unwrap_or(id).to_owned());
+            ways.entry(way)
+                .or_default()
+                .push(ExecutionId(id.clone()).workflow().unwrap_or(id).to_owned());
         }
-        let lines = ways.iter().map(|(way, names)| format!("\n{way}: {}", listed(names)));
-        (all.len() > 1)
-            .then(|| format!("{} workflows have succeeded.{}", all.len(), String::from_iter(lines)))
+        let lines = ways
+            .iter()
+            .map(|(way, names)| format!("\n{way}: {}", listed(names)));
+        (all.len() > 1).then(|| {
+            format!(
+                "{} workflows have succeeded.{}",
+                all.len(),
+                String::from_iter(lines)
+            )
+        })
     }
 
-    /// Slows a channel down that has refused a message for now. Returns whether it has said for how long.
+    /// Slows a channel down that has refused a message for now. Returns whether it has said for how
+    /// long.
     pub(super) fn slow_down(&mut self, channel: &str, outcome: &Outcome, now: Mono) -> bool {
         let asked = match outcome {
-            Outcome::NotApplied { retry: RetryAdvice::After(span), .. } => Some(*span),
-            Outcome::NotApplied { retry: RetryAdvice::Backoff, .. } => None,
+            Outcome::NotApplied {
+                retry: RetryAdvice::After(span),
+                ..
+            } => Some(*span),
+            Outcome::NotApplied {
+                retry: RetryAdvice::Backoff,
+                ..
+            } => None,
             _ => return false,
         };
         let pace = self.paces.entry(channel.to_owned()).or_default();
-        pace.paused_until =
-            pace.paused_until.max(now + asked.unwrap_or_default().clamp(REFUSED_PAUSE, PAUSE_MAX));
+        pace.paused_until = pace
+            .paused_until
+            .max(now + asked.unwrap_or_default().clamp(REFUSED_PAUSE, PAUSE_MAX));
         pace.is_limited = true;
         asked.is_some()
     }

@@ -1,11 +1,11 @@
 //! Remembers the answers to orders, so that a repeated order does nothing.
 //!
-//! An order is identified by the idempotency key that its client has chosen. Sites that share a store repeat orders
-//! too, so they generate a key for each order that has none.
+//! An order is identified by the idempotency key that its client has chosen. Sites that share a
+//! store repeat orders too, so they generate a key for each order that has none.
 //!
 //! Invariants:
-//! - An answer is stored in the same write as the order's effect: in the shared store by the leader, and otherwise in
-//!   this site's own store.
+//! - An answer is stored in the same write as the order's effect: in the shared store by the
+//!   leader, and otherwise in this site's own store.
 //! - A refused order has done nothing and leaves no answer, so its key can be used again.
 
 mod repeat;
@@ -19,7 +19,8 @@ use pointsman_workflow::Receipt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The most answers that are remembered for generated keys. An older order is still placed by its time.
+/// The most answers that are remembered for generated keys. An older order is still placed by its
+/// time.
 const GENERATED_MAX: usize = 128;
 /// How long an answer is remembered.
 const AGE_MAX: SignedDuration = SignedDuration::from_hours(24);
@@ -48,8 +49,13 @@ enum FirstAnswer {
     Message(String),
     /// The workflow engine's reply.
     Reply(String),
-    /// The ID of an execution contains its index in the journal, which is not known before the write.
-    Started { workflow: String, tag: String, after: u64 },
+    /// The ID of an execution contains its index in the journal, which is not known before the
+    /// write.
+    Started {
+        workflow: String,
+        tag: String,
+        after: u64,
+    },
 }
 
 /// The answers in this site's own store, and the orders that wait for the workflow engine.
@@ -61,9 +67,15 @@ pub(crate) struct Answers {
 
 impl Answers {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let stored = state.iter().filter(|(key, _)| key.starts_with(CHOSEN_PREFIX));
-        let local = stored.filter_map(|(key, value)| Some((key.clone(), Answered::deserialize(value).ok()?)));
-        Self { local: local.collect(), ..Self::default() }
+        let stored = state
+            .iter()
+            .filter(|(key, _)| key.starts_with(CHOSEN_PREFIX));
+        let local = stored
+            .filter_map(|(key, value)| Some((key.clone(), Answered::deserialize(value).ok()?)));
+        Self {
+            local: local.collect(),
+            ..Self::default()
+        }
     }
 
     /// Whether this site has carried out an order with this key without the shared store.
@@ -74,12 +86,21 @@ impl Answers {
 
 /// The prefix of the keys that a claim shares a limit with, and that limit.
 fn pool(claim: &KeyClaim) -> (&'static str, usize) {
-    if claim.is_chosen() { (CHOSEN_PREFIX, ANSWERS_MAX) } else { (GENERATED_PREFIX, GENERATED_MAX) }
+    if claim.is_chosen() {
+        (CHOSEN_PREFIX, ANSWERS_MAX)
+    } else {
+        (GENERATED_PREFIX, GENERATED_MAX)
+    }
 }
 
 impl Answered {
     fn new(claim: &KeyClaim, answer: FirstAnswer, at: Timestamp) -> Self {
-        Self { fingerprint: claim.fingerprint.clone(), at, answer, received: claim.received }
+        Self {
+            fingerprint: claim.fingerprint.clone(),
+            at,
+            answer,
+            received: claim.received,
+        }
     }
 
     fn is_expired(&self, now: Timestamp) -> bool {
@@ -97,11 +118,17 @@ impl FirstAnswer {
     }
 }
 
-/// The keys to remove before another answer is added. If none has expired and there is no room, the owner with the
-/// most answers loses the oldest, so that a busy program does not displace the keys of operators.
+/// The keys to remove before another answer is added. If none has expired and there is no room, the
+/// owner with the most answers loses the oldest, so that a busy program does not displace the keys
+/// of operators.
 fn displaced(answers: &BTreeMap<String, Answered>, limit: usize, now: Timestamp) -> Vec<String> {
-    let expired = answers.iter().filter(|(_, answered)| answered.is_expired(now));
-    let expired: Vec<String> = expired.take(REMOVED_MAX).map(|(key, _)| key.clone()).collect();
+    let expired = answers
+        .iter()
+        .filter(|(_, answered)| answered.is_expired(now));
+    let expired: Vec<String> = expired
+        .take(REMOVED_MAX)
+        .map(|(key, _)| key.clone())
+        .collect();
     if !expired.is_empty() || answers.len() < limit {
         return expired;
     }
@@ -110,6 +137,14 @@ fn displaced(answers: &BTreeMap<String, Answered>, limit: usize, now: Timestamp)
         let owner = key.rsplit_once('/').map_or("", |(owner, _)| owner);
         by_owner.entry(owner).or_default().push((answered.at, key));
     }
-    let busiest = by_owner.into_values().max_by_key(Vec::len).unwrap_or_default();
-    busiest.into_iter().min().map(|(_, key)| key.clone()).into_iter().collect()
+    let busiest = by_owner
+        .into_values()
+        .max_by_key(Vec::len)
+        .unwrap_or_default();
+    busiest
+        .into_iter()
+        .min()
+        .map(|(_, key)| key.clone())
+        .into_iter()
+        .collect()
 }

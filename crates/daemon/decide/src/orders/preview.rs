@@ -29,8 +29,8 @@ pub struct Forecast {
     pub guards: Vec<GuardObjection>,
     /// Effects other than answers, for operators.
     pub notes: Vec<String>,
-    /// The services that would choose differently, before and after. If only guards refuse the order, this is what it
-    /// would do with their flags.
+    /// The services that would choose differently, before and after. If only guards refuse the
+    /// order, this is what it would do with their flags.
     pub choices: Vec<(ServiceId, [Choice; 2])>,
 }
 
@@ -90,9 +90,9 @@ impl Planner<'_> {
                 }
             }
             Ok(true) => {
-                forecast
-                    .notes
-                    .push("the order was given before with this key, so it does nothing".to_owned());
+                forecast.notes.push(
+                    "the order was given before with this key, so it does nothing".to_owned(),
+                );
             }
             Err(why) => forecast.refusal = Some(why),
         }
@@ -110,9 +110,13 @@ impl Planner<'_> {
     ) -> Result<(), Refused> {
         let situation = self.situation;
         let plan = match &order.what {
-            OrderKind::Run { workflow, activate, deactivate, parameters, .. } => {
-                Some(self.plan(workflow, activate.as_deref(), deactivate, parameters)?)
-            }
+            OrderKind::Run {
+                workflow,
+                activate,
+                deactivate,
+                parameters,
+                ..
+            } => Some(self.plan(workflow, activate.as_deref(), deactivate, parameters)?),
             _ => None,
         };
         let objections = plan.as_ref().map_or_else(
@@ -123,14 +127,23 @@ impl Planner<'_> {
             Some(_) => situation.pass(&order.what, objections.clone(), &order.reason, now),
             None => situation.validate_order(order, now),
         };
-        let what = OrderGuard::ALL.into_iter().fold(order.what.clone(), OrderKind::overriding);
-        check(&Order { what, ..order.clone() })?;
+        let what = OrderGuard::ALL
+            .into_iter()
+            .fold(order.what.clone(), OrderKind::overriding);
+        check(&Order {
+            what,
+            ..order.clone()
+        })?;
         forecast.refusal = check(order).err().map(String::from);
         for objection in objections {
             if let Obstacle::Guard(guard) = objection.kind {
                 let flag = guard.flag().to_owned();
                 let overridden = order.with_implied_flags().overrides(guard);
-                forecast.guards.push(GuardObjection { flag, why: objection.why, overridden });
+                forecast.guards.push(GuardObjection {
+                    flag,
+                    why: objection.why,
+                    overridden,
+                });
             }
         }
         let mut traffic = self.situation.traffic.clone();
@@ -144,11 +157,24 @@ impl Planner<'_> {
             None if matches!(order.what, OrderKind::Evacuate { .. }) => {
                 situation.evacuate_on(&mut traffic, &evacuations.plan(situation, order, now)?, now)
             }
-            None => situation.apply_to(&mut traffic, order, now).unwrap_or_default(),
+            None => situation
+                .apply_to(&mut traffic, order, now)
+                .unwrap_or_default(),
         };
-        let Setup { config, audiences, .. } = &**self.situation.setup;
-        let mut moved = traffic.step(config, audiences, self.situation.senses, self.situation.outside, now);
-        if self.balancer.balance_copy(self.situation, &mut traffic, now.mono) {
+        let Setup {
+            config, audiences, ..
+        } = &**self.situation.setup;
+        let mut moved = traffic.step(
+            config,
+            audiences,
+            self.situation.senses,
+            self.situation.outside,
+            now,
+        );
+        if self
+            .balancer
+            .balance_copy(self.situation, &mut traffic, now.mono)
+        {
             moved.extend(&traffic.step(
                 config,
                 audiences,
@@ -157,8 +183,15 @@ impl Planner<'_> {
                 now,
             ));
         }
-        let choices =
-            |id| Some((id, [self.situation.traffic.choice(id)?.clone(), traffic.choice(id)?.clone()]));
+        let choices = |id| {
+            Some((
+                id,
+                [
+                    self.situation.traffic.choice(id)?.clone(),
+                    traffic.choice(id)?.clone(),
+                ],
+            ))
+        };
         moved.picks.extend(&moved.portions);
         moved.picks.extend(&moved.addresses);
         forecast.choices = moved.picks.iter().filter_map(choices).collect();
@@ -181,7 +214,9 @@ impl Answers {
         {
             return Ok(true);
         }
-        situation.storage.needs_leader(situation.engine, &request.order, claim.as_ref())?;
+        situation
+            .storage
+            .needs_leader(situation.engine, &request.order, claim.as_ref())?;
         Ok(false)
     }
 }
@@ -192,38 +227,67 @@ impl Situation<'_> {
         let regions = &self.setup.config.regions;
         let mut notes = Vec::new();
         match &order.what {
-            OrderKind::Override { region, kind, expires, .. } => {
+            OrderKind::Override {
+                region,
+                kind,
+                expires,
+                ..
+            } => {
                 let owner = order.owner.clone();
                 let reason = order.reason.clone();
                 let expires = (*expires).into();
                 traffic.set_override(
                     regions.id(region)?,
-                    Override { kind: *kind, owner, reason, since: now.wall, expires },
+                    Override {
+                        kind: *kind,
+                        owner,
+                        reason,
+                        since: now.wall,
+                        expires,
+                    },
                 );
                 match kind {
                     OverrideKind::Drain => {
-                        let stays: Vec<_> =
-                            self.ways_out(region, now).ok()?.into_iter().flat_map(|way| way.what).collect();
+                        let stays: Vec<_> = self
+                            .ways_out(region, now)
+                            .ok()?
+                            .into_iter()
+                            .flat_map(|way| way.what)
+                            .collect();
                         notes.extend(
-                            (!stays.is_empty()).then(|| format!("a drain does not move {}", listed(&stays))),
+                            (!stays.is_empty())
+                                .then(|| format!("a drain does not move {}", listed(&stays))),
                         );
                     }
-                    OverrideKind::Force => notes.push(format!("{region} keeps its clients even if it fails")),
+                    OverrideKind::Force => {
+                        notes.push(format!("{region} keeps its clients even if it fails"))
+                    }
                     OverrideKind::Hold => {
-                        notes.push(format!("once {region} is out of a service, it does not return"));
+                        notes.push(format!(
+                            "once {region} is out of a service, it does not return"
+                        ));
                     }
                 }
             }
             OrderKind::Release { region } => {
                 let id = regions.id(region)?;
-                notes.extend(traffic.release(id).map(|before| format!("ends the override: {before}")));
-                if self.writers.has_cooldown(self.setup, self.traffic, id, now.wall) {
+                notes.extend(
+                    traffic
+                        .release(id)
+                        .map(|before| format!("ends the override: {before}")),
+                );
+                if self
+                    .writers
+                    .has_cooldown(self.setup, self.traffic, id, now.wall)
+                {
                     notes.push(format!(
                         "ends the cooldown, so workflows may move back to {region} automatically"
                     ));
                 }
             }
-            OrderKind::DrainPart { target, expires, .. } => {
+            OrderKind::DrainPart {
+                target, expires, ..
+            } => {
                 let Order { owner, reason, .. } = order.clone();
                 traffic.set_drain(
                     target,
@@ -240,11 +304,24 @@ impl Situation<'_> {
                 traffic.set_drain(target, None);
                 traffic.release_target(&self.setup.config, target);
             }
-            OrderKind::Dial { service, shares, .. } => self.dial_copy(traffic, service, shares, now),
-            OrderKind::ReleaseDial { service } => self.dial_copy(traffic, service, &BTreeMap::new(), now),
-            OrderKind::Steer { of, verb, question, .. } => {
-                let by = By { who: order.owner.clone(), why: String::new() };
-                let order = pointsman_workflow::ExecutionOrder { of: of.clone(), what: *verb, by };
+            OrderKind::Dial {
+                service, shares, ..
+            } => self.dial_copy(traffic, service, shares, now),
+            OrderKind::ReleaseDial { service } => {
+                self.dial_copy(traffic, service, &BTreeMap::new(), now)
+            }
+            OrderKind::Steer {
+                of, verb, question, ..
+            } => {
+                let by = By {
+                    who: order.owner.clone(),
+                    why: String::new(),
+                };
+                let order = pointsman_workflow::ExecutionOrder {
+                    of: of.clone(),
+                    what: *verb,
+                    by,
+                };
                 return self.steer_on(
                     traffic,
                     &self.engine.check_order(question.as_ref(), order).ok()?.of,
@@ -253,10 +330,14 @@ impl Situation<'_> {
                 );
             }
             OrderKind::AutomationOff { .. } => {
-                notes.push("no workflow starts or continues; answers still follow health".to_owned());
+                notes.push(
+                    "no workflow starts or continues; answers still follow health".to_owned(),
+                );
             }
             OrderKind::AutomationOn => {
-                notes.push("executions continue, and triggers that are due start at once".to_owned());
+                notes.push(
+                    "executions continue, and triggers that are due start at once".to_owned(),
+                );
             }
             _ => {}
         }
@@ -305,7 +386,9 @@ impl Situation<'_> {
             Subject::Stage { execution, stage } => (execution, stage.as_str()),
             Subject::Execution(execution) => (execution, ""),
             Subject::Obligation(_) if verb == OrderVerb::Applied => {
-                return Some(vec!["the obligation and its quarantine end without a check".to_owned()]);
+                return Some(vec![
+                    "the obligation and its quarantine end without a check".to_owned(),
+                ]);
             }
             Subject::Obligation(_) => return None,
         };
@@ -315,23 +398,33 @@ impl Situation<'_> {
         let mut notes = Vec::from_iter(match verb {
             OrderVerb::Decline => return Some(vec!["the execution stays paused".to_owned()]),
             OrderVerb::Pause => {
-                return Some(vec!["running stages finish, and no other stage starts".to_owned()]);
+                return Some(vec![
+                    "running stages finish, and no other stage starts".to_owned(),
+                ]);
             }
             OrderVerb::Cancel => {
-                return Some(vec!["nothing is undone, and only stages in `finally` still start".to_owned()]);
+                return Some(vec![
+                    "nothing is undone, and only stages in `finally` still start".to_owned(),
+                ]);
             }
             OrderVerb::Approve => {
                 (others > 0).then(|| format!("nothing changes yet: {others} more must approve"))
             }
-            OrderVerb::Skip => {
-                Some(format!("stage `{stage}` is left out, and the stages that need it run anyway"))
-            }
+            OrderVerb::Skip => Some(format!(
+                "stage `{stage}` is left out, and the stages that need it run anyway"
+            )),
             OrderVerb::Applied => Some(format!("stage `{stage}` counts as done without a check")),
-            OrderVerb::NotApplied => Some(format!("stage `{stage}` runs again, even if it has taken effect")),
+            OrderVerb::NotApplied => Some(format!(
+                "stage `{stage}` runs again, even if it has taken effect"
+            )),
             OrderVerb::Retry => Some(format!("stage `{stage}` is tried or checked again")),
             OrderVerb::Resume => None,
         });
-        if view.decisions.iter().any(|decision| view.subject(decision.stage.as_deref()) != *of) {
+        if view
+            .decisions
+            .iter()
+            .any(|decision| view.subject(decision.stage.as_deref()) != *of)
+        {
             notes.push("the execution also waits for another decision".to_owned());
         }
         let is_settled = |it: &&StageView| {
@@ -341,8 +434,12 @@ impl Situation<'_> {
                 it.ended.is_some()
             }
         };
-        let remaining: Vec<&str> =
-            view.stages.iter().filter(|it| !is_settled(it)).map(|it| it.name.as_str()).collect();
+        let remaining: Vec<&str> = view
+            .stages
+            .iter()
+            .filter(|it| !is_settled(it))
+            .map(|it| it.name.as_str())
+            .collect();
         if !remaining.is_empty() && !matches!(view.state, State::Failing | State::Cancelling) {
             notes.extend(self.run_on(traffic, plan, &remaining, now));
         }
@@ -350,12 +447,23 @@ impl Situation<'_> {
     }
 
     /// Applies the dials among some stages of a plan. Returns the notes on these stages.
-    fn run_on(&self, traffic: &mut Traffic, plan: &Plan, remaining: &[&str], now: Now) -> Vec<String> {
-        let stages = || plan.stages.iter().filter(|stage| remaining.contains(&stage.name.as_str()));
+    fn run_on(
+        &self,
+        traffic: &mut Traffic,
+        plan: &Plan,
+        remaining: &[&str],
+        now: Now,
+    ) -> Vec<String> {
+        let stages = || {
+            plan.stages
+                .iter()
+                .filter(|stage| remaining.contains(&stage.name.as_str()))
+        };
         let promotions = stages().filter_map(|stage| match stage.op.inner() {
-            Op::Database(op) if op.role == DatabaseRole::Writer => {
-                Some(format!("the writer of `{}` moves to {}", op.cluster, op.region))
-            }
+            Op::Database(op) if op.role == DatabaseRole::Writer => Some(format!(
+                "the writer of `{}` moves to {}",
+                op.cluster, op.region
+            )),
             _ => None,
         });
         let mut notes: Vec<String> = promotions.collect();
@@ -364,24 +472,42 @@ impl Situation<'_> {
         notes.extend(self.warn_of_stranding(plan, now));
         for stage in stages() {
             let Op::Dial(dial) = &stage.op else { continue };
-            // The flag of an approval does not override this check of the stage. Clients do follow a new writer.
+            // The flag of an approval does not override this check of the stage. Clients do follow
+            // a new writer.
             if let Some((_, why)) = self.worsens(dial)
                 && !dial.even_if_unfit
                 && !promotes
             {
-                notes.push(format!("stage `{}` will not move clients: {why}", stage.name));
+                notes.push(format!(
+                    "stage `{}` will not move clients: {why}",
+                    stage.name
+                ));
                 return notes;
             }
-            dial.services().for_each(|service| self.dial_copy(traffic, service, &dial.shares, now));
+            dial.services()
+                .for_each(|service| self.dial_copy(traffic, service, &dial.shares, now));
         }
-        notes.push(format!("the answers assume that these stages run and succeed: {}", listed(remaining)));
+        notes.push(format!(
+            "the answers assume that these stages run and succeed: {}",
+            listed(remaining)
+        ));
         notes
     }
 
-    fn dial_copy(&self, traffic: &mut Traffic, service: &str, shares: &BTreeMap<String, u32>, now: Now) {
+    fn dial_copy(
+        &self,
+        traffic: &mut Traffic,
+        service: &str,
+        shares: &BTreeMap<String, u32>,
+        now: Now,
+    ) {
         let config = &self.setup.config;
         if let Some(id) = config.services.id(service) {
-            let dial = Dial { shares: shares.clone(), token: self.storage.order_token(), ..Dial::default() };
+            let dial = Dial {
+                shares: shares.clone(),
+                token: self.storage.order_token(),
+                ..Dial::default()
+            };
             // An error means that a newer dial stays, as it would after the order.
             let _ = traffic.set_dial(config, id, dial, now.wall);
         }

@@ -13,7 +13,8 @@ use crate::storage::Pending;
 use crate::storage::Storage;
 use crate::storage::update_log::UpdateLog;
 
-/// Identifies an order within this process, until [`Aftermath::replies`](crate::Aftermath::replies) has its reply.
+/// Identifies an order within this process, until [`Aftermath::replies`](crate::Aftermath::replies)
+/// has its reply.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct OrderId(u64);
 
@@ -59,7 +60,8 @@ impl Replies {
     /// Ends the wait of an order for the engine, and that of its repetitions.
     pub(crate) fn end_engine_wait(&mut self, receipt: Receipt, reply: &Reply) {
         let recipients = self.by_receipt.remove(&receipt).into_iter().flatten();
-        self.ready.extend(recipients.map(|recipient| (recipient, reply.clone())));
+        self.ready
+            .extend(recipients.map(|recipient| (recipient, reply.clone())));
     }
 
     /// Ends the wait of an order for another site.
@@ -71,8 +73,10 @@ impl Replies {
 
     /// Drops the replies to other sites, which only a leader can write.
     pub(crate) fn forget_sites(&mut self) {
-        self.unwritten.retain(|(recipient, ..)| matches!(recipient, Recipient::Client(..)));
-        self.ready.retain(|(recipient, _)| matches!(recipient, Recipient::Client(..)));
+        self.unwritten
+            .retain(|(recipient, ..)| matches!(recipient, Recipient::Client(..)));
+        self.ready
+            .retain(|(recipient, _)| matches!(recipient, Recipient::Client(..)));
     }
 
     pub(crate) fn take_unwritten(&mut self) -> Vec<(Recipient, Accepted, Ticket)> {
@@ -96,20 +100,31 @@ impl Replies {
             let confirmed = storage.confirm_access(&setup.config, &accepted, until, now.mono);
             self.add(
                 recipient,
-                confirmed.map_or(Pending::Sites(accepted, ticket, until), |it| Pending::Write(it, ticket)),
+                confirmed.map_or(Pending::Sites(accepted, ticket, until), |it| {
+                    Pending::Write(it, ticket)
+                }),
             );
         }
         for (recipient, accepted, ticket) in self.take_unwritten() {
             let reply = storage.reply_if_written(setup, updates, &accepted, ticket, now.mono);
-            self.add(recipient, reply.map_or(Pending::Write(accepted, ticket), Pending::Nothing));
+            self.add(
+                recipient,
+                reply.map_or(Pending::Write(accepted, ticket), Pending::Nothing),
+            );
         }
         let mut due = Vec::new();
         for (recipient, reply) in self.take_ready() {
             match (recipient, storage.sites_mut()) {
                 (Recipient::Client(id, claim), _) => {
-                    let repeated =
-                        claim.is_some_and(|claim| answers.was_repetition(setup, storage, &claim, now));
-                    due.push((id, reply.map(|accepted| Accepted { repeated, ..accepted })));
+                    let repeated = claim
+                        .is_some_and(|claim| answers.was_repetition(setup, storage, &claim, now));
+                    due.push((
+                        id,
+                        reply.map(|accepted| Accepted {
+                            repeated,
+                            ..accepted
+                        }),
+                    ));
                 }
                 (Recipient::Site { key, reads_kinds }, Some(sites)) => {
                     sites.send_reply(key, reply, reads_kinds);

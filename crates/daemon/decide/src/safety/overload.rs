@@ -1,4 +1,5 @@
-//! The guard against drains and drills that would overload a region. It applies only to regions with `load`.
+//! The guard against drains and drills that would overload a region. It applies only to regions
+//! with `load`.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,11 @@ use crate::steering::LossForecast;
 use crate::steering::flows::{Departure, Routes};
 
 impl Situation<'_> {
-    pub(crate) fn against_overload_by_drain(&self, region: RegionId, now: Mono) -> Option<Objection> {
+    pub(crate) fn against_overload_by_drain(
+        &self,
+        region: RegionId,
+        now: Mono,
+    ) -> Option<Objection> {
         let config = &self.setup.config;
         config.regions[region].load.as_ref()?;
         if !self.traffic.answered(config).contains(region) || self.load(region, now) == Some(0.0) {
@@ -22,22 +27,33 @@ impl Situation<'_> {
         }
         // The load of a region that was drained a moment ago has not arrived anywhere yet.
         let is_draining = |id: RegionId| {
-            let is_drained =
-                self.traffic.override_of(id).is_some_and(|order| order.kind == OverrideKind::Drain);
+            let is_drained = self
+                .traffic
+                .override_of(id)
+                .is_some_and(|order| order.kind == OverrideKind::Drain);
             is_drained && self.load(id, now).is_some()
         };
         let is_leaving = |id: &RegionId| *id == region || is_draining(*id);
         let gone: Vec<RegionId> = config.regions.ids().filter(is_leaving).collect();
         let flows = Routes::new(self.setup, self.traffic, now).flows(&gone, Departure::Drain);
-        let targets = flows.get(&region)?.keys().copied().filter(|id| config.regions[*id].load.is_some());
+        let targets = flows
+            .get(&region)?
+            .keys()
+            .copied()
+            .filter(|id| config.regions[*id].load.is_some());
         let targets: Vec<RegionId> = targets.collect();
         let forecast = LossForecast::new(config, &flows, &|id| self.load(id, now));
         if forecast.overloads() {
             let lost = listed(&forecast.lost);
             let to = forecast.describe_destinations();
-            return Some(objection(format!("without {lost} there would be {to}: {}", forecast.verdict())));
+            return Some(objection(format!(
+                "without {lost} there would be {to}: {}",
+                forecast.verdict()
+            )));
         }
-        targets.first().and_then(|_| self.against_unknown_load(targets.iter().copied().chain([region]), now))
+        targets
+            .first()
+            .and_then(|_| self.against_unknown_load(targets.iter().copied().chain([region]), now))
     }
 
     /// `percent`: the percentage of all clients that the drill moves; `None` for a whole drill.
@@ -63,10 +79,19 @@ impl Situation<'_> {
                 _ => {}
             }
         }
-        let remaining =
-            remaining.and_then(|shares| shares.get(&plan.deactivate)).copied().unwrap_or_default();
-        let own = own + self.other_sources(plan).into_iter().filter_map(|id| self.load(id, now)).sum::<f64>();
-        let fraction = percent.map_or(1.0, |percent| f64::from(percent) / f64::from(percent + remaining));
+        let remaining = remaining
+            .and_then(|shares| shares.get(&plan.deactivate))
+            .copied()
+            .unwrap_or_default();
+        let own = own
+            + self
+                .other_sources(plan)
+                .into_iter()
+                .filter_map(|id| self.load(id, now))
+                .sum::<f64>();
+        let fraction = percent.map_or(1.0, |percent| {
+            f64::from(percent) / f64::from(percent + remaining)
+        });
         let load = own + leaving * fraction;
         let capacity = f64::from(regions[to].capacity?) * f64::from(scale) / 100.0;
         (load > capacity).then(|| {
@@ -79,16 +104,27 @@ impl Situation<'_> {
         })
     }
 
-    fn against_unknown_load(&self, regions: impl Iterator<Item = RegionId>, now: Mono) -> Option<Objection> {
+    fn against_unknown_load(
+        &self,
+        regions: impl Iterator<Item = RegionId>,
+        now: Mono,
+    ) -> Option<Objection> {
         let unknown = regions.filter(|id| self.load(*id, now).is_none());
-        let unknown: Vec<&str> = unknown.map(|id| &**self.setup.config.regions.name(id)).collect();
+        let unknown: Vec<&str> = unknown
+            .map(|id| &**self.setup.config.regions.name(id))
+            .collect();
         (!unknown.is_empty()).then(|| {
-            objection(format!("the load of {} is not known, so a region may be overloaded", listed(&unknown)))
+            objection(format!(
+                "the load of {} is not known, so a region may be overloaded",
+                listed(&unknown)
+            ))
         })
     }
 
     fn load(&self, region: RegionId, now: Mono) -> Option<f64> {
-        self.readings.fresh(&self.setup.config, region, now).map(|reading| reading.value)
+        self.readings
+            .fresh(&self.setup.config, region, now)
+            .map(|reading| reading.value)
     }
 }
 

@@ -19,8 +19,8 @@ pub(crate) enum Obstacle {
     Busy,
     /// A flag overrides this guard.
     Guard(OrderGuard),
-    /// The obligation must be fulfilled first. The daemon does that by fencing the region's database as soon as it
-    /// can.
+    /// The obligation must be fulfilled first. The daemon does that by fencing the region's
+    /// database as soon as it can.
     Owed(ObligationId),
 }
 
@@ -34,10 +34,15 @@ impl Objection {
 ///
 /// # Errors
 /// An obligation that must be settled first, because no flag overrides it.
-pub(crate) fn overriding_all(what: OrderKind, objections: Vec<Objection>) -> Result<OrderKind, ObligationId> {
-    objections.into_iter().try_fold(what, |what, objection| match objection.kind {
-        Obstacle::Guard(guard) => Ok(what.overriding(guard)),
-        Obstacle::Owed(obligation) => Err(obligation),
-        _ => Ok(what),
-    })
+pub(crate) fn overriding_all(
+    what: OrderKind,
+    objections: Vec<Objection>,
+) -> Result<OrderKind, ObligationId> {
+    objections
+        .into_iter()
+        .try_fold(what, |what, objection| match objection.kind {
+            Obstacle::Guard(guard) => Ok(what.overriding(guard)),
+            Obstacle::Owed(obligation) => Err(obligation),
+            _ => Ok(what),
+        })
 }

@@ -1,4 +1,5 @@
-//! The health of regions for triggers, guards, executions and pages. DNS answers follow this site's own checks instead.
+//! The health of regions for triggers, guards, executions and pages. DNS answers follow this site's
+//! own checks instead.
 
 use pointsman_base::{Health, RegionId, ScopeId, ServiceId};
 use pointsman_config::Config;
@@ -10,7 +11,8 @@ use pointsman_sites::{Consensus, Sites, spare_sites};
 
 use crate::situation::Situation;
 
-/// What the sites see together. A site that shares no store, or cannot reach it, judges targets by its own checks.
+/// What the sites see together. A site that shares no store, or cannot reach it, judges targets by
+/// its own checks.
 #[derive(Clone, Copy, Debug)]
 pub struct Agreement<'a> {
     config: &'a Config,
@@ -24,8 +26,23 @@ pub struct Agreement<'a> {
 impl<'a> Situation<'a> {
     /// What the sites see together.
     pub fn agreement(&self) -> Agreement<'a> {
-        let Self { setup, sites, senses, traffic, outside, scope, .. } = *self;
-        Agreement { config: &setup.config, sites, senses, traffic, outside, scope }
+        let Self {
+            setup,
+            sites,
+            senses,
+            traffic,
+            outside,
+            scope,
+            ..
+        } = *self;
+        Agreement {
+            config: &setup.config,
+            sites,
+            senses,
+            traffic,
+            outside,
+            scope,
+        }
     }
 
     pub(crate) fn in_scope(self, scope: Option<ScopeId>) -> Self {
@@ -35,12 +52,23 @@ impl<'a> Situation<'a> {
     /// The situation in which regions have the health that a workflow's triggers follow.
     #[must_use]
     pub fn for_triggers_of(self, workflow: &str) -> Self {
-        self.in_scope(self.setup.fleet.get(workflow).and_then(|it| it.trigger_scope()))
+        self.in_scope(
+            self.setup
+                .fleet
+                .get(workflow)
+                .and_then(|it| it.trigger_scope()),
+        )
     }
 
-    /// The situation in which regions are judged as a workflow's targets. Its services have a more lenient rule.
+    /// The situation in which regions are judged as a workflow's targets. Its services have a more
+    /// lenient rule.
     pub(crate) fn for_targets_of(self, workflow: &str) -> Self {
-        self.in_scope(self.setup.fleet.get(workflow).and_then(|it| it.database_scope))
+        self.in_scope(
+            self.setup
+                .fleet
+                .get(workflow)
+                .and_then(|it| it.database_scope),
+        )
     }
 
     /// The health of a region by this site's own checks.
@@ -50,7 +78,8 @@ impl<'a> Situation<'a> {
 
     /// The newest flip of a region that a workflow has run for.
     pub(crate) fn ran(&self, workflow: &str, region: RegionId) -> Option<u64> {
-        self.engine.ran(workflow, &self.setup.config.health_key(self.scope, region))
+        self.engine
+            .ran(workflow, &self.setup.config.health_key(self.scope, region))
     }
 
     /// The health of a region that starts workflows and ends their executions.
@@ -68,18 +97,22 @@ impl<'a> Situation<'a> {
     pub(crate) fn too_few_voting_sites(&self, region: RegionId) -> Option<String> {
         let config = &self.setup.config;
         (self.sites.is_some() && spare_sites(config, region).is_none()).then(|| {
-            let outside = config.sites.iter().filter(|site| config.site_regions.get(*site) != Some(&region));
+            let outside = config
+                .sites
+                .iter()
+                .filter(|site| config.site_regions.get(*site) != Some(&region));
             let name = config.regions.name(region);
             let needed = config.evidence;
             format!(
-                "{needed} sites must agree that {name} is lost, but only {} are outside that region",
+                "{needed} sites must agree that {name} is lost, but only {} are outside that \
+                 region",
                 outside.count()
             )
         })
     }
 
-    /// Whether a region has failed for this service. A region that is only drained still serves the clients that it
-    /// has.
+    /// Whether a region has failed for this service. A region that is only drained still serves the
+    /// clients that it has.
     pub(crate) fn is_lost(&self, service: ServiceId, region: RegionId) -> bool {
         self.agreement()
             .fitness_for(service, region)
@@ -95,7 +128,14 @@ impl<'a> Agreement<'a> {
         traffic: &'a Traffic,
         outside: &'a Outside,
     ) -> Self {
-        Self { config, sites, senses, traffic, outside, scope: None }
+        Self {
+            config,
+            sites,
+            senses,
+            traffic,
+            outside,
+            scope: None,
+        }
     }
 
     pub(crate) fn consensus(self, region: RegionId) -> Option<Consensus<'a>> {
@@ -105,18 +145,27 @@ impl<'a> Agreement<'a> {
     /// The last known health of a region.
     pub(crate) fn health(self, region: RegionId) -> Health {
         let health = self.consensus(region).map(|consensus| consensus.health);
-        health.or(self.senses.state_in(self.scope, region).known_health()).unwrap_or(Health::Unknown)
+        health
+            .or(self.senses.state_in(self.scope, region).known_health())
+            .unwrap_or(Health::Unknown)
     }
 
     pub(crate) fn why(self, region: RegionId) -> Why {
-        self.consensus(region)
-            .map_or_else(|| self.senses.state_in(self.scope, region).why(), |it| it.why.clone())
+        self.consensus(region).map_or_else(
+            || self.senses.state_in(self.scope, region).why(),
+            |it| it.why.clone(),
+        )
     }
 
     /// Whether this site sees a region failing, while most sites see it serving.
     pub fn outvotes_this_site(self, region: RegionId) -> bool {
-        self.senses.state_in(self.scope, region).known_health().is_some_and(Health::is_bad)
-            && self.consensus(region).is_some_and(|it| it.health.serves() && !it.is_tied)
+        self.senses
+            .state_in(self.scope, region)
+            .known_health()
+            .is_some_and(Health::is_bad)
+            && self
+                .consensus(region)
+                .is_some_and(|it| it.health.serves() && !it.is_tied)
     }
 
     /// What decides whether a region may take over.
@@ -151,13 +200,15 @@ impl<'a> Agreement<'a> {
         let place = self.senses.places.get(&(service, region));
         Some(Eligibility {
             known: Some(health).max(place.and_then(|place| place.known_health())),
-            unmeasured: place.is_some_and(|place| !place.measured() || place.unknown_since().is_some()),
+            unmeasured: place
+                .is_some_and(|place| !place.measured() || place.unknown_since().is_some()),
             ..own
         })
     }
 
     /// A sentence that names the sites on each side; `None` if they agree on the region.
     pub(crate) fn disagreement(self, region: &str) -> Option<String> {
-        self.sites?.disagreement(self.config, self.scope, self.config.regions.id(region)?)
+        self.sites?
+            .disagreement(self.config, self.scope, self.config.regions.id(region)?)
     }
 }

@@ -1,5 +1,5 @@
-//! Decides whether role changes may be made. They are disarmed while a database has a fencing token that the state
-//! directory does not know.
+//! Decides whether role changes may be made. They are disarmed while a database has a fencing token
+//! that the state directory does not know.
 //!
 //! ```text
 //!  a start ─► reading ─┬─ no database is ahead, and the state is not new ────────────► armed
@@ -7,8 +7,9 @@
 //!                      ├─ the state is new, and a node does not answer ──────────────► read again
 //!                      └─ a node has a token that this state does not know ─► behind ── adopt ─► armed
 //! ```
-//! A state directory that was lost or restored issues fencing tokens that are too low, and every database would refuse
-//! them. Executions and obligations that it records as open may have been completed, or reverted, long ago.
+//! A state directory that was lost or restored issues fencing tokens that are too low, and every
+//! database would refuse them. Executions and obligations that it records as open may have been
+//! completed, or reverted, long ago.
 
 mod fences;
 
@@ -27,14 +28,16 @@ pub struct Arming {
     reading: bool,
     /// See [`StateKey::Unverified`].
     unverified: Option<Unverified>,
-    /// Regions that were seen to serve since role changes were disarmed. Their next flip is known to be new.
+    /// Regions that were seen to serve since role changes were disarmed. Their next flip is known
+    /// to be new.
     served: BTreeSet<RegionId>,
     /// The index of the newest journal record when this process started.
     head: u64,
     ahead: Ahead,
     /// When this process created the state directory; `None` if it was there already.
     new_since: Option<Timestamp>,
-    /// The state directory is new, so earlier dials are unknown and were not restored from the databases yet.
+    /// The state directory is new, so earlier dials are unknown and were not restored from the
+    /// databases yet.
     pub(crate) forgot_dials: bool,
 }
 
@@ -44,8 +47,15 @@ impl Arming {
             .get(&StateKey::Disarmed.to_string())
             .and_then(|value| serde_json::from_value(value.clone()).ok());
         let unverified = state.get(&StateKey::Unverified.to_string());
-        let unverified = unverified.map(|value| Unverified::deserialize(value).unwrap_or(Unverified::Copy));
-        Self { disarmed, unverified, head, ahead: Ahead::read(state), ..Self::default() }
+        let unverified =
+            unverified.map(|value| Unverified::deserialize(value).unwrap_or(Unverified::Copy));
+        Self {
+            disarmed,
+            unverified,
+            head,
+            ahead: Ahead::read(state),
+            ..Self::default()
+        }
     }
 
     /// Whether the databases must be read, because the state was written from a site's copy.

@@ -1,5 +1,6 @@
-//! Remembers what a workflow cannot read from a lost writer: its log position, the rewinds of its log, and its
-//! semi-synchronous replication. This is recorded while the writer responds, and stored across restarts.
+//! Remembers what a workflow cannot read from a lost writer: its log position, the rewinds of its
+//! log, and its semi-synchronous replication. This is recorded while the writer responds, and
+//! stored across restarts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,8 +17,8 @@ use crate::storage::Storage;
 
 /// The shortest time between two writes of one changed position.
 const KEPT_EVERY: Duration = Duration::from_secs(10);
-/// The same while the writer is lost. After a crash, the time since the last write counts as unobserved, and too much of
-/// it makes a failover ask.
+/// The same while the writer is lost. After a crash, the time since the last write counts as
+/// unobserved, and too much of it makes a failover ask.
 const LOST_KEPT_EVERY: Duration = Duration::from_secs(1);
 /// Prefix of the state keys; the cluster's name follows.
 const KEY: &str = "position/";
@@ -42,16 +43,34 @@ struct Known {
 }
 
 fn addresses(group: &Group) -> Vec<String> {
-    group.members.iter().map(|member| member.endpoint.to_string()).collect()
+    group
+        .members
+        .iter()
+        .map(|member| member.endpoint.to_string())
+        .collect()
 }
 
 /// The configured addresses of the servers of each database that spans regions.
 pub fn database_servers(config: &Config) -> BTreeMap<String, Vec<String>> {
-    let groups = config.groups.iter().map(|(_, group)| group).filter(|group| {
-        group.inside.is_none()
-            && matches!(config.clusters[group.cluster].kind.profile().family, SystemFamily::Database)
-    });
-    groups.map(|group| (config.clusters.name(group.cluster).to_string(), addresses(group))).collect()
+    let groups = config
+        .groups
+        .iter()
+        .map(|(_, group)| group)
+        .filter(|group| {
+            group.inside.is_none()
+                && matches!(
+                    config.clusters[group.cluster].kind.profile().family,
+                    SystemFamily::Database
+                )
+        });
+    groups
+        .map(|group| {
+            (
+                config.clusters.name(group.cluster).to_string(),
+                addresses(group),
+            )
+        })
+        .collect()
 }
 
 /// Redis begins a new stream whenever it starts, so its offsets are never ambiguous.
@@ -81,13 +100,19 @@ impl Positions {
             }
             Some((name.to_owned(), known))
         });
-        Self { known: known.collect(), kept: BTreeMap::new() }
+        Self {
+            known: known.collect(),
+            kept: BTreeMap::new(),
+        }
     }
 
     /// Processes one round of a group.
     pub fn round(&mut self, config: &Config, round: &Round, now: Now) {
         let group = &config.groups[round.group];
-        if !matches!(config.clusters[group.cluster].kind.profile().family, SystemFamily::Database) {
+        if !matches!(
+            config.clusters[group.cluster].kind.profile().family,
+            SystemFamily::Database
+        ) {
             return;
         }
         let name: &str = config.clusters.name(group.cluster);
@@ -97,15 +122,28 @@ impl Positions {
             log
         };
         let (log, mut rewinds, mut durability) = match self.known.remove(name) {
-            Some(Known { log, rewinds, durability }) => (Some(arranged(log)), rewinds, durability),
+            Some(Known {
+                log,
+                rewinds,
+                durability,
+            }) => (Some(arranged(log)), rewinds, durability),
             None => Default::default(),
         };
-        let Some(log) = WriterLog::hear(log, round, now).map(arranged) else { return };
+        let Some(log) = WriterLog::hear(log, round, now).map(arranged) else {
+            return;
+        };
         if group.inside.is_none() && reuses_positions(config, name) {
             rewinds.hear(&servers, round, now.wall);
             durability.hear(round);
         }
-        self.known.insert(name.to_owned(), Known { log, rewinds, durability });
+        self.known.insert(
+            name.to_owned(),
+            Known {
+                log,
+                rewinds,
+                durability,
+            },
+        );
     }
 
     /// The history of the log position of a cluster's writer.
@@ -132,7 +170,11 @@ impl Positions {
         for (name, known) in &self.known {
             let is_due = self.kept.get(name).is_none_or(|(kept, at)| {
                 let is_urgent = all || kept.rewinds.branches() != known.rewinds.branches();
-                let every = if known.log.is_unconfirmed() { LOST_KEPT_EVERY } else { KEPT_EVERY };
+                let every = if known.log.is_unconfirmed() {
+                    LOST_KEPT_EVERY
+                } else {
+                    KEPT_EVERY
+                };
                 (is_urgent || now.mono.since(*at) >= every) && kept != known
             });
             if is_due {
@@ -142,22 +184,32 @@ impl Positions {
         }
     }
 
-    /// Adds the known positions to a plan, for a site that continues the execution and has older positions.
+    /// Adds the known positions to a plan, for a site that continues the execution and has older
+    /// positions.
     pub fn informed(&self, mut plan: Plan) -> Plan {
-        plan.databases_mut().for_each(|database| self.inform(database));
+        plan.databases_mut()
+            .for_each(|database| self.inform(database));
         plan
     }
 
-    /// Adds the writer's newest position to an operation. It may be far beyond the position at the start of the
-    /// execution.
+    /// Adds the writer's newest position to an operation. It may be far beyond the position at the
+    /// start of the execution.
     pub fn inform(&self, op: &mut DatabaseOp) {
-        let Some(own) = self.of(&op.cluster) else { return };
+        let Some(own) = self.of(&op.cluster) else {
+            return;
+        };
         let servers = op.addresses();
         let mut logs = [own, op.writer_log.as_deref().unwrap_or(own)].map(WriterLog::clone);
         logs.iter_mut().for_each(|log| log.arrange(&servers));
         let mut log = logs[0].or_further(&logs[1]);
-        let candidate = if op.role == DatabaseRole::Writer { op.candidate() } else { None };
-        if candidate.is_some_and(|node| self.has_diverged(&op.cluster, &node.target.address.to_string())) {
+        let candidate = if op.role == DatabaseRole::Writer {
+            op.candidate()
+        } else {
+            None
+        };
+        if candidate
+            .is_some_and(|node| self.has_diverged(&op.cluster, &node.target.address.to_string()))
+        {
             log.set_rewound();
         }
         op.writer_log = Some(Box::new(log));
@@ -165,23 +217,37 @@ impl Positions {
 
     /// Whether a rewind separates a server from the last writer.
     pub fn has_diverged(&self, cluster: &str, server: &str) -> bool {
-        let writer = self.of(cluster).and_then(WriterLog::address).unwrap_or_default();
-        self.branches(cluster).is_some_and(|branches| branches.differ(server, writer))
+        let writer = self
+            .of(cluster)
+            .and_then(WriterLog::address)
+            .unwrap_or_default();
+        self.branches(cluster)
+            .is_some_and(|branches| branches.differ(server, writer))
     }
 
     /// Completes the operation of a call or a readiness test.
     pub fn add_context(&self, config: &Config, op: &mut DatabaseOp) {
         op.context.branches = self.branches(&op.cluster).cloned().unwrap_or_default();
         op.context.semi_sync = self.semi_sync(&op.cluster).cloned();
-        op.context.timeout =
-            config.clusters.get(&op.cluster).map(|it| it.schedule.timeout).unwrap_or_default();
+        op.context.timeout = config
+            .clusters
+            .get(&op.cluster)
+            .map(|it| it.schedule.timeout)
+            .unwrap_or_default();
     }
 }
 
 #[cfg(test)]
 impl Positions {
     pub fn with_log(cluster: &str, log: WriterLog) -> Self {
-        let known = Known { log, rewinds: Rewinds::default(), durability: Durability::default() };
-        Self { known: [(cluster.to_owned(), known)].into(), kept: BTreeMap::new() }
+        let known = Known {
+            log,
+            rewinds: Rewinds::default(),
+            durability: Durability::default(),
+        };
+        Self {
+            known: [(cluster.to_owned(), known)].into(),
+            kept: BTreeMap::new(),
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Collects the facts that workflow executions wait for: health of regions, roles of database nodes, and answers of
-//! services.
+//! Collects the facts that workflow executions wait for: health of regions, roles of database
+//! nodes, and answers of services.
 
 mod facts;
 
@@ -19,7 +19,8 @@ const KEY: &str = "nodes/";
 #[derive(Debug, Default)]
 pub(crate) struct Nodes {
     databases: BTreeMap<String, SeenDatabase>,
-    /// Nodes that failed to answer once, by database and region, and when. Only a second failure changes their role.
+    /// Nodes that failed to answer once, by database and region, and when. Only a second failure
+    /// changes their role.
     doubtful: BTreeMap<(String, String), Now>,
 }
 
@@ -30,20 +31,30 @@ impl Nodes {
             let database = SeenDatabase::deserialize(value).ok()?;
             Some((key.strip_prefix(KEY)?.to_owned(), database))
         });
-        Self { databases: kept.collect(), doubtful: BTreeMap::new() }
+        Self {
+            databases: kept.collect(),
+            doubtful: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn of(&self, cluster: &str) -> Option<&SeenDatabase> {
         self.databases.get(cluster)
     }
 
-    /// Whether an earlier process has stored that the writer does not commit, and this one has not probed it yet.
+    /// Whether an earlier process has stored that the writer does not commit, and this one has not
+    /// probed it yet.
     pub(crate) fn was_stuck(&self, cluster: &str) -> bool {
         let restored = self.of(cluster).filter(|database| database.asked.is_none());
-        restored.is_some_and(|database| database.nodes.values().any(|node| node.role == NodeRole::Stuck))
+        restored.is_some_and(|database| {
+            database
+                .nodes
+                .values()
+                .any(|node| node.role == NodeRole::Stuck)
+        })
     }
 
-    /// Processes a round of a database over regions; returns what must be stored, and under which key.
+    /// Processes a round of a database over regions; returns what must be stored, and under which
+    /// key.
     ///
     /// `needs_heartbeat`: a writer that could not commit keeps that role until a heartbeat passes.
     pub(crate) fn take(
@@ -55,7 +66,10 @@ impl Nodes {
     ) -> Option<(String, &SeenDatabase)> {
         let group = &config.groups[round.group];
         if group.inside.is_some()
-            || !matches!(config.clusters[group.cluster].kind.profile().family, SystemFamily::Database)
+            || !matches!(
+                config.clusters[group.cluster].kind.profile().family,
+                SystemFamily::Database
+            )
         {
             return None;
         }
@@ -74,7 +88,10 @@ impl Nodes {
                 }
                 (_, role) => role,
             };
-            roles.entry(member.region).and_modify(|known| *known = role.max(*known)).or_insert(role);
+            roles
+                .entry(member.region)
+                .and_modify(|known| *known = role.max(*known))
+                .or_insert(role);
         }
         for (region, role) in roles {
             let region = config.regions.name(region).to_string();
@@ -92,16 +109,26 @@ impl Nodes {
                 },
                 _ => drop(self.doubtful.remove(&place)),
             }
-            let node = SeenNode { role, since: since.wall, seen: now.mono };
+            let node = SeenNode {
+                role,
+                since: since.wall,
+                seen: now.mono,
+            };
             let node = match known.filter(|known| known.role == role) {
                 Some(known) if known.seen != Default::default() => *known,
-                Some(known) => SeenNode { since: known.since, ..node },
+                Some(known) => SeenNode {
+                    since: known.since,
+                    ..node
+                },
                 None => node,
             };
             database.nodes.insert(region, node);
         }
-        let members: Vec<_> =
-            group.members.iter().map(|member| config.regions.name(member.region).to_string()).collect();
+        let members: Vec<_> = group
+            .members
+            .iter()
+            .map(|member| config.regions.name(member.region).to_string())
+            .collect();
         database.nodes.retain(|region, _| members.contains(region));
         let left = database.nodes.values().map(|node| node.since).max();
         let writes = database.writers().next().is_some();
@@ -116,7 +143,8 @@ impl Nodes {
     }
 }
 
-/// The role of a node for applications. A node that cannot be asked may have any role, whatever the reason.
+/// The role of a node for applications. A node that cannot be asked may have any role, whatever the
+/// reason.
 pub(crate) fn role(view: &NodeView) -> NodeRole {
     match view {
         NodeView::Answered(Facts::Database(facts)) => match facts {

@@ -21,7 +21,8 @@ struct Writer {
     /// Regions that had the writer before, and when it was first seen elsewhere.
     #[serde(flatten)]
     left: Departures,
-    /// When it came from another region. Unlike `left`, this outlasts the end of a cooldown by an order.
+    /// When it came from another region. Unlike `left`, this outlasts the end of a cooldown by an
+    /// order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     moved: Option<Timestamp>,
 }
@@ -37,7 +38,8 @@ pub(crate) struct Writers {
     relocated: Vec<String>,
     /// Clusters whose writer has moved, while the promotion that says why is not known here yet.
     unexplained: BTreeSet<String>,
-    /// Clusters whose servers have not been asked since a promotion, each with the time of that promotion.
+    /// Clusters whose servers have not been asked since a promotion, each with the time of that
+    /// promotion.
     unasked: BTreeMap<String, Mono>,
     /// See `Situation::clusters_of`.
     clusters: BTreeMap<ServiceId, BTreeSet<ClusterId>>,
@@ -45,11 +47,18 @@ pub(crate) struct Writers {
 
 impl Writers {
     pub(crate) fn new(setup: &Setup, state: &BTreeMap<String, Value>) -> Self {
-        let known = state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
-            StateKey::Writer(cluster) => Some((cluster.to_owned(), Writer::deserialize(value).ok()?)),
-            _ => None,
-        });
-        let mut writers = Self { known: known.collect(), ..Self::default() };
+        let known = state
+            .iter()
+            .filter_map(|(key, value)| match StateKey::parse(key) {
+                StateKey::Writer(cluster) => {
+                    Some((cluster.to_owned(), Writer::deserialize(value).ok()?))
+                }
+                _ => None,
+            });
+        let mut writers = Self {
+            known: known.collect(),
+            ..Self::default()
+        };
         writers.unexplained = writers.known.keys().cloned().collect();
         writers.reconfigure(setup);
         writers
@@ -59,16 +68,22 @@ impl Writers {
         self.clusters.clear();
         for workflow in setup.workflows.iter() {
             for service in workflow.services() {
-                self.clusters.entry(service).or_default().extend(workflow.clusters());
+                self.clusters
+                    .entry(service)
+                    .or_default()
+                    .extend(workflow.clusters());
             }
         }
     }
 
     /// The state keys and values from which [`Self::new`] restores the writers.
     pub(crate) fn state(&self) -> impl Iterator<Item = (String, Value)> {
-        self.known
-            .iter()
-            .map(|(cluster, writer)| (StateKey::Writer(cluster).to_string(), serde_json::json!(writer)))
+        self.known.iter().map(|(cluster, writer)| {
+            (
+                StateKey::Writer(cluster).to_string(),
+                serde_json::json!(writer),
+            )
+        })
     }
 
     /// Records that a stage has made a region the writer of a cluster.

@@ -54,7 +54,10 @@ impl Situation<'_> {
                 only_ttl: !moved.picks.contains(id),
             }
         });
-        Some(Event::Answers { table: publisher.generation, services: services.collect() })
+        Some(Event::Answers {
+            table: publisher.generation,
+            services: services.collect(),
+        })
     }
 }
 
@@ -77,7 +80,10 @@ pub(crate) fn report_changes(
                 reason: senses.checks[check].reason().to_owned(),
             },
             HealthChange::Standing { group, from, to } => {
-                let judgement = senses.groups[group].judgement.as_ref().map(|(judgement, _)| judgement);
+                let judgement = senses.groups[group]
+                    .judgement
+                    .as_ref()
+                    .map(|(judgement, _)| judgement);
                 Event::Standing {
                     group: config.groups.name(group).to_string(),
                     from,

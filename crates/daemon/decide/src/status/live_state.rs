@@ -99,7 +99,9 @@ impl MemberState {
             NodeView::Answered(_) => Self::Follows,
             NodeView::Refused(_) => Self::Refused,
             NodeView::Silent(_) => Self::Silent,
-            NodeView::Denied(_) | NodeView::Rubbish(_) | NodeView::Unmeasured(_) => Self::Unmeasured,
+            NodeView::Denied(_) | NodeView::Rubbish(_) | NodeView::Unmeasured(_) => {
+                Self::Unmeasured
+            }
         }
     }
 }
@@ -107,19 +109,29 @@ impl MemberState {
 impl Situation<'_> {
     pub(crate) fn conditions(&self, homes: &Homes) -> TrafficConditions {
         let homes = self.home_conditions(homes).homes;
-        TrafficConditions { homes, ..self.traffic.conditions(&self.setup.config, self.senses) }
+        TrafficConditions {
+            homes,
+            ..self.traffic.conditions(&self.setup.config, self.senses)
+        }
     }
 
     /// Only [`TrafficConditions::homes`]. The rest takes long to collect.
     pub(crate) fn home_conditions(&self, homes: &Homes) -> TrafficConditions {
-        let homes = self.traffic.stepped().map(|now| homes.conditions(*self, now));
-        TrafficConditions { homes: homes.unwrap_or_default(), ..TrafficConditions::default() }
+        let homes = self
+            .traffic
+            .stepped()
+            .map(|now| homes.conditions(*self, now));
+        TrafficConditions {
+            homes: homes.unwrap_or_default(),
+            ..TrafficConditions::default()
+        }
     }
 
     /// The stored state from which a simulated daemon resumes.
     pub fn present_state(&self, homes: &Homes, balancer: &Balancer) -> BTreeMap<String, Value> {
         let config = &self.setup.config;
-        let mut state: BTreeMap<String, Value> = self.writers.state().chain(homes.state()).collect();
+        let mut state: BTreeMap<String, Value> =
+            self.writers.state().chain(homes.state()).collect();
         let mut put = |key: StateKey<'_>, value: Value| drop(state.insert(key.to_string(), value));
         for id in config.regions.ids() {
             let name = config.regions.name(id);
@@ -134,18 +146,33 @@ impl Situation<'_> {
             .filter_map(|(id, it)| Some((config.regions.name(id).to_string(), it.known()?)));
         for (key, known) in regions.chain(self.senses.scopes.known(config)) {
             // The journal is not copied, so a stored loss would start its workflows a second time.
-            let found = Known { generation: 0, episode: None, armed: false, ..known.clone() };
-            put(StateKey::Region(&key), json!(if known.health.serves() { known } else { &found }));
+            let found = Known {
+                generation: 0,
+                episode: None,
+                armed: false,
+                ..known.clone()
+            };
+            put(
+                StateKey::Region(&key),
+                json!(if known.health.serves() { known } else { &found }),
+            );
         }
         for (&(service, region), place) in &self.senses.places {
             if let Some(known) = place.known() {
-                put(StateKey::Place(&place_name(config, service, region)), json!(known));
+                put(
+                    StateKey::Place(&place_name(config, service, region)),
+                    json!(known),
+                );
             }
         }
         for id in config.services.ids() {
             let mut memory = self.traffic.memory(config, id);
-            // A simulation counts its tokens from the beginning, and its workflows must be able to replace the dial.
-            memory.dial.iter_mut().for_each(|dial| dial.token = Token::default());
+            // A simulation counts its tokens from the beginning, and its workflows must be able to
+            // replace the dial.
+            memory
+                .dial
+                .iter_mut()
+                .for_each(|dial| dial.token = Token::default());
             if memory != ServiceMemory::default() {
                 put(StateKey::Service(config.services.name(id)), json!(memory));
             }
@@ -155,7 +182,10 @@ impl Situation<'_> {
             .iter()
             .for_each(|(target, order)| put(StateKey::Drain(target.as_str()), json!(order)));
         config.pools.iter().for_each(|(id, it)| {
-            put(StateKey::Pool(config.pools.name(id)), json!(self.senses.pool_verdicts(it)));
+            put(
+                StateKey::Pool(config.pools.name(id)),
+                json!(self.senses.pool_verdicts(it)),
+            );
         });
         if let Some(balance) = balancer.state() {
             put(StateKey::Other(crate::steering::KEY), balance);

@@ -35,7 +35,8 @@ pub struct Balancer {
     pub(super) sources: BTreeMap<String, String>,
     /// The time of the last conclusion, for plans, which are made without a time.
     pub(super) concluded: Mono,
-    /// Finding these visits every service, so they are kept for as long as the number of `Traffic` stays the same.
+    /// Finding these visits every service, so they are kept for as long as the number of `Traffic`
+    /// stays the same.
     pub(super) pools: Option<(u64, Vec<BTreeSet<RegionId>>)>,
     pub(super) losses: (u64, OnceLock<Vec<BTreeMap<RegionId, Flows>>>),
 }
@@ -58,15 +59,24 @@ pub(super) struct BeforeOutage {
 }
 
 impl Balancer {
-    /// A value that cannot be read is dropped, because the controller finds the keeps again within minutes.
+    /// A value that cannot be read is dropped, because the controller finds the keeps again within
+    /// minutes.
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let stored = state.get(KEY).and_then(|value| Stored::deserialize(value).ok());
-        Self { stored: stored.unwrap_or_default(), ..Self::default() }
+        let stored = state
+            .get(KEY)
+            .and_then(|value| Stored::deserialize(value).ok());
+        Self {
+            stored: stored.unwrap_or_default(),
+            ..Self::default()
+        }
     }
 
     /// For a simulation: it anticipates losses, but neither corrects keeps nor copies them.
     pub(crate) fn without_rounds(self) -> Self {
-        Self { has_no_rounds: true, ..self }
+        Self {
+            has_no_rounds: true,
+            ..self
+        }
     }
 
     pub(crate) fn reports(&self) -> &[PoolReport] {
@@ -89,6 +99,8 @@ impl Balancer {
 
     /// The allowance of each region; empty if all of them keep all of their clients.
     pub(crate) fn allowances(&self, config: &Config) -> Vec<Allowance> {
-        self.stored.spill.allowances(&config.regions.names().collect::<Vec<_>>())
+        self.stored
+            .spill
+            .allowances(&config.regions.names().collect::<Vec<_>>())
     }
 }

@@ -1,7 +1,9 @@
-//! Remembers the load that regions had before one of them went out of service, for `capacity` stages.
+//! Remembers the load that regions had before one of them went out of service, for `capacity`
+//! stages.
 //!
-//! A region's load collapses before its failure is detected, and a workflow may start much later. A load that is too
-//! low would request too little capacity, so this is the peak of the last minutes, and only of a working region.
+//! A region's load collapses before its failure is detected, and a workflow may start much later. A
+//! load that is too low would request too little capacity, so this is the peak of the last minutes,
+//! and only of a working region.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +39,11 @@ impl Peaks {
         let passed = now.since(self.began);
         if passed >= PERIOD {
             let last = std::mem::take(&mut self.periods[1]);
-            self.periods[0] = if passed < 2 * PERIOD { last } else { Loads::new() };
+            self.periods[0] = if passed < 2 * PERIOD {
+                last
+            } else {
+                Loads::new()
+            };
             self.began = now;
         }
     }
@@ -58,7 +64,9 @@ impl BeforeLoss {
     pub(super) fn update(&mut self, out: &[&str], peaks: &mut Peaks, now: Mono) {
         self.0.retain(|region, _| out.contains(&region.as_str()));
         for region in out {
-            self.0.entry((*region).to_owned()).or_insert_with(|| peaks.all(now));
+            self.0
+                .entry((*region).to_owned())
+                .or_insert_with(|| peaks.all(now));
         }
     }
 

@@ -18,35 +18,64 @@ use crate::steering::Balancer;
 
 impl Balancer {
     /// Like [`Self::rebalance`], for the copy of the traffic state that a preview has changed.
-    pub(crate) fn balance_copy(&self, situation: Situation<'_>, traffic: &mut Traffic, now: Mono) -> bool {
-        let Situation { setup, readings, .. } = situation;
+    pub(crate) fn balance_copy(
+        &self,
+        situation: Situation<'_>,
+        traffic: &mut Traffic,
+        now: Mono,
+    ) -> bool {
+        let Situation {
+            setup, readings, ..
+        } = situation;
         let mut balancer = self.clone().without_rounds();
         let is_blind = situation.senses.self_check.blind().is_some();
-        balancer.step(Inputs { setup, traffic, readings, is_blind, peers: None, now });
+        balancer.step(Inputs {
+            setup,
+            traffic,
+            readings,
+            is_blind,
+            peers: None,
+            now,
+        });
         traffic.set_allowances(balancer.allowances(&setup.config))
     }
 
-    /// Tells the `capacity` stages for a plan's target region how much load to expect. A workflow moves its services to
-    /// one region, so the whole load of the regions that they leave is expected there.
+    /// Tells the `capacity` stages for a plan's target region how much load to expect. A workflow
+    /// moves its services to one region, so the whole load of the regions that they leave is
+    /// expected there.
     pub(crate) fn add_capacity_needs(&self, situation: Situation<'_>, plan: &mut Plan) {
         let config = &situation.setup.config;
         let present = situation.loads(self.concluded);
-        let Some(target) = config.regions.get(&plan.activate) else { return };
-        let Some((capacity, settings)) = target.capacity.map(f64::from).zip(target.load.as_ref()) else {
+        let Some(target) = config.regions.get(&plan.activate) else {
             return;
         };
-        let loads = self.stored.before_loss.of(&plan.deactivate).unwrap_or(&present);
-        // A source without load has more likely lost its clients already than never had any.
-        let Some((from, to)) =
-            loads.get(&plan.deactivate).filter(|load| **load > 0.0).zip(loads.get(&plan.activate))
+        let Some((capacity, settings)) = target.capacity.map(f64::from).zip(target.load.as_ref())
         else {
             return;
         };
-        let others =
-            situation.other_sources(plan).into_iter().filter_map(|id| loads.get(&**config.regions.name(id)));
-        let load =
-            (from + to + others.sum::<f64>()).max(present.get(&plan.activate).copied().unwrap_or_default());
-        let need = CapacityNeed { load, shortfall: (load - capacity).max(0.0) };
+        let loads = self
+            .stored
+            .before_loss
+            .of(&plan.deactivate)
+            .unwrap_or(&present);
+        // A source without load has more likely lost its clients already than never had any.
+        let Some((from, to)) = loads
+            .get(&plan.deactivate)
+            .filter(|load| **load > 0.0)
+            .zip(loads.get(&plan.activate))
+        else {
+            return;
+        };
+        let others = situation
+            .other_sources(plan)
+            .into_iter()
+            .filter_map(|id| loads.get(&**config.regions.name(id)));
+        let load = (from + to + others.sum::<f64>())
+            .max(present.get(&plan.activate).copied().unwrap_or_default());
+        let need = CapacityNeed {
+            load,
+            shortfall: (load - capacity).max(0.0),
+        };
         for stage in &mut plan.stages {
             if let Op::Capacity(op) = stage.op.inner_mut()
                 && op.region == plan.activate
@@ -60,17 +89,33 @@ impl Balancer {
     pub fn loss_forecasts(&self, situation: Situation<'_>, now: Mono) -> Vec<LossForecast> {
         let config = &situation.setup.config;
         let losses = self.losses.1.get_or_init(|| {
-            let measured: Vec<_> =
-                config.regions.iter().filter(|(_, region)| region.load.is_some()).collect();
-            let routes = (!measured.is_empty()).then(|| Routes::new(situation.setup, situation.traffic, now));
+            let measured: Vec<_> = config
+                .regions
+                .iter()
+                .filter(|(_, region)| region.load.is_some())
+                .collect();
+            let routes = (!measured.is_empty())
+                .then(|| Routes::new(situation.setup, situation.traffic, now));
             let each = |routes: Routes<'_>| {
-                measured.iter().map(|(id, _)| routes.flows(&[*id], Departure::Loss)).collect()
+                measured
+                    .iter()
+                    .map(|(id, _)| routes.flows(&[*id], Departure::Loss))
+                    .collect()
             };
             routes.map(each).unwrap_or_default()
         });
-        let load = |id| situation.readings.fresh(config, id, now).map(|reading| reading.value);
-        let forecasts = losses.iter().map(|flows| LossForecast::new(config, flows, &load));
-        forecasts.filter(|forecast| !forecast.destinations.is_empty()).collect()
+        let load = |id| {
+            situation
+                .readings
+                .fresh(config, id, now)
+                .map(|reading| reading.value)
+        };
+        let forecasts = losses
+            .iter()
+            .map(|flows| LossForecast::new(config, flows, &load));
+        forecasts
+            .filter(|forecast| !forecast.destinations.is_empty())
+            .collect()
     }
 
     /// Advances spill. Returns whether its state has changed.
@@ -91,12 +136,21 @@ impl Balancer {
             peers: peers.as_deref(),
             now,
         };
-        let Rebalanced { before, gone, forgiven } = self.step(inputs)?;
+        let Rebalanced {
+            before,
+            gone,
+            forgiven,
+        } = self.step(inputs)?;
         let mut events = Vec::new();
 
         let config = &situation.setup.config;
-        let names =
-            |ids: &[RegionId]| listed(&ids.iter().map(|id| &**config.regions.name(*id)).collect::<Vec<_>>());
+        let names = |ids: &[RegionId]| {
+            listed(
+                &ids.iter()
+                    .map(|id| &**config.regions.name(*id))
+                    .collect::<Vec<_>>(),
+            )
+        };
         for (id, name) in config.regions.ids().zip(config.regions.names()) {
             let keep = self.spill().keep(name);
             if keep != before.keep(name) {
@@ -105,7 +159,11 @@ impl Balancer {
                     ([], forgiven) => format!("the brief outage of {} is over", names(forgiven)),
                     (gone, _) => format!("it expects the load of {}", names(gone)),
                 };
-                events.push(Event::Spill { region: name.to_owned(), keep, why });
+                events.push(Event::Spill {
+                    region: name.to_owned(),
+                    keep,
+                    why,
+                });
             }
         }
         Some(events)
@@ -113,7 +171,8 @@ impl Balancer {
 }
 
 impl Situation<'_> {
-    /// The forecast for the loss of these regions together, with these loads by region; `None` if no load would move.
+    /// The forecast for the loss of these regions together, with these loads by region; `None` if
+    /// no load would move.
     pub fn loss_forecast(
         &self,
         lost: &[RegionId],
@@ -122,16 +181,21 @@ impl Situation<'_> {
     ) -> Option<LossForecast> {
         let config = &self.setup.config;
         let flows = Routes::new(self.setup, self.traffic, now).flows(lost, Departure::Loss);
-        let forecast =
-            LossForecast::new(config, &flows, &|id| loads.get(&**config.regions.name(id)).copied());
+        let forecast = LossForecast::new(config, &flows, &|id| {
+            loads.get(&**config.regions.name(id)).copied()
+        });
         (!forecast.destinations.is_empty()).then_some(forecast)
     }
 
     /// The fresh load of each region, by its name.
     pub fn loads(&self, now: Mono) -> BTreeMap<String, f64> {
         let config = &self.setup.config;
-        let load =
-            |id| Some((config.regions.name(id).to_string(), self.readings.fresh(config, id, now)?.value));
+        let load = |id| {
+            Some((
+                config.regions.name(id).to_string(),
+                self.readings.fresh(config, id, now)?.value,
+            ))
+        };
         config.regions.ids().filter_map(load).collect()
     }
 
@@ -139,10 +203,16 @@ impl Situation<'_> {
     pub(crate) fn other_sources(&self, plan: &Plan) -> BTreeSet<RegionId> {
         let config = &self.setup.config;
         let mut sources = BTreeSet::new();
-        for dial in
-            plan.stages.iter().filter_map(|stage| if let Op::Dial(it) = &stage.op { Some(it) } else { None })
-        {
-            let choices = dial.services().filter_map(|name| self.traffic.choice(config.services.id(name)?));
+        for dial in plan.stages.iter().filter_map(|stage| {
+            if let Op::Dial(it) = &stage.op {
+                Some(it)
+            } else {
+                None
+            }
+        }) {
+            let choices = dial
+                .services()
+                .filter_map(|name| self.traffic.choice(config.services.id(name)?));
             sources.extend(choices.flat_map(Choice::regions).filter(|region| {
                 let name = &**config.regions.name(*region);
                 name != plan.activate

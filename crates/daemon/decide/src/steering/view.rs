@@ -19,12 +19,16 @@ pub struct SteeringView {
 impl SteeringView {
     /// What steering does to the region; empty if it does nothing.
     pub fn describe(&self) -> Vec<String> {
-        let services = |count: usize| format!("{count} service{}", if count == 1 { "" } else { "s" });
+        let services =
+            |count: usize| format!("{count} service{}", if count == 1 { "" } else { "s" });
         let frozen = if self.frozen { " (frozen)" } else { "" };
         let parts = [
-            (self.keep < 1.0).then(|| format!("keeps {} of its clients{frozen}", Portion::of(self.keep))),
-            (self.ramps > 0).then(|| format!("clients return gradually in {}", services(self.ramps))),
-            (self.readmissions > 0).then(|| format!("re-admitted in {}", services(self.readmissions))),
+            (self.keep < 1.0)
+                .then(|| format!("keeps {} of its clients{frozen}", Portion::of(self.keep))),
+            (self.ramps > 0)
+                .then(|| format!("clients return gradually in {}", services(self.ramps))),
+            (self.readmissions > 0)
+                .then(|| format!("re-admitted in {}", services(self.readmissions))),
         ];
         parts.into_iter().flatten().collect()
     }

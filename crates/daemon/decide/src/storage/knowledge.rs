@@ -11,7 +11,8 @@ use crate::storage::update_log::UpdateLog;
 use crate::{Event, Remark, SitesEvent, Storage};
 
 impl Storage {
-    /// How much of the shared state this site had at the last conclusion; `None` if it shares no store.
+    /// How much of the shared state this site had at the last conclusion; `None` if it shares no
+    /// store.
     pub fn knowledge(&self) -> Option<&Knowledge> {
         self.sites().map(Sites::knowledge)
     }
@@ -36,7 +37,8 @@ impl Storage {
         self.sites()?.store_usage()
     }
 
-    /// Whether the shared store is behind some site's copy, so that the sites wait for one to be written back.
+    /// Whether the shared store is behind some site's copy, so that the sites wait for one to be
+    /// written back.
     pub fn is_recovering(&self) -> bool {
         self.sites().is_some_and(Sites::is_recovering)
     }
@@ -48,11 +50,14 @@ impl Storage {
 
     /// The other sites that may answer for a zone with other keys than those with this digest.
     pub fn sites_without_keys(&self, setup: &Setup, zone: &Name, digest: u64) -> Vec<String> {
-        self.sites().map(|sites| sites.sites_without_keys(setup, zone, digest)).unwrap_or_default()
+        self.sites()
+            .map(|sites| sites.sites_without_keys(setup, zone, digest))
+            .unwrap_or_default()
     }
 
     pub(crate) fn starts_without_state(&mut self) {
-        self.outbox.extend(self.sites.as_mut().map(Sites::start_without_state));
+        self.outbox
+            .extend(self.sites.as_mut().map(Sites::start_without_state));
     }
 
     pub(crate) fn assess_knowledge<'a>(
@@ -62,7 +67,8 @@ impl Storage {
         updates: &UpdateLog,
     ) {
         if let Some(sites) = &mut self.sites {
-            self.outbox.extend(sites.assess_knowledge(&setup.config, updates.served.head, keyless));
+            self.outbox
+                .extend(sites.assess_knowledge(&setup.config, updates.served.head, keyless));
         }
     }
 
@@ -73,9 +79,13 @@ impl Storage {
         order: Order,
         now: Now,
     ) -> Result<(String, Event), Refused> {
-        let unshared = || RefusedKind::Invalid.because("nothing was done: this site has no `store.etcd`");
-        self.outbox.extend([self.sites.as_mut().ok_or_else(unshared)?.start_empty()?]);
-        let what = format!("{site} answers without earlier dials and dynamic updates until it reaches etcd");
+        let unshared =
+            || RefusedKind::Invalid.because("nothing was done: this site has no `store.etcd`");
+        self.outbox
+            .extend([self.sites.as_mut().ok_or_else(unshared)?.start_empty()?]);
+        let what = format!(
+            "{site} answers without earlier dials and dynamic updates until it reaches etcd"
+        );
         Ok(self.record_waiver(what, order, now))
     }
 
@@ -87,8 +97,9 @@ impl Storage {
         order: Order,
         now: Now,
     ) -> Result<(String, Event), Refused> {
-        let unshared =
-            || RefusedKind::Invalid.because("the sites share no keys, so no rollover waits for a site");
+        let unshared = || {
+            RefusedKind::Invalid.because("the sites share no keys, so no rollover waits for a site")
+        };
         self.check_site_name(setup, site)?;
         if !setup.config.store.shares_keys() {
             return Err(unshared());
@@ -97,19 +108,40 @@ impl Storage {
         let what = format!("key rollovers continue without {site} until it has the newest keys");
         let (what, event) = self.record_waiver(what, order, now);
         Ok((
-            format!("{what}\nmake sure that no queries reach {site} until then, or validation will fail"),
+            format!(
+                "{what}\n\
+                 make sure that no queries reach {site} until then, or validation will fail"
+            ),
             event,
         ))
     }
 
     /// Logs and journals that an operator has lifted a safeguard. Returns `what`.
     #[must_use]
-    pub(crate) fn record_waiver(&mut self, what: String, order: Order, now: Now) -> (String, Event) {
+    pub(crate) fn record_waiver(
+        &mut self,
+        what: String,
+        order: Order,
+        now: Now,
+    ) -> (String, Event) {
         let Order { owner, reason, .. } = order;
         let description = format!("{what}, by order of {owner}: {reason}");
 
-        self.remark(now.wall, Remark::Waiver { what: what.clone(), owner, reason });
-        (what, Event::Sites { what: SitesEvent::Waived, description })
+        self.remark(
+            now.wall,
+            Remark::Waiver {
+                what: what.clone(),
+                owner,
+                reason,
+            },
+        );
+        (
+            what,
+            Event::Sites {
+                what: SitesEvent::Waived,
+                description,
+            },
+        )
     }
 
     pub(crate) fn lacks_orders(&self) -> bool {

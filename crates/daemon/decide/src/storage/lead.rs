@@ -35,8 +35,8 @@ impl Storage {
         Some(sites.state())
     }
 
-    /// Takes the leader's write once it is durable. If it has records of the engine, returns the index of the first one,
-    /// and the executions that have ended.
+    /// Takes the leader's write once it is durable. If it has records of the engine, returns the
+    /// index of the first one, and the executions that have ended.
     pub(crate) fn shared_written(
         &mut self,
         updates: &mut UpdateLog,
@@ -62,7 +62,9 @@ impl Storage {
     pub(crate) fn settle_outcomes(&mut self, setup: &Setup, engine: &mut Engine) {
         let Some(sites) = &mut self.sites else { return };
         self.outbox.extend(sites.settle_outcomes(setup, engine));
-        sites.late_outcomes().for_each(|outcome| engine.accept_late(outcome));
+        sites
+            .late_outcomes()
+            .for_each(|outcome| engine.accept_late(outcome));
     }
 
     /// What to write to the shared store. `stands`: this site wants to lead.

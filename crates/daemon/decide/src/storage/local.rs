@@ -39,9 +39,13 @@ impl Storage {
 
     /// The write that is due. It has the dynamic updates too, unless the sites share a store.
     pub(crate) fn next_write(&mut self, updates: &mut UpdateLog, now: Mono) -> Option<Write> {
-        let mut write = self.outbox.next(now, !self.is_shared() && updates.waiting() > 0)?;
+        let mut write = self
+            .outbox
+            .next(now, !self.is_shared() && updates.waiting() > 0)?;
         if !self.is_shared() {
-            write.state.extend(updates.next_write(self.outbox.writes_until(), None));
+            write
+                .state
+                .extend(updates.next_write(self.outbox.writes_until(), None));
         }
         Some(write)
     }

@@ -9,7 +9,8 @@ use serde_json::Value;
 /// A state key and its new value; `None` removes the key.
 pub(crate) type StateChange = (String, Option<Value>);
 
-/// The values under one prefix, by the rest of their key. A value that cannot be read counts as missing.
+/// The values under one prefix, by the rest of their key. A value that cannot be read counts as
+/// missing.
 #[derive(Debug)]
 pub(crate) struct Stored<T> {
     prefix: &'static str,
@@ -20,9 +21,16 @@ pub(crate) struct Stored<T> {
 impl<T: Serialize + DeserializeOwned> Stored<T> {
     pub(crate) fn read(prefix: &'static str, state: &BTreeMap<String, Value>) -> Self {
         let values = state.iter().filter_map(|(key, value)| {
-            Some((key.strip_prefix(prefix)?.to_owned(), T::deserialize(value).ok()?))
+            Some((
+                key.strip_prefix(prefix)?.to_owned(),
+                T::deserialize(value).ok()?,
+            ))
         });
-        Self { prefix, values: values.collect(), changed: BTreeSet::new() }
+        Self {
+            prefix,
+            values: values.collect(),
+            changed: BTreeSet::new(),
+        }
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<&T> {
@@ -30,7 +38,9 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &T)> {
-        self.values.iter().map(|(name, value)| (name.as_str(), value))
+        self.values
+            .iter()
+            .map(|(name, value)| (name.as_str(), value))
     }
 
     /// Sets or removes a value, and queues that for the store.
@@ -41,7 +51,8 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
 
     /// Removes the values with other names, also from the store.
     pub(crate) fn retain(&mut self, keeps: impl Fn(&str) -> bool) {
-        self.changed.extend(self.values.keys().filter(|name| !keeps(name)).cloned());
+        self.changed
+            .extend(self.values.keys().filter(|name| !keeps(name)).cloned());
         self.values.retain(|name, _| keeps(name));
     }
 
@@ -54,9 +65,17 @@ impl<T: Serialize + DeserializeOwned> Stored<T> {
 
     /// The changes that the store has not been given yet.
     pub(crate) fn take_changes(&mut self) -> Vec<StateChange> {
-        let json = |value| serde_json::to_value(value).expect("keys are strings and numbers are finite");
+        let json =
+            |value| serde_json::to_value(value).expect("keys are strings and numbers are finite");
         let changed = std::mem::take(&mut self.changed).into_iter();
-        changed.map(|name| (format!("{}{name}", self.prefix), self.values.get(&name).map(json))).collect()
+        changed
+            .map(|name| {
+                (
+                    format!("{}{name}", self.prefix),
+                    self.values.get(&name).map(json),
+                )
+            })
+            .collect()
     }
 
     fn replace(&mut self, name: &str, value: Option<T>) {

@@ -46,7 +46,8 @@ impl Storage {
         order: &Order,
         claim: Option<&KeyClaim>,
     ) -> Result<bool, Refused> {
-        self.sites().map_or(Ok(false), |sites| sites.needs_leader(engine, order, claim))
+        self.sites()
+            .map_or(Ok(false), |sites| sites.needs_leader(engine, order, claim))
     }
 
     /// Records who gave an order on traffic that was just carried out.
@@ -63,7 +64,8 @@ impl Storage {
         }
     }
 
-    /// Keeps an order that was carried out here until the store has it. Returns why it applies only at this site.
+    /// Keeps an order that was carried out here until the store has it. Returns why it applies only
+    /// at this site.
     pub(crate) fn owe(
         &mut self,
         order: &Order,
@@ -79,13 +81,17 @@ impl Storage {
 
     /// The write that will hold an order that is carried out now.
     pub(crate) fn ticket(&self, what: &OrderKind) -> Ticket {
-        match self.sites().filter(|sites| sites.leads() && !what.is_about_access()) {
+        match self
+            .sites()
+            .filter(|sites| sites.leads() && !what.is_about_access())
+        {
             Some(sites) => Ticket::new(what, sites.outbox(), Some(self.epoch)),
             None => Ticket::new(what, &self.outbox, None),
         }
     }
 
-    /// The reply to an order that is in force, once the order is written or cannot be. `None`: not yet.
+    /// The reply to an order that is in force, once the order is written or cannot be. `None`: not
+    /// yet.
     pub(crate) fn reply_if_written(
         &mut self,
         setup: &Setup,
@@ -97,12 +103,16 @@ impl Storage {
         let failure = self.storeless.as_deref().or(self.outbox.failing());
         let is_served = ticket.is_served(updates.served.commits);
         match (self.sites.as_mut().zip(ticket.epoch()), failure) {
-            (None, None) => (is_served && ticket.is_written(&self.outbox)).then(|| Ok(accepted.clone())),
+            (None, None) => {
+                (is_served && ticket.is_written(&self.outbox)).then(|| Ok(accepted.clone()))
+            }
             (None, Some(why)) => Some(Ok(accepted.clone().not_stored(why))),
             (Some((sites, epoch)), _) if sites.leads() && epoch == self.epoch => {
                 is_served.then(|| sites.reply_in_term(setup, accepted, ticket, now))?
             }
-            (Some((sites, _)), _) => sites.reply_after_term(accepted, ticket, &self.outbox, failure),
+            (Some((sites, _)), _) => {
+                sites.reply_after_term(accepted, ticket, &self.outbox, failure)
+            }
         }
     }
 
@@ -132,7 +142,9 @@ impl Storage {
         if self.is_shared() || site == config.site.name {
             Ok(())
         } else {
-            Err(RefusedKind::Invalid.because(format!("the sites share no store: give this order at {site}")))
+            Err(RefusedKind::Invalid.because(format!(
+                "the sites share no store: give this order at {site}"
+            )))
         }
     }
 }
@@ -142,7 +154,8 @@ impl Storage {
 pub(crate) enum Pending {
     /// The order is in force, and this write will hold it.
     Write(Accepted, Ticket),
-    /// Like `Write`, but the reply first waits for the other sites to apply a revocation, at most until this time.
+    /// Like `Write`, but the reply first waits for the other sites to apply a revocation, at most
+    /// until this time.
     Sites(Accepted, Ticket, Mono),
     /// The order is in force once the workflow engine has journaled it.
     Engine(Receipt),
@@ -154,7 +167,11 @@ pub(crate) enum Pending {
 impl Pending {
     /// The reply to an order that is in force already.
     pub(crate) fn into_message(self) -> String {
-        if let Self::Write(accepted, _) = self { accepted.message } else { String::new() }
+        if let Self::Write(accepted, _) = self {
+            accepted.message
+        } else {
+            String::new()
+        }
     }
 }
 

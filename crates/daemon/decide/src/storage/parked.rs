@@ -11,7 +11,8 @@ use serde_json::Value;
 
 use crate::storage::Storage;
 
-/// Drops the state of deleted objects, which would otherwise fill the store. A dial stays, in case they return.
+/// Drops the state of deleted objects, which would otherwise fill the store. A dial stays, in case
+/// they return.
 pub(crate) fn forget_deleted(
     traffic: &Traffic,
     parked: &mut BTreeMap<String, Value>,
@@ -19,15 +20,24 @@ pub(crate) fn forget_deleted(
     old: &Config,
     new: &Config,
 ) {
-    for (id, _) in old.services.iter().filter(|(id, _)| traffic.ordered(*id).0.is_none()) {
+    for (id, _) in old
+        .services
+        .iter()
+        .filter(|(id, _)| traffic.ordered(*id).0.is_none())
+    {
         let name = old.services.name(id);
-        if new.services.id(name).is_none() && parked.remove(&StateKey::Service(name).to_string()).is_some() {
+        if new.services.id(name).is_none()
+            && parked
+                .remove(&StateKey::Service(name).to_string())
+                .is_some()
+        {
             storage.remove_local(StateKey::Service(name));
         }
     }
 }
 
-/// Adds the dials of parked services, so that the preview of a reload that brings one back shows where it will point.
+/// Adds the dials of parked services, so that the preview of a reload that brings one back shows
+/// where it will point.
 pub(crate) fn add_parked_dials(
     conditions: &mut TrafficConditions,
     traffic: &Traffic,
@@ -36,28 +46,56 @@ pub(crate) fn add_parked_dials(
     let Some(now) = traffic.stepped() else { return };
     for (key, value) in parked {
         if let StateKey::Service(service) = StateKey::parse(key)
-            && let Ok(StoredDial { dial: Some(mut dial), .. }) = StoredDial::deserialize(value)
+            && let Ok(StoredDial {
+                dial: Some(mut dial),
+                ..
+            }) = StoredDial::deserialize(value)
             && !dial.shares.is_empty()
-            && !dial.expires.as_mut().is_some_and(|expires| expires.is_over(now))
+            && !dial
+                .expires
+                .as_mut()
+                .is_some_and(|expires| expires.is_over(now))
         {
-            conditions.services.entry(service.to_owned()).or_default().dial = dial.shares;
+            conditions
+                .services
+                .entry(service.to_owned())
+                .or_default()
+                .dial = dial.shares;
         }
     }
 }
 
 /// The dials of the present services, and of those that are parked.
-pub(crate) fn dials_in_force(setup: &Setup, traffic: &Traffic, parked: &BTreeMap<String, Value>) -> DialBook {
+pub(crate) fn dials_in_force(
+    setup: &Setup,
+    traffic: &Traffic,
+    parked: &BTreeMap<String, Value>,
+) -> DialBook {
     let config = &setup.config;
     let mut dials = local_dials(parked);
-    for service in config.services.ids().filter(|service| traffic.ordered(*service).0.is_some()) {
-        let ServiceMemory { dial, left, names, .. } = traffic.memory(config, service);
-        dials.set(config.services.name(service), Some(StoredDial { dial, left, at: None, names }));
+    for service in config
+        .services
+        .ids()
+        .filter(|service| traffic.ordered(*service).0.is_some())
+    {
+        let ServiceMemory {
+            dial, left, names, ..
+        } = traffic.memory(config, service);
+        dials.set(
+            config.services.name(service),
+            Some(StoredDial {
+                dial,
+                left,
+                at: None,
+                names,
+            }),
+        );
     }
     dials
 }
 
-/// Keeps the state of regions and services that a new configuration does not have, as the store does. If a later
-/// configuration brings them back, they must resume from that state.
+/// Keeps the state of regions and services that a new configuration does not have, as the store
+/// does. If a later configuration brings them back, they must resume from that state.
 pub(crate) fn park(
     senses: &HealthTracker,
     traffic: &Traffic,
@@ -66,7 +104,10 @@ pub(crate) fn park(
     new: &Config,
 ) {
     let mut park = |key: StateKey<'_>, value: serde_json::Result<Value>| {
-        parked.insert(key.to_string(), value.expect("keys are strings and numbers are finite"));
+        parked.insert(
+            key.to_string(),
+            value.expect("keys are strings and numbers are finite"),
+        );
     };
     for region in old.regions.ids() {
         let name = old.regions.name(region);
@@ -77,10 +118,17 @@ pub(crate) fn park(
             park(StateKey::Region(name), serde_json::to_value(known));
         }
         if let Some(region_override) = traffic.override_of(region) {
-            park(StateKey::Override(name), serde_json::to_value(region_override));
+            park(
+                StateKey::Override(name),
+                serde_json::to_value(region_override),
+            );
         }
     }
-    for (key, known) in senses.scopes.known(old).filter(|(key, _)| new.read_health_key(key).is_none()) {
+    for (key, known) in senses
+        .scopes
+        .known(old)
+        .filter(|(key, _)| new.read_health_key(key).is_none())
+    {
         park(StateKey::Region(&key), serde_json::to_value(known));
     }
     for (&(service, region), state) in &senses.places {
@@ -90,10 +138,17 @@ pub(crate) fn park(
             park(StateKey::Place(&place), serde_json::to_value(known));
         }
     }
-    for service in old.services.ids().filter(|id| new.services.id(old.services.name(*id)).is_none()) {
+    for service in old
+        .services
+        .ids()
+        .filter(|id| new.services.id(old.services.name(*id)).is_none())
+    {
         let memory = traffic.memory(old, service);
         if memory != ServiceMemory::default() {
-            park(StateKey::Service(old.services.name(service)), serde_json::to_value(memory));
+            park(
+                StateKey::Service(old.services.name(service)),
+                serde_json::to_value(memory),
+            );
         }
     }
 }

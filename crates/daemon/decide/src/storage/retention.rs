@@ -1,6 +1,7 @@
 //! Forgets the state of removed services and of ended drains, which would otherwise only grow.
 //!
-//! A dial that is in force is never forgotten: if its service returned, clients could be sent to a former writer.
+//! A dial that is in force is never forgotten: if its service returned, clients could be sent to a
+//! former writer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,12 +32,16 @@ pub(crate) struct Retention {
 impl Retention {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
         Self {
-            unused: state.get(KEY).and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default(),
+            unused: state
+                .get(KEY)
+                .and_then(|it| BTreeMap::deserialize(it).ok())
+                .unwrap_or_default(),
             swept: None,
         }
     }
 
-    /// The first sweep comes an hour after the start, when Kubernetes objects and the other sites are known.
+    /// The first sweep comes an hour after the start, when Kubernetes objects and the other sites
+    /// are known.
     pub(crate) fn sweep(
         &mut self,
         config: &Config,
@@ -53,13 +58,21 @@ impl Retention {
             StateKey::Service(service) => dials.has_ended(service, now.wall),
             key => matches!(key, StateKey::Place(_)),
         });
-        let shared = storage.sites().into_iter().flat_map(|sites| sites.unused_keys(config, now.wall));
+        let shared = storage
+            .sites()
+            .into_iter()
+            .flat_map(|sites| sites.unused_keys(config, now.wall));
         let found: BTreeSet<String> = local.cloned().chain(shared).collect();
         let before = self.unused.clone();
         self.unused.retain(|key, _| found.contains(key));
         for key in found {
-            match (self.unused.get(&key), key.strip_prefix(STATE).zip(storage.sites_mut())) {
-                (None, _) if self.unused.len() < KEYS_MAX => drop(self.unused.insert(key, now.wall)),
+            match (
+                self.unused.get(&key),
+                key.strip_prefix(STATE).zip(storage.sites_mut()),
+            ) {
+                (None, _) if self.unused.len() < KEYS_MAX => {
+                    drop(self.unused.insert(key, now.wall))
+                }
                 (since, _) if since.is_none_or(|since| now.wall < *since + KEPT_FOR) => {}
                 (_, Some((shared, sites))) => sites.forget(StateKey::parse(shared)),
                 (_, None) => {

@@ -19,10 +19,14 @@ use crate::{Event, Remark, SitesEvent, Storage};
 const OTHERS_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn stored_revocations(state: &BTreeMap<String, Value>) -> Revocations {
-    Revocations::of(state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
-        StateKey::Access(id) => Some((id, AccessRecord::deserialize(value).ok()?)),
-        _ => None,
-    }))
+    Revocations::of(
+        state
+            .iter()
+            .filter_map(|(key, value)| match StateKey::parse(key) {
+                StateKey::Access(id) => Some((id, AccessRecord::deserialize(value).ok()?)),
+                _ => None,
+            }),
+    )
 }
 
 impl Storage {
@@ -47,14 +51,26 @@ impl Storage {
             let caveats = self.revocations.caveats(api, &record.target);
             message.extend(caveats.iter().map(|it| format!("\nwarning: {it}")));
         }
-        (Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT), event)
+        (
+            Pending::Sites(Accepted::stored(message), ticket, now.mono + OTHERS_WAIT),
+            event,
+        )
     }
 
     fn apply_access(&mut self, id: &str, record: AccessRecord, now: Now) -> Event {
-        let what = if record.revokes() { SitesEvent::Revoked } else { SitesEvent::Reinstated };
+        let what = if record.revokes() {
+            SitesEvent::Revoked
+        } else {
+            SitesEvent::Reinstated
+        };
         let description = format!("{record} by {}: {}", record.owner, record.reason);
         self.outbox.put(StateKey::Access(id), &record);
-        self.remark(now.wall, Remark::Access { record: record.clone() });
+        self.remark(
+            now.wall,
+            Remark::Access {
+                record: record.clone(),
+            },
+        );
         Arc::make_mut(&mut self.revocations).insert(id, record);
         if let Some(sites) = &mut self.sites {
             sites.note_access_changed();
@@ -62,21 +78,28 @@ impl Storage {
         Event::Sites { what, description }
     }
 
-    /// Applies the records of the store and of the other sites, and offers them those that they lack.
+    /// Applies the records of the store and of the other sites, and offers them those that they
+    /// lack.
     #[must_use]
     pub(crate) fn merge_revocations(&mut self, now: Now) -> Vec<Event> {
-        let Some(sites) = &self.sites else { return Vec::new() };
+        let Some(sites) = &self.sites else {
+            return Vec::new();
+        };
         let mut found = Vec::from_iter(sites.records_beyond(&self.revocations));
         // The order matters only to readers of the log.
         found.sort_by_key(|(_, record)| record.at);
-        let events = found.into_iter().map(|(id, record)| self.apply_access(&id, record, now)).collect();
+        let events = found
+            .into_iter()
+            .map(|(id, record)| self.apply_access(&id, record, now))
+            .collect();
         if let Some(sites) = &mut self.sites {
             sites.offer_revocations(&self.revocations);
         }
         events
     }
 
-    /// The reply with the sites that have not applied the order; `None` while it waits for connected ones.
+    /// The reply with the sites that have not applied the order; `None` while it waits for
+    /// connected ones.
     pub(crate) fn confirm_access(
         &self,
         config: &Config,
@@ -86,7 +109,11 @@ impl Storage {
     ) -> Option<Accepted> {
         let mut applied = vec![config.site.name.as_str()];
         let mut missing = String::new();
-        for site in config.sites.iter().filter(|site| **site != config.site.name) {
+        for site in config
+            .sites
+            .iter()
+            .filter(|site| **site != config.site.name)
+        {
             let why = match self
                 .sites
                 .as_ref()
@@ -97,9 +124,12 @@ impl Storage {
                     continue;
                 }
                 Some(Some(Some(_))) if now < until => return None,
-                Some(Some(None)) => "its release is too old: upgrade it, or change its configuration",
+                Some(Some(None)) => {
+                    "its release is too old: upgrade it, or change its configuration"
+                }
                 Some(_) => {
-                    "it gets the order once both sites reach etcd; until then, give the order there too"
+                    "it gets the order once both sites reach etcd; until then, give the order \
+                     there too"
                 }
                 None => "the sites share no store: give the order there too",
             };
@@ -112,7 +142,10 @@ impl Storage {
         };
         Some(Accepted {
             kind,
-            ..Accepted::stored(format!("{accepted}\nin force at {}{missing}", applied.join(", ")))
+            ..Accepted::stored(format!(
+                "{accepted}\nin force at {}{missing}",
+                applied.join(", ")
+            ))
         })
     }
 }

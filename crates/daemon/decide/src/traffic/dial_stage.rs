@@ -1,7 +1,7 @@
 //! `dial` stages. The daemon performs them itself, because it serves the table.
 //!
-//! Regions were fit when the execution began. Each dial checks again that it makes nothing worse, and the wait after a
-//! gradual dial step ends as soon as one of its two regions is lost.
+//! Regions were fit when the execution began. Each dial checks again that it makes nothing worse,
+//! and the wait after a gradual dial step ends as soon as one of its two regions is lost.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,12 @@ impl TrafficEditor<'_> {
         let are = if services.len() > 1 { "are" } else { "is" };
         let services = listed(&services);
         let dialled = |service: &str| {
-            let dial = self.setup.config.services.id(service).and_then(|id| self.traffic.dial(id));
+            let dial = self
+                .setup
+                .config
+                .services
+                .id(service)
+                .and_then(|id| self.traffic.dial(id));
             dial.is_some_and(|dial| dial.by == key && dial.shares == op.shares)
         };
         if op.services().all(dialled) {
@@ -50,8 +55,13 @@ impl TrafficEditor<'_> {
             let service = service.to_owned();
             let shares = op.shares.clone();
             let even_if = EvenIf::default();
-            let dial =
-                OrderKind::Dial { service, shares, expires: None, even_if }.overriding(OrderGuard::Unfit);
+            let dial = OrderKind::Dial {
+                service,
+                shares,
+                expires: None,
+                even_if,
+            }
+            .overriding(OrderGuard::Unfit);
             return retry(format!(
                 "{why}; to send clients there anyway: `{}`",
                 command(&dial, "…", now.wall)
@@ -65,7 +75,10 @@ impl TrafficEditor<'_> {
             expires: op.lasts.map(|lasts| Expiry::from(now.wall + lasts)),
         };
         match self.dial(op, dial, now) {
-            Ok(()) => applied(format!("{services} {are} dialled: {}", describe_shares(&op.shares))),
+            Ok(()) => applied(format!(
+                "{services} {are} dialled: {}",
+                describe_shares(&op.shares)
+            )),
             Err(DialRefused::Stale(reason)) => Outcome::Stale { reason },
             Err(DialRefused::Unfit(reason)) => retry(reason),
         }
@@ -73,41 +86,57 @@ impl TrafficEditor<'_> {
 }
 
 impl Situation<'_> {
-    /// Finds a service whose clients the dial would move from a working region to an unfit one, and returns why that
-    /// region is unfit. This cannot happen to a service that follows health.
+    /// Finds a service whose clients the dial would move from a working region to an unfit one, and
+    /// returns why that region is unfit. This cannot happen to a service that follows health.
     pub(crate) fn worsens<'a>(&self, op: &'a DialOp) -> Option<(&'a str, String)> {
         let config = &self.setup.config;
         op.services().find_map(|name| {
             let service = config.services.id(name)?;
             (config.services[service].switched_by == SwitchedBy::Workflow).then_some(())?;
             let before = self.traffic.choice(service)?.regions();
-            before.iter().find(|region| !self.is_lost(service, **region))?;
-            let why = self.gaining(service, &op.shares).into_iter().find_map(|region| {
-                // Clients must follow their writer. They cannot write anywhere else, and the region's health may still
-                // date from before the promotion.
-                let why = self.refuses(service, region)?;
-                let writes = |cluster| self.writer_of(cluster) == Some(region);
-                (!self.clusters_of(service).into_iter().any(writes)).then_some(why)
-            })?;
+            before
+                .iter()
+                .find(|region| !self.is_lost(service, **region))?;
+            let why = self
+                .gaining(service, &op.shares)
+                .into_iter()
+                .find_map(|region| {
+                    // Clients must follow their writer. They cannot write anywhere else, and the
+                    // region's health may still date from before the promotion.
+                    let why = self.refuses(service, region)?;
+                    let writes = |cluster| self.writer_of(cluster) == Some(region);
+                    (!self.clusters_of(service).into_iter().any(writes)).then_some(why)
+                })?;
             Some((name, why))
         })
     }
 
-    /// Why a region must not get more clients of a service. If the region cannot be measured, its last known health
-    /// applies.
+    /// Why a region must not get more clients of a service. If the region cannot be measured, its
+    /// last known health applies.
     fn refuses(&self, service: ServiceId, region: RegionId) -> Option<String> {
-        let place =
-            self.agreement().fitness_for(service, region).filter(|place| !place.fit() || place.held)?;
+        let place = self
+            .agreement()
+            .fitness_for(service, region)
+            .filter(|place| !place.fit() || place.held)?;
         Some(unfit(self.setup.config.regions.name(region), &place)?.to_string())
     }
 
     pub(crate) fn step_ends(&self, step: &DialStep<'_>) -> Option<Outcome> {
         let config = &self.setup.config;
-        let services = || step.dial.services().filter_map(|service| config.services.id(service));
+        let services = || {
+            step.dial
+                .services()
+                .filter_map(|service| config.services.id(service))
+        };
         let from = config.regions.id(step.from)?;
-        let regions = step.dial.shares.keys().filter_map(|region| config.regions.id(region));
+        let regions = step
+            .dial
+            .shares
+            .keys()
+            .filter_map(|region| config.regions.id(region));
         let mut others = regions.filter(|region| *region != from);
-        let unfit = others.find_map(|region| services().find_map(|service| self.refuses(service, region)));
+        let unfit =
+            others.find_map(|region| services().find_map(|service| self.refuses(service, region)));
         match (services().any(|service| self.is_lost(service, from)), unfit) {
             (true, None) => Some(applied(format!("cut short, because {} is lost", step.from))),
             (false, Some(reason)) if !step.dial.even_if_unfit => {
@@ -119,5 +148,10 @@ impl Situation<'_> {
 }
 
 pub(crate) fn applied(detail: String) -> Outcome {
-    Outcome::Applied { detail, outputs: BTreeMap::new(), owed: None, also_owed: Vec::new() }
+    Outcome::Applied {
+        detail,
+        outputs: BTreeMap::new(),
+        owed: None,
+        also_owed: Vec::new(),
+    }
 }

@@ -1,4 +1,5 @@
-//! Changes overrides, dials and the automation switch, so that each change is also stored and logged.
+//! Changes overrides, dials and the automation switch, so that each change is also stored and
+//! logged.
 
 mod shared;
 
@@ -9,7 +10,9 @@ use pointsman_config::SwitchedBy;
 use pointsman_health_tracker::HealthTracker;
 use pointsman_order::{Off, Order, Refused};
 use pointsman_policy::{Dial, DrainTarget, Override};
-use pointsman_routing::{DialBook, Outside, ServiceMemory, Setup, StoredDial, Traffic, is_unusable};
+use pointsman_routing::{
+    DialBook, Outside, ServiceMemory, Setup, StoredDial, Traffic, is_unusable,
+};
 use pointsman_sites::clock_of;
 use pointsman_store_protocol::StateKey;
 use pointsman_workflow::DialOp;
@@ -35,12 +38,20 @@ pub(crate) struct TrafficEditor<'a> {
 
 impl TrafficEditor<'_> {
     pub(crate) fn agreement(&self) -> Agreement<'_> {
-        Agreement::new(&self.setup.config, self.storage.sites(), self.senses, self.traffic, self.outside)
+        Agreement::new(
+            &self.setup.config,
+            self.storage.sites(),
+            self.senses,
+            self.traffic,
+            self.outside,
+        )
     }
 
     /// Ends the cooldown of a region; returns whether there was one.
     pub(crate) fn end_cooldown(&mut self, region: RegionId, now: Timestamp) -> bool {
-        let had_cooldown = self.writers.has_cooldown(self.setup, self.traffic, region, now);
+        let had_cooldown = self
+            .writers
+            .has_cooldown(self.setup, self.traffic, region, now);
         let name = self.setup.config.regions.name(region).clone();
         for service in self.traffic.end_cooldown(&name) {
             self.keep_service(service);
@@ -55,7 +66,16 @@ impl TrafficEditor<'_> {
         // All are checked before the first one is changed.
         let services: Vec<ServiceId> = op
             .services()
-            .map(|service| may_dial(self.setup, self.traffic, self.outside, service, &op.shares, dial.token))
+            .map(|service| {
+                may_dial(
+                    self.setup,
+                    self.traffic,
+                    self.outside,
+                    service,
+                    &op.shares,
+                    dial.token,
+                )
+            })
             .collect::<Result<_, _>>()?;
         for id in services {
             let set = self.traffic.set_dial(config, id, dial.clone(), now.wall);
@@ -75,13 +95,23 @@ impl TrafficEditor<'_> {
     }
 
     pub(crate) fn expire(&mut self, now: Now) {
-        // Sites with different clocks would end an order at different times, so the leader ends it for all.
-        if self.storage.sites().is_some_and(|sites| !sites.may_expire(now.mono)) {
+        // Sites with different clocks would end an order at different times, so the leader ends it
+        // for all.
+        if self
+            .storage
+            .sites()
+            .is_some_and(|sites| !sites.may_expire(now.mono))
+        {
             return;
         }
         let config = &*self.setup.config;
-        let clock =
-            |region| clock_of(self.storage.sites(), StateKey::Override(config.regions.name(region)), now);
+        let clock = |region| {
+            clock_of(
+                self.storage.sites(),
+                StateKey::Override(config.regions.name(region)),
+                now,
+            )
+        };
         for (region, region_override) in self.traffic.expire(clock) {
             let region = self.setup.config.regions.name(region).to_string();
             self.storage.remove_local(StateKey::Override(&region));
@@ -92,16 +122,26 @@ impl TrafficEditor<'_> {
                 reason: format!("expired: {}", region_override.reason),
             });
         }
-        let clock =
-            |service| clock_of(self.storage.sites(), StateKey::Dial(config.services.name(service)), now);
+        let clock = |service| {
+            clock_of(
+                self.storage.sites(),
+                StateKey::Dial(config.services.name(service)),
+                now,
+            )
+        };
         for (service, dial) in self.traffic.end_dials(clock) {
             self.keep_service(service);
             let service = self.setup.config.services.name(service).to_string();
             let reason = format!("expired: {}", dial.reason);
-            self.events.push(Event::DialReleased { service, by: None, reason });
+            self.events.push(Event::DialReleased {
+                service,
+                by: None,
+                reason,
+            });
         }
-        let clock =
-            |target: &DrainTarget| clock_of(self.storage.sites(), StateKey::Drain(target.as_str()), now);
+        let clock = |target: &DrainTarget| {
+            clock_of(self.storage.sites(), StateKey::Drain(target.as_str()), now)
+        };
         for (target, reason) in self.traffic.expired_drains(clock) {
             self.release_part(target, None, format!("expired: {reason}"), false);
         }
@@ -109,7 +149,11 @@ impl TrafficEditor<'_> {
         if let Some(off) = self.off.take_if(|off| off.expires.is_over(clock())) {
             self.storage.remove_local(StateKey::Automation);
             let reason = format!("expired: {}", off.reason);
-            self.events.push(Event::Automation { enabled: true, owner: None, reason });
+            self.events.push(Event::Automation {
+                enabled: true,
+                owner: None,
+                reason,
+            });
         }
     }
 
@@ -124,17 +168,26 @@ impl TrafficEditor<'_> {
         }
     }
 
-    /// Gives services the dials that were stored for their DNS names, and stores each dial with its current names.
+    /// Gives services the dials that were stored for their DNS names, and stores each dial with its
+    /// current names.
     pub(crate) fn inherit_dials(&mut self, dials: &DialBook) {
         let config = &*self.setup.config;
         for service in config.services.ids() {
-            let Some(StoredDial { dial: Some(dial), left, .. }) = dials.applying_to(config, service) else {
+            let Some(StoredDial {
+                dial: Some(dial),
+                left,
+                ..
+            }) = dials.applying_to(config, service)
+            else {
                 continue;
             };
             if !is_unusable(config, service, dial) {
-                self.traffic.take_over(config, service, Some(dial.clone()), left.clone());
+                self.traffic
+                    .take_over(config, service, Some(dial.clone()), left.clone());
             }
-            let stored = dials.get(config.services.name(service)).map(|stored| (&stored.dial, &stored.names));
+            let stored = dials
+                .get(config.services.name(service))
+                .map(|stored| (&stored.dial, &stored.names));
             let ServiceMemory { dial, names, .. } = self.traffic.memory(config, service);
             if stored != Some((&dial, &names)) {
                 self.keep_service(service);
@@ -145,7 +198,8 @@ impl TrafficEditor<'_> {
     /// Drains, forces or holds a region. Returns the reply.
     pub(crate) fn set_override(&mut self, id: RegionId, region_override: Override) -> String {
         let region = self.setup.config.regions.name(id).to_string();
-        self.storage.put_local(StateKey::Override(&region), &region_override);
+        self.storage
+            .put_local(StateKey::Override(&region), &region_override);
         self.events.push(Event::Overridden {
             region: region.clone(),
             kind: region_override.kind.as_str().to_owned(),
@@ -168,20 +222,26 @@ impl TrafficEditor<'_> {
         self.storage.share_release(&region, now);
         self.events.push(Event::Released {
             region: region.clone(),
-            kind: region_override.as_ref().map(|region_override| region_override.kind.as_str().to_owned()),
+            kind: region_override
+                .as_ref()
+                .map(|region_override| region_override.kind.as_str().to_owned()),
             owner: Some(order.owner),
             reason: order.reason,
         });
         let names = |ids: &[&ServiceId]| {
-            let each: Vec<_> = ids.iter().map(|id| &**self.setup.config.services.name(**id)).collect();
+            let each: Vec<_> = ids
+                .iter()
+                .map(|id| &**self.setup.config.services.name(**id))
+                .collect();
             listed(&each)
         };
         let mut message = format!("{region} is released");
         if let Some(region_override) = region_override {
             message.push_str(&format!("; it was: {region_override}"));
         }
-        let (follow, dialled): (Vec<_>, Vec<_>) =
-            held.iter().partition(|id| self.setup.config.services[**id].switched_by == SwitchedBy::Health);
+        let (follow, dialled): (Vec<_>, Vec<_>) = held
+            .iter()
+            .partition(|id| self.setup.config.services[**id].switched_by == SwitchedBy::Health);
         if !follow.is_empty() {
             message.push_str(&format!("; it returns to {}", names(&follow)));
         }
@@ -201,11 +261,27 @@ impl TrafficEditor<'_> {
         order: Order,
         now: Now,
     ) -> Result<String, Refused> {
-        let id = self.setup.config.services.id(&service).expect("`validate_order` has found the service");
-        let before = self.traffic.dial(id).expect("`validate_order` has found its dial");
-        let was = format!("{} by {}: {}", describe_shares(&before.shares), before.by, before.reason);
+        let id = self
+            .setup
+            .config
+            .services
+            .id(&service)
+            .expect("`validate_order` has found the service");
+        let before = self
+            .traffic
+            .dial(id)
+            .expect("`validate_order` has found its dial");
+        let was = format!(
+            "{} by {}: {}",
+            describe_shares(&before.shares),
+            before.by,
+            before.reason
+        );
         let token = self.storage.order_token();
-        let dial = Dial { token, ..before.released() };
+        let dial = Dial {
+            token,
+            ..before.released()
+        };
         let config = &*self.setup.config;
         self.traffic
             .set_dial(config, id, dial, now.wall)
@@ -213,8 +289,14 @@ impl TrafficEditor<'_> {
         self.keep_service(id);
         let by = Some(order.owner);
         let reason = order.reason;
-        self.events.push(Event::DialReleased { service: service.clone(), by, reason });
-        Ok(format!("the policy of {service} decides again; it was dialled: {was}"))
+        self.events.push(Event::DialReleased {
+            service: service.clone(),
+            by,
+            reason,
+        });
+        Ok(format!(
+            "the policy of {service} decides again; it was dialled: {was}"
+        ))
     }
 }
 
@@ -233,13 +315,22 @@ pub(crate) fn may_dial(
     let id = id.ok_or_else(|| unfit(format!("there is no service `{service}`")))?;
     let regions = &config.services[id].regions;
     for (name, share) in shares {
-        let region = config.regions.id(name).filter(|region| regions.contains(region));
-        let stranger = || unfit(format!("region `{name}` is not in the policy of `{service}`"));
+        let region = config
+            .regions
+            .id(name)
+            .filter(|region| regions.contains(region));
+        let stranger = || {
+            unfit(format!(
+                "region `{name}` is not in the policy of `{service}`"
+            ))
+        };
         let region = region.ok_or_else(stranger)?;
         if *share > 0
-            && (outside.quarantined.contains(&region) || outside.quarantined_for.contains(&(id, region)))
+            && (outside.quarantined.contains(&region)
+                || outside.quarantined_for.contains(&(id, region)))
         {
-            let why = format!("{name} is quarantined: it gets no traffic until its obligation is met");
+            let why =
+                format!("{name} is quarantined: it gets no traffic until its obligation is met");
             return Err(unfit(why));
         }
     }
@@ -267,6 +358,9 @@ pub(crate) enum DialRefused {
 
 impl DialRefused {
     fn overtaken(newer: &Dial) -> Self {
-        Self::Stale(format!("stale: dialled meanwhile by {} with token {}", newer.by, newer.token))
+        Self::Stale(format!(
+            "stale: dialled meanwhile by {} with token {}",
+            newer.by, newer.token
+        ))
     }
 }

@@ -16,29 +16,45 @@ impl Situation<'_> {
             && self.switched_by(service)? == SwitchedBy::Workflow
         {
             let why = format!(
-                "`{service}` is switched by workflows, so a drain does not move it: run its workflow, or dial it"
+                "`{service}` is switched by workflows, so a drain does not move it: run its \
+                 workflow, or dial it"
             );
             return Err(RefusedKind::Invalid.because(why));
         }
         if places_of(&self.setup.config, target).next().is_none() {
             return Err(RefusedKind::NotFound.because(match target.place() {
-                Some((service, region)) => format!("region `{region}` is not in the policy of `{service}`"),
+                Some((service, region)) => {
+                    format!("region `{region}` is not in the policy of `{service}`")
+                }
                 None => format!("no pool has the address {target}"),
             }));
         }
-        self.sites.map_or(Ok(()), |sites| sites.check_all_read_part_drains())
+        self.sites
+            .map_or(Ok(()), |sites| sites.check_all_read_part_drains())
     }
 }
 
 impl TrafficEditor<'_> {
     pub(crate) fn drain_part(&mut self, target: DrainTarget, order: Override) {
-        self.storage.put_local(StateKey::Drain(target.as_str()), &order);
+        self.storage
+            .put_local(StateKey::Drain(target.as_str()), &order);
         self.traffic.set_drain(&target, Some(order.clone()));
-        let Override { owner, reason, expires, .. } = order;
-        self.events.push(Event::PartDrained { target, owner, reason, expires: expires.at });
+        let Override {
+            owner,
+            reason,
+            expires,
+            ..
+        } = order;
+        self.events.push(Event::PartDrained {
+            target,
+            owner,
+            reason,
+            expires: expires.at,
+        });
     }
 
-    /// `is_ordered`: the drain has not merely expired, so services need not wait for their failback.
+    /// `is_ordered`: the drain has not merely expired, so services need not wait for their
+    /// failback.
     pub(crate) fn release_part(
         &mut self,
         target: DrainTarget,
@@ -51,6 +67,10 @@ impl TrafficEditor<'_> {
         if is_ordered {
             self.traffic.release_target(&self.setup.config, &target);
         }
-        self.events.push(Event::PartReleased { target, owner, reason });
+        self.events.push(Event::PartReleased {
+            target,
+            owner,
+            reason,
+        });
     }
 }

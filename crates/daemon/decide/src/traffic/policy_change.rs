@@ -1,11 +1,12 @@
 //! Keeps a changed policy from making a move that `dial` would refuse.
 //!
-//! The [`Home`] of each service that a workflow switches is stored under its DNS names, so it survives a renaming. A
-//! policy with another first choice asks for a move. The service stays until the guards can judge that move, and they
-//! judge it once: otherwise a later change of health would move the service.
+//! The [`Home`] of each service that a workflow switches is stored under its DNS names, so it
+//! survives a renaming. A policy with another first choice asks for a move. The service stays until
+//! the guards can judge that move, and they judge it once: otherwise a later change of health would
+//! move the service.
 //!
-//! Sites must not send clients to different writers, and they reload at different times. So the leader shares its homes,
-//! and a site with the same home waits for the leader's verdict.
+//! Sites must not send clients to different writers, and they reload at different times. So the
+//! leader shares its homes, and a site with the same home waits for the leader's verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,11 +62,18 @@ pub struct Homes {
 
 impl Homes {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let homes = state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
-            StateKey::Home(name) => Some((name.to_owned(), StoredHome::deserialize(value).ok()?)),
-            _ => None,
-        });
-        Self { by_name: homes.collect(), ..Self::default() }
+        let homes = state
+            .iter()
+            .filter_map(|(key, value)| match StateKey::parse(key) {
+                StateKey::Home(name) => {
+                    Some((name.to_owned(), StoredHome::deserialize(value).ok()?))
+                }
+                _ => None,
+            });
+        Self {
+            by_name: homes.collect(),
+            ..Self::default()
+        }
     }
 
     /// The state keys and values from which [`Self::restored`] restores the homes.
@@ -97,17 +105,30 @@ impl Homes {
             let to = Home::of(setup.audiences[id.position()].trees(), &config.regions);
             let stored = self.of(config, id).cloned();
             let stored = stored.or_else(|| {
-                names_of(config, id).iter().find_map(|name| storage.sites()?.value(StateKey::Home(name)))
+                names_of(config, id)
+                    .iter()
+                    .find_map(|name| storage.sites()?.value(StateKey::Home(name)))
             });
-            let entry = match stored.filter(|it| it.home != to && it.home.is_usable(service, &config.regions))
+            let entry = match stored
+                .filter(|it| it.home != to && it.home.is_usable(service, &config.regions))
             {
                 Some(StoredHome { home, refused }) => {
                     let refused = refused.filter(|refused| refused.to == to);
                     let refusal = refused.as_ref().map(|refused| refused.why.clone());
-                    self.moves.insert(id, Move { from: home.clone(), to, refusal });
+                    self.moves.insert(
+                        id,
+                        Move {
+                            from: home.clone(),
+                            to,
+                            refusal,
+                        },
+                    );
                     StoredHome { home, refused }
                 }
-                None => StoredHome { home: to, refused: None },
+                None => StoredHome {
+                    home: to,
+                    refused: None,
+                },
             };
             self.store(config, id, Some(&entry), storage);
         }
@@ -117,24 +138,61 @@ impl Homes {
     /// The new entries of the services whose moves can be judged now.
     pub(crate) fn verdicts(&self, view: Situation<'_>, now: Now) -> Vec<(ServiceId, StoredHome)> {
         let config = &*view.setup.config;
-        let verdicts = self.open_moves(view).filter_map(|(id, Move { from, to, refusal })| {
-            let moved = || Some((id, StoredHome { home: to.clone(), refused: None }));
-            match shared_entry(view, id) {
-                Some(of_leader) if of_leader.home == *to => return moved(),
-                _ if refusal.is_some() => return None,
-                Some(StoredHome { refused: Some(refused), .. }) if refused.to == *to => {
-                    return Some((id, StoredHome { home: from.clone(), refused: Some(refused) }));
+        let verdicts = self
+            .open_moves(view)
+            .filter_map(|(id, Move { from, to, refusal })| {
+                let moved = || {
+                    Some((
+                        id,
+                        StoredHome {
+                            home: to.clone(),
+                            refused: None,
+                        },
+                    ))
+                };
+                match shared_entry(view, id) {
+                    Some(of_leader) if of_leader.home == *to => return moved(),
+                    _ if refusal.is_some() => return None,
+                    Some(StoredHome {
+                        refused: Some(refused),
+                        ..
+                    }) if refused.to == *to => {
+                        return Some((
+                            id,
+                            StoredHome {
+                                home: from.clone(),
+                                refused: Some(refused),
+                            },
+                        ));
+                    }
+                    _ if awaits_leader(view, id, from) => return None,
+                    _ => {}
                 }
-                _ if awaits_leader(view, id, from) => return None,
-                _ => {}
-            }
-            let gaining: Vec<_> = to.gains(from).filter_map(|name| config.regions.id(name)).collect();
-            let mut objections = gaining.iter().flat_map(|region| view.against_gain(id, *region, now));
-            let Some(objection) = objections.next() else { return moved() };
-            let refused = Some(RefusedMove { to: to.clone(), why: objection.why });
-            let is_final = gaining.iter().all(|region| view.has_measured(id, *region));
-            is_final.then(|| (id, StoredHome { home: from.clone(), refused }))
-        });
+                let gaining: Vec<_> = to
+                    .gains(from)
+                    .filter_map(|name| config.regions.id(name))
+                    .collect();
+                let mut objections = gaining
+                    .iter()
+                    .flat_map(|region| view.against_gain(id, *region, now));
+                let Some(objection) = objections.next() else {
+                    return moved();
+                };
+                let refused = Some(RefusedMove {
+                    to: to.clone(),
+                    why: objection.why,
+                });
+                let is_final = gaining.iter().all(|region| view.has_measured(id, *region));
+                is_final.then(|| {
+                    (
+                        id,
+                        StoredHome {
+                            home: from.clone(),
+                            refused,
+                        },
+                    )
+                })
+            });
         verdicts.collect()
     }
 
@@ -155,33 +213,51 @@ impl Homes {
 
     /// The services that do not follow their policy, and where they stay.
     pub(crate) fn staying(&self) -> BTreeMap<ServiceId, Home> {
-        self.moves.iter().map(|(id, asked)| (*id, asked.from.clone())).collect()
+        self.moves
+            .iter()
+            .map(|(id, asked)| (*id, asked.from.clone()))
+            .collect()
     }
 
     /// At the leader, queues some of the entries that the other sites lack.
     pub(crate) fn share(&mut self, storage: &mut Storage) {
         let epoch = storage.epoch();
-        let Some(sites) = storage.leader_mut() else { return };
+        let Some(sites) = storage.leader_mut() else {
+            return;
+        };
         while sites.outbox().state().len() < HOMES_PER_WRITE {
             if self.shared_in.replace(epoch) != Some(epoch) {
                 self.unshared.extend(self.by_name.keys().cloned());
             }
-            let Some(name) = self.unshared.pop_first() else { break };
+            let Some(name) = self.unshared.pop_first() else {
+                break;
+            };
             sites.share(StateKey::Home(&name), self.by_name.get(&name));
         }
     }
 
     /// The moves of services without a dial.
-    pub(crate) fn open_moves(&self, view: Situation<'_>) -> impl Iterator<Item = (ServiceId, &Move)> {
+    pub(crate) fn open_moves(
+        &self,
+        view: Situation<'_>,
+    ) -> impl Iterator<Item = (ServiceId, &Move)> {
         let moves = self.moves.iter().map(|(id, asked)| (*id, asked));
         moves.filter(move |(id, _)| view.traffic.dial(*id).is_none())
     }
 
     fn of(&self, config: &Config, id: ServiceId) -> Option<&StoredHome> {
-        names_of(config, id).iter().find_map(|name| self.by_name.get(name))
+        names_of(config, id)
+            .iter()
+            .find_map(|name| self.by_name.get(name))
     }
 
-    fn store(&mut self, config: &Config, id: ServiceId, entry: Option<&StoredHome>, storage: &mut Storage) {
+    fn store(
+        &mut self,
+        config: &Config,
+        id: ServiceId,
+        entry: Option<&StoredHome>,
+        storage: &mut Storage,
+    ) {
         for name in names_of(config, id) {
             if self.by_name.get(&name) == entry {
                 continue;
@@ -196,37 +272,61 @@ impl Homes {
     }
 
     /// By DNS name, the services that a changed policy cannot move freely.
-    pub(crate) fn conditions(&self, view: Situation<'_>, now: Now) -> BTreeMap<String, HomeCondition> {
+    pub(crate) fn conditions(
+        &self,
+        view: Situation<'_>,
+        now: Now,
+    ) -> BTreeMap<String, HomeCondition> {
         let config = &*view.setup.config;
         let mut conditions = BTreeMap::new();
         // Thousands of services may have the same databases and no checks of their own.
         let mut known = BTreeMap::new();
         for (id, service) in config.services.iter() {
-            let is_free = service.switched_by == SwitchedBy::Workflow && view.traffic.dial(id).is_none();
-            let Some(stored) = is_free.then(|| self.of(config, id)).flatten() else { continue };
+            let is_free =
+                service.switched_by == SwitchedBy::Workflow && view.traffic.dial(id).is_none();
+            let Some(stored) = is_free.then(|| self.of(config, id)).flatten() else {
+                continue;
+            };
             let own = (!service.layers.is_empty() || !service.aliases.is_empty()).then_some(id);
             let (allowed, standbys) =
-                known.entry((own, view.clusters_of(id))).or_insert_with_key(|(_, clusters)| {
-                    let name = |region| config.regions.name(region).to_string();
-                    let allowed =
-                        config.regions.ids().filter(|it| view.against_gain(id, *it, now).is_empty());
-                    let standbys = config.regions.ids().filter_map(|region| {
-                        Some((
-                            name(region),
-                            clusters.iter().find_map(|it| view.takes_no_writes(*it, region))?,
-                        ))
+                known
+                    .entry((own, view.clusters_of(id)))
+                    .or_insert_with_key(|(_, clusters)| {
+                        let name = |region| config.regions.name(region).to_string();
+                        let allowed = config
+                            .regions
+                            .ids()
+                            .filter(|it| view.against_gain(id, *it, now).is_empty());
+                        let standbys = config.regions.ids().filter_map(|region| {
+                            Some((
+                                name(region),
+                                clusters
+                                    .iter()
+                                    .find_map(|it| view.takes_no_writes(*it, region))?,
+                            ))
+                        });
+                        (
+                            allowed.map(name).collect::<Vec<_>>(),
+                            standbys.collect::<BTreeMap<_, _>>(),
+                        )
                     });
-                    (allowed.map(name).collect::<Vec<_>>(), standbys.collect::<BTreeMap<_, _>>())
-                });
             let condition = HomeCondition {
                 home: stored.home.clone(),
-                allowed: if awaits_leader(view, id, &stored.home) { Vec::new() } else { allowed.clone() },
+                allowed: if awaits_leader(view, id, &stored.home) {
+                    Vec::new()
+                } else {
+                    allowed.clone()
+                },
                 standbys: standbys.clone(),
                 refused: stored.refused.as_ref().map(|refused| refused.to.clone()),
                 shared: shared_entry(view, id).map(|entry| entry.home),
             };
             if condition.allowed.len() < config.regions.len() || condition.refused.is_some() {
-                conditions.extend(names_of(config, id).into_iter().map(|name| (name, condition.clone())));
+                conditions.extend(
+                    names_of(config, id)
+                        .into_iter()
+                        .map(|name| (name, condition.clone())),
+                );
             }
         }
         conditions
@@ -234,7 +334,8 @@ impl Homes {
 }
 
 fn shared_entry(view: Situation<'_>, id: ServiceId) -> Option<StoredHome> {
-    view.sites?.value::<StoredHome>(StateKey::Home(names_of(&view.setup.config, id).first()?))
+    view.sites?
+        .value::<StoredHome>(StateKey::Home(names_of(&view.setup.config, id).first()?))
 }
 
 /// Whether another site decides when a service leaves this home.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use pointsman_routing::{Outside, Setup};
 use pointsman_workflow::Engine;
 
-/// In a simulation, the quarantines whose obligations only the real daemon has. Otherwise it is empty.
+/// In a simulation, the quarantines whose obligations only the real daemon has. Otherwise it is
+/// empty.
 #[derive(Debug, Default)]
 pub(crate) struct AssumedQuarantines {
     regions: BTreeSet<String>,
@@ -27,7 +28,11 @@ pub(crate) fn update_quarantines(
     let Setup { config, fleet, .. } = setup;
     engine.confine_quarantines(fleet.confined());
     let owes = |name: &str| engine.owes(name) || assumed.regions.contains(name);
-    outside.quarantined = config.regions.ids().filter(|id| owes(config.regions.name(*id))).collect();
+    outside.quarantined = config
+        .regions
+        .ids()
+        .filter(|id| owes(config.regions.name(*id)))
+        .collect();
     let confined = assumed
         .confined
         .iter()

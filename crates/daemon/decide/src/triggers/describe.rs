@@ -26,9 +26,9 @@ pub enum Hindrance {
 impl Triggers {
     /// Whether any hold-down is running.
     pub fn is_any_holding(&self) -> bool {
-        self.all()
-            .iter()
-            .any(|watch| matches!(watch.state, TriggerState::Holding { .. }) && watch.behind.is_none())
+        self.all().iter().any(|watch| {
+            matches!(watch.state, TriggerState::Holding { .. }) && watch.behind.is_none()
+        })
     }
 
     /// What keeps the triggers for a region from starting a workflow. The text advises no command.
@@ -39,17 +39,25 @@ impl Triggers {
         region: RegionId,
         now: Now,
     ) -> Option<Hindrance> {
-        let mut own =
-            self.watches_of(workflow).iter().filter(|watch| watch.trigger(situation.setup).region == region);
+        let mut own = self
+            .watches_of(workflow)
+            .iter()
+            .filter(|watch| watch.trigger(situation.setup).region == region);
         own.find_map(|watch| {
-            let TriggerState::Blocked { why, .. } = &watch.state else { return None };
-            Some(match watch.asks.then(|| self.decide(situation, watch, now).0) {
-                Some(MoveDecision::Ask(FailoverQuestion::Cooldown { target, until, .. })) => {
-                    Hindrance::Cooldown(format!("{target} is in its cooldown until {until:.0}"))
-                }
-                Some(MoveDecision::Ask(question)) => Hindrance::Question(question.to_string()),
-                _ => Hindrance::Blocked(why.clone()),
-            })
+            let TriggerState::Blocked { why, .. } = &watch.state else {
+                return None;
+            };
+            Some(
+                match watch.asks.then(|| self.decide(situation, watch, now).0) {
+                    Some(MoveDecision::Ask(FailoverQuestion::Cooldown {
+                        target, until, ..
+                    })) => {
+                        Hindrance::Cooldown(format!("{target} is in its cooldown until {until:.0}"))
+                    }
+                    Some(MoveDecision::Ask(question)) => Hindrance::Question(question.to_string()),
+                    _ => Hindrance::Blocked(why.clone()),
+                },
+            )
         })
     }
 
@@ -57,18 +65,24 @@ impl Triggers {
     pub fn describe_waiting(&self, setup: &Setup) -> impl Iterator<Item = String> {
         let waiting = self.all().iter().filter(|watch| watch.state.waits());
         waiting.map(|watch| {
-            format!("A trigger of {} is {}", setup.workflows[watch.workflow].name, watch.state.as_str())
+            format!(
+                "A trigger of {} is {}",
+                setup.workflows[watch.workflow].name,
+                watch.state.as_str()
+            )
         })
     }
 
     /// Workflows with a trigger that is held or blocked.
     pub(crate) fn pending(&self, setup: &Setup) -> BTreeSet<String> {
         let waiting = self.all().iter().filter(|watch| watch.state.waits());
-        waiting.map(|watch| setup.workflows[watch.workflow].name.clone()).collect()
+        waiting
+            .map(|watch| setup.workflows[watch.workflow].name.clone())
+            .collect()
     }
 
-    /// The state of a workflow's triggers: that of the most urgent one, and a text about all. A failover that this site
-    /// sees stalled counts as blocked, whatever the leader says.
+    /// The state of a workflow's triggers: that of the most urgent one, and a text about all. A
+    /// failover that this site sees stalled counts as blocked, whatever the leader says.
     pub fn describe_triggers(
         &self,
         situation: Situation<'_>,
@@ -76,10 +90,15 @@ impl Triggers {
         now: Mono,
     ) -> (String, String) {
         let (state, description) = self.describe_leader_triggers(situation, workflow, now);
-        match self.watches_of(workflow).iter().find(|watch| watch.stalled_since().is_some()) {
-            Some(watch) if state != "blocked" && (state != "ran" || !situation.has_leader()) => {
-                ("blocked".to_owned(), self.stall_cause(situation, watch, now))
-            }
+        match self
+            .watches_of(workflow)
+            .iter()
+            .find(|watch| watch.stalled_since().is_some())
+        {
+            Some(watch) if state != "blocked" && (state != "ran" || !situation.has_leader()) => (
+                "blocked".to_owned(),
+                self.stall_cause(situation, watch, now),
+            ),
             _ => (state, description),
         }
     }
@@ -92,9 +111,13 @@ impl Triggers {
         now: Mono,
     ) -> (String, String) {
         let use_ = &situation.setup.config.workflows[workflow];
-        let sites = if !use_.when.is_empty() || !use_.returns.is_empty() { situation.sites } else { None };
-        let elsewhere =
-            sites.and_then(|sites| sites.trigger_elsewhere(&situation.setup.workflows[workflow].name));
+        let sites = if !use_.when.is_empty() || !use_.returns.is_empty() {
+            situation.sites
+        } else {
+            None
+        };
+        let elsewhere = sites
+            .and_then(|sites| sites.trigger_elsewhere(&situation.setup.workflows[workflow].name));
         elsewhere.unwrap_or_else(|| self.describe_own_triggers(situation, workflow, now))
     }
 
@@ -105,15 +128,28 @@ impl Triggers {
         workflow: usize,
         now: Mono,
     ) -> (String, String) {
-        let watches = self.watches_of(workflow).iter().map(|watch| situation.describe_watch(watch, now));
-        let mut watches: Vec<_> = watches.chain(self.describe_returns(situation.setup, workflow)).collect();
+        let watches = self
+            .watches_of(workflow)
+            .iter()
+            .map(|watch| situation.describe_watch(watch, now));
+        let mut watches: Vec<_> = watches
+            .chain(self.describe_returns(situation.setup, workflow))
+            .collect();
         watches.extend(self.followers.describe(workflow));
         let pressing = ["blocked", "holding", "ran", "idle"];
         watches.sort_by_key(|(state, _)| pressing.iter().position(|it| it == state));
         let Some((state, _)) = watches.first().cloned() else {
             let use_ = &situation.setup.config.workflows[workflow];
             let by_hand = use_.schedules.is_empty() && use_.token.is_none();
-            return ("manual".to_owned(), if by_hand { "started by an operator" } else { "" }.to_owned());
+            return (
+                "manual".to_owned(),
+                if by_hand {
+                    "started by an operator"
+                } else {
+                    ""
+                }
+                .to_owned(),
+            );
         };
         let description: Vec<_> = watches
             .into_iter()
@@ -137,22 +173,30 @@ impl Situation<'_> {
                 format!("{region} changed health; the workflow is starting")
             }
             TriggerState::Holding { .. } if watch.behind.is_some() => {
-                format!("{region} changed health; {}", watch.behind.as_deref().unwrap_or_default())
+                format!(
+                    "{region} changed health; {}",
+                    watch.behind.as_deref().unwrap_or_default()
+                )
             }
             TriggerState::Holding { .. } if watch.not_before.is_some() => {
                 let at = watch.not_before.map_or(String::new(), moment);
                 format!(
-                    "{region} changed health, but the target region is in its cooldown; the workflow starts at {at}"
+                    "{region} changed health, but the target region is in its cooldown; the \
+                     workflow starts at {at}"
                 )
             }
             TriggerState::Holding { .. } => {
                 let left = state.due_in(trigger, now).unwrap_or_default();
                 if left.is_zero() {
                     format!(
-                        "{region} changed health; the workflow starts as soon as {region} can be measured"
+                        "{region} changed health; the workflow starts as soon as {region} can be \
+                         measured"
                     )
                 } else {
-                    format!("{region} changed health; the workflow starts in {}", show_span(round_up(left)))
+                    format!(
+                        "{region} changed health; the workflow starts in {}",
+                        show_span(round_up(left))
+                    )
                 }
             }
             TriggerState::Blocked { why, .. } => why.clone(),

@@ -20,21 +20,32 @@ use crate::situation::Situation;
 use crate::triggers::Triggers;
 use crate::workflows::planner::Planner;
 
-/// How long a forecast is reused. Thousands of triggers may wait for one region, and what a forecast depends on
-/// seldom changes.
+/// How long a forecast is reused. Thousands of triggers may wait for one region, and what a
+/// forecast depends on seldom changes.
 const FORECAST_EVERY: Duration = Duration::from_secs(1);
 
 impl Triggers {
     /// The triggers of one workflow.
     pub(crate) fn watches_of(&self, workflow: usize) -> &[Watch] {
-        let first = self.watches.partition_point(|watch| watch.workflow < workflow);
-        let after = self.watches.partition_point(|watch| watch.workflow <= workflow);
+        let first = self
+            .watches
+            .partition_point(|watch| watch.workflow < workflow);
+        let after = self
+            .watches
+            .partition_point(|watch| watch.workflow <= workflow);
         &self.watches[first..after]
     }
 
-    /// The names of the triggers that have not started their workflow for the current turn of their region.
-    pub(crate) fn waiting_triggers(&self, setup: &Setup, engine: &Engine) -> impl Iterator<Item = String> {
-        let names = self.unstarted(setup, engine).map(|watch| watch.names(setup));
+    /// The names of the triggers that have not started their workflow for the current turn of their
+    /// region.
+    pub(crate) fn waiting_triggers(
+        &self,
+        setup: &Setup,
+        engine: &Engine,
+    ) -> impl Iterator<Item = String> {
+        let names = self
+            .unstarted(setup, engine)
+            .map(|watch| watch.names(setup));
         names.map(|(workflow, region)| trigger_name(workflow, region))
     }
 
@@ -44,23 +55,34 @@ impl Triggers {
         situation: Situation<'a>,
     ) -> impl Iterator<Item = (&'a Workflow, RegionId)> {
         let setup = situation.setup;
-        self.unstarted(setup, situation.engine).filter_map(move |watch| {
-            let workflow = &setup.workflows[watch.workflow];
-            let ends = situation.ends(workflow, Wish::of(watch.trigger(setup)), &|_| true).ok()?;
-            situation
-                .still_in(workflow, ends.deactivate)
-                .is_none_or(|it| !it.is_empty())
-                .then_some((workflow, ends.activate))
-        })
+        self.unstarted(setup, situation.engine)
+            .filter_map(move |watch| {
+                let workflow = &setup.workflows[watch.workflow];
+                let ends = situation
+                    .ends(workflow, Wish::of(watch.trigger(setup)), &|_| true)
+                    .ok()?;
+                situation
+                    .still_in(workflow, ends.deactivate)
+                    .is_none_or(|it| !it.is_empty())
+                    .then_some((workflow, ends.activate))
+            })
     }
 
     fn unstarted(&self, setup: &Setup, engine: &Engine) -> impl Iterator<Item = &Watch> {
-        self.watches.iter().filter(|watch| watch.state.waits() && watch.is_unstarted(setup, engine))
+        self.watches
+            .iter()
+            .filter(|watch| watch.state.waits() && watch.is_unstarted(setup, engine))
     }
 
-    /// Makes the forecast for a trigger, so that operators learn before its hold-down is over what will prevent the
-    /// start. Returns whether the workflow may start.
-    fn update_forecast(&mut self, situation: Situation<'_>, position: usize, is_due: bool, now: Now) -> bool {
+    /// Makes the forecast for a trigger, so that operators learn before its hold-down is over what
+    /// will prevent the start. Returns whether the workflow may start.
+    fn update_forecast(
+        &mut self,
+        situation: Situation<'_>,
+        position: usize,
+        is_due: bool,
+        now: Now,
+    ) -> bool {
         let watch = &mut self.watches[position];
         let Some(turn) = watch.state.turn() else {
             watch.asks = false;
@@ -79,7 +101,8 @@ impl Triggers {
         let (decision, ends) = if situation.is_open_question(&self.watches[position], turn) {
             self.decide(situation, &self.watches[position], now)
         } else if matches!(self.watches[position].state, TriggerState::Left { .. }) {
-            // Operators would otherwise hear that the way back is blocked, while a workflow moves towards this region.
+            // Operators would otherwise hear that the way back is blocked, while a workflow moves
+            // towards this region.
             match self.decide(situation, &self.watches[position], now) {
                 stay @ (MoveDecision::Stay(_), _) => stay,
                 _ => (MoveDecision::Move, None),
@@ -89,8 +112,10 @@ impl Triggers {
         };
         let watch = &mut self.watches[position];
         let asked = std::mem::take(&mut watch.asks);
-        let had_arrived =
-            std::mem::replace(&mut watch.has_arrived, decision == MoveDecision::Wait(Wait::Arrived));
+        let had_arrived = std::mem::replace(
+            &mut watch.has_arrived,
+            decision == MoveDecision::Wait(Wait::Arrived),
+        );
         watch.not_before = None;
         watch.behind = None;
         let mut may_start = false;
@@ -104,7 +129,9 @@ impl Triggers {
                     watch.state.hold(now.mono);
                 }
             }
-            MoveDecision::Stay(Stay::NothingToMove { source } | Stay::Recovered { region: source, .. }) => {
+            MoveDecision::Stay(
+                Stay::NothingToMove { source } | Stay::Recovered { region: source, .. },
+            ) => {
                 watch.state.leave(source);
             }
             MoveDecision::Wait(Wait::Behind(why)) => {
@@ -126,7 +153,9 @@ impl Triggers {
                 let advice = ends.map(|ends| situation.advice_to_move(workflow, ends, now));
                 watch.asks = true;
                 watch.state.hold(now.mono);
-                watch.state.block(format!("{question}{}", advice.unwrap_or_default()));
+                watch
+                    .state
+                    .block(format!("{question}{}", advice.unwrap_or_default()));
             }
         }
         watch.last_forecast = Some((turn, now.mono, may_start));
@@ -141,8 +170,14 @@ impl Triggers {
     ) -> (MoveDecision<'a>, Option<Ends>) {
         let workflow = &situation.setup.workflows[watch.workflow];
         // Only the first recovery counts, or a flapping target would delay the failover for ever.
-        let first = watch.target_recovered.filter(|(turn, _)| watch.state.turn() == Some(*turn));
-        let recovered = |region: &str| first.map(|(_, at)| at).or_else(|| self.recoveries.of(region));
+        let first = watch
+            .target_recovered
+            .filter(|(turn, _)| watch.state.turn() == Some(*turn));
+        let recovered = |region: &str| {
+            first
+                .map(|(_, at)| at)
+                .or_else(|| self.recoveries.of(region))
+        };
         situation.decide_start(
             workflow,
             watch.trigger(situation.setup),
@@ -152,9 +187,14 @@ impl Triggers {
         )
     }
 
-    /// Notifies the channels that a start is blocked: at once if only an operator can decide, otherwise after
-    /// [`NOTIFY_BLOCKED_AFTER`]. Also notifies them when the block ends.
-    fn notify_blocked(&mut self, situation: Situation<'_>, position: usize, now: Now) -> Option<Notice> {
+    /// Notifies the channels that a start is blocked: at once if only an operator can decide,
+    /// otherwise after [`NOTIFY_BLOCKED_AFTER`]. Also notifies them when the block ends.
+    fn notify_blocked(
+        &mut self,
+        situation: Situation<'_>,
+        position: usize,
+        now: Now,
+    ) -> Option<Notice> {
         let watch = &mut self.watches[position];
         let blocked = match watch.state {
             TriggerState::Blocked { occasion: 1.., .. } => *watch.blocked.get_or_insert(now.mono),
@@ -178,10 +218,17 @@ impl Triggers {
         let workflow = &situation.setup.workflows[watch.workflow].name;
         let region = config.regions.name(watch.trigger(situation.setup).region);
         let about = watch.notified_as.clone().unwrap_or_else(|| {
-            format!("{workflow}-{}-{}", watch.state.turn().unwrap_or_default(), region.replace('-', "_"))
+            format!(
+                "{workflow}-{}-{}",
+                watch.state.turn().unwrap_or_default(),
+                region.replace('-', "_")
+            )
         });
         let message = if !is_over {
-            let disagreement = situation.agreement().disagreement(region).map(|it| format!("\n{it}."));
+            let disagreement = situation
+                .agreement()
+                .disagreement(region)
+                .map(|it| format!("\n{it}."));
             format!(
                 "{workflow} cannot start automatically: {description}{}",
                 disagreement.unwrap_or_default()
@@ -200,7 +247,12 @@ impl Triggers {
     }
 
     /// Advances one trigger. Returns the occasion for which its workflow must start now.
-    pub(crate) fn step(&mut self, situation: Situation<'_>, position: usize, now: Now) -> Option<u64> {
+    pub(crate) fn step(
+        &mut self,
+        situation: Situation<'_>,
+        position: usize,
+        now: Now,
+    ) -> Option<u64> {
         let setup = situation.setup;
         let situation = self.watches[position].narrow(situation);
         let trigger = self.watches[position].trigger(setup);
@@ -213,10 +265,16 @@ impl Triggers {
         // This turn is never due, so its blocker is shown at once.
         if self.watches[position].state.is_of_turn_0() {
             let region = setup.config.regions.name(trigger.region);
-            self.watches[position].state.block(Blocker::NeverHealthy { region }.to_string());
+            self.watches[position]
+                .state
+                .block(Blocker::NeverHealthy { region }.to_string());
         }
         let may_start = self.update_forecast(situation, position, due.is_some(), now);
-        if may_start && self.watches[position].starting.is_none() { due } else { None }
+        if may_start && self.watches[position].starting.is_none() {
+            due
+        } else {
+            None
+        }
     }
 
     /// The services of the workflows that are about to start.
@@ -225,17 +283,31 @@ impl Triggers {
         setup: &Setup,
         now: Mono,
     ) -> impl Iterator<Item = (ServiceId, Approach)> {
-        self.watches.iter().filter(|watch| watch.state.waits()).flat_map(move |watch| {
-            let may_start = watch.not_before.is_none() && !watch.state.is_of_turn_0();
-            let due = if may_start { watch.state.due_in(watch.trigger(setup), now) } else { None };
-            let services =
-                setup.workflows[watch.workflow].stages.iter().flat_map(|stage| stage.spec.services());
-            services.map(move |id| (*id, due.map_or(Approach::Held, Approach::In)))
-        })
+        self.watches
+            .iter()
+            .filter(|watch| watch.state.waits())
+            .flat_map(move |watch| {
+                let may_start = watch.not_before.is_none() && !watch.state.is_of_turn_0();
+                let due = if may_start {
+                    watch.state.due_in(watch.trigger(setup), now)
+                } else {
+                    None
+                };
+                let services = setup.workflows[watch.workflow]
+                    .stages
+                    .iter()
+                    .flat_map(|stage| stage.spec.services());
+                services.map(move |id| (*id, due.map_or(Approach::Held, Approach::In)))
+            })
     }
 
     /// Takes the engine's reply to a start.
-    pub(crate) fn note_start(&mut self, position: usize, occasion: u64, started: Result<Receipt, Refusal>) {
+    pub(crate) fn note_start(
+        &mut self,
+        position: usize,
+        occasion: u64,
+        started: Result<Receipt, Refusal>,
+    ) {
         match started {
             Ok(receipt) => {
                 self.asked.insert(receipt, (position, occasion));
@@ -265,9 +337,19 @@ impl Triggers {
                 description = situation.describe_health(watch.trigger(setup).region);
             }
             let workflow = setup.workflows[watch.workflow].name.clone();
-            outputs.push(Event::Trigger { workflow, state, description }.into());
+            outputs.push(
+                Event::Trigger {
+                    workflow,
+                    state,
+                    description,
+                }
+                .into(),
+            );
         }
-        outputs.extend(self.notify_blocked(situation, position, now).map(Output::Notice));
+        outputs.extend(
+            self.notify_blocked(situation, position, now)
+                .map(Output::Notice),
+        );
         outputs
     }
 
@@ -285,8 +367,10 @@ impl Triggers {
         let trigger = watch.trigger(setup);
         let region = watch.narrow(planner.situation).agreed(trigger.region);
         let name = setup.config.regions.name(trigger.region);
-        if let Some(generation) =
-            watch.narrow(planner.situation).ran(&workflow.name, trigger.region).filter(|ran| *ran >= occasion)
+        if let Some(generation) = watch
+            .narrow(planner.situation)
+            .ran(&workflow.name, trigger.region)
+            .filter(|ran| *ran >= occasion)
         {
             return Err(Refusal::AlreadyRan {
                 workflow: workflow.name.clone(),
@@ -298,28 +382,46 @@ impl Triggers {
         if let MoveDecision::Wait(why @ (Wait::Blocked(_) | Wait::Behind(_))) = decision {
             return Err(Refusal::Unfit(why.to_string()));
         }
-        let plan = workflow.plan(&setup.config, ends.expect("a trigger without regions is blocked"));
+        let plan = workflow.plan(
+            &setup.config,
+            ends.expect("a trigger without regions is blocked"),
+        );
         let mut plan = planner.informed(plan.map_err(|why| Refusal::Unfit(why.to_string()))?);
-        let objections = planner.situation.against_start(&plan, Initiator::Order, now);
-        let is_busy = objections.first().is_some_and(|first| first.kind == Obstacle::Busy);
-        // The engine refuses a busy workflow itself, and may cancel the execution that is in the way. That is harmful
-        // unless this one would start in its place.
-        let would_start =
-            matches!(decision, MoveDecision::Move | MoveDecision::Ask(FailoverQuestion::Confirm { .. }));
+        let objections = planner
+            .situation
+            .against_start(&plan, Initiator::Order, now);
+        let is_busy = objections
+            .first()
+            .is_some_and(|first| first.kind == Obstacle::Busy);
+        // The engine refuses a busy workflow itself, and may cancel the execution that is in the
+        // way. That is harmful unless this one would start in its place.
+        let would_start = matches!(
+            decision,
+            MoveDecision::Move | MoveDecision::Ask(FailoverQuestion::Confirm { .. })
+        );
         if let Some(first) = objections.into_iter().next()
             && !(is_busy && would_start)
         {
             return Err(Refusal::Unfit(first.why));
         }
-        let known = region.known().expect("a region that has flipped has a known health");
-        if let Some(why) = planner.oversight.reason_to_wait(&setup.config, &plan, known.since, now) {
+        let known = region
+            .known()
+            .expect("a region that has flipped has a known health");
+        if let Some(why) = planner
+            .oversight
+            .reason_to_wait(&setup.config, &plan, known.since, now)
+        {
             return Err(Refusal::Unfit(why));
         }
         match decision {
             MoveDecision::Move => {}
             MoveDecision::Ask(question @ FailoverQuestion::Confirm { doubt, .. }) => {
                 // The failure of another check would be a new outage, which gets its own hold-down.
-                let hold = if doubt == LossDoubt::UnprovenCheck { trigger.hold } else { Duration::ZERO };
+                let hold = if doubt == LossDoubt::UnprovenCheck {
+                    trigger.hold
+                } else {
+                    Duration::ZERO
+                };
                 plan.add_confirmation(question.to_string(), hold);
             }
             MoveDecision::Ask(why) => return Err(Refusal::Unfit(why.to_string())),
@@ -338,13 +440,15 @@ impl Triggers {
 }
 
 impl Situation<'_> {
-    /// Whether a forecast makes sense: not if the workflow has already started, automatically or by an operator.
+    /// Whether a forecast makes sense: not if the workflow has already started, automatically or by
+    /// an operator.
     fn is_open_question(&self, watch: &Watch, turn: u64) -> bool {
         let workflow = watch.names(self.setup).0;
         let region = watch.trigger(self.setup).region;
         turn > self.ran(workflow, region).unwrap_or_default() && self.agreed(region).was_measured()
             && !self.engine.runs(workflow)
-            // Without a store the last orders may be unknown. The trigger is blocked when it is due, and says so.
+            // Without a store the last orders may be unknown. The trigger is blocked when it is
+            // due, and says so.
             && self.storage.store_trouble().is_none()
     }
 
@@ -360,8 +464,13 @@ impl Situation<'_> {
             parameters: Default::default(),
             even_if: EvenIf::default(),
         };
-        let against = workflow.plan(config, ends).map(|plan| self.against_plan(&Stages::of(&plan), now));
-        let against = against.unwrap_or_default().into_iter().map(|against| format!("; {}", against.why));
+        let against = workflow
+            .plan(config, ends)
+            .map(|plan| self.against_plan(&Stages::of(&plan), now));
+        let against = against
+            .unwrap_or_default()
+            .into_iter()
+            .map(|against| format!("; {}", against.why));
         let health = self.agreement().health(ends.deactivate);
         let run = command(&run, &format!("{from} is {health}"), now.wall);
         format!("{}; to move anyway: `{run}`", String::from_iter(against))

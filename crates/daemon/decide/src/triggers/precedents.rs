@@ -1,4 +1,5 @@
-//! Finds the workflow that must come before a triggered one: a dependency, or the one that promotes a shared database.
+//! Finds the workflow that must come before a triggered one: a dependency, or the one that promotes
+//! a shared database.
 
 use pointsman_base::RegionId;
 use pointsman_failover::Precedent::{self, Awaited, Stuck};
@@ -11,16 +12,24 @@ use crate::Situation;
 impl Triggers {
     pub(crate) fn precedent(&self, situation: Situation<'_>, watch: &Watch) -> Option<Precedent> {
         let trigger = watch.trigger(situation.setup);
-        let from = trigger.deactivate.or(trigger.leaves().then_some(trigger.region));
+        let from = trigger
+            .deactivate
+            .or(trigger.leaves().then_some(trigger.region));
         if self.followers.is_due(watch.workflow) {
-            return Some(Awaited("the workflow is about to follow its database".to_owned()));
+            return Some(Awaited(
+                "the workflow is about to follow its database".to_owned(),
+            ));
         }
-        let promoter = watch.narrow(situation).promoter_for(watch.workflow, trigger.region, from);
-        promoter.map(Awaited).or_else(|| self.dependency(situation, watch.workflow, trigger.region, from))
+        let promoter = watch
+            .narrow(situation)
+            .promoter_for(watch.workflow, trigger.region, from);
+        promoter
+            .map(Awaited)
+            .or_else(|| self.dependency(situation, watch.workflow, trigger.region, from))
     }
 
-    /// The dependency that holds a workflow, if one has a reason to run because of this region. `from`: the region to
-    /// leave, if it is known.
+    /// The dependency that holds a workflow, if one has a reason to run because of this region.
+    /// `from`: the region to leave, if it is known.
     pub(super) fn dependency(
         &self,
         situation: Situation<'_>,
@@ -28,10 +37,9 @@ impl Triggers {
         region: RegionId,
         from: Option<RegionId>,
     ) -> Option<Precedent> {
-        let all = situation
-            .setup
-            .fleet
-            .dependencies(workflow, |other| self.hold_of(situation, other, region, from));
+        let all = situation.setup.fleet.dependencies(workflow, |other| {
+            self.hold_of(situation, other, region, from)
+        });
         all.into_iter().min_by_key(|it| matches!(it, Awaited(_)))
     }
 
@@ -55,24 +63,35 @@ impl Triggers {
                 None
             };
         }
-        if from.and_then(|from| situation.still_in(workflow, from)).is_some_and(|it| it.is_empty()) {
+        if from
+            .and_then(|from| situation.still_in(workflow, from))
+            .is_some_and(|it| it.is_empty())
+        {
             return None;
         }
         if self.followers.is_due(position) {
             return awaited();
         }
         let has_failed = engine.last_ended(name).is_some_and(|it| {
-            matches!(it.state, State::Failed | State::Cancelled) && situation.is_source(from, &it.deactivate)
+            matches!(it.state, State::Failed | State::Cancelled)
+                && situation.is_source(from, &it.deactivate)
         });
         let is_stranded = || {
-            setup.fleet[position].shared.iter().any(|it| from.is_some() && situation.writer_of(*it) != from)
+            setup.fleet[position]
+                .shared
+                .iter()
+                .any(|it| from.is_some() && situation.writer_of(*it) != from)
         };
-        let mut watches = self.watches_of(position).iter().filter(|it| it.trigger(setup).region == region);
+        let mut watches = self
+            .watches_of(position)
+            .iter()
+            .filter(|it| it.trigger(setup).region == region);
         watches.find_map(|watch| {
             // Triggers are evaluated one by one, so this one may not have noticed the flip yet.
             let known = watch.narrow(situation).agreed(region).known();
-            let is_lost = known
-                .is_some_and(|it| it.episode.is_some() && watch.trigger(setup).turns.contains(&it.health));
+            let is_lost = known.is_some_and(|it| {
+                it.episode.is_some() && watch.trigger(setup).turns.contains(&it.health)
+            });
             match watch.state {
                 _ if watch.state.is_of_turn_0() => None,
                 TriggerState::Holding { .. } => awaited(),
@@ -91,30 +110,46 @@ impl Situation<'_> {
         from.is_none_or(|id| **self.setup.config.regions.name(id) == *region)
     }
 
-    /// Another service's execution that decides about a shared database, so that operators get one question about it.
-    fn promoter_for(&self, workflow: usize, region: RegionId, from: Option<RegionId>) -> Option<String> {
+    /// Another service's execution that decides about a shared database, so that operators get one
+    /// question about it.
+    fn promoter_for(
+        &self,
+        workflow: usize,
+        region: RegionId,
+        from: Option<RegionId>,
+    ) -> Option<String> {
         let member = &self.setup.fleet[workflow];
-        let is_peer =
-            |name: &str| self.setup.fleet.get(name).is_some_and(|it| it.services != member.services);
-        member.shared.iter().map(|id| self.setup.config.clusters.name(*id)).find_map(|cluster| {
-            if let Some((name, plan)) = self.engine.promoter(cluster) {
-                // A planned move must learn that it is in the way, and so is not awaited.
-                let is_failover = plan.is_none_or(|it| {
-                    self.is_source(from, &it.deactivate)
-                        && (from.is_none() || it.incident.as_ref().is_none_or(|it| it.known.is_some()))
-                });
-                return (is_failover && is_peer(name))
-                    .then(|| format!("{name} promotes `{cluster}`, and the workflow follows it"));
-            }
-            let since = self.agreed(region).known()?.since;
-            let refused = self
-                .engine
-                .refused_promotion(cluster)
-                .filter(|it| it.started >= since && it.cause.is_automatic() && is_peer(&it.workflow))?;
-            Some(format!(
-                "an operator has cancelled {}, and the workflow waits for a promotion of `{cluster}`",
-                refused.id
-            ))
-        })
+        let is_peer = |name: &str| {
+            self.setup
+                .fleet
+                .get(name)
+                .is_some_and(|it| it.services != member.services)
+        };
+        member
+            .shared
+            .iter()
+            .map(|id| self.setup.config.clusters.name(*id))
+            .find_map(|cluster| {
+                if let Some((name, plan)) = self.engine.promoter(cluster) {
+                    // A planned move must learn that it is in the way, and so is not awaited.
+                    let is_failover = plan.is_none_or(|it| {
+                        self.is_source(from, &it.deactivate)
+                            && (from.is_none()
+                                || it.incident.as_ref().is_none_or(|it| it.known.is_some()))
+                    });
+                    return (is_failover && is_peer(name)).then(|| {
+                        format!("{name} promotes `{cluster}`, and the workflow follows it")
+                    });
+                }
+                let since = self.agreed(region).known()?.since;
+                let refused = self.engine.refused_promotion(cluster).filter(|it| {
+                    it.started >= since && it.cause.is_automatic() && is_peer(&it.workflow)
+                })?;
+                Some(format!(
+                    "an operator has cancelled {}, and the workflow waits for a promotion of \
+                     `{cluster}`",
+                    refused.id
+                ))
+            })
     }
 }

@@ -4,8 +4,9 @@
 //!  idle ──returned and fenced──► holding ──hold-down over──► ran
 //!                                   └──► blocked ─────────────┘
 //! ```
-//! The state is derived again after each round of probes. Only the mark of the last start is stored, together with
-//! the start itself. So a restart or another leader repeats the hold-down, but never the execution.
+//! The state is derived again after each round of probes. Only the mark of the last start is
+//! stored, together with the start itself. So a restart or another leader repeats the hold-down,
+//! but never the execution.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,8 +73,8 @@ pub(crate) enum ReturnState {
     Blocked(String),
     /// The start is accepted, or its execution is open.
     Started,
-    /// The execution has ended or was not needed, but the region does not follow the writer. This command runs the
-    /// workflow again.
+    /// The execution has ended or was not needed, but the region does not follow the writer. This
+    /// command runs the workflow again.
     Spent(String),
 }
 
@@ -87,16 +88,24 @@ impl ReturnState {
         }
     }
 
-    fn describe(&self, Key { cluster, region, .. }: &Key) -> String {
+    fn describe(
+        &self,
+        Key {
+            cluster, region, ..
+        }: &Key,
+    ) -> String {
         let returned = format!("{region} has to follow the writer of `{cluster}`");
         match self {
             Self::Idle => String::new(),
             Self::Holding => format!("{returned}; the workflow starts when its hold-down is over"),
-            Self::Queued(execution) => format!("{returned}; the workflow starts when {execution} has ended"),
+            Self::Queued(execution) => {
+                format!("{returned}; the workflow starts when {execution} has ended")
+            }
             Self::Blocked(why) => format!("{returned}, but {why}"),
             Self::Started => format!("{returned}; the workflow has started"),
             Self::Spent(command) => format!(
-                "{region} does not follow the writer of `{cluster}`, and the workflow starts at most once for each promotion; to run it: `{command}`"
+                "{region} does not follow the writer of `{cluster}`, and the workflow starts at \
+                 most once for each promotion; to run it: `{command}`"
             ),
         }
     }
@@ -105,8 +114,9 @@ impl ReturnState {
 impl Returns {
     /// Forgets the triggers that a new configuration does not have.
     pub(super) fn reconfigure(&mut self, setup: &Setup) {
-        let keys: BTreeSet<Key> =
-            return_triggers(setup).map(|(of, it)| Key::of(of, it, &setup.config)).collect();
+        let keys: BTreeSet<Key> = return_triggers(setup)
+            .map(|(of, it)| Key::of(of, it, &setup.config))
+            .collect();
         self.watches.retain(|key, _| keys.contains(key));
     }
 }
@@ -142,14 +152,25 @@ impl Triggers {
             Some(AfterPromotion::Follows(returned)) => {
                 return ReturnStep::Skip(returned);
             }
-            Some(AfterPromotion::Returned { returned, writer, unfenced, is_awaited }) => {
-                (returned, writer, unfenced, is_awaited)
-            }
+            Some(AfterPromotion::Returned {
+                returned,
+                writer,
+                unfenced,
+                is_awaited,
+            }) => (returned, writer, unfenced, is_awaited),
         };
         let before = before.filter(|(promotion, _)| *promotion == returned.promotion);
         let (_, since) = *seen.insert(before.unwrap_or((returned.promotion, now.mono)));
-        if planner.situation.engine.has_handled(&workflow.name, &returned) {
-            if planner.situation.engine.runs_for(&workflow.name, &key.region) {
+        if planner
+            .situation
+            .engine
+            .has_handled(&workflow.name, &returned)
+        {
+            if planner
+                .situation
+                .engine
+                .runs_for(&workflow.name, &key.region)
+            {
                 return ReturnStep::Becomes(ReturnState::Started);
             }
             let run = OrderKind::Run {
@@ -161,8 +182,11 @@ impl Triggers {
             };
             return ReturnStep::Becomes(ReturnState::Spent(command(&run, "rejoin", now.wall)));
         }
-        // The leader starts the workflow, and reports what prevents it. While commits wait, a hold-down is an outage.
-        if (now.mono.since(since) < trigger.hold && !is_awaited) || !planner.situation.storage.decides() {
+        // The leader starts the workflow, and reports what prevents it. While commits wait, a
+        // hold-down is an outage.
+        if (now.mono.since(since) < trigger.hold && !is_awaited)
+            || !planner.situation.storage.decides()
+        {
             return ReturnStep::Becomes(ReturnState::Holding);
         }
         if let Some(obligation) = unfenced {
@@ -183,18 +207,28 @@ impl Triggers {
         workflow: usize,
     ) -> impl Iterator<Item = (String, String)> {
         let config = &setup.config;
-        config.workflows[workflow].returns.iter().map(move |trigger| {
-            let key = Key::of(&setup.workflows[workflow], trigger, config);
-            let state = self.returns.watches.get(&key).map_or(&ReturnState::Idle, |watch| &watch.state);
-            (state.as_str().to_owned(), state.describe(&key))
-        })
+        config.workflows[workflow]
+            .returns
+            .iter()
+            .map(move |trigger| {
+                let key = Key::of(&setup.workflows[workflow], trigger, config);
+                let state = self
+                    .returns
+                    .watches
+                    .get(&key)
+                    .map_or(&ReturnState::Idle, |watch| &watch.state);
+                (state.as_str().to_owned(), state.describe(&key))
+            })
     }
 
     /// Whether a trigger has started a workflow for the return of a region, or is about to.
     pub(crate) fn is_rejoining(&self, cluster: &str, region: &str) -> bool {
         self.returns.watches.iter().any(|(key, watch)| {
             (key.cluster.as_str(), key.region.as_str()) == (cluster, region)
-                && matches!(watch.state, ReturnState::Holding | ReturnState::Queued(_) | ReturnState::Started)
+                && matches!(
+                    watch.state,
+                    ReturnState::Holding | ReturnState::Queued(_) | ReturnState::Started
+                )
         })
     }
 
@@ -233,7 +267,14 @@ impl Triggers {
             if has_changed {
                 let state = watch.state.as_str().to_owned();
                 let description = watch.state.describe(&key);
-                outputs.push(Event::Trigger { workflow: key.workflow.clone(), state, description }.into());
+                outputs.push(
+                    Event::Trigger {
+                        workflow: key.workflow.clone(),
+                        state,
+                        description,
+                    }
+                    .into(),
+                );
             }
             outputs.extend(notify_blocked_return(&key, &mut watch, now.mono).map(Output::Notice));
         }
@@ -248,7 +289,11 @@ impl Triggers {
                 self.returns.asked.insert(receipt);
                 ReturnState::Started
             }
-            Err(Refusal::Busy { execution, waits: false, .. }) => ReturnState::Queued(execution),
+            Err(Refusal::Busy {
+                execution,
+                waits: false,
+                ..
+            }) => ReturnState::Queued(execution),
             Err(refusal @ Refusal::Busy { .. }) => ReturnState::Blocked(format!(
                 "{refusal}. If it is a failback that began too early, cancel it"
             )),
@@ -264,7 +309,10 @@ impl Situation<'_> {
         config.workflows[workflow].returns.iter().map(|trigger| {
             let region = config.regions.name(trigger.region);
             let cluster = config.clusters.name(trigger.cluster);
-            format!("{region} returns to {cluster} for {}", show_span(trigger.hold))
+            format!(
+                "{region} returns to {cluster} for {}",
+                show_span(trigger.hold)
+            )
         })
     }
 }
@@ -279,7 +327,10 @@ impl Planner<'_> {
     ) -> Result<Plan, Refusal> {
         let ends = Ends {
             activate: trigger.region,
-            deactivate: self.situation.region(writer).map_err(|why| Refusal::Unfit(why.message))?,
+            deactivate: self
+                .situation
+                .region(writer)
+                .map_err(|why| Refusal::Unfit(why.message))?,
         };
         let plan = workflow
             .plan(&self.situation.setup.config, ends)
@@ -288,9 +339,14 @@ impl Planner<'_> {
     }
 }
 
-/// Records that a region follows the writer without the workflow. If an operator stops its replication later, that
-/// is not a return.
-pub(crate) fn skip_return(engine: &mut Engine, storage: &mut Storage, workflow: &str, returned: &Return) {
+/// Records that a region follows the writer without the workflow. If an operator stops its
+/// replication later, that is not a return.
+pub(crate) fn skip_return(
+    engine: &mut Engine,
+    storage: &mut Storage,
+    workflow: &str,
+    returned: &Return,
+) {
     if storage.decides() && !engine.has_handled(workflow, returned) {
         storage.set_mark(engine, returned.mark(workflow));
     }
@@ -298,23 +354,35 @@ pub(crate) fn skip_return(engine: &mut Engine, storage: &mut Storage, workflow: 
 
 /// Notifies the channels of a block that has lasted for [`NOTIFY_BLOCKED_AFTER`], and of its end.
 fn notify_blocked_return(key: &Key, watch: &mut Watch, now: Mono) -> Option<Notice> {
-    let Key { workflow, cluster, region } = key;
+    let Key {
+        workflow,
+        cluster,
+        region,
+    } = key;
     let state = watch.state.as_str();
     if !matches!(watch.state, ReturnState::Blocked(_)) {
         watch.blocked_since = None;
         if let Some(about) = watch.notified_as.take() {
-            let message =
-                format!("{workflow} is no longer blocked for the return of {region} to `{cluster}`");
+            let message = format!(
+                "{workflow} is no longer blocked for the return of {region} to `{cluster}`"
+            );
             return Some(Notice::new(&about, state, &message, true).for_workflow(workflow));
         }
     } else if now.since(*watch.blocked_since.get_or_insert(now)) >= NOTIFY_BLOCKED_AFTER
         && watch.notified_as.is_none()
     {
         let promotion = watch.seen.map_or(0, |(promotion, _)| promotion);
-        let about = format!("{workflow}-{promotion}-{}", format!("{region}_{cluster}").replace('-', "_"));
-        let message = format!("{workflow} cannot start automatically: {}", watch.state.describe(key));
+        let about = format!(
+            "{workflow}-{promotion}-{}",
+            format!("{region}_{cluster}").replace('-', "_")
+        );
+        let message = format!(
+            "{workflow} cannot start automatically: {}",
+            watch.state.describe(key)
+        );
         return Some(
-            Notice::new(watch.notified_as.insert(about), state, &message, false).for_workflow(workflow),
+            Notice::new(watch.notified_as.insert(about), state, &message, false)
+                .for_workflow(workflow),
         );
     }
     None

@@ -1,6 +1,7 @@
 //! Sends the services of a shared database after its writer, when another workflow has promoted it.
 //!
-//! The health of regions does not matter here, because the old writer's region passes its checks as a standby.
+//! The health of regions does not matter here, because the old writer's region passes its checks as
+//! a standby.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,7 +10,9 @@ use pointsman_base::{ClusterId, Mono, Now, RegionId, ServiceId};
 use pointsman_failover::Precedent;
 use pointsman_order::OrderGuard;
 use pointsman_routing::Setup;
-use pointsman_workflow::{Approach, By, Cause, Ends, Engine, Mark, Occasion, Plan, Promotion, Wish};
+use pointsman_workflow::{
+    Approach, By, Cause, Ends, Engine, Mark, Occasion, Plan, Promotion, Wish,
+};
 
 use super::Triggers;
 use crate::safety::refusal::Obstacle;
@@ -23,7 +26,8 @@ const REVIEW_EVERY: Duration = Duration::from_millis(500);
 pub(super) struct Followers {
     /// The workflows that will follow without an operator.
     due: BTreeSet<usize>,
-    /// Those that will not, by their database and the region of their clients, with the reason for the first one.
+    /// Those that will not, by their database and the region of their clients, with the reason for
+    /// the first one.
     stranded: BTreeMap<(ClusterId, RegionId), (Vec<usize>, String)>,
     /// The state of each that has not started, as for a trigger, and the reason.
     waits: BTreeMap<usize, (&'static str, String)>,
@@ -45,13 +49,22 @@ impl Followers {
 
     pub(super) fn describe(&self, workflow: usize) -> Option<(String, String)> {
         let (state, why) = self.waits.get(&workflow)?;
-        Some(((*state).to_owned(), format!("its writer has moved, but {why}")))
+        Some((
+            (*state).to_owned(),
+            format!("its writer has moved, but {why}"),
+        ))
     }
 
     fn report(&mut self, follower: &Follower<'_>, why: &str) {
-        self.waits.insert(follower.workflow, ("blocked", why.to_owned()));
-        let entry = self.stranded.entry((follower.cluster, follower.ends.deactivate));
-        entry.or_insert_with(|| (Vec::new(), why.to_owned())).0.push(follower.workflow);
+        self.waits
+            .insert(follower.workflow, ("blocked", why.to_owned()));
+        let entry = self
+            .stranded
+            .entry((follower.cluster, follower.ends.deactivate));
+        entry
+            .or_insert_with(|| (Vec::new(), why.to_owned()))
+            .0
+            .push(follower.workflow);
     }
 }
 
@@ -82,15 +95,25 @@ impl Triggers {
             self.followers = Followers::default();
             return work;
         }
-        if self.followers.reviewed.is_some_and(|(at, seen)| seen == head && now.mono.since(at) < REVIEW_EVERY)
+        if self
+            .followers
+            .reviewed
+            .is_some_and(|(at, seen)| seen == head && now.mono.since(at) < REVIEW_EVERY)
         {
             return work;
         }
         let completed = std::mem::take(&mut self.followers.completed);
-        self.followers = Followers { completed, reviewed: Some((now.mono, head)), ..Followers::default() };
+        self.followers = Followers {
+            completed,
+            reviewed: Some((now.mono, head)),
+            ..Followers::default()
+        };
         let mut due = Vec::new();
         for cluster in situation.setup.fleet.shared_databases() {
-            for follower in self.followers_of(planner, cluster, &mut work.marks).unwrap_or_default() {
+            for follower in self
+                .followers_of(planner, cluster, &mut work.marks)
+                .unwrap_or_default()
+            {
                 match planner.reason_to_ask(&follower) {
                     Some(why) => self.followers.strand(&follower, &why),
                     None if self.followers.due.insert(follower.workflow) => due.push(follower),
@@ -104,7 +127,11 @@ impl Triggers {
                 Some(Precedent::Awaited(why)) => {
                     match situation.asking_dependency(follower.workflow) {
                         Some(why) => self.followers.report(&follower, &why),
-                        None => drop(self.followers.waits.insert(follower.workflow, ("holding", why))),
+                        None => drop(
+                            self.followers
+                                .waits
+                                .insert(follower.workflow, ("holding", why)),
+                        ),
                     }
                     continue;
                 }
@@ -126,10 +153,13 @@ impl Triggers {
         marks: &mut Vec<Mark>,
     ) -> Option<Vec<Follower<'a>>> {
         let Situation { setup, engine, .. } = planner.situation;
-        let (promotion, writer) =
-            planner.finished_promotion(cluster).filter(|(it, _)| it.occasion.is_some())?;
-        let generation =
-            promotion.execution.number().filter(|it| self.followers.completed.get(&cluster) != Some(it))?;
+        let (promotion, writer) = planner
+            .finished_promotion(cluster)
+            .filter(|(it, _)| it.occasion.is_some())?;
+        let generation = promotion
+            .execution
+            .number()
+            .filter(|it| self.followers.completed.get(&cluster) != Some(it))?;
         let mut found = Vec::new();
         let mut is_complete = true;
         for &workflow in setup.fleet.promoters(cluster) {
@@ -143,12 +173,23 @@ impl Triggers {
                 continue;
             }
             is_complete = false;
-            let has_tried = engine.last_ended(name).is_some_and(|it| it.id.number() >= Some(generation));
-            let way =
-                if has_tried { None } else { planner.situation.way_to_writer(workflow, promotion, writer) };
+            let has_tried = engine
+                .last_ended(name)
+                .is_some_and(|it| it.id.number() >= Some(generation));
+            let way = if has_tried {
+                None
+            } else {
+                planner.situation.way_to_writer(workflow, promotion, writer)
+            };
             match way {
                 _ if engine.runs(name) => {}
-                Some(ends) => found.push(Follower { workflow, cluster, promotion, ends, mark }),
+                Some(ends) => found.push(Follower {
+                    workflow,
+                    cluster,
+                    promotion,
+                    ends,
+                    mark,
+                }),
                 None => marks.push(mark),
             }
         }
@@ -166,9 +207,14 @@ impl Triggers {
         engine: &mut Engine,
         storage: &mut Storage,
     ) {
-        let first = self.watches.partition_point(|watch| watch.workflow < workflow);
+        let first = self
+            .watches
+            .partition_point(|watch| watch.workflow < workflow);
 
-        for watch in self.watches[first..].iter_mut().take_while(|it| it.workflow == workflow) {
+        for watch in self.watches[first..]
+            .iter_mut()
+            .take_while(|it| it.workflow == workflow)
+        {
             if watch.trigger(setup).region == source {
                 watch.skip_turn(setup, engine, storage);
             }
@@ -179,8 +225,8 @@ impl Triggers {
         self.followers.waits.contains_key(&workflow)
     }
 
-    /// The workflows that do not follow their database without an operator, by that database and the region of their
-    /// clients, with a reason.
+    /// The workflows that do not follow their database without an operator, by that database and
+    /// the region of their clients, with a reason.
     pub(crate) fn stranded(&self) -> &BTreeMap<(ClusterId, RegionId), (Vec<usize>, String)> {
         &self.followers.stranded
     }
@@ -190,7 +236,10 @@ impl Planner<'_> {
     fn reason_to_ask(&self, follower: &Follower<'_>) -> Option<String> {
         let Setup { config, fleet, .. } = &**self.situation.setup;
         if follower.promotion.occasion != Some(Occasion::Failover) {
-            return Some(format!("{} was a planned move", follower.promotion.execution));
+            return Some(format!(
+                "{} was a planned move",
+                follower.promotion.execution
+            ));
         }
         let mut further = fleet[follower.workflow]
             .promoted
@@ -203,17 +252,26 @@ impl Planner<'_> {
     }
 
     fn plan_follower(&self, follower: &Follower<'_>, now: Now) -> Result<(Plan, Cause), String> {
-        let Setup { config, workflows, .. } = &**self.situation.setup;
+        let Setup {
+            config, workflows, ..
+        } = &**self.situation.setup;
         let mut plan = self.informed(
-            workflows[follower.workflow].plan(config, follower.ends).map_err(|why| why.to_string())?,
+            workflows[follower.workflow]
+                .plan(config, follower.ends)
+                .map_err(|why| why.to_string())?,
         );
         let cluster = config.clusters.name(follower.cluster);
         if !plan.ties.follows.contains_key(&**cluster) {
             return Err(format!("{} promotes another region", plan.workflow));
         }
-        // Clients can write nowhere else, and the target's health may date from before the promotion.
-        let mut objections = self.situation.against_start(&plan, Initiator::Order, now).into_iter();
-        if let Some(objection) = objections.find(|it| it.kind != Obstacle::Guard(OrderGuard::Unfit)) {
+        // Clients can write nowhere else, and the target's health may date from before the
+        // promotion.
+        let mut objections = self
+            .situation
+            .against_start(&plan, Initiator::Order, now)
+            .into_iter();
+        if let Some(objection) = objections.find(|it| it.kind != Obstacle::Guard(OrderGuard::Unfit))
+        {
             return Err(objection.why);
         }
         plan.start_once(follower.mark.clone());
@@ -228,31 +286,54 @@ impl Planner<'_> {
 
 impl Situation<'_> {
     fn asking_dependency(&self, workflow: usize) -> Option<String> {
-        let asking =
-            |other: usize| self.engine.open_of(&self.setup.workflows[other].name).filter(|(_, asks)| *asks);
+        let asking = |other: usize| {
+            self.engine
+                .open_of(&self.setup.workflows[other].name)
+                .filter(|(_, asks)| *asks)
+        };
         let (id, _) = self.setup.fleet.dependencies(workflow, asking).pop()?;
         Some(format!("{id} must end first, and needs an operator"))
     }
 
     /// The move to the writer, if a trigger of the workflow could make it.
-    fn way_to_writer(&self, workflow: usize, promotion: &Promotion, writer: RegionId) -> Option<Ends> {
-        let wishes = self.setup.config.workflows[workflow].when.iter().filter(|it| it.leaves()).map(Wish::of);
-        let mut sources =
-            wishes.filter(|it| it.activate.is_none_or(|it| it == writer)).filter_map(|it| it.deactivate);
+    fn way_to_writer(
+        &self,
+        workflow: usize,
+        promotion: &Promotion,
+        writer: RegionId,
+    ) -> Option<Ends> {
+        let wishes = self.setup.config.workflows[workflow]
+            .when
+            .iter()
+            .filter(|it| it.leaves())
+            .map(Wish::of);
+        let mut sources = wishes
+            .filter(|it| it.activate.is_none_or(|it| it == writer))
+            .filter_map(|it| it.deactivate);
         let deactivate =
             sources.find(|from| *from != writer && self.is_left_in(workflow, promotion, *from))?;
-        Some(Ends { activate: writer, deactivate })
+        Some(Ends {
+            activate: writer,
+            deactivate,
+        })
     }
 }
 
-/// The services of the shared databases that are being promoted. Their TTLs must fall like those of the first service.
-pub(crate) fn sharers_ahead(setup: &Setup, engine: &Engine) -> impl Iterator<Item = (ServiceId, Approach)> {
-    let is_moving =
-        |name: &str| engine.promoter(name).is_some() && engine.holder(name).is_some_and(|it| it.runs);
+/// The services of the shared databases that are being promoted. Their TTLs must fall like those of
+/// the first service.
+pub(crate) fn sharers_ahead(
+    setup: &Setup,
+    engine: &Engine,
+) -> impl Iterator<Item = (ServiceId, Approach)> {
+    let is_moving = |name: &str| {
+        engine.promoter(name).is_some() && engine.holder(name).is_some_and(|it| it.runs)
+    };
     let moving = setup
         .fleet
         .shared_databases()
         .take_while(|_| !engine.is_empty())
         .filter(move |id| is_moving(setup.config.clusters.name(*id)));
-    moving.flat_map(|id| setup.fleet.users(id)).map(|id| (id, Approach::In(Duration::ZERO)))
+    moving
+        .flat_map(|id| setup.fleet.users(id))
+        .map(|id| (id, Approach::In(Duration::ZERO)))
 }

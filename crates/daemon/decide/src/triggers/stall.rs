@@ -1,8 +1,9 @@
 //! Notices a failover that does not start.
 //!
-//! Each site watches the outcome, whatever the cause: it sees a trigger's region lost, the hold-down is over, and no
-//! execution runs. It needs neither a leader nor a store for that. The cause is determined only for the message.
-//! A site that most others contradict reports no stall, because its command would move a writer that works.
+//! Each site watches the outcome, whatever the cause: it sees a trigger's region lost, the
+//! hold-down is over, and no execution runs. It needs neither a leader nor a store for that. The
+//! cause is determined only for the message. A site that most others contradict reports no stall,
+//! because its command would move a writer that works.
 
 use std::time::Duration;
 
@@ -25,7 +26,8 @@ use crate::triggers::Triggers;
 use crate::triggers::{NOTIFY_BLOCKED_AFTER, Outage, Watch};
 use crate::view::StallView;
 
-/// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within 10 s.
+/// How long after the hold-down a failover counts as stalled. With [`CHECK_EVERY`] it shows within
+/// 10 s.
 const STALLED_AFTER: Duration = Duration::from_secs(8);
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long a stall lasts before the channels are notified. A change of leader takes less.
@@ -41,7 +43,8 @@ impl Triggers {
             let trigger = watch.trigger(situation.setup);
             let situation = watch.narrow(situation);
             let health = situation.seen_here(trigger.region).known_health();
-            let is_lost = health.is_some_and(|health| health.is_bad() && trigger.turns.contains(&health))
+            let is_lost = health
+                .is_some_and(|health| health.is_bad() && trigger.turns.contains(&health))
                 && trigger.leaves()
                 && situation.setup.config.mode != Mode::Observe;
             let before = watch.outage.clone();
@@ -49,21 +52,41 @@ impl Triggers {
             let mut outage = match &before {
                 None if !is_lost => continue,
                 None => {
-                    // Clients may arrive at an empty region at any time, so it is watched from the start.
+                    // Clients may arrive at an empty region at any time, so it is watched from the
+                    // start.
                     let empty_at = situation.has_nothing_to_move(watch).then_some(now.mono);
-                    let due = now.mono + if empty_at.is_some() { CHECK_EVERY } else { patience };
-                    Outage { due, empty_at, stalled: None, reporter: None, notified: false }
+                    let due = now.mono
+                        + if empty_at.is_some() {
+                            CHECK_EVERY
+                        } else {
+                            patience
+                        };
+                    Outage {
+                        due,
+                        empty_at,
+                        stalled: None,
+                        reporter: None,
+                        notified: false,
+                    }
                 }
                 Some(outage) if is_lost && now.mono < outage.due => continue,
                 Some(outage) => {
                     // The workflow that comes first reports its own stall.
-                    let is_behind = matches!(self.precedent(situation, watch), Some(Precedent::Awaited(_)));
+                    let is_behind = matches!(
+                        self.precedent(situation, watch),
+                        Some(Precedent::Awaited(_))
+                    );
                     let is_empty = is_behind || situation.has_nothing_to_move(watch);
                     let empty_at = is_empty.then_some(now.mono).or(outage.empty_at);
                     let is_overdue = empty_at.is_none_or(|at| now.mono.since(at) >= patience);
                     let is_stalled = is_lost && is_overdue && situation.is_stalled(watch);
                     let stalled = is_stalled.then(|| outage.stalled.unwrap_or(now));
-                    Outage { due: now.mono + CHECK_EVERY, empty_at, stalled, ..*outage }
+                    Outage {
+                        due: now.mono + CHECK_EVERY,
+                        empty_at,
+                        stalled,
+                        ..*outage
+                    }
                 }
             };
             outputs.extend(self.report_stall(situation, position, &mut outage, now));
@@ -91,7 +114,9 @@ impl Triggers {
             if std::mem::take(&mut outage.notified) {
                 let message = format!("{workflow} is no longer stalled for {region}.");
                 return Some(
-                    Notice::new(&incident, "resolved", &message, true).for_workflow(workflow).into(),
+                    Notice::new(&incident, "resolved", &message, true)
+                        .for_workflow(workflow)
+                        .into(),
                 );
             }
             return None;
@@ -113,65 +138,111 @@ impl Triggers {
             && age >= NOTIFY_AFTER
             && !is_starting
             && outage.reporter.is_none()
-            && situation.sites.is_none_or(|sites| sites.is_first_to_report_stall(&name));
+            && situation
+                .sites
+                .is_none_or(|sites| sites.is_first_to_report_stall(&name));
         if was_stalled && !is_due {
             return None;
         }
-        let StallView { workflow, region, why, command, .. } =
-            self.stall_view(situation, &watch, since.wall, now);
+        let StallView {
+            workflow,
+            region,
+            why,
+            command,
+            ..
+        } = self.stall_view(situation, &watch, since.wall, now);
         let site = &situation.setup.config.site.name;
         let description = format!(
-            "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n{command}"
+            "{site} sees {region} lost, and {workflow} has not failed over: {why}. To override:\n\
+             {command}"
         );
         outage.notified |= is_due;
         if !is_due {
-            return Some(Event::Sites { what: SitesEvent::Stalled, description }.into());
+            return Some(
+                Event::Sites {
+                    what: SitesEvent::Stalled,
+                    description,
+                }
+                .into(),
+            );
         }
         let message = format!("Clients may be sent to a lost region: {description}");
-        Some(Notice::new(&incident, "stalled", &message, false).for_workflow(&workflow).into())
+        Some(
+            Notice::new(&incident, "stalled", &message, false)
+                .for_workflow(&workflow)
+                .into(),
+        )
     }
 
-    /// Whether the decision gives the source time to recover as its target has. The command would cut that short.
+    /// Whether the decision gives the source time to recover as its target has. The command would
+    /// cut that short.
     fn is_held_down_again(&self, situation: Situation<'_>, watch: &Watch, now: Now) -> bool {
-        matches!(self.decide(situation, watch, now).0, MoveDecision::Wait(Wait::TargetRecovered(_)))
+        matches!(
+            self.decide(situation, watch, now).0,
+            MoveDecision::Wait(Wait::TargetRecovered(_))
+        )
     }
 
-    /// Whether the leader notifies the channels itself: of a blocked trigger, or of an execution that has failed.
+    /// Whether the leader notifies the channels itself: of a blocked trigger, or of an execution
+    /// that has failed.
     fn is_reported_by_leader(&self, situation: Situation<'_>, watch: &Watch) -> bool {
         let workflow = &situation.setup.workflows[watch.workflow];
         let region = watch.trigger(situation.setup).region;
         let is_blocked = if situation.storage.decides() {
             matches!(watch.state, TriggerState::Blocked { .. })
         } else {
-            self.describe_leader_triggers(situation, watch.workflow, Mono::default()).0 == "blocked"
+            self.describe_leader_triggers(situation, watch.workflow, Mono::default())
+                .0
+                == "blocked"
         };
-        let has_failed =
-            situation.run_for_outage(workflow, region).is_some_and(|view| view.state == State::Failed);
+        let has_failed = situation
+            .run_for_outage(workflow, region)
+            .is_some_and(|view| view.state == State::Failed);
         has_failed
-            || (is_blocked && watch.state.turn().is_some_and(|turn| turn > 0) && situation.has_leader())
+            || (is_blocked
+                && watch.state.turn().is_some_and(|turn| turn > 0)
+                && situation.has_leader())
     }
 
     /// The names of the stalled triggers that this site would notify the channels of.
     pub(crate) fn stalled_triggers(&self, setup: &Setup) -> impl Iterator<Item = String> {
         let is_own = |outage: &Outage| outage.stalled.is_some() && outage.reporter.is_none();
-        let stalled = self.all().iter().filter(move |watch| watch.outage.as_ref().is_some_and(is_own));
-        stalled.map(|watch| watch.names(setup)).map(|(workflow, region)| trigger_name(workflow, region))
+        let stalled = self
+            .all()
+            .iter()
+            .filter(move |watch| watch.outage.as_ref().is_some_and(is_own));
+        stalled
+            .map(|watch| watch.names(setup))
+            .map(|(workflow, region)| trigger_name(workflow, region))
     }
 
     /// For the workflow and the region of each trigger, whether its failover is stalled.
-    pub fn stall_states<'a>(&'a self, setup: &'a Setup) -> impl Iterator<Item = ((&'a str, &'a str), bool)> {
-        self.all().iter().map(|watch| (watch.names(setup), watch.stalled_since().is_some()))
+    pub fn stall_states<'a>(
+        &'a self,
+        setup: &'a Setup,
+    ) -> impl Iterator<Item = ((&'a str, &'a str), bool)> {
+        self.all()
+            .iter()
+            .map(|watch| (watch.names(setup), watch.stalled_since().is_some()))
     }
 
     /// The failovers that should have started and have not.
     pub fn stalls(&self, situation: Situation<'_>, now: Now) -> Vec<StallView> {
         let watches = self.all().iter();
         watches
-            .filter_map(|watch| Some(self.stall_view(situation, watch, watch.stalled_since()?, now)))
+            .filter_map(|watch| {
+                Some(self.stall_view(situation, watch, watch.stalled_since()?, now))
+            })
             .collect()
     }
 
-    fn stall_view(&self, situation: Situation<'_>, watch: &Watch, since: Timestamp, now: Now) -> StallView {
+    fn stall_view(
+        &self,
+        situation: Situation<'_>,
+        watch: &Watch,
+        since: Timestamp,
+        now: Now,
+    ) -> StallView {
         let (workflow, region) = watch.names(situation.setup);
         let situation = watch.narrow(situation);
         let (order, is_possible) = situation.stall_override(watch, now);
@@ -181,14 +252,29 @@ impl Triggers {
             OrderKind::Steer { .. } => {
                 "; the command gives up an open fence, so first make sure that it is not needed"
             }
-            OrderKind::Dial { .. } if situation.sites.is_some_and(|sites| sites.cut_off().is_some()) => {
+            OrderKind::Dial { .. }
+                if situation
+                    .sites
+                    .is_some_and(|sites| sites.cut_off().is_some()) =>
+            {
                 "; give the command at every site, because it applies only where it is given"
             }
             _ => "",
         };
         let mut why = self.stall_cause(situation, watch, now.mono) + remark;
-        why.extend(situation.agreement().disagreement(region).map(|it| format!(". {it}")));
-        StallView { workflow: workflow.to_owned(), region: region.to_owned(), since, why, command }
+        why.extend(
+            situation
+                .agreement()
+                .disagreement(region)
+                .map(|it| format!(". {it}")),
+        );
+        StallView {
+            workflow: workflow.to_owned(),
+            region: region.to_owned(),
+            since,
+            why,
+            command,
+        }
     }
 
     /// Why a trigger has not started its workflow.
@@ -196,8 +282,9 @@ impl Triggers {
         let situation = watch.narrow(situation);
         let workflow = &situation.setup.workflows[watch.workflow];
         let trigger = watch.trigger(situation.setup);
-        if let Some(why) =
-            situation.sites.and_then(|sites| sites.obstacle(situation.setup, &workflow.name, trigger))
+        if let Some(why) = situation
+            .sites
+            .and_then(|sites| sites.obstacle(situation.setup, &workflow.name, trigger))
         {
             return why;
         }
@@ -221,7 +308,8 @@ impl Triggers {
         let description = if situation.storage.decides() {
             situation.describe_watch(watch, now).1
         } else {
-            self.describe_leader_triggers(situation, watch.workflow, now).1
+            self.describe_leader_triggers(situation, watch.workflow, now)
+                .1
         };
         let health = situation.agreed(trigger.region).last_health();
         if description.is_empty() {
@@ -243,8 +331,12 @@ impl Situation<'_> {
             // An open execution reports its own problems, but only while some site runs it.
             return !self.has_leader() || self.storage.store_trouble().is_some();
         }
-        let is_done =
-            |view: &ExecutionView| matches!(view.state, State::Succeeded | State::SucceededWithExceptions);
+        let is_done = |view: &ExecutionView| {
+            matches!(
+                view.state,
+                State::Succeeded | State::SucceededWithExceptions
+            )
+        };
         // The journal keeps a limited number of ended executions.
         match self.run_for_outage(workflow, region) {
             Some(view) => !is_done(view),
@@ -255,10 +347,12 @@ impl Situation<'_> {
     fn has_nothing_to_move(&self, watch: &Watch) -> bool {
         let trigger = watch.trigger(self.setup);
         let from = trigger.deactivate.unwrap_or(trigger.region);
-        self.still_in(&self.setup.workflows[watch.workflow], from).is_some_and(|still| still.is_empty())
+        self.still_in(&self.setup.workflows[watch.workflow], from)
+            .is_some_and(|still| still.is_empty())
     }
 
-    /// Whether the trigger has started the workflow for the loss of the region that the sites agree on.
+    /// Whether the trigger has started the workflow for the loss of the region that the sites agree
+    /// on.
     fn has_run_for_outage(&self, workflow: &Workflow, region: RegionId) -> bool {
         let episode = self.agreed(region).known().and_then(|known| known.episode);
         episode.is_some() && self.ran(&workflow.name, region) >= episode
@@ -267,32 +361,50 @@ impl Situation<'_> {
     /// The newest ended execution of a workflow, if it belongs to the current loss of a region.
     fn run_for_outage(&self, workflow: &Workflow, region: RegionId) -> Option<&ExecutionView> {
         let newest = self.engine.last_ended(&workflow.name)?;
-        let is_since = self.seen_here(region).known().is_some_and(|known| newest.started >= known.since);
+        let is_since = self
+            .seen_here(region)
+            .known()
+            .is_some_and(|known| newest.started >= known.since);
         let is_from_there = newest.deactivate == **self.setup.config.regions.name(region);
         (is_from_there && (is_since || self.has_run_for_outage(workflow, region))).then_some(newest)
     }
 
-    /// The order that comes first in getting clients out of the region, and whether it would be accepted now.
+    /// The order that comes first in getting clients out of the region, and whether it would be
+    /// accepted now.
     fn stall_override(&self, watch: &Watch, now: Now) -> (OrderKind, bool) {
         let config = &self.setup.config;
         let workflow = &self.setup.workflows[watch.workflow];
         let trigger = watch.trigger(self.setup);
         let ends = self.ends(workflow, Wish::of(trigger), &|_| true);
-        let ends = ends.or_else(|_| workflow.ends(config, Wish::of(trigger), &|_| true)).ok();
+        let ends = ends
+            .or_else(|_| workflow.ends(config, Wish::of(trigger), &|_| true))
+            .ok();
         let from = ends.map_or(trigger.region, |ends| ends.deactivate);
         let plan = ends.and_then(|ends| workflow.plan(config, ends).ok());
-        let objections =
-            plan.as_ref().map(|plan| self.against_start(plan, Initiator::Inquiry, now)).unwrap_or_default();
-        let is_closed = objections.iter().any(|objection| objection.kind == Obstacle::Closed)
-            || self.sites.is_some_and(|sites| sites.leader_lacks(&workflow.name));
+        let objections = plan
+            .as_ref()
+            .map(|plan| self.against_start(plan, Initiator::Inquiry, now))
+            .unwrap_or_default();
+        let is_closed = objections
+            .iter()
+            .any(|objection| objection.kind == Obstacle::Closed)
+            || self
+                .sites
+                .is_some_and(|sites| sites.leader_lacks(&workflow.name));
         // A dial needs no store, but it is refused where the database would have to move first.
         let switched = workflow.services().into_iter().filter(|service| {
             config.services[*service].switched_by == SwitchedBy::Workflow
                 && self.traffic.is_dialled_to(config, *service, from)
         });
-        let dial = || switched.into_iter().find_map(|service| self.way_by_dial(service, from, now).ok());
+        let dial = || {
+            switched
+                .into_iter()
+                .find_map(|service| self.way_by_dial(service, from, now).ok())
+        };
         let first = match () {
-            () if self.storage.is_recovering() => Some(OrderKind::AdoptCopy { site: "SITE".to_owned() }),
+            () if self.storage.is_recovering() => Some(OrderKind::AdoptCopy {
+                site: "SITE".to_owned(),
+            }),
             () if self.off.is_some() && self.has_leader() => Some(OrderKind::AutomationOn),
             () if is_closed && self.arming.disarmed().is_some() => Some(OrderKind::Adopt),
             () if is_closed => dial(),
@@ -307,7 +419,9 @@ impl Situation<'_> {
         };
         let is_possible = first.is_some() || !is_closed;
         (
-            first.unwrap_or_else(|| overriding_all(run, objections).unwrap_or_else(OrderKind::resolve)),
+            first.unwrap_or_else(|| {
+                overriding_all(run, objections).unwrap_or_else(OrderKind::resolve)
+            }),
             is_possible,
         )
     }

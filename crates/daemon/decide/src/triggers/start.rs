@@ -10,8 +10,8 @@ use pointsman_workflow::{Ends, Wish, Workflow};
 use crate::situation::Situation;
 
 impl<'a> Situation<'a> {
-    /// Decides for a trigger whose region has flipped, and returns the regions that it has chosen. `recovered`: when a
-    /// region's last outage ended.
+    /// Decides for a trigger whose region has flipped, and returns the regions that it has chosen.
+    /// `recovered`: when a region's last outage ended.
     pub(crate) fn decide_start(
         &self,
         workflow: &Workflow,
@@ -23,17 +23,20 @@ impl<'a> Situation<'a> {
         let own = self.for_triggers_of(&workflow.name);
         let wider = self.for_targets_of(&workflow.name);
         match own.decide_in_scope(workflow, trigger, precedent, recovered, now) {
-            // A service that fails in the target too must not keep the rest of the workflow in a lost region.
-            (MoveDecision::Wait(Wait::Blocked(Blocker::UnfitTarget(_) | Blocker::NoTarget(_))), _)
-                if wider.scope != own.scope && wider.has_outlasted(trigger, now) =>
-            {
+            // A service that fails in the target too must not keep the rest of the workflow in a
+            // lost region.
+            (
+                MoveDecision::Wait(Wait::Blocked(Blocker::UnfitTarget(_) | Blocker::NoTarget(_))),
+                _,
+            ) if wider.scope != own.scope && wider.has_outlasted(trigger, now) => {
                 wider.decide_in_scope(workflow, trigger, precedent, recovered, now)
             }
             decided => decided,
         }
     }
 
-    /// See [`SourceRegion::bystander`]. A workflow whose databases are all its own moves them together.
+    /// See [`SourceRegion::bystander`]. A workflow whose databases are all its own moves them
+    /// together.
     fn bystander(&self, workflow: &Workflow, source: RegionId) -> Option<&'a str> {
         let member = self
             .setup
@@ -43,7 +46,10 @@ impl<'a> Situation<'a> {
         let region = self.in_scope(None).agreement().health(source);
         let is_only_scope_lost = region.serves() && self.agreement().health(source).is_bad();
         let has_left = |id: &ClusterId| self.writer_of(*id).is_some_and(|it| it != source);
-        let works = member.promoted.iter().find(|id| self.sole_writer(**id) == Some(source))?;
+        let works = member
+            .promoted
+            .iter()
+            .find(|id| self.sole_writer(**id) == Some(source))?;
         (is_only_scope_lost || (region == Health::NoQuorum && member.shared.iter().any(has_left)))
             .then(|| &**self.setup.config.clusters.name(*works))
     }
@@ -57,32 +63,47 @@ impl<'a> Situation<'a> {
         now: Now,
     ) -> (MoveDecision<'a>, Option<Ends>) {
         let regions = &self.setup.config.regions;
-        let is_fresh = |region| self.cooldown_since(workflow, trigger, region, now.wall).is_none();
+        let is_fresh = |region| {
+            self.cooldown_since(workflow, trigger, region, now.wall)
+                .is_none()
+        };
         let chosen = self.ends(workflow, Wish::of(trigger), &is_fresh);
-        let ends = chosen.clone().map(|Ends { activate, deactivate }| {
-            let source = SourceRegion {
-                name: regions.name(deactivate),
-                health: self.agreement().health(deactivate),
-                order: self.traffic.override_of(deactivate),
-                holds: self.still_in(workflow, deactivate),
-                bystander: self.bystander(workflow, deactivate),
-            };
-            let target = TargetRegion {
-                name: regions.name(activate),
-                eligibility: self.agreement().fitness(activate),
-                repair: self.repair_by(workflow, activate),
-                recovered: recovered(&self.setup.config.health_key(self.scope, activate)),
-                left: self.last_left(workflow, activate),
-                cooldown_since: self.cooldown_since(workflow, trigger, activate, now.wall),
-            };
-            (source, target)
-        });
+        let ends = chosen.clone().map(
+            |Ends {
+                 activate,
+                 deactivate,
+             }| {
+                let source = SourceRegion {
+                    name: regions.name(deactivate),
+                    health: self.agreement().health(deactivate),
+                    order: self.traffic.override_of(deactivate),
+                    holds: self.still_in(workflow, deactivate),
+                    bystander: self.bystander(workflow, deactivate),
+                };
+                let target = TargetRegion {
+                    name: regions.name(activate),
+                    eligibility: self.agreement().fitness(activate),
+                    repair: self.repair_by(workflow, activate),
+                    recovered: recovered(&self.setup.config.health_key(self.scope, activate)),
+                    left: self.last_left(workflow, activate),
+                    cooldown_since: self.cooldown_since(workflow, trigger, activate, now.wall),
+                };
+                (source, target)
+            },
+        );
         let proposal = Proposal {
             trigger,
             precedent: precedent.cloned(),
             too_few_voters: self.too_few_voting_sites(trigger.region),
             ends,
         };
-        (self.decide(trigger.region, FailoverProgress::Triggered(Box::new(proposal)), now), chosen.ok())
+        (
+            self.decide(
+                trigger.region,
+                FailoverProgress::Triggered(Box::new(proposal)),
+                now,
+            ),
+            chosen.ok(),
+        )
     }
 }

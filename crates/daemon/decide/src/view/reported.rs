@@ -1,4 +1,5 @@
-//! Results of other tasks, kept for status requests and notifications. No answer or failover depends on them.
+//! Results of other tasks, kept for status requests and notifications. No answer or failover
+//! depends on them.
 
 mod record;
 
@@ -37,13 +38,22 @@ impl ReportedFacts {
 
     /// What would happen to the clients of a workflow in each outage.
     pub fn rehearsals(&self, workflow: &str) -> &[Rehearsal] {
-        self.rehearsed.as_ref().and_then(|it| it.rehearsals.get(workflow)).map_or(&[], Vec::as_slice)
+        self.rehearsed
+            .as_ref()
+            .and_then(|it| it.rehearsals.get(workflow))
+            .map_or(&[], Vec::as_slice)
     }
 
     pub(crate) fn note_readiness(&mut self, readiness: Vec<Readiness>, setup: &Setup) {
-        let known: BTreeSet<&str> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
-        self.readiness.extend(readiness.into_iter().map(|of| (of.workflow.clone(), of)));
-        self.readiness.retain(|workflow, _| known.contains(workflow.as_str()));
+        let known: BTreeSet<&str> = setup
+            .workflows
+            .iter()
+            .map(|workflow| workflow.name.as_str())
+            .collect();
+        self.readiness
+            .extend(readiness.into_iter().map(|of| (of.workflow.clone(), of)));
+        self.readiness
+            .retain(|workflow, _| known.contains(workflow.as_str()));
     }
 }
 

@@ -13,9 +13,15 @@ use crate::situation::nodes::facts;
 use crate::workflows::planner::Planner;
 
 impl Situation<'_> {
-    /// Makes the best server of the stage's region its [`DatabaseOp::candidate`], as of the newest round.
+    /// Makes the best server of the stage's region its [`DatabaseOp::candidate`], as of the newest
+    /// round.
     pub(crate) fn choose_candidate(&self, op: &mut DatabaseOp) {
-        let group = self.setup.config.clusters.id(&op.cluster).and_then(|cluster| self.servers(cluster));
+        let group = self
+            .setup
+            .config
+            .clusters
+            .id(&op.cluster)
+            .and_then(|cluster| self.servers(cluster));
         let round = group.and_then(|group| self.senses.groups[group].round.as_ref());
         let Some(round) = round else {
             return;
@@ -24,9 +30,13 @@ impl Situation<'_> {
             return;
         }
         // Plan and round list the servers in the order of the configuration.
-        let own: Vec<usize> = (0..op.nodes.len()).filter(|at| op.nodes[*at].region == op.region).collect();
-        let has_diverged =
-            |at: &usize| self.positions.has_diverged(&op.cluster, &op.nodes[*at].target.address.to_string());
+        let own: Vec<usize> = (0..op.nodes.len())
+            .filter(|at| op.nodes[*at].region == op.region)
+            .collect();
+        let has_diverged = |at: &usize| {
+            self.positions
+                .has_diverged(&op.cluster, &op.nodes[*at].target.address.to_string())
+        };
         let trusted: Vec<usize> = own.iter().copied().filter(|at| !has_diverged(at)).collect();
         if let Some(best) = best(&round.views, &trusted).or_else(|| best(&round.views, &own)) {
             op.nodes.swap(own[0], best);
@@ -36,7 +46,12 @@ impl Situation<'_> {
 
 impl Planner<'_> {
     /// The regions of a database to which an execution's workflow could not be run instead.
-    pub(crate) fn closed_regions(&self, execution: &ExecutionId, op: &DatabaseOp, now: Now) -> Vec<String> {
+    pub(crate) fn closed_regions(
+        &self,
+        execution: &ExecutionId,
+        op: &DatabaseOp,
+        now: Now,
+    ) -> Vec<String> {
         let own = if op.role == DatabaseRole::Writer && op.nodes.len() > 2 {
             self.situation.engine.plan(execution)
         } else {
@@ -44,27 +59,62 @@ impl Planner<'_> {
         };
         let Some(own) = own else { return Vec::new() };
         let is_open = |region: &str| {
-            self.plan(&own.workflow, Some(region), &own.deactivate, &BTreeMap::new()).is_ok_and(|plan| {
+            self.plan(
+                &own.workflow,
+                Some(region),
+                &own.deactivate,
+                &BTreeMap::new(),
+            )
+            .is_ok_and(|plan| {
                 plan.writer_target() == region
-                    && self.situation.against_plan(&Stages::of(&plan), now).is_empty()
+                    && self
+                        .situation
+                        .against_plan(&Stages::of(&plan), now)
+                        .is_empty()
             })
         };
-        let others: BTreeSet<&String> =
-            op.nodes.iter().map(|node| &node.region).filter(|it| **it != op.region).collect();
-        others.into_iter().filter(|region| !is_open(region)).cloned().collect()
+        let others: BTreeSet<&String> = op
+            .nodes
+            .iter()
+            .map(|node| &node.region)
+            .filter(|it| **it != op.region)
+            .collect();
+        others
+            .into_iter()
+            .filter(|region| !is_open(region))
+            .cloned()
+            .collect()
     }
 }
 
 /// The best of the servers at the positions `own`; `None` if none of them responds.
 fn best(views: &[NodeView], own: &[usize]) -> Option<usize> {
-    let newest = views.iter().filter_map(facts).map(|facts| facts.timeline).max();
+    let newest = views
+        .iter()
+        .filter_map(facts)
+        .map(|facts| facts.timeline)
+        .max();
     let has_role = |facts: &DatabaseFacts| !facts.standby && Some(facts.timeline) == newest;
-    // While a writer responds, every standby can catch up, and positions differ only because of when each was probed.
+    // While a writer responds, every standby can catch up, and positions differ only because of
+    // when each was probed.
     let log_is_final = !views.iter().filter_map(facts).any(has_role);
-    let answering = own.iter().filter_map(|at| Some((*at, facts(views.get(*at)?)?)));
+    let answering = own
+        .iter()
+        .filter_map(|at| Some((*at, facts(views.get(*at)?)?)));
     let best = answering.max_by_key(|(at, facts)| {
-        let progress = if log_is_final { facts.received } else { u64::from(facts.streaming) };
-        (has_role(facts), facts.standby, !facts.no_failover, !facts.replays_late, progress, Reverse(*at))
+        let progress = if log_is_final {
+            facts.received
+        } else {
+            u64::from(facts.streaming)
+        };
+        (
+            has_role(facts),
+            facts.standby,
+            !facts.no_failover,
+            !facts.replays_late,
+            progress,
+            Reverse(*at),
+        )
     });
     best.map(|(at, _)| at)
 }
@@ -77,7 +127,13 @@ mod tests {
     #[test]
     fn prefers_the_first_streaming_standby_or_the_most_advanced_one() {
         let view = |facts| NodeView::Answered(Facts::Database(facts));
-        let primary = |timeline| view(DatabaseFacts { timeline, received: 99, ..DatabaseFacts::default() });
+        let primary = |timeline| {
+            view(DatabaseFacts {
+                timeline,
+                received: 99,
+                ..DatabaseFacts::default()
+            })
+        };
         let standby = |received, streaming| {
             view(DatabaseFacts {
                 standby: true,
@@ -88,10 +144,20 @@ mod tests {
             })
         };
         let late = || {
-            view(DatabaseFacts { standby: true, received: 9, replays_late: true, ..DatabaseFacts::default() })
+            view(DatabaseFacts {
+                standby: true,
+                received: 9,
+                replays_late: true,
+                ..DatabaseFacts::default()
+            })
         };
         let marked = || {
-            view(DatabaseFacts { standby: true, received: 9, no_failover: true, ..DatabaseFacts::default() })
+            view(DatabaseFacts {
+                standby: true,
+                received: 9,
+                no_failover: true,
+                ..DatabaseFacts::default()
+            })
         };
         let gone = || NodeView::Silent(String::new());
         // A server elsewhere, then the region's two → which is promoted.

@@ -1,12 +1,13 @@
-//! Drills: for a while, a small share of the clients goes where a workflow would send all of them, or everything moves.
+//! Drills: for a while, a small share of the clients goes where a workflow would send all of them,
+//! or everything moves.
 //!
-//! A partial drill is a separate execution, with two stages: `send` sets the shares, `watch` waits. It moves no
-//! database and runs no program. Its shares expire (`Dial::expires`) even if the daemon restarts. If the tested region
-//! fails, clients leave it at once, and the drill fails.
+//! A partial drill is a separate execution, with two stages: `send` sets the shares, `watch` waits.
+//! It moves no database and runs no program. Its shares expire (`Dial::expires`) even if the daemon
+//! restarts. If the tested region fails, clients leave it at once, and the drill fails.
 //!
-//! A whole drill runs the workflow itself. When its time is over, or the tested region fails, the daemon runs the
-//! workflow in reverse. The need for that is derived from the stored executions, so it survives restarts and changes of
-//! leader.
+//! A whole drill runs the workflow itself. When its time is over, or the tested region fails, the
+//! daemon runs the workflow in reverse. The need for that is derived from the stored executions, so
+//! it survives restarts and changes of leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -35,11 +36,18 @@ const WATCH: &str = Drill::STAGES[1];
 const GRACE: Duration = Duration::from_secs(60);
 
 impl Situation<'_> {
-    /// Orders for whole drills that became due between two moments, each with the name of its workflow: to stop a drill
-    /// that is still moving things, and to move back what it has moved.
+    /// Orders for whole drills that became due between two moments, each with the name of its
+    /// workflow: to stop a drill that is still moving things, and to move back what it has moved.
     pub(crate) fn drills_to_end(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
         let order = |workflow: &str, reason: String, what: OrderKind| {
-            (workflow.to_owned(), Order { owner: "drill".to_owned(), reason, what })
+            (
+                workflow.to_owned(),
+                Order {
+                    owner: "drill".to_owned(),
+                    reason,
+                    what,
+                },
+            )
         };
         let open = self.engine.whole_drills().filter_map(|(id, plan, until)| {
             let why = self.is_over(&plan.activate, until, now)?;
@@ -48,7 +56,16 @@ impl Situation<'_> {
                 let of = Subject::Execution(id.clone());
                 let verb = OrderVerb::Cancel;
                 let even_if = EvenIf::default();
-                order(&plan.workflow, why, OrderKind::Steer { of, verb, question: None, even_if })
+                order(
+                    &plan.workflow,
+                    why,
+                    OrderKind::Steer {
+                        of,
+                        verb,
+                        question: None,
+                        even_if,
+                    },
+                )
             })
         });
         let mut due: Vec<_> = open.collect();
@@ -61,7 +78,11 @@ impl Situation<'_> {
             };
             let is_bad = self.is_bad(&view.activate);
             let ended = view.ended.unwrap_or(until);
-            let from = if whole && !is_bad { ended.max(until) } else { ended };
+            let from = if whole && !is_bad {
+                ended.max(until)
+            } else {
+                ended
+            };
             if is_due(from, BACK_EVERY[usize::from(is_bad)], after, now) {
                 due.push(order(
                     &view.workflow,
@@ -104,11 +125,16 @@ impl Situation<'_> {
         }
         let services = dialled(plan);
         let [first, rest @ ..] = &services.iter().copied().collect::<Vec<_>>()[..] else {
-            return Err(format!("`{}` has no `dial` stage, so there is nothing to drill", plan.workflow));
+            return Err(format!(
+                "`{}` has no `dial` stage, so there is nothing to drill",
+                plan.workflow
+            ));
         };
         let from = self.region(&plan.deactivate)?;
-        let refused: Vec<String> =
-            services.iter().filter_map(|service| self.may_not_drill(service, &plan.activate)).collect();
+        let refused: Vec<String> = services
+            .iter()
+            .filter_map(|service| self.may_not_drill(service, &plan.activate))
+            .collect();
         if !refused.is_empty() {
             return Err(refused.join("\n"));
         }
@@ -116,14 +142,21 @@ impl Situation<'_> {
         for other in rest {
             if self.percentages(other, from, percent)? != shares {
                 return Err(format!(
-                    "`{first}` and `{other}` have different shares, but a drill sets the same shares for all services"
+                    "`{first}` and `{other}` have different shares, but a drill sets the same \
+                     shares for all services"
                 ));
             }
         }
-        shares.entry(plan.deactivate.clone()).and_modify(|share| *share -= percent);
+        shares
+            .entry(plan.deactivate.clone())
+            .and_modify(|share| *share -= percent);
         *shares.entry(plan.activate.clone()).or_default() += percent;
         let with = rest.iter().map(|service| (*service).to_owned()).collect();
-        let dial = DialOp { with, lasts: Some(lasts), ..DialOp::of(first, shares) };
+        let dial = DialOp {
+            with,
+            lasts: Some(lasts),
+            ..DialOp::of(first, shares)
+        };
         let wait = WaitOp {
             until: Until::Elapsed(lasts),
             holds: None,
@@ -134,7 +167,10 @@ impl Situation<'_> {
         let policy = |timeout: Duration| StagePolicy {
             timeout,
             attempt_timeout: timeout,
-            retry: RetryPolicy { max_attempts: 1, ..RetryPolicy::DEFAULT },
+            retry: RetryPolicy {
+                max_attempts: 1,
+                ..RetryPolicy::DEFAULT
+            },
             on_failure: OnFailure::Abort,
         };
         let stage = |name: &str, needs: Vec<usize>, timeout: Duration, op: Op| {
@@ -157,7 +193,11 @@ impl Situation<'_> {
     /// The configured workflow that an execution runs or drills.
     pub(crate) fn workflow_of<'a>(&self, view: &'a ExecutionView) -> &'a str {
         // The name of a real workflow can have the suffix too.
-        let is_configured = self.setup.workflows.iter().any(|workflow| workflow.name == view.workflow);
+        let is_configured = self
+            .setup
+            .workflows
+            .iter()
+            .any(|workflow| workflow.name == view.workflow);
         let is_drill = !is_configured && view.is_partial_drill();
         match view.workflow.strip_suffix(DRILL) {
             Some(name) if is_drill => name,
@@ -172,11 +212,13 @@ impl Situation<'_> {
         if config.services[id].switched_by == SwitchedBy::Workflow {
             return Some(if self.clusters_of(id).is_empty() {
                 format!(
-                    "`{name}` has `switched_by: workflow`, so {to} may need the workflow's other stages to serve it: run the drill with `--whole`"
+                    "`{name}` has `switched_by: workflow`, so {to} may need the workflow's other \
+                     stages to serve it: run the drill with `--whole`"
                 )
             } else {
                 format!(
-                    "`{name}` moves with its database, which a drill leaves where it is: clients in {to} could not write"
+                    "`{name}` moves with its database, which a drill leaves where it is: clients \
+                     in {to} could not write"
                 )
             });
         }
@@ -187,22 +229,48 @@ impl Situation<'_> {
     ///
     /// # Errors
     /// A dial cannot reproduce the service's answers, or `from` has less than `percent` to give.
-    fn percentages(&self, name: &str, from: RegionId, percent: u32) -> Result<BTreeMap<String, u32>, String> {
+    fn percentages(
+        &self,
+        name: &str,
+        from: RegionId,
+        percent: u32,
+    ) -> Result<BTreeMap<String, u32>, String> {
         let config = &self.setup.config;
-        let choice = config.services.id(name).and_then(|id| self.traffic.choice(id));
+        let choice = config
+            .services
+            .id(name)
+            .and_then(|id| self.traffic.choice(id));
         let served = choice.map(|choice| choice.regions()).unwrap_or_default();
         let shares = match choice.map(|choice| choice.outcomes.as_slice()) {
             _ if served == [from] => vec![(from, 1.0)],
-            Some([PolicyOutcome { pick: pick @ Pick::One(_), .. }]) => pick.shares(),
+            Some(
+                [
+                    PolicyOutcome {
+                        pick: pick @ Pick::One(_),
+                        ..
+                    },
+                ],
+            ) => pick.shares(),
             _ => Vec::new(),
         };
         // Rounded up to 1, so that a region with a small weight keeps some clients.
         let whole = |share: f64| ((share * 100.0).round() as u32).max(1);
-        if !shares.iter().any(|(region, share)| *region == from && whole(*share) >= percent) {
-            let names: Vec<&str> = served.iter().map(|region| &**config.regions.name(*region)).collect();
-            let now = if names.is_empty() { "nowhere".to_owned() } else { listed(&names) };
+        if !shares
+            .iter()
+            .any(|(region, share)| *region == from && whole(*share) >= percent)
+        {
+            let names: Vec<&str> = served
+                .iter()
+                .map(|region| &**config.regions.name(*region))
+                .collect();
+            let now = if names.is_empty() {
+                "nowhere".to_owned()
+            } else {
+                listed(&names)
+            };
             return Err(format!(
-                "clients of `{name}` are sent to {now}: a drill needs {} to have all of them, or {percent} percent by weight",
+                "clients of `{name}` are sent to {now}: a drill needs {} to have all of them, or \
+                 {percent} percent by weight",
                 config.regions.name(from)
             ));
         }
@@ -212,15 +280,19 @@ impl Situation<'_> {
             .collect())
     }
 
-    /// Why an existing dial prevents a drill. A service that follows health returns to its policy after the drill, so
-    /// the dial would be lost.
+    /// Why an existing dial prevents a drill. A service that follows health returns to its policy
+    /// after the drill, so the dial would be lost.
     fn conflicting_dial(&self, service: ServiceId) -> Option<String> {
         let services = &self.setup.config.services;
         let dial = self.traffic.dial(service)?;
         if services[service].switched_by != SwitchedBy::Health {
             return None;
         }
-        Some(format!("`{}` is dialled by {}: release it first", services.name(service), dial.by))
+        Some(format!(
+            "`{}` is dialled by {}: release it first",
+            services.name(service),
+            dial.by
+        ))
     }
 
     /// Turns the plan of a move into that of a whole drill.
@@ -228,38 +300,56 @@ impl Situation<'_> {
     /// # Errors
     /// Why no drill is possible.
     pub(crate) fn whole_drill(&self, plan: Plan, until: Timestamp) -> Result<Plan, String> {
-        let services = dialled(&plan).into_iter().filter_map(|name| self.setup.config.services.id(name));
-        let refused: Vec<String> = services.filter_map(|id| self.conflicting_dial(id)).collect();
+        let services = dialled(&plan)
+            .into_iter()
+            .filter_map(|name| self.setup.config.services.id(name));
+        let refused: Vec<String> = services
+            .filter_map(|id| self.conflicting_dial(id))
+            .collect();
         if refused.is_empty() {
-            Ok(Plan { drill: Some(Drill::There { until }), ..plan })
+            Ok(Plan {
+                drill: Some(Drill::There { until }),
+                ..plan
+            })
         } else {
             Err(refused.join("\n"))
         }
     }
 
-    /// The workflows that a whole drill has moved and that have not run since, each with the tested region and the end
-    /// of the drill.
+    /// The workflows that a whole drill has moved and that have not run since, each with the tested
+    /// region and the end of the drill.
     pub fn drilled(&self, now: Timestamp) -> BTreeMap<&str, (&str, Timestamp)> {
-        let each = self.unreturned(now).map(|(view, until)| (&*view.workflow, (&*view.activate, until)));
+        let each = self
+            .unreturned(now)
+            .map(|(view, until)| (&*view.workflow, (&*view.activate, until)));
         each.collect()
     }
 
-    /// Executions that have moved something for a whole drill, each with its end. A workflow that has run since then,
-    /// for a real failover or in reverse, leaves nothing to move back.
+    /// Executions that have moved something for a whole drill, each with its end. A workflow that
+    /// has run since then, for a real failover or in reverse, leaves nothing to move back.
     fn unreturned(&self, now: Timestamp) -> impl Iterator<Item = (&ExecutionView, Timestamp)> {
         let oldest = now - 2 * OVERRIDE_SPAN_MAX;
         let mut later = BTreeSet::new();
-        self.engine.settled().rev().take_while(move |view| view.started > oldest).filter_map(move |view| {
-            let is_last = later.insert(view.workflow.as_str());
-            let Some(Drill::There { until }) = view.drill else { return None };
-            let moved = view.moves.iter().any(|moved| moved.done.is_some());
-            (is_last && moved && !self.engine.runs(&view.workflow)).then_some((view, until))
-        })
+        self.engine
+            .settled()
+            .rev()
+            .take_while(move |view| view.started > oldest)
+            .filter_map(move |view| {
+                let is_last = later.insert(view.workflow.as_str());
+                let Some(Drill::There { until }) = view.drill else {
+                    return None;
+                };
+                let moved = view.moves.iter().any(|moved| moved.done.is_some());
+                (is_last && moved && !self.engine.runs(&view.workflow)).then_some((view, until))
+            })
     }
 
     /// When the last drill of each workflow has passed.
     pub fn passed_drills(&self) -> BTreeMap<String, Timestamp> {
-        let passed = self.engine.settled().filter(|view| view.state == State::Succeeded);
+        let passed = self
+            .engine
+            .settled()
+            .filter(|view| view.state == State::Succeeded);
         let drills = passed.filter_map(|view| {
             let workflow = match &view.drill {
                 Some(Drill::Back { passed: true, .. }) => &view.workflow,
@@ -276,20 +366,43 @@ impl Planner<'_> {
     ///
     /// # Errors
     /// There is no such drill, or nothing can move back.
-    pub(crate) fn reverse_drill_plan(&self, drill: &ExecutionId, now: Timestamp) -> Result<Plan, String> {
-        let view = self.situation.engine.settled().rev().find(|view| view.id == *drill);
+    pub(crate) fn reverse_drill_plan(
+        &self,
+        drill: &ExecutionId,
+        now: Timestamp,
+    ) -> Result<Plan, String> {
+        let view = self
+            .situation
+            .engine
+            .settled()
+            .rev()
+            .find(|view| view.id == *drill);
         let view = view.ok_or_else(|| format!("`{drill}` is unknown, or has not ended yet"))?;
         let Some(Drill::There { until }) = view.drill else {
             return Err(format!("`{drill}` was not a drill with `--whole`"));
         };
-        let plan = self.plan(&view.workflow, Some(&view.deactivate), &view.activate, &BTreeMap::new())?;
-        let passed = view.state == State::Succeeded && until <= now && !self.situation.is_bad(&view.activate);
-        Ok(Plan { drill: Some(Drill::Back { of: drill.clone(), passed }), ..plan })
+        let plan = self.plan(
+            &view.workflow,
+            Some(&view.deactivate),
+            &view.activate,
+            &BTreeMap::new(),
+        )?;
+        let passed = view.state == State::Succeeded
+            && until <= now
+            && !self.situation.is_bad(&view.activate);
+        Ok(Plan {
+            drill: Some(Drill::Back {
+                of: drill.clone(),
+                passed,
+            }),
+            ..plan
+        })
     }
 }
 
 impl TrafficEditor<'_> {
-    /// Ends the cooldown after a whole drill, so that workflows may start automatically in either direction.
+    /// Ends the cooldown after a whole drill, so that workflows may start automatically in either
+    /// direction.
     pub(crate) fn forget_drills(&mut self, ended: &[ExecutionView], now: Now) {
         for view in ended.iter().filter(|view| has_run_back(view)) {
             if let Some(region) = self.setup.config.regions.id(&view.deactivate) {
@@ -298,32 +411,57 @@ impl TrafficEditor<'_> {
         }
     }
 
-    /// Lets the policies decide again where a drill has ended before its time, or a whole one has run back.
+    /// Lets the policies decide again where a drill has ended before its time, or a whole one has
+    /// run back.
     pub(crate) fn release_drills(&mut self, ended: &[ExecutionView], now: Now) {
-        for drill in ended.iter().filter(|view| view.workflow.ends_with(DRILL) || has_run_back(view)) {
+        for drill in ended
+            .iter()
+            .filter(|view| view.workflow.ends_with(DRILL) || has_run_back(view))
+        {
             let execution = format!("{}/", drill.id);
             for moved in &drill.moves {
-                let Moved::Service(service) = &moved.what else { continue };
-                let Some(id) = self.setup.config.services.id(service) else { continue };
+                let Moved::Service(service) = &moved.what else {
+                    continue;
+                };
+                let Some(id) = self.setup.config.services.id(service) else {
+                    continue;
+                };
                 let has_policy = self.setup.config.services[id].switched_by == SwitchedBy::Health;
-                let ours = self.traffic.dial(id).filter(|dial| has_policy && dial.by.starts_with(&execution));
+                let ours = self
+                    .traffic
+                    .dial(id)
+                    .filter(|dial| has_policy && dial.by.starts_with(&execution));
                 let Some(ours) = ours else { continue };
                 let by = Some(ours.by.clone());
-                let token = Token { epoch: self.storage.epoch(), index: self.storage.head() + 1 };
-                let released = Dial { token, ..ours.released() };
+                let token = Token {
+                    epoch: self.storage.epoch(),
+                    index: self.storage.head() + 1,
+                };
+                let released = Dial {
+                    token,
+                    ..ours.released()
+                };
                 let config = &*self.setup.config;
-                if self.traffic.set_dial(config, id, released, now.wall).is_ok() {
+                if self
+                    .traffic
+                    .set_dial(config, id, released, now.wall)
+                    .is_ok()
+                {
                     self.keep_service(id);
                     let reason = "the drill is over".to_owned();
-                    self.events.push(Event::DialReleased { service: service.clone(), by, reason });
+                    self.events.push(Event::DialReleased {
+                        service: service.clone(),
+                        by,
+                        reason,
+                    });
                 }
             }
         }
     }
 }
 
-/// Cancels the drills that test a region which can no longer take clients. `why` follows the region's name in the
-/// message.
+/// Cancels the drills that test a region which can no longer take clients. `why` follows the
+/// region's name in the message.
 pub(crate) fn stop_drills(engine: &mut Engine, region: &str, why: &str) {
     for id in engine.drills(DRILL, region) {
         let by = By::daemon(&format!("the drill has failed, because {region} {why}"));

@@ -1,6 +1,8 @@
-//! Finds what stays in a region until an operator or a workflow moves it, and the orders that do so.
+//! Finds what stays in a region until an operator or a workflow moves it, and the orders that do
+//! so.
 //!
-//! Health moves neither writers nor their clients. Before a region is taken out of service, workflows must move them.
+//! Health moves neither writers nor their clients. Before a region is taken out of service,
+//! workflows must move them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -69,31 +71,57 @@ impl Situation<'_> {
         let mut targets: BTreeMap<ClusterId, RegionId> = BTreeMap::new();
         let mut ways = Vec::new();
         let mut stuck = Vec::new();
-        // First the workflows that are meant for this way home, then those that a loss of the region would start.
-        let uses = self.setup.workflows.iter().zip(&self.setup.config.workflows);
+        // First the workflows that are meant for this way home, then those that a loss of the
+        // region would start.
+        let uses = self
+            .setup
+            .workflows
+            .iter()
+            .zip(&self.setup.config.workflows);
         let mut workflows: Vec<_> = uses.collect();
         workflows.sort_by_key(|(_, use_)| {
             (
                 home.is_none() || use_.activate != home,
-                !use_.when.iter().any(|trigger| trigger.region == region && trigger.leaves()),
+                !use_
+                    .when
+                    .iter()
+                    .any(|trigger| trigger.region == region && trigger.leaves()),
             )
         });
         for (workflow, _) in workflows {
-            let Some(moved) = staying.take(workflow) else { continue };
-            let shared =
-                || self.setup.fleet.get(&workflow.name).into_iter().flat_map(|it| it.shared.iter().copied());
-            let target = shared()
-                .find_map(|id| targets.get(&id).copied().or(self.writer_of(id).filter(|it| *it != region)));
+            let Some(moved) = staying.take(workflow) else {
+                continue;
+            };
+            let shared = || {
+                self.setup
+                    .fleet
+                    .get(&workflow.name)
+                    .into_iter()
+                    .flat_map(|it| it.shared.iter().copied())
+            };
+            let target = shared().find_map(|id| {
+                targets
+                    .get(&id)
+                    .copied()
+                    .or(self.writer_of(id).filter(|it| *it != region))
+            });
             match self.way_to(
                 workflow,
-                Wish { deactivate: Some(region), activate: home.or(target) },
+                Wish {
+                    deactivate: Some(region),
+                    activate: home.or(target),
+                },
                 home.is_some(),
                 now,
             ) {
                 Ok((order, to)) => {
                     targets.extend(shared().map(|id| (id, to)));
                     let what = self.names_of(&moved);
-                    ways.push(WayOut { what, order: Some(order), why: String::new() });
+                    ways.push(WayOut {
+                        what,
+                        order: Some(order),
+                        why: String::new(),
+                    });
                 }
                 // Another workflow may be able to move it.
                 Err(why) => {
@@ -104,14 +132,28 @@ impl Situation<'_> {
             }
         }
         for (workflow, why) in stuck {
-            let Some(left) = staying.take(workflow) else { continue };
-            ways.push(WayOut { what: self.names_of(&left), order: None, why });
+            let Some(left) = staying.take(workflow) else {
+                continue;
+            };
+            ways.push(WayOut {
+                what: self.names_of(&left),
+                order: None,
+                why,
+            });
         }
         for service in staying.services {
             let what = vec![self.setup.config.services.name(service).to_string()];
             ways.push(match self.way_by_dial(service, region, now) {
-                Ok(order) => WayOut { what, order: Some(order), why: String::new() },
-                Err(why) => WayOut { what, order: None, why },
+                Ok(order) => WayOut {
+                    what,
+                    order: Some(order),
+                    why: String::new(),
+                },
+                Err(why) => WayOut {
+                    what,
+                    order: None,
+                    why,
+                },
             });
         }
         ways
@@ -131,11 +173,13 @@ impl Situation<'_> {
         description.collect()
     }
 
-    /// Services that only a dial moves and that have clients in a region, and writers there that workflows move.
+    /// Services that only a dial moves and that have clients in a region, and writers there that
+    /// workflows move.
     pub(crate) fn staying(&self, region: RegionId) -> Staying {
         let config = &self.setup.config;
         let services = config.services.iter().filter(|(id, service)| {
-            service.switched_by == SwitchedBy::Workflow && self.traffic.is_dialled_to(config, *id, region)
+            service.switched_by == SwitchedBy::Workflow
+                && self.traffic.is_dialled_to(config, *id, region)
         });
         let clusters = self.setup.workflows.iter().flat_map(Workflow::clusters);
         let writes = |cluster: &ClusterId| self.writer_of(*cluster) == Some(region);
@@ -147,15 +191,33 @@ impl Situation<'_> {
 
     fn names_of(&self, staying: &Staying) -> Vec<String> {
         let config = &self.setup.config;
-        let services = staying.services.iter().map(|id| config.services.name(*id).to_string());
+        let services = staying
+            .services
+            .iter()
+            .map(|id| config.services.name(*id).to_string());
         let clusters = staying.clusters.iter();
-        services.chain(clusters.map(|id| format!("the writer of {}", config.clusters.name(*id)))).collect()
+        services
+            .chain(clusters.map(|id| format!("the writer of {}", config.clusters.name(*id))))
+            .collect()
     }
 
     /// A run of a workflow that moves things out of a region, or why the guards would refuse it.
-    pub fn way_by(&self, workflow: &Workflow, region: RegionId, now: Now) -> Result<OrderKind, String> {
-        self.way_to(workflow, Wish { deactivate: Some(region), activate: None }, false, now)
-            .map(|(order, _)| order)
+    pub fn way_by(
+        &self,
+        workflow: &Workflow,
+        region: RegionId,
+        now: Now,
+    ) -> Result<OrderKind, String> {
+        self.way_to(
+            workflow,
+            Wish {
+                deactivate: Some(region),
+                activate: None,
+            },
+            false,
+            now,
+        )
+        .map(|(order, _)| order)
     }
 
     /// Also returns the target. `releases`: the target's drain ends before the run.
@@ -169,23 +231,46 @@ impl Situation<'_> {
         let config = &self.setup.config;
         let ends = self.ends(workflow, wish, &|_| true)?;
         let plan = workflow.plan(config, ends).map_err(|why| why.to_string())?;
-        // The order is for later, so an execution that is in the way now or a closed gate is no reason to omit it.
-        let against = self.against_start(&plan, Initiator::Inquiry, now).into_iter();
-        let against = against.filter(|against| !matches!(against.kind, Obstacle::Closed | Obstacle::Busy));
+        // The order is for later, so an execution that is in the way now or a closed gate is no
+        // reason to omit it.
+        let against = self
+            .against_start(&plan, Initiator::Inquiry, now)
+            .into_iter();
+        let against =
+            against.filter(|against| !matches!(against.kind, Obstacle::Closed | Obstacle::Busy));
         let will_be_fit = releases
             && self.traffic.override_of(ends.activate).is_some()
-            && self.for_targets_of(&workflow.name).agreement().health(ends.activate).serves();
-        let against = against.filter(|it| !will_be_fit || it.kind != Obstacle::Guard(OrderGuard::Unfit));
+            && self
+                .for_targets_of(&workflow.name)
+                .agreement()
+                .health(ends.activate)
+                .serves();
+        let against =
+            against.filter(|it| !will_be_fit || it.kind != Obstacle::Guard(OrderGuard::Unfit));
         let against: Vec<_> = against.map(|against| against.why).collect();
-        if against.is_empty() { Ok((run_of(plan), ends.activate)) } else { Err(against.join("; ")) }
+        if against.is_empty() {
+            Ok((run_of(plan), ends.activate))
+        } else {
+            Err(against.join("; "))
+        }
     }
 
     /// A run of a workflow out of a region, if nothing but a guard would refuse it now.
-    pub fn possible_run(&self, workflow: &Workflow, region: RegionId, now: Now) -> Option<OrderKind> {
+    pub fn possible_run(
+        &self,
+        workflow: &Workflow,
+        region: RegionId,
+        now: Now,
+    ) -> Option<OrderKind> {
         let config = &self.setup.config;
-        let wish = Wish { deactivate: Some(region), activate: None };
-        let ends =
-            self.ends(workflow, wish, &|_| true).or_else(|_| workflow.ends(config, wish, &|_| true)).ok()?;
+        let wish = Wish {
+            deactivate: Some(region),
+            activate: None,
+        };
+        let ends = self
+            .ends(workflow, wish, &|_| true)
+            .or_else(|_| workflow.ends(config, wish, &|_| true))
+            .ok()?;
         let plan = workflow.plan(config, ends).ok()?;
         let is_possible = self
             .against_start(&plan, Initiator::Inquiry, now)
@@ -194,20 +279,43 @@ impl Situation<'_> {
         is_possible.then(|| run_of(plan))
     }
 
-    /// A dial that moves a service out of a region: to where its other clients are, else to the first region of its
-    /// policy that no guard objects to.
-    pub fn way_by_dial(&self, service: ServiceId, region: RegionId, now: Now) -> Result<OrderKind, String> {
+    /// A dial that moves a service out of a region: to where its other clients are, else to the
+    /// first region of its policy that no guard objects to.
+    pub fn way_by_dial(
+        &self,
+        service: ServiceId,
+        region: RegionId,
+        now: Now,
+    ) -> Result<OrderKind, String> {
         let config = &self.setup.config;
         let name = |region: RegionId| config.regions.name(region).to_string();
-        let dialled = self.traffic.dial(service).map(|dial| dial.shares.clone()).unwrap_or_default();
-        let others: BTreeMap<String, u32> =
-            dialled.into_iter().filter(|(other, share)| *share > 0 && *other != name(region)).collect();
-        let regions = config.services[service].regions.iter().filter(|other| **other != region);
+        let dialled = self
+            .traffic
+            .dial(service)
+            .map(|dial| dial.shares.clone())
+            .unwrap_or_default();
+        let others: BTreeMap<String, u32> = dialled
+            .into_iter()
+            .filter(|(other, share)| *share > 0 && *other != name(region))
+            .collect();
+        let regions = config.services[service]
+            .regions
+            .iter()
+            .filter(|other| **other != region);
         let each = regions.map(|other| BTreeMap::from([(name(*other), 100)]));
         let mut why = "no other region serves it".to_owned();
-        for shares in Some(others).filter(|others| !others.is_empty()).into_iter().chain(each) {
+        for shares in Some(others)
+            .filter(|others| !others.is_empty())
+            .into_iter()
+            .chain(each)
+        {
             let service = config.services.name(service).to_string();
-            let dial = OrderKind::Dial { service, shares, expires: None, even_if: EvenIf::default() };
+            let dial = OrderKind::Dial {
+                service,
+                shares,
+                expires: None,
+                even_if: EvenIf::default(),
+            };
             match self.against(&dial, now).into_iter().next() {
                 None => return Ok(dial),
                 Some(against) => why = against.why,

@@ -25,21 +25,39 @@ impl Planner<'_> {
     pub(crate) fn check_overload_here(&self, order: &Order, now: Now) -> Result<(), Refused> {
         let view = self.situation;
         let objection = match &order.what {
-            OrderKind::Override { region, kind: OverrideKind::Drain, .. } => {
-                view.against_overload_by_drain(view.region(region)?, now.mono)
-            }
-            OrderKind::Drill { workflow, activate, deactivate, percent, whole, .. } => {
-                let real_plan = self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
+            OrderKind::Override {
+                region,
+                kind: OverrideKind::Drain,
+                ..
+            } => view.against_overload_by_drain(view.region(region)?, now.mono),
+            OrderKind::Drill {
+                workflow,
+                activate,
+                deactivate,
+                percent,
+                whole,
+                ..
+            } => {
+                let real_plan =
+                    self.plan(workflow, activate.as_deref(), deactivate, &BTreeMap::new())?;
                 let plan = if *whole {
                     real_plan
                 } else {
-                    self.situation.drill(&real_plan, *percent, Duration::ZERO).map_err(Refused::conflict)?
+                    self.situation
+                        .drill(&real_plan, *percent, Duration::ZERO)
+                        .map_err(Refused::conflict)?
                 };
                 view.against_overload_by_drill(&plan, (!whole).then_some(*percent), now.mono)
             }
             _ => None,
         };
-        view.pass(&order.what, objection.into_iter().collect(), &order.reason, now).map(drop)
+        view.pass(
+            &order.what,
+            objection.into_iter().collect(),
+            &order.reason,
+            now,
+        )
+        .map(drop)
     }
 
     /// The plan of a workflow that moves between two regions.
@@ -52,46 +70,67 @@ impl Planner<'_> {
     ) -> Result<Plan, Refused> {
         let setup = self.situation.setup;
         let position = setup.fleet.position(name).ok_or_else(|| {
-            let names: Vec<_> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
+            let names: Vec<_> = setup
+                .workflows
+                .iter()
+                .map(|workflow| workflow.name.as_str())
+                .collect();
             RefusedKind::NotFound.because(no_such("workflow", name, &names))
         })?;
         let wish = Wish {
-            activate: activate.map(|name| self.situation.region(name)).transpose()?,
+            activate: activate
+                .map(|name| self.situation.region(name))
+                .transpose()?,
             deactivate: Some(self.situation.region(deactivate)?),
         };
         let workflow = setup.workflows[position]
             .with(parameters, &setup.config.workflows[position], &setup.config)
             .map_err(Refused::conflict)?;
-        let ends = self.situation.ends(&workflow, wish, &|_| true).map_err(Refused::conflict)?;
-        let plan = workflow.plan(&setup.config, ends).map_err(|why| Refused::conflict(why.to_string()))?;
+        let ends = self
+            .situation
+            .ends(&workflow, wish, &|_| true)
+            .map_err(Refused::conflict)?;
+        let plan = workflow
+            .plan(&setup.config, ends)
+            .map_err(|why| Refused::conflict(why.to_string()))?;
         Ok(self.informed(plan))
     }
 
-    /// Adds the current state to a plan: the log positions of databases, the health of the source region, and the dials
-    /// of the services that the plan moves.
+    /// Adds the current state to a plan: the log positions of databases, the health of the source
+    /// region, and the dials of the services that the plan moves.
     pub(crate) fn informed(&self, mut plan: Plan) -> Plan {
         self.leave_out_promoted(&mut plan);
         let scoped = self.situation.for_triggers_of(&plan.workflow);
-        plan.ties.scope = scoped.scope.map(|id| scoped.setup.config.scopes.all.name(id).to_string());
+        plan.ties.scope = scoped
+            .scope
+            .map(|id| scoped.setup.config.scopes.all.name(id).to_string());
         let mut plan = self.situation.positions.informed(plan);
         for database in plan.databases_mut() {
-            self.oversight.add_last_promotion(self.situation.engine, database);
+            self.oversight
+                .add_last_promotion(self.situation.engine, database);
             self.situation.choose_candidate(database);
         }
         self.balancer.add_capacity_needs(self.situation, &mut plan);
         let region = self.situation.setup.config.regions.id(&plan.deactivate);
 
-        plan.note_health(region.map_or(Health::Unknown, |region| scoped.agreement().health(region)));
-        // An execution that starts despite an objection was overridden by an operator, so its dials may proceed too.
+        plan.note_health(
+            region.map_or(Health::Unknown, |region| scoped.agreement().health(region)),
+        );
+        // An execution that starts despite an objection was overridden by an operator, so its dials
+        // may proceed too.
         for stage in &mut plan.stages {
             if let Op::Dial(dial) = &mut stage.op {
                 dial.even_if_unfit = self.situation.worsens(dial).is_some();
             }
         }
         for undo in &mut plan.rollback {
-            let Op::Dial(dial) = &mut undo.stage.op else { continue };
+            let Op::Dial(dial) = &mut undo.stage.op else {
+                continue;
+            };
             let names: Vec<String> = dial.services().map(str::to_owned).collect();
-            let Some(undone) = &mut dial.undoes else { continue };
+            let Some(undone) = &mut dial.undoes else {
+                continue;
+            };
             let before = names
                 .into_iter()
                 .filter_map(|name| Some((name.clone(), self.situation.dialled_at_present(&name)?)));

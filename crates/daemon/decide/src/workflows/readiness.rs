@@ -21,7 +21,8 @@ pub struct Prospect {
     pub plans: Result<Vec<Plan>, String>,
     /// The regions that it can move a database to.
     pub targets: BTreeSet<String>,
-    /// The plans towards the other regions that its triggers may choose. Only rehearsals use their tests.
+    /// The plans towards the other regions that its triggers may choose. Only rehearsals use their
+    /// tests.
     pub alternatives: Vec<Plan>,
 }
 
@@ -35,10 +36,15 @@ pub struct ReadinessBasis {
 }
 
 impl Planner<'_> {
-    /// What the workflow at this position would do if it started now. `None` while its database is being moved: a test
-    /// would disturb the move, and show only its intermediate state.
+    /// What the workflow at this position would do if it started now. `None` while its database is
+    /// being moved: a test would disturb the move, and show only its intermediate state.
     pub fn prospect(&self, position: usize) -> Option<Prospect> {
-        let Situation { setup, engine, positions, .. } = self.situation;
+        let Situation {
+            setup,
+            engine,
+            positions,
+            ..
+        } = self.situation;
         let workflow = setup.workflows.get(position)?;
         let use_ = &setup.config.workflows[position];
         if self.situation.postponed(workflow).is_some() {
@@ -59,28 +65,51 @@ impl Planner<'_> {
                 }
             }
         }
-        let targets = self.situation.targets(workflow, use_, plans.as_deref().unwrap_or_default());
-        Some(Prospect { workflow: workflow.name.clone(), plans, targets, alternatives })
+        let targets = self
+            .situation
+            .targets(workflow, use_, plans.as_deref().unwrap_or_default());
+        Some(Prospect {
+            workflow: workflow.name.clone(),
+            plans,
+            targets,
+            alternatives,
+        })
     }
 
     fn alternatives(&self, workflow: &Workflow, use_: &WorkflowUse) -> Vec<Plan> {
         let config = &self.situation.setup.config;
         let mut all = BTreeSet::new();
-        for wish in use_.when.iter().filter(|trigger| trigger.is_for_loss()).map(Wish::of) {
+        for wish in use_
+            .when
+            .iter()
+            .filter(|trigger| trigger.is_for_loss())
+            .map(Wish::of)
+        {
             let first = workflow.ends(config, wish, &|_| true).ok();
-            let each =
-                config.regions.ids().filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
+            let each = config
+                .regions
+                .ids()
+                .filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
             all.extend(each.filter(|ends| Some(*ends) != first));
         }
-        all.into_iter().filter_map(|ends| Some(self.informed(workflow.plan(config, ends).ok()?))).collect()
+        all.into_iter()
+            .filter_map(|ends| Some(self.informed(workflow.plan(config, ends).ok()?)))
+            .collect()
     }
 
     /// The current basis of readiness tests.
     pub fn readiness_basis(&self) -> ReadinessBasis {
-        let moving =
-            self.oversight.watched_databases().filter_map(|cluster| self.situation.engine.holder(cluster));
+        let moving = self
+            .oversight
+            .watched_databases()
+            .filter_map(|cluster| self.situation.engine.holder(cluster));
         ReadinessBasis {
-            newest_ended: self.situation.engine.settled().next_back().and_then(|view| view.id.number()),
+            newest_ended: self
+                .situation
+                .engine
+                .settled()
+                .next_back()
+                .and_then(|view| view.id.number()),
             open: self.situation.engine.len(),
             moving: moving.filter(|holder| holder.changes_roles).count(),
             role_changes: self.oversight.role_changes(),
@@ -102,7 +131,8 @@ impl Planner<'_> {
         }
     }
 
-    /// What would keep an operator from running a workflow now, or stop it halfway. Changes nothing.
+    /// What would keep an operator from running a workflow now, or stop it halfway. Changes
+    /// nothing.
     ///
     /// # Errors
     /// The workflow has no plan for this move.
@@ -121,8 +151,12 @@ impl Planner<'_> {
             .into_iter()
             .map(|objection| objection.why);
         let tested = reported.tested(workflow);
-        let untested = tested.is_none().then(|| "its agents have not been tested yet".to_owned());
-        let found = tested.iter().flat_map(|readiness| readiness.towards(plan.writer_target()));
+        let untested = tested
+            .is_none()
+            .then(|| "its agents have not been tested yet".to_owned());
+        let found = tested
+            .iter()
+            .flat_map(|readiness| readiness.towards(plan.writer_target()));
         let found = found.filter(|finding| finding.stops);
         let found = found.map(|finding| format!("{}: {}", finding.stage, finding.what));
         Ok(objections
@@ -151,12 +185,16 @@ impl Situation<'_> {
     fn postponed(&self, workflow: &Workflow) -> Option<String> {
         workflow.clusters().into_iter().find_map(|cluster| {
             let cluster = self.setup.config.clusters.name(cluster);
-            let holder = self.engine.holder(cluster).filter(|holder| holder.changes_roles)?;
+            let holder = self
+                .engine
+                .holder(cluster)
+                .filter(|holder| holder.changes_roles)?;
             Some(format!("{} is changing roles in `{cluster}`", holder.id))
         })
     }
 
-    /// The directions of the workflow's triggers; one that only operators start may leave any region.
+    /// The directions of the workflow's triggers; one that only operators start may leave any
+    /// region.
     fn wishes(&self, use_: &WorkflowUse) -> Vec<Wish> {
         if !use_.when.is_empty() {
             return use_.when.iter().map(Wish::of).collect();
@@ -164,25 +202,45 @@ impl Situation<'_> {
         if !use_.returns.is_empty() {
             let each = use_.returns.iter().flat_map(|trigger| {
                 let writers = trigger.other_regions(&self.setup.config).into_iter();
-                writers.map(|writer| Wish { activate: Some(trigger.region), deactivate: Some(writer) })
+                writers.map(|writer| Wish {
+                    activate: Some(trigger.region),
+                    deactivate: Some(writer),
+                })
             });
             return each.collect();
         }
-        let regions =
-            self.setup.config.regions.ids().filter(|region| use_.deactivate.is_none_or(|of| of == *region));
-        regions.map(|region| Wish { activate: use_.activate, deactivate: Some(region) }).collect()
+        let regions = self
+            .setup
+            .config
+            .regions
+            .ids()
+            .filter(|region| use_.deactivate.is_none_or(|of| of == *region));
+        regions
+            .map(|region| Wish {
+                activate: use_.activate,
+                deactivate: Some(region),
+            })
+            .collect()
     }
 
-    /// The regions that these plans promote, and those that the workflow would choose if they alone were fit.
+    /// The regions that these plans promote, and those that the workflow would choose if they alone
+    /// were fit.
     fn targets(&self, workflow: &Workflow, use_: &WorkflowUse, plans: &[Plan]) -> BTreeSet<String> {
         let config = &self.setup.config;
-        let ops = plans.iter().flat_map(|plan| &plan.stages).filter_map(|stage| stage.op.database());
-        let mut targets: BTreeSet<String> =
-            ops.filter(|op| op.role == DatabaseRole::Writer).map(|op| op.region.clone()).collect();
+        let ops = plans
+            .iter()
+            .flat_map(|plan| &plan.stages)
+            .filter_map(|stage| stage.op.database());
+        let mut targets: BTreeSet<String> = ops
+            .filter(|op| op.role == DatabaseRole::Writer)
+            .map(|op| op.region.clone())
+            .collect();
         if !workflow.clusters().is_empty() {
             for wish in self.wishes(use_) {
-                let ends =
-                    config.regions.ids().filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
+                let ends = config
+                    .regions
+                    .ids()
+                    .filter_map(|fit| workflow.ends(config, wish, &|it| it == fit).ok());
                 targets.extend(ends.map(|ends| config.regions.name(ends.activate).to_string()));
             }
         }
@@ -191,21 +249,31 @@ impl Situation<'_> {
 
     /// The newest results for the workflows of the current configuration.
     pub fn readiness(&self, reported: &ReportedFacts) -> impl Iterator<Item = Readiness> {
-        self.setup.workflows.iter().zip(&self.setup.config.workflows).filter_map(|(workflow, use_)| {
-            let tested = reported.tested(&workflow.name)?.clone();
-            let findings = self.findings_about_sites(use_).into_iter().chain(tested.findings).collect();
-            Some(Readiness {
-                postponed: self.postponed(workflow),
-                findings,
-                rehearsals: reported.rehearsals(&workflow.name).to_vec(),
-                ..tested
+        self.setup
+            .workflows
+            .iter()
+            .zip(&self.setup.config.workflows)
+            .filter_map(|(workflow, use_)| {
+                let tested = reported.tested(&workflow.name)?.clone();
+                let findings = self
+                    .findings_about_sites(use_)
+                    .into_iter()
+                    .chain(tested.findings)
+                    .collect();
+                Some(Readiness {
+                    postponed: self.postponed(workflow),
+                    findings,
+                    rehearsals: reported.rehearsals(&workflow.name).to_vec(),
+                    ..tested
+                })
             })
-        })
     }
 
     /// What the current state of the sites means for a workflow's triggers.
     fn findings_about_sites(&self, use_: &WorkflowUse) -> Vec<ReadinessFinding> {
-        let Some(sites) = self.sites else { return Vec::new() };
+        let Some(sites) = self.sites else {
+            return Vec::new();
+        };
         let cut_off = sites
             .trouble()
             .map(|why| ReadinessFinding::stops(format!("the shared store cannot be used: {why}")));
@@ -214,7 +282,11 @@ impl Situation<'_> {
             let never = self
                 .too_few_voting_sites(region)
                 .map(|why| ReadinessFinding::advice(format!("an operator must start it: {why}")));
-            never.or_else(|| sites.lacks_voters(&self.setup.config, region).map(ReadinessFinding::stops))
+            never.or_else(|| {
+                sites
+                    .lacks_voters(&self.setup.config, region)
+                    .map(ReadinessFinding::stops)
+            })
         });
         cut_off
             .into_iter()
@@ -227,5 +299,8 @@ impl Situation<'_> {
 
 /// Marks a finding as concerning the start of the workflow, not a stage.
 fn of_trigger(finding: ReadinessFinding) -> ReadinessFinding {
-    ReadinessFinding { stage: "(start)".to_owned(), ..finding }
+    ReadinessFinding {
+        stage: "(start)".to_owned(),
+        ..finding
+    }
 }

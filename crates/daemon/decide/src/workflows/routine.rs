@@ -1,7 +1,8 @@
 //! Tells routine moves from the others.
 //!
-//! A cooldown keeps a trigger from moving back to a region that has just failed. A region that an operator has left while
-//! it was healthy has not failed, and a cooldown would only leave the clients without a failover for an hour.
+//! A cooldown keeps a trigger from moving back to a region that has just failed. A region that an
+//! operator has left while it was healthy has not failed, and a cooldown would only leave the
+//! clients without a failover for an hour.
 
 use std::collections::BTreeMap;
 
@@ -23,10 +24,12 @@ impl Planner<'_> {
             return false;
         }
 
-        // The promotion of a shared database leaves a fenced server behind, which degrades the source for the rest of
-        // its services.
+        // The promotion of a shared database leaves a fenced server behind, which degrades the
+        // source for the rest of its services.
         let follows_routine_move = plan.ties.follows.keys().any(|cluster| {
-            let promotion = self.oversight.last_promotion(self.situation.engine, cluster);
+            let promotion = self
+                .oversight
+                .last_promotion(self.situation.engine, cluster);
             promotion.is_some_and(|it| it.occasion == Some(Occasion::Routine))
         });
         let health = self.situation.source_health(plan);
@@ -37,7 +40,9 @@ impl Planner<'_> {
 impl Situation<'_> {
     pub(crate) fn source_health(&self, plan: &Plan) -> Health {
         let source = self.setup.config.regions.id(&plan.deactivate);
-        source.map_or(Health::Unknown, |source| self.health_for(&plan.workflow, source))
+        source.map_or(Health::Unknown, |source| {
+            self.health_for(&plan.workflow, source)
+        })
     }
 
     /// A region's health, as the triggers of a workflow see it.
@@ -46,15 +51,28 @@ impl Situation<'_> {
     }
 
     /// Whether each region that these shares take a service out of is healthy for that service.
-    pub(crate) fn leaves_only_healthy_regions(&self, service: &str, shares: &BTreeMap<String, u32>) -> bool {
+    pub(crate) fn leaves_only_healthy_regions(
+        &self,
+        service: &str,
+        shares: &BTreeMap<String, u32>,
+    ) -> bool {
         let config = &self.setup.config;
-        let Some(service) = config.services.id(service) else { return false };
-        let Some(choice) = self.traffic.choice(service) else { return false };
+        let Some(service) = config.services.id(service) else {
+            return false;
+        };
+        let Some(choice) = self.traffic.choice(service) else {
+            return false;
+        };
 
-        let is_left =
-            |region: &RegionId| shares.get(&**config.regions.name(*region)).is_none_or(|it| *it == 0);
+        let is_left = |region: &RegionId| {
+            shares
+                .get(&**config.regions.name(*region))
+                .is_none_or(|it| *it == 0)
+        };
         choice.regions().into_iter().filter(is_left).all(|region| {
-            self.agreement().fitness_for(service, region).is_some_and(|it| it.known == Some(Health::Healthy))
+            self.agreement()
+                .fitness_for(service, region)
+                .is_some_and(|it| it.known == Some(Health::Healthy))
         })
     }
 }

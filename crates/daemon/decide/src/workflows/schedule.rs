@@ -17,8 +17,8 @@ const LATE_MAX: Duration = Duration::from_secs(300);
 pub(crate) const SCHEDULE: &str = "schedule";
 
 impl Planner<'_> {
-    /// The orders that schedules, the ends of drills and moved writers give between two moments, each with the name of
-    /// its workflow.
+    /// The orders that schedules, the ends of drills and moved writers give between two moments,
+    /// each with the name of its workflow.
     pub fn due_by_schedule(&self, after: Timestamp, now: Timestamp) -> Vec<(String, Order)> {
         let config = &self.situation.setup.config;
         if config.mode != Mode::Act || !self.situation.storage.decides() {
@@ -27,17 +27,29 @@ impl Planner<'_> {
         let mut due = Vec::new();
         for (workflow, use_) in self.situation.setup.workflows.iter().zip(&config.workflows) {
             for scheduled in &use_.schedules {
-                let Some(at) = scheduled.when.next(after).filter(|at| *at <= now) else { continue };
+                let Some(at) = scheduled.when.next(after).filter(|at| *at <= now) else {
+                    continue;
+                };
                 let is_in_time =
                     Duration::try_from(now.duration_since(at)).is_ok_and(|late| late <= LATE_MAX);
                 let has_writer = |id| {
-                    self.oversight.has_writer(config.clusters.name(id), config.regions.name(scheduled.from))
+                    self.oversight.has_writer(
+                        config.clusters.name(id),
+                        config.regions.name(scheduled.from),
+                    )
                 };
                 if is_in_time && scheduled.if_writer_of.is_none_or(has_writer) {
                     let what = self.situation.scheduled(&workflow.name, scheduled, now);
                     let owner = SCHEDULE.to_owned();
                     let reason = format!("its schedule says {}", scheduled.when);
-                    due.push((workflow.name.clone(), Order { owner, reason, what }));
+                    due.push((
+                        workflow.name.clone(),
+                        Order {
+                            owner,
+                            reason,
+                            what,
+                        },
+                    ));
                 }
             }
         }
@@ -71,7 +83,13 @@ impl Situation<'_> {
             None => {
                 let parameters = Default::default();
                 let even_if = EvenIf::default();
-                OrderKind::Run { workflow, activate, deactivate, parameters, even_if }
+                OrderKind::Run {
+                    workflow,
+                    activate,
+                    deactivate,
+                    parameters,
+                    even_if,
+                }
             }
         }
     }
@@ -80,10 +98,25 @@ impl Situation<'_> {
 /// Describes what starts a workflow other than flips and operators.
 pub fn other_starts(use_: &WorkflowUse, now: Timestamp) -> impl Iterator<Item = String> {
     let schedules = use_.schedules.iter().map(move |scheduled| {
-        let what = if scheduled.drill.is_some() { "a drill " } else { "" };
-        let next = scheduled.when.next(now).map(|next| format!(" (next: {})", moment(next)));
-        let condition = if scheduled.if_writer_of.is_some() { " if its `from` has the writer" } else { "" };
-        format!("{what}{}{condition}{}", scheduled.when, next.unwrap_or_default())
+        let what = if scheduled.drill.is_some() {
+            "a drill "
+        } else {
+            ""
+        };
+        let next = scheduled
+            .when
+            .next(now)
+            .map(|next| format!(" (next: {})", moment(next)));
+        let condition = if scheduled.if_writer_of.is_some() {
+            " if its `from` has the writer"
+        } else {
+            ""
+        };
+        format!(
+            "{what}{}{condition}{}",
+            scheduled.when,
+            next.unwrap_or_default()
+        )
     });
     schedules.chain(use_.token.as_ref().map(|_| "a webhook".to_owned()))
 }

@@ -1,8 +1,8 @@
-//! Tracks the addresses of alias targets: names that an ALIAS record in a zone file, or `alias` in the answers of a
-//! service, leads to.
+//! Tracks the addresses of alias targets: names that an ALIAS record in a zone file, or `alias` in
+//! the answers of a service, leads to.
 //!
-//! Targets are resolved ahead of time, and the results are recorded here. Compiled answers hold the addresses like any
-//! others, so that no client waits for a lookup.
+//! Targets are resolved ahead of time, and the results are recorded here. Compiled answers hold the
+//! addresses like any others, so that no client waits for a lookup.
 //!
 //! ```text
 //!                     ┌─────────────── addresses ───────────────┐
@@ -10,8 +10,9 @@
 //!   unresolved ──► current ── no answer, TTL is over ──► stale ─┤
 //!                     └────── no address, for 30 s ────► gone ──┘
 //! ```
-//! The last known addresses stay in every state. A service leaves a region only if the target is gone, as if one of the
-//! service's own checks had failed there. The last known addresses are then used only as a last resort.
+//! The last known addresses stay in every state. A service leaves a region only if the target is
+//! gone, as if one of the service's own checks had failed there. The last known addresses are then
+//! used only as a last resort.
 
 #[cfg(test)]
 mod tests;
@@ -36,7 +37,8 @@ use crate::storage::Storage;
 
 /// Prefix of the state keys; the target's name follows.
 const KEY: &str = "alias/";
-/// Maximum number of addresses of one family that are answered: as many as a region may list itself.
+/// Maximum number of addresses of one family that are answered: as many as a region may list
+/// itself.
 const ADDRESSES_MAX: usize = 32;
 /// A target is resolved again after half of its TTL, but not sooner than this.
 const ASK_MIN: Duration = Duration::from_secs(5);
@@ -53,7 +55,8 @@ const LOOKUP: Duration = Duration::from_secs(4);
 const GONE_AFTER: Duration = Duration::from_secs(30);
 /// The lowest TTL of an ALIAS record's answer, in seconds. Services have a bound of their own.
 const TTL_MIN: u32 = 5;
-/// For how many seconds secondary servers and their clients keep the addresses of an ALIAS record at most.
+/// For how many seconds secondary servers and their clients keep the addresses of an ALIAS record
+/// at most.
 const SECONDARY_TTL_MAX: u32 = 60;
 
 /// The result of resolving one address family of a name.
@@ -135,7 +138,8 @@ struct Target {
     state: AliasState,
     since: Option<Timestamp>,
     why: String,
-    /// The TTL to serve, in seconds. It is chosen so that caches expire before the resolved addresses do.
+    /// The TTL to serve, in seconds. It is chosen so that caches expire before the resolved
+    /// addresses do.
     ttl: u32,
     /// When the target is resolved next; `None` for a name in one of our own zones.
     ask_at: Option<Mono>,
@@ -154,17 +158,24 @@ impl Target {
         self.addresses.iter().any(|family| !family.is_empty())
     }
 
-    /// Records the result of a lookup. `witness`: when the resolver last found another name; `None` if there is no
-    /// other target.
+    /// Records the result of a lookup. `witness`: when the resolver last found another name; `None`
+    /// if there is no other target.
     fn take(&mut self, families: [Resolved; 2], witness: Option<Mono>, now: Now) {
-        let found = families.iter().any(|resolved| matches!(resolved, Resolved::Addresses(..)));
-        let nothing = families.iter().all(|resolved| matches!(resolved, Resolved::Nothing(_)));
+        let found = families
+            .iter()
+            .any(|resolved| matches!(resolved, Resolved::Addresses(..)));
+        let nothing = families
+            .iter()
+            .all(|resolved| matches!(resolved, Resolved::Nothing(_)));
         let mut is_old = false;
         let mut is_whole = true;
         self.asked = true;
         self.why.clear();
-        for ((known, valid_until), resolved) in
-            self.addresses.iter_mut().zip(&mut self.valid_until).zip(families)
+        for ((known, valid_until), resolved) in self
+            .addresses
+            .iter_mut()
+            .zip(&mut self.valid_until)
+            .zip(families)
         {
             match resolved {
                 Resolved::Addresses(mut addresses, ttl) => {
@@ -184,10 +195,20 @@ impl Target {
             }
             is_old |= !known.is_empty() && *valid_until <= now.mono;
         }
-        let known =
-            self.addresses.iter().zip(self.valid_until).filter(|(addresses, _)| !addresses.is_empty());
-        let rest = known.map(|(_, until)| until.since(now.mono)).min().unwrap_or_default();
-        self.failing_since = if found { None } else { self.failing_since.or(Some(now.mono)) };
+        let known = self
+            .addresses
+            .iter()
+            .zip(self.valid_until)
+            .filter(|(addresses, _)| !addresses.is_empty());
+        let rest = known
+            .map(|(_, until)| until.since(now.mono))
+            .min()
+            .unwrap_or_default();
+        self.failing_since = if found {
+            None
+        } else {
+            self.failing_since.or(Some(now.mono))
+        };
         let wait = match self.failing_since {
             None if is_whole => (rest / 2).clamp(ASK_MIN, ASK_MAX),
             None => (rest / 2).clamp(ASK_MIN, ASK_HALF_MAX),
@@ -245,7 +266,8 @@ pub(crate) struct Given<'a> {
 pub struct Aliases {
     targets: BTreeMap<Name, Target>,
     followers: BTreeMap<ServiceId, Follower>,
-    /// Number of configured services. The synthetic services of ALIAS records have the IDs after them.
+    /// Number of configured services. The synthetic services of ALIAS records have the IDs after
+    /// them.
     services: usize,
     /// Services whose answers have changed since the last table was compiled.
     changed: IdSet<ServiceId>,
@@ -258,14 +280,20 @@ pub struct Aliases {
 impl Aliases {
     /// Starts from the addresses that an earlier process has stored.
     pub(crate) fn new(setup: &Setup, image: &Image, state: &BTreeMap<String, Value>) -> Self {
-        let stored =
-            state.range(KEY.to_owned()..).map_while(|(key, value)| Some((key.strip_prefix(KEY)?, value)));
+        let stored = state
+            .range(KEY.to_owned()..)
+            .map_while(|(key, value)| Some((key.strip_prefix(KEY)?, value)));
         let stored = stored.filter_map(|(name, value)| Some((Name::parse(name).ok()?, value)));
         let stored: BTreeMap<Name, &Value> = stored.collect();
         let mut aliases = Self::default();
-        aliases.take_over(setup, image, |target| Vec::deserialize(*stored.get(target)?).ok());
+        aliases.take_over(setup, image, |target| {
+            Vec::deserialize(*stored.get(target)?).ok()
+        });
         let targets = &aliases.targets;
-        aliases.unkept = stored.into_keys().filter(|name| !targets.contains_key(name)).collect();
+        aliases.unkept = stored
+            .into_keys()
+            .filter(|name| !targets.contains_key(name))
+            .collect();
         aliases
     }
 
@@ -273,7 +301,11 @@ impl Aliases {
     pub(crate) fn reconfigured(&mut self, setup: &Setup, image: &Image) {
         let before: Vec<Name> = self.targets.keys().cloned().collect();
         self.take_over(setup, image, |_| None);
-        self.unkept.extend(before.into_iter().filter(|target| !self.targets.contains_key(target)));
+        self.unkept.extend(
+            before
+                .into_iter()
+                .filter(|target| !self.targets.contains_key(target)),
+        );
         for (lookup, at) in std::mem::take(&mut self.ahead) {
             if self.targets.contains_key(&lookup.target) {
                 self.take(image, lookup, at);
@@ -292,9 +324,16 @@ impl Aliases {
         }
     }
 
-    fn take_over(&mut self, setup: &Setup, image: &Image, kept: impl Fn(&Name) -> Option<Vec<IpAddr>>) {
+    fn take_over(
+        &mut self,
+        setup: &Setup,
+        image: &Image,
+        kept: impl Fn(&Name) -> Option<Vec<IpAddr>>,
+    ) {
         let services = &setup.config.services;
-        let given = services.iter().filter(|(_, service)| !service.aliases.is_empty());
+        let given = services
+            .iter()
+            .filter(|(_, service)| !service.aliases.is_empty());
         let given = given.map(|(id, service)| (id, service.clone()));
         let records = image.aliases().iter().enumerate().map(|(nth, alias)| {
             let seconds = |ttl: u32| Duration::from_secs(ttl.into());
@@ -304,12 +343,22 @@ impl Aliases {
         });
         let followers = given.chain(records).map(|(id, plain)| {
             let audience = Audience::unlocated(&plain);
-            (id, Follower { filled: plain.clone(), plain, audience })
+            (
+                id,
+                Follower {
+                    filled: plain.clone(),
+                    plain,
+                    audience,
+                },
+            )
         });
         self.followers = followers.collect();
         self.services = services.len();
         let mut before = std::mem::take(&mut self.targets);
-        let needed = self.followers.values().flat_map(|follower| follower.plain.aliases.values());
+        let needed = self
+            .followers
+            .values()
+            .flat_map(|follower| follower.plain.aliases.values());
         for (target, _) in needed {
             if self.targets.contains_key(target) {
                 continue;
@@ -317,16 +366,29 @@ impl Aliases {
             let known = match image.addresses(target) {
                 Some((addresses, ttl)) => {
                     let state = AliasState::Current;
-                    Target { addresses: by_family(addresses), ttl, state, asked: true, ..Target::default() }
-                }
-                None => before.remove(target).filter(|known| known.ask_at.is_some()).unwrap_or_else(|| {
-                    let addresses = by_family(kept(target).unwrap_or_default());
-                    let mut new = Target { addresses, ask_at: Some(Mono::default()), ..Target::default() };
-                    if new.is_known() {
-                        new.state = AliasState::Current;
+                    Target {
+                        addresses: by_family(addresses),
+                        ttl,
+                        state,
+                        asked: true,
+                        ..Target::default()
                     }
-                    new
-                }),
+                }
+                None => before
+                    .remove(target)
+                    .filter(|known| known.ask_at.is_some())
+                    .unwrap_or_else(|| {
+                        let addresses = by_family(kept(target).unwrap_or_default());
+                        let mut new = Target {
+                            addresses,
+                            ask_at: Some(Mono::default()),
+                            ..Target::default()
+                        };
+                        if new.is_known() {
+                            new.state = AliasState::Current;
+                        }
+                        new
+                    }),
             };
             self.targets.insert(target.clone(), known);
         }
@@ -334,16 +396,28 @@ impl Aliases {
         ids.into_iter().for_each(|id| self.fill(id));
     }
 
-    /// Adds the last known addresses to the records of a service. A region whose target has no address gets no records
-    /// at all, because clients would otherwise get an empty answer.
+    /// Adds the last known addresses to the records of a service. A region whose target has no
+    /// address gets no records at all, because clients would otherwise get an empty answer.
     fn fill(&mut self, id: ServiceId) {
-        let Some(follower) = self.followers.get_mut(&id) else { return };
+        let Some(follower) = self.followers.get_mut(&id) else {
+            return;
+        };
         let Follower { plain, filled, .. } = follower;
         for (region, (target, _)) in &plain.aliases {
-            let Some(target) = self.targets.get(target) else { continue };
-            let given = if target.is_known() { plain.answers.get(region) } else { None };
+            let Some(target) = self.targets.get(target) else {
+                continue;
+            };
+            let given = if target.is_known() {
+                plain.answers.get(region)
+            } else {
+                None
+            };
             let mut records = given.cloned().unwrap_or_default();
-            target.addresses.iter().flatten().for_each(|address| records.add_address(*address));
+            target
+                .addresses
+                .iter()
+                .flatten()
+                .for_each(|address| records.add_address(*address));
             filled.answers.insert(*region, records);
         }
         self.changed.insert(id);
@@ -351,10 +425,18 @@ impl Aliases {
 
     /// Records a lookup. Returns the change to report; `None` if there is none.
     pub(crate) fn take(&mut self, image: &Image, lookup: Lookup, now: Now) -> Option<Changed> {
-        let Lookup { target: name, mut families, via } = lookup;
-        // An alias that points back to one of our own aliases would refresh its own addresses indefinitely.
-        let leads_back =
-            |name: &&Name| image.service(name).is_some_and(|service| self.followers.contains_key(&service));
+        let Lookup {
+            target: name,
+            mut families,
+            via,
+        } = lookup;
+        // An alias that points back to one of our own aliases would refresh its own addresses
+        // indefinitely.
+        let leads_back = |name: &&Name| {
+            image
+                .service(name)
+                .is_some_and(|service| self.followers.contains_key(&service))
+        };
         if let Some(back) = via.iter().find(leads_back) {
             let why = format!("it leads back to {back}, which is itself an alias on this server");
             families = [Resolved::Unknown(why.clone()), Resolved::Unknown(why)];
@@ -365,13 +447,25 @@ impl Aliases {
         }
         if !self.targets.contains_key(&name) {
             self.ahead.retain(|(known, _)| known.target != name);
-            self.ahead.push((Lookup { target: name, families, via }, now));
+            self.ahead.push((
+                Lookup {
+                    target: name,
+                    families,
+                    via,
+                },
+                now,
+            ));
             return None;
         }
-        let others =
-            || self.targets.iter().filter(|(other, known)| **other != name && known.ask_at.is_some());
+        let others = || {
+            self.targets
+                .iter()
+                .filter(|(other, known)| **other != name && known.ask_at.is_some())
+        };
         // Without another name to compare with, the resolver is trusted.
-        let witness = others().map(|(_, known)| known.found_at.unwrap_or_default()).max();
+        let witness = others()
+            .map(|(_, known)| known.found_at.unwrap_or_default())
+            .max();
         let known = self.targets.get_mut(&name)?;
         let state = known.state;
         let addresses = known.addresses.clone();
@@ -387,12 +481,16 @@ impl Aliases {
             reason: known.why.clone(),
             only_addresses: known.state == state,
         };
-        let follows = |service: &Service| service.aliases.values().any(|(target, _)| *target == name);
+        let follows =
+            |service: &Service| service.aliases.values().any(|(target, _)| *target == name);
         let differs = |TtlBounds { min, max, .. }: TtlBounds| {
             let served = |ttl: u32| Duration::from_secs(ttl.into()).clamp(min, max);
             served(ttl) != served(new_ttl)
         };
-        let followers = self.followers.iter().filter(|(_, follower)| follows(&follower.plain));
+        let followers = self
+            .followers
+            .iter()
+            .filter(|(_, follower)| follows(&follower.plain));
         let touched = followers.filter(|(_, follower)| changed || differs(follower.plain.ttl));
         let touched: Vec<ServiceId> = touched.map(|(id, _)| *id).collect();
         touched.into_iter().for_each(|id| self.fill(id));
@@ -403,73 +501,132 @@ impl Aliases {
             self.ask_witness(&name, now.mono);
         }
         // The first lookup of a target is reported even if it finds nothing and so changes nothing.
-        (changed || change.state != state || !asked && state == AliasState::Unresolved).then_some(change)
+        (changed || change.state != state || !asked && state == AliasState::Unresolved)
+            .then_some(change)
     }
 
     /// Schedules a lookup of another target now, to test whether the resolver works at all.
     fn ask_witness(&mut self, name: &Name, now: Mono) {
-        let others =
-            self.targets.iter_mut().filter(|(other, known)| *other != name && known.ask_at.is_some());
+        let others = self
+            .targets
+            .iter_mut()
+            .filter(|(other, known)| *other != name && known.ask_at.is_some());
         if let Some((_, known)) = others.max_by_key(|(_, known)| known.found_at) {
             known.ask_at = Some(now);
         }
     }
 
-    /// The targets to resolve now, the longest-waiting first, so that slow failing lookups cannot starve the others.
+    /// The targets to resolve now, the longest-waiting first, so that slow failing lookups cannot
+    /// starve the others.
     pub(crate) fn due(&self, now: Mono) -> Vec<Name> {
         let due = |known: &Target| known.ask_at.filter(|at| *at <= now);
-        let mut due: Vec<_> =
-            self.targets.iter().filter_map(|(name, known)| Some((due(known)?, name))).collect();
+        let mut due: Vec<_> = self
+            .targets
+            .iter()
+            .filter_map(|(name, known)| Some((due(known)?, name)))
+            .collect();
         due.sort();
         due.into_iter().map(|(_, name)| name.clone()).collect()
     }
 
     /// The time until another target is due; `None` if there is none.
     pub(crate) fn next_due(&self, now: Mono) -> Option<Duration> {
-        let later = self.targets.values().filter_map(|known| known.ask_at).filter(|at| *at > now);
+        let later = self
+            .targets
+            .values()
+            .filter_map(|known| known.ask_at)
+            .filter(|at| *at > now);
         later.min().map(|at| at.since(now))
     }
 
     /// The targets of another configuration of which nothing is known.
     pub(crate) fn unknown_in(&self, setup: &Setup) -> BTreeSet<Name> {
         let is_known = |target: &Name| self.targets.get(target).is_some_and(Target::is_known);
-        setup.alias_targets().into_iter().filter(|target| !is_known(target)).collect()
+        setup
+            .alias_targets()
+            .into_iter()
+            .filter(|target| !is_known(target))
+            .collect()
     }
 
     /// Whether each target has been looked up, or has stored addresses.
     pub(crate) fn are_settled(&self) -> bool {
-        self.targets.values().all(|known| known.asked || known.is_known())
+        self.targets
+            .values()
+            .all(|known| known.asked || known.is_known())
     }
 
     /// The regions that services must leave because their target there is gone.
     pub(crate) fn gone(&self) -> BTreeSet<(ServiceId, RegionId)> {
-        let is_gone =
-            |target: &Name| self.targets.get(target).is_some_and(|known| known.state == AliasState::Gone);
-        let services = self.followers.iter().take_while(|(id, _)| id.position() < self.services);
+        let is_gone = |target: &Name| {
+            self.targets
+                .get(target)
+                .is_some_and(|known| known.state == AliasState::Gone)
+        };
+        let services = self
+            .followers
+            .iter()
+            .take_while(|(id, _)| id.position() < self.services);
         let places = services.flat_map(|(id, follower)| {
-            follower.plain.aliases.iter().map(move |(region, (target, _))| (*id, *region, target))
+            follower
+                .plain
+                .aliases
+                .iter()
+                .map(move |(region, (target, _))| (*id, *region, target))
         });
-        places.filter(|(_, _, target)| is_gone(target)).map(|(id, region, _)| (id, region)).collect()
+        places
+            .filter(|(_, _, target)| is_gone(target))
+            .map(|(id, region, _)| (id, region))
+            .collect()
     }
 
     /// The records of a service, or of the synthetic service of an ALIAS record.
-    pub(crate) fn given<'a>(&'a self, setup: &'a Setup, traffic: &'a Traffic, id: ServiceId) -> Given<'a> {
+    pub(crate) fn given<'a>(
+        &'a self,
+        setup: &'a Setup,
+        traffic: &'a Traffic,
+        id: ServiceId,
+    ) -> Given<'a> {
         let follower = self.followers.get(&id);
-        let chosen = || traffic.choice(id).expect("traffic was stepped before the table is compiled");
+        let chosen = || {
+            traffic
+                .choice(id)
+                .expect("traffic was stepped before the table is compiled")
+        };
         if id.position() < self.services {
             let audience = &setup.audiences[id.position()];
             let Some(Follower { filled, .. }) = follower else {
                 let service = &setup.config.services[id];
                 let choice = Cow::Borrowed(chosen());
-                return Given { service, audience, choice };
+                return Given {
+                    service,
+                    audience,
+                    choice,
+                };
             };
-            let choice = Choice { ttl: self.ttl(filled, chosen()), ..chosen().clone() };
-            return Given { service: filled, audience, choice: Cow::Owned(choice) };
+            let choice = Choice {
+                ttl: self.ttl(filled, chosen()),
+                ..chosen().clone()
+            };
+            return Given {
+                service: filled,
+                audience,
+                choice: Cow::Owned(choice),
+            };
         }
-        let Follower { filled, audience, .. } = follower.expect("each ALIAS record has its service");
-        let mut choice = Choice::of(Pick::certain(filled.regions[0]), filled.ttl.max.as_secs() as u32);
+        let Follower {
+            filled, audience, ..
+        } = follower.expect("each ALIAS record has its service");
+        let mut choice = Choice::of(
+            Pick::certain(filled.regions[0]),
+            filled.ttl.max.as_secs() as u32,
+        );
         choice.ttl = self.ttl(filled, &choice);
-        Given { service: filled, audience, choice: Cow::Owned(choice) }
+        Given {
+            service: filled,
+            audience,
+            choice: Cow::Owned(choice),
+        }
     }
 
     /// A service with the addresses of its alias targets; `None` if it has no such targets.
@@ -479,14 +636,19 @@ impl Aliases {
 
     /// For how many seconds caches may keep what a service answers.
     pub(crate) fn ttl(&self, service: &Service, choice: &Choice) -> u32 {
-        let answered = service.aliases.iter().filter(|(region, _)| choice.has(**region));
-        let ttls = answered.map(|(_, (target, _))| self.targets.get(target).map_or(0, |known| known.ttl));
+        let answered = service
+            .aliases
+            .iter()
+            .filter(|(region, _)| choice.has(**region));
+        let ttls =
+            answered.map(|(_, (target, _))| self.targets.get(target).map_or(0, |known| known.ttl));
         let least = service.ttl.min.as_secs() as u32;
-        ttls.min().map_or(choice.ttl, |ttl| choice.ttl.min(ttl.max(least)))
+        ttls.min()
+            .map_or(choice.ttl, |ttl| choice.ttl.min(ttl.max(least)))
     }
 
-    /// For how many seconds secondary servers keep what a service gives them. It stays the same while TTLs change,
-    /// because each change would make a new version of the zone.
+    /// For how many seconds secondary servers keep what a service gives them. It stays the same
+    /// while TTLs change, because each change would make a new version of the zone.
     pub(crate) fn secondary_ttl(&self, id: ServiceId, service: &Service) -> u32 {
         if id.position() < self.services {
             service.ttl.min.as_secs() as u32
@@ -504,10 +666,18 @@ impl Aliases {
     pub fn views(&self, setup: &Setup, only: Option<ServiceId>) -> Vec<AliasView> {
         let config = &setup.config;
         let mut answers: BTreeMap<&Name, Vec<String>> = BTreeMap::new();
-        for (id, follower) in self.followers.iter().filter(|(id, _)| only.is_none_or(|only| only == **id)) {
+        for (id, follower) in self
+            .followers
+            .iter()
+            .filter(|(id, _)| only.is_none_or(|only| only == **id))
+        {
             for (region, (target, _)) in &follower.plain.aliases {
                 let description = if id.position() < self.services {
-                    format!("{} in {}", config.services.name(*id), config.regions.name(*region))
+                    format!(
+                        "{} in {}",
+                        config.services.name(*id),
+                        config.regions.name(*region)
+                    )
                 } else {
                     follower.plain.names[0].0.to_string()
                 };
@@ -557,6 +727,8 @@ impl Aliases {
 
 fn by_family(addresses: Vec<IpAddr>) -> [Vec<IpAddr>; 2] {
     let (mut v4, mut v6): (Vec<_>, Vec<_>) = addresses.into_iter().partition(IpAddr::is_ipv4);
-    [&mut v4, &mut v6].into_iter().for_each(|family| family.sort_unstable());
+    [&mut v4, &mut v6]
+        .into_iter()
+        .for_each(|family| family.sort_unstable());
     [v4, v6]
 }

@@ -1,7 +1,7 @@
 //! Compiles the table that is served from what each service answers.
 //!
-//! A table is immutable. Each conclusion in which an answer, a signature or the image of the zones has changed
-//! compiles one new table, which shares with the one before it all that is the same.
+//! A table is immutable. Each conclusion in which an answer, a signature or the image of the zones
+//! has changed compiles one new table, which shares with the one before it all that is the same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,8 +26,9 @@ use crate::zones::serials::ZoneKeeper;
 /// Table generations are reserved in the store this many at a time: one write for many tables.
 const GENERATIONS_RESERVED: u64 = 1000;
 
-/// The highest table generation that a process has reserved in the store. A later process assumes that each process
-/// between them has reserved as many again, because that one may have been killed before the store had it.
+/// The highest table generation that a process has reserved in the store. A later process assumes
+/// that each process between them has reserved as many again, because that one may have been killed
+/// before the store had it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 struct Ceiling {
     epoch: u64,
@@ -35,8 +36,9 @@ struct Ceiling {
 }
 
 impl Ceiling {
-    /// A generation that no earlier process has published, and that is below all that this process will publish. A
-    /// process without a store leaves no ceiling, so a later process may repeat its generations.
+    /// A generation that no earlier process has published, and that is below all that this process
+    /// will publish. A process without a store leaves no ceiling, so a later process may repeat its
+    /// generations.
     fn seen_by(self, epoch: u64) -> u64 {
         self.number + GENERATIONS_RESERVED * epoch.saturating_sub(self.epoch + 1)
     }
@@ -100,7 +102,9 @@ impl Publisher {
         image: Arc<Image>,
         storeless: bool,
     ) -> Self {
-        let stored = state.get(CEILING).and_then(|value| Ceiling::deserialize(value).ok());
+        let stored = state
+            .get(CEILING)
+            .and_then(|value| Ceiling::deserialize(value).ok());
         let ceiling = stored.unwrap_or_default().seen_by(epoch);
         let mut zones = ZoneKeeper::new(state, epoch);
         zones.take_over(setup, &image, &image, storeless);
@@ -123,10 +127,15 @@ impl Publisher {
         }
     }
 
-    /// Applies a new configuration. Every answer is recompiled, because addresses may have changed under the same
-    /// choice, and the signatures were made for another image.
+    /// Applies a new configuration. Every answer is recompiled, because addresses may have changed
+    /// under the same choice, and the signatures were made for another image.
     #[must_use]
-    pub(crate) fn reconfigured(&mut self, setup: &Setup, image: Arc<Image>, storeless: bool) -> Vec<Event> {
+    pub(crate) fn reconfigured(
+        &mut self,
+        setup: &Setup,
+        image: Arc<Image>,
+        storeless: bool,
+    ) -> Vec<Event> {
         self.zones.take_over(setup, &image, &self.image, storeless);
 
         self.image = image;
@@ -137,7 +146,9 @@ impl Publisher {
 
     /// One event for each zone with updates that cannot be served.
     pub(crate) fn conflicts(&self) -> Vec<Event> {
-        zone_numbers(&self.image).filter_map(|zone| conflict_event(&self.image, zone)).collect()
+        zone_numbers(&self.image)
+            .filter_map(|zone| conflict_event(&self.image, zone))
+            .collect()
     }
 
     /// Applies the same zone files with newer updates.
@@ -149,9 +160,13 @@ impl Publisher {
         storeless: bool,
     ) -> Vec<Event> {
         let mut events = Vec::new();
-        let changed = image.updates().changed_names(self.image.updates(), usize::MAX).into_iter();
+        let changed = image
+            .updates()
+            .changed_names(self.image.updates(), usize::MAX)
+            .into_iter();
         for zone in changed.filter_map(|apex| image.zone(apex)) {
-            self.zones.amended(setup, zone, &image, &self.image, storeless);
+            self.zones
+                .amended(setup, zone, &image, &self.image, storeless);
             let is_news = image.conflicts_digest(zone) != self.image.conflicts_digest(zone);
             events.extend(is_news.then(|| conflict_event(&image, zone)).flatten());
         }
@@ -165,7 +180,8 @@ impl Publisher {
         self.answers.clear();
     }
 
-    /// Applies signatures that were made for the image of the current setup; the next table has them.
+    /// Applies signatures that were made for the image of the current setup; the next table has
+    /// them.
     pub(crate) fn sign(&mut self, signed: Option<Arc<Signed>>) {
         self.signed = signed;
         self.signatures_changed = true;
@@ -178,23 +194,58 @@ impl Publisher {
 
     /// The keys of the signatures in the table.
     pub fn keys_in_force(&self) -> Vec<Arc<ZoneKeys>> {
-        let signed = if self.signatures_changed { None } else { self.signed.as_ref() };
-        signed.into_iter().flat_map(|signed| signed.keys()).cloned().collect()
+        let signed = if self.signatures_changed {
+            None
+        } else {
+            self.signed.as_ref()
+        };
+        signed
+            .into_iter()
+            .flat_map(|signed| signed.keys())
+            .cloned()
+            .collect()
     }
 
     /// The signed zones that still wait for their keys.
     pub(crate) fn keyless<'a>(&self, setup: &'a Setup) -> impl Iterator<Item = &'a Name> {
-        let signed = if setup.awaits_keys.is_empty() { None } else { self.signed.as_ref() };
-        let signed: BTreeSet<&Name> =
-            signed.into_iter().flat_map(|signed| signed.keys()).map(|keys| keys.zone()).collect();
-        setup.awaits_keys.iter().filter(move |zone| !signed.contains(zone))
+        let signed = if setup.awaits_keys.is_empty() {
+            None
+        } else {
+            self.signed.as_ref()
+        };
+        let signed: BTreeSet<&Name> = signed
+            .into_iter()
+            .flat_map(|signed| signed.keys())
+            .map(|keys| keys.zone())
+            .collect();
+        setup
+            .awaits_keys
+            .iter()
+            .filter(move |zone| !signed.contains(zone))
     }
 
     /// The zones that this site cannot answer correctly. With SERVFAIL, resolvers ask another site.
-    fn unknown_zones(&self, &Decided { setup, lacks_orders, .. }: &Decided<'_>) -> BTreeSet<u16> {
-        let zones = if lacks_orders { setup.config.zones.as_slice() } else { &[] };
-        let updated = zones.iter().filter(|zone| !zone.updates.is_empty()).map(|zone| &zone.name);
-        updated.chain(self.keyless(setup)).filter_map(|zone| self.image.zone(zone.as_wire())).collect()
+    fn unknown_zones(
+        &self,
+        &Decided {
+            setup,
+            lacks_orders,
+            ..
+        }: &Decided<'_>,
+    ) -> BTreeSet<u16> {
+        let zones = if lacks_orders {
+            setup.config.zones.as_slice()
+        } else {
+            &[]
+        };
+        let updated = zones
+            .iter()
+            .filter(|zone| !zone.updates.is_empty())
+            .map(|zone| &zone.name);
+        updated
+            .chain(self.keyless(setup))
+            .filter_map(|zone| self.image.zone(zone.as_wire()))
+            .collect()
     }
 
     /// Compiles one table for everything that has changed; `None` if nothing has.
@@ -205,13 +256,21 @@ impl Publisher {
         now: Now,
         storage: &mut Storage,
     ) -> Option<(Arc<Table>, Vec<Event>)> {
-        let Decided { setup, traffic, aliases, moved, lacks_orders, is_outdated } = *decided;
+        let Decided {
+            setup,
+            traffic,
+            aliases,
+            moved,
+            lacks_orders,
+            is_outdated,
+        } = *decided;
         let services = setup.config.services.len();
         // The services after those of the configuration answer for ALIAS records.
         let image = Arc::clone(&self.image);
         let all = services + image.aliases().len();
-        let viewers =
-            |table: &Arc<Table>| table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr);
+        let viewers = |table: &Arc<Table>| {
+            table.viewers().map(Arc::as_ptr) == setup.viewers.as_ref().map(Arc::as_ptr)
+        };
         let recompile_all = self.answers.len() != all || !self.table.as_ref().is_some_and(viewers);
         let withheld = self.unknown_zones(decided);
         let is_served = Arc::ptr_eq(&self.served.0, &image) && self.served.1 == withheld;
@@ -227,7 +286,11 @@ impl Publisher {
             return None;
         }
         let mut compiled = |id: ServiceId| {
-            let Given { service, audience, choice } = decided.given(id);
+            let Given {
+                service,
+                audience,
+                choice,
+            } = decided.given(id);
             let may_stay = |region| {
                 service.switched_by == SwitchedBy::Health
                     && traffic.place_of(id, region).is_some_and(Eligibility::fit)
@@ -241,7 +304,10 @@ impl Publisher {
         };
         let next = self.generation.next();
         if recompile_all {
-            self.answers = (0..all).map(ServiceId::from_position).map(compiled).collect();
+            self.answers = (0..all)
+                .map(ServiceId::from_position)
+                .map(compiled)
+                .collect();
         } else {
             for id in changed.iter() {
                 self.answers[id.position()] = compiled(id);
@@ -250,7 +316,10 @@ impl Publisher {
         self.unite(decided, &changed, recompile_all || signatures_changed);
         if next.0 > self.ceiling {
             self.ceiling = self.generation.0 + GENERATIONS_RESERVED;
-            let ceiling = Ceiling { epoch: self.epoch, number: self.ceiling };
+            let ceiling = Ceiling {
+                epoch: self.epoch,
+                number: self.ceiling,
+            };
             storage.put_local(CEILING.to_owned(), &ceiling);
         }
         self.generation = next;
@@ -259,12 +328,20 @@ impl Publisher {
             .with_viewers(setup.viewers.clone())
             .with_notes(traffic.notes());
         let answers = &self.answers;
-        // Secondary servers know nothing of health. If a name vanished there because all its regions are unfit, it
-        // would stay away long after they are back. They also get a constant TTL, so that probes do not create new
-        // versions of the zone.
+        // Secondary servers know nothing of health. If a name vanished there because all its
+        // regions are unfit, it would stay away long after they are back. They also get a constant
+        // TTL, so that probes do not create new versions of the zone.
         let given = |id: ServiceId| {
-            let Given { service, audience, choice } = decided.given(id);
-            let last_resort = if id.position() < services { traffic.last_resort(id) } else { &[] };
+            let Given {
+                service,
+                audience,
+                choice,
+            } = decided.given(id);
+            let last_resort = if id.position() < services {
+                traffic.last_resort(id)
+            } else {
+                &[]
+            };
             let answers = match last_resort {
                 [] => answers.get(id.position())?.clone(),
                 regions => {
@@ -289,18 +366,25 @@ impl Publisher {
         Some((table, events))
     }
 
-    /// Signs some of the pools' new addresses, unless a flip waits. Returns all services whose answers must be compiled.
+    /// Signs some of the pools' new addresses, unless a flip waits. Returns all services whose
+    /// answers must be compiled.
     fn sign_pools(&mut self, decided: &Decided<'_>, is_new: bool) -> IdSet<ServiceId> {
         let services = &decided.setup.config.services;
         let mut changed = decided.moved.answers.clone();
         if is_new {
-            self.pools.restart(&mut self.unions, self.signed.as_deref(), services);
-            services.iter().filter(|(_, it)| !it.pools.is_empty()).for_each(|(id, _)| changed.insert(id));
+            self.pools
+                .restart(&mut self.unions, self.signed.as_deref(), services);
+            services
+                .iter()
+                .filter(|(_, it)| !it.pools.is_empty())
+                .for_each(|(id, _)| changed.insert(id));
         } else if decided.moved.picks.is_empty()
             && let Some(signed) = self.signed.as_ref()
         {
             let wanted = |id| {
-                let Given { service, choice, .. } = decided.given(id);
+                let Given {
+                    service, choice, ..
+                } = decided.given(id);
                 (service, choice.addresses.clone())
             };
             self.pools
@@ -316,8 +400,8 @@ impl Publisher {
         self.signed.is_some() && self.pools.has_work()
     }
 
-    /// Signs records for which no signature was made with the zone: those of regions that serve together, and those
-    /// of services with alias targets.
+    /// Signs records for which no signature was made with the zone: those of regions that serve
+    /// together, and those of services with alias targets.
     fn unite(&mut self, decided: &Decided<'_>, changed: &IdSet<ServiceId>, recompile_all: bool) {
         let Some(signed) = self.signed.as_ref() else {
             self.united = Vec::new();
@@ -327,18 +411,24 @@ impl Publisher {
         let answers = &self.answers;
         let unions = &mut self.unions;
         let mut united = |id: ServiceId| {
-            let Given { service, audience, .. } = decided.given(id);
+            let Given {
+                service, audience, ..
+            } = decided.given(id);
             // Regions that are not served now are signed too, so that a flip needs no signing.
             if !service.aliases.is_empty() {
                 for region in service.regions.iter() {
-                    let alone = Answers::compile(service, audience, &Choice::of(Pick::certain(*region), 0));
+                    let alone =
+                        Answers::compile(service, audience, &Choice::of(Pick::certain(*region), 0));
                     unions.compile(image, signed, service, &alone);
                 }
             }
             unions.compile(image, signed, service, &answers[id.position()])
         };
         if recompile_all || self.united.len() != answers.len() {
-            self.united = (0..answers.len()).map(ServiceId::from_position).map(united).collect();
+            self.united = (0..answers.len())
+                .map(ServiceId::from_position)
+                .map(united)
+                .collect();
         } else {
             for id in changed.iter() {
                 self.united[id.position()] = united(id);
@@ -346,7 +436,8 @@ impl Publisher {
         }
     }
 
-    /// Warnings for the operator who reloads zones: files that have changed under a serial that is not newer.
+    /// Warnings for the operator who reloads zones: files that have changed under a serial that is
+    /// not newer.
     pub fn stale_zones(&self, new: &Setup) -> Vec<String> {
         self.zones.stale(new).collect()
     }
@@ -370,15 +461,17 @@ fn zone_numbers(image: &Image) -> impl Iterator<Item = u16> + use<> {
 }
 
 fn conflict_event(image: &Image, zone: u16) -> Option<Event> {
-    (image.names_in_conflict(zone) > 0).then(|| Event::UpdateConflicts { conflicts: conflicts(image, zone) })
+    (image.names_in_conflict(zone) > 0).then(|| Event::UpdateConflicts {
+        conflicts: conflicts(image, zone),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Each process publishes as many tables as it has reserved, and may be killed before the store has the
-    /// reservation.
+    /// Each process publishes as many tables as it has reserved, and may be killed before the store
+    /// has the reservation.
     #[test]
     fn table_numbers_never_go_back() {
         let mut rng = fastrand::Rng::with_seed(3);
@@ -390,7 +483,10 @@ mod tests {
                 assert!(base >= published, "epoch {epoch}: {base} after {published}");
                 published = base + GENERATIONS_RESERVED;
                 if rng.bool() {
-                    kept = Ceiling { epoch, number: published };
+                    kept = Ceiling {
+                        epoch,
+                        number: published,
+                    };
                 }
             }
         }

@@ -1,14 +1,17 @@
-//! Keeps the versions of zones for secondary servers: their serials, and the differences between them.
+//! Keeps the versions of zones for secondary servers: their serials, and the differences between
+//! them.
 //!
-//! If a zone counts its own versions (`serial: increment` or `unixtime`, or once it has accepted a dynamic update), the
-//! count is kept across restarts. A secondary must never see two contents under one serial, nor newer contents under a
-//! lower serial. So each process reserves serials ahead in the store. The next one starts above the reserved ones,
-//! unless the process before it shut down cleanly and nothing has changed.
+//! If a zone counts its own versions (`serial: increment` or `unixtime`, or once it has accepted a
+//! dynamic update), the count is kept across restarts. A secondary must never see two contents
+//! under one serial, nor newer contents under a lower serial. So each process reserves serials
+//! ahead in the store. The next one starts above the reserved ones, unless the process before it
+//! shut down cleanly and nothing has changed.
 //!
 //! Sites that share a store count together instead ([`together`]).
 //!
-//! If the serial is that of the file, operators may forget to raise it. Then two secondaries may have different
-//! contents under one serial, and no difference from there can be right for both, so they get the whole zone.
+//! If the serial is that of the file, operators may forget to raise it. Then two secondaries may
+//! have different contents under one serial, and no difference from there can be right for both, so
+//! they get the whole zone.
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +27,8 @@ use pointsman_routing::{Setup, digest};
 use pointsman_store_protocol::ZONES;
 use pointsman_table::{Answers, Image, ZoneDifference};
 use pointsman_transfer::{
-    Delta, History, Serial, TransferRecords, TsigKeys, ZoneState, Zones, digest as sum, soa_with_serial,
+    Delta, History, Serial, TransferRecords, TsigKeys, ZoneState, Zones, digest as sum,
+    soa_with_serial,
 };
 use pointsman_update::{Format, ZoneUpdates};
 use pointsman_wire::Name;
@@ -50,19 +54,22 @@ pub(crate) struct PublishedVersions {
     ceiling: Serial,
     /// A digest of all records of that version, see [`digest`]; 0 if no server may fetch it.
     digest: u64,
-    /// No server has other records under this serial, nor a newer serial. For counted versions that is certain only
-    /// once the process has ended: it may publish more before this is written.
+    /// No server has other records under this serial, nor a newer serial. For counted versions that
+    /// is certain only once the process has ended: it may publish more before this is written.
     sealed: bool,
-    /// The process that has reserved the serials; `None` if this site does not count them, or in earlier releases.
+    /// The process that has reserved the serials; `None` if this site does not count them, or in
+    /// earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     epoch: Option<u64>,
 }
 
 impl PublishedVersions {
-    /// Each process between the one that stored this and the present one may have used serials whose reservation it
-    /// could not store.
+    /// Each process between the one that stored this and the present one may have used serials
+    /// whose reservation it could not store.
     fn resumed_by(self, epoch: u64) -> Self {
-        let between = self.epoch.map_or(0, |stored| epoch.saturating_sub(stored + 1));
+        let between = self
+            .epoch
+            .map_or(0, |stored| epoch.saturating_sub(stored + 1));
         let between = between.min(UNSTORED_PROCESSES_MAX) as u32;
         Self {
             ceiling: self.ceiling.plus(between * (SERIALS_RESERVED + 1)),
@@ -128,13 +135,15 @@ pub(crate) struct ZoneKeeper {
     keys: Arc<TsigKeys>,
     /// The number of this process.
     epoch: u64,
-    /// The newest stored versions by state key, also of zones that are gone: the next reload may bring them back.
+    /// The newest stored versions by state key, also of zones that are gone: the next reload may
+    /// bring them back.
     kept: BTreeMap<String, PublishedVersions>,
     /// The versions that the sites share, by state key.
     shared: BTreeMap<String, SharedVersion>,
     /// The state keys of those that have changed since the last conclusion.
     shared_changed: BTreeSet<String>,
-    /// The zones that are checked in the next conclusion: their records have changed, or follow services.
+    /// The zones that are checked in the next conclusion: their records have changed, or follow
+    /// services.
     due: BTreeSet<u16>,
     /// The zones that the sites count together and whose shared version this site does not publish.
     disagreeing: BTreeSet<u16>,
@@ -161,25 +170,59 @@ impl ZoneKeeper {
     /// Starts from the versions that an earlier process has stored.
     pub(crate) fn new(state: &BTreeMap<String, Value>, epoch: u64) -> Self {
         let parse = |value: &Value| PublishedVersions::deserialize(value).ok();
-        let zones = state.range(ZONES.to_owned()..).take_while(|(key, _)| key.starts_with(ZONES));
-        let kept = zones.filter_map(|(key, value)| Some((key.clone(), parse(value)?))).collect();
-        Self { kept, epoch, ..Self::default() }
+        let zones = state
+            .range(ZONES.to_owned()..)
+            .take_while(|(key, _)| key.starts_with(ZONES));
+        let kept = zones
+            .filter_map(|(key, value)| Some((key.clone(), parse(value)?)))
+            .collect();
+        Self {
+            kept,
+            epoch,
+            ..Self::default()
+        }
     }
 
-    /// Applies the zones of a setup. Existing zones keep their versions. `image`: the zones with their updates, which
-    /// replaces `before`. `storeless`: nothing can be stored.
-    pub(crate) fn take_over(&mut self, setup: &Setup, image: &Image, before: &Image, storeless: bool) {
+    /// Applies the zones of a setup. Existing zones keep their versions. `image`: the zones with
+    /// their updates, which replaces `before`. `storeless`: nothing can be stored.
+    pub(crate) fn take_over(
+        &mut self,
+        setup: &Setup,
+        image: &Image,
+        before: &Image,
+        storeless: bool,
+    ) {
         let mut zones_by_number: Vec<Option<VersionedZone>> =
-            std::mem::take(&mut self.zones_by_number).into_iter().map(Some).collect();
-        let numbered =
-            setup.config.zones.iter().filter_map(|zone| Some((zone, image.zone(zone.name.as_wire())?)));
+            std::mem::take(&mut self.zones_by_number)
+                .into_iter()
+                .map(Some)
+                .collect();
+        let numbered = setup
+            .config
+            .zones
+            .iter()
+            .filter_map(|zone| Some((zone, image.zone(zone.name.as_wire())?)));
         for (zone, number) in numbered {
             let old_number = before.zone(zone.name.as_wire());
             let old = old_number.and_then(|old| zones_by_number.get_mut(usize::from(old))?.take());
-            let file = setup.changes.get(usize::from(number)).unwrap_or(&ZoneDifference::Whole);
-            let change = old_number
-                .map_or(ZoneDifference::Whole, |old| image.changed_with_file(number, before, old, file));
-            let versioned = self.renewed(old, Loaded { setup, image, number, storeless }, change, false);
+            let file = setup
+                .changes
+                .get(usize::from(number))
+                .unwrap_or(&ZoneDifference::Whole);
+            let change = old_number.map_or(ZoneDifference::Whole, |old| {
+                image.changed_with_file(number, before, old, file)
+            });
+            let versioned = self.renewed(
+                old,
+                Loaded {
+                    setup,
+                    image,
+                    number,
+                    storeless,
+                },
+                change,
+                false,
+            );
             self.zones_by_number.push(versioned);
         }
         self.due = (0..self.zones_by_number.len() as u16).collect();
@@ -197,15 +240,27 @@ impl ZoneKeeper {
         before: &Image,
         storeless: bool,
     ) {
-        let Some(old) = self.zones_by_number.get(usize::from(number)).cloned() else { return };
+        let Some(old) = self.zones_by_number.get(usize::from(number)).cloned() else {
+            return;
+        };
         let change = image.changed_since(number, before, number);
-        self.zones_by_number[usize::from(number)] =
-            self.renewed(Some(old), Loaded { setup, image, number, storeless }, change, true);
+        self.zones_by_number[usize::from(number)] = self.renewed(
+            Some(old),
+            Loaded {
+                setup,
+                image,
+                number,
+                storeless,
+            },
+            change,
+            true,
+        );
         self.due.insert(number);
         self.moved = true;
     }
 
-    /// A zone with newer records. It keeps the versions of `old` if its serial is still counted in the same way.
+    /// A zone with newer records. It keeps the versions of `old` if its serial is still counted in
+    /// the same way.
     fn renewed(
         &self,
         old: Option<VersionedZone>,
@@ -213,13 +268,19 @@ impl ZoneKeeper {
         change: ZoneDifference,
         by_update: bool,
     ) -> VersionedZone {
-        let Loaded { setup, image, number, storeless } = loaded;
+        let Loaded {
+            setup,
+            image,
+            number,
+            storeless,
+        } = loaded;
         let config = &setup.config;
         let zone = &setup.config.zones[usize::from(number)];
         let updates = image.updates_of(number);
         let is_vacant = image.is_vacant(zone.name.as_wire());
         let counter = counter(config, zone, updates);
-        // A vacant zone has no version to continue from; the server that served it last knows its count.
+        // A vacant zone has no version to continue from; the server that served it last knows its
+        // count.
         let count = match counter {
             _ if is_vacant => Count::Elsewhere,
             Count::Here if storeless => Count::Elsewhere,
@@ -228,15 +289,24 @@ impl ZoneKeeper {
         let file_soa = setup.image.soa(number);
         let image_soa = image.soa(number);
         let image_serial = serial_of(&image_soa).unwrap_or_default();
-        let serials = serial_of(&file_soa).into_iter().chain(updates.map(|updates| updates.serial));
-        let soa = soa_with_serial(&image_soa, serials.reduce(Serial::newest).unwrap_or_default());
+        let serials = serial_of(&file_soa)
+            .into_iter()
+            .chain(updates.map(|updates| updates.serial));
+        let soa = soa_with_serial(
+            &image_soa,
+            serials.reduce(Serial::newest).unwrap_or_default(),
+        );
         let is_first_update = |old: &VersionedZone| by_update && old.count == Count::Elsewhere;
         // If the serial policy has changed, the zone's history for secondary servers starts again.
         let old = old.filter(|old| {
-            old.has_version() && old.policy == zone.serial && (old.count == count || is_first_update(old))
+            old.has_version()
+                && old.policy == zone.serial
+                && (old.count == count || is_first_update(old))
         });
         // Secondary servers may have different records under a serial of the file.
-        let is_unsure = old.as_ref().is_some_and(|old| old.count != count && !old.published.sealed);
+        let is_unsure = old
+            .as_ref()
+            .is_some_and(|old| old.count != count && !old.published.sealed);
         let is_new = old.is_none();
         let mut versioned = old.unwrap_or_else(|| {
             let state = ZoneState::new(zone.name.clone(), Arc::clone(&zone.transfer), soa.clone());
@@ -252,8 +322,9 @@ impl ZoneKeeper {
             if count == Count::Here {
                 published = published.resumed_by(self.epoch);
             }
-            published.ceiling =
-                updates.map_or(published.ceiling, |updates| published.ceiling.newest(updates.serial));
+            published.ceiling = updates.map_or(published.ceiling, |updates| {
+                published.ceiling.newest(updates.serial)
+            });
             let state = Arc::new(state);
             let together = Together::default();
             VersionedZone {
@@ -275,13 +346,30 @@ impl ZoneKeeper {
         let basis = match updates.filter(|updates| updates.format == Format::KeyPerSet) {
             Some(updates) => {
                 let digest = file.wrapping_add(image.conflicts_digest(number));
-                Basis { digest, soa: file_soa, updates: Some(updates.serial) }
+                Basis {
+                    digest,
+                    soa: file_soa,
+                    updates: Some(updates.serial),
+                }
             }
-            None => Basis { digest, soa: soa.clone(), updates: None },
+            None => Basis {
+                digest,
+                soa: soa.clone(),
+                updates: None,
+            },
         };
-        let change = if is_unsure { ZoneDifference::Whole } else { change };
+        let change = if is_unsure {
+            ZoneDifference::Whole
+        } else {
+            change
+        };
         versioned.pending = Some(match versioned.pending.take() {
-            Some(Pending { change: earlier, new, by_update: was, .. }) => Pending {
+            Some(Pending {
+                change: earlier,
+                new,
+                by_update: was,
+                ..
+            }) => Pending {
                 change: together::joined(earlier, change),
                 soa,
                 digest,
@@ -289,7 +377,14 @@ impl ZoneKeeper {
                 by_update: by_update && was,
                 new,
             },
-            None => Pending { change, soa, digest, basis, by_update, new: is_new },
+            None => Pending {
+                change,
+                soa,
+                digest,
+                basis,
+                by_update,
+                new: is_new,
+            },
         });
         versioned.count = count;
         versioned.image_serial = image_serial;
@@ -308,18 +403,26 @@ impl ZoneKeeper {
     /// The serial that is published for a zone, or will be with the next conclusion at least.
     pub(crate) fn serial(&self, zone: u16) -> Option<Serial> {
         let versioned = self.zones_by_number.get(usize::from(zone))?;
-        let pending = versioned.pending.as_ref().and_then(|pending| serial_of(&pending.soa));
-        Some(pending.map_or(versioned.state.serial, |pending| versioned.state.serial.newest(pending)))
+        let pending = versioned
+            .pending
+            .as_ref()
+            .and_then(|pending| serial_of(&pending.soa));
+        Some(pending.map_or(versioned.state.serial, |pending| {
+            versioned.state.serial.newest(pending)
+        }))
     }
 
     /// The serial of a zone that follows on `last`. `wanted`: the one that an update asks for.
     pub(crate) fn next_serial(&self, zone: u16, wanted: Serial, last: Serial, now: Now) -> Serial {
-        let policy = self.zones_by_number.get(usize::from(zone)).map(|versioned| versioned.policy);
+        let policy = self
+            .zones_by_number
+            .get(usize::from(zone))
+            .map(|versioned| versioned.policy);
         next_serial(policy.unwrap_or_default(), wanted, last, now)
     }
 
-    /// Makes a new version of each zone that has changed, and reports it as an event. `given`: what secondary servers
-    /// get for each service, and for how many seconds they may keep it.
+    /// Makes a new version of each zone that has changed, and reports it as an event. `given`: what
+    /// secondary servers get for each service, and for how many seconds they may keep it.
     #[must_use]
     pub(crate) fn settle(
         &mut self,
@@ -336,7 +439,9 @@ impl ZoneKeeper {
         let mut due = std::mem::take(&mut self.due);
         due.extend(shared_changed);
         for number in due {
-            let Some(versioned) = self.zones_by_number.get_mut(usize::from(number)) else { continue };
+            let Some(versioned) = self.zones_by_number.get_mut(usize::from(number)) else {
+                continue;
+            };
             let key = key(&versioned.state.name);
             let shared = self.shared.get(&key).copied();
             let before = versioned.published;
@@ -345,10 +450,14 @@ impl ZoneKeeper {
             events.extend(event);
             if has_changed {
                 self.moved = true;
-                // Until a count is sealed only its ceiling is relied on, so most updates need no second write.
+                // Until a count is sealed only its ceiling is relied on, so most updates need no
+                // second write.
                 let is_needed = versioned.count != Count::Here
                     || before.sealed
-                    || self.kept.get(&key).is_none_or(|kept| kept.ceiling != versioned.published.ceiling);
+                    || self
+                        .kept
+                        .get(&key)
+                        .is_none_or(|kept| kept.ceiling != versioned.published.ceiling);
                 if versioned.published.digest != 0
                     && self.kept.get(&key) != Some(&versioned.published)
                     && is_needed
@@ -361,7 +470,8 @@ impl ZoneKeeper {
                 Arc::make_mut(&mut versioned.state).moved ^= true;
                 self.moved = true;
             }
-            self.due.extend(versioned.follows_services().then_some(number));
+            self.due
+                .extend(versioned.follows_services().then_some(number));
             if versioned.count == Count::Together && !versioned.together.is_agreed {
                 self.disagreeing.insert(number)
             } else {
@@ -369,7 +479,11 @@ impl ZoneKeeper {
             };
         }
         if std::mem::take(&mut self.moved) {
-            let list = self.zones_by_number.iter().map(|versioned| self.offered(versioned)).collect();
+            let list = self
+                .zones_by_number
+                .iter()
+                .map(|versioned| self.offered(versioned))
+                .collect();
             self.published = Arc::new(Zones::new(list, Arc::clone(&self.keys)));
         }
         (Arc::clone(&self.published), events)
@@ -386,13 +500,14 @@ impl ZoneKeeper {
         if self.lacks_orders && (state.takes_updates || versioned.count != Count::Elsewhere) {
             Arc::make_mut(&mut state).withheld = Some("this site has no shared state".to_owned());
         } else if self.is_outdated && versioned.follows_services() {
-            Arc::make_mut(&mut state).withheld = Some("this site has missed a promotion".to_owned());
+            Arc::make_mut(&mut state).withheld =
+                Some("this site has missed a promotion".to_owned());
         }
         state
     }
 
-    /// A warning for each zone whose file has changed under a serial that is not newer than the published one: no
-    /// server that has the zone will fetch it.
+    /// A warning for each zone whose file has changed under a serial that is not newer than the
+    /// published one: no server that has the zone will fetch it.
     pub(crate) fn stale<'s>(&'s self, setup: &'s Setup) -> impl Iterator<Item = String> + 's {
         let zones = setup.config.zones.iter().zip(&setup.changes);
         zones.filter_map(|(zone, change)| {
@@ -414,10 +529,14 @@ impl ZoneKeeper {
         })
     }
 
-    /// Marks the counts so that the next process can continue from them. This process must publish no new version
-    /// afterwards.
+    /// Marks the counts so that the next process can continue from them. This process must publish
+    /// no new version afterwards.
     pub(crate) fn seal(&mut self, storage: &mut Storage) {
-        for versioned in self.zones_by_number.iter_mut().filter(|versioned| versioned.count == Count::Here) {
+        for versioned in self
+            .zones_by_number
+            .iter_mut()
+            .filter(|versioned| versioned.count == Count::Here)
+        {
             versioned.published.sealed = true;
             storage.put_local(key(&versioned.state.name), &versioned.published);
         }
@@ -426,7 +545,8 @@ impl ZoneKeeper {
 
 fn stale(serial: Serial, published: Serial) -> String {
     format!(
-        "the serial in its file is {serial}, which is not newer than {published}: secondary servers will not fetch the change"
+        "the serial in its file is {serial}, which is not newer than {published}: secondary \
+         servers will not fetch the change"
     )
 }
 
@@ -458,7 +578,10 @@ fn withheld(config: &Config, zone: &ZoneFile, counter: Count, storeless: bool) -
     match counter {
         Count::Elsewhere => {
             let primary = zone.primary.as_deref().unwrap_or_default();
-            Some(format!("site {primary} keeps its serial, and {} does not", config.site.name))
+            Some(format!(
+                "site {primary} keeps its serial, and {} does not",
+                config.site.name
+            ))
         }
         Count::Here => {
             storeless.then(|| "its serial cannot be kept: there is no store to write to".to_owned())
@@ -501,9 +624,10 @@ fn extended(old: &ZoneState, new: &ZoneState, change: ZoneDifference) -> History
 fn change_counts(change: &ZoneDifference) -> Option<(usize, usize)> {
     match change {
         ZoneDifference::None => Some((0, 0)),
-        ZoneDifference::Records { deleted, added } => {
-            Some((TransferRecords(deleted).count(), TransferRecords(added).count()))
-        }
+        ZoneDifference::Records { deleted, added } => Some((
+            TransferRecords(deleted).count(),
+            TransferRecords(added).count(),
+        )),
         ZoneDifference::Whole => None,
     }
 }
@@ -529,8 +653,10 @@ fn serial_of(soa: &[u8]) -> Option<Serial> {
     TransferRecords(soa).next()?.serial()
 }
 
-/// The digest of all records of a version, from the digest of its file's records, see [`digest`]. The serial does not
-/// count.
+/// The digest of all records of a version, from the digest of its file's records, see [`digest`].
+/// The serial does not count.
 fn whole(digest: u64, soa: &[u8], dynamic: &[u8]) -> u64 {
-    digest.wrapping_add(sum(&soa_with_serial(soa, Serial(0)))).wrapping_add(sum(dynamic))
+    digest
+        .wrapping_add(sum(&soa_with_serial(soa, Serial(0))))
+        .wrapping_add(sum(dynamic))
 }

@@ -1,4 +1,5 @@
-//! The commands that the page of a region or an execution offers, apart from those that end a problem.
+//! The commands that the page of a region or an execution offers, apart from those that end a
+//! problem.
 
 use std::time::Duration;
 
@@ -41,5 +42,7 @@ pub fn execution_commands(execution: &ExecutionView, now: Timestamp) -> Vec<Stri
         question: None,
         even_if: EvenIf::default(),
     };
-    [OrderVerb::Pause, OrderVerb::Cancel].map(|verb| suggested(&steer(verb), now)).into()
+    [OrderVerb::Pause, OrderVerb::Cancel]
+        .map(|verb| suggested(&steer(verb), now))
+        .into()
 }

@@ -1,10 +1,10 @@
 //! The daemon's state, prepared for the status page.
 //!
-//! The control loop only copies state, in [`capture()`]. Judging, describing and sorting it is left to
-//! [`ConsoleState::of`], which needs no access to the daemon.
+//! The control loop only copies state, in [`capture()`]. Judging, describing and sorting it is left
+//! to [`ConsoleState::of`], which needs no access to the daemon.
 
-mod commands;
 mod capture;
+mod commands;
 mod model;
 mod offers;
 mod rows;

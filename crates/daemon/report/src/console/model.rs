@@ -42,11 +42,20 @@ pub struct ConsoleState {
 }
 
 impl ConsoleState {
-    /// Judges and sorts a copy of the state. The time that this takes grows with the number of services.
+    /// Judges and sorts a copy of the state. The time that this takes grows with the number of
+    /// services.
     pub fn of(mut capture: Capture) -> Self {
         let timeline = timeline(&capture);
         let (routings, mut regions) = route(&mut capture);
-        let Capture { config, status, waiting, obligations, mut executions, offers, .. } = capture;
+        let Capture {
+            config,
+            status,
+            waiting,
+            obligations,
+            mut executions,
+            offers,
+            ..
+        } = capture;
 
         let mut problems = problems(&status, &routings, &waiting, &obligations);
         problems.sort_by_key(|problem| {
@@ -58,10 +67,17 @@ impl ConsoleState {
             )
         });
 
-        let services = routings.into_iter().zip(config.services.values()).zip(capture.services.values());
+        let services = routings
+            .into_iter()
+            .zip(config.services.values())
+            .zip(capture.services.values());
         let services = services.map(|((routing, service), state)| ServiceRow {
             routing,
-            names: service.names.iter().map(|(name, _)| name.to_string()).collect(),
+            names: service
+                .names
+                .iter()
+                .map(|(name, _)| name.to_string())
+                .collect(),
             policy: service.policy.as_str(),
             switched_by: service.switched_by,
             dialled: state.is_dialled,
@@ -69,12 +85,21 @@ impl ConsoleState {
         let mut services: Vec<_> = services.collect();
         services.sort_by_key(|row| row.routing.condition);
 
-        let groups = status.groups.chunk_by(|one, other| cluster_of(one) == cluster_of(other));
-        let mut clusters: Vec<_> =
-            groups.filter_map(|groups| cluster(groups, &status, &problems, &capture.writers)).collect();
+        let groups = status
+            .groups
+            .chunk_by(|one, other| cluster_of(one) == cluster_of(other));
+        let mut clusters: Vec<_> = groups
+            .filter_map(|groups| cluster(groups, &status, &problems, &capture.writers))
+            .collect();
         clusters.sort_by_key(rank);
         regions.sort_by_key(rank);
-        executions.sort_by_key(|row| (!row.waits_for_operator, row.state.is_over(), Reverse(row.started)));
+        executions.sort_by_key(|row| {
+            (
+                !row.waits_for_operator,
+                row.state.is_over(),
+                Reverse(row.started),
+            )
+        });
         let sites = status.sites.iter().map(SiteRow::of).collect();
         let open_executions = capture.open;
         Self {
@@ -94,7 +119,10 @@ impl ConsoleState {
 
     /// The groups of voters of a cluster.
     pub fn groups<'a>(&'a self, cluster: &'a str) -> impl Iterator<Item = &'a GroupView> {
-        self.status.groups.iter().filter(move |group| cluster_of(group) == cluster)
+        self.status
+            .groups
+            .iter()
+            .filter(move |group| cluster_of(group) == cluster)
     }
 }
 
@@ -117,9 +145,18 @@ fn route(capture: &mut Capture) -> (Vec<Routing>, Vec<RegionRow>) {
         }
         let usual = choice.map(|_| view::answers(config, choice, UNKNOWN));
         let elsewhere = view::elsewhere(config, choice, UNKNOWN);
-        let answers = usual.iter().chain(elsewhere.iter().map(|other| &other.answers)).map(Vec::as_slice);
+        let answers = usual
+            .iter()
+            .chain(elsewhere.iter().map(|other| &other.answers))
+            .map(Vec::as_slice);
         let name = config.services.name(id).to_string();
-        Routing::new(name, answers, std::mem::take(&mut service.places), &service.parts, &regions)
+        Routing::new(
+            name,
+            answers,
+            std::mem::take(&mut service.places),
+            &service.parts,
+            &regions,
+        )
     });
     (routings.collect(), rows)
 }
@@ -132,7 +169,8 @@ fn cluster(
 ) -> Option<ClusterRow> {
     let worst = groups.iter().min_by_key(|group| rank(*group))?;
     let name = cluster_of(worst);
-    let is_own = |problem: &&Problem| matches!(&problem.about, Subject::Cluster(cluster) if cluster == name);
+    let is_own =
+        |problem: &&Problem| matches!(&problem.about, Subject::Cluster(cluster) if cluster == name);
     let problem = problems.iter().find(is_own);
     let evidence = || groups.iter().filter_map(|group| group.evidence.as_ref());
     Some(ClusterRow {
@@ -146,7 +184,14 @@ fn cluster(
         },
         voters: evidence().map(|evidence| evidence.voters).sum(),
         reached: evidence().map(|evidence| evidence.reached).sum(),
-        writer: writers.iter().find(|(cluster, _)| cluster == name).map(|(_, region)| region.clone()),
-        protected: status.protection.iter().find(|view| view.cluster == name).and_then(|view| view.protected),
+        writer: writers
+            .iter()
+            .find(|(cluster, _)| cluster == name)
+            .map(|(_, region)| region.clone()),
+        protected: status
+            .protection
+            .iter()
+            .find(|view| view.cluster == name)
+            .and_then(|view| view.protected),
     })
 }

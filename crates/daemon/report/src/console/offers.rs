@@ -16,7 +16,8 @@ use super::commands::{DRAIN_FOR, drain};
 use crate::problems::{Entry as _, Problem, ProblemKind, Subject, describe_decision};
 use crate::stranded::{WAYS_OUT_MAX, way_out};
 
-/// Most stalled or waiting triggers for which a run is planned. The list of workflows offers the others.
+/// Most stalled or waiting triggers for which a run is planned. The list of workflows offers the
+/// others.
 const RUNS_MAX: usize = 20;
 
 /// An order that an operator can adjust, preview and give.
@@ -63,14 +64,19 @@ impl Offer {
     }
 
     fn on(self, occasion: Occasion) -> Self {
-        Self { occasion: Some(occasion), ..self }
+        Self {
+            occasion: Some(occasion),
+            ..self
+        }
     }
 
     /// Whether the order would count if this owner gave it.
     pub fn is_open_to(&self, owner: &str) -> bool {
-        self.approvers
-            .as_ref()
-            .is_none_or(|approvers| Identity::parse(owner).objection_to_approving(approvers).is_none())
+        self.approvers.as_ref().is_none_or(|approvers| {
+            Identity::parse(owner)
+                .objection_to_approving(approvers)
+                .is_none()
+        })
     }
 
     /// Whether the order is a response to this problem.
@@ -119,12 +125,28 @@ pub(super) fn decision_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offe
             let stage = decision.stage.as_deref();
             for &verb in &decision.choices {
                 // The ID of a question selects its stage.
-                let question = if verb.answers_a_question() { decision.question.clone() } else { None };
-                let ordered_stage =
-                    if question.is_none() && verb != OrderVerb::Cancel { stage } else { None };
+                let question = if verb.answers_a_question() {
+                    decision.question.clone()
+                } else {
+                    None
+                };
+                let ordered_stage = if question.is_none() && verb != OrderVerb::Cancel {
+                    stage
+                } else {
+                    None
+                };
                 let of = view.subject(ordered_stage);
-                let what = OrderKind::Steer { of, verb, question, even_if: EvenIf::default() };
-                let approved_stage = if verb == OrderVerb::Approve { stage } else { None };
+                let what = OrderKind::Steer {
+                    of,
+                    verb,
+                    question,
+                    even_if: EvenIf::default(),
+                };
+                let approved_stage = if verb == OrderVerb::Approve {
+                    stage
+                } else {
+                    None
+                };
                 offers.push(Offer {
                     asks: Some(describe_decision(view, decision)),
                     approvers: approved_stage
@@ -141,20 +163,31 @@ pub(super) fn decision_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offe
 pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
     use OrderVerb::{Applied, Cancel, NotApplied, Pause, Retry, Skip};
     let trying = view.stages.iter().filter(|it| {
-        matches!(it.state, StageState::BackingOff | StageState::Uncertain | StageState::Looking)
+        matches!(
+            it.state,
+            StageState::BackingOff | StageState::Uncertain | StageState::Looking
+        )
     });
     let for_stages = trying.flat_map(|stage| {
         [Retry, Skip, Applied, NotApplied].map(|verb| (view.subject(Some(&stage.name)), verb))
     });
     let for_all = [Pause, Cancel].map(|verb| (view.subject(None), verb));
     let possible = for_stages.chain(for_all).filter(|(of, verb)| {
-        let order = workflow::ExecutionOrder { of: of.clone(), what: *verb, by: By::daemon("") };
+        let order = workflow::ExecutionOrder {
+            of: of.clone(),
+            what: *verb,
+            by: By::daemon(""),
+        };
         view.decisions.is_empty()
             && reaches_engine(daemon)
             && daemon.engine().check_order(None, order).is_ok()
     });
-    let orders =
-        possible.map(|(of, verb)| OrderKind::Steer { of, verb, question: None, even_if: EvenIf::default() });
+    let orders = possible.map(|(of, verb)| OrderKind::Steer {
+        of,
+        verb,
+        question: None,
+        even_if: EvenIf::default(),
+    });
     let mut offers = decision_offers(daemon, view);
     offers.extend(orders.map(|what| Offer::new(what, daemon.situation().reach_of_view(view))));
     offers
@@ -163,11 +196,21 @@ pub fn execution_offers(daemon: &Daemon, view: &ExecutionView) -> Vec<Offer> {
 /// The order that switches automation off, or on again.
 pub fn automation_offer(daemon: &Daemon, now: Now) -> Option<Offer> {
     if daemon.situation().is_switched_off() {
-        if reaches_engine(daemon) { offer(daemon, OrderKind::AutomationOn, now) } else { None }
+        if reaches_engine(daemon) {
+            offer(daemon, OrderKind::AutomationOn, now)
+        } else {
+            None
+        }
     } else {
         Some(Offer {
             may_expire: true,
-            ..offer(daemon, OrderKind::AutomationOff { expires: now.wall + DRAIN_FOR }, now)?
+            ..offer(
+                daemon,
+                OrderKind::AutomationOff {
+                    expires: now.wall + DRAIN_FOR,
+                },
+                now,
+            )?
         })
     }
 }
@@ -175,8 +218,11 @@ pub fn automation_offer(daemon: &Daemon, now: Now) -> Option<Offer> {
 /// A run of a workflow, preferably out of a failed region that has its clients or its writers.
 pub fn workflow_offer(daemon: &Daemon, workflow: &Workflow, now: Now) -> Option<Offer> {
     let situation = daemon.situation();
-    let mut used: Vec<_> =
-        workflow.clusters().into_iter().filter_map(|cluster| situation.writer_of(cluster)).collect();
+    let mut used: Vec<_> = workflow
+        .clusters()
+        .into_iter()
+        .filter_map(|cluster| situation.writer_of(cluster))
+        .collect();
     used.extend(
         workflow
             .services()
@@ -185,7 +231,12 @@ pub fn workflow_offer(daemon: &Daemon, workflow: &Workflow, now: Now) -> Option<
             .flat_map(|choice| choice.regions()),
     );
     let mut regions: Vec<_> = daemon.setup().config.regions.ids().collect();
-    regions.sort_by_cached_key(|id| (!used.contains(id), !daemon.senses().regions[*id].health().is_bad()));
+    regions.sort_by_cached_key(|id| {
+        (
+            !used.contains(id),
+            !daemon.senses().regions[*id].health().is_bad(),
+        )
+    });
     regions
         .into_iter()
         .take(WAYS_OUT_MAX)
@@ -194,7 +245,13 @@ pub fn workflow_offer(daemon: &Daemon, workflow: &Workflow, now: Now) -> Option<
 
 fn run_offer(daemon: &Daemon, run: OrderKind, now: Now) -> Option<Offer> {
     Some(Offer {
-        regions: daemon.setup().config.regions.names().map(str::to_owned).collect(),
+        regions: daemon
+            .setup()
+            .config
+            .regions
+            .names()
+            .map(str::to_owned)
+            .collect(),
         ..offer(daemon, run, now)?
     })
 }
@@ -208,7 +265,11 @@ pub(super) fn problem_offers(
 ) -> Vec<Offer> {
     let setup = daemon.setup();
     let mut offers = Vec::from_iter(automation_offer(daemon, now));
-    for group in status.stranded.iter().filter(|group| !group.commands.is_empty()) {
+    for group in status
+        .stranded
+        .iter()
+        .filter(|group| !group.commands.is_empty())
+    {
         offers.extend(
             group
                 .services
@@ -219,55 +280,104 @@ pub(super) fn problem_offers(
     }
     // One workflow may move several of the services.
     offers.dedup_by(|one, other| one.what == other.what);
-    let is_stalled = |name: &String| status.stalls.iter().take(RUNS_MAX).any(|stall| stall.workflow == *name);
+    let is_stalled = |name: &String| {
+        status
+            .stalls
+            .iter()
+            .take(RUNS_MAX)
+            .any(|stall| stall.workflow == *name)
+    };
     let waiting = setup
         .workflows
         .iter()
         .zip(&status.workflows)
         .filter(|(_, view)| view.has_problem() || is_stalled(&view.name));
-    offers.extend(
-        waiting
-            .take(RUNS_MAX)
-            .filter_map(|(workflow, _)| Some(workflow_offer(daemon, workflow, now)?.on(Occasion::Trigger))),
-    );
-    for owed in obligations.iter().filter(|owed| owed.waits_for_operator && reaches_engine(daemon)) {
+    offers.extend(waiting.take(RUNS_MAX).filter_map(|(workflow, _)| {
+        Some(workflow_offer(daemon, workflow, now)?.on(Occasion::Trigger))
+    }));
+    for owed in obligations
+        .iter()
+        .filter(|owed| owed.waits_for_operator && reaches_engine(daemon))
+    {
         let resolve = offer(daemon, OrderKind::resolve(owed.id), now);
-        let asks = Some(format!("Confirm only after you have done it manually: {}", owed.what));
-        offers.extend(
-            resolve.map(|it| Offer {
-                asks,
-                ..it.on(Occasion::Decision(workflow::Subject::Obligation(owed.id)))
-            }),
-        );
+        let asks = Some(format!(
+            "Confirm only after you have done it manually: {}",
+            owed.what
+        ));
+        offers.extend(resolve.map(|it| Offer {
+            asks,
+            ..it.on(Occasion::Decision(workflow::Subject::Obligation(owed.id)))
+        }));
     }
     offers
 }
 
 /// A drain unless the region is drained, and a release if there is something to end.
-pub(super) fn region_offers(daemon: &Daemon, id: RegionId, view: &RegionView, now: Now) -> Vec<Offer> {
+pub(super) fn region_offers(
+    daemon: &Daemon,
+    id: RegionId,
+    view: &RegionView,
+    now: Now,
+) -> Vec<Offer> {
     let drain = drain(view, now.wall).and_then(|drain| offer(daemon, drain, now));
     let is_bound = matches!(view.duty, Duty::Drained | Duty::Forced | Duty::Held)
         || daemon.situation().has_cooldown(id, now.wall);
-    let release = is_bound.then(|| offer(daemon, OrderKind::Release { region: view.name.clone() }, now));
-    drain.map(|drain| Offer { may_expire: true, ..drain }).into_iter().chain(release.flatten()).collect()
+    let release = is_bound.then(|| {
+        offer(
+            daemon,
+            OrderKind::Release {
+                region: view.name.clone(),
+            },
+            now,
+        )
+    });
+    drain
+        .map(|drain| Offer {
+            may_expire: true,
+            ..drain
+        })
+        .into_iter()
+        .chain(release.flatten())
+        .collect()
 }
 
-/// Runs of the service's workflows, a dial that starts from its current shares, and the release of its dial.
+/// Runs of the service's workflows, a dial that starts from its current shares, and the release of
+/// its dial.
 pub fn service_offers(daemon: &Daemon, view: &ServiceView, now: Now) -> Vec<Offer> {
-    let Some(id) = daemon.setup().config.services.id(&view.name) else { return Vec::new() };
-    let answered = || view.answers.iter().map(|(region, share)| (region.clone(), share.unwrap_or(100)));
-    let shares = daemon.traffic().dial(id).map_or_else(|| answered().collect(), |dial| dial.shares.clone());
+    let Some(id) = daemon.setup().config.services.id(&view.name) else {
+        return Vec::new();
+    };
+    let answered = || {
+        view.answers
+            .iter()
+            .map(|(region, share)| (region.clone(), share.unwrap_or(100)))
+    };
+    let shares = daemon
+        .traffic()
+        .dial(id)
+        .map_or_else(|| answered().collect(), |dial| dial.shares.clone());
     let release = dial_release(daemon, id).and_then(|release| offer(daemon, release, now));
-    let moving = daemon.setup().workflows.iter().filter(|workflow| workflow.services().contains(&id));
-    let runs = moving.take(WAYS_OUT_MAX).filter_map(|workflow| workflow_offer(daemon, workflow, now));
-    runs.chain(dial_offer(daemon, id, &shares, now)).chain(release).collect()
+    let moving = daemon
+        .setup()
+        .workflows
+        .iter()
+        .filter(|workflow| workflow.services().contains(&id));
+    let runs = moving
+        .take(WAYS_OUT_MAX)
+        .filter_map(|workflow| workflow_offer(daemon, workflow, now));
+    runs.chain(dial_offer(daemon, id, &shares, now))
+        .chain(release)
+        .collect()
 }
 
 /// The order that ends a service's dial, if it has one that can end.
 pub(super) fn dial_release(daemon: &Daemon, id: ServiceId) -> Option<OrderKind> {
     let services = &daemon.setup().config.services;
-    let has_dial = services[id].switched_by == SwitchedBy::Health && daemon.traffic().dial(id).is_some();
-    has_dial.then(|| OrderKind::ReleaseDial { service: services.name(id).to_string() })
+    let has_dial =
+        services[id].switched_by == SwitchedBy::Health && daemon.traffic().dial(id).is_some();
+    has_dial.then(|| OrderKind::ReleaseDial {
+        service: services.name(id).to_string(),
+    })
 }
 
 /// The order that moves a service out of an unfit region.
@@ -278,12 +388,23 @@ fn exit_offer(daemon: &Daemon, service: &str, region: &str, now: Now) -> Option<
         OrderKind::Dial { shares, .. } => dial_offer(daemon, id, &shares, now),
         run => run_offer(daemon, run, now),
     };
-    Some(offer?.on(Occasion::Stranded { service: service.to_owned(), region: region.to_owned() }))
+    Some(offer?.on(Occasion::Stranded {
+        service: service.to_owned(),
+        region: region.to_owned(),
+    }))
 }
 
-fn dial_offer(daemon: &Daemon, id: ServiceId, shares: &BTreeMap<String, u32>, now: Now) -> Option<Offer> {
+fn dial_offer(
+    daemon: &Daemon,
+    id: ServiceId,
+    shares: &BTreeMap<String, u32>,
+    now: Now,
+) -> Option<Offer> {
     let config = &daemon.setup().config;
-    let regions = config.services[id].regions.iter().map(|id| config.regions.name(*id).to_string());
+    let regions = config.services[id]
+        .regions
+        .iter()
+        .map(|id| config.regions.name(*id).to_string());
     let shares = regions.map(|region| {
         let share = shares.get(&region).copied().unwrap_or(0);
         (region, share)
@@ -295,5 +416,8 @@ fn dial_offer(daemon: &Daemon, id: ServiceId, shares: &BTreeMap<String, u32>, no
         even_if: EvenIf::default(),
     };
     let may_expire = config.services[id].switched_by == SwitchedBy::Health;
-    Some(Offer { may_expire, ..offer(daemon, what, now)? })
+    Some(Offer {
+        may_expire,
+        ..offer(daemon, what, now)?
+    })
 }

@@ -30,7 +30,11 @@ pub struct RegionRow {
 
 impl RegionRow {
     pub(super) fn of(view: &RegionView) -> Self {
-        let duty_why = if view.health == Health::Healthy { view.duty_why.as_ref() } else { None };
+        let duty_why = if view.health == Health::Healthy {
+            view.duty_why.as_ref()
+        } else {
+            None
+        };
         Self {
             name: view.name.clone(),
             severity: view.severity(),
@@ -126,8 +130,10 @@ impl ExecutionRow {
     /// The row of an execution.
     pub fn of(view: &ExecutionView) -> Self {
         use StageState::{Applied, Deferred, Skipped, Vouched};
-        let done =
-            view.stages.iter().filter(|stage| matches!(stage.state, Applied | Vouched | Skipped | Deferred));
+        let done = view
+            .stages
+            .iter()
+            .filter(|stage| matches!(stage.state, Applied | Vouched | Skipped | Deferred));
         Self {
             id: view.id.0.clone(),
             from: view.deactivate.clone(),
@@ -173,6 +179,12 @@ impl SiteRow {
         let name = view.name.clone();
         let severity = view.severity();
         let state = describe_site(view);
-        Self { name, severity, state, here: view.here, leads: view.leads }
+        Self {
+            name,
+            severity,
+            state,
+            here: view.here,
+            leads: view.leads,
+        }
     }
 }

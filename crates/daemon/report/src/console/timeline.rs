@@ -1,4 +1,5 @@
-//! A timeline of what the current state remembers: each region's last flip, the orders in force, and executions.
+//! A timeline of what the current state remembers: each region's last flip, the orders in force,
+//! and executions.
 
 use pointsman_base::{Health, Timestamp};
 use pointsman_decide::view::RegionView;
@@ -47,18 +48,28 @@ pub(super) fn timeline(capture: &Capture) -> Vec<Happening> {
         kind: HappeningKind::Order,
         severity: Some(Severity::Warning),
         about: Subject::Region(region.clone()),
-        summary: format!("{} of {region} was ordered by {}", order.kind.as_str(), order.owner),
+        summary: format!(
+            "{} of {region} was ordered by {}",
+            order.kind.as_str(),
+            order.owner
+        ),
         detail: order.reason.clone(),
         regions: vec![region.clone()],
     }));
-    timeline.extend(capture.status.part_drains.iter().map(|drain| Happening {
-        at: drain.since,
-        kind: HappeningKind::Order,
-        severity: Some(Severity::Warning),
-        about: drain.regions.first().cloned().map_or(Subject::Daemon, Subject::Region),
-        summary: format!("drain of {} was ordered by {}", drain.target, drain.owner),
-        detail: drain.reason.clone(),
-        regions: drain.regions.clone(),
+    timeline.extend(capture.status.part_drains.iter().map(|drain| {
+        Happening {
+            at: drain.since,
+            kind: HappeningKind::Order,
+            severity: Some(Severity::Warning),
+            about: drain
+                .regions
+                .first()
+                .cloned()
+                .map_or(Subject::Daemon, Subject::Region),
+            summary: format!("drain of {} was ordered by {}", drain.target, drain.owner),
+            detail: drain.reason.clone(),
+            regions: drain.regions.clone(),
+        }
     }));
     for (id, service) in capture.services.iter() {
         let name = capture.config.services.name(id);
@@ -73,7 +84,8 @@ pub(super) fn timeline(capture: &Capture) -> Vec<Happening> {
         }));
     }
     timeline.extend(capture.executions.iter().flat_map(start_and_end));
-    // Of entries with the same time, the one that was added last comes first: an end before its start.
+    // Of entries with the same time, the one that was added last comes first: an end before its
+    // start.
     timeline.sort_by_key(|entry| entry.at);
     timeline.reverse();
     timeline
@@ -118,7 +130,12 @@ fn start_and_end(row: &ExecutionRow) -> impl Iterator<Item = Happening> {
         let is_cancelled = row.state == State::Cancelled;
         let severity = row.severity().or(is_cancelled.then_some(Severity::Notice));
         let was = if is_cancelled { "was " } else { "" };
-        entry(ended, severity, format!("{} {was}{}", row.id, row.state.describe()), String::new())
+        entry(
+            ended,
+            severity,
+            format!("{} {was}{}", row.id, row.state.describe()),
+            String::new(),
+        )
     });
     std::iter::once(entry(row.started, Some(Severity::Notice), started, cause)).chain(end)
 }

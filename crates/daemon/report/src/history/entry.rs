@@ -26,7 +26,13 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 5] = [Self::Order, Self::Flip, Self::Reload, Self::Execution, Self::Site];
+    pub const ALL: [Self; 5] = [
+        Self::Order,
+        Self::Flip,
+        Self::Reload,
+        Self::Execution,
+        Self::Site,
+    ];
 
     /// The kind as written on the command line.
     pub fn as_str(self) -> &'static str {
@@ -134,7 +140,9 @@ impl Topic {
             | Self::ZoneReset
             | Self::OrderDropped => Kind::Order,
             Self::RegionFlip | Self::ServiceFlip | Self::PoolChange => Kind::Flip,
-            Self::Reload | Self::ReloadRefused | Self::ReloadConfirmed | Self::GeoReload => Kind::Reload,
+            Self::Reload | Self::ReloadRefused | Self::ReloadConfirmed | Self::GeoReload => {
+                Kind::Reload
+            }
             Self::ExecutionStart | Self::ExecutionEnd => Kind::Execution,
             Self::Start | Self::Blind | Self::Leader => Kind::Site,
         }
@@ -170,7 +178,8 @@ pub struct Entry {
     pub execution: Option<String>,
 }
 
-/// The journal's kinds of the events that [`Entry::of_event`] accepts. Other records are skipped without being read.
+/// The journal's kinds of the events that [`Entry::of_event`] accepts. Other records are skipped
+/// without being read.
 pub(super) const EVENT_KINDS: [&str; 18] = [
     "region.overridden",
     "region.released",
@@ -212,21 +221,36 @@ impl Entry {
     }
 
     pub(super) fn by(self, owner: Option<String>, reason: impl Into<Option<String>>) -> Self {
-        Self { owner, reason: reason.into().filter(|reason| !reason.is_empty()), ..self }
+        Self {
+            owner,
+            reason: reason.into().filter(|reason| !reason.is_empty()),
+            ..self
+        }
     }
 
     fn in_region(self, region: String) -> Self {
-        Self { regions: vec![region], ..self }
+        Self {
+            regions: vec![region],
+            ..self
+        }
     }
 
     fn of_service(self, service: String) -> Self {
-        Self { services: vec![service], ..self }
+        Self {
+            services: vec![service],
+            ..self
+        }
     }
 
     fn of_part(self, target: &DrainTarget) -> Self {
         match target.place() {
-            Some((service, region)) => self.in_region(region.to_owned()).of_service(service.to_owned()),
-            None => Self { address: target.address(), ..self },
+            Some((service, region)) => self
+                .in_region(region.to_owned())
+                .of_service(service.to_owned()),
+            None => Self {
+                address: target.address(),
+                ..self
+            },
         }
     }
 
@@ -234,76 +258,166 @@ impl Entry {
     pub(super) fn of_event(at: Timestamp, event: Event) -> Option<Self> {
         let new = |topic, what| Self::new(at, topic, what);
         Some(match event {
-            Event::Overridden { region, kind, owner, reason, expires } => {
+            Event::Overridden {
+                region,
+                kind,
+                owner,
+                reason,
+                expires,
+            } => {
                 let what = format!("{kind} {region} until {}", moment(expires));
-                new(Topic::Override, what).by(Some(owner), reason).in_region(region)
+                new(Topic::Override, what)
+                    .by(Some(owner), reason)
+                    .in_region(region)
             }
-            Event::Released { region, kind, owner, reason } => {
-                let what = kind
-                    .map_or_else(|| format!("release {region}"), |it| format!("end the {it} of {region}"));
-                new(Topic::Release, what).by(owner, reason).in_region(region)
-            }
-            Event::PartDrained { target, owner, reason, expires } => {
-                let what = format!("drain {target} until {}", moment(expires));
-                new(Topic::PartDrain, what).by(Some(owner), reason).of_part(&target)
-            }
-            Event::PartReleased { target, owner, reason } => {
-                new(Topic::PartRelease, format!("end the drain of {target}"))
+            Event::Released {
+                region,
+                kind,
+                owner,
+                reason,
+            } => {
+                let what = kind.map_or_else(
+                    || format!("release {region}"),
+                    |it| format!("end the {it} of {region}"),
+                );
+                new(Topic::Release, what)
                     .by(owner, reason)
+                    .in_region(region)
+            }
+            Event::PartDrained {
+                target,
+                owner,
+                reason,
+                expires,
+            } => {
+                let what = format!("drain {target} until {}", moment(expires));
+                new(Topic::PartDrain, what)
+                    .by(Some(owner), reason)
                     .of_part(&target)
             }
+            Event::PartReleased {
+                target,
+                owner,
+                reason,
+            } => new(Topic::PartRelease, format!("end the drain of {target}"))
+                .by(owner, reason)
+                .of_part(&target),
             Event::Pool { pool, description } => {
-                let entry = new(Topic::PoolChange, format!("pool {pool} changes")).by(None, description);
-                Self { pool: Some(pool), ..entry }
+                let entry =
+                    new(Topic::PoolChange, format!("pool {pool} changes")).by(None, description);
+                Self {
+                    pool: Some(pool),
+                    ..entry
+                }
             }
-            Event::Dialled { service, shares, by, reason } => {
-                let entry = new(Topic::Dial, format!("dial {service} to {}", describe_shares(&shares)));
-                Self { regions: shares.into_keys().collect(), ..entry }
-                    .by(Some(by), reason)
-                    .of_service(service)
+            Event::Dialled {
+                service,
+                shares,
+                by,
+                reason,
+            } => {
+                let entry = new(
+                    Topic::Dial,
+                    format!("dial {service} to {}", describe_shares(&shares)),
+                );
+                Self {
+                    regions: shares.into_keys().collect(),
+                    ..entry
+                }
+                .by(Some(by), reason)
+                .of_service(service)
             }
-            Event::DialReleased { service, by, reason } => {
-                new(Topic::DialRelease, format!("end the dial of {service}"))
-                    .by(by, reason)
-                    .of_service(service)
-            }
-            Event::Automation { enabled, owner, reason } => {
+            Event::DialReleased {
+                service,
+                by,
+                reason,
+            } => new(Topic::DialRelease, format!("end the dial of {service}"))
+                .by(by, reason)
+                .of_service(service),
+            Event::Automation {
+                enabled,
+                owner,
+                reason,
+            } => {
                 let state = if enabled { "on" } else { "off" };
                 new(Topic::Automation, format!("automation {state}")).by(owner, reason)
             }
-            Event::Adopted { epoch, owner, reason, .. } => {
-                new(Topic::Adopt, format!("adopt the fencing state, at epoch {epoch}"))
-                    .by(Some(owner), reason)
-            }
-            Event::ZoneUpdated { zone, by, sets, .. } if sets.is_empty() => {
-                new(Topic::ZoneReset, format!("discard dynamic updates of {zone}")).by(Some(by), None)
-            }
+            Event::Adopted {
+                epoch,
+                owner,
+                reason,
+                ..
+            } => new(
+                Topic::Adopt,
+                format!("adopt the fencing state, at epoch {epoch}"),
+            )
+            .by(Some(owner), reason),
+            Event::ZoneUpdated { zone, by, sets, .. } if sets.is_empty() => new(
+                Topic::ZoneReset,
+                format!("discard dynamic updates of {zone}"),
+            )
+            .by(Some(by), None),
             Event::OrderDropped { reason } => {
                 new(Topic::OrderDropped, "an order is dropped".to_owned()).by(None, reason)
             }
-            Event::Flip { region, from, to, why, .. } => {
+            Event::Flip {
+                region,
+                from,
+                to,
+                why,
+                ..
+            } => {
                 let what = format!("{region}: {from} -> {to}");
-                new(Topic::RegionFlip, what).by(None, why.to_string()).in_region(region)
+                new(Topic::RegionFlip, what)
+                    .by(None, why.to_string())
+                    .in_region(region)
             }
-            Event::Place { service, region, from, to, why } => {
+            Event::Place {
+                service,
+                region,
+                from,
+                to,
+                why,
+            } => {
                 let what = format!("{service} in {region}: {from} -> {to}");
-                new(Topic::ServiceFlip, what).by(None, why.to_string()).in_region(region).of_service(service)
+                new(Topic::ServiceFlip, what)
+                    .by(None, why.to_string())
+                    .in_region(region)
+                    .of_service(service)
             }
-            Event::Reloaded { description, owner, reason, refused_zones } => {
-                let refused = refused_zones.iter().map(|zone| format!("the file of {zone} is refused"));
+            Event::Reloaded {
+                description,
+                owner,
+                reason,
+                refused_zones,
+            } => {
+                let refused = refused_zones
+                    .iter()
+                    .map(|zone| format!("the file of {zone} is refused"));
                 let parts: Vec<_> = std::iter::once(description).chain(refused).collect();
                 new(Topic::Reload, parts.join("; ")).by(owner, reason)
             }
             Event::Relocated { description } => {
                 new(Topic::GeoReload, format!("geo data loaded: {description}"))
             }
-            Event::Started { version, .. } => new(Topic::Start, format!("version {version} starts")),
+            Event::Started { version, .. } => {
+                new(Topic::Start, format!("version {version} starts"))
+            }
             Event::Blind { blind, description } => {
                 let state = if blind { "blind" } else { "no longer blind" };
                 new(Topic::Blind, format!("this site is {state}")).by(None, description)
             }
-            Event::Leader { leads, site, reason, .. } => {
-                let state = if leads { "the leader site" } else { "no longer the leader site" };
+            Event::Leader {
+                leads,
+                site,
+                reason,
+                ..
+            } => {
+                let state = if leads {
+                    "the leader site"
+                } else {
+                    "no longer the leader site"
+                };
                 new(Topic::Leader, format!("{site} is {state}")).by(None, reason)
             }
             _ => return None,

@@ -32,8 +32,8 @@ impl FromStr for When {
     fn from_str(text: &str) -> Result<Self, String> {
         text.parse().map(Self::At).or_else(|_| parse_span(text).map(Self::Ago)).map_err(|_| {
             format!(
-                "`{text}` is not a time; write how long ago, such as 90s, 2h or 7d, or a time with its offset, such as \
-                 2026-03-01T14:05:00Z or 2026-03-01T15:05+01:00"
+                "`{text}` is not a time; write how long ago, such as 90s, 2h or 7d, or a time with \
+                 its offset, such as 2026-03-01T14:05:00Z or 2026-03-01T15:05+01:00"
             )
         })
     }
@@ -48,7 +48,8 @@ impl fmt::Display for When {
     }
 }
 
-/// A time with milliseconds, so that it can be passed to `explain --at` to see what an entry changed.
+/// A time with milliseconds, so that it can be passed to `explain --at` to see what an entry
+/// changed.
 pub fn precise(at: Timestamp) -> String {
     format!("{at:.3}")
 }

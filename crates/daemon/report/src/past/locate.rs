@@ -45,22 +45,36 @@ impl fmt::Display for Gap {
         let until = show(self.until);
         let why = match self.kind {
             GapKind::TooOld if self.until.is_none() => {
-                return f.write_str("the journal has no answers: they are recorded only while DNS is served");
+                return f.write_str(
+                    "the journal has no answers: they are recorded only while DNS is served",
+                );
             }
             GapKind::TooOld => {
-                return write!(f, "the journal does not reach back that far: its answers begin at {until}");
+                return write!(
+                    f,
+                    "the journal does not reach back that far: its answers begin at {until}"
+                );
             }
             GapKind::NotRunning => {
-                return write!(f, "the daemon was not running (or had no store) from {from} until {until}");
+                return write!(
+                    f,
+                    "the daemon was not running (or had no store) from {from} until {until}"
+                );
             }
-            GapKind::Crashed => "early in that period, the daemon was killed, crashed or lost its store",
+            GapKind::Crashed => {
+                "early in that period, the daemon was killed, crashed or lost its store"
+            }
             GapKind::Upgrade => "the daemon was handing over to a new process",
             GapKind::OtherProcess => {
-                "the daemon was not running, did not serve DNS, or was a release that records no answers"
+                "the daemon was not running, did not serve DNS, or was a release that records no \
+                 answers"
             }
             GapKind::StoreFailed => "the store accepted no writes",
         };
-        write!(f, "no answers are recorded from {from} until {until}: {why}")
+        write!(
+            f,
+            "no answers are recorded from {from} until {until}: {why}"
+        )
     }
 }
 
@@ -73,21 +87,34 @@ pub struct Located {
     pub frames: Option<RangeInclusive<u64>>,
     /// Set if those frames describe only an earlier time.
     pub gap: Option<Gap>,
-    /// The clock was set back, so the time occurred more than once. The frames are those of the last occurrence.
+    /// The clock was set back, so the time occurred more than once. The frames are those of the
+    /// last occurrence.
     pub is_repeated: bool,
 }
 
-/// Finds a time among all stored frames, to the millisecond. `epoch`: that of this process. `is_current`: this process
-/// records, and has stored all its frames up to that time.
+/// Finds a time among all stored frames, to the millisecond. `epoch`: that of this process.
+/// `is_current`: this process records, and has stored all its frames up to that time.
 pub fn locate(heads: &[FrameHead], at: Timestamp, epoch: u64, is_current: bool) -> Located {
-    let heads = &heads[heads.iter().position(|head| head.kind.is_whole()).unwrap_or(heads.len())..];
+    let heads = &heads[heads
+        .iter()
+        .position(|head| head.kind.is_whole())
+        .unwrap_or(heads.len())..];
     let recorded_from = heads.first().map(|head| head.at);
     let is_past = |head: &FrameHead| head.at.as_millisecond() <= at.as_millisecond();
     let is_last = |nth: &usize| is_past(&heads[*nth]) && !heads.get(nth + 1).is_some_and(is_past);
     let mut found = (0..heads.len()).rev().filter(is_last);
     let Some(nth) = found.next() else {
-        let gap = Gap { kind: GapKind::TooOld, from: None, until: recorded_from };
-        return Located { recorded_from, frames: None, gap: Some(gap), is_repeated: false };
+        let gap = Gap {
+            kind: GapKind::TooOld,
+            from: None,
+            until: recorded_from,
+        };
+        return Located {
+            recorded_from,
+            frames: None,
+            gap: Some(gap),
+            is_repeated: false,
+        };
     };
     let last = heads[nth];
     let next = heads.get(nth + 1);
@@ -102,13 +129,22 @@ pub fn locate(heads: &[FrameHead], at: Timestamp, epoch: u64, is_current: bool) 
         _ => Some(GapKind::OtherProcess),
     };
     // This process runs and has recorded nothing, so "not running until now" would be wrong.
-    let kind =
-        kind.map(|kind| if next.is_none() && last.epoch != epoch { GapKind::OtherProcess } else { kind });
+    let kind = kind.map(|kind| {
+        if next.is_none() && last.epoch != epoch {
+            GapKind::OtherProcess
+        } else {
+            kind
+        }
+    });
     let whole = heads[..=nth].iter().rfind(|head| head.kind.is_whole());
     Located {
         recorded_from,
         frames: whole.map(|whole| whole.position..=last.position),
-        gap: kind.map(|kind| Gap { kind, from: Some(last.at), until: next.map(|next| next.at) }),
+        gap: kind.map(|kind| Gap {
+            kind,
+            from: Some(last.at),
+            until: next.map(|next| next.at),
+        }),
         is_repeated: found.next().is_some(),
     }
 }
@@ -118,10 +154,25 @@ mod tests {
     use super::FrameKind::{Alive, Change, Handover, Snapshot, Start, Stop};
     use super::*;
 
-    fn find(frames: &[(i64, u64, FrameKind)], second: i64, epoch: u64, is_current: bool) -> Located {
+    fn find(
+        frames: &[(i64, u64, FrameKind)],
+        second: i64,
+        epoch: u64,
+        is_current: bool,
+    ) -> Located {
         let time = |second| Timestamp::from_second(second).unwrap();
-        let head = |(position, &(at, epoch, kind))| FrameHead { position, epoch, at: time(at), kind };
-        locate(&(0..).zip(frames).map(head).collect::<Vec<_>>(), time(second), epoch, is_current)
+        let head = |(position, &(at, epoch, kind))| FrameHead {
+            position,
+            epoch,
+            at: time(at),
+            kind,
+        };
+        locate(
+            &(0..).zip(frames).map(head).collect::<Vec<_>>(),
+            time(second),
+            epoch,
+            is_current,
+        )
     }
 
     #[test]
@@ -152,9 +203,15 @@ mod tests {
             Some(GapKind::OtherProcess),
             None,
         ];
-        let gap =
-            |second, epoch, is_current| find(&frames, second, epoch, is_current).gap.map(|gap| gap.kind);
-        assert_eq!(frames.map(|(second, ..)| gap(second + 5, 6, true)), expected);
+        let gap = |second, epoch, is_current| {
+            find(&frames, second, epoch, is_current)
+                .gap
+                .map(|gap| gap.kind)
+        };
+        assert_eq!(
+            frames.map(|(second, ..)| gap(second + 5, 6, true)),
+            expected
+        );
         assert_eq!(gap(105, 6, false), Some(GapKind::StoreFailed));
         assert_eq!(gap(105, 7, false), Some(GapKind::OtherProcess));
         assert_eq!(find(&frames, 45, 6, true).frames, Some(3..=4));
@@ -162,8 +219,16 @@ mod tests {
 
     #[test]
     fn a_time_that_occurred_twice_is_reported() {
-        let frames = [(10, 1, Start), (30, 1, Change), (20, 1, Change), (40, 1, Change)];
+        let frames = [
+            (10, 1, Start),
+            (30, 1, Change),
+            (20, 1, Change),
+            (40, 1, Change),
+        ];
         let [once, twice] = [15, 25].map(|second| find(&frames, second, 1, true));
-        assert_eq!((once.is_repeated, twice.is_repeated, twice.frames), (false, true, Some(0..=2)));
+        assert_eq!(
+            (once.is_repeated, twice.is_repeated, twice.frames),
+            (false, true, Some(0..=2))
+        );
     }
 }

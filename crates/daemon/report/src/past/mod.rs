@@ -16,4 +16,6 @@ pub use causes::Causes;
 pub use locate::{Gap, GapKind, Located, locate};
 pub use replay::{Question, replay};
 pub use strip::{Strip, StripOf};
-pub use view::{Caveat, Clients, PastAnswer, PastOutcome, PastRegion, PastView, Response, ResponseKind};
+pub use view::{
+    Caveat, Clients, PastAnswer, PastOutcome, PastRegion, PastView, Response, ResponseKind,
+};

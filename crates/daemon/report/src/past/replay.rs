@@ -21,12 +21,17 @@ pub struct Question {
     pub client: Option<Prefix>,
 }
 
-/// The answer after these frames, the first of which is whole; `None` if no service had that name. `setup`: the current
-/// one, which can locate the client only if its geo data and the policy are the same as then.
+/// The answer after these frames, the first of which is whole; `None` if no service had that name.
+/// `setup`: the current one, which can locate the client only if its geo data and the policy are
+/// the same as then.
 ///
 /// # Errors
 /// Why a frame cannot be read.
-pub fn replay(frames: &[Frame], question: &Question, setup: &Setup) -> Result<Option<PastAnswer>, String> {
+pub fn replay(
+    frames: &[Frame],
+    question: &Question,
+    setup: &Setup,
+) -> Result<Option<PastAnswer>, String> {
     let mut site = Site::default();
     let mut definitions = BTreeMap::new();
     let mut decisions = Vec::new();
@@ -42,17 +47,34 @@ pub fn replay(frames: &[Frame], question: &Question, setup: &Setup) -> Result<Op
         decisions.extend(body.decisions);
         ttls.extend(body.ttls);
     }
-    let Some((number, definition, mut caveats)) = find(&definitions, &question.name) else { return Ok(None) };
-    let decision = decisions.iter().rfind(|(_, numbers)| numbers.contains(number));
+    let Some((number, definition, mut caveats)) = find(&definitions, &question.name) else {
+        return Ok(None);
+    };
+    let decision = decisions
+        .iter()
+        .rfind(|(_, numbers)| numbers.contains(number));
     let ttl = ttls.iter().rfind(|(_, numbers)| numbers.contains(number));
     let Some(((decision, _), (ttl, _))) = decision.zip(ttl) else {
-        return Err(format!("the answers of `{}` are incomplete", definition.service));
+        return Err(format!(
+            "the answers of `{}` are incomplete",
+            definition.service
+        ));
     };
-    let class = question.client.and_then(|client| class_of(&client, definition, decision, setup));
+    let class = question
+        .client
+        .and_then(|client| class_of(&client, definition, decision, setup));
     if question.client.is_some() && class.is_none() {
         caveats.push(Caveat::LocationUnknown);
     }
-    let outcomes = outcomes(&Responder { site: &site, definition, client: question.client }, decision, class);
+    let outcomes = outcomes(
+        &Responder {
+            site: &site,
+            definition,
+            client: question.client,
+        },
+        decision,
+        class,
+    );
     Ok(Some(PastAnswer {
         service: definition.service.clone(),
         names: definition.names.clone(),
@@ -67,15 +89,22 @@ pub fn replay(frames: &[Frame], question: &Question, setup: &Setup) -> Result<Op
     }))
 }
 
-/// The service that had a DNS name, or that name itself, or the closest wildcard above the DNS name.
+/// The service that had a DNS name, or that name itself, or the closest wildcard above the DNS
+/// name.
 fn find<'a>(
     definitions: &'a BTreeMap<u32, Definition>,
     asked: &str,
 ) -> Option<(u32, &'a Definition, Vec<Caveat>)> {
     let with_name = |name: &Name| {
         let name = name.to_string();
-        let (number, definition) = definitions.iter().find(|(_, it)| it.names.contains(&name))?;
-        Some((*number, definition, caveats(definition, |other| other == name)))
+        let (number, definition) = definitions
+            .iter()
+            .find(|(_, it)| it.names.contains(&name))?;
+        Some((
+            *number,
+            definition,
+            caveats(definition, |other| other == name),
+        ))
     };
     let name = Name::parse(asked).ok();
     let by_service = || {
@@ -86,44 +115,81 @@ fn find<'a>(
         std::iter::successors(name.as_ref()?.parent(), Name::parent).find_map(|parent| {
             let wildcard = parent.child(b"*").ok()?;
             let (number, definition, mut caveats) = with_name(&wildcard)?;
-            caveats.push(Caveat::Wildcard { name: wildcard.to_string() });
+            caveats.push(Caveat::Wildcard {
+                name: wildcard.to_string(),
+            });
             Some((number, definition, caveats))
         })
     };
-    name.as_ref().and_then(with_name).or_else(by_service).or_else(by_wildcard)
+    name.as_ref()
+        .and_then(with_name)
+        .or_else(by_service)
+        .or_else(by_wildcard)
 }
 
 fn caveats(definition: &Definition, is_asked: impl Fn(&str) -> bool) -> Vec<Caveat> {
     let unserved = definition.unserved.iter().filter(|name| is_asked(name));
     let views = definition.views.iter().filter(|(name, _)| is_asked(name));
-    let views = views.map(|(name, view)| Caveat::View { name: name.clone(), view: view.clone() });
-    unserved.map(|name| Caveat::Unserved { name: name.clone() }).chain(views).collect()
+    let views = views.map(|(name, view)| Caveat::View {
+        name: name.clone(),
+        view: view.clone(),
+    });
+    unserved
+        .map(|name| Caveat::Unserved { name: name.clone() })
+        .chain(views)
+        .collect()
 }
 
 /// The class that a client had; `None` if that cannot be known.
-fn class_of(client: &Prefix, definition: &Definition, decision: &Decision, setup: &Setup) -> Option<u16> {
+fn class_of(
+    client: &Prefix,
+    definition: &Definition,
+    decision: &Decision,
+    setup: &Setup,
+) -> Option<u16> {
     if decision.classes.is_empty() {
         return Some(UNKNOWN);
     }
     let map = definition.map?;
     let mut maps = Maps::default();
-    let same = setup.config.services.ids().find(|id| maps.of(setup, *id) == Some(map))?;
+    let same = setup
+        .config
+        .services
+        .ids()
+        .find(|id| maps.of(setup, *id) == Some(map))?;
     Some(setup.audiences[same.position()].class_of(client).number)
 }
 
 /// The outcome of a class, or without one all outcomes.
-fn outcomes(responder: &Responder<'_>, decision: &Decision, class: Option<u16>) -> Vec<PastOutcome> {
-    let position = |class: u16| decision.classes.get(usize::from(class)).map_or(0, |it| usize::from(*it));
-    let each = decision.outcomes.iter().enumerate().filter_map(|(nth, (pick, rule))| {
-        let clients = match class {
-            Some(class) if position(class) == nth => Clients::Asked,
-            Some(_) => return None,
-            None if decision.classes.is_empty() => Clients::All,
-            None if position(UNKNOWN) == nth => Clients::Unlocated,
-            None => Clients::Located,
-        };
-        Some(PastOutcome { clients, rule: rule.clone(), responses: responder.responses(pick) })
-    });
+fn outcomes(
+    responder: &Responder<'_>,
+    decision: &Decision,
+    class: Option<u16>,
+) -> Vec<PastOutcome> {
+    let position = |class: u16| {
+        decision
+            .classes
+            .get(usize::from(class))
+            .map_or(0, |it| usize::from(*it))
+    };
+    let each = decision
+        .outcomes
+        .iter()
+        .enumerate()
+        .filter_map(|(nth, (pick, rule))| {
+            let clients = match class {
+                Some(class) if position(class) == nth => Clients::Asked,
+                Some(_) => return None,
+                None if decision.classes.is_empty() => Clients::All,
+                None if position(UNKNOWN) == nth => Clients::Unlocated,
+                None => Clients::Located,
+            };
+            Some(PastOutcome {
+                clients,
+                rule: rule.clone(),
+                responses: responder.responses(pick),
+            })
+        });
     each.collect()
 }
 

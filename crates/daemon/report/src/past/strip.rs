@@ -11,7 +11,8 @@ use serde::Serialize;
 use crate::problems::{Severity, health_severity};
 
 const SPAN: Duration = Duration::from_secs(6 * 3600);
-/// Limits what one request reads. Each whole frame can have megabytes, and so can the changes after it.
+/// Limits what one request reads. Each whole frame can have megabytes, and so can the changes after
+/// it.
 const WHOLE_FRAMES_MAX: usize = 16;
 /// The newest periods that a lane keeps.
 const PERIODS_MAX: usize = 200;
@@ -58,8 +59,16 @@ struct State {
 impl Strip {
     /// The positions of the frames to read.
     pub fn frames(heads: &[FrameHead], now: Timestamp) -> Option<RangeInclusive<u64>> {
-        let whole = || heads.iter().rev().filter(|head| head.kind.is_whole()).take(WHOLE_FRAMES_MAX);
-        let first = whole().find(|head| head.at <= now - SPAN).or_else(|| whole().last())?;
+        let whole = || {
+            heads
+                .iter()
+                .rev()
+                .filter(|head| head.kind.is_whole())
+                .take(WHOLE_FRAMES_MAX)
+        };
+        let first = whole()
+            .find(|head| head.at <= now - SPAN)
+            .or_else(|| whole().last())?;
         Some(first.position..=heads.last()?.position)
     }
 
@@ -67,9 +76,18 @@ impl Strip {
     ///
     /// # Errors
     /// Why a frame cannot be read.
-    pub fn read(frames: &[Frame], of: &StripOf, is_current: bool, now: Timestamp) -> Result<Self, String> {
+    pub fn read(
+        frames: &[Frame],
+        of: &StripOf,
+        is_current: bool,
+        now: Timestamp,
+    ) -> Result<Self, String> {
         let from = frames.first().map_or(now, |first| first.at).max(now - SPAN);
-        let mut strip = Self { from: from.as_millisecond(), until: now.as_millisecond(), lanes: Vec::new() };
+        let mut strip = Self {
+            from: from.as_millisecond(),
+            until: now.as_millisecond(),
+            lanes: Vec::new(),
+        };
         let mut replay = Replay::default();
         for (position, frame) in frames.iter().enumerate() {
             if frame.kind.is_whole() {
@@ -103,7 +121,10 @@ impl Strip {
 
     fn extend(&mut self, name: &str, period: Period) {
         let Some(lane) = self.lanes.iter_mut().find(|lane| lane.name == name) else {
-            return self.lanes.push(Lane { name: name.to_owned(), periods: [period].into() });
+            return self.lanes.push(Lane {
+                name: name.to_owned(),
+                periods: [period].into(),
+            });
         };
         match lane.periods.back_mut() {
             Some(last) if last.state == period.state && last.until == period.from => {
@@ -137,12 +158,17 @@ impl Replay {
         }
         match of {
             StripOf::Region(name) => {
-                let position = self.site.regions.iter().position(|region| region.name == *name);
+                let position = self
+                    .site
+                    .regions
+                    .iter()
+                    .position(|region| region.name == *name);
                 for number in &body.removed {
                     self.answering.remove(number);
                 }
                 for (decision, numbers) in &body.decisions {
-                    let answers = position.is_some_and(|position| answered(decision).contains(&position));
+                    let answers =
+                        position.is_some_and(|position| answered(decision).contains(&position));
                     for number in numbers.iter() {
                         if answers {
                             self.answering.insert(number);
@@ -153,14 +179,25 @@ impl Replay {
                 }
             }
             StripOf::Service(name) => {
-                self.service.take_if(|(number, _)| body.removed.contains(number));
-                if let Some((number, definition)) = body.defined.iter().find(|(_, it)| it.service == *name) {
-                    self.service =
-                        Some((*number, definition.records.iter().map(|(position, _)| *position).collect()));
+                self.service
+                    .take_if(|(number, _)| body.removed.contains(number));
+                if let Some((number, definition)) =
+                    body.defined.iter().find(|(_, it)| it.service == *name)
+                {
+                    self.service = Some((
+                        *number,
+                        definition
+                            .records
+                            .iter()
+                            .map(|(position, _)| *position)
+                            .collect(),
+                    ));
                 }
                 if let Some((number, _)) = self.service
-                    && let Some((decision, _)) =
-                        body.decisions.into_iter().rfind(|(_, it)| it.contains(number))
+                    && let Some((decision, _)) = body
+                        .decisions
+                        .into_iter()
+                        .rfind(|(_, it)| it.contains(number))
                 {
                     self.decision = Some(decision);
                 }
@@ -177,11 +214,26 @@ impl Replay {
     }
 
     fn of_region(&self, name: &str) -> Option<Vec<(&str, State)>> {
-        let health = health(self.site.regions.iter().find(|region| region.name == name)?, None);
+        let health = health(
+            self.site
+                .regions
+                .iter()
+                .find(|region| region.name == name)?,
+            None,
+        );
         let answers = match self.answering.len() {
-            0 => State { caption: "no clients".to_owned(), severity: Some(Severity::Notice) },
-            1 => State { caption: "1 service".to_owned(), severity: health.severity },
-            count => State { caption: format!("{count} services"), severity: health.severity },
+            0 => State {
+                caption: "no clients".to_owned(),
+                severity: Some(Severity::Notice),
+            },
+            1 => State {
+                caption: "1 service".to_owned(),
+                severity: health.severity,
+            },
+            count => State {
+                caption: format!("{count} services"),
+                severity: health.severity,
+            },
         };
         Some(vec![(ANSWERS, answers), ("Health", health)])
     }
@@ -192,26 +244,45 @@ impl Replay {
             .iter()
             .filter_map(|position| {
                 let region = self.site.regions.get(*position)?;
-                let own = decision.own.iter().find(|(other, _)| other == position).map(|(_, it)| it.health);
+                let own = decision
+                    .own
+                    .iter()
+                    .find(|(other, _)| other == position)
+                    .map(|(_, it)| it.health);
                 Some((*position, (region.name.as_str(), health(region, own))))
             })
             .collect();
-        let used: Vec<_> = answered(decision).iter().filter_map(|position| lanes.get(position)).collect();
+        let used: Vec<_> = answered(decision)
+            .iter()
+            .filter_map(|position| lanes.get(position))
+            .collect();
         let answers = if used.is_empty() {
-            State { caption: "no answer".to_owned(), severity: Some(Severity::Critical) }
+            State {
+                caption: "no answer".to_owned(),
+                severity: Some(Severity::Critical),
+            }
         } else {
             State {
                 caption: Vec::from_iter(used.iter().map(|(name, _)| *name)).join(" + "),
                 severity: used.iter().filter_map(|(_, state)| state.severity).min(),
             }
         };
-        Some(std::iter::once((ANSWERS, answers)).chain(lanes.into_values()).collect())
+        Some(
+            std::iter::once((ANSWERS, answers))
+                .chain(lanes.into_values())
+                .collect(),
+        )
     }
 }
 
 /// The positions of the regions that some client got.
 fn answered(decision: &Decision) -> BTreeSet<usize> {
-    decision.outcomes.iter().flat_map(|(pick, _)| pick.read(0).regions()).map(|id| id.position()).collect()
+    decision
+        .outcomes
+        .iter()
+        .flat_map(|(pick, _)| pick.read(0).regions())
+        .map(|id| id.position())
+        .collect()
 }
 
 /// `own`: what a service's own checks found, if they did not pass.
@@ -220,10 +291,20 @@ fn health(region: &Region, own: Option<Health>) -> State {
         Some(condition) if !region.unmeasured => condition.health,
         _ => Health::Unknown,
     };
-    let health = if measured.is_bad() { measured } else { own.unwrap_or(measured) };
-    let order =
-        region.order.as_ref().map(|it| it.kind.as_str()).or(region.quarantined.then_some("quarantine"));
-    let caption =
-        health.as_str().replace('_', " ") + &order.map(|order| format!(", {order}")).unwrap_or_default();
-    State { caption, severity: health_severity(health).or(order.map(|_| Severity::Warning)) }
+    let health = if measured.is_bad() {
+        measured
+    } else {
+        own.unwrap_or(measured)
+    };
+    let order = region
+        .order
+        .as_ref()
+        .map(|it| it.kind.as_str())
+        .or(region.quarantined.then_some("quarantine"));
+    let caption = health.as_str().replace('_', " ")
+        + &order.map(|order| format!(", {order}")).unwrap_or_default();
+    State {
+        caption,
+        severity: health_severity(health).or(order.map(|_| Severity::Warning)),
+    }
 }

@@ -157,21 +157,29 @@ impl fmt::Display for Caveat {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LocationUnknown => f.write_str(
-                "the geo data or the policy has changed since, so it is unknown which of these answers the client got",
+                "the geo data or the policy has changed since, so it is unknown which of these \
+                 answers the client got",
             ),
             Self::Wildcard { name } => write!(
                 f,
-                "this is the answer of {name}; whether the zone had a closer match for the name is not recorded"
+                "this is the answer of {name}; whether the zone had a closer match for the name is \
+                 not recorded"
             ),
             Self::View { name, view } => {
-                write!(f, "clients of the view `{view}` got its own records for {name}, which are not recorded")
+                write!(
+                    f,
+                    "clients of the view `{view}` got its own records for {name}, which are not \
+                     recorded"
+                )
             }
             Self::Unserved { name } => write!(
                 f,
-                "queries for {name} did not get this answer: its zone was not loaded, or did not lead to the service"
+                "queries for {name} did not get this answer: its zone was not loaded, or did not \
+                 lead to the service"
             ),
             Self::TimeRepeated => f.write_str(
-                "the clock was set back, so this time occurred more than once; this is the last occurrence",
+                "the clock was set back, so this time occurred more than once; this is the last \
+                 occurrence",
             ),
         }
     }

@@ -1,4 +1,5 @@
-//! Finds sites that are withdrawn from anycast. Blindness and the loss of the store have rules of their own.
+//! Finds sites that are withdrawn from anycast. Blindness and the loss of the store have rules of
+//! their own.
 
 use pointsman_decide::anycast::AdviceCause;
 use pointsman_decide::view::Status;
@@ -14,15 +15,31 @@ pub(super) fn anycast(status: &Status) -> Vec<Problem> {
             AdviceCause::Stopping => Severity::Warning,
             _ => return None,
         };
-        let problem = Problem::new(ProblemKind::Anycast, severity, Subject::Daemon, own.reason.as_str());
+        let problem = Problem::new(
+            ProblemKind::Anycast,
+            severity,
+            Subject::Daemon,
+            own.reason.as_str(),
+        );
         Some(problem.affecting_clients(own.cause == AdviceCause::SocketFails))
     });
     let drains = status.site_drains.iter().map(|drain| {
         let site = drain.site.clone();
         let summary = format!("site {} is drained", drain.site);
-        let commands = vec![suggested(&OrderKind::ReleaseSite { site: site.clone() }, status.at)];
-        let problem = Problem::new(ProblemKind::Anycast, Severity::Warning, Subject::Site(site), summary);
-        Problem { commands, ..problem.because(drain.to_string()) }
+        let commands = vec![suggested(
+            &OrderKind::ReleaseSite { site: site.clone() },
+            status.at,
+        )];
+        let problem = Problem::new(
+            ProblemKind::Anycast,
+            Severity::Warning,
+            Subject::Site(site),
+            summary,
+        );
+        Problem {
+            commands,
+            ..problem.because(drain.to_string())
+        }
     });
     own.chain(drains).collect()
 }

@@ -1,4 +1,5 @@
-//! Whether a region, check, cluster or other entry of the status has a problem, and how serious it is.
+//! Whether a region, check, cluster or other entry of the status has a problem, and how serious it
+//! is.
 
 use pointsman_base::Health;
 use pointsman_check::Verdict;
@@ -69,7 +70,10 @@ impl Entry for PoolView {
         if self.below_minimum {
             Some(Severity::Critical)
         } else {
-            self.addresses.iter().any(|it| it.state != AddressState::Healthy).then_some(Severity::Warning)
+            self.addresses
+                .iter()
+                .any(|it| it.state != AddressState::Healthy)
+                .then_some(Severity::Warning)
         }
     }
 }
@@ -78,10 +82,15 @@ impl Entry for GroupView {
     fn severity(&self) -> Option<Severity> {
         match self.standing {
             Some(Standing::Quorum) => None,
-            Some(Standing::NoQuorum | Standing::SplitBrain | Standing::ReadOnly | Standing::Unreachable) => {
-                Some(Severity::Critical)
-            }
-            Some(Standing::Degraded | Standing::Electing | Standing::Recovering | Standing::Unknown)
+            Some(
+                Standing::NoQuorum
+                | Standing::SplitBrain
+                | Standing::ReadOnly
+                | Standing::Unreachable,
+            ) => Some(Severity::Critical),
+            Some(
+                Standing::Degraded | Standing::Electing | Standing::Recovering | Standing::Unknown,
+            )
             | None => Some(Severity::Warning),
         }
     }

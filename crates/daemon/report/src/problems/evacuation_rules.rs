@@ -11,11 +11,17 @@ pub(super) fn evacuations(status: &Status) -> impl Iterator<Item = Problem> {
         let severity = match it.state {
             EvacuationState::Running => Notice,
             EvacuationState::Waiting => Warning,
-            EvacuationState::Failed if status.at.duration_since(it.ended?).as_hours() < 1 => Warning,
+            EvacuationState::Failed if status.at.duration_since(it.ended?).as_hours() < 1 => {
+                Warning
+            }
             _ => return None,
         };
-        let problem =
-            Problem::new(ProblemKind::Evacuation, severity, Subject::Region(it.region.clone()), &it.progress);
+        let problem = Problem::new(
+            ProblemKind::Evacuation,
+            severity,
+            Subject::Region(it.region.clone()),
+            &it.progress,
+        );
         Some(Problem {
             commands: vec![format!("pointsman evacuation show {}", it.region)],
             ..problem.because(&it.why)

@@ -38,7 +38,8 @@ pub struct Problem {
     /// The execution, stage or obligation that waits for a decision.
     #[serde(skip)]
     pub decision: Option<pointsman_workflow::Subject>,
-    /// What follows the number of equal problems, such as "regions are held"; `None` if it is always listed alone.
+    /// What follows the number of equal problems, such as "regions are held"; `None` if it is
+    /// always listed alone.
     #[serde(skip)]
     pub(super) plural: Option<String>,
     /// The equal problems that this one stands for.
@@ -216,20 +217,33 @@ impl Problem {
     }
 
     pub(super) fn because(self, detail: impl Into<String>) -> Self {
-        Self { detail: detail.into(), ..self }
+        Self {
+            detail: detail.into(),
+            ..self
+        }
     }
 
     pub(super) fn or_several(self, plural: String) -> Self {
-        Self { plural: Some(plural), ..self }
+        Self {
+            plural: Some(plural),
+            ..self
+        }
     }
 
     /// Adds the commands that Pointsman waits for.
     pub(super) fn waiting_for(self, commands: impl IntoIterator<Item = String>) -> Self {
-        Self { commands: commands.into_iter().collect(), needs_operator: true, ..self }
+        Self {
+            commands: commands.into_iter().collect(),
+            needs_operator: true,
+            ..self
+        }
     }
 
     pub(super) fn affecting_clients(self, affects_clients: bool) -> Self {
-        Self { affects_clients, ..self }
+        Self {
+            affects_clients,
+            ..self
+        }
     }
 }
 

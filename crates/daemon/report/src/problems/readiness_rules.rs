@@ -11,13 +11,24 @@ use super::problem::{Problem, ProblemKind as Kind, Subject};
 
 pub(super) fn workflow(ready: &Readiness) -> Option<Problem> {
     let name = &ready.workflow;
-    // The cause of a failed rehearsal, such as a lost region, usually is a more urgent problem of its own.
+    // The cause of a failed rehearsal, such as a lost region, usually is a more urgent problem of
+    // its own.
     let (severity, why) = if ready.is_ready() {
-        (Warning, ready.rehearsals.iter().find(|it| it.is_broken())?.to_string())
+        (
+            Warning,
+            ready
+                .rehearsals
+                .iter()
+                .find(|it| it.is_broken())?
+                .to_string(),
+        )
     } else {
         (
             Critical,
-            format!("{}; `pointsman workflow ready {name}` shows how to fix it", ready.describe_obstacles()),
+            format!(
+                "{}; `pointsman workflow ready {name}` shows how to fix it",
+                ready.describe_obstacles()
+            ),
         )
     };
     Some(
@@ -36,7 +47,11 @@ pub(super) fn site_faults(faults: &[SiteFault]) -> Vec<Problem> {
     let mut channels: BTreeMap<&str, (Vec<&str>, &str)> = BTreeMap::new();
     for SiteFault { site, channel, why } in faults {
         match channel {
-            Some(channel) => channels.entry(channel).or_insert((Vec::new(), why)).0.push(site),
+            Some(channel) => channels
+                .entry(channel)
+                .or_insert((Vec::new(), why))
+                .0
+                .push(site),
             None => found.push(
                 Problem::new(
                     Kind::SiteFault,

@@ -49,16 +49,22 @@ pub struct Regions<'a>(BTreeMap<&'a str, &'a RegionView>);
 impl<'a> Regions<'a> {
     /// Indexes the regions.
     pub fn new(regions: &'a [RegionView]) -> Self {
-        Self(regions.iter().map(|region| (region.name.as_str(), region)).collect())
+        Self(
+            regions
+                .iter()
+                .map(|region| (region.name.as_str(), region))
+                .collect(),
+        )
     }
 
-    /// The condition of clients that are sent to a region. `place`: what the service's own checks say about it.
+    /// The condition of clients that are sent to a region. `place`: what the service's own checks
+    /// say about it.
     fn condition(&self, name: &str, place: Option<&Place>, part: Option<&PartView>) -> Condition {
         let region = self.0.get(name);
         let pool = part.filter(|part| part.pool.is_some());
         // A region without checks has the health that the service's own checks and its pool report.
-        let measured =
-            region.filter(|region| (place.is_none() && pool.is_none()) || !region.checks.is_empty());
+        let measured = region
+            .filter(|region| (place.is_none() && pool.is_none()) || !region.checks.is_empty());
         let of_health = |health: Health, last_known: Option<Health>| match health {
             _ if last_known.unwrap_or(health).is_bad() => Condition::UnhealthyRegion,
             Health::Healthy => Condition::Served,
@@ -70,10 +76,21 @@ impl<'a> Regions<'a> {
         let conditions = [
             measured.map(|region| of_health(region.health, region.last_known)),
             place.map(|place| of_health(place.health, place.last_known)),
-            pool.map(|it| if it.below_minimum { Condition::ShortPool } else { Condition::Served }),
-            (is_drained || part.is_some_and(|part| part.drained)).then_some(Condition::DrainedRegion),
+            pool.map(|it| {
+                if it.below_minimum {
+                    Condition::ShortPool
+                } else {
+                    Condition::Served
+                }
+            }),
+            (is_drained || part.is_some_and(|part| part.drained))
+                .then_some(Condition::DrainedRegion),
         ];
-        conditions.into_iter().flatten().min().unwrap_or(Condition::Unknown)
+        conditions
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(Condition::Unknown)
     }
 }
 
@@ -134,10 +151,17 @@ type Answer = [(String, Option<u32>)];
 impl Routing {
     /// The routing of a service in the status.
     pub fn of(service: &ServiceView, regions: &Regions<'_>) -> Self {
-        let elsewhere = service.elsewhere.iter().map(|other| other.answers.as_slice());
+        let elsewhere = service
+            .elsewhere
+            .iter()
+            .map(|other| other.answers.as_slice());
         let answers = std::iter::once(service.answers.as_slice()).chain(elsewhere);
         // Before the first conclusion, a view has no reasons.
-        let answers = if service.regions.is_empty() { Vec::new() } else { answers.collect() };
+        let answers = if service.regions.is_empty() {
+            Vec::new()
+        } else {
+            answers.collect()
+        };
         Self::new(
             service.name.clone(),
             answers.into_iter(),
@@ -159,15 +183,23 @@ impl Routing {
         let mut has_empty_answer = false;
         for (position, answer) in answers.enumerate() {
             has_empty_answer |= answer.is_empty();
-            let whole: u64 = answer.iter().filter_map(|(_, share)| share.map(u64::from)).sum();
+            let whole: u64 = answer
+                .iter()
+                .filter_map(|(_, share)| share.map(u64::from))
+                .sum();
             for (region, share) in answer {
                 if targets.iter().any(|target| target.region == *region) {
                     continue;
                 }
-                let share = if position == 0 && answer.len() > 1 && whole > 0 { *share } else { None };
+                let share = if position == 0 && answer.len() > 1 && whole > 0 {
+                    *share
+                } else {
+                    None
+                };
                 targets.push(Target {
                     region: region.clone(),
-                    percent: share.map(|share| ((u64::from(share) * 100 + whole / 2) / whole).max(1)),
+                    percent: share
+                        .map(|share| ((u64::from(share) * 100 + whole / 2) / whole).max(1)),
                     by_location: position > 0,
                     condition: regions.condition(
                         region,
@@ -177,15 +209,26 @@ impl Routing {
                 });
             }
         }
-        let own = places.iter().any(|place| place.health != Health::Healthy).then_some(Condition::OwnChecks);
+        let own = places
+            .iter()
+            .any(|place| place.health != Health::Healthy)
+            .then_some(Condition::OwnChecks);
         let conditions = targets.iter().map(|target| target.condition).chain(own);
         let condition = if has_empty_answer {
             Condition::NoAnswer
         } else {
             conditions.min().unwrap_or(Condition::Unknown)
         };
-        let failing_checks = places.into_iter().flat_map(|place| place.failing_checks).collect();
-        Self { name, condition, targets, failing_checks }
+        let failing_checks = places
+            .into_iter()
+            .flat_map(|place| place.failing_checks)
+            .collect();
+        Self {
+            name,
+            condition,
+            targets,
+            failing_checks,
+        }
     }
 
     /// Whether some clients are sent to this region.
@@ -231,12 +274,22 @@ mod tests {
             region("fine", Health::Healthy, None, Duty::Active),
             region("dead", Health::Unreachable, None, Duty::Active),
             region("forced", Health::NoQuorum, None, Duty::Forced),
-            region("last-seen-dead", Health::Unknown, Some(Health::Unreachable), Duty::Active),
+            region(
+                "last-seen-dead",
+                Health::Unknown,
+                Some(Health::Unreachable),
+                Duty::Active,
+            ),
             region("drained", Health::Healthy, None, Duty::Drained),
             region("degraded", Health::Degraded, None, Duty::Active),
             region("unchecked", Health::Unknown, None, Duty::Active),
         ];
-        let answer = |names: &&[&str]| names.iter().map(|name| ((*name).to_owned(), None)).collect();
+        let answer = |names: &&[&str]| {
+            names
+                .iter()
+                .map(|name| ((*name).to_owned(), None))
+                .collect()
+        };
         let answers: Vec<Vec<_>> = answers.iter().map(answer).collect();
         let place = |(region, health): &(&str, Health)| Place {
             region: (*region).to_owned(),
@@ -246,18 +299,34 @@ mod tests {
         };
         let answers = answers.iter().map(Vec::as_slice);
         let places = own.iter().map(place).collect();
-        Routing::new("www".to_owned(), answers, places, &[], &Regions::new(&regions)).condition
+        Routing::new(
+            "www".to_owned(),
+            answers,
+            places,
+            &[],
+            &Regions::new(&regions),
+        )
+        .condition
     }
 
     #[test]
     fn a_service_has_the_condition_of_its_worst_served_clients() {
         assert_eq!(condition(&[&["fine"]], &[]), Condition::Served);
         for bad in ["dead", "forced", "last-seen-dead"] {
-            assert_eq!(condition(&[&["fine", bad]], &[]), Condition::UnhealthyRegion);
-            assert_eq!(condition(&[&["fine"], &[bad]], &[]), Condition::UnhealthyRegion);
+            assert_eq!(
+                condition(&[&["fine", bad]], &[]),
+                Condition::UnhealthyRegion
+            );
+            assert_eq!(
+                condition(&[&["fine"], &[bad]], &[]),
+                Condition::UnhealthyRegion
+            );
         }
         assert_eq!(condition(&[&["fine"], &[]], &[]), Condition::NoAnswer);
-        assert_eq!(condition(&[&["drained", "degraded"]], &[]), Condition::DrainedRegion);
+        assert_eq!(
+            condition(&[&["drained", "degraded"]], &[]),
+            Condition::DrainedRegion
+        );
         assert_eq!(condition(&[&["degraded"]], &[]), Condition::DegradedRegion);
         assert_eq!(condition(&[&["unchecked"]], &[]), Condition::Unknown);
         assert_eq!(condition(&[], &[]), Condition::Unknown);
@@ -265,8 +334,17 @@ mod tests {
 
     #[test]
     fn a_services_own_checks_count() {
-        assert_eq!(condition(&[&["unchecked"]], &[("unchecked", Health::Healthy)]), Condition::Served);
-        assert_eq!(condition(&[&["fine"]], &[("fine", Health::Unreachable)]), Condition::UnhealthyRegion);
-        assert_eq!(condition(&[&["fine"]], &[("unchecked", Health::Unreachable)]), Condition::OwnChecks);
+        assert_eq!(
+            condition(&[&["unchecked"]], &[("unchecked", Health::Healthy)]),
+            Condition::Served
+        );
+        assert_eq!(
+            condition(&[&["fine"]], &[("fine", Health::Unreachable)]),
+            Condition::UnhealthyRegion
+        );
+        assert_eq!(
+            condition(&[&["fine"]], &[("unchecked", Health::Unreachable)]),
+            Condition::OwnChecks
+        );
     }
 }

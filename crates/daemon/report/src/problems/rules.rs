@@ -15,14 +15,17 @@ use pointsman_latency::STALE_AFTER;
 use pointsman_policy::Duty;
 use pointsman_sign::ParentView;
 use pointsman_store_protocol::StoreUsage;
-use pointsman_workflow::{self as workflow, Decision, ExecutionView, Gate, ObligationView, OrderVerb};
+use pointsman_workflow::{
+    self as workflow, Decision, ExecutionView, Gate, ObligationView, OrderVerb,
+};
 
 use super::entry::Severity::{Critical, Notice, Warning};
 use super::entry::{Entry, health_severity};
 use super::problem::{Problem, ProblemKind as Kind, Subject};
 use super::routing::Routing;
 use super::{
-    anycast_rules, declared_rules, evacuation_rules, load_rules, pool_rules, readiness_rules, service_rules,
+    anycast_rules, declared_rules, evacuation_rules, load_rules, pool_rules, readiness_rules,
+    service_rules,
 };
 
 /// All problems: decisions that block a recovery, those of regions, then the rest.
@@ -33,13 +36,31 @@ pub fn problems(
     executions: &[ExecutionView],
     obligations: &[ObligationView],
 ) -> Vec<Problem> {
-    let mut found: Vec<_> = status.regions.iter().filter_map(|region| health(region, status.at)).collect();
-    found.extend(status.regions.iter().filter_map(|region| duty(region, status)));
-    for rule in [load_rules::stale, load_rules::steered, load_rules::shortfall] {
+    let mut found: Vec<_> = status
+        .regions
+        .iter()
+        .filter_map(|region| health(region, status.at))
+        .collect();
+    found.extend(
+        status
+            .regions
+            .iter()
+            .filter_map(|region| duty(region, status)),
+    );
+    for rule in [
+        load_rules::stale,
+        load_rules::steered,
+        load_rules::shortfall,
+    ] {
         found.extend(status.regions.iter().filter_map(rule));
     }
     found.extend(pool_rules::pools(&status.pools));
-    found.extend(status.part_drains.iter().map(|drain| pool_rules::drain(drain, status.at)));
+    found.extend(
+        status
+            .part_drains
+            .iter()
+            .map(|drain| pool_rules::drain(drain, status.at)),
+    );
     found.extend(service_rules::services(services, &status.stranded));
     found.extend(status.staying_services.iter().map(service_rules::staying));
     found.extend(this_site(status));
@@ -55,15 +76,26 @@ pub fn problems(
     found.extend(status.groups.iter().filter_map(cluster));
     found.extend(service_rules::checks(status, services));
     found.extend(names(status));
-    found.extend(status.global_services.iter().flat_map(|view| declared_rules::problems(view, status.at)));
+    found.extend(
+        status
+            .global_services
+            .iter()
+            .flat_map(|view| declared_rules::problems(view, status.at)),
+    );
     found.extend(executions.iter().flat_map(|view| decisions(view, status)));
-    found.extend(obligations.iter().filter_map(|owed| obligation(owed, status)));
+    found.extend(
+        obligations
+            .iter()
+            .filter_map(|owed| obligation(owed, status)),
+    );
     found.sort_by_key(|problem| !problem.blocks_recovery);
     found
 }
 
 fn ago(then: Timestamp, now: Timestamp) -> String {
-    rounded_span(Duration::from_secs(now.duration_since(then).as_secs().max(0).unsigned_abs()))
+    rounded_span(Duration::from_secs(
+        now.duration_since(then).as_secs().max(0).unsigned_abs(),
+    ))
 }
 
 fn health(region: &RegionView, now: Timestamp) -> Option<Problem> {
@@ -71,18 +103,27 @@ fn health(region: &RegionView, now: Timestamp) -> Option<Problem> {
     let severity = health_severity(region.health)?;
     let summary = match (region.health, region.since) {
         // While the health is unknown, `since` belongs to the last known health.
-        (health @ Health::Unknown, _) | (health, None) => format!("the health of {name} is {health}"),
-        (Health::NoQuorum, Some(since)) => format!("{name} has had no quorum for {}", ago(since, now)),
+        (health @ Health::Unknown, _) | (health, None) => {
+            format!("the health of {name} is {health}")
+        }
+        (Health::NoQuorum, Some(since)) => {
+            format!("{name} has had no quorum for {}", ago(since, now))
+        }
         (health, Some(since)) => format!("{name} has been {health} for {}", ago(since, now)),
     };
     Some(
-        Problem::new(Kind::RegionHealth, severity, Subject::Region(name.clone()), summary)
-            .because(&region.why)
-            .or_several(match region.health {
-                Health::NoQuorum => "regions have no quorum".to_owned(),
-                Health::Unknown => "regions cannot be measured".to_owned(),
-                health => format!("regions are {health}"),
-            }),
+        Problem::new(
+            Kind::RegionHealth,
+            severity,
+            Subject::Region(name.clone()),
+            summary,
+        )
+        .because(&region.why)
+        .or_several(match region.health {
+            Health::NoQuorum => "regions have no quorum".to_owned(),
+            Health::Unknown => "regions cannot be measured".to_owned(),
+            health => format!("regions are {health}"),
+        }),
     )
 }
 
@@ -92,11 +133,21 @@ fn duty(region: &RegionView, status: &Status) -> Option<Problem> {
         Duty::Active => return None,
         Duty::Quarantined => Vec::new(),
         Duty::Drained | Duty::Forced | Duty::Held => {
-            vec![suggested(&OrderKind::Release { region: name.clone() }, status.at)]
+            vec![suggested(
+                &OrderKind::Release {
+                    region: name.clone(),
+                },
+                status.at,
+            )]
         }
     };
     let summary = format!("{name} is {}", region.duty.as_str());
-    let problem = Problem::new(Kind::RegionDuty, Warning, Subject::Region(name.clone()), summary);
+    let problem = Problem::new(
+        Kind::RegionDuty,
+        Warning,
+        Subject::Region(name.clone()),
+        summary,
+    );
     let problem = problem.or_several(format!("regions are {}", region.duty.as_str()));
     Some(Problem {
         commands,
@@ -106,21 +157,33 @@ fn duty(region: &RegionView, status: &Status) -> Option<Problem> {
 }
 
 fn this_site(status: &Status) -> Vec<Problem> {
-    let problem = |severity, summary: &str| Problem::new(Kind::ThisSite, severity, Subject::Daemon, summary);
+    let problem =
+        |severity, summary: &str| Problem::new(Kind::ThisSite, severity, Subject::Daemon, summary);
     let mut found = Vec::new();
     if !status.serving && status.mode != Mode::Observe {
         found.push(problem(Warning, "this site does not serve DNS yet").affecting_clients(true));
     }
-    for ListenerFault { listener, is_down, why } in &status.listener_faults {
+    for ListenerFault {
+        listener,
+        is_down,
+        why,
+    } in &status.listener_faults
+    {
         let fault = if *is_down {
             problem(Critical, &format!("`{listener}` serves no clients"))
         } else {
-            problem(Warning, &format!("`{listener}` keeps its earlier certificate until the next restart"))
+            problem(
+                Warning,
+                &format!("`{listener}` keeps its earlier certificate until the next restart"),
+            )
         };
         found.push(fault.because(why).affecting_clients(*is_down));
     }
     if let Some(why) = &status.blind {
-        let blind = problem(Critical, "this site is blind (it assumes that its own network has failed)");
+        let blind = problem(
+            Critical,
+            "this site is blind (it assumes that its own network has failed)",
+        );
         found.push(blind.because(format!("{why}; answers are held, and no workflow starts")));
     }
     if let Some(reload) = &status.unconfirmed_reload {
@@ -142,15 +205,20 @@ fn is_nearly_full(usage: StoreUsage) -> bool {
 }
 
 fn store(status: &Status) -> Vec<Problem> {
-    let problem = |severity, summary: &str| Problem::new(Kind::Store, severity, Subject::Daemon, summary);
+    let problem =
+        |severity, summary: &str| Problem::new(Kind::Store, severity, Subject::Daemon, summary);
     let mut found = Vec::new();
     if status.serving
         && let Some(gap) = status.shared_state.as_ref().and_then(Knowledge::gap)
     {
-        let lacking =
-            problem(Critical, "this site has no shared state, and answers some names with SERVFAIL");
+        let lacking = problem(
+            Critical,
+            "this site has no shared state, and answers some names with SERVFAIL",
+        );
         let advice = match gap {
-            Gap::NoCopy => ". Restore the link to etcd, or a backup. Only if the state is lost everywhere:",
+            Gap::NoCopy => {
+                ". Restore the link to etcd, or a backup. Only if the state is lost everywhere:"
+            }
             _ => "",
         };
         let commands = Vec::from_iter(gap.remedy().map(|order| suggested(&order, status.at)));
@@ -158,7 +226,9 @@ fn store(status: &Status) -> Vec<Problem> {
         found.push(Problem {
             commands,
             needs_operator,
-            ..lacking.because(format!("{gap}{advice}")).affecting_clients(true)
+            ..lacking
+                .because(format!("{gap}{advice}"))
+                .affecting_clients(true)
         });
     }
     if let Some(why) = &status.disk_trouble {
@@ -168,11 +238,19 @@ fn store(status: &Status) -> Vec<Problem> {
         found.push(problem(Critical, "etcd has lost shared state"));
     }
     if status.store_usage.is_some_and(is_nearly_full) {
-        found.push(problem(Critical, "etcd is close to its quota").because("compact and defragment it"));
+        found.push(
+            problem(Critical, "etcd is close to its quota").because("compact and defragment it"),
+        );
     }
     if let Some(since) = status.state_new_since {
-        let summary = format!("the state directory was created {} ago", ago(since, status.at));
-        found.push(problem(Notice, &summary).because("earlier dials, overrides and executions are unknown"));
+        let summary = format!(
+            "the state directory was created {} ago",
+            ago(since, status.at)
+        );
+        found.push(
+            problem(Notice, &summary)
+                .because("earlier dials, overrides and executions are unknown"),
+        );
     }
     if let Some(why) = &status.disarmed {
         let disarmed = problem(Critical, "no database can fail over").because(why);
@@ -207,17 +285,36 @@ fn databases(status: &Status) -> Vec<Problem> {
                 | AlertKind::DivergedStandbys
                 | AlertKind::IdleSlots
         );
-        let problem =
-            Problem::new(Kind::DatabaseAlert, if is_risk { Warning } else { Critical }, about, summary);
+        let problem = Problem::new(
+            Kind::DatabaseAlert,
+            if is_risk { Warning } else { Critical },
+            about,
+            summary,
+        );
         let affects_clients = !is_risk && alert.kind != AlertKind::UnfencedServers;
-        problem.because(&alert.what).waiting_for(alert.command.clone()).affecting_clients(affects_clients)
+        problem
+            .because(&alert.what)
+            .waiting_for(alert.command.clone())
+            .affecting_clients(affects_clients)
     });
-    let unprotected = status.protection.iter().filter(|view| view.protected == Some(false)).map(|view| {
-        let span = view.since.map(|since| format!(" for {}", ago(since, status.at))).unwrap_or_default();
-        let summary = format!("`{}` has been unprotected{span}", view.cluster);
-        Problem::new(Kind::Unprotected, Warning, Subject::Cluster(view.cluster.clone()), summary)
+    let unprotected = status
+        .protection
+        .iter()
+        .filter(|view| view.protected == Some(false))
+        .map(|view| {
+            let span = view
+                .since
+                .map(|since| format!(" for {}", ago(since, status.at)))
+                .unwrap_or_default();
+            let summary = format!("`{}` has been unprotected{span}", view.cluster);
+            Problem::new(
+                Kind::Unprotected,
+                Warning,
+                Subject::Cluster(view.cluster.clone()),
+                summary,
+            )
             .because(&view.why)
-    });
+        });
     alerts.chain(unprotected).collect()
 }
 
@@ -225,29 +322,56 @@ fn workflows(status: &Status) -> Vec<Problem> {
     let mut found = Vec::new();
     // A site without workflows is not meant to act, so its mode alone is no problem.
     let because = &status.automation.because;
-    let is_by_design =
-        status.workflows.is_empty() && because.as_slice() == Gate::Mode(status.mode).reason().as_slice();
+    let is_by_design = status.workflows.is_empty()
+        && because.as_slice() == Gate::Mode(status.mode).reason().as_slice();
     if !status.automation.enabled && !is_by_design {
-        let problem = Problem::new(Kind::Automation, Warning, Subject::Daemon, "workflows cannot run");
+        let problem = Problem::new(
+            Kind::Automation,
+            Warning,
+            Subject::Daemon,
+            "workflows cannot run",
+        );
         found.push(problem.because(because.join("; ")));
     }
     for stall in &status.stalls {
-        let summary = format!("{} is lost, and {} has not failed over", stall.region, stall.workflow);
-        let problem = Problem::new(Kind::Stall, Critical, Subject::Region(stall.region.clone()), summary);
+        let summary = format!(
+            "{} is lost, and {} has not failed over",
+            stall.region, stall.workflow
+        );
+        let problem = Problem::new(
+            Kind::Stall,
+            Critical,
+            Subject::Region(stall.region.clone()),
+            summary,
+        );
         found.push(
-            problem.because(format!("{}. To override:", stall.why)).waiting_for([stall.command.clone()]),
+            problem
+                .because(format!("{}. To override:", stall.why))
+                .waiting_for([stall.command.clone()]),
         );
     }
-    found.extend(status.readiness.iter().filter_map(readiness_rules::workflow));
+    found.extend(
+        status
+            .readiness
+            .iter()
+            .filter_map(readiness_rules::workflow),
+    );
     let stalled: BTreeSet<_> = status.stalls.iter().map(|stall| &stall.workflow).collect();
-    for view in status.workflows.iter().filter(|view| !stalled.contains(&view.name)) {
-        let Some(severity) = view.severity() else { continue };
+    for view in status
+        .workflows
+        .iter()
+        .filter(|view| !stalled.contains(&view.name))
+    {
+        let Some(severity) = view.severity() else {
+            continue;
+        };
         let summary = match severity {
             Critical => format!("the trigger of {} is blocked", view.name),
             Warning | Notice => format!("{} waits to start", view.name),
         };
         let about = Subject::Workflow(view.name.clone());
-        found.push(Problem::new(Kind::Trigger, severity, about, summary).because(&view.description));
+        found
+            .push(Problem::new(Kind::Trigger, severity, about, summary).because(&view.description));
     }
     found
 }
@@ -268,11 +392,17 @@ fn not_loaded(status: &Status) -> Vec<Problem> {
     for zone in &status.zones {
         let about = || Subject::Zone(zone.name.clone());
         for why in &zone.update_problems {
-            found.push(problem(about(), format!("updates of {} are not served", zone.name)).because(why));
+            found.push(
+                problem(about(), format!("updates of {} are not served", zone.name)).because(why),
+            );
         }
         if let Some(why) = &zone.refused {
             let summary = format!("{} {}", zone.name, in_place_of_refused(zone.vacant));
-            found.push(problem(about(), summary).because(why).affecting_clients(zone.vacant));
+            found.push(
+                problem(about(), summary)
+                    .because(why)
+                    .affecting_clients(zone.vacant),
+            );
         }
     }
     if let Some(why) = status.geo.as_ref().and_then(|geo| geo.trouble.as_ref()) {
@@ -283,18 +413,29 @@ fn not_loaded(status: &Status) -> Vec<Problem> {
 }
 
 fn old_latency_map(status: &Status) -> Option<Problem> {
-    let map = status.geo.as_ref()?.databases.iter().find(|database| database.kind == LATENCY_KIND)?;
-    let age =
-        Duration::try_from(status.at.duration_since(map.built?)).ok().filter(|age| *age > STALE_AFTER)?;
+    let map = status
+        .geo
+        .as_ref()?
+        .databases
+        .iter()
+        .find(|database| database.kind == LATENCY_KIND)?;
+    let age = Duration::try_from(status.at.duration_since(map.built?))
+        .ok()
+        .filter(|age| *age > STALE_AFTER)?;
     let summary = format!("the latency map was built {} ago", rounded_span(age));
-    let detail =
-        format!("`fastest` still uses {}; check the job that runs `pointsman latency build`", map.file);
+    let detail = format!(
+        "`fastest` still uses {}; check the job that runs `pointsman latency build`",
+        map.file
+    );
     Some(Problem::new(Kind::LatencyMap, Warning, Subject::Daemon, summary).because(detail))
 }
 
 /// The state of a site, as words that follow its name.
 pub(crate) fn describe_site(site: &SiteView) -> &'static str {
-    if let Some(cause) = site.anycast.filter(|cause| site.connected && cause.is_notable()) {
+    if let Some(cause) = site
+        .anycast
+        .filter(|cause| site.connected && cause.is_notable())
+    {
         return cause.describe();
     }
     match (site.connected, site.serving) {
@@ -314,18 +455,33 @@ pub(crate) fn describe_site(site: &SiteView) -> &'static str {
 
 fn site(site: &SiteView, now: Timestamp) -> Option<Problem> {
     let summary = format!("site {} {}", site.name, describe_site(site));
-    let away = site.away_since.map(|since| format!("no contact for {}", ago(since, now)));
-    let reasons: Vec<_> = away.iter().chain(&site.blind).chain(&site.differs).collect();
+    let away = site
+        .away_since
+        .map(|since| format!("no contact for {}", ago(since, now)));
+    let reasons: Vec<_> = away
+        .iter()
+        .chain(&site.blind)
+        .chain(&site.differs)
+        .collect();
     Some(
-        Problem::new(Kind::Site, site.severity()?, Subject::Site(site.name.clone()), summary)
-            .because(listed(&reasons))
-            .or_several(format!("sites have the state \"{}\"", describe_site(site))),
+        Problem::new(
+            Kind::Site,
+            site.severity()?,
+            Subject::Site(site.name.clone()),
+            summary,
+        )
+        .because(listed(&reasons))
+        .or_several(format!("sites have the state \"{}\"", describe_site(site))),
     )
 }
 
-/// The cluster that a group of voters is part of. A group inside a region is named `CLUSTER/REGION`.
+/// The cluster that a group of voters is part of. A group inside a region is named
+/// `CLUSTER/REGION`.
 pub(crate) fn cluster_of(group: &GroupView) -> &str {
-    group.name.split_once('/').map_or(&group.name, |(cluster, _)| cluster)
+    group
+        .name
+        .split_once('/')
+        .map_or(&group.name, |(cluster, _)| cluster)
 }
 
 fn cluster(group: &GroupView) -> Option<Problem> {
@@ -346,16 +502,24 @@ fn names(status: &Status) -> Vec<Problem> {
     let aliases = status.aliases.iter().filter_map(|alias| {
         let severity = alias.severity()?;
         let about = Subject::Alias(alias.target.clone());
-        let summary = format!("the alias target {} is {}", alias.target, alias.state.as_str());
+        let summary = format!(
+            "the alias target {} is {}",
+            alias.target,
+            alias.state.as_str()
+        );
         let problem = Problem::new(Kind::Alias, severity, about, summary).because(&alias.why);
         Some(problem.affecting_clients(severity == Critical))
     });
-    let withheld = status.zones.iter().filter(|zone| zone.transfers).filter_map(|zone| {
-        let why = zone.withheld.as_ref()?;
-        let about = Subject::Zone(zone.name.clone());
-        let summary = format!("transfers of {} are withheld", zone.name);
-        Some(Problem::new(Kind::TransfersWithheld, Warning, about, summary).because(why))
-    });
+    let withheld = status
+        .zones
+        .iter()
+        .filter(|zone| zone.transfers)
+        .filter_map(|zone| {
+            let why = zone.withheld.as_ref()?;
+            let about = Subject::Zone(zone.name.clone());
+            let summary = format!("transfers of {} are withheld", zone.name);
+            Some(Problem::new(Kind::TransfersWithheld, Warning, about, summary).because(why))
+        });
     let signed = status.signed_zones.iter().filter_map(|zone| {
         let severity = zone.severity()?;
         let name = zone.zone.to_string();
@@ -366,29 +530,66 @@ fn names(status: &Status) -> Vec<Problem> {
         };
         Some(Problem::new(Kind::Dnssec, severity, Subject::Zone(name), summary).because(why))
     });
-    let lagging: BTreeSet<&String> = status.signed_zones.iter().flat_map(|zone| &zone.blocked_by).collect();
+    let lagging: BTreeSet<&String> = status
+        .signed_zones
+        .iter()
+        .flat_map(|zone| &zone.blocked_by)
+        .collect();
     let blocked = lagging.into_iter().map(|site| {
-        let zones = status.signed_zones.iter().filter(|zone| zone.blocked_by.contains(site));
+        let zones = status
+            .signed_zones
+            .iter()
+            .filter(|zone| zone.blocked_by.contains(site));
         let zones: Vec<String> = zones.map(|zone| zone.zone.to_string()).collect();
-        let summary = format!("the key rollover of {} waits for site {site}", listed(&zones));
-        Problem::new(Kind::RolloverBlocked, Warning, Subject::Site(site.clone()), summary)
-            .because("it may still answer with older keys. Reconnect it, or, if no queries reach it:")
-            .waiting_for([suggested(&OrderKind::RollWithout { site: site.clone() }, status.at)])
+        let summary = format!(
+            "the key rollover of {} waits for site {site}",
+            listed(&zones)
+        );
+        Problem::new(
+            Kind::RolloverBlocked,
+            Warning,
+            Subject::Site(site.clone()),
+            summary,
+        )
+        .because("it may still answer with older keys. Reconnect it, or, if no queries reach it:")
+        .waiting_for([suggested(
+            &OrderKind::RollWithout { site: site.clone() },
+            status.at,
+        )])
     });
-    aliases.chain(withheld).chain(signed).chain(blocked).collect()
+    aliases
+        .chain(withheld)
+        .chain(signed)
+        .chain(blocked)
+        .collect()
 }
 
 /// What an operator must decide about an execution.
-pub fn decisions<'a>(view: &'a ExecutionView, status: &Status) -> impl Iterator<Item = Problem> + use<'a> {
+pub fn decisions<'a>(
+    view: &'a ExecutionView,
+    status: &Status,
+) -> impl Iterator<Item = Problem> + use<'a> {
     let blocks_recovery = !view.decisions.is_empty() && is_recovery(view, status);
-    let decisions: &[_] = if view.state.is_over() { &[] } else { &view.decisions };
+    let decisions: &[_] = if view.state.is_over() {
+        &[]
+    } else {
+        &view.decisions
+    };
     decisions.iter().map(move |decision| {
-        let (severity, impact) =
-            if blocks_recovery { (Critical, ", and blocks a recovery") } else { (Warning, "") };
+        let (severity, impact) = if blocks_recovery {
+            (Critical, ", and blocks a recovery")
+        } else {
+            (Warning, "")
+        };
         let summary = format!("{} waits for an operator{impact}", view.id);
-        let problem = Problem::new(Kind::Decision, severity, Subject::Execution(view.id.0.clone()), summary)
-            .because(describe_decision(view, decision))
-            .waiting_for(decision.commands.clone());
+        let problem = Problem::new(
+            Kind::Decision,
+            severity,
+            Subject::Execution(view.id.0.clone()),
+            summary,
+        )
+        .because(describe_decision(view, decision))
+        .waiting_for(decision.commands.clone());
         Problem {
             question: decision.question.clone(),
             asks: decision.headline().map(str::to_owned),
@@ -413,8 +614,18 @@ fn is_recovery(view: &ExecutionView, status: &Status) -> bool {
 }
 
 pub(crate) fn describe_decision(view: &ExecutionView, decision: &Decision) -> String {
-    let part = decision.stage.as_ref().map_or("The execution".to_owned(), |stage| format!("Stage `{stage}`"));
-    format!("From {} to {}. {part} is {}", view.deactivate, view.activate, decision.describe())
+    let part = decision
+        .stage
+        .as_ref()
+        .map_or("The execution".to_owned(), |stage| {
+            format!("Stage `{stage}`")
+        });
+    format!(
+        "From {} to {}. {part} is {}",
+        view.deactivate,
+        view.activate,
+        decision.describe()
+    )
 }
 
 /// Other obligations are the reason why their region is quarantined, and are shown there.
@@ -429,19 +640,36 @@ fn obligation(owed: &ObligationView, status: &Status) -> Option<Problem> {
     } else {
         return None;
     };
-    let problem =
-        Problem::new(Kind::Obligation, Warning, Subject::Execution(owed.execution.0.clone()), summary);
-    let problem = Problem { decision: Some(workflow::Subject::Obligation(id)), ..problem };
+    let problem = Problem::new(
+        Kind::Obligation,
+        Warning,
+        Subject::Execution(owed.execution.0.clone()),
+        summary,
+    );
+    let problem = Problem {
+        decision: Some(workflow::Subject::Obligation(id)),
+        ..problem
+    };
     if !owed.waits_for_operator {
         return Some(problem.because("`pointsman workflow list` shows its last result"));
     }
     let of = workflow::Subject::Obligation(id);
     let verb = OrderVerb::Applied;
-    let resolve =
-        suggested(&OrderKind::Steer { of, verb, question: None, even_if: EvenIf::default() }, status.at);
+    let resolve = suggested(
+        &OrderKind::Steer {
+            of,
+            verb,
+            question: None,
+            even_if: EvenIf::default(),
+        },
+        status.at,
+    );
     Some(
         problem
-            .because(format!("{}. Only after you have done it manually:", owed.why))
+            .because(format!(
+                "{}. Only after you have done it manually:",
+                owed.why
+            ))
             .waiting_for([resolve]),
     )
 }

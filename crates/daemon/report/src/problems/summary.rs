@@ -1,4 +1,5 @@
-//! Merges equal problems, and counts the result. `status`, `top` and the console all show these items and numbers.
+//! Merges equal problems, and counts the result. `status`, `top` and the console all show these
+//! items and numbers.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -19,8 +20,13 @@ pub fn merged(problems: Vec<Problem>) -> Vec<Problem> {
     let mut groups: Vec<Vec<Problem>> = Vec::new();
     let mut positions = HashMap::new();
     for problem in problems {
-        let key = problem.plural.clone().map(|plural| (plural, problem.severity, problem.needs_operator));
-        let position = key.map_or(groups.len(), |key| *positions.entry(key).or_insert(groups.len()));
+        let key = problem
+            .plural
+            .clone()
+            .map(|plural| (plural, problem.severity, problem.needs_operator));
+        let position = key.map_or(groups.len(), |key| {
+            *positions.entry(key).or_insert(groups.len())
+        });
         match groups.get_mut(position) {
             Some(group) => group.push(problem),
             None => groups.push(vec![problem]),
@@ -28,19 +34,36 @@ pub fn merged(problems: Vec<Problem>) -> Vec<Problem> {
     }
     groups
         .into_iter()
-        .flat_map(|group| if group.len() < MERGED_MIN { group } else { vec![merge(group)] })
+        .flat_map(|group| {
+            if group.len() < MERGED_MIN {
+                group
+            } else {
+                vec![merge(group)]
+            }
+        })
         .collect()
 }
 
 fn merge(members: Vec<Problem>) -> Problem {
     let first = members[0].clone();
-    let mut names: Vec<_> = members.iter().filter_map(|member| member.about.name()).collect();
+    let mut names: Vec<_> = members
+        .iter()
+        .filter_map(|member| member.about.name())
+        .collect();
     names.dedup();
     Problem {
         about: Subject::Daemon,
-        summary: format!("{} {}", members.len(), first.plural.as_deref().unwrap_or_default()),
+        summary: format!(
+            "{} {}",
+            members.len(),
+            first.plural.as_deref().unwrap_or_default()
+        ),
         detail: listed(&names),
-        commands: members.iter().filter_map(|it| it.commands.first().cloned()).take(COMMANDS_MAX).collect(),
+        commands: members
+            .iter()
+            .filter_map(|it| it.commands.first().cloned())
+            .take(COMMANDS_MAX)
+            .collect(),
         affects_clients: members.iter().any(|member| member.affects_clients),
         members,
         ..first
@@ -61,7 +84,12 @@ pub struct Tally {
 impl Tally {
     /// Counts the result of [`merged`].
     pub fn of(problems: &[Problem]) -> Self {
-        let count = |severity| problems.iter().filter(|problem| problem.severity == severity).count();
+        let count = |severity| {
+            problems
+                .iter()
+                .filter(|problem| problem.severity == severity)
+                .count()
+        };
         Self {
             critical: count(Severity::Critical),
             warnings: count(Severity::Warning),

@@ -1,6 +1,8 @@
-//! Which regions serve each published service, for proxies and for the health checks of other DNS providers.
+//! Which regions serve each published service, for proxies and for the health checks of other DNS
+//! providers.
 //!
-//! A [`ServingState`] is derived from the choices that the DNS table is compiled from, and decides nothing of its own.
+//! A [`ServingState`] is derived from the choices that the DNS table is compiled from, and decides
+//! nothing of its own.
 
 mod question;
 mod service;
@@ -33,8 +35,16 @@ struct Basis {
 
 impl Basis {
     fn of(daemon: &Daemon) -> Self {
-        let shared_state = daemon.storage().knowledge().unwrap_or(&Knowledge::Current).as_str();
-        Self { table: daemon.generation(), traffic: daemon.traffic().revision(), shared_state }
+        let shared_state = daemon
+            .storage()
+            .knowledge()
+            .unwrap_or(&Knowledge::Current)
+            .as_str();
+        Self {
+            table: daemon.generation(),
+            traffic: daemon.traffic().revision(),
+            shared_state,
+        }
     }
 }
 
@@ -43,8 +53,12 @@ impl ServingState {
     pub fn of(daemon: &Daemon) -> Self {
         let all = &daemon.setup().config.services;
         let shown = all.ids().filter(|id| all[*id].publish.has_serving());
-        let services = shown.filter_map(|id| Some((Arc::clone(all.name(id)), ShownService::of(daemon, id)?)));
-        Self { basis: Basis::of(daemon), services: services.collect() }
+        let services =
+            shown.filter_map(|id| Some((Arc::clone(all.name(id)), ShownService::of(daemon, id)?)));
+        Self {
+            basis: Basis::of(daemon),
+            services: services.collect(),
+        }
     }
 
     /// Whether [`Self::of`] would return the same.
@@ -70,8 +84,12 @@ impl ServingState {
     /// Whether a region, or one address in it, serves a service.
     ///
     /// # Errors
-    /// The part of the question that does not exist. A service that is not published does not exist here.
+    /// The part of the question that does not exist. A service that is not published does not exist
+    /// here.
     pub fn answer(&self, question: &Question<'_>) -> Result<Standing, Missing> {
-        self.services.get(question.service).ok_or(Missing::Service)?.answer(question)
+        self.services
+            .get(question.service)
+            .ok_or(Missing::Service)?
+            .answer(question)
     }
 }

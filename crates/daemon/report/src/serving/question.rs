@@ -23,14 +23,32 @@ impl<'a> Question<'a> {
     /// `None` if the text does not have the form [`Self::SYNTAX`].
     pub fn parse(text: &'a str) -> Option<Self> {
         // HTTP libraries escape the colons of an IPv6 address.
-        let ip = |text: &str| text.to_ascii_lowercase().replace("%3a", ":").parse::<IpAddr>().ok();
+        let ip = |text: &str| {
+            text.to_ascii_lowercase()
+                .replace("%3a", ":")
+                .parse::<IpAddr>()
+                .ok()
+        };
         let (path, client) = match text.split_once('?') {
-            Some((path, query)) => (path, Some(ip(query.strip_prefix("client=")?)?.to_canonical())),
+            Some((path, query)) => (
+                path,
+                Some(ip(query.strip_prefix("client=")?)?.to_canonical()),
+            ),
             None => (text, None),
         };
         match path.trim_end_matches('/').split('/').collect::<Vec<_>>()[..] {
-            [service, region] => Some(Self { service, region, address: None, client }),
-            [service, region, address] => Some(Self { service, region, address: Some(ip(address)?), client }),
+            [service, region] => Some(Self {
+                service,
+                region,
+                address: None,
+                client,
+            }),
+            [service, region, address] => Some(Self {
+                service,
+                region,
+                address: Some(ip(address)?),
+                client,
+            }),
             _ => None,
         }
     }

@@ -8,9 +8,11 @@ use serde::Serialize;
 pub enum State {
     /// It gets clients.
     Serving,
-    /// It gets no new clients, and may keep its connections: it is a standby, is drained, or waits for failback.
+    /// It gets no new clients, and may keep its connections: it is a standby, is drained, or waits
+    /// for failback.
     Idle,
-    /// It should have no connections: it has failed or is quarantined, or a workflow has the service elsewhere.
+    /// It should have no connections: it has failed or is quarantined, or a workflow has the
+    /// service elsewhere.
     Down,
     /// This site cannot know.
     Unknown,
@@ -34,6 +36,11 @@ pub struct Standing {
 impl Standing {
     /// The standing of something that gets no clients.
     pub const fn without_clients(state: State) -> Self {
-        Self { state, share: 0.0, percent: 0, all_down: false }
+        Self {
+            state,
+            share: 0.0,
+            percent: 0,
+            all_down: false,
+        }
     }
 }

@@ -19,11 +19,25 @@ const OTHERS_WAIT: Duration = Duration::from_secs(1);
 
 impl Sites {
     /// Records who gave an order on traffic that was just carried out.
-    pub fn stamp(&mut self, setup: &Setup, traffic: &Traffic, order: &Order, site: &str, at: Timestamp) {
-        let Some(key) = subject(&order.what) else { return };
-        let service =
-            if let StateKey::Dial(service) = key { setup.config.services.id(service) } else { None };
-        let token = service.and_then(|service| traffic.ordered(service).0).map(|dial| dial.token);
+    pub fn stamp(
+        &mut self,
+        setup: &Setup,
+        traffic: &Traffic,
+        order: &Order,
+        site: &str,
+        at: Timestamp,
+    ) {
+        let Some(key) = subject(&order.what) else {
+            return;
+        };
+        let service = if let StateKey::Dial(service) = key {
+            setup.config.services.id(service)
+        } else {
+            None
+        };
+        let token = service
+            .and_then(|service| traffic.ordered(service).0)
+            .map(|dial| dial.token);
         let ends = matches!(
             order.what,
             OrderKind::Release { .. }
@@ -32,29 +46,53 @@ impl Sites {
                 | OrderKind::AutomationOn
         );
         let ended_because = ends.then(|| order.reason.clone());
-        let stamp =
-            OrderStamp { owner: order.owner.clone(), site: site.to_owned(), at, token, ended_because };
+        let stamp = OrderStamp {
+            owner: order.owner.clone(),
+            site: site.to_owned(),
+            at,
+            token,
+            ended_because,
+        };
         self.share(StateKey::Ordered(&key.to_string()), Some(&stamp));
     }
 
     /// Forgets the orders that are written, and removes the answers that nobody reads.
     #[must_use]
     pub fn tidy_orders(&mut self) -> Option<LocalWrite> {
-        let Sites { orders, outbox, peers, .. } = self;
-        orders.unwritten.retain(|(round, _)| !outbox.has_written(*round));
+        let Sites {
+            orders,
+            outbox,
+            peers,
+            ..
+        } = self;
+        orders
+            .unwritten
+            .retain(|(round, _)| !outbox.has_written(*round));
         // Nobody reads the answers to a site that is gone.
         let is_unread = |key: &str, _: &String| matches!(Key::parse(key), Key::Answer(site) if !peers.reports.contains_key(site));
-        take_where(&mut orders.mail, is_unread).into_keys().for_each(|key| outbox.remove(key));
+        take_where(&mut orders.mail, is_unread)
+            .into_keys()
+            .for_each(|key| outbox.remove(key));
         (self.orders.is_list_stale && self.orders.unwritten.is_empty()).then(|| self.keep_owed())
     }
 
-    /// How an order that was given at `site` relates to the stored value; `None` unless it is an order on traffic.
+    /// How an order that was given at `site` relates to the stored value; `None` unless it is an
+    /// order on traffic.
     pub fn precedence(&self, handed: &Handed, site: &str, at: Timestamp) -> Option<Precedence> {
         let stored = Revision::of(&self.sent, subject(&handed.order.what)?);
         let owner = handed.order.owner.clone();
-        let stamp = OrderStamp { owner, site: site.to_owned(), at, token: None, ended_because: None };
-        let offset =
-            |site: &str| self.clocks.offset(site).or((site == self.name).then_some(SignedDuration::ZERO));
+        let stamp = OrderStamp {
+            owner,
+            site: site.to_owned(),
+            at,
+            token: None,
+            ended_because: None,
+        };
+        let offset = |site: &str| {
+            self.clocks
+                .offset(site)
+                .or((site == self.name).then_some(SignedDuration::ZERO))
+        };
         Some(precedence(&stamp, handed.base.as_ref(), &stored, offset))
     }
 
@@ -68,7 +106,8 @@ impl Sites {
         self.outbox.put(key, &answer);
     }
 
-    /// The answer to an order that is written; `None` while sites that are connected have not applied it.
+    /// The answer to an order that is written; `None` while sites that are connected have not
+    /// applied it.
     pub(super) fn confirm(
         &mut self,
         description: &str,
@@ -80,14 +119,23 @@ impl Sites {
             return None;
         }
         let written = self.head().map_or(0, |head| head.write);
-        self.orders.patience.retain(|_, (_, until)| now.since(*until) < OTHERS_WAIT * 2);
-        let (write, until) =
-            *self.orders.patience.entry(ticket.round).or_insert((written, now + OTHERS_WAIT));
+        self.orders
+            .patience
+            .retain(|_, (_, until)| now.since(*until) < OTHERS_WAIT * 2);
+        let (write, until) = *self
+            .orders
+            .patience
+            .entry(ticket.round)
+            .or_insert((written, now + OTHERS_WAIT));
         let mut have = Vec::new();
         let mut late = Vec::new();
         let mut remarks = Vec::new();
         for (site, report) in &self.peers.reports {
-            let applied = self.peers.applied.get(site).map(|head| (head.epoch, head.write));
+            let applied = self
+                .peers
+                .applied
+                .get(site)
+                .map(|head| (head.epoch, head.write));
             let unable = report
                 .unable
                 .iter()
@@ -128,13 +176,17 @@ impl Sites {
         self.orders.mail.clone()
     }
 
-    /// Removes an order together with what it changes, so that no other leader carries it out again.
+    /// Removes an order together with what it changes, so that no other leader carries it out
+    /// again.
     pub fn remove_order(&mut self, key: &str) {
         self.outbox.remove(key);
     }
 
     /// Whether a site reports another configuration than this one.
     pub fn has_other_config(&self, site: &str) -> bool {
-        self.peers.reports.get(site).is_some_and(|report| report.config != self.digest)
+        self.peers
+            .reports
+            .get(site)
+            .is_some_and(|report| report.config != self.digest)
     }
 }

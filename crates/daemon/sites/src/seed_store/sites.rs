@@ -9,7 +9,12 @@ use crate::Sites;
 
 impl Sites {
     /// The next write of this site's copy, if it is this site's turn and it holds the key `leader`.
-    pub fn continue_fill(&mut self, setup: &Setup, rng: &mut fastrand::Rng, now: Now) -> Option<LeaderWrite> {
+    pub fn continue_fill(
+        &mut self,
+        setup: &Setup,
+        rng: &mut fastrand::Rng,
+        now: Now,
+    ) -> Option<LeaderWrite> {
         let config = &*setup.config;
         let (term, recovery) = self.term.zip(self.recovery.as_ref())?;
         let new = (recovery.fill.is_none() && self.should_fill(config, now.mono)).then(|| {
@@ -26,7 +31,10 @@ impl Sites {
                 term,
                 rng.u64(..),
             );
-            let moves_writers = setup.workflows.iter().any(|workflow| !workflow.clusters().is_empty());
+            let moves_writers = setup
+                .workflows
+                .iter()
+                .any(|workflow| !workflow.clusters().is_empty());
             if self.assessment.start().is_some() && moves_writers {
                 fill.target.set(StateKey::Unverified, &Unverified::Empty);
             }
@@ -34,7 +42,10 @@ impl Sites {
         });
         let recovery = self.recovery.as_mut()?;
         recovery.fill = recovery.fill.take().or(new);
-        let changes = recovery.fill.as_mut()?.next(&self.name, &recovery.store, now)?;
+        let changes = recovery
+            .fill
+            .as_mut()?
+            .next(&self.name, &recovery.store, now)?;
         Some(LeaderWrite { term, changes })
     }
 }

@@ -5,11 +5,12 @@
 //!      ▲                                    │
 //!      └── joined, changed, elected, … ◄────┘
 //! ```
-//! One lease holds the keys that must disappear with this site: its report, its orders, and its leadership. The epoch
-//! of a leader is the revision at which it took the key `leader`; every write of a leader is a transaction that
-//! compares this revision, so etcd itself refuses a deposed leader. A write whose answer was lost is sent again: it
-//! also compares the key `head`, which each write replaces by a value of its own, so that it is applied at most once.
-//! The decisions are in [`pointsman_store_protocol::Feed`].
+//! One lease holds the keys that must disappear with this site: its report, its orders, and its
+//! leadership. The epoch of a leader is the revision at which it took the key `leader`; every write
+//! of a leader is a transaction that compares this revision, so etcd itself refuses a deposed
+//! leader. A write whose answer was lost is sent again: it also compares the key `head`, which each
+//! write replaces by a value of its own, so that it is applied at most once. The decisions are in
+//! [`pointsman_store_protocol::Feed`].
 
 mod identity;
 mod own;
@@ -36,11 +37,17 @@ pub use self::identity::ProcessIdentity;
 ///
 /// # Errors
 /// No member of the cluster answers.
-pub async fn read_shared(options: &EtcdStore, prefix: &str) -> Result<BTreeMap<String, String>, String> {
+pub async fn read_shared(
+    options: &EtcdStore,
+    prefix: &str,
+) -> Result<BTreeMap<String, String>, String> {
     let prefix = format!("{}{prefix}", options.prefix);
     let mut limit = read::PageLimit::NONE;
     let (_, found) = read::all(&Client::connect(options).await?, &prefix, &mut limit).await?;
-    Ok(found.into_iter().filter_map(|change| Some((change.key, change.text?))).collect())
+    Ok(found
+        .into_iter()
+        .filter_map(|change| Some((change.key, change.text?)))
+        .collect())
 }
 
 /// A running connection.
@@ -50,8 +57,8 @@ pub struct SharedStore {
     events: mpsc::UnboundedReceiver<SharedEvent>,
     task: JoinHandle<()>,
     stands: bool,
-    /// Until when this site is certain to be the leader, in milliseconds of the monotonic clock; 0 if it is not the
-    /// leader.
+    /// Until when this site is certain to be the leader, in milliseconds of the monotonic clock; 0
+    /// if it is not the leader.
     leads_until: Arc<AtomicU64>,
     joined_since: Arc<AtomicU64>,
 }
@@ -66,7 +73,14 @@ impl SharedStore {
         let shown = (Arc::clone(&leads_until), Arc::clone(&joined_since));
         let session = Session::new(options, identity, notify, shown.0, shown.1);
         let task = tokio::spawn(session.run(inbox));
-        Self { requests, events, task, stands: false, leads_until, joined_since }
+        Self {
+            requests,
+            events,
+            task,
+            stands: false,
+            leads_until,
+            joined_since,
+        }
     }
 
     /// Whether no other site can lead at this moment.
@@ -74,7 +88,8 @@ impl SharedStore {
         Clock.mono().0.as_millis() < u128::from(self.leads_until.load(Ordering::Acquire))
     }
 
-    /// Since when this site has been connected without a break, in milliseconds of the monotonic clock; 0: it is not.
+    /// Since when this site has been connected without a break, in milliseconds of the monotonic
+    /// clock; 0: it is not.
     pub fn joined_since(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.joined_since)
     }
@@ -94,7 +109,8 @@ impl SharedStore {
         self.ask(Request::Write(write));
     }
 
-    /// Sets keys of this site's own; a later value replaces an earlier one that was not written yet.
+    /// Sets keys of this site's own; a later value replaces an earlier one that was not written
+    /// yet.
     pub fn own(&self, changes: Changes) {
         if !changes.is_empty() {
             self.ask(Request::Own(changes));
@@ -108,8 +124,8 @@ impl SharedStore {
         }
     }
 
-    /// Closes the connection. `leaves`: another site should become the leader at once; otherwise this site will
-    /// reconnect shortly.
+    /// Closes the connection. `leaves`: another site should become the leader at once; otherwise
+    /// this site will reconnect shortly.
     pub async fn end(self, leaves: bool) {
         self.ask(Request::End(leaves));
         // The task ends soon, because each request has a time limit.
@@ -117,7 +133,8 @@ impl SharedStore {
     }
 
     fn ask(&self, request: Request) {
-        // An error means that the task has ended, which the caller notices from the closed event channel.
+        // An error means that the task has ended, which the caller notices from the closed event
+        // channel.
         let _ = self.requests.send(request);
     }
 }

@@ -1,8 +1,9 @@
 //! Writes the keys of this site's own: its report, its orders and the like.
 //!
-//! Each write replaces the key `sent/SITE`, and needs the revision that the write before has given it. So a write that
-//! is sent twice is applied once, and one that a member delivers late, after the site has continued through another
-//! member, is refused. An order would otherwise be carried out again.
+//! Each write replaces the key `sent/SITE`, and needs the revision that the write before has given
+//! it. So a write that is sent twice is applied once, and one that a member delivers late, after
+//! the site has continued through another member, is refused. An order would otherwise be carried
+//! out again.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +33,8 @@ impl OwnKeys {
         self.waiting.extend(changes);
     }
 
-    /// Drops what ends with the lease. The caller counts orders that were not written as not given, and reports again.
+    /// Drops what ends with the lease. The caller counts orders that were not written as not given,
+    /// and reports again.
     pub(super) fn lose(&mut self) {
         self.waiting.retain(|_, text| text.is_none());
         self.sending = Changes::new();
@@ -40,7 +42,12 @@ impl OwnKeys {
     }
 
     /// The next write; `None` if nothing waits.
-    pub(super) fn transaction(&mut self, prefix: &str, site: &str, lease: i64) -> Option<Transaction> {
+    pub(super) fn transaction(
+        &mut self,
+        prefix: &str,
+        site: &str,
+        lease: i64,
+    ) -> Option<Transaction> {
         if self.sending.is_empty() {
             let mut octets = 0;
             let next = self.waiting.iter().take(KEYS_MAX).take_while(|(_, text)| {
@@ -48,7 +55,9 @@ impl OwnKeys {
                 octets += text.as_ref().map_or(0, String::len);
                 before < OCTETS_MAX
             });
-            self.sending = next.map(|(key, text)| (key.clone(), text.clone())).collect();
+            self.sending = next
+                .map(|(key, text)| (key.clone(), text.clone()))
+                .collect();
             self.sending.first()?;
             self.number += 1;
         }
@@ -62,7 +71,13 @@ impl OwnKeys {
                 .chain([&mark])
                 .map(|change| operation(prefix, change, lease).into())
                 .collect(),
-            otherwise: vec![Operation::Get(Range { key: key.into(), end: Vec::new() }).into()],
+            otherwise: vec![
+                Operation::Get(Range {
+                    key: key.into(),
+                    end: Vec::new(),
+                })
+                .into(),
+            ],
         })
     }
 
@@ -82,18 +97,30 @@ impl OwnKeys {
         if done.succeeded || found.is_some_and(|mark| mark.value == self.mark(lease).as_bytes()) {
             let sent = std::mem::take(&mut self.sending);
             // Values that have changed since are written again.
-            self.waiting.retain(|key, text| !sent.iter().any(|sent| (&sent.0, &sent.1) == (key, text)));
+            self.waiting
+                .retain(|key, text| !sent.iter().any(|sent| (&sent.0, &sent.1) == (key, text)));
         }
     }
 }
 
 /// The operation that makes a change. `lease`: 0 for a key that outlasts this site.
-pub(super) fn operation(prefix: &str, (key, text): &(String, Option<String>), lease: i64) -> Operation {
+pub(super) fn operation(
+    prefix: &str,
+    (key, text): &(String, Option<String>),
+    lease: i64,
+) -> Operation {
     let full = format!("{prefix}{key}");
     match text {
-        Some(text) => Operation::Put(Put { key: full.into(), value: text.clone().into(), lease }),
+        Some(text) => Operation::Put(Put {
+            key: full.into(),
+            value: text.clone().into(),
+            lease,
+        }),
         None if key.ends_with('/') => Operation::Delete(below(&full)),
-        None => Operation::Delete(Range { key: full.into(), end: Vec::new() }),
+        None => Operation::Delete(Range {
+            key: full.into(),
+            end: Vec::new(),
+        }),
     }
 }
 

@@ -9,12 +9,13 @@ use pointsman_store_protocol::{Feed, KeyChange};
 
 /// Number of keys in the first page.
 const FIRST_KEYS: i64 = 256;
-/// Pages grow until they reach this size or take this long. Etcd walks through all remaining keys for each page, so
-/// small pages would take quadratic time.
+/// Pages grow until they reach this size or take this long. Etcd walks through all remaining keys
+/// for each page, so small pages would take quadratic time.
 const PAGE_OCTETS: usize = 16 << 20;
 const PAGE_TIME: Duration = Duration::from_secs(2);
 
-/// The most keys in one page. It shrinks when a page fails, because the link may be too slow for it.
+/// The most keys in one page. It shrinks when a page fails, because the link may be too slow for
+/// it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PageLimit(i64);
 
@@ -47,17 +48,27 @@ pub(super) async fn all(
     most: &mut PageLimit,
 ) -> Result<(u64, Vec<KeyChange>), EtcdError> {
     let Range { key, end } = below(prefix);
-    let mut page = Page { key, end, limit: FIRST_KEYS.min(most.0), revision: 0 };
+    let mut page = Page {
+        key,
+        end,
+        limit: FIRST_KEYS.min(most.0),
+        revision: 0,
+    };
     let mut all = Vec::new();
     loop {
         let asked = Clock.mono();
         let found = client.page(page.clone()).await.inspect_err(|_| {
-            // A connection that fails at once says nothing about the size, unless the page was a large one.
+            // A connection that fails at once says nothing about the size, unless the page was a
+            // large one.
             if Clock.mono().since(asked) >= PAGE_TIME || page.limit > FIRST_KEYS {
                 most.0 = (page.limit / 4).max(1);
             }
         })?;
-        let octets = found.pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum();
+        let octets = found
+            .pairs
+            .iter()
+            .map(|pair| pair.key.len() + pair.value.len())
+            .sum();
         page.limit = next_limit(page.limit, octets, Clock.mono().since(asked)).min(most.0);
         if page.revision == 0 {
             page.revision = found.header.map_or(0, |header| header.revision);
@@ -71,14 +82,36 @@ pub(super) async fn all(
 }
 
 /// Whether a watch can continue from the feed's position.
-pub(super) async fn continues(client: &Client, prefix: &str, feed: &Feed) -> Result<bool, EtcdError> {
-    let Some(revision) = feed.position().map(u64::cast_signed) else { return Ok(false) };
+pub(super) async fn continues(
+    client: &Client,
+    prefix: &str,
+    feed: &Feed,
+) -> Result<bool, EtcdError> {
+    let Some(revision) = feed.position().map(u64::cast_signed) else {
+        return Ok(false);
+    };
     for (key, expected) in feed.witnesses() {
-        let page = Page { key: format!("{prefix}{key}").into(), end: Vec::new(), limit: 1, revision };
+        let page = Page {
+            key: format!("{prefix}{key}").into(),
+            end: Vec::new(),
+            limit: 1,
+            revision,
+        };
         match client.page(page).await {
-            Ok(found) if found.pairs.first().map(|pair| change(prefix, pair, true)).as_ref() == expected => {}
+            Ok(found)
+                if found
+                    .pairs
+                    .first()
+                    .map(|pair| change(prefix, pair, true))
+                    .as_ref()
+                    == expected => {}
             Ok(_) => return Ok(false),
-            Err(why) if matches!(why.kind(), EtcdErrorKind::Compacted | EtcdErrorKind::FutureRevision) => {
+            Err(why)
+                if matches!(
+                    why.kind(),
+                    EtcdErrorKind::Compacted | EtcdErrorKind::FutureRevision
+                ) =>
+            {
                 return Ok(false);
             }
             Err(why) => return Err(why),
@@ -94,7 +127,9 @@ mod tests {
     #[test]
     fn pages_grow_until_they_are_large_or_slow() {
         let fifth_page = |octets: usize, took: Duration| {
-            (1..5).fold(FIRST_KEYS, |keys, _| next_limit(keys, keys as usize * octets, took))
+            (1..5).fold(FIRST_KEYS, |keys, _| {
+                next_limit(keys, keys as usize * octets, took)
+            })
         };
         assert_eq!(fifth_page(256, Duration::from_millis(50)), 65_536);
         assert_eq!(fifth_page(1 << 14, Duration::ZERO), 1024);

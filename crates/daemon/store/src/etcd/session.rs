@@ -13,7 +13,8 @@ use pointsman_io::etcd::messages::{
 use pointsman_io::etcd::{Client, EtcdError, EtcdErrorKind};
 use pointsman_log::{debug, warn};
 use pointsman_store_protocol::{
-    Attempt, Campaign, Changes, Feed, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent, StoreUsage,
+    Attempt, Campaign, Changes, Feed, Interruption, KeyChange, Leader, LeaderWrite, SharedEvent,
+    StoreUsage,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -43,12 +44,16 @@ enum Ended {
 impl Ended {
     /// What an error means for the connection; `None`: the request may simply be sent again.
     fn of(why: &EtcdError) -> Option<Self> {
-        match why.kind() { EtcdErrorKind::NoQuorum | EtcdErrorKind::WrongLogin | EtcdErrorKind::Other => None,
+        match why.kind() {
+            EtcdErrorKind::NoQuorum | EtcdErrorKind::WrongLogin | EtcdErrorKind::Other => None,
             EtcdErrorKind::NoSpace => Some(Self::Refused(
-                "etcd is out of space (alarm NOSPACE): compact and defragment it, then run `etcdctl alarm disarm`".to_owned(),
+                "etcd is out of space (alarm NOSPACE): compact and defragment it, then run \
+                 `etcdctl alarm disarm`"
+                    .to_owned(),
             )),
             EtcdErrorKind::Permanent => Some(Self::Refused(format!(
-                "etcd has refused a request ({why}): check the user's permissions, `--max-request-bytes` and `--max-txn-ops`"
+                "etcd has refused a request ({why}): check the user's permissions, \
+                 `--max-request-bytes` and `--max-txn-ops`"
             ))),
             _ => Some(Self::Failed(why.clone())),
         }
@@ -105,7 +110,8 @@ pub(super) struct Session {
     page_limit: read::PageLimit,
     /// See [`super::SharedStore::leads`].
     leads_until: Arc<AtomicU64>,
-    /// Since when the store has been reached without a break, in milliseconds of the monotonic clock; 0: it is not.
+    /// Since when the store has been reached without a break, in milliseconds of the monotonic
+    /// clock; 0: it is not.
     joined_since: Arc<AtomicU64>,
 }
 
@@ -118,7 +124,10 @@ impl Session {
         joined_since: Arc<AtomicU64>,
     ) -> Self {
         Self {
-            feed: Feed::new(Leader { site: identity.site.clone(), instance: identity.instance.clone() }),
+            feed: Feed::new(Leader {
+                site: identity.site.clone(),
+                instance: identity.instance.clone(),
+            }),
             options,
             identity,
             notify,
@@ -135,8 +144,11 @@ impl Session {
     /// Runs until the caller ends it.
     pub async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<Request>) {
         loop {
-            // The end of the lease is reported in time, also while members are asked that do not answer.
-            let left = self.lease.map_or(Duration::MAX, |lease| lease.until.since(Clock.mono()));
+            // The end of the lease is reported in time, also while members are asked that do not
+            // answer.
+            let left = self
+                .lease
+                .map_or(Duration::MAX, |lease| lease.until.since(Clock.mono()));
             let ended = match tokio::time::timeout(left, Client::connect(&self.options)).await {
                 Ok(Ok(client)) => match self.begin(&client).await {
                     Ok(streams) => self.serve(client, streams, &mut inbox).await,
@@ -155,7 +167,11 @@ impl Session {
                     let why = error.to_string();
                     debug!(%why, "the connection to the store has failed");
                     self.lapse(&why);
-                    if self.lease.take_if(|_| error.kind() == EtcdErrorKind::NoSuchLease).is_some() {
+                    if self
+                        .lease
+                        .take_if(|_| error.kind() == EtcdErrorKind::NoSuchLease)
+                        .is_some()
+                    {
                         self.lose(&why);
                     }
                     // A store that was reached counts as lost when the lease may have ended.
@@ -166,7 +182,8 @@ impl Session {
                 }
                 Ended::Refused(why) => {
                     self.lose(&why);
-                    // The next lease shows whether etcd takes writes again, and another site can lead meanwhile.
+                    // The next lease shows whether etcd takes writes again, and another site can
+                    // lead meanwhile.
                     self.revoke().await;
                     RETRY_REFUSED
                 }
@@ -186,7 +203,11 @@ impl Session {
 
     /// Gives up leadership once the lease may have ended.
     fn lapse(&mut self, why: &str) {
-        if self.lease.take_if(|lease| Clock.mono() >= lease.until).is_some() {
+        if self
+            .lease
+            .take_if(|lease| Clock.mono() >= lease.until)
+            .is_some()
+        {
             self.lose(why);
         }
     }
@@ -215,7 +236,8 @@ impl Session {
             Some(lease) if self.feed.leads() => lease.until.0.as_millis(),
             _ => 0,
         };
-        self.leads_until.store(u64::try_from(until).unwrap_or(u64::MAX), Ordering::Release);
+        self.leads_until
+            .store(u64::try_from(until).unwrap_or(u64::MAX), Ordering::Release);
     }
 
     fn notify(&self, event: SharedEvent) {
@@ -241,9 +263,12 @@ impl Session {
         }
     }
 
-    /// Removes everything that ends with this site, so that others need not wait for the end of its lease.
+    /// Removes everything that ends with this site, so that others need not wait for the end of its
+    /// lease.
     async fn revoke(&mut self) {
-        let Some(lease) = self.lease.take() else { return };
+        let Some(lease) = self.lease.take() else {
+            return;
+        };
         if let Ok(client) = Client::connect(&self.options).await {
             // If this fails, the lease expires.
             let _ = client.revoke(lease.id).await;
@@ -262,7 +287,8 @@ impl Session {
     async fn begin(&mut self, client: &Client) -> Result<Streams, Ended> {
         let prefix = self.options.prefix.clone();
         let mut content = None;
-        // This comes before the lease, which nothing renews while a large store is read over a slow link.
+        // This comes before the lease, which nothing renews while a large store is read over a slow
+        // link.
         if !read::continues(client, &prefix, &self.feed).await? {
             self.forget("this site has to read the shared store again");
             self.notify(SharedEvent::Reading);
@@ -271,16 +297,23 @@ impl Session {
         }
         let sent = Clock.mono();
         if self.lease.is_some_and(|lease| sent >= lease.until) {
-            return Err(Ended::Failed(EtcdError::other("the lease was not renewed in time")));
+            return Err(Ended::Failed(EtcdError::other(
+                "the lease was not renewed in time",
+            )));
         }
         if self.lease.is_none() {
             let id = client.grant(self.options.lease).await?;
-            self.lease = Some(Lease { id, until: sent + self.options.lease });
+            self.lease = Some(Lease {
+                id,
+                until: sent + self.options.lease,
+            });
         }
         let (keep, kept) = client.renew(self.lease_id()).await?;
         let claimed = self.claim(client).await?;
         if let Some((revision, content)) = content {
-            let now = u64::try_from(Clock.mono().0.as_millis()).unwrap_or(u64::MAX).max(1);
+            let now = u64::try_from(Clock.mono().0.as_millis())
+                .unwrap_or(u64::MAX)
+                .max(1);
             self.joined_since.store(now, Ordering::Release);
             let joined = self.feed.join(revision, content);
             self.notify(joined);
@@ -288,32 +321,58 @@ impl Session {
         self.feed.claimed(claimed, self.lease_id());
         let from = self.feed.position().unwrap_or_default() + 1;
         let (watch, changes) = client.watch(&prefix, from.cast_signed()).await?;
-        Ok(Streams { keep, kept, changes, watch, sent })
+        Ok(Streams {
+            keep,
+            kept,
+            changes,
+            watch,
+            sent,
+        })
     }
 
-    /// Takes the site's name, unless another live process may have it. Returns the revision of the claim.
+    /// Takes the site's name, unless another live process may have it. Returns the revision of the
+    /// claim.
     async fn claim(&self, client: &Client) -> Result<u64, Ended> {
-        let ProcessIdentity { site, instance, stored } = &self.identity;
+        let ProcessIdentity {
+            site,
+            instance,
+            stored,
+        } = &self.identity;
         let key = self.key(&format!("names/{site}"));
-        let name = || Range { key: key.clone().into(), end: Vec::new() };
+        let name = || Range {
+            key: key.clone().into(),
+            end: Vec::new(),
+        };
         let holder = client.all(name()).await?.pairs.pop();
         let is_free = holder.as_ref().is_none_or(|holder| {
-            let is_namesake = [instance, stored].iter().any(|own| own.as_bytes() == holder.value);
+            let is_namesake = [instance, stored]
+                .iter()
+                .any(|own| own.as_bytes() == holder.value);
             holder.lease == self.lease_id() || (is_namesake && self.feed.may_replace_namesake())
         });
         if !is_free {
             return Err(Ended::Refused(name_taken(site)));
         }
-        let put = Put { key: key.clone().into(), value: instance.clone().into(), lease: self.lease_id() };
-        let unchanged = Compare::new(&key, Expected::Revision(holder.map_or(0, |holder| holder.revision)));
+        let put = Put {
+            key: key.clone().into(),
+            value: instance.clone().into(),
+            lease: self.lease_id(),
+        };
+        let unchanged = Compare::new(
+            &key,
+            Expected::Revision(holder.map_or(0, |holder| holder.revision)),
+        );
         let claim = Transaction {
             when: vec![unchanged],
             then: vec![Operation::Put(put).into()],
             otherwise: Vec::new(),
         };
         let done = client.transact(claim).await?;
-        let revision =
-            if done.succeeded { done.header.map(|header| header.revision.unsigned_abs()) } else { None };
+        let revision = if done.succeeded {
+            done.header.map(|header| header.revision.unsigned_abs())
+        } else {
+            None
+        };
         revision.ok_or_else(|| Ended::Failed(EtcdError::other(name_taken(site))))
     }
 
@@ -323,14 +382,21 @@ impl Session {
         streams: Streams,
         inbox: &mut mpsc::UnboundedReceiver<Request>,
     ) -> Ended {
-        let Streams { keep, mut kept, mut changes, watch: _watch, sent } = streams;
+        let Streams {
+            keep,
+            mut kept,
+            mut changes,
+            watch: _watch,
+            sent,
+        } = streams;
         // When the renewal was sent whose answer is awaited.
         let mut sent = Some(sent);
         let beat = self.options.lease / 4;
         let mut beats = tokio::time::interval(beat);
         beats.reset();
-        // A member whose disk hangs, or that does not know yet that it is no longer etcd's leader, still renews leases,
-        // but reports no changes. So a renewal counts only together with a read that needs a majority.
+        // A member whose disk hangs, or that does not know yet that it is no longer etcd's leader,
+        // still renews leases, but reports no changes. So a renewal counts only together with a
+        // read that needs a majority.
         let mut renewed: Option<Granted> = None;
         let mut reads: JoinSet<Result<(), EtcdError>> = JoinSet::new();
         reads.spawn(self.read_head(client.clone()));
@@ -338,7 +404,10 @@ impl Session {
         let mut requests = Requests::default();
         loop {
             self.send_due(&client, &mut requests);
-            let rest = requests.write_at.max(requests.campaign_at).since(Clock.mono());
+            let rest = requests
+                .write_at
+                .max(requests.campaign_at)
+                .since(Clock.mono());
             let mut failure = None;
             tokio::select! {
                 message = changes.message() => match message {
@@ -431,7 +500,9 @@ impl Session {
         };
         if now >= requests.write_at {
             if requests.own.is_empty()
-                && let Some(own) = self.own.transaction(&self.options.prefix, &self.identity.site, lease)
+                && let Some(own) =
+                    self.own
+                        .transaction(&self.options.prefix, &self.identity.site, lease)
             {
                 requests.own.spawn(send(own));
             }
@@ -451,24 +522,33 @@ impl Session {
                 Campaign::Resign(term) => (term, None),
             };
             requests.campaign.spawn(send(Transaction {
-                when: vec![Compare::new(&self.key("leader"), Expected::Revision(expected.cast_signed()))],
-                then: vec![operation(&self.options.prefix, &("leader".to_owned(), value), lease).into()],
+                when: vec![Compare::new(
+                    &self.key("leader"),
+                    Expected::Revision(expected.cast_signed()),
+                )],
+                then: vec![
+                    operation(&self.options.prefix, &("leader".to_owned(), value), lease).into(),
+                ],
                 otherwise: Vec::new(),
             }));
         }
         if now >= requests.upkeep_at && requests.upkeep.is_empty() {
             requests.upkeep_at = now + upkeep::interval(&self.options);
             let history = self.feed.position().zip(self.options.retain_history);
-            let old = history.and_then(|(revision, retain)| self.history.due(revision, retain, now));
+            let old =
+                history.and_then(|(revision, retain)| self.history.due(revision, retain, now));
             let old = if self.feed.leads() { old } else { None };
-            requests.upkeep.spawn(upkeep::inspect(client.clone(), self.key("head"), old));
+            requests
+                .upkeep
+                .spawn(upkeep::inspect(client.clone(), self.key("head"), old));
         }
     }
 
     fn changed(&mut self, message: &Watched) -> Result<(), Interruption> {
         let pairs = message.events.iter().filter_map(|event| event.pair());
-        let changes: Vec<KeyChange> =
-            pairs.map(|(pair, exists)| read::change(&self.options.prefix, pair, exists)).collect();
+        let changes: Vec<KeyChange> = pairs
+            .map(|(pair, exists)| read::change(&self.options.prefix, pair, exists))
+            .collect();
         let mut events = Vec::new();
         let result = self.feed.advance(&changes, &mut events);
         events.into_iter().for_each(|event| self.notify(event));
@@ -477,7 +557,15 @@ impl Session {
 
     fn read_head(&self, client: Client) -> impl Future<Output = Result<(), EtcdError>> + use<> {
         let key = self.key("head").into();
-        async move { client.all(Range { key, end: Vec::new() }).await.map(drop) }
+        async move {
+            client
+                .all(Range {
+                    key,
+                    end: Vec::new(),
+                })
+                .await
+                .map(drop)
+        }
     }
 
     /// The transaction of a write that only the leader may make.
@@ -494,7 +582,13 @@ impl Session {
                 .iter()
                 .map(|change| operation(&self.options.prefix, change, 0).into())
                 .collect(),
-            otherwise: vec![Operation::Get(Range { key: head.into(), end: Vec::new() }).into()],
+            otherwise: vec![
+                Operation::Get(Range {
+                    key: head.into(),
+                    end: Vec::new(),
+                })
+                .into(),
+            ],
         }
     }
 
@@ -502,7 +596,11 @@ impl Session {
     ///
     /// # Errors
     /// Its outcome is unknown.
-    fn written(&mut self, attempt: &Attempt, done: Result<Done, EtcdError>) -> Result<(), EtcdError> {
+    fn written(
+        &mut self,
+        attempt: &Attempt,
+        done: Result<Done, EtcdError>,
+    ) -> Result<(), EtcdError> {
         if let (Err(why), true) = (&done, self.feed.unsent() == Some(attempt)) {
             self.notify(SharedEvent::Trouble(Some(why.to_string())));
         }
@@ -521,7 +619,8 @@ impl Session {
 
 fn name_taken(site: &str) -> String {
     format!(
-        "another daemon uses the site name `{site}`: give each site a unique name, and start a cloned machine with an empty state directory"
+        "another daemon uses the site name `{site}`: give each site a unique name, and start a \
+         cloned machine with an empty state directory"
     )
 }
 

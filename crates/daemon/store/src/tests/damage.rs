@@ -6,7 +6,14 @@ use redb::{Database, ReadableTable, TableDefinition};
 use super::*;
 use crate::Reader;
 
-type Row = (u64, i64, &'static str, &'static str, &'static [u8; 32], &'static [u8; 32]);
+type Row = (
+    u64,
+    i64,
+    &'static str,
+    &'static str,
+    &'static [u8; 32],
+    &'static [u8; 32],
+);
 const JOURNAL: TableDefinition<u64, Row> = TableDefinition::new("journal");
 const STATE: TableDefinition<&str, (&str, &[u8; 32])> = TableDefinition::new("state");
 
@@ -27,8 +34,8 @@ fn tampered(tamper: impl FnOnce(&redb::WriteTransaction)) -> (Scratch, StoreErro
     tamper(&transaction);
     transaction.commit().unwrap();
     drop(database);
-    let error =
-        Reader::open(&scratch).and_then(|reader| reader.verify().and_then(|_| reader.state()).map(drop));
+    let error = Reader::open(&scratch)
+        .and_then(|reader| reader.verify().and_then(|_| reader.state()).map(drop));
     (scratch, error.expect_err("it was tampered with"))
 }
 
@@ -48,10 +55,15 @@ fn a_changed_record_is_found() {
             let row = row.value();
             (row.0, row.1, *row.4, *row.5)
         };
-        journal.insert(7, (epoch, at, "test", "700", &previous, &hash)).unwrap();
+        journal
+            .insert(7, (epoch, at, "test", "700", &previous, &hash))
+            .unwrap();
     });
     assert_eq!(broken_at(&error), 7);
-    assert!(error.to_string().contains("record 7 of the journal in"), "{error}");
+    assert!(
+        error.to_string().contains("record 7 of the journal in"),
+        "{error}"
+    );
     // A writer can still open the store: only the records that a restart needs must be intact.
     assert!(Owner::open(&scratch).is_ok());
 }
@@ -65,9 +77,18 @@ fn a_record_that_was_rewritten_with_its_hash_is_found_by_the_next() {
             let row = row.value();
             (row.0, row.1, *row.4)
         };
-        let link = crate::chain::Link { previous: &previous, index: 7, epoch, at, kind: "test", body: "700" };
+        let link = crate::chain::Link {
+            previous: &previous,
+            index: 7,
+            epoch,
+            at,
+            kind: "test",
+            body: "700",
+        };
         let hash = link.hash();
-        journal.insert(7, (epoch, at, "test", "700", &previous, &hash)).unwrap();
+        journal
+            .insert(7, (epoch, at, "test", "700", &previous, &hash))
+            .unwrap();
     });
     assert_eq!(broken_at(&error), 8);
 }
@@ -76,7 +97,11 @@ fn a_record_that_was_rewritten_with_its_hash_is_found_by_the_next() {
 fn a_missing_record_is_found_wherever_it_was() {
     for gone in [0, 12, 30] {
         let (_scratch, error) = tampered(|transaction| {
-            transaction.open_table(JOURNAL).unwrap().remove(gone).unwrap();
+            transaction
+                .open_table(JOURNAL)
+                .unwrap()
+                .remove(gone)
+                .unwrap();
         });
         assert_eq!(broken_at(&error), gone);
     }
@@ -89,7 +114,10 @@ fn a_changed_value_of_the_state_is_found() {
         let hash = *state.get("last").unwrap().unwrap().value().1;
         state.insert("last", ("0", &hash)).unwrap();
     });
-    assert!(error.to_string().contains("the value of `last` is damaged"), "{error}");
+    assert!(
+        error.to_string().contains("the value of `last` is damaged"),
+        "{error}"
+    );
     assert!(Owner::open(&scratch).is_err());
 }
 
@@ -124,8 +152,8 @@ fn random_damage_never_panics_and_never_goes_unnoticed_in_the_journal() {
             }
         }
         std::fs::write(scratch.join("pointsman.redb"), &bytes).unwrap();
-        let read =
-            Reader::open(&scratch).and_then(|reader| reader.verify().and_then(|_| reader.records(0, 100)));
+        let read = Reader::open(&scratch)
+            .and_then(|reader| reader.verify().and_then(|_| reader.records(0, 100)));
         if let Ok(records) = read {
             // If the last commit is damaged, the database falls back to the one before it.
             assert!(expected.starts_with(&records), "{records:?}");

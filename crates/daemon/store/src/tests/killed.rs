@@ -13,7 +13,9 @@ const DIRECTORY: &str = "POINTSMAN_TEST_STORE";
 /// numbers, and prints a line after each.
 #[test]
 fn appends_until_it_is_killed() {
-    let Ok(directory) = std::env::var(DIRECTORY) else { return };
+    let Ok(directory) = std::env::var(DIRECTORY) else {
+        return;
+    };
     let mut owner = Owner::open(Path::new(&directory)).unwrap();
     let mut next = owner.store.reader().head().unwrap().next;
     let mut out = std::io::stdout();
@@ -44,7 +46,12 @@ fn every_acknowledged_record_survives_kill_9() {
     let mut epochs = 0;
     for round in 0..pointsman_test_support::times(ROUNDS) {
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "tests::killed::appends_until_it_is_killed", "--nocapture", "--test-threads=1"])
+            .args([
+                "--exact",
+                "tests::killed::appends_until_it_is_killed",
+                "--nocapture",
+                "--test-threads=1",
+            ])
             .env(DIRECTORY, &*scratch)
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -57,7 +64,9 @@ fn every_acknowledged_record_survives_kill_9() {
         let enough = rng.u32(1..25);
         for line in lines.map_while(Result::ok) {
             // The test harness may have printed something on the same line.
-            let Some((_, number)) = line.rsplit_once("stored ") else { continue };
+            let Some((_, number)) = line.rsplit_once("stored ") else {
+                continue;
+            };
             acknowledged = number.parse::<u64>().unwrap();
             seen += 1;
             if seen == enough {
@@ -73,7 +82,9 @@ fn every_acknowledged_record_survives_kill_9() {
         let file = scratch.join("pointsman.redb");
         let before = std::fs::read(&file).unwrap();
         let reader = Reader::open(&scratch).unwrap();
-        let verified = reader.verify().unwrap_or_else(|error| panic!("round {round}: {error}"));
+        let verified = reader
+            .verify()
+            .unwrap_or_else(|error| panic!("round {round}: {error}"));
         assert!(
             verified.head.next >= acknowledged,
             "round {round}: {verified:?}, {acknowledged} acknowledged"
@@ -82,13 +93,27 @@ fn every_acknowledged_record_survives_kill_9() {
             assert_eq!(record.body, record.index.to_string(), "round {round}");
         }
         let state = reader.state().unwrap();
-        assert_eq!(state, [("last".to_owned(), (verified.head.next - 1).to_string())], "round {round}");
+        assert_eq!(
+            state,
+            [("last".to_owned(), (verified.head.next - 1).to_string())],
+            "round {round}"
+        );
         drop(reader);
-        assert!(before == std::fs::read(&file).unwrap(), "round {round}: reading changed the file");
+        assert!(
+            before == std::fs::read(&file).unwrap(),
+            "round {round}: reading changed the file"
+        );
 
         epochs += 2;
         let owner = Owner::open(&scratch).unwrap();
-        assert_eq!(owner.store.epoch(), epochs, "round {round}: one for the child, one for us");
-        assert_eq!(owner.store.reader().verify().unwrap().head.next, verified.head.next);
+        assert_eq!(
+            owner.store.epoch(),
+            epochs,
+            "round {round}: one for the child, one for us"
+        );
+        assert_eq!(
+            owner.store.reader().verify().unwrap().head.next,
+            verified.head.next
+        );
     }
 }

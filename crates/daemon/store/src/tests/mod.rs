@@ -1,4 +1,5 @@
-//! Tests of the whole store: on a real file, on a medium that fails, and with a process that is killed.
+//! Tests of the whole store: on a real file, on a medium that fails, and with a process that is
+//! killed.
 
 mod damage;
 mod faults;
@@ -77,8 +78,17 @@ impl Owner {
         open: impl FnOnce(Box<dyn FnMut(WriterEvent) + Send>) -> Result<Opened, StoreError>,
     ) -> Result<Self, StoreError> {
         let (sender, events) = channel();
-        let Opened { store, replay, state } = open(Box::new(move |event| drop(sender.send(event))))?;
-        Ok(Self { store, events, replay, state })
+        let Opened {
+            store,
+            replay,
+            state,
+        } = open(Box::new(move |event| drop(sender.send(event))))?;
+        Ok(Self {
+            store,
+            events,
+            replay,
+            state,
+        })
     }
 
     /// Hands a batch in and waits for its answer.
@@ -89,7 +99,11 @@ impl Owner {
 
     pub fn answer(&mut self, ticket: BatchTicket) -> Result<u64, String> {
         loop {
-            match self.events.recv_timeout(Duration::from_secs(20)).expect("every batch is answered") {
+            match self
+                .events
+                .recv_timeout(Duration::from_secs(20))
+                .expect("every batch is answered")
+            {
                 WriterEvent::Stored { ticket: of, first } if of == ticket => return Ok(first),
                 WriterEvent::Failed { ticket: of, why } if of == ticket => return Err(why),
                 WriterEvent::Trouble { .. } | WriterEvent::Recovered => {}

@@ -9,24 +9,54 @@ fn what_was_stored_is_there_and_the_epoch_grows() {
     let scratch = Scratch::new();
     let directory = scratch.join("a/b");
     let mut owner = Owner::open(&directory).unwrap();
-    assert_eq!((owner.store.epoch(), owner.state.len(), owner.replay.len()), (1, 0, 0));
+    assert_eq!(
+        (owner.store.epoch(), owner.state.len(), owner.replay.len()),
+        (1, 0, 0)
+    );
     assert_eq!(owner.append(numbered(0, 3)), Ok(0));
     let mut batch = numbered(3, 1);
-    batch.put("dial", &["a", "b"]).put("gone", &1).remove("gone");
+    batch
+        .put("dial", &["a", "b"])
+        .put("gone", &1)
+        .remove("gone");
     assert_eq!(owner.append(batch), Ok(3));
-    assert_eq!(owner.append(Batch::default()), Ok(4), "an empty batch tries the store");
+    assert_eq!(
+        owner.append(Batch::default()),
+        Ok(4),
+        "an empty batch tries the store"
+    );
     let records = owner.store.reader().records(1, 2).unwrap();
-    assert_eq!(records.iter().map(|r| (r.index, r.body.as_str())).collect::<Vec<_>>(), [(1, "1"), (2, "2")]);
-    assert_eq!((records[0].at, records[0].epoch, records[0].kind.as_str()), (at(1), 1, "test"));
+    assert_eq!(
+        records
+            .iter()
+            .map(|r| (r.index, r.body.as_str()))
+            .collect::<Vec<_>>(),
+        [(1, "1"), (2, "2")]
+    );
+    assert_eq!(
+        (records[0].at, records[0].epoch, records[0].kind.as_str()),
+        (at(1), 1, "test")
+    );
     drop(owner);
 
     let mut owner = Owner::open(&directory).unwrap();
     assert_eq!(owner.store.epoch(), 2);
-    assert_eq!(owner.state, [("dial".into(), "[\"a\",\"b\"]".into()), ("last".into(), "3".into())]);
+    assert_eq!(
+        owner.state,
+        [
+            ("dial".into(), "[\"a\",\"b\"]".into()),
+            ("last".into(), "3".into())
+        ]
+    );
     assert_eq!(owner.append(numbered(4, 1)), Ok(4));
     let verified = owner.store.reader().verify().unwrap();
     assert_eq!(
-        (verified.records, verified.head.next, verified.head.epoch, verified.head.pruned),
+        (
+            verified.records,
+            verified.head.next,
+            verified.head.epoch,
+            verified.head.pruned
+        ),
         (5, 5, 2, 0)
     );
     drop(owner);
@@ -41,7 +71,10 @@ fn the_file_is_private() {
     use std::os::unix::fs::PermissionsExt;
     let scratch = Scratch::new();
     drop(Owner::open(&scratch).unwrap());
-    let mode = std::fs::metadata(scratch.join("pointsman.redb")).unwrap().permissions().mode();
+    let mode = std::fs::metadata(scratch.join("pointsman.redb"))
+        .unwrap()
+        .permissions()
+        .mode();
     assert_eq!(mode & 0o777, 0o600);
 }
 
@@ -49,11 +82,17 @@ fn the_file_is_private() {
 fn the_error_for_a_second_owner_names_the_first() {
     let scratch = Scratch::new();
     let owner = Owner::open(&scratch).unwrap();
-    for error in [Owner::open(&scratch).err().unwrap(), Reader::open(&scratch).err().unwrap()] {
+    for error in [
+        Owner::open(&scratch).err().unwrap(),
+        Reader::open(&scratch).err().unwrap(),
+    ] {
         let text = error.to_string();
         assert!(matches!(error, StoreError::InUse { .. }), "{text}");
         assert!(text.contains("pointsman.redb"), "{text}");
-        assert!(text.contains(&format!("process {}", std::process::id())), "{text}");
+        assert!(
+            text.contains(&format!("process {}", std::process::id())),
+            "{text}"
+        );
     }
     drop(owner);
     // Readers share the store, and a writer waits while they read.
@@ -74,17 +113,26 @@ fn missing_and_invalid_stores_are_reported() {
     let missing = Reader::open(&scratch).unwrap_err();
     assert!(matches!(missing, StoreError::Missing(_)), "{missing}");
     std::fs::write(scratch.join("pointsman.redb"), "").unwrap();
-    for error in [Reader::open(&scratch).err().unwrap(), Owner::open(&scratch).err().unwrap()] {
+    for error in [
+        Reader::open(&scratch).err().unwrap(),
+        Owner::open(&scratch).err().unwrap(),
+    ] {
         assert!(error.to_string().contains("it is empty"), "{error}");
     }
     std::fs::write(scratch.join("pointsman.redb"), vec![b'x'; 100_000]).unwrap();
-    for error in [Reader::open(&scratch).err().unwrap(), Owner::open(&scratch).err().unwrap()] {
+    for error in [
+        Reader::open(&scratch).err().unwrap(),
+        Owner::open(&scratch).err().unwrap(),
+    ] {
         assert!(matches!(error, StoreError::Unreadable { .. }), "{error}");
         assert!(error.to_string().contains("pointsman.redb"), "{error}");
     }
     let file = scratch.join("file");
     std::fs::write(&file, "").unwrap();
-    assert!(matches!(Owner::open(&file).err(), Some(StoreError::Io { .. })));
+    assert!(matches!(
+        Owner::open(&file).err(),
+        Some(StoreError::Io { .. })
+    ));
 }
 
 #[test]
@@ -93,7 +141,8 @@ fn an_oversized_batch_and_all_later_ones_fail_until_resume() {
     let mut owner = Owner::open(&scratch).unwrap();
     let mut large = numbered(1, 1);
     large.record(at(0), "huge", &"x".repeat(RECORD_BYTES_MAX));
-    let tickets = [numbered(0, 1), large, numbered(2, 1)].map(|batch| owner.store.append(batch).unwrap());
+    let tickets =
+        [numbered(0, 1), large, numbered(2, 1)].map(|batch| owner.store.append(batch).unwrap());
     assert_eq!(owner.answer(tickets[0]), Ok(0));
     let why = owner.answer(tickets[1]).unwrap_err();
     assert!(why.contains("`huge` has 4194306 bytes"), "{why}");
@@ -117,7 +166,9 @@ fn old_records_go_and_what_a_restart_needs_stays() {
     };
     let mut owner = reopen();
     owner.append(threaded("kept", &[Thread::Opens])).unwrap();
-    owner.append(threaded("paid later", &[Thread::Opens])).unwrap();
+    owner
+        .append(threaded("paid later", &[Thread::Opens]))
+        .unwrap();
     for n in 0..60 {
         owner.append(numbered(n * 5, 5)).unwrap();
     }
@@ -134,7 +185,10 @@ fn old_records_go_and_what_a_restart_needs_stays() {
     drop(owner);
     let owner = reopen();
     assert_eq!(owner.replay.len(), 1);
-    assert_eq!((owner.replay[0].record.index, owner.replay[0].open), (0, true));
+    assert_eq!(
+        (owner.replay[0].record.index, owner.replay[0].open),
+        (0, true)
+    );
     assert_eq!(owner.store.reader().verify().unwrap().records, 51);
 }
 
@@ -146,7 +200,16 @@ fn large_records_go_sooner() {
         Owner::on(|notify| {
             let path = directory.join("pointsman.redb");
             let (disk, lock) = file::Disk::own(&directory, |disk| open::make(disk, &path))?;
-            EmbeddedStore::open_on(disk, Some(lock), &path, tables::Limits { records: 1000, octets }, notify)
+            EmbeddedStore::open_on(
+                disk,
+                Some(lock),
+                &path,
+                tables::Limits {
+                    records: 1000,
+                    octets,
+                },
+                notify,
+            )
         })
         .unwrap()
     };
@@ -176,7 +239,8 @@ fn large_records_go_sooner() {
     assert_eq!(owner.store.reader().verify().unwrap().records, 9);
 }
 
-/// One flip may start thousands of executions: each is a record of a few kilobytes, then an intent for its first stage.
+/// One flip may start thousands of executions: each is a record of a few kilobytes, then an intent
+/// for its first stage.
 #[test]
 fn thousands_of_executions_are_written() {
     let scratch = Scratch::new();
@@ -186,7 +250,12 @@ fn thousands_of_executions_are_written() {
         let mut batch = Batch::default();
         for n in first..first + 1000 {
             batch.record(at(n), "workflow.started", &plan);
-            batch.entries.last_mut().unwrap().threads.push(Thread::Opens);
+            batch
+                .entries
+                .last_mut()
+                .unwrap()
+                .threads
+                .push(Thread::Opens);
             batch.put(format!("workflow.ran/w{n}/eu-west"), &n);
         }
         owner.append(batch).unwrap();
@@ -195,7 +264,12 @@ fn thousands_of_executions_are_written() {
         let mut batch = Batch::default();
         for n in first..first + 1000 {
             batch.record(at(n), "workflow.intent", &n);
-            batch.entries.last_mut().unwrap().threads.push(Thread::Continues(n as u64));
+            batch
+                .entries
+                .last_mut()
+                .unwrap()
+                .threads
+                .push(Thread::Continues(n as u64));
         }
         owner.append(batch).unwrap();
     }

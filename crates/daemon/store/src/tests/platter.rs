@@ -60,8 +60,8 @@ impl Platter {
         self.lock().full = full;
     }
 
-    /// Simulates a power cut. Everything that was synced is there; of the rest, any part may be, in any order, and a
-    /// write may be incomplete.
+    /// Simulates a power cut. Everything that was synced is there; of the rest, any part may be, in
+    /// any order, and a write may be incomplete.
     pub fn reboot(&self, rng: &mut fastrand::Rng) -> Self {
         let inner = self.lock();
         let mut durable = inner.durable.clone();
@@ -70,7 +70,11 @@ impl Platter {
         for change in dirty {
             match change {
                 Change::Write(offset, data) if rng.bool() => {
-                    let cut = if rng.u8(..8) == 0 { rng.usize(..=data.len()) } else { data.len() };
+                    let cut = if rng.u8(..8) == 0 {
+                        rng.usize(..=data.len())
+                    } else {
+                        data.len()
+                    };
                     write(&mut durable, offset, &data[..cut]);
                 }
                 Change::SetLen(len) if rng.bool() && len as usize > durable.len() => {
@@ -80,7 +84,11 @@ impl Platter {
             }
         }
         let shown = durable.clone();
-        Self(Arc::new(Mutex::new(Inner { durable, shown, ..Inner::default() })))
+        Self(Arc::new(Mutex::new(Inner {
+            durable,
+            shown,
+            ..Inner::default()
+        })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -88,8 +96,8 @@ impl Platter {
     }
 }
 
-/// Like `Vec::resize`, which sets each byte separately in a build without optimisation: that took a third of these
-/// tests' time.
+/// Like `Vec::resize`, which sets each byte separately in a build without optimisation: that took a
+/// third of these tests' time.
 fn set_len(bytes: &mut Vec<u8>, len: usize) {
     if len > bytes.len() {
         let mut longer = vec![0; len];
@@ -123,7 +131,11 @@ impl Inner {
         }
         let number = self.operations;
         self.operations += 1;
-        let fault = self.faults.iter().find(|(at, _)| *at == number).map(|(_, fault)| *fault);
+        let fault = self
+            .faults
+            .iter()
+            .find(|(at, _)| *at == number)
+            .map(|(_, fault)| *fault);
         if fault == Some(Fault::Crash) {
             self.stopped = true;
             return Err(io::Error::other("the machine has stopped"));
@@ -152,7 +164,10 @@ impl StorageBackend for Platter {
             return Err(io::Error::other("the machine has stopped"));
         }
         let from = offset as usize;
-        let bytes = inner.shown.get(from..from + out.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let bytes = inner
+            .shown
+            .get(from..from + out.len())
+            .ok_or(io::ErrorKind::UnexpectedEof)?;
         out.copy_from_slice(bytes);
         Ok(())
     }

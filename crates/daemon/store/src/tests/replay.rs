@@ -20,7 +20,10 @@ impl Model {
             match thread {
                 Thread::Opens => drop(self.open.insert(index, [index].into())),
                 Thread::Continues(of) => {
-                    self.open.get_mut(of).into_iter().for_each(|records| records.extend([index]));
+                    self.open
+                        .get_mut(of)
+                        .into_iter()
+                        .for_each(|records| records.extend([index]));
                 }
                 Thread::Replaces(of) => {
                     if let Some(records) = self.open.get_mut(of) {
@@ -34,8 +37,16 @@ impl Model {
     }
 
     fn replay(&self) -> Vec<(u64, bool)> {
-        let all: BTreeSet<u64> = self.open.values().flatten().chain(&self.closed).copied().collect();
-        all.into_iter().map(|index| (index, self.open.contains_key(&index))).collect()
+        let all: BTreeSet<u64> = self
+            .open
+            .values()
+            .flatten()
+            .chain(&self.closed)
+            .copied()
+            .collect();
+        all.into_iter()
+            .map(|index| (index, self.open.contains_key(&index)))
+            .collect()
     }
 }
 
@@ -49,7 +60,10 @@ proptest! {
     ) {
         let platter = Platter::with(&[]);
         let path = Path::new("platter");
-        let open = || Owner::on(|notify| EmbeddedStore::open_on(platter.clone(), None, path, keep, notify)).unwrap();
+        let open = || {
+            Owner::on(|notify| EmbeddedStore::open_on(platter.clone(), None, path, keep, notify))
+                .unwrap()
+        };
         let mut owner = open();
         let mut model = Model::default();
         for (index, threads) in (0u64..).zip(&records) {
@@ -71,7 +85,11 @@ proptest! {
         }
         drop(owner);
         let owner = open();
-        let read: Vec<(u64, bool)> = owner.replay.iter().map(|r| (r.record.index, r.open)).collect();
+        let read: Vec<(u64, bool)> = owner
+            .replay
+            .iter()
+            .map(|r| (r.record.index, r.open))
+            .collect();
         prop_assert_eq!(read, model.replay());
         prop_assert!(owner.store.reader().verify().is_ok());
     }

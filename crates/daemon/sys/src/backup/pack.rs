@@ -21,8 +21,15 @@ type Archive = tar::Builder<GzEncoder<Vec<u8>>>;
 /// The state directory cannot be written to.
 pub fn scratch_file(config: &Config) -> Result<File, String> {
     let path = config.state_directory().join("backup.new");
-    let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(&path);
-    file.and_then(|file| std::fs::remove_file(&path).map(|()| file)).map_err(failed("create", &path))
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&path);
+    file.and_then(|file| std::fs::remove_file(&path).map(|()| file))
+        .map_err(failed("create", &path))
 }
 
 /// Returns the backup of a site, with a copy of its store. No reload may run meanwhile.
@@ -33,17 +40,27 @@ pub fn pack(config: &Config, mut store: File) -> Result<Vec<u8>, String> {
     let state = config.state_directory();
     let mut archive = Archive::new(GzEncoder::new(Vec::new(), Compression::fast()));
     archive.sparse(false);
-    archive.append_file(STORE, &mut store).map_err(failed("copy the store in", state))?;
+    archive
+        .append_file(STORE, &mut store)
+        .map_err(failed("copy the store in", state))?;
     for name in FILES {
         add(&mut archive, &state.join(name), Path::new(name))?;
     }
-    for (name, directory) in key_directories(config, state)?.into_iter().filter(|(_, path)| path.exists()) {
+    for (name, directory) in key_directories(config, state)?
+        .into_iter()
+        .filter(|(_, path)| path.exists())
+    {
         // Nothing changes keys that are mounted read-only, and they cannot be locked.
         let is_writable = rustix::fs::access(&directory, rustix::fs::Access::WRITE_OK).is_ok();
-        let _locked = is_writable.then(|| KeyDirectory::lock(&directory)).transpose()?;
+        let _locked = is_writable
+            .then(|| KeyDirectory::lock(&directory))
+            .transpose()?;
         add(&mut archive, &directory, &Path::new(KEYS).join(name))?;
     }
-    archive.into_inner().and_then(GzEncoder::finish).map_err(failed("pack", state))
+    archive
+        .into_inner()
+        .and_then(GzEncoder::finish)
+        .map_err(failed("pack", state))
 }
 
 /// Adds a file, or a directory with its files.
@@ -56,7 +73,11 @@ fn add(archive: &mut Archive, path: &Path, name: &Path) -> Result<(), String> {
         let added = File::open(path).and_then(|mut file| archive.append_file(name, &mut file));
         return added.map_err(failed("read", path));
     }
-    archive.append_dir(name, path).map_err(failed("read", path))?;
-    let mut files = entries(path)?.into_iter().filter(|entry| entry.path().is_file());
+    archive
+        .append_dir(name, path)
+        .map_err(failed("read", path))?;
+    let mut files = entries(path)?
+        .into_iter()
+        .filter(|entry| entry.path().is_file());
     files.try_for_each(|entry| add(archive, &entry.path(), &name.join(entry.file_name())))
 }

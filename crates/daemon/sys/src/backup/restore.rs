@@ -32,9 +32,16 @@ impl<'a> Restoration<'a> {
         let lock = files::lock_file(&state.join(LOCK))?;
         // A daemon that cannot read its store does not hold the lock.
         if lock.try_lock().is_err() || UnixStream::connect(&config.listen.control).is_ok() {
-            return Err(format!("a running daemon uses {}: stop it first", state.display()));
+            return Err(format!(
+                "a running daemon uses {}: stop it first",
+                state.display()
+            ));
         }
-        let restoration = Self { config, unpacked: state.join("restore.new"), _lock: lock };
+        let restoration = Self {
+            config,
+            unpacked: state.join("restore.new"),
+            _lock: lock,
+        };
         restoration.discard();
         restoration.unpack(file).map_err(failed("unpack", backup))?;
         if !restoration.unpacked.join(STORE).is_file() {
@@ -56,8 +63,14 @@ impl<'a> Restoration<'a> {
         for entry in archive.entries()? {
             let mut entry = entry?;
             let name = entry.path()?.into_owned();
-            if !name.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
-                return Err(io::Error::other(format!("{} is outside the state directory", name.display())));
+            if !name
+                .components()
+                .all(|part| matches!(part, Component::Normal(_) | Component::CurDir))
+            {
+                return Err(io::Error::other(format!(
+                    "{} is outside the state directory",
+                    name.display()
+                )));
             }
             let kind = entry.header().entry_type();
             if kind.is_file() || kind.is_gnu_sparse() {
@@ -70,7 +83,8 @@ impl<'a> Restoration<'a> {
         io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
     }
 
-    /// Puts the backup in place. Returns what the operator must know. After an interruption it can be repeated.
+    /// Puts the backup in place. Returns what the operator must know. After an interruption it can
+    /// be repeated.
     ///
     /// # Errors
     /// A file cannot be written.
@@ -80,7 +94,11 @@ impl<'a> Restoration<'a> {
         let mut notes = Vec::new();
         for (name, directory) in key_directories(self.config, &self.unpacked)? {
             let name = Path::new(KEYS).join(name);
-            notes.extend(restore_keys(&self.unpacked.join(&name), &directory, &aside.join(name))?);
+            notes.extend(restore_keys(
+                &self.unpacked.join(&name),
+                &directory,
+                &aside.join(name),
+            )?);
         }
         for name in FILES.into_iter().chain([STORE]) {
             let path = state.join(name);
@@ -92,8 +110,14 @@ impl<'a> Restoration<'a> {
                 std::fs::rename(self.unpacked.join(name), &path).map_err(failed("write", &path))?;
             }
         }
-        File::open(state).and_then(|directory| directory.sync_all()).map_err(failed("write", state))?;
-        notes.extend(aside.exists().then(|| format!("the previous state is in {}", aside.display())));
+        File::open(state)
+            .and_then(|directory| directory.sync_all())
+            .map_err(failed("write", state))?;
+        notes.extend(
+            aside
+                .exists()
+                .then(|| format!("the previous state is in {}", aside.display())),
+        );
         Ok(notes)
     }
 
@@ -118,9 +142,13 @@ fn restore_keys(backup: &Path, target: &Path, aside: &Path) -> Result<Option<Str
     let present = KeyDirectory::peek_ring(target).filter(|ring| !ring.keys.is_empty());
     if let Some(present) = present.filter(|present| !restored.replaces(present)) {
         let is_lost = |file: &std::fs::DirEntry| {
-            KeyDirectory::is_key_file(&present, &file.file_name()) && !target.join(file.file_name()).exists()
+            KeyDirectory::is_key_file(&present, &file.file_name())
+                && !target.join(file.file_name()).exists()
         };
-        entries(backup)?.into_iter().filter(is_lost).try_for_each(|file| copy(&file, target))?;
+        entries(backup)?
+            .into_iter()
+            .filter(is_lost)
+            .try_for_each(|file| copy(&file, target))?;
         return Ok((present != restored)
             .then(|| format!("the keys in {shown} are newer than the backup, and were kept")));
     }
@@ -129,7 +157,9 @@ fn restore_keys(backup: &Path, target: &Path, aside: &Path) -> Result<Option<Str
         copy(&file, aside)?;
         std::fs::remove_file(file.path()).map_err(failed("move", &file.path()))?;
     }
-    KeyDirectory::files(backup)?.iter().try_for_each(|file| copy(file, target))?;
+    KeyDirectory::files(backup)?
+        .iter()
+        .try_for_each(|file| copy(file, target))?;
     Ok(Some(format!("the keys in {shown} are restored")))
 }
 

@@ -12,8 +12,8 @@ use pointsman_base::Timestamp;
 use pointsman_config::Dnssec;
 use pointsman_io::Clock;
 use pointsman_sign::{
-    Algorithm, Flags, KeyBundle, KeyMark, KeyRecord, KeyRing, KeyState, Layout, Pkcs8, Role, SigningKey,
-    ZoneKeys,
+    Algorithm, Flags, KeyBundle, KeyMark, KeyRecord, KeyRing, KeyState, Layout, Pkcs8, Role,
+    SigningKey, ZoneKeys,
 };
 use pointsman_wire::Name;
 use ring::rand::SystemRandom;
@@ -25,9 +25,11 @@ const KEY_ENDING: &str = "pem";
 const LOCK: &str = "lock";
 /// Records which keys this site and the shared store last had in common.
 const MARK: &str = "shared.json";
-/// How long to wait for the lock. Its holder only writes a few small files, so a longer wait means a fault.
+/// How long to wait for the lock. Its holder only writes a few small files, so a longer wait means
+/// a fault.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
-/// Attempts to make a key with an unused tag. There are 65 536 tags, and a zone has a handful of keys.
+/// Attempts to make a key with an unused tag. There are 65 536 tags, and a zone has a handful of
+/// keys.
 const DRAWS_MAX: usize = 64;
 
 /// The directory of one zone's keys, locked so that no other process changes it.
@@ -41,8 +43,8 @@ impl KeyDirectory {
     /// Locks a directory, and creates it if it does not exist.
     ///
     /// # Errors
-    /// A message with advice: the directory cannot be created, other users may write to it, or another
-    /// process keeps it locked.
+    /// A message with advice: the directory cannot be created, other users may write to it, or
+    /// another process keeps it locked.
     pub fn lock(path: &Path) -> Result<Self, String> {
         files::make_directory(path)?;
         files::check_directory(path)?;
@@ -50,10 +52,20 @@ impl KeyDirectory {
         let late = Clock.mono() + LOCK_WAIT;
         loop {
             match lock.try_lock() {
-                Ok(()) => return Ok(Self { path: path.to_owned(), _lock: lock }),
-                Err(TryLockError::WouldBlock) if Clock.mono() < late => sleep(Duration::from_millis(10)),
+                Ok(()) => {
+                    return Ok(Self {
+                        path: path.to_owned(),
+                        _lock: lock,
+                    });
+                }
+                Err(TryLockError::WouldBlock) if Clock.mono() < late => {
+                    sleep(Duration::from_millis(10))
+                }
                 Err(TryLockError::WouldBlock) => {
-                    return Err(format!("another process keeps changing the keys in {}", path.display()));
+                    return Err(format!(
+                        "another process keeps changing the keys in {}",
+                        path.display()
+                    ));
                 }
                 Err(TryLockError::Error(why)) => {
                     return Err(format!("cannot lock {}: {why}", path.display()));
@@ -62,7 +74,8 @@ impl KeyDirectory {
         }
     }
 
-    /// The state of the keys in a directory, read without the lock; `None` if there never were any keys.
+    /// The state of the keys in a directory, read without the lock; `None` if there never were any
+    /// keys.
     ///
     /// # Errors
     /// The state cannot be read or is invalid, or it is missing although there are keys.
@@ -76,8 +89,9 @@ impl KeyDirectory {
             (None, None) => Ok(None),
             // New keys would sign a zone whose parent may point to one of the existing keys.
             (None, Some(key)) => Err(format!(
-                "{} exists, but {RING}, which records the state of that key, is gone: restore {RING} from a \
-                 backup; or, if no parent zone has ever had a DS record for these keys, move them out of {}",
+                "{} exists, but {RING}, which records the state of that key, is gone: restore \
+                 {RING} from a backup; or, if no parent zone has ever had a DS record for these \
+                 keys, move them out of {}",
                 key.display(),
                 path.display()
             )),
@@ -91,7 +105,9 @@ impl KeyDirectory {
 
     /// Whether a file with this name holds one of these keys.
     pub(crate) fn is_key_file(ring: &KeyRing, name: &OsStr) -> bool {
-        ring.keys.iter().any(|key| *name == *key_name(key.algorithm, key.tag))
+        ring.keys
+            .iter()
+            .any(|key| *name == *key_name(key.algorithm, key.tag))
     }
 
     /// The files in a directory that hold keys or their state.
@@ -118,20 +134,27 @@ impl KeyDirectory {
     /// Writes the state of the keys, and deletes the files of keys that it no longer lists.
     ///
     /// # Errors
-    /// The state cannot be written, and the previous one remains; or a key's file cannot be deleted.
+    /// The state cannot be written, and the previous one remains; or a key's file cannot be
+    /// deleted.
     pub fn save(&self, ring: &KeyRing) -> Result<(), String> {
         let before = read_ring(&self.path)?.unwrap_or_default();
         let mut text = serde_json::to_vec_pretty(ring).expect("states are texts and numbers");
         text.push(b'\n');
         files::write(&self.path.join(RING), &text)?;
-        for gone in before.keys.iter().filter(|key| ring.keys.iter().all(|kept| kept.tag != key.tag)) {
+        for gone in before
+            .keys
+            .iter()
+            .filter(|key| ring.keys.iter().all(|kept| kept.tag != key.tag))
+        {
             let file = key_file(&self.path, gone.algorithm, gone.tag);
-            std::fs::remove_file(&file).map_err(|why| format!("cannot delete {}: {why}", file.display()))?;
+            std::fs::remove_file(&file)
+                .map_err(|why| format!("cannot delete {}: {why}", file.display()))?;
         }
         Ok(())
     }
 
-    /// Makes a key, writes its private half, and adds it to `ring`. The zone uses it once the ring is saved.
+    /// Makes a key, writes its private half, and adds it to `ring`. The zone uses it once the ring
+    /// is saved.
     ///
     /// # Errors
     /// The key cannot be written, or the system has no randomness.
@@ -142,33 +165,43 @@ impl KeyDirectory {
         role: Role,
         now: Timestamp,
     ) -> Result<u16, String> {
-        // A key file without `keys.json` counts as a lost state. So the state is written first, in case this
-        // process is killed between the two.
+        // A key file without `keys.json` counts as a lost state. So the state is written first, in
+        // case this process is killed between the two.
         if read_ring(&self.path)?.is_none() {
             self.save(&KeyRing::new())?;
         }
         for _ in 0..DRAWS_MAX {
-            let (key, document) = SigningKey::generate(algorithm, role.flags(), &SystemRandom::new())
-                .map_err(|why| why.to_string())?;
+            let (key, document) =
+                SigningKey::generate(algorithm, role.flags(), &SystemRandom::new())
+                    .map_err(|why| why.to_string())?;
             // With two keys of the same tag, validators must try both, and people confuse them.
             if ring.keys.iter().all(|other| other.tag != key.tag()) {
-                self.take_in(ring, &document, KeyRecord::new(key.tag(), algorithm, role, now))?;
+                self.take_in(
+                    ring,
+                    &document,
+                    KeyRecord::new(key.tag(), algorithm, role, now),
+                )?;
                 return Ok(key.tag());
             }
         }
         Err("no new key got a free tag; does the system's random number generator work?".to_owned())
     }
 
-    fn take_in(&self, ring: &mut KeyRing, document: &Pkcs8, record: KeyRecord) -> Result<(), String> {
+    fn take_in(
+        &self,
+        ring: &mut KeyRing,
+        document: &Pkcs8,
+        record: KeyRecord,
+    ) -> Result<(), String> {
         let file = key_file(&self.path, record.algorithm, record.tag);
         files::write(&file, pem::write(document).as_bytes())?;
         ring.keys.push(record);
         Ok(())
     }
 
-    /// Imports keys of BIND or ldns, all of them or none. Each is named by its `.private` file, its `.key`
-    /// file, both, or the common part of their names. They count as in use: the parent points to them, and
-    /// caches know them.
+    /// Imports keys of BIND or ldns, all of them or none. Each is named by its `.private` file, its
+    /// `.key` file, both, or the common part of their names. They count as in use: the parent
+    /// points to them, and caches know them.
     ///
     /// # Errors
     /// One of them cannot sign here, or exists here already.
@@ -183,8 +216,13 @@ impl KeyDirectory {
         let mut stems: Vec<&str> = Vec::new();
         let mut found = Vec::new();
         for file in files {
-            let text = file.to_str().ok_or_else(|| format!("{} is not in UTF-8", file.display()))?;
-            let stem = text.strip_suffix(".private").or_else(|| text.strip_suffix(".key")).unwrap_or(text);
+            let text = file
+                .to_str()
+                .ok_or_else(|| format!("{} is not in UTF-8", file.display()))?;
+            let stem = text
+                .strip_suffix(".private")
+                .or_else(|| text.strip_suffix(".key"))
+                .unwrap_or(text);
             if stems.contains(&stem) {
                 continue;
             }
@@ -229,8 +267,11 @@ impl KeyDirectory {
     /// # Errors
     /// A file cannot be read or written.
     pub fn copy_aside(&self, now: Timestamp) -> Result<PathBuf, String> {
-        let aside = self.path.join(now.strftime("replaced-%Y%m%dT%H%M%SZ").to_string());
-        self.bundle()?.map_or(Ok(()), |keys| Self::lock(&aside)?.take(&keys))?;
+        let aside = self
+            .path
+            .join(now.strftime("replaced-%Y%m%dT%H%M%SZ").to_string());
+        self.bundle()?
+            .map_or(Ok(()), |keys| Self::lock(&aside)?.take(&keys))?;
         Ok(aside)
     }
 
@@ -245,7 +286,10 @@ impl KeyDirectory {
         }
         for key in &keys.ring.keys {
             let name = key_name(key.algorithm, key.tag);
-            let text = keys.files.get(&name).ok_or_else(|| format!("the other sites' {name} is missing"))?;
+            let text = keys
+                .files
+                .get(&name)
+                .ok_or_else(|| format!("the other sites' {name} is missing"))?;
             files::write(&self.path.join(name), text.as_bytes())?;
         }
         self.save(&keys.ring)
@@ -283,15 +327,17 @@ fn foreign_key(
         let path = format!("{stem}.{ending}");
         std::fs::read_to_string(&path).map_err(|why| format!("cannot read {path}: {why}"))
     };
-    let foreign =
-        pem::read_foreign(&read("private")?, &read("key")?).map_err(|why| format!("{stem}: {why}"))?;
+    let foreign = pem::read_foreign(&read("private")?, &read("key")?)
+        .map_err(|why| format!("{stem}: {why}"))?;
     let role = match (foreign.flags, layout) {
         (Flags::Zone, _) => Role::Zsk,
         (Flags::SecureEntryPoint, Layout::Csk) => Role::Csk,
         (Flags::SecureEntryPoint, Layout::KskZsk) => Role::Ksk,
     };
     if !layout.roles().contains(&role) {
-        return Err(format!("{stem} is a zone-signing key; write `keys: ksk_zsk` to have two keys"));
+        return Err(format!(
+            "{stem} is a zone-signing key; write `keys: ksk_zsk` to have two keys"
+        ));
     }
     let key = SigningKey::from_pkcs8(foreign.algorithm, foreign.flags, foreign.key.reveal())
         .map_err(|why| format!("{stem}: {why}"))?;
@@ -302,7 +348,8 @@ fn foreign_key(
     let held = |other: &&KeyRecord| other.role == role && other.state().0 < KeyState::Retired;
     if let Some(other) = ring.keys.iter().find(held) {
         return Err(format!(
-            "there is a {role} already, {}: import keys into an empty directory, before the zone has keys of its own",
+            "there is a {role} already, {}: import keys into an empty directory, before the zone \
+             has keys of its own",
             other.tag
         ));
     }
@@ -328,7 +375,10 @@ pub fn signing_key(directory: &Path, record: &KeyRecord) -> Result<SigningKey, S
     if key.tag() == record.tag {
         Ok(key)
     } else {
-        Err(named(&format_args!("the key's tag is {}, which does not match {RING}", key.tag())))
+        Err(named(&format_args!(
+            "the key's tag is {}, which does not match {RING}",
+            key.tag()
+        )))
     }
 }
 
@@ -342,14 +392,22 @@ pub fn zone_keys(zone: &Name, dnssec: &Dnssec, ring: &KeyRing) -> Result<ZoneKey
         found.push(Arc::new(signing_key(&dnssec.directory, record)?));
     }
     let find = |record: &KeyRecord| found.iter().find(|key| key.tag() == record.tag).cloned();
-    ring.zone_keys(zone, &dnssec.policy, find)
-        .map_err(|why| format!("the keys in {} do not sign {zone}: {why}", dnssec.directory.display()))
+    ring.zone_keys(zone, &dnssec.policy, find).map_err(|why| {
+        format!(
+            "the keys in {} do not sign {zone}: {why}",
+            dnssec.directory.display()
+        )
+    })
 }
 
 fn read_ring(directory: &Path) -> Result<Option<KeyRing>, String> {
     let file = directory.join(RING);
-    let Some(text) = files::read_open(&file)? else { return Ok(None) };
-    serde_json::from_slice(&text).map(Some).map_err(|why| format!("{}: {why}", file.display()))
+    let Some(text) = files::read_open(&file)? else {
+        return Ok(None);
+    };
+    serde_json::from_slice(&text)
+        .map(Some)
+        .map_err(|why| format!("{}: {why}", file.display()))
 }
 
 fn any_key_file(directory: &Path) -> Result<Option<PathBuf>, String> {

@@ -1,4 +1,5 @@
-//! Files that hold secrets: read only if no other user can read them, and written completely or not at all.
+//! Files that hold secrets: read only if no other user can read them, and written completely or not
+//! at all.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{Read as _, Write as _};
@@ -14,21 +15,27 @@ const OCTETS_MAX: u64 = 1024 * 1024;
 pub(super) const FILE_MODE: u32 = 0o600;
 pub(super) const DIRECTORY_MODE: u32 = 0o700;
 
-/// Creates a directory that only its owner may enter. If root creates it, it is given to the owner of the
-/// directory above.
+/// Creates a directory that only its owner may enter. If root creates it, it is given to the owner
+/// of the directory above.
 pub(crate) fn make_directory(path: &Path) -> Result<(), String> {
     if path.is_dir() {
         return Ok(());
     }
-    // The nearest existing directory determines the owner. The last ancestor of a relative path is the empty
-    // one.
+    // The nearest existing directory determines the owner. The last ancestor of a relative path is
+    // the empty one.
     let there = |above: &&Path| above.is_dir() || above.as_os_str().is_empty();
-    let around = path.ancestors().find(there).filter(|around| !around.as_os_str().is_empty());
+    let around = path
+        .ancestors()
+        .find(there)
+        .filter(|around| !around.as_os_str().is_empty());
     let around = around.unwrap_or(Path::new("."));
     let failed = |why: std::io::Error| format!("cannot make {}: {why}", path.display());
     let made: Vec<_> = path.ancestors().take_while(|above| !there(above)).collect();
     for directory in made.into_iter().rev() {
-        match std::fs::DirBuilder::new().mode(DIRECTORY_MODE).create(directory) {
+        match std::fs::DirBuilder::new()
+            .mode(DIRECTORY_MODE)
+            .create(directory)
+        {
             Err(why) if why.kind() != std::io::ErrorKind::AlreadyExists => return Err(failed(why)),
             _ => {}
         }
@@ -40,34 +47,44 @@ pub(crate) fn make_directory(path: &Path) -> Result<(), String> {
 
 /// Refuses a directory in which other users could replace keys.
 pub(super) fn check_directory(path: &Path) -> Result<(), String> {
-    let metadata = std::fs::metadata(path).map_err(|why| format!("cannot read {}: {why}", path.display()))?;
+    let metadata =
+        std::fs::metadata(path).map_err(|why| format!("cannot read {}: {why}", path.display()))?;
     if !metadata.is_dir() {
         return Err(format!("{} is not a directory", path.display()));
     }
     if metadata.mode() & 0o022 != 0 {
         let path = path.display();
         let mode = metadata.mode() & 0o777;
-        return Err(format!("others may write to {path} (mode {mode:04o}); run: chmod go-rwx {path}"));
+        return Err(format!(
+            "others may write to {path} (mode {mode:04o}); run: chmod go-rwx {path}"
+        ));
     }
     Ok(())
 }
 
-/// Reads a secret. Its owner must be this user, or for root the directory's owner, and no other user may read
-/// it.
+/// Reads a secret. Its owner must be this user, or for root the directory's owner, and no other
+/// user may read it.
 pub(super) fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
     let (file, metadata) = open(path)?;
     if metadata.mode() & 0o077 != 0 {
         let path = path.display();
         let mode = metadata.mode() & 0o777;
-        return Err(format!("others may read the key {path} (mode {mode:04o}); run: chmod 600 {path}"));
+        return Err(format!(
+            "others may read the key {path} (mode {mode:04o}); run: chmod 600 {path}"
+        ));
     }
     let us = rustix::process::geteuid().as_raw();
-    let host = path.parent().and_then(|home| std::fs::metadata(home).ok()).map(|home| home.uid());
+    let host = path
+        .parent()
+        .and_then(|home| std::fs::metadata(home).ok())
+        .map(|home| home.uid());
     let owner = metadata.uid();
     if owner != us && !(us == 0 && Some(owner) == host) {
         let expected = if us == 0 { host.unwrap_or(us) } else { us };
         let path = path.display();
-        return Err(format!("the key {path} belongs to user {owner}; run: chown {expected} {path}"));
+        return Err(format!(
+            "the key {path} belongs to user {owner}; run: chown {expected} {path}"
+        ));
     }
     read_all(file, path)
 }
@@ -76,7 +93,9 @@ pub(super) fn read_secret(path: &Path) -> Result<Vec<u8>, String> {
 pub(super) fn read_open(path: &Path) -> Result<Option<Vec<u8>>, String> {
     match path.try_exists() {
         Ok(false) => Ok(None),
-        _ => open(path).and_then(|(file, _)| read_all(file, path)).map(Some),
+        _ => open(path)
+            .and_then(|(file, _)| read_all(file, path))
+            .map(Some),
     }
 }
 
@@ -96,7 +115,10 @@ fn read_all(file: File, path: &Path) -> Result<Vec<u8>, String> {
     let read = file.take(OCTETS_MAX + 1).read_to_end(&mut octets);
     read.map_err(|why| format!("cannot read {}: {why}", path.display()))?;
     if octets.len() as u64 > OCTETS_MAX {
-        return Err(format!("{} is larger than {OCTETS_MAX} octets", path.display()));
+        return Err(format!(
+            "{} is larger than {OCTETS_MAX} octets",
+            path.display()
+        ));
     }
     Ok(octets)
 }
@@ -112,7 +134,8 @@ pub(crate) fn write(path: &Path, octets: &[u8]) -> Result<(), String> {
     beside.push(".new");
     replace_file(path, &home.join(beside), FILE_MODE, |file| {
         // The umask may have removed permissions of the owner.
-        file.get_ref().set_permissions(Permissions::from_mode(FILE_MODE))?;
+        file.get_ref()
+            .set_permissions(Permissions::from_mode(FILE_MODE))?;
         give_to_owner_of(home, file.get_ref()).map_err(std::io::Error::other)?;
         file.write_all(octets)
     })
@@ -122,8 +145,13 @@ pub(crate) fn write(path: &Path, octets: &[u8]) -> Result<(), String> {
 /// Opens the empty file that serves as lock.
 pub(crate) fn lock_file(path: &Path) -> Result<File, String> {
     let failed = |why: std::io::Error| format!("cannot open {}: {why}", path.display());
-    let file =
-        OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(FILE_MODE).open(path);
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(FILE_MODE)
+        .open(path);
     let file = file.map_err(failed)?;
     if let Some(home) = path.parent() {
         give_to_owner_of(home, &file)?;
@@ -136,8 +164,12 @@ fn give_to_owner_of(directory: &Path, file: &File) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let failed =
-        |why: std::io::Error| format!("cannot give a file in {} to its owner: {why}", directory.display());
+    let failed = |why: std::io::Error| {
+        format!(
+            "cannot give a file in {} to its owner: {why}",
+            directory.display()
+        )
+    };
     let owner = std::fs::metadata(directory).map_err(failed)?;
     fchown(file, Some(owner.uid()), Some(owner.gid())).map_err(failed)
 }

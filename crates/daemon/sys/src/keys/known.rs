@@ -1,6 +1,6 @@
-//! A record of the signed zones and their key directories, kept in the state directory and not with the keys. If the
-//! keys are gone at startup, the daemon must not assume that the zone never had any: it would create new keys while the
-//! parent's DS record still points to the lost ones.
+//! A record of the signed zones and their key directories, kept in the state directory and not with
+//! the keys. If the keys are gone at startup, the daemon must not assume that the zone never had
+//! any: it would create new keys while the parent's DS record still points to the lost ones.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -28,10 +28,14 @@ impl Known {
     pub(super) fn read(config: &Config) -> Result<Self, String> {
         let path = place(config);
         match std::fs::read(&path) {
-            Ok(octets) => {
-                serde_json::from_slice(&octets).map_err(|why| format!("{} is damaged: {why}", path.display()))
-            }
-            Err(why) if matches!(why.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+            Ok(octets) => serde_json::from_slice(&octets)
+                .map_err(|why| format!("{} is damaged: {why}", path.display())),
+            Err(why)
+                if matches!(
+                    why.kind(),
+                    ErrorKind::NotFound | ErrorKind::PermissionDenied
+                ) =>
+            {
                 Ok(Self::default())
             }
             Err(why) => Err(format!("cannot read {}: {why}", path.display())),
@@ -40,7 +44,11 @@ impl Known {
 
     /// A note for these zones and their key directories.
     pub(super) fn new<'a>(zones: impl Iterator<Item = (&'a Name, &'a Path)>) -> Self {
-        Self { zones: zones.map(|(name, path)| (name.to_string(), path.to_owned())).collect() }
+        Self {
+            zones: zones
+                .map(|(name, path)| (name.to_string(), path.to_owned()))
+                .collect(),
+        }
     }
 
     /// Directory of a zone's keys; `None` if the zone is not noted.
@@ -57,7 +65,9 @@ impl Known {
 
     /// All noted zones with the directories of their keys.
     pub(super) fn zones(&self) -> impl Iterator<Item = (Name, &Path)> {
-        self.zones.iter().filter_map(|(name, path)| Some((Name::parse(name).ok()?, path.as_path())))
+        self.zones
+            .iter()
+            .filter_map(|(name, path)| Some((Name::parse(name).ok()?, path.as_path())))
     }
 
     /// Writes the note if it has changed.

@@ -1,4 +1,5 @@
-//! Key files: a directory per zone, with one file per private key, and one for the state of all keys.
+//! Key files: a directory per zone, with one file per private key, and one for the state of all
+//! keys.
 //!
 //! ```text
 //! keys/gtm.example.com/          0700
@@ -8,9 +9,9 @@
 //! ```
 //! Beside the store lies `signed_zones.json`, which says for which zones there must be keys.
 //!
-//! Every file is written under a temporary name, and renamed when it is complete and on disk. Files belong to
-//! the owner of the directory, even if root created them: the daemon must be able to read what
-//! `sudo pointsman keys roll` has made.
+//! Every file is written under a temporary name, and renamed when it is complete and on disk. Files
+//! belong to the owner of the directory, even if root created them: the daemon must be able to read
+//! what `sudo pointsman keys roll` has made.
 
 mod directory;
 pub(super) mod files;

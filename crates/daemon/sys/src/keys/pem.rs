@@ -36,11 +36,14 @@ pub(super) struct ForeignKey {
     pub(super) key: Pkcs8,
 }
 
-/// Reads a key from the two files that `dnssec-keygen` and `ldns-keygen` write: `.private`, and `.key` for
-/// the public half and the flags.
+/// Reads a key from the two files that `dnssec-keygen` and `ldns-keygen` write: `.private`, and
+/// `.key` for the public half and the flags.
 pub(super) fn read_foreign(private: &str, public: &str) -> Result<ForeignKey, String> {
     let field = |name: &str| {
-        private.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
+        private
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+            .map(str::trim)
     };
     let number = field("Algorithm").and_then(|text| text.split_whitespace().next()?.parse().ok());
     let number: u8 = number.ok_or("the .private file names no algorithm")?;
@@ -56,22 +59,38 @@ pub(super) fn read_foreign(private: &str, public: &str) -> Result<ForeignKey, St
         <[u8; 32]>::try_from(secret).ok()
     });
     let secret = secret.ok_or("the .private file has no valid `PrivateKey:`")?;
-    // The record has the form "example. 3600 IN DNSKEY 257 3 13 base64 base64 ; comment". Comments may also
-    // have lines of their own.
-    let line = public.lines().map(|line| line.split(';').next().unwrap_or_default());
-    let mut words = line.flat_map(str::split_whitespace).skip_while(|word| *word != "DNSKEY").skip(1);
+    // The record has the form "example. 3600 IN DNSKEY 257 3 13 base64 base64 ; comment". Comments
+    // may also have lines of their own.
+    let line = public
+        .lines()
+        .map(|line| line.split(';').next().unwrap_or_default());
+    let mut words = line
+        .flat_map(str::split_whitespace)
+        .skip_while(|word| *word != "DNSKEY")
+        .skip(1);
     let flags = match words.next() {
         Some("256") => Flags::Zone,
         Some("257") => Flags::SecureEntryPoint,
-        other => return Err(format!("the .key file has flags {}, not 256 or 257", other.unwrap_or("none"))),
+        other => {
+            return Err(format!(
+                "the .key file has flags {}, not 256 or 257",
+                other.unwrap_or("none")
+            ));
+        }
     };
     let public = decode(words.skip(2)).ok_or("the .key file has no valid public key")?;
     let none = "the public key has the wrong length";
     let key = match algorithm {
-        Algorithm::EcdsaP256Sha256 => Pkcs8::p256(&secret, public.as_slice().try_into().map_err(|_| none)?),
+        Algorithm::EcdsaP256Sha256 => {
+            Pkcs8::p256(&secret, public.as_slice().try_into().map_err(|_| none)?)
+        }
         Algorithm::Ed25519 => Pkcs8::ed25519(&secret),
     };
-    Ok(ForeignKey { algorithm, flags, key })
+    Ok(ForeignKey {
+        algorithm,
+        flags,
+        key,
+    })
 }
 
 fn decode<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<Vec<u8>> {
@@ -88,7 +107,9 @@ mod tests {
     fn an_ecdsa_key_without_its_leading_zero_is_read() {
         let public = format!("example. DNSKEY 257 3 13 {}AQ==", "AQEB".repeat(21));
         let key = |secret: String| {
-            read_foreign(&format!("Algorithm: 13\nPrivateKey: {secret}"), &public).unwrap().key
+            read_foreign(&format!("Algorithm: 13\nPrivateKey: {secret}"), &public)
+                .unwrap()
+                .key
         };
         let short = "AQEB".repeat(10) + "AQ==";
         let whole = format!("AAEB{}AQE=", "AQEB".repeat(9));

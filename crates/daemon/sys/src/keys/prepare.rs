@@ -1,4 +1,5 @@
-//! Manages the keys of all signed zones: makes those that are missing, and advances rollovers that are due.
+//! Manages the keys of all signed zones: makes those that are missing, and advances rollovers that
+//! are due.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -26,8 +27,9 @@ pub struct SteppedKeys {
     pub ring: KeyRing,
 }
 
-/// Advances a zone's keys: makes those that are missing or due for replacement, and moves on those that have
-/// waited long enough. Changes are on disk afterwards, but not in force until the daemon serves them.
+/// Advances a zone's keys: makes those that are missing or due for replacement, and moves on those
+/// that have waited long enough. Changes are on disk afterwards, but not in force until the daemon
+/// serves them.
 ///
 /// # Errors
 /// A message with advice; nothing has changed then.
@@ -43,7 +45,10 @@ pub fn step_keys(
     }
     let mut made = Vec::new();
     while let Some(role) = ring.wants(policy, now) {
-        made.push((directory.generate(&mut ring, policy.algorithm, role, now)?, role));
+        made.push((
+            directory.generate(&mut ring, policy.algorithm, role, now)?,
+            role,
+        ));
     }
     let turns = ring.step(policy, now);
     if ring != before {
@@ -52,27 +57,32 @@ pub fn step_keys(
     Ok(SteppedKeys { made, turns, ring })
 }
 
-/// Explains why existing keys do not match the configuration's algorithm or roles; `None` if they do.
-/// Changing them in place would leave a while in which some validators see a broken zone.
+/// Explains why existing keys do not match the configuration's algorithm or roles; `None` if they
+/// do. Changing them in place would leave a while in which some validators see a broken zone.
 fn policy_mismatch(ring: &KeyRing, policy: &KeyPolicy) -> Option<String> {
-    let mut keys = ring.keys.iter().filter(|key| key.state().0 < pointsman_sign::KeyState::Removed);
-    let other =
-        keys.find(|key| key.algorithm != policy.algorithm || !policy.layout.roles().contains(&key.role))?;
+    let mut keys = ring
+        .keys
+        .iter()
+        .filter(|key| key.state().0 < pointsman_sign::KeyState::Removed);
+    let other = keys.find(|key| {
+        key.algorithm != policy.algorithm || !policy.layout.roles().contains(&key.role)
+    })?;
     Some(format!(
-        "key {} is a {} for {}, which does not match the configuration: revert `algorithm` and `keys`, or go \
-         unsigned first (`pointsman keys unsign`) and start again in another directory",
+        "key {} is a {} for {}, which does not match the configuration: revert `algorithm` and \
+         `keys`, or go unsigned first (`pointsman keys unsign`) and start again in another \
+         directory",
         other.tag, other.role, other.algorithm
     ))
 }
 
-/// Makes missing keys and advances existing ones, for all signed zones, before they are loaded to be served.
-/// Returns the zones without usable keys, which may become vacant, with the reasons; and warnings that name
-/// the keys it made.
+/// Makes missing keys and advances existing ones, for all signed zones, before they are loaded to
+/// be served. Returns the zones without usable keys, which may become vacant, with the reasons; and
+/// warnings that name the keys it made.
 ///
-/// With several sites it does nothing: every site uses the key files that an operator gave it. If a zone has
-/// no keys, but was signed before (by the previous configuration, or by the note of an earlier daemon), no
-/// new ones are made: the keys are lost, and an operator has to decide. `awaited`: zones that the shared store may
-/// have keys for.
+/// With several sites it does nothing: every site uses the key files that an operator gave it. If a
+/// zone has no keys, but was signed before (by the previous configuration, or by the note of an
+/// earlier daemon), no new ones are made: the keys are lost, and an operator has to decide.
+/// `awaited`: zones that the shared store may have keys for.
 ///
 /// # Errors
 /// The keys of a zone that may not become vacant cannot be made or advanced.
@@ -94,7 +104,10 @@ pub(crate) fn prepare_keys(
         if !awaited.contains(&zone.name)
             && let Err(why) = still_there(&zone.name, dnssec, older, &known, now)
         {
-            keyless.entry(zone.name.clone()).or_default().error(&dnssec.place, why);
+            keyless
+                .entry(zone.name.clone())
+                .or_default()
+                .error(&dnssec.place, why);
         }
     }
     if !keyless.keys().all(|name| older.may_vacate(name)) {
@@ -104,7 +117,8 @@ pub(crate) fn prepare_keys(
         if keyless.contains_key(&zone.name) || awaited.contains(&zone.name) {
             continue;
         }
-        let was_signed = signed_before(older, &zone.name).is_some() || known.directory(&zone.name).is_some();
+        let was_signed =
+            signed_before(older, &zone.name).is_some() || known.directory(&zone.name).is_some();
         let moved = KeyDirectory::lock(&dnssec.directory).and_then(|directory| {
             if !was_signed {
                 restart_waiting_times(&directory)?;
@@ -114,21 +128,37 @@ pub(crate) fn prepare_keys(
         match moved {
             Ok(SteppedKeys { made, .. }) if made.is_empty() => {}
             Ok(SteppedKeys { made, .. }) => {
-                let keys: Vec<_> = made.iter().map(|(tag, role)| format!("{role} {tag}")).collect();
+                let keys: Vec<_> = made
+                    .iter()
+                    .map(|(tag, role)| format!("{role} {tag}"))
+                    .collect();
                 let keys = keys.join(", ");
                 let directory = dnssec.directory.display();
                 diagnostics
-                    .warn(&dnssec.place, format!("{} has new keys in {directory}: {keys}", zone.name))
-                    .help("back up that directory; `pointsman keys status` shows when to update the DS record at the parent");
+                    .warn(
+                        &dnssec.place,
+                        format!("{} has new keys in {directory}: {keys}", zone.name),
+                    )
+                    .help(
+                        "back up that directory; `pointsman keys status` shows when to update the \
+                         DS record at the parent",
+                    );
             }
-            // A full or read-only disk is no reason to stop answering: the existing keys can still sign.
+            // A full or read-only disk is no reason to stop answering: the existing keys can still
+            // sign.
             Err(why) if peek_keys(&dnssec.directory).is_ok_and(|ring| ring.is_some()) => {
                 diagnostics
-                    .warn(&dnssec.place, format!("{} is signed with its existing keys: {why}", zone.name))
+                    .warn(
+                        &dnssec.place,
+                        format!("{} is signed with its existing keys: {why}", zone.name),
+                    )
                     .help("rollovers are paused until the keys can be written again");
             }
             Err(why) => {
-                keyless.entry(zone.name.clone()).or_default().error(&dnssec.place, why);
+                keyless
+                    .entry(zone.name.clone())
+                    .or_default()
+                    .error(&dnssec.place, why);
             }
         }
     }
@@ -137,8 +167,8 @@ pub(crate) fn prepare_keys(
         return Err(diagnostics);
     }
     let zones = signed_zones(config).filter_map(|(zone, dnssec)| {
-        // A zone whose keys are lost keeps its entry, which is the only evidence that it had any. One that
-        // never had keys gets no entry.
+        // A zone whose keys are lost keeps its entry, which is the only evidence that it had any.
+        // One that never had keys gets no entry.
         let directory = if keyless.contains_key(&zone.name) || awaited.contains(&zone.name) {
             known.directory(&zone.name)?
         } else {
@@ -150,10 +180,11 @@ pub(crate) fn prepare_keys(
     let given_up = given_up.filter_map(|zone| Some((&zone.name, lost_before(&known, &zone.name)?)));
     match Known::new(zones.chain(given_up)).save(config) {
         Err(why) if older.served().is_some() => return Err(about(config, why)),
-        // At a start this is only a warning: without a daemon no query would be answered, and the note can be
-        // written later.
+        // At a start this is only a warning: without a daemon no query would be answered, and the
+        // note can be written later.
         Err(why) => drop(diagnostics.warn(&elsewhere(config.state_directory()), why).help(
-            "until this file is written, the daemon may not detect at startup that a zone's keys were lost",
+            "until this file is written, the daemon may not detect at startup that a zone's keys \
+             were lost",
         )),
         Ok(()) => {}
     }
@@ -162,11 +193,13 @@ pub(crate) fn prepare_keys(
 
 /// Directory where the keys of a zone should be; `None` unless the zone had keys and they are gone.
 fn lost_before<'k>(known: &'k Known, zone: &Name) -> Option<&'k Path> {
-    known.directory(zone).filter(|directory| matches!(peek_keys(directory), Ok(None)))
+    known
+        .directory(zone)
+        .filter(|directory| matches!(peek_keys(directory), Ok(None)))
 }
 
-/// Records an operator's statement that no parent points any more to the lost keys of a zone that is no
-/// longer signed. Returns `false` if no keys are known to be lost.
+/// Records an operator's statement that no parent points any more to the lost keys of a zone that
+/// is no longer signed. Returns `false` if no keys are known to be lost.
 ///
 /// # Errors
 /// The note of signed zones cannot be read or written.
@@ -179,8 +212,8 @@ pub fn forget_lost_keys(config: &Config, zone: &Name) -> Result<bool, String> {
     }
 }
 
-/// The note to assume if it cannot be read: every signed zone may have had keys, so that only an operator can
-/// have new ones made.
+/// The note to assume if it cannot be read: every signed zone may have had keys, so that only an
+/// operator can have new ones made.
 fn presumed(config: &Config) -> Known {
     Known::new(signed_zones(config).map(|(zone, dnssec)| (&zone.name, dnssec.directory.as_path())))
 }
@@ -205,7 +238,10 @@ fn still_there(
     now: Timestamp,
 ) -> Result<(), String> {
     let served = signed_before(older, zone);
-    let Some(old) = served.map(|served| served.directory.as_path()).or_else(|| known.directory(zone)) else {
+    let Some(old) = served
+        .map(|served| served.directory.as_path())
+        .or_else(|| known.directory(zone))
+    else {
         return Ok(());
     };
     if peek_keys(&dnssec.directory)?.is_some() {
@@ -219,41 +255,49 @@ fn still_there(
 
 /// The signed zones whose directories have no keys.
 pub fn zones_without_keys(config: &Config) -> impl Iterator<Item = &Name> {
-    let lacking = signed_zones(config).filter(|(_, dnssec)| matches!(peek_keys(&dnssec.directory), Ok(None)));
+    let lacking =
+        signed_zones(config).filter(|(_, dnssec)| matches!(peek_keys(&dnssec.directory), Ok(None)));
     lacking.map(|(zone, _)| &zone.name)
 }
 
-/// Whether the daemon may make the first keys of a zone: it is the only site, and has not signed the zone before.
+/// Whether the daemon may make the first keys of a zone: it is the only site, and has not signed
+/// the zone before.
 pub fn may_make_first_keys(config: &Config, zone: &Name) -> bool {
-    config.sites.len() == 1 && Known::read(config).is_ok_and(|known| known.directory(zone).is_none())
+    config.sites.len() == 1
+        && Known::read(config).is_ok_and(|known| known.directory(zone).is_none())
 }
 
-/// What to do about a zone that has no keys at this site. New keys would break a zone that has some elsewhere.
-pub const FIND_KEYS: &str = "get the keys from another site, through etcd or by copying the directory, or from a backup; \
-                             for a zone that was never signed, see \"Sign a zone\" in the manual";
+/// What to do about a zone that has no keys at this site. New keys would break a zone that has some
+/// elsewhere.
+pub const FIND_KEYS: &str = "get the keys from another site, through etcd or by copying the \
+     directory, or from a backup; for a zone that was never signed, see \"Sign a zone\" in the \
+     manual";
 
-/// The policy that a zone's keys follow. Without a previous configuration the times are those stored with the
-/// keys.
+/// The policy that a zone's keys follow. Without a previous configuration the times are those
+/// stored with the keys.
 fn policy_of(before: Option<&Dnssec>, ring: &KeyRing) -> KeyPolicy {
     match before {
         Some(before) => before.policy,
-        None => KeyPolicy { timing: ring.timing.unwrap_or_default(), ..KeyPolicy::default() },
+        None => KeyPolicy {
+            timing: ring.timing.unwrap_or_default(),
+            ..KeyPolicy::default()
+        },
     }
 }
 
 /// The message for a zone that is served with keys whose files are gone.
 pub fn lost(zone: &Name, directory: &Path) -> String {
     format!(
-        "{zone} is signed with keys that are no longer in {}: put that directory back, or a copy of it; new \
-         keys would not match the parent's DS record",
+        "{zone} is signed with keys that are no longer in {}: put that directory back, or a copy \
+         of it; new keys would not match the parent's DS record",
         directory.display()
     )
 }
 
-/// Checks whether a zone is to be served without signatures, or not at all, while others still rely on them:
-/// a parent with a DS record for the zone's keys, or a cache that knows of it (RFC 6781 §4.4). The state of
-/// the keys is read from their directory: the one in the previous configuration, else the one that an earlier
-/// daemon noted, else the default one.
+/// Checks whether a zone is to be served without signatures, or not at all, while others still rely
+/// on them: a parent with a DS record for the zone's keys, or a cache that knows of it (RFC 6781
+/// §4.4). The state of the keys is read from their directory: the one in the previous
+/// configuration, else the one that an earlier daemon noted, else the default one.
 pub(crate) fn check_dropped(
     config: &Config,
     older: Older<'_>,
@@ -263,12 +307,14 @@ pub(crate) fn check_dropped(
     if config.mode == Mode::Observe {
         return;
     }
-    let known = Known::read(config).unwrap_or_else(|why| {
-        diagnostics.warn(&elsewhere(config.state_directory()), why).help(
-            "the file is rewritten when the daemon starts; until then a zone without keys is assumed to have lost them",
+    let known =
+        Known::read(config).unwrap_or_else(|why| {
+            diagnostics.warn(&elsewhere(config.state_directory()), why).help(
+            "the file is rewritten when the daemon starts; until then a zone without keys is \
+             assumed to have lost them",
         );
-        presumed(config)
-    });
+            presumed(config)
+        });
     check_removed(config, older, &known, now, diagnostics);
     // A daemon that this process takes over from may still sign with keys whose files are gone.
     let takes_over = older.served().is_none() && Predecessor::is_there();
@@ -282,8 +328,9 @@ pub(crate) fn check_dropped(
             Ok(None) if before.is_none() && known.directory(name).is_none() => continue,
             Ok(None) if before.is_none() => {
                 let message = format!(
-                    "{name} has no `dnssec:`, and was signed with keys that are no longer in {}: as long as its \
-                     parent has a DS record for it, validators reject its answers as bogus",
+                    "{name} has no `dnssec:`, and was signed with keys that are no longer in {}: \
+                     as long as its parent has a DS record for it, validators reject its answers \
+                     as bogus",
                     directory.display()
                 );
                 let diagnostic = if takes_over {
@@ -292,29 +339,29 @@ pub(crate) fn check_dropped(
                     diagnostics.warn(&zone.place, message)
                 };
                 diagnostic.help(format!(
-                    "restore the keys and `dnssec:`; or have the DS record deleted, and then confirm with \
-                     `pointsman keys unsign {name} --ds-gone`"
+                    "restore the keys and `dnssec:`; or have the DS record deleted, and then \
+                     confirm with `pointsman keys unsign {name} --ds-gone`"
                 ));
                 continue;
             }
             Ok(Some(ring)) if is_free(&ring, &policy_of(before, &ring), now) => continue,
             Ok(None) => lost(name, directory),
             Ok(Some(_)) => format!(
-                "{name} has no `dnssec:`, but the keys in {} show that it is signed: validators would reject \
-                 its unsigned answers as bogus",
+                "{name} has no `dnssec:`, but the keys in {} show that it is signed: validators \
+                 would reject its unsigned answers as bogus",
                 directory.display()
             ),
             Err(why) => why,
         };
         diagnostics.error(&zone.place, message).help(format!(
-            "restore `dnssec:`, run `pointsman keys unsign {name}`, and remove `dnssec:` when `pointsman keys \
-             status` says that the zone may go unsigned"
+            "restore `dnssec:`, run `pointsman keys unsign {name}`, and remove `dnssec:` when \
+             `pointsman keys status` says that the zone may go unsigned"
         ));
     }
 }
 
-/// The same check for zones that are no longer in the configuration. An operator who moves a zone to other
-/// servers moves its keys too, and then there is nothing to check here.
+/// The same check for zones that are no longer in the configuration. An operator who moves a zone
+/// to other servers moves its keys too, and then there is nothing to check here.
 fn check_removed(
     config: &Config,
     older: Older<'_>,
@@ -322,9 +369,12 @@ fn check_removed(
     now: Timestamp,
     diagnostics: &mut Diagnostics,
 ) {
-    let served: Vec<_> =
-        served_signed(older).map(|(zone, dnssec)| (zone.name.clone(), dnssec.directory.as_path())).collect();
-    let noted = known.zones().filter(|(zone, _)| served.iter().all(|(other, _)| other != zone));
+    let served: Vec<_> = served_signed(older)
+        .map(|(zone, dnssec)| (zone.name.clone(), dnssec.directory.as_path()))
+        .collect();
+    let noted = known
+        .zones()
+        .filter(|(zone, _)| served.iter().all(|(other, _)| other != zone));
     for (name, directory) in served.iter().cloned().chain(noted) {
         if config.zones.iter().any(|zone| zone.name == name) {
             continue;
@@ -334,29 +384,37 @@ fn check_removed(
             Ok(None) => continue,
             Ok(Some(ring)) if is_free(&ring, &policy(&ring), now) => continue,
             Ok(Some(_)) => format!(
-                "{name} is no longer among the zones, but the keys in {} show that its parent may still have a DS record for it",
+                "{name} is no longer among the zones, but the keys in {} show that its parent may \
+                 still have a DS record for it",
                 directory.display()
             ),
             Err(why) => why,
         };
-        diagnostics.error(&elsewhere(directory), message).help(format!(
-            "restore the zone, run `pointsman keys unsign {name}`, and remove the zone when `pointsman keys \
-             status` says that it may go unsigned; or, if other servers sign it with these keys now, move the \
-             directory away"
-        ));
+        diagnostics
+            .error(&elsewhere(directory), message)
+            .help(format!(
+                "restore the zone, run `pointsman keys unsign {name}`, and remove the zone when \
+                 `pointsman keys status` says that it may go unsigned; or, if other servers sign \
+                 it with these keys now, move the directory away"
+            ));
     }
 }
 
 /// How a zone is signed in the setup that is being served; `None` if it is not signed.
 fn signed_before<'a>(older: Older<'a>, zone: &Name) -> Option<&'a Dnssec> {
-    served_signed(older).find(|(signed, _)| signed.name == *zone).map(|(_, dnssec)| dnssec)
+    served_signed(older)
+        .find(|(signed, _)| signed.name == *zone)
+        .map(|(_, dnssec)| dnssec)
 }
 
 /// The zones that are currently served with signatures.
 fn served_signed(older: Older<'_>) -> impl Iterator<Item = (&ZoneFile, &Dnssec)> {
-    let served = older.served().filter(|served| served.config.mode != Mode::Observe);
+    let served = older
+        .served()
+        .filter(|served| served.config.mode != Mode::Observe);
     served.into_iter().flat_map(|served| {
-        signed_zones(&served.config).filter(|(zone, _)| !served.image.is_vacant(zone.name.as_wire()))
+        signed_zones(&served.config)
+            .filter(|(zone, _)| !served.image.is_vacant(zone.name.as_wire()))
     })
 }
 
@@ -365,23 +423,27 @@ fn peek_keys(directory: &Path) -> Result<Option<KeyRing>, String> {
     Ok(KeyDirectory::peek(directory)?.filter(|ring| !ring.keys.is_empty()))
 }
 
-/// Restarts the waiting times of keys that were made, and abandoned before any parent could point to them.
-/// Since then the zone was served without signatures, and caches have to forget that before a parent may
-/// point to the keys.
+/// Restarts the waiting times of keys that were made, and abandoned before any parent could point
+/// to them. Since then the zone was served without signatures, and caches have to forget that
+/// before a parent may point to the keys.
 fn restart_waiting_times(directory: &KeyDirectory) -> Result<(), String> {
     let mut ring = directory.ring()?;
-    if ring.restart_waits() { directory.save(&ring) } else { Ok(()) }
+    if ring.restart_waits() {
+        directory.save(&ring)
+    } else {
+        Ok(())
+    }
 }
 
-/// Whether nobody relies on these keys: the parent never received a DS record for a key in the zone, or removed it long
-/// enough ago.
+/// Whether nobody relies on these keys: the parent never received a DS record for a key in the
+/// zone, or removed it long enough ago.
 fn is_free(ring: &KeyRing, policy: &KeyPolicy, now: Timestamp) -> bool {
     !ring.is_entered() || ring.free_at(policy, now).is_some_and(|free| free <= now)
 }
 
-/// Reads the keys of all signed zones for the signer. With a single site, a zone without keys is left out:
-/// the daemon makes them when it starts. Also returns the zones whose keys cannot be read, or are missing
-/// although there are several sites.
+/// Reads the keys of all signed zones for the signer. With a single site, a zone without keys is
+/// left out: the daemon makes them when it starts. Also returns the zones whose keys cannot be
+/// read, or are missing although there are several sites.
 pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>, Refused) {
     let mut loaded = Vec::new();
     let mut keyless = Refused::new();
@@ -398,7 +460,8 @@ pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>,
                     .error(
                         &dnssec.place,
                         format!(
-                            "{name} has no keys in {directory}, and with several sites no daemon makes any"
+                            "{name} has no keys in {directory}, and with several sites no daemon \
+                             makes any"
                         ),
                     )
                     .help(FIND_KEYS);
@@ -412,14 +475,22 @@ pub(crate) fn load_keys(config: &Config, now: Timestamp) -> (Vec<Arc<ZoneKeys>>,
     (loaded, keyless)
 }
 
-fn keys_of(zone: &Name, dnssec: &Dnssec, many: bool, now: Timestamp) -> Result<Option<ZoneKeys>, String> {
-    let Some(mut ring) = KeyDirectory::peek(&dnssec.directory)?.filter(|ring| !ring.keys.is_empty()) else {
+fn keys_of(
+    zone: &Name,
+    dnssec: &Dnssec,
+    many: bool,
+    now: Timestamp,
+) -> Result<Option<ZoneKeys>, String> {
+    let Some(mut ring) =
+        KeyDirectory::peek(&dnssec.directory)?.filter(|ring| !ring.keys.is_empty())
+    else {
         return Ok(None);
     };
     if let Some(why) = policy_mismatch(&ring, &dnssec.policy) {
         return Err(why);
     }
-    // Keys that were made before the first start are returned in the state that they will have after it.
+    // Keys that were made before the first start are returned in the state that they will have
+    // after it.
     if !many && !ring.keys.iter().any(|key| key.state().0.is_published()) {
         ring.in_force = true;
         ring.step(&dnssec.policy, now);
@@ -432,5 +503,8 @@ fn keys_of(zone: &Name, dnssec: &Dnssec, many: bool, now: Timestamp) -> Result<O
 
 /// The zones for which the configuration has `dnssec`.
 pub fn signed_zones(config: &Config) -> impl Iterator<Item = (&ZoneFile, &Dnssec)> {
-    config.zones.iter().filter_map(|zone| Some((zone, zone.dnssec.as_ref()?)))
+    config
+        .zones
+        .iter()
+        .filter_map(|zone| Some((zone, zone.dnssec.as_ref()?)))
 }

@@ -1,6 +1,7 @@
 //! Sends events to journald in its native protocol (<https://systemd.io/JOURNAL_NATIVE_PROTOCOL/>).
 //!
-//! The crate `tracing-journald` is not used, because it blocks for as long as journald does not read.
+//! The crate `tracing-journald` is not used, because it blocks for as long as journald does not
+//! read.
 
 use std::fmt::Debug;
 use std::io::{self, ErrorKind};
@@ -36,7 +37,11 @@ impl Socket {
 impl Sink for Socket {
     fn write(&self, entry: &[u8]) -> usize {
         match self.0.send_to(entry, SOCKET) {
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => 0,
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) =>
+            {
+                0
+            }
             _ => entry.len(),
         }
     }
@@ -50,7 +55,14 @@ pub(super) struct Journal {
 impl Journal {
     pub fn new(outlet: Arc<Outlet>) -> Self {
         let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-        Self { outlet, identifier: program.file_name().unwrap_or_default().to_string_lossy().into_owned() }
+        Self {
+            outlet,
+            identifier: program
+                .file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .into_owned(),
+        }
     }
 }
 
@@ -84,13 +96,17 @@ impl Entry {
     fn add(&mut self, name: &str, value: &str) {
         let value = &value.as_bytes()[..value.len().min(VALUE_BYTES_MAX)];
         let length = (value.len() as u64).to_le_bytes();
-        self.0.extend([name.as_bytes(), b"\n", &length, value, b"\n"].concat());
+        self.0
+            .extend([name.as_bytes(), b"\n", &length, value, b"\n"].concat());
     }
 }
 
 impl Visit for Entry {
     fn record_str(&mut self, field: &Field, value: &str) {
-        let name = field.name().to_ascii_uppercase().replace(|it: char| !it.is_ascii_alphanumeric(), "_");
+        let name = field
+            .name()
+            .to_ascii_uppercase()
+            .replace(|it: char| !it.is_ascii_alphanumeric(), "_");
         match name.as_str() {
             "MESSAGE" => self.add(&name, value),
             _ => self.add(&format!("POINTSMAN_{name}"), value),

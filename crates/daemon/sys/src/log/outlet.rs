@@ -1,7 +1,7 @@
 //! Writes log records without letting a stalled reader stop the daemon.
 //!
-//! The thread that logs a record normally writes it, so that a crash loses none. If the reader stalls, records wait in
-//! a backlog that another thread writes.
+//! The thread that logs a record normally writes it, so that a crash loses none. If the reader
+//! stalls, records wait in a backlog that another thread writes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -16,8 +16,9 @@ const BACKLOG_BYTES_MAX: usize = 8 << 20;
 
 /// Where records go.
 pub(super) trait Sink: Send + Sync + 'static {
-    /// Writes the beginning of a record, and returns its length: 0 if the reader has taken nothing for [`WAIT`]. After
-    /// any other failure the record counts as written, because there is nowhere to report that.
+    /// Writes the beginning of a record, and returns its length: 0 if the reader has taken nothing
+    /// for [`WAIT`]. After any other failure the record counts as written, because there is nowhere
+    /// to report that.
     fn write(&self, record: &[u8]) -> usize;
 }
 
@@ -46,24 +47,36 @@ impl Backlog {
     }
 
     fn pop(&mut self) -> Option<Vec<u8>> {
-        self.records.pop_front().inspect(|record| self.bytes -= record.len())
+        self.records
+            .pop_front()
+            .inspect(|record| self.bytes -= record.len())
     }
 }
 
 impl Outlet {
     pub fn new(sink: impl Sink) -> Arc<Self> {
-        Arc::new(Self { sink: Box::new(sink), backlog: Mutex::default(), emptied: Condvar::new() })
+        Arc::new(Self {
+            sink: Box::new(sink),
+            backlog: Mutex::default(),
+            emptied: Condvar::new(),
+        })
     }
 
     pub fn submit(self: &Arc<Self>, record: &[u8]) {
         let mut backlog = self.backlog();
-        let rest = if backlog.is_some() { record } else { self.write_until_stall(record) };
+        let rest = if backlog.is_some() {
+            record
+        } else {
+            self.write_until_stall(record)
+        };
         if rest.is_empty() {
             return;
         }
         if backlog.is_none() {
             let outlet = Arc::clone(self);
-            let thread = std::thread::Builder::new().name("log".to_owned()).spawn(move || outlet.drain());
+            let thread = std::thread::Builder::new()
+                .name("log".to_owned())
+                .spawn(move || outlet.drain());
             *backlog = thread.ok().map(|_| Backlog::default());
         }
         if let Some(backlog) = &mut *backlog {
@@ -73,7 +86,10 @@ impl Outlet {
 
     /// Waits until the backlog is written, but no longer than `limit`.
     pub fn flush(&self, limit: Duration) {
-        drop(self.emptied.wait_timeout_while(self.backlog(), limit, |backlog| backlog.is_some()));
+        drop(
+            self.emptied
+                .wait_timeout_while(self.backlog(), limit, |backlog| backlog.is_some()),
+        );
     }
 
     /// Returns what is not written.
@@ -124,7 +140,12 @@ mod tests {
     impl Sink for Reader {
         fn write(&self, record: &[u8]) -> usize {
             let part = &record[..record.len().min(1000)];
-            let taken = self.0.lock().unwrap().as_mut().map(|read| read.extend_from_slice(part));
+            let taken = self
+                .0
+                .lock()
+                .unwrap()
+                .as_mut()
+                .map(|read| read.extend_from_slice(part));
             if taken.is_none() {
                 std::thread::sleep(Duration::from_millis(1));
             }
@@ -143,10 +164,22 @@ mod tests {
         outlet.submit(&[99]);
 
         let read = reader.0.lock().unwrap().take().unwrap();
-        let records: Vec<_> = read.chunk_by(u8::eq).map(|run| (run[0], run.len())).collect();
+        let records: Vec<_> = read
+            .chunk_by(u8::eq)
+            .map(|run| (run[0], run.len()))
+            .collect();
         let (last, kept) = records.split_last().unwrap();
         // One more record fits if the thread has taken the first in time.
-        assert!((8..=9).contains(&kept.len()) && *last == (99, 1), "{records:?}");
-        assert!(kept[..8].iter().copied().eq((0..8).map(|nth| (nth, RECORD))), "{records:?}");
+        assert!(
+            (8..=9).contains(&kept.len()) && *last == (99, 1),
+            "{records:?}"
+        );
+        assert!(
+            kept[..8]
+                .iter()
+                .copied()
+                .eq((0..8).map(|nth| (nth, RECORD))),
+            "{records:?}"
+        );
     }
 }

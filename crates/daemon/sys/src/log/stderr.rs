@@ -20,7 +20,10 @@ pub(super) struct Stderr {
 
 impl Stderr {
     pub fn new() -> Self {
-        Self { is_file: fstat(io::stderr()).is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file()) }
+        Self {
+            is_file: fstat(io::stderr())
+                .is_ok_and(|it| FileType::from_raw_mode(it.st_mode).is_file()),
+        }
     }
 }
 
@@ -36,7 +39,11 @@ impl Sink for Stderr {
         {
             return 0;
         }
-        let part = if self.is_file { line } else { &line[..line.len().min(READY_BYTES)] };
+        let part = if self.is_file {
+            line
+        } else {
+            &line[..line.len().min(READY_BYTES)]
+        };
         match rustix::io::write(&stderr, part) {
             Ok(written @ 1..) => written,
             Err(Errno::INTR | Errno::AGAIN) => 0,

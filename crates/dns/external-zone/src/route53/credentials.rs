@@ -21,7 +21,11 @@ impl Keys {
             secret.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))
         };
         match credentials {
-            AwsCredentials::Key { access_key_id, secret_access_key, session_token } => Ok(Self {
+            AwsCredentials::Key {
+                access_key_id,
+                secret_access_key,
+                session_token,
+            } => Ok(Self {
                 access_key_id: read(access_key_id).await?,
                 secret_access_key: read(secret_access_key).await?,
                 session_token: match session_token {
@@ -29,23 +33,36 @@ impl Keys {
                     None => None,
                 },
             }),
-            AwsCredentials::File { credentials, profile } => {
+            AwsCredentials::File {
+                credentials,
+                profile,
+            } => {
                 let text = read(credentials).await?;
-                Self::of_profile(text.reveal(), profile)
-                    .map_err(|why| not_applied(format!("{credentials}: {why}"), RetryAdvice::Backoff))
+                Self::of_profile(text.reveal(), profile).map_err(|why| {
+                    not_applied(format!("{credentials}: {why}"), RetryAdvice::Backoff)
+                })
             }
         }
     }
 
     /// Finds the keys of a profile in the text of a file as AWS's own tools write it.
     fn of_profile(text: &str, profile: &str) -> Result<Self, String> {
-        let lines = text.lines().map(str::trim).skip_while(|line| section(line) != Some(profile));
-        let lines: Vec<&str> = lines.skip(1).take_while(|line| section(line).is_none()).collect();
+        let lines = text
+            .lines()
+            .map(str::trim)
+            .skip_while(|line| section(line) != Some(profile));
+        let lines: Vec<&str> = lines
+            .skip(1)
+            .take_while(|line| section(line).is_none())
+            .collect();
         let value = |wanted: &str| {
             let mut pairs = lines.iter().filter_map(|line| line.split_once('='));
-            pairs.find(|(key, _)| key.trim() == wanted).map(|(_, value)| Secret::new(value.trim()))
+            pairs
+                .find(|(key, _)| key.trim() == wanted)
+                .map(|(_, value)| Secret::new(value.trim()))
         };
-        let needed = |key: &str| value(key).ok_or_else(|| format!("profile `{profile}` has no `{key}`"));
+        let needed =
+            |key: &str| value(key).ok_or_else(|| format!("profile `{profile}` has no `{key}`"));
         Ok(Self {
             access_key_id: needed("aws_access_key_id")?,
             secret_access_key: needed("aws_secret_access_key")?,
@@ -65,8 +82,10 @@ mod tests {
 
     #[test]
     fn a_profile_has_its_own_keys_only() {
-        let text = "# two accounts\n[default]\naws_access_key_id = A1\naws_secret_access_key=a/b+c=\n\n\
-                    [dns]\naws_access_key_id=A2\naws_secret_access_key = d\naws_session_token = e==\n[none]\n";
+        let text = "# two accounts\n[default]\naws_access_key_id = A1\n\
+             aws_secret_access_key=a/b+c=\n\n\
+             [dns]\naws_access_key_id=A2\naws_secret_access_key = d\naws_session_token = e==\n\
+             [none]\n";
         let keys = |profile: &str| {
             let keys = Keys::of_profile(text, profile)?;
             let token = keys.session_token.map(|token| token.reveal().to_owned());
@@ -76,10 +95,19 @@ mod tests {
                 token,
             ))
         };
-        assert_eq!(keys("default"), Ok(("A1".to_owned(), "a/b+c=".to_owned(), None)));
-        assert_eq!(keys("dns"), Ok(("A2".to_owned(), "d".to_owned(), Some("e==".to_owned()))));
+        assert_eq!(
+            keys("default"),
+            Ok(("A1".to_owned(), "a/b+c=".to_owned(), None))
+        );
+        assert_eq!(
+            keys("dns"),
+            Ok(("A2".to_owned(), "d".to_owned(), Some("e==".to_owned())))
+        );
         for profile in ["none", "other"] {
-            assert_eq!(keys(profile), Err(format!("profile `{profile}` has no `aws_access_key_id`")));
+            assert_eq!(
+                keys(profile),
+                Err(format!("profile `{profile}` has no `aws_access_key_id`"))
+            );
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Changes records in a hosted zone of Amazon Route 53.
 //!
-//! One batch deletes the fence with the value that was read before, creates the new fence, and changes the records.
-//! Route 53 refuses to delete a record whose value differs, and then changes nothing.
+//! One batch deletes the fence with the value that was read before, creates the new fence, and
+//! changes the records. Route 53 refuses to delete a record whose value differs, and then changes
+//! nothing.
 
 mod api;
 mod batch;
@@ -21,10 +22,11 @@ use crate::{CallResult, FENCE, Fence, applied, not_applied, records};
 
 /// Route 53's error code for a batch that conflicts with the zone's content.
 const UNFIT: &str = "InvalidChangeBatch";
-/// The time between two checks whether all name servers have a change. An account may make only five requests per
-/// second.
+/// The time between two checks whether all name servers have a change. An account may make only
+/// five requests per second.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The number of names that are read concurrently. Each needs its own connection to a distant endpoint.
+/// The number of names that are read concurrently. Each needs its own connection to a distant
+/// endpoint.
 const NAMES_AT_ONCE: usize = 4;
 
 pub(super) async fn apply(
@@ -38,18 +40,29 @@ pub(super) async fn apply(
     let current_fence = current_fence(&api, op).await?;
     let fence = read(current_fence.as_ref());
     if fence.key == call.idempotency_key() {
-        return Ok(applied(format!("{} has the records of {} already", op.zone, op.region)));
+        return Ok(applied(format!(
+            "{} has the records of {} already",
+            op.zone, op.region
+        )));
     }
     fence.admit(call, op)?;
     let text = Fence::text(call);
     let changes = changes(&api, op, zone, current_fence.as_ref(), &text).await?;
-    match api.change(&batch::apply(&changes, &call.idempotency_key())).await {
+    match api
+        .change(&batch::apply(&changes, &call.idempotency_key()))
+        .await
+    {
         Ok((id, is_in_sync)) => Ok(spread(&api, op, &id, is_in_sync, deadline).await),
         Err(refused) if refused.code == UNFIT => {
             // Another call or person may have changed something since it was read.
             let current_fence = self::current_fence(&api, op).await?;
-            let is_same = self::changes(&api, op, zone, current_fence.as_ref(), &text).await? == changes;
-            let retry = if is_same { RetryAdvice::Never } else { RetryAdvice::Backoff };
+            let is_same =
+                self::changes(&api, op, zone, current_fence.as_ref(), &text).await? == changes;
+            let retry = if is_same {
+                RetryAdvice::Never
+            } else {
+                RetryAdvice::Backoff
+            };
             Err(not_applied(refused.outcome.kind_and_text().1, retry))
         }
         Err(refused) => Err(refused.outcome),
@@ -64,7 +77,12 @@ async fn spread(
     mut is_in_sync: bool,
     deadline: Deadline,
 ) -> Outcome {
-    let done = format!("{} has the records of {} ({})", op.zone, op.region, api.place());
+    let done = format!(
+        "{} has the records of {} ({})",
+        op.zone,
+        op.region,
+        api.place()
+    );
     while !is_in_sync {
         if deadline.sleep(POLL_INTERVAL).await.is_err() {
             return applied(format!("{done}; not all of its name servers had them yet"));
@@ -72,7 +90,12 @@ async fn spread(
         match api.is_in_sync(change).await {
             Ok(answer) => is_in_sync = answer,
             Err(refused) => {
-                if let Outcome::NotApplied { reason, retry: RetryAdvice::Never, .. } = refused.outcome {
+                if let Outcome::NotApplied {
+                    reason,
+                    retry: RetryAdvice::Never,
+                    ..
+                } = refused.outcome
+                {
                     return applied(format!(
                         "{done}; whether all its name servers have them is unknown: {reason}"
                     ));
@@ -93,11 +116,25 @@ pub(super) async fn fence(
     Ok(read(current_fence(&api, op).await?.as_ref()))
 }
 
-/// Whether the zone can be read, has what is to be changed, and would take the change. Sends a batch that must be refused.
-pub(super) async fn ready(net: &Net, op: &UpdateOp, zone: &HostedZone, deadline: Deadline) -> CallResult<()> {
+/// Whether the zone can be read, has what is to be changed, and would take the change. Sends a
+/// batch that must be refused.
+pub(super) async fn ready(
+    net: &Net,
+    op: &UpdateOp,
+    zone: &HostedZone,
+    deadline: Deadline,
+) -> CallResult<()> {
     let api = Api::open(net, zone, deadline).await?;
-    if !api.sets(&sets::name(&op.zone)).await?.iter().any(|set| set.rtype == "SOA") {
-        let why = format!("hosted zone {} is not that of {}: check `hosted_zone`", zone.id, op.zone);
+    if !api
+        .sets(&sets::name(&op.zone))
+        .await?
+        .iter()
+        .any(|set| set.rtype == "SOA")
+    {
+        let why = format!(
+            "hosted zone {} is not that of {}: check `hosted_zone`",
+            zone.id, op.zone
+        );
         return Err(not_applied(why, RetryAdvice::Never));
     }
     let current_fence = current_fence(&api, op).await?;
@@ -121,11 +158,17 @@ fn fence_name(op: &UpdateOp) -> String {
 
 /// The current fence record in the zone.
 async fn current_fence(api: &Api<'_>, op: &UpdateOp) -> CallResult<Option<ExistingSet>> {
-    Ok(api.sets(&fence_name(op)).await?.into_iter().find(|set| set.rtype == "TXT"))
+    Ok(api
+        .sets(&fence_name(op))
+        .await?
+        .into_iter()
+        .find(|set| set.rtype == "TXT"))
 }
 
 fn read(current_fence: Option<&ExistingSet>) -> Fence {
-    current_fence.and_then(|set| Fence::read(set.value.trim_matches('"'))).unwrap_or_default()
+    current_fence
+        .and_then(|set| Fence::read(set.value.trim_matches('"')))
+        .unwrap_or_default()
 }
 
 /// The changes that a call makes, beginning with the fence.
@@ -149,7 +192,8 @@ async fn changes(
     }
     let mut present = Sets::new();
     for names in Vec::from_iter(names).chunks(NAMES_AT_ONCE) {
-        let sets = futures_util::future::try_join_all(names.iter().map(|name| api.sets(name))).await?;
+        let sets =
+            futures_util::future::try_join_all(names.iter().map(|name| api.sets(name))).await?;
         present.extend(names.iter().cloned().zip(sets));
     }
     let mut changes = vec![Change::of_fence(&fence_name(op), current_fence, text)];

@@ -1,7 +1,7 @@
 //! Record sets in the format of Route 53's API.
 //!
-//! Listed sets are kept verbatim, because deleting a set requires its exact values, including those that Pointsman does
-//! not know.
+//! Listed sets are kept verbatim, because deleting a set requires its exact values, including those
+//! that Pointsman does not know.
 
 use std::ops::Range;
 
@@ -31,7 +31,10 @@ impl ExistingSet {
         let range = node.range();
         let weight = child(node, "Weight").and_then(|weight| {
             let at = weight.range();
-            Some((weight.text()?.trim().parse().ok()?, at.start - range.start..at.end - range.start))
+            Some((
+                weight.text()?.trim().parse().ok()?,
+                at.start - range.start..at.end - range.start,
+            ))
         });
         let value = node.descendants().find(|node| node.has_tag_name("Value"));
         Some(Self {
@@ -39,7 +42,10 @@ impl ExistingSet {
             rtype: text(node, "Type")?.to_owned(),
             identifier: text(node, "SetIdentifier").map(str::to_owned),
             weight,
-            value: value.and_then(|value| value.text()).unwrap_or_default().to_owned(),
+            value: value
+                .and_then(|value| value.text())
+                .unwrap_or_default()
+                .to_owned(),
             xml: node.document().input_text()[range].to_owned(),
         })
     }
@@ -68,12 +74,22 @@ impl Page {
         let document = Document::parse(xml).ok()?;
         let root = document.root_element();
         let sets = child(root, "ResourceRecordSets")?;
-        let sets = sets.children().filter(Node::is_element).map(ExistingSet::read);
+        let sets = sets
+            .children()
+            .filter(Node::is_element)
+            .map(ExistingSet::read);
         let next = text(root, "NextRecordName").map(|name| {
             let rtype = text(root, "NextRecordType").unwrap_or_default().to_owned();
-            (name.to_owned(), rtype, text(root, "NextRecordIdentifier").map(str::to_owned))
+            (
+                name.to_owned(),
+                rtype,
+                text(root, "NextRecordIdentifier").map(str::to_owned),
+            )
         });
-        Some(Self { sets: sets.collect::<Option<_>>()?, next })
+        Some(Self {
+            sets: sets.collect::<Option<_>>()?,
+            next,
+        })
     }
 }
 
@@ -90,18 +106,26 @@ pub(super) fn refusal(xml: &str) -> Option<(String, String)> {
     let document = Document::parse(xml).ok()?;
     let root = document.root_element();
     let all = |tag: &str| {
-        let found = root.descendants().filter(|node| node.has_tag_name(tag)).filter_map(|node| node.text());
+        let found = root
+            .descendants()
+            .filter(|node| node.has_tag_name(tag))
+            .filter_map(|node| node.text());
         found.map(str::trim).collect::<Vec<_>>().join("; ")
     };
     // A batch that is refused may come with a root of its own instead of a code.
     let code = Some(all("Code")).filter(|code| !code.is_empty());
-    Some((code.unwrap_or_else(|| root.tag_name().name().to_owned()), all("Message")))
+    Some((
+        code.unwrap_or_else(|| root.tag_name().name().to_owned()),
+        all("Message"),
+    ))
 }
 
 /// A set without identifier, with these records.
 pub(super) fn written(owner: &str, set: &RecordSet<'_>) -> String {
     let rtype = set.rtype();
-    let values = set.rdatas().map(|rdata| octal(&ShowRdata { rtype, rdata }.to_string()));
+    let values = set
+        .rdatas()
+        .map(|rdata| octal(&ShowRdata { rtype, rdata }.to_string()));
     simple(owner, &rtype.to_string(), set.ttl(), values)
 }
 
@@ -111,8 +135,12 @@ pub(super) fn written_text(owner: &str, text: &str) -> String {
 }
 
 fn simple(owner: &str, rtype: &str, ttl: u32, values: impl Iterator<Item = String>) -> String {
-    let record =
-        |value: String| format!("<ResourceRecord><Value>{}</Value></ResourceRecord>", escape(&value));
+    let record = |value: String| {
+        format!(
+            "<ResourceRecord><Value>{}</Value></ResourceRecord>",
+            escape(&value)
+        )
+    };
     let records: String = values.map(record).collect();
     format!(
         "<ResourceRecordSet><Name>{}</Name><Type>{rtype}</Type><TTL>{ttl}</TTL>\
@@ -126,10 +154,15 @@ pub(super) fn name(name: &str) -> String {
     listed(&octal(name))
 }
 
-/// Absolute, in lower case, and with `*` as an escape: AWS lists names so, and other servers of its API not always.
+/// Absolute, in lower case, and with `*` as an escape: AWS lists names so, and other servers of its
+/// API not always.
 pub(super) fn listed(name: &str) -> String {
     let name = name.to_ascii_lowercase().replace('*', "\\052");
-    if name.ends_with('.') { name } else { format!("{name}.") }
+    if name.ends_with('.') {
+        name
+    } else {
+        format!("{name}.")
+    }
 }
 
 /// Writes escapes with the octal digits of Route 53 in place of a master file's decimal ones.
@@ -139,7 +172,9 @@ fn octal(text: &str) -> String {
     while let Some((before, after)) = rest.split_once('\\') {
         out.push_str(before);
         out.push('\\');
-        let digits = after.get(..3).filter(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()));
+        let digits = after
+            .get(..3)
+            .filter(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()));
         let octet = digits.and_then(|digits| digits.parse::<u8>().ok());
         let (escaped, left) = match octet {
             Some(octet) => (format!("{octet:03o}"), &after[3..]),
@@ -155,7 +190,9 @@ fn octal(text: &str) -> String {
 }
 
 fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
 }
 
 fn child<'a, 'i>(node: Node<'a, 'i>, tag: &str) -> Option<Node<'a, 'i>> {
@@ -179,16 +216,35 @@ mod tests {
     #[test]
     fn a_set_keeps_unknown_elements() {
         let page = Page::read(LIST).unwrap();
-        assert_eq!(page.next, Some(("x.example.org.".to_owned(), "A".to_owned(), None)));
-        let [weighted, simple] = &page.sets[..] else { panic!("{page:?}") };
+        assert_eq!(
+            page.next,
+            Some(("x.example.org.".to_owned(), "A".to_owned(), None))
+        );
+        let [weighted, simple] = &page.sets[..] else {
+            panic!("{page:?}")
+        };
         assert_eq!(
             (weighted.name.as_str(), weighted.identifier.as_deref()),
             (name("*.Example.org").as_str(), Some("eu"))
         );
-        assert_eq!((simple.value.as_str(), &simple.weight, &simple.identifier), ("\"a < b\"", &None, &None));
-        assert!(LIST.contains(&simple.xml) && simple.xml.contains("a &lt; b"), "{}", simple.xml);
-        assert_eq!(weighted.weighing(0), weighted.xml.replace("<Weight>100<", "<Weight>0<"));
-        assert!(weighted.weighing(0).ends_with("<HealthCheckId>h&amp;1</HealthCheckId></ResourceRecordSet>"));
+        assert_eq!(
+            (simple.value.as_str(), &simple.weight, &simple.identifier),
+            ("\"a < b\"", &None, &None)
+        );
+        assert!(
+            LIST.contains(&simple.xml) && simple.xml.contains("a &lt; b"),
+            "{}",
+            simple.xml
+        );
+        assert_eq!(
+            weighted.weighing(0),
+            weighted.xml.replace("<Weight>100<", "<Weight>0<")
+        );
+        assert!(
+            weighted
+                .weighing(0)
+                .ends_with("<HealthCheckId>h&amp;1</HealthCheckId></ResourceRecordSet>")
+        );
     }
 
     #[test]
@@ -200,11 +256,16 @@ mod tests {
     #[test]
     fn a_refusal_has_a_code_in_either_form() {
         let both = [
-            "<ErrorResponse xmlns='x'><Error><Type>Sender</Type><Code>InvalidChangeBatch</Code><Message>no</Message></Error></ErrorResponse>",
-            "<InvalidChangeBatch xmlns='x'><Messages><Message>no</Message></Messages></InvalidChangeBatch>",
+            "<ErrorResponse \
+             xmlns='x'><Error><Type>Sender</Type><Code>InvalidChangeBatch</Code><Message>no</Message></Error></ErrorResponse>",
+            "<InvalidChangeBatch \
+             xmlns='x'><Messages><Message>no</Message></Messages></InvalidChangeBatch>",
         ];
         for xml in both {
-            assert_eq!(refusal(xml), Some(("InvalidChangeBatch".to_owned(), "no".to_owned())));
+            assert_eq!(
+                refusal(xml),
+                Some(("InvalidChangeBatch".to_owned(), "no".to_owned()))
+            );
         }
         assert_eq!(refusal("<html><p>"), None);
     }

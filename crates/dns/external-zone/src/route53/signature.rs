@@ -18,8 +18,8 @@ fn region(host: &str) -> &'static str {
 
 /// The headers that sign a request at this time.
 ///
-/// The URL is signed as it is: its path must need no escapes, and its query must have sorted keys and values that
-/// [`escape`] has encoded.
+/// The URL is signed as it is: its path must need no escapes, and its query must have sorted keys
+/// and values that [`escape`] has encoded.
 ///
 /// # Errors
 /// The credentials are not valid in a header.
@@ -33,14 +33,22 @@ pub(super) fn sign(
     let date = at.strftime("%Y%m%dT%H%M%SZ").to_string();
     let host = url.host_str().unwrap_or_default();
     let region = region(host);
-    let host = url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+    let host = url
+        .port()
+        .map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     let mut signed = vec![("host", host.as_str()), ("x-amz-date", date.as_str())];
     if let Some(token) = &keys.session_token {
         signed.push(("x-amz-security-token", token.reveal()));
     }
     let key_id = keys.access_key_id.reveal();
     let secret = &keys.secret_access_key;
-    let authorization = Signer { key_id, secret, region, service: "route53" }.authorization(&Signed {
+    let authorization = Signer {
+        key_id,
+        secret,
+        region,
+        service: "route53",
+    }
+    .authorization(&Signed {
         method: method.as_str(),
         path: url.path(),
         query: url.query().unwrap_or_default(),
@@ -51,7 +59,10 @@ pub(super) fn sign(
 
     let mut headers = HeaderMap::new();
     // The HTTP client adds `host` automatically.
-    let sent = signed.into_iter().skip(1).map(|(name, value)| (HeaderName::from_static(name), value));
+    let sent = signed
+        .into_iter()
+        .skip(1)
+        .map(|(name, value)| (HeaderName::from_static(name), value));
     for (name, value) in sent.chain([(AUTHORIZATION, authorization.as_str())]) {
         let value = HeaderValue::from_str(value)
             .map_err(|_| "the credentials hold characters that no header can carry".to_owned());
@@ -87,7 +98,8 @@ mod tests {
             assert_eq!(headers["x-amz-date"], "20150830T123600Z");
             headers[AUTHORIZATION].to_str().unwrap().to_owned()
         };
-        let scope = "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/route53/aws4_request";
+        let scope =
+            "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/route53/aws4_request";
         let name = escape("\\052.example.org.");
         let list = format!(
             "https://route53.amazonaws.com/2013-04-01/hostedzone/Z1/rrset?maxitems=20&name={name}&type=A"
@@ -111,8 +123,16 @@ mod tests {
             ("route53.us-gov.amazonaws.com", "us-gov-west-1"),
             ("route53.amazonaws.com.cn", "cn-northwest-1"),
         ] {
-            let authorization = sign(Method::GET, &format!("https://{host}/2013-04-01/change/C1"), "", None);
-            assert!(authorization.contains(&format!("/{region}/route53/")), "{authorization}");
+            let authorization = sign(
+                Method::GET,
+                &format!("https://{host}/2013-04-01/change/C1"),
+                "",
+                None,
+            );
+            assert!(
+                authorization.contains(&format!("/{region}/route53/")),
+                "{authorization}"
+            );
         }
     }
 }

@@ -87,7 +87,10 @@ impl Frames {
         stream.write_all(&control(READY))?;
         let accepts = read_control(&mut stream)?;
         if accepts != ACCEPT {
-            return Err(io::Error::new(ErrorKind::InvalidData, "the receiver does not accept dnstap"));
+            return Err(io::Error::new(
+                ErrorKind::InvalidData,
+                "the receiver does not accept dnstap",
+            ));
         }
         stream.write_all(&control(START))?;
         Ok(Self(stream))
@@ -97,14 +100,21 @@ impl Frames {
     pub(super) fn write(&mut self, identity: &str, copied: &Copied) -> io::Result<()> {
         let message = encode(identity, copied);
         let mut frame = Vec::with_capacity(4 + message.len());
-        frame.extend(u32::try_from(message.len()).unwrap_or(u32::MAX).to_be_bytes());
+        frame.extend(
+            u32::try_from(message.len())
+                .unwrap_or(u32::MAX)
+                .to_be_bytes(),
+        );
         frame.extend(message);
         self.0.write_all(&frame)
     }
 
     /// Ends the stream. Errors and the receiver's reply are ignored.
     pub(super) fn finish(mut self) {
-        let _ = self.0.write_all(&control(STOP)).and_then(|()| read_control(&mut self.0));
+        let _ = self
+            .0
+            .write_all(&control(STOP))
+            .and_then(|()| read_control(&mut self.0));
     }
 }
 
@@ -115,20 +125,30 @@ fn control(kind: u32) -> Vec<u8> {
         body.extend((CONTENT.len() as u32).to_be_bytes());
         body.extend(CONTENT);
     }
-    [&0u32.to_be_bytes()[..], &(body.len() as u32).to_be_bytes(), &body].concat()
+    [
+        &0u32.to_be_bytes()[..],
+        &(body.len() as u32).to_be_bytes(),
+        &body,
+    ]
+    .concat()
 }
 
 /// Reads a control frame, and returns its type.
 fn read_control(stream: &mut UnixStream) -> io::Result<u32> {
     let mut word = || {
         let mut octets = [0; 4];
-        stream.read_exact(&mut octets).map(|()| u32::from_be_bytes(octets))
+        stream
+            .read_exact(&mut octets)
+            .map(|()| u32::from_be_bytes(octets))
     };
     let escape = word()?;
     let length = word()?;
     let kind = word()?;
     if escape != 0 || !(4..=CONTROL_OCTETS_MAX).contains(&length) {
-        return Err(io::Error::new(ErrorKind::InvalidData, "the receiver does not speak Frame Streams"));
+        return Err(io::Error::new(
+            ErrorKind::InvalidData,
+            "the receiver does not speak Frame Streams",
+        ));
     }
     let mut fields = vec![0; length as usize - 4];
     stream.read_exact(&mut fields)?;
@@ -136,7 +156,12 @@ fn read_control(stream: &mut UnixStream) -> io::Result<u32> {
 }
 
 fn encode(identity: &str, copied: &Copied) -> Vec<u8> {
-    let Copied { query, answer, asker, at } = copied;
+    let Copied {
+        query,
+        answer,
+        asker,
+        at,
+    } = copied;
     let (family, address) = match asker.client {
         IpAddr::V4(address) => (1, address.octets().to_vec()),
         IpAddr::V6(address) => (2, address.octets().to_vec()),

@@ -1,7 +1,7 @@
 //! Sends a sample of the answers to a dnstap receiver, such as `fstrm_capture` or `dnscollector`.
 //!
-//! The answering threads pass copies to a writer thread, and never wait for it. If the writer falls behind or no
-//! receiver is connected, copies are dropped and counted.
+//! The answering threads pass copies to a writer thread, and never wait for it. If the writer falls
+//! behind or no receiver is connected, copies are dropped and counted.
 
 mod frames;
 
@@ -47,14 +47,27 @@ impl Tap {
             frames: None,
             has_logged_failure: false,
         };
-        let thread = thread::Builder::new().name("dnstap".to_owned()).spawn(move || writer.run(&received))?;
-        Ok((Self { copies, is_disconnected, left: 0 }, thread))
+        let thread = thread::Builder::new()
+            .name("dnstap".to_owned())
+            .spawn(move || writer.run(&received))?;
+        Ok((
+            Self {
+                copies,
+                is_disconnected,
+                left: 0,
+            },
+            thread,
+        ))
     }
 
     /// A tap without a writer thread.
     #[cfg(test)]
     pub(super) fn disconnected() -> Self {
-        Self { copies: sync_channel(1).0, is_disconnected: Arc::new(AtomicBool::new(true)), left: 0 }
+        Self {
+            copies: sync_channel(1).0,
+            is_disconnected: Arc::new(AtomicBool::new(true)),
+            left: 0,
+        }
     }
 
     /// Copies one in `one_in` answers.
@@ -84,7 +97,12 @@ impl Tap {
         }
         let query = query.to_vec();
         let answer = answer.to_vec();
-        let copied = Copied { query, answer, asker: *asker, at: Clock.now().wall };
+        let copied = Copied {
+            query,
+            answer,
+            asker: *asker,
+            at: Clock.now().wall,
+        };
         match self.copies.try_send(copied) {
             Ok(()) => Counter::TapTaken,
             Err(_) => Counter::TapLost,
@@ -134,18 +152,28 @@ impl Writer {
                     self.has_logged_failure = false;
                 }
                 Err(why) if !std::mem::replace(&mut self.has_logged_failure, true) => {
-                    pointsman_log::warn!(path = %path.display(), "cannot connect to the dnstap receiver, so dnstap messages are dropped: {why}");
+                    pointsman_log::warn!(
+                        path = %path.display(),
+                        "cannot connect to the dnstap receiver, so dnstap messages are dropped: \
+                         {why}"
+                    );
                 }
                 Err(_) => {}
             }
         }
-        self.is_disconnected.store(self.frames.is_none(), Ordering::Relaxed);
+        self.is_disconnected
+            .store(self.frames.is_none(), Ordering::Relaxed);
     }
 
     fn write(&mut self, dnstap: Option<&Dnstap>, copied: &Copied) {
-        let (Some(dnstap), Some((path, frames))) = (dnstap, &mut self.frames) else { return };
+        let (Some(dnstap), Some((path, frames))) = (dnstap, &mut self.frames) else {
+            return;
+        };
         if let Err(why) = frames.write(&dnstap.identity, copied) {
-            pointsman_log::warn!(path = %path.display(), "lost the connection to the dnstap receiver: {why}");
+            pointsman_log::warn!(
+                path = %path.display(),
+                "lost the connection to the dnstap receiver: {why}"
+            );
             self.frames = None;
             self.is_disconnected.store(true, Ordering::Relaxed);
         }

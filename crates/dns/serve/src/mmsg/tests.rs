@@ -7,7 +7,9 @@ use super::*;
 
 fn socket() -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    socket
+        .set_read_timeout(Some(Duration::from_secs(5)))
+        .unwrap();
     socket
 }
 
@@ -40,7 +42,10 @@ fn answers_in_batches_and_skips_those_without_a_reply() {
             assert_eq!(buffer[..2], [round, n]);
         }
     }
-    assert_eq!(batch.receive_waiting(&server).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+    assert_eq!(
+        batch.receive_waiting(&server).unwrap_err().kind(),
+        io::ErrorKind::WouldBlock
+    );
 }
 
 fn joining(server: &UdpSocket, has_packet_info: bool) -> Batch {
@@ -58,7 +63,9 @@ fn receive(batch: &mut Batch, server: &UdpSocket, count: usize) {
 
 fn is_empty(client: &UdpSocket) -> bool {
     client.set_nonblocking(true).unwrap();
-    client.recv(&mut [0; 1]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    client
+        .recv(&mut [0; 1])
+        .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
 }
 
 /// Replies are grouped by client, local address and length, and still arrive as separate datagrams.
@@ -70,9 +77,20 @@ fn replies_that_are_alike_go_out_as_one() {
     let clients = [socket(), socket()];
     let mut batch = joining(&server, true);
     // (client, last octet of the server's address, length of the reply)
-    let asked = [(0, 1, 9), (0, 1, 9), (1, 1, 9), (0, 2, 9), (0, 1, 8), (0, 1, 9), (1, 1, 9), (0, 2, 9)];
+    let asked = [
+        (0, 1, 9),
+        (0, 1, 9),
+        (1, 1, 9),
+        (0, 2, 9),
+        (0, 1, 8),
+        (0, 1, 9),
+        (1, 1, 9),
+        (0, 2, 9),
+    ];
     for (nth, (client, to, len)) in (0..).zip(asked) {
-        clients[client].send_to(&[nth, len], (Ipv4Addr::new(127, 0, 0, to), port)).unwrap();
+        clients[client]
+            .send_to(&[nth, len], (Ipv4Addr::new(127, 0, 0, to), port))
+            .unwrap();
     }
     receive(&mut batch, &server, asked.len());
     let answered = batch.answer(|_, query, _, reply| {
@@ -103,8 +121,12 @@ fn over_ipv6_too_and_empty_ones_alone() {
     let server = UdpSocket::bind("[::]:0").unwrap();
     enable_packet_info(&server, true).unwrap();
     let client = UdpSocket::bind("[::1]:0").unwrap();
-    client.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    client.connect(("::1", server.local_addr().unwrap().port())).unwrap();
+    client
+        .set_read_timeout(Some(Duration::from_secs(5)))
+        .unwrap();
+    client
+        .connect(("::1", server.local_addr().unwrap().port()))
+        .unwrap();
     let mut batch = joining(&server, true);
     let lens = [1000, 0, 1000, 0, 1000];
     (0..5).for_each(|nth| assert_eq!(client.send(&[nth]).unwrap(), 1));
@@ -113,19 +135,28 @@ fn over_ipv6_too_and_empty_ones_alone() {
         reply[0] = query[0];
         Some(lens[usize::from(query[0])])
     });
-    assert_eq!(answered.batch.groups(answered.replied, true).as_slice(), [0b1_0101, 0b10, 0b1000]);
+    assert_eq!(
+        answered.batch.groups(answered.replied, true).as_slice(),
+        [0b1_0101, 0b10, 0b1000]
+    );
     assert_eq!(answered.send(&server), 0);
     assert!(batch.together, "nothing was refused");
     let mut buffer = [0; 2000];
     for nth in [0, 2, 4] {
         assert_eq!((client.recv(&mut buffer).unwrap(), buffer[0]), (1000, nth));
     }
-    assert_eq!((client.recv(&mut buffer).unwrap(), client.recv(&mut buffer).unwrap()), (0, 0));
+    assert_eq!(
+        (
+            client.recv(&mut buffer).unwrap(),
+            client.recv(&mut buffer).unwrap()
+        ),
+        (0, 0)
+    );
     assert!(is_empty(&client));
 }
 
-/// If the kernel refuses segments, each reply is sent on its own, exactly once, and so are all later
-/// ones.
+/// If the kernel refuses segments, each reply is sent on its own, exactly once, and so are all
+/// later ones.
 #[test]
 fn where_segments_are_refused_nothing_is_lost() {
     let server = socket();
@@ -145,7 +176,10 @@ fn where_segments_are_refused_nothing_is_lost() {
         assert_eq!(answered.send(&server), 0);
         for nth in 0..8 {
             let mut buffer = [0; 100];
-            assert_eq!((client.recv(&mut buffer).unwrap(), &buffer[..2]), (2, &[round, nth][..]));
+            assert_eq!(
+                (client.recv(&mut buffer).unwrap(), &buffer[..2]),
+                (2, &[round, nth][..])
+            );
         }
     }
     assert!(is_empty(&client));
@@ -167,7 +201,11 @@ fn a_full_queue_and_no_route_are_no_refusals() {
         (libc::EAGAIN, 1, true),
         (libc::ENOBUFS, 0, true),
     ] {
-        assert_eq!(refused(code).should_keep_grouping(unsent_alone), together, "{code} {unsent_alone}");
+        assert_eq!(
+            refused(code).should_keep_grouping(unsent_alone),
+            together,
+            "{code} {unsent_alone}"
+        );
     }
     let mut pushed = Pushed::default();
     pushed.note(0b100, &io::Error::from_raw_os_error(libc::EPERM));
@@ -194,7 +232,9 @@ fn old_kernels_are_not_asked_for_segments() {
 #[test]
 fn a_timeout_is_no_fault() {
     let server = socket();
-    server.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
+    server
+        .set_read_timeout(Some(Duration::from_millis(20)))
+        .unwrap();
     let error = Batch::new(false).receive(&server).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
 }
@@ -203,7 +243,9 @@ fn a_timeout_is_no_fault() {
 fn what_is_too_long_is_cut() {
     let server = socket();
     let client = socket();
-    client.send_to(&[7; 1300], server.local_addr().unwrap()).unwrap();
+    client
+        .send_to(&[7; 1300], server.local_addr().unwrap())
+        .unwrap();
     let mut batch = Batch::new(false);
     batch.receive(&server).unwrap();
     let _ = batch.answer(|_, query, _, _| {

@@ -1,7 +1,8 @@
 //! The daemon's side: offers a call to whichever agent takes it first.
 //!
-//! Only etcd determines the outcome of a call, so Kafka may lose, delay or duplicate a command. Before the daemon
-//! reports a call as not applied, it closes the request, and no agent acts on a closed request.
+//! Only etcd determines the outcome of a call, so Kafka may lose, delay or duplicate a command.
+//! Before the daemon reports a call as not applied, it closes the request, and no agent acts on a
+//! closed request.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -37,10 +38,18 @@ struct Asking<'a> {
     obstacle: Mutex<Option<String>>,
 }
 
-pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, deadline: Deadline) -> Outcome {
+pub(crate) async fn perform(
+    net: &Net,
+    call: &Call,
+    op: &RemoteOp,
+    bus: &Bus,
+    deadline: Deadline,
+) -> Outcome {
     let order = RemoteCall::of(call, &op.op);
     let now = Clock.now();
-    let until = now.after(Duration::try_from_secs_f64(order.timeout_seconds).unwrap_or_default()).wall;
+    let until = now
+        .after(Duration::try_from_secs_f64(order.timeout_seconds).unwrap_or_default())
+        .wall;
     let asking = Asking {
         call: call.idempotency_key(),
         token: call.token,
@@ -54,7 +63,9 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
     let soon = deadline.less(CLOSE_MAX.min(deadline.left() / 4));
     match soon.bound(asking.begin()).await {
         Err(_) => {
-            let why = asking.replace_obstacle(None).unwrap_or_else(|| "no answer in time".to_owned());
+            let why = asking
+                .replace_obstacle(None)
+                .unwrap_or_else(|| "no answer in time".to_owned());
             asking.not_started(&format!("etcd: {why}"))
         }
         Ok(Err(outcome)) => outcome,
@@ -74,21 +85,29 @@ pub(crate) async fn perform(net: &Net, call: &Call, op: &RemoteOp, bus: &Bus, de
 impl Asking<'_> {
     /// Stores the current error, and returns the previous one.
     fn replace_obstacle(&self, obstacle: Option<String>) -> Option<String> {
-        std::mem::replace(&mut self.obstacle.lock().unwrap_or_else(PoisonError::into_inner), obstacle)
+        std::mem::replace(
+            &mut self.obstacle.lock().unwrap_or_else(PoisonError::into_inner),
+            obstacle,
+        )
     }
 
     /// The outcome of a call that no agent can have started.
     fn not_started(&self, why: &str) -> Outcome {
         match self.act {
-            Act::Apply => Outcome::Unreachable { reason: why.to_owned(), shut: None },
+            Act::Apply => Outcome::Unreachable {
+                reason: why.to_owned(),
+                shut: None,
+            },
             Act::Observe => unknown(why),
         }
     }
 
-    /// Makes this the newest call of its stage, which supersedes all earlier calls. Returns `Err` with the outcome if
-    /// no agent is needed.
+    /// Makes this the newest call of its stage, which supersedes all earlier calls. Returns `Err`
+    /// with the outcome if no agent is needed.
     async fn begin(&self) -> Result<(Keys, Opened), Outcome> {
-        let mut keys = Keys::connect(&self.bus.etcd).await.map_err(|why| self.not_started(&why))?;
+        let mut keys = Keys::connect(&self.bus.etcd)
+            .await
+            .map_err(|why| self.not_started(&why))?;
         loop {
             match self.open(&keys).await {
                 Ok(Some(Opened::Answer(outcome))) => return Err(outcome),
@@ -119,7 +138,10 @@ impl Asking<'_> {
             open: opened == Opened::Send,
             lease: keys.grant().await?,
         };
-        Ok(keys.request(&self.call, &seen, &request).await?.then_some(opened))
+        Ok(keys
+            .request(&self.call, &seen, &request)
+            .await?
+            .then_some(opened))
     }
 
     /// Sends the command if that is needed, and waits for the answer.
@@ -168,7 +190,8 @@ impl Asking<'_> {
         }
     }
 
-    /// Closes the request, so that no agent can start it any more, and returns the outcome of the call.
+    /// Closes the request, so that no agent can start it any more, and returns the outcome of the
+    /// call.
     async fn close(&self, keys: &mut Keys) -> Outcome {
         loop {
             if let Ok(seen) = keys.read(&self.call).await {
@@ -179,7 +202,10 @@ impl Asking<'_> {
                     return outcome;
                 }
                 if let Some(Kept { value: request, .. }) = &seen.request {
-                    let closed = Request { open: false, ..request.clone() };
+                    let closed = Request {
+                        open: false,
+                        ..request.clone()
+                    };
                     if let Ok(true) = keys.request(&self.call, &seen, &closed).await {
                         return self.unanswered();
                     }
@@ -190,9 +216,14 @@ impl Asking<'_> {
     }
 
     fn still_running(&self, seen: &Seen) -> Option<Outcome> {
-        let started =
-            seen.started.as_ref().filter(|started| seen.locked && started.value.token <= self.token)?;
-        Some(unknown(format!("agent {} is still running", started.value.agent)))
+        let started = seen
+            .started
+            .as_ref()
+            .filter(|started| seen.locked && started.value.token <= self.token)?;
+        Some(unknown(format!(
+            "agent {} is still running",
+            started.value.agent
+        )))
     }
 
     fn unanswered(&self) -> Outcome {
@@ -200,7 +231,9 @@ impl Asking<'_> {
             (_, Some(why)) => self.not_started(&why),
             (Act::Apply, None) => {
                 let topic = &self.bus.kafka.topic;
-                self.not_started(&format!("no agent has taken it from topic `{topic}` in time"))
+                self.not_started(&format!(
+                    "no agent has taken it from topic `{topic}` in time"
+                ))
             }
             (Act::Observe, None) => unknown("no agent checked the outcome in time"),
         }

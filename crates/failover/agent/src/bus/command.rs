@@ -45,7 +45,9 @@ impl Message {
         ];
         Self {
             key: resource.into_bytes(),
-            headers: headers.map(|(name, value)| (name.to_owned(), value.into_bytes())).into(),
+            headers: headers
+                .map(|(name, value)| (name.to_owned(), value.into_bytes()))
+                .into(),
             body: serde_json::to_vec(order).expect("texts, numbers and lists always serialise"),
         }
     }
@@ -60,18 +62,28 @@ impl Message {
     /// # Errors
     /// The message is not a valid command.
     pub fn read(&self) -> Result<Command, String> {
-        let kind = self.headers.get("ce_type").map(|kind| String::from_utf8_lossy(kind));
+        let kind = self
+            .headers
+            .get("ce_type")
+            .map(|kind| String::from_utf8_lossy(kind));
         match kind.as_deref() {
             Some(KIND) => {}
             Some(other) => return Err(format!("its `ce_type` is `{other}`, not `{KIND}`")),
             None => return Err("it has no header `ce_type`".to_owned()),
         }
-        let order = serde_json::from_slice(&self.body)
-            .map_err(|why| format!("{why}. The daemon may be of a later version than this agent"))?;
-        let expires =
-            self.headers.get("ce_expirytime").and_then(|time| str::from_utf8(time).ok()?.parse().ok());
+        let order = serde_json::from_slice(&self.body).map_err(|why| {
+            format!("{why}. The daemon may be of a later version than this agent")
+        })?;
+        let expires = self
+            .headers
+            .get("ce_expirytime")
+            .and_then(|time| str::from_utf8(time).ok()?.parse().ok());
         let expires = expires.ok_or("it has no `ce_expirytime` that is a time")?;
-        Ok(Command { order, digest: self.digest(), expires })
+        Ok(Command {
+            order,
+            digest: self.digest(),
+            expires,
+        })
     }
 }
 
@@ -84,7 +96,11 @@ impl Command {
 
 /// What an order changes. Commands for the same resource stay in order.
 fn resource(order: &RemoteCall) -> String {
-    format!("{}/{}", order.op.agent(), order.op.resource().unwrap_or(&order.stage))
+    format!(
+        "{}/{}",
+        order.op.agent(),
+        order.op.resource().unwrap_or(&order.stage)
+    )
 }
 
 #[cfg(test)]
@@ -127,7 +143,10 @@ mod tests {
         };
         assert!(with("ce_type", "com.example.order").contains("`com.example.order`"));
         assert!(with("ce_expirytime", "soon").contains("`ce_expirytime`"));
-        let garbage = Message { body: b"{\"op\": 1}".to_vec(), ..message.clone() };
+        let garbage = Message {
+            body: b"{\"op\": 1}".to_vec(),
+            ..message.clone()
+        };
         assert!(garbage.read().unwrap_err().contains("later version"));
         assert_ne!(garbage.digest(), message.digest());
     }

@@ -1,4 +1,5 @@
-//! The semaphores' keys in etcd. Each change is one transaction, which compares what its decision was based on.
+//! The semaphores' keys in etcd. Each change is one transaction, which compares what its decision
+//! was based on.
 //!
 //! ```text
 //! PREFIX calls/EXECUTION/STAGE/request   the newest call                       daemon
@@ -14,7 +15,9 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_config::EtcdStore;
 use pointsman_io::Clock;
-use pointsman_io::etcd::messages::{Compare, Expected, Keep, Operation, Pair, Put, Range, Transaction};
+use pointsman_io::etcd::messages::{
+    Compare, Expected, Keep, Operation, Pair, Put, Range, Transaction,
+};
 use pointsman_io::etcd::{Client, below};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -57,7 +60,8 @@ impl CallLease {
         self.age(now).is_some_and(|age| age > KEPT)
     }
 
-    /// A lease of unknown age may be about to expire, and would take the keys of a running call with it.
+    /// A lease of unknown age may be about to expire, and would take the keys of a running call
+    /// with it.
     fn takes_new_calls(&self, now: Timestamp) -> bool {
         self.age(now).is_some_and(|age| age < LEASE_SHARED)
     }
@@ -79,8 +83,13 @@ impl Lease {
 
 impl Keys {
     pub async fn connect(options: &EtcdStore) -> Result<Self, String> {
-        let client = Client::connect(options).await.map_err(|why| format!("etcd: {why}"))?;
-        Ok(Self { options: options.clone(), client })
+        let client = Client::connect(options)
+            .await
+            .map_err(|why| format!("etcd: {why}"))?;
+        Ok(Self {
+            options: options.clone(),
+            client,
+        })
     }
 
     /// Waits a moment, and then connects to a member that answers, if there is one.
@@ -101,9 +110,15 @@ impl Keys {
     pub async fn read(&self, call: &str) -> Result<Seen, String> {
         let place = self.call(call);
         let found = self.client.all(below(&place)).await?;
-        let mut seen = Seen { revision: found.header.map_or(0, |header| header.revision), ..Seen::default() };
+        let mut seen = Seen {
+            revision: found.header.map_or(0, |header| header.revision),
+            ..Seen::default()
+        };
         for pair in &found.pairs {
-            let key = pair.texts().and_then(|(key, _)| key.strip_prefix(&place)).unwrap_or_default();
+            let key = pair
+                .texts()
+                .and_then(|(key, _)| key.strip_prefix(&place))
+                .unwrap_or_default();
             match key {
                 "request" => seen.request = Some(kept(pair)?),
                 "started" => seen.started = Some(kept(pair)?),
@@ -117,7 +132,8 @@ impl Keys {
 
     /// Waits until something of a call may have changed since it was `seen`.
     pub async fn changed(&self, call: &str, seen: &Seen) -> Result<(), String> {
-        self.changed_in(&format!("calls/{call}/"), seen.revision).await
+        self.changed_in(&format!("calls/{call}/"), seen.revision)
+            .await
     }
 
     /// Waits until something in a folder below the prefix may have changed since a revision.
@@ -132,12 +148,15 @@ impl Keys {
             }
             Err("the watch has ended".to_owned())
         };
-        tokio::time::timeout(WATCH_MAX, change).await.unwrap_or(Ok(()))
+        tokio::time::timeout(WATCH_MAX, change)
+            .await
+            .unwrap_or(Ok(()))
     }
 
     /// The lease for the keys of a new call.
     ///
-    /// Old leases are revoked here, because etcd restarts the time of all leases whenever it elects a leader.
+    /// Old leases are revoked here, because etcd restarts the time of all leases whenever it elects
+    /// a leader.
     pub async fn grant(&self) -> Result<i64, String> {
         let now = Clock.now().wall;
         let (leases, _) = self.list::<CallLease>("leases/").await?;
@@ -149,17 +168,27 @@ impl Keys {
             return Ok(lease.id);
         }
         let id = self.client.grant(KEPT).await?;
-        self.publish(&format!("leases/{id}"), &CallLease { id, granted: now }, id).await?;
+        self.publish(&format!("leases/{id}"), &CallLease { id, granted: now }, id)
+            .await?;
         Ok(id)
     }
 
-    /// Makes a call the newest one, or closes it. `false`: something has changed since it was `seen`.
-    pub async fn request(&self, call: &str, seen: &Seen, request: &Request) -> Result<bool, String> {
+    /// Makes a call the newest one, or closes it. `false`: something has changed since it was
+    /// `seen`.
+    pub async fn request(
+        &self,
+        call: &str,
+        seen: &Seen,
+        request: &Request,
+    ) -> Result<bool, String> {
         let put = self.put(call, "request", request, request.lease);
-        self.transact(self.unchanged(call, seen), vec![put]).await.map(|revision| revision.is_some())
+        self.transact(self.unchanged(call, seen), vec![put])
+            .await
+            .map(|revision| revision.is_some())
     }
 
-    /// Takes the lock for performing a call, and returns the revision of that write; `None` if the keys have changed.
+    /// Takes the lock for performing a call, and returns the revision of that write; `None` if the
+    /// keys have changed.
     pub async fn start(
         &self,
         call: &str,
@@ -168,13 +197,20 @@ impl Keys {
         lease: &Lease,
     ) -> Result<Option<i64>, String> {
         let mut when = self.unchanged(call, seen);
-        when.push(Compare::new(&format!("{}lock", self.call(call)), Expected::Version(0)));
+        when.push(Compare::new(
+            &format!("{}lock", self.call(call)),
+            Expected::Version(0),
+        ));
         let lock = self.put(call, "lock", &started.agent, lease.id);
-        self.transact(when, vec![lock, self.put(call, "started", started, kept_by(seen))]).await
+        self.transact(
+            when,
+            vec![lock, self.put(call, "started", started, kept_by(seen))],
+        )
+        .await
     }
 
-    /// Writes the outcome of a call that was started at this revision. Returns `false` if another agent has started
-    /// since.
+    /// Writes the outcome of a call that was started at this revision. Returns `false` if another
+    /// agent has started since.
     pub async fn conclude(
         &self,
         call: &str,
@@ -183,16 +219,31 @@ impl Keys {
         result: &Concluded,
     ) -> Result<bool, String> {
         let place = self.call(call);
-        let when = vec![Compare::new(&format!("{place}started"), Expected::Revision(started))];
-        let lock = Operation::Delete(Range { key: format!("{place}lock").into(), end: Vec::new() });
+        let when = vec![Compare::new(
+            &format!("{place}started"),
+            Expected::Revision(started),
+        )];
+        let lock = Operation::Delete(Range {
+            key: format!("{place}lock").into(),
+            end: Vec::new(),
+        });
         let then = vec![self.put(call, "result", result, kept_by(seen)), lock];
-        self.transact(when, then).await.map(|revision| revision.is_some())
+        self.transact(when, then)
+            .await
+            .map(|revision| revision.is_some())
     }
 
     /// Answers a call without carrying it out. `false`: something has changed since it was `seen`.
-    pub async fn answer(&self, call: &str, seen: &Seen, result: &Concluded) -> Result<bool, String> {
+    pub async fn answer(
+        &self,
+        call: &str,
+        seen: &Seen,
+        result: &Concluded,
+    ) -> Result<bool, String> {
         let put = self.put(call, "result", result, kept_by(seen));
-        self.transact(self.unchanged(call, seen), vec![put]).await.map(|revision| revision.is_some())
+        self.transact(self.unchanged(call, seen), vec![put])
+            .await
+            .map(|revision| revision.is_some())
     }
 
     fn unchanged(&self, call: &str, seen: &Seen) -> Vec<Compare> {
@@ -211,13 +262,28 @@ impl Keys {
 
     fn put(&self, call: &str, key: &str, value: &impl Serialize, lease: i64) -> Operation {
         let value = serde_json::to_vec(value).expect("texts, numbers and lists always serialise");
-        Operation::Put(Put { key: format!("{}{key}", self.call(call)).into(), value, lease })
+        Operation::Put(Put {
+            key: format!("{}{key}", self.call(call)).into(),
+            value,
+            lease,
+        })
     }
 
     /// The revision of what was written; `None` if a condition did not hold.
-    async fn transact(&self, when: Vec<Compare>, then: Vec<Operation>) -> Result<Option<i64>, String> {
+    async fn transact(
+        &self,
+        when: Vec<Compare>,
+        then: Vec<Operation>,
+    ) -> Result<Option<i64>, String> {
         let then = then.into_iter().map(Into::into).collect();
-        let done = self.client.transact(Transaction { when, then, otherwise: Vec::new() }).await?;
+        let done = self
+            .client
+            .transact(Transaction {
+                when,
+                then,
+                otherwise: Vec::new(),
+            })
+            .await?;
         if !done.succeeded {
             return Ok(None);
         }
@@ -241,13 +307,23 @@ impl Keys {
     }
 
     /// Writes a key below the prefix, for as long as a lease lasts.
-    pub async fn publish(&self, key: &str, value: &impl Serialize, lease: i64) -> Result<(), String> {
+    pub async fn publish(
+        &self,
+        key: &str,
+        value: &impl Serialize,
+        lease: i64,
+    ) -> Result<(), String> {
         let value = serde_json::to_vec(value).expect("texts, numbers and lists always serialise");
-        let put = Operation::Put(Put { key: format!("{}{key}", self.options.prefix).into(), value, lease });
+        let put = Operation::Put(Put {
+            key: format!("{}{key}", self.options.prefix).into(),
+            value,
+            lease,
+        });
         self.transact(Vec::new(), vec![put]).await.map(drop)
     }
 
-    /// The readable values in a folder below the prefix, by name, and the revision at which they were read.
+    /// The readable values in a folder below the prefix, by name, and the revision at which they
+    /// were read.
     pub async fn list<T: DeserializeOwned>(
         &self,
         folder: &str,
@@ -255,9 +331,15 @@ impl Keys {
         let place = format!("{}{folder}", self.options.prefix);
         let found = self.client.all(below(&place)).await?;
         let values = found.pairs.iter().filter_map(|pair| {
-            Some((pair.texts()?.0.strip_prefix(&place)?.to_owned(), kept(pair).ok()?.value))
+            Some((
+                pair.texts()?.0.strip_prefix(&place)?.to_owned(),
+                kept(pair).ok()?.value,
+            ))
         });
-        Ok((values.collect(), found.header.map_or(0, |header| header.revision)))
+        Ok((
+            values.collect(),
+            found.header.map_or(0, |header| header.revision),
+        ))
     }
 }
 
@@ -282,13 +364,18 @@ async fn renew(mut keys: Keys, id: i64) {
 }
 
 fn kept_by(seen: &Seen) -> i64 {
-    seen.request.as_ref().map_or(0, |request| request.value.lease)
+    seen.request
+        .as_ref()
+        .map_or(0, |request| request.value.lease)
 }
 
 fn kept<T: DeserializeOwned>(pair: &Pair) -> Result<Kept<T>, String> {
     let value = serde_json::from_slice(&pair.value)
         .map_err(|why| format!("{}: {why}", String::from_utf8_lossy(&pair.key)))?;
-    Ok(Kept { value, revision: pair.revision })
+    Ok(Kept {
+        value,
+        revision: pair.revision,
+    })
 }
 
 #[cfg(test)]
@@ -298,12 +385,24 @@ mod tests {
     #[test]
     fn a_lease_takes_new_calls_only_on_its_first_day() {
         let day = |number: i64| Timestamp::from_second(number * 24 * 3600).unwrap();
-        let lease = CallLease { id: 1, granted: day(100) };
-        let state = |today| (lease.takes_new_calls(day(today)), lease.is_overdue(day(today)));
+        let lease = CallLease {
+            id: 1,
+            granted: day(100),
+        };
+        let state = |today| {
+            (
+                lease.takes_new_calls(day(today)),
+                lease.is_overdue(day(today)),
+            )
+        };
         assert_eq!(
             [100, 101, 161, 162].map(state),
             [(true, false), (false, false), (false, false), (false, true)]
         );
-        assert_eq!(state(40), (false, false), "the lease was dated by a clock that was ahead");
+        assert_eq!(
+            state(40),
+            (false, false),
+            "the lease was dated by a clock that was ahead"
+        );
     }
 }

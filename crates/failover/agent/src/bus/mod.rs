@@ -1,13 +1,13 @@
-//! Agents that receive their calls over Kafka. Several agents may share a topic, and the first to take a call performs
-//! it.
+//! Agents that receive their calls over Kafka. Several agents may share a topic, and the first to
+//! take a call performs it.
 //!
 //! ```text
 //!  daemon ── request ──► etcd ◄── lock, started, result ── agents    (`semaphore`, `keys`)
 //!    └────── command ──► Kafka ──────────────────────────────┘       (`command`, `topic`)
 //! ```
 //!
-//! Kafka only wakes the agents. etcd decides whether a call may still be performed, which agent performs it, and what
-//! its outcome is.
+//! Kafka only wakes the agents. etcd decides whether a call may still be performed, which agent
+//! performs it, and what its outcome is.
 
 mod client;
 mod command;

@@ -1,5 +1,5 @@
-//! Tests whether the agents of a topic are ready. All agents are asked, because any of them may get the call. The
-//! questions go through etcd, so that the topic holds only calls.
+//! Tests whether the agents of a topic are ready. All agents are asked, because any of them may get
+//! the call. The questions go through etcd, so that the topic holds only calls.
 //!
 //! ```text
 //! PREFIX agents/TOPIC/NAME         an agent is there (its lease)                  agent
@@ -33,7 +33,12 @@ struct Presence {
 }
 
 /// The daemon's side: the problems that would stop an operation.
-pub(crate) async fn ready(net: &Net, op: &RemoteOp, bus: &Bus, deadline: Deadline) -> Vec<ReadinessFinding> {
+pub(crate) async fn ready(
+    net: &Net,
+    op: &RemoteOp,
+    bus: &Bus,
+    deadline: Deadline,
+) -> Vec<ReadinessFinding> {
     let found = deadline.bound(async {
         Topic::connect(net, &bus.kafka).await?;
         let keys = Keys::connect(&bus.etcd).await?;
@@ -45,18 +50,29 @@ pub(crate) async fn ready(net: &Net, op: &RemoteOp, bus: &Bus, deadline: Deadlin
     let found = found.unwrap_or_else(|why| vec![ReadinessFinding::stops(why)]);
     found
         .into_iter()
-        .map(|found| ReadinessFinding { what: format!("agent `{}`: {}", op.agent, found.what), ..found })
+        .map(|found| ReadinessFinding {
+            what: format!("agent `{}`: {}", op.agent, found.what),
+            ..found
+        })
         .collect()
 }
 
-async fn ask(keys: &Keys, topic: &str, op: &Op, until: Deadline) -> Result<Vec<ReadinessFinding>, String> {
+async fn ask(
+    keys: &Keys,
+    topic: &str,
+    op: &Op,
+    until: Deadline,
+) -> Result<Vec<ReadinessFinding>, String> {
     let (mut agents, _) = keys.list::<Presence>(&format!("agents/{topic}/")).await?;
     if agents.is_empty() {
-        return Ok(vec![ReadinessFinding::stops(format!("no agent takes calls from topic `{topic}`"))]);
+        return Ok(vec![ReadinessFinding::stops(format!(
+            "no agent takes calls from topic `{topic}`"
+        ))]);
     }
     agents.retain(|_, agent| agent.answers);
     let lease = keys.lease().await?;
-    keys.publish(&format!("questions/{topic}/{}", lease.id), op, lease.id).await?;
+    keys.publish(&format!("questions/{topic}/{}", lease.id), op, lease.id)
+        .await?;
     let folder = format!("findings/{}/", lease.id);
     let mut answers: BTreeMap<String, Vec<ReadinessFinding>> = loop {
         let (answers, revision) = keys.list(&folder).await?;
@@ -70,18 +86,30 @@ async fn ask(keys: &Keys, topic: &str, op: &Op, until: Deadline) -> Result<Vec<R
     };
     keys.release(lease).await;
     let each = agents.keys().flat_map(|name| {
-        let found =
-            answers.remove(name).unwrap_or_else(|| vec![ReadinessFinding::stops("no answer in time")]);
-        found
-            .into_iter()
-            .map(move |found| ReadinessFinding { what: format!("{name}: {}", found.what), ..found })
+        let found = answers
+            .remove(name)
+            .unwrap_or_else(|| vec![ReadinessFinding::stops("no answer in time")]);
+        found.into_iter().map(move |found| ReadinessFinding {
+            what: format!("{name}: {}", found.what),
+            ..found
+        })
     });
     Ok(each.collect())
 }
 
 /// The agent's side: registers the agent for as long as the lease lasts.
-pub(super) async fn register(keys: &Keys, topic: &str, name: &str, lease: &Lease) -> Result<(), String> {
-    keys.publish(&format!("agents/{topic}/{name}"), &Presence { answers: true }, lease.id).await
+pub(super) async fn register(
+    keys: &Keys,
+    topic: &str,
+    name: &str,
+    lease: &Lease,
+) -> Result<(), String> {
+    keys.publish(
+        &format!("agents/{topic}/{name}"),
+        &Presence { answers: true },
+        lease.id,
+    )
+    .await
 }
 
 /// The agent's side: answers questions, until etcd fails.
@@ -96,7 +124,10 @@ pub(super) async fn answer(
     loop {
         let (questions, revision) = keys.list::<Op>(&folder).await?;
         taken.retain(|id| questions.contains_key(id));
-        for (id, op) in questions.into_iter().filter(|(id, _)| taken.insert(id.clone())) {
+        for (id, op) in questions
+            .into_iter()
+            .filter(|(id, _)| taken.insert(id.clone()))
+        {
             let Ok(lease) = id.parse() else { continue };
             let keys = keys.clone();
             let worker = Arc::clone(worker);

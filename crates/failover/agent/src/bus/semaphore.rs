@@ -1,4 +1,5 @@
-//! The semaphore of a stage: its keys in etcd, and what the daemon and the agents conclude from them.
+//! The semaphore of a stage: its keys in etcd, and what the daemon and the agents conclude from
+//! them.
 
 use pointsman_base::{Timestamp, Token};
 use pointsman_workflow::{Act, Outcome, RetryAdvice};
@@ -10,7 +11,8 @@ pub(super) struct Request {
     pub token: Token,
     /// The agent's deadline.
     pub deadline: Timestamp,
-    /// SHA-256 of the command, so that write access to Kafka alone is not enough to substitute another command.
+    /// SHA-256 of the command, so that write access to Kafka alone is not enough to substitute
+    /// another command.
     pub digest: String,
     /// Whether an agent may still act on it.
     pub open: bool,
@@ -49,7 +51,8 @@ pub(super) struct Seen {
     pub request: Option<Kept<Request>>,
     pub started: Option<Kept<Started>>,
     pub result: Option<Kept<Concluded>>,
-    /// Whether the agent that started the call is still running it. Its lock is bound to a lease that it renews.
+    /// Whether the agent that started the call is still running it. Its lock is bound to a lease
+    /// that it renews.
     pub locked: bool,
 }
 
@@ -103,8 +106,8 @@ impl Seen {
         self.result.as_ref().map(|result| &result.value)
     }
 
-    /// The outcome of the last call that was started: its own result, or the result of a later check. An inconclusive
-    /// check does not show that the call has ended.
+    /// The outcome of the last call that was started: its own result, or the result of a later
+    /// check. An inconclusive check does not show that the call has ended.
     fn became(&self) -> Option<&Outcome> {
         let started = self.started()?;
         let result = self.result()?;
@@ -164,16 +167,22 @@ impl Seen {
         match self.became() {
             Some(outcome @ Outcome::Unknown { .. }) if waits => Some(outcome.clone()),
             Some(outcome) if waits => Some(not_applied(outcome.kind_and_text().1)),
-            None if waits && !self.locked => {
-                Some(unknown(format!("agent {} has vanished while it was running the call", started.agent)))
-            }
+            None if waits && !self.locked => Some(unknown(format!(
+                "agent {} has vanished while it was running the call",
+                started.agent
+            ))),
             _ => None,
         }
     }
 
     /// What the agent `me` does about a command.
     pub fn turn(&self, asked: Asked<'_>, me: &str, now: Timestamp) -> Turn {
-        let Asked { token, act, digest, overtakes } = asked;
+        let Asked {
+            token,
+            act,
+            digest,
+            overtakes,
+        } = asked;
         let Some(Kept { value: request, .. }) = &self.request else {
             return Turn::Leave("etcd knows nothing of it");
         };
@@ -195,10 +204,11 @@ impl Seen {
         if now >= request.deadline {
             return Turn::Late;
         }
-        // Another agent's lock is gone, but that shows only that the agent has lost its connection to etcd.
-        let unseen = self
-            .started()
-            .filter(|other| !overtakes && self.became().is_none() && other.agent != me && now < other.until);
+        // Another agent's lock is gone, but that shows only that the agent has lost its connection
+        // to etcd.
+        let unseen = self.started().filter(|other| {
+            !overtakes && self.became().is_none() && other.agent != me && now < other.until
+        });
         match (unseen, act) {
             (Some(other), _) if other.until < request.deadline => Turn::Wait(other.until),
             (Some(_), _) => Turn::Leave("another agent may be running the call until its deadline"),
@@ -209,7 +219,9 @@ impl Seen {
 }
 
 fn stale(newest: Token) -> Outcome {
-    Outcome::Stale { reason: format!("a newer call has been made, with token {newest}") }
+    Outcome::Stale {
+        reason: format!("a newer call has been made, with token {newest}"),
+    }
 }
 
 fn unknown(reason: String) -> Outcome {
@@ -238,7 +250,12 @@ mod tests {
     }
 
     fn applied() -> Outcome {
-        Outcome::Applied { detail: "done".to_owned(), outputs: [].into(), owed: None, also_owed: Vec::new() }
+        Outcome::Applied {
+            detail: "done".to_owned(),
+            outputs: [].into(),
+            owed: None,
+            also_owed: Vec::new(),
+        }
     }
 
     fn kept<T>(value: T) -> Option<Kept<T>> {
@@ -249,8 +266,17 @@ mod tests {
     fn asked(index: u64) -> Seen {
         let token = token(index);
         let digest = "d".to_owned();
-        let request = Request { token, deadline: at(100), digest, open: true, lease: 1 };
-        Seen { request: kept(request), ..Seen::default() }
+        let request = Request {
+            token,
+            deadline: at(100),
+            digest,
+            open: true,
+            lease: 1,
+        };
+        Seen {
+            request: kept(request),
+            ..Seen::default()
+        }
     }
 
     impl Seen {
@@ -261,13 +287,28 @@ mod tests {
 
         /// An agent started call 5, and may be running it until second 50.
         fn begun(self, agent: &str, locked: bool) -> Self {
-            let started = Started { agent: agent.to_owned(), token: token(5), until: at(50) };
-            Self { started: kept(started), locked, ..self }
+            let started = Started {
+                agent: agent.to_owned(),
+                token: token(5),
+                until: at(50),
+            };
+            Self {
+                started: kept(started),
+                locked,
+                ..self
+            }
         }
 
         fn ended(self, index: u64, outcome: Outcome) -> Self {
-            let result = Concluded { agent: OTHER.to_owned(), token: token(index), outcome };
-            Self { result: kept(result), ..self }
+            let result = Concluded {
+                agent: OTHER.to_owned(),
+                token: token(index),
+                outcome,
+            };
+            Self {
+                result: kept(result),
+                ..self
+            }
         }
     }
 
@@ -294,11 +335,23 @@ mod tests {
             (asked(5), ["send", "not_applied"]),
             (asked(5).begun(OTHER, true), ["wait", "wait"]),
             (asked(5).begun(OTHER, false), ["send", "send"]),
-            (asked(5).begun(OTHER, false).ended(5, applied()), ["applied", "applied"]),
-            (asked(5).begun(OTHER, false).ended(5, failed()), ["send", "not_applied"]),
-            (asked(5).begun(OTHER, false).ended(5, lost()), ["send", "send"]),
+            (
+                asked(5).begun(OTHER, false).ended(5, applied()),
+                ["applied", "applied"],
+            ),
+            (
+                asked(5).begun(OTHER, false).ended(5, failed()),
+                ["send", "not_applied"],
+            ),
+            (
+                asked(5).begun(OTHER, false).ended(5, lost()),
+                ["send", "send"],
+            ),
             // An earlier attempt has failed, and this one may not have.
-            (asked(5).begun(OTHER, true).ended(4, failed()), ["wait", "wait"]),
+            (
+                asked(5).begun(OTHER, true).ended(4, failed()),
+                ["wait", "wait"],
+            ),
             // Its own request, whose answer was lost.
             (asked(6), ["send", "not_applied"]),
         ];
@@ -316,18 +369,33 @@ mod tests {
             (asked(7), Some("stale")),
             (asked(6).ended(6, failed()), Some("not_applied")),
             (asked(6).begun(OTHER, false).ended(5, failed()), None),
-            (asked(6).begun(OTHER, false).ended(6, lost()), Some("unknown")),
+            (
+                asked(6).begun(OTHER, false).ended(6, lost()),
+                Some("unknown"),
+            ),
             // An agent that has lost etcd for a while ends what was given up.
-            (asked(6).begun(OTHER, false).ended(5, applied()), Some("applied")),
+            (
+                asked(6).begun(OTHER, false).ended(5, applied()),
+                Some("applied"),
+            ),
             // A check that waits for the agent which is running the call.
             (asked(6).begun(OTHER, true).closed(), None),
             (asked(6).begun(OTHER, false).closed(), Some("unknown")),
-            (asked(6).begun(OTHER, false).closed().ended(5, failed()), Some("not_applied")),
+            (
+                asked(6).begun(OTHER, false).closed().ended(5, failed()),
+                Some("not_applied"),
+            ),
             (asked(5).begun(OTHER, true), None),
         ];
         for (seen, expected) in table {
-            let found = seen.answer(token(6)).map(|outcome| outcome.kind_and_text().0);
-            let expected = if seen.newest() == Some(token(5)) { None } else { expected };
+            let found = seen
+                .answer(token(6))
+                .map(|outcome| outcome.kind_and_text().0);
+            let expected = if seen.newest() == Some(token(5)) {
+                None
+            } else {
+                expected
+            };
             assert_eq!(found, expected, "{seen:?}");
         }
         // The agent that had begun it is gone.
@@ -338,7 +406,12 @@ mod tests {
     }
 
     fn command(index: u64, act: Act) -> Asked<'static> {
-        Asked { token: token(index), act, digest: "d", overtakes: false }
+        Asked {
+            token: token(index),
+            act,
+            digest: "d",
+            overtakes: false,
+        }
     }
 
     #[test]
@@ -360,16 +433,30 @@ mod tests {
             (asked(6).ended(6, failed()), ["leave", "leave"]),
             (asked(6).ended(5, applied()), ["leave", "leave"]),
             (asked(6).begun(OTHER, true), ["leave", "leave"]),
-            // The agent that started an earlier call knows whether it has ended. Other agents wait for its deadline.
+            // The agent that started an earlier call knows whether it has ended. Other agents wait
+            // for its deadline.
             (asked(6).begun(ME, false), ["act", "look"]),
             (asked(6).begun(OTHER, false), ["wait", "wait"]),
-            (asked(6).begun(OTHER, false).ended(5, failed()), ["act", "look"]),
-            (asked(6).begun(OTHER, false).ended(5, lost()), ["act", "look"]),
+            (
+                asked(6).begun(OTHER, false).ended(5, failed()),
+                ["act", "look"],
+            ),
+            (
+                asked(6).begun(OTHER, false).ended(5, lost()),
+                ["act", "look"],
+            ),
             // A check was inconclusive.
-            (asked(6).begun(OTHER, false).ended(5, lost()).ended(4, lost()), ["wait", "wait"]),
+            (
+                asked(6)
+                    .begun(OTHER, false)
+                    .ended(5, lost())
+                    .ended(4, lost()),
+                ["wait", "wait"],
+            ),
         ];
         for (seen, expected) in table {
-            let turns = |now| [Act::Apply, Act::Observe].map(|act| seen.turn(command(6, act), ME, now));
+            let turns =
+                |now| [Act::Apply, Act::Observe].map(|act| seen.turn(command(6, act), ME, now));
             assert_eq!(turns(at(10)).map(kind), expected, "{seen:?}");
             let later = expected.map(|kind| if kind == "leave" { kind } else { "late" });
             assert_eq!(turns(at(100)).map(kind), later, "{seen:?}");
@@ -378,11 +465,41 @@ mod tests {
         let begun = asked(6).begun(OTHER, false);
         let mut hurried = begun.clone();
         hurried.request.as_mut().unwrap().value.deadline = at(40);
-        assert_eq!(kind(hurried.turn(look, ME, at(10))), "leave", "nobody waits for so long");
+        assert_eq!(
+            kind(hurried.turn(look, ME, at(10))),
+            "leave",
+            "nobody waits for so long"
+        );
         assert_eq!(kind(begun.turn(look, ME, at(60))), "look");
-        assert_eq!(kind(begun.turn(Asked { overtakes: true, ..act }, ME, at(10))), "act");
-        assert_eq!(kind(asked(6).turn(Asked { digest: "other", ..act }, ME, at(10))), "leave");
-        let again = asked(5).begun(OTHER, false).turn(command(5, Act::Apply), ME, at(60));
-        assert_eq!(kind(again), "leave", "a message that comes again after the agent has died");
+        assert_eq!(
+            kind(begun.turn(
+                Asked {
+                    overtakes: true,
+                    ..act
+                },
+                ME,
+                at(10)
+            )),
+            "act"
+        );
+        assert_eq!(
+            kind(asked(6).turn(
+                Asked {
+                    digest: "other",
+                    ..act
+                },
+                ME,
+                at(10)
+            )),
+            "leave"
+        );
+        let again = asked(5)
+            .begun(OTHER, false)
+            .turn(command(5, Act::Apply), ME, at(60));
+        assert_eq!(
+            kind(again),
+            "leave",
+            "a message that comes again after the agent has died"
+        );
     }
 }

@@ -1,7 +1,9 @@
-//! The agent's side: reads commands from all partitions of a topic, and performs those that no other agent has taken.
+//! The agent's side: reads commands from all partitions of a topic, and performs those that no
+//! other agent has taken.
 //!
-//! Every agent reads every command. etcd decides which agent performs a command, and whether it may still be performed.
-//! The agent also records its own calls in its ledger, which outlives the process.
+//! Every agent reads every command. etcd decides which agent performs a command, and whether it may
+//! still be performed. The agent also records its own calls in its ledger, which outlives the
+//! process.
 
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
@@ -55,7 +57,12 @@ impl Taker {
         let wrong = |why: std::io::Error| format!("{} cannot be used: {why}", directory.display());
         let worker = Worker::open(directory, None).map_err(wrong)?;
         let place = directory.join("name");
-        let mut identity = File::options().read(true).append(true).create(true).open(place).map_err(wrong)?;
+        let mut identity = File::options()
+            .read(true)
+            .append(true)
+            .create(true)
+            .open(place)
+            .map_err(wrong)?;
         identity.try_lock().map_err(|why| match why {
             TryLockError::WouldBlock => format!("another agent uses {}", directory.display()),
             TryLockError::Error(why) => wrong(why),
@@ -63,11 +70,23 @@ impl Taker {
         let mut name = String::new();
         identity.read_to_string(&mut name).map_err(wrong)?;
         if name.is_empty() {
-            let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+            let host = rustix::system::uname()
+                .nodename()
+                .to_string_lossy()
+                .into_owned();
             name = format!("{host}-{:08x}", fastrand::u32(..));
-            identity.write_all(name.as_bytes()).and_then(|()| identity.sync_all()).map_err(wrong)?;
+            identity
+                .write_all(name.as_bytes())
+                .and_then(|()| identity.sync_all())
+                .map_err(wrong)?;
         }
-        Ok(Arc::new(Self { worker, bus, name, keys: Mutex::default(), _identity: identity }))
+        Ok(Arc::new(Self {
+            worker,
+            bus,
+            name,
+            keys: Mutex::default(),
+            _identity: identity,
+        }))
     }
 
     /// The name that daemons know it by.
@@ -124,7 +143,11 @@ impl Taker {
         let mut failures = FailureLog::default();
         let mut known = BTreeSet::new();
         let mut readers = JoinSet::new();
-        let from = Clock.now().wall.saturating_sub(OLDEST).unwrap_or(Timestamp::MIN);
+        let from = Clock
+            .now()
+            .wall
+            .saturating_sub(OLDEST)
+            .unwrap_or(Timestamp::MIN);
         loop {
             let pause = match Topic::connect(&Net::new(), &self.bus.kafka).await {
                 Ok(topic) => {
@@ -175,11 +198,18 @@ impl Taker {
                     tokio::time::sleep(AGAIN).await;
                 }
             }
-            from = reader.as_ref().map_or(from, |reader| From::Offset(reader.next));
+            from = reader
+                .as_ref()
+                .map_or(from, |reader| From::Offset(reader.next));
         }
     }
 
-    async fn next(&self, number: i32, from: From, reader: &mut Option<Reader>) -> Result<Vec<Found>, String> {
+    async fn next(
+        &self,
+        number: i32,
+        from: From,
+        reader: &mut Option<Reader>,
+    ) -> Result<Vec<Found>, String> {
         match reader {
             Some(reader) => reader.next().await,
             None => {
@@ -192,7 +222,8 @@ impl Taker {
 
     // ── commands ──
 
-    /// Decides what to do with a command. Slow work runs in a separate task, so that the next command need not wait.
+    /// Decides what to do with a command. Slow work runs in a separate task, so that the next
+    /// command need not wait.
     async fn take(self: Arc<Self>, command: Command) {
         let mut keys = self.keys().await;
         loop {
@@ -202,7 +233,11 @@ impl Taker {
                 Ok(false) => {}
                 Err(why) if Clock.now().wall >= command.expires => {
                     let call = command.call();
-                    warn!(event = "agent.missed", %call, "{call} has expired before etcd answered: {why}");
+                    warn!(
+                        event = "agent.missed",
+                        %call,
+                        "{call} has expired before etcd answered: {why}"
+                    );
                     return;
                 }
                 Err(_) => self.reconnect(&mut keys).await,
@@ -224,27 +259,51 @@ impl Taker {
         };
         match seen.turn(asked, &self.name, now) {
             Turn::Leave(why) => debug!(%call, token = %order.token, "{call} is ignored: {why}"),
-            Turn::Wait(until) => drop(tokio::spawn(Arc::clone(self).take_at(until, command.clone()))),
+            Turn::Wait(until) => drop(tokio::spawn(
+                Arc::clone(self).take_at(until, command.clone()),
+            )),
             Turn::Late => {
                 let late = rounded_span(now.duration_since(command.expires).unsigned_abs());
-                warn!(event = "agent.late", %call, "{call} is ignored: it is {late} late by the clock of this host");
+                warn!(
+                    event = "agent.late",
+                    %call,
+                    "{call} is ignored: it is {late} late by the clock of this host"
+                );
             }
-            Turn::Check => drop(tokio::spawn(Arc::clone(self).check(keys.clone(), command.clone(), seen))),
+            Turn::Check => drop(tokio::spawn(Arc::clone(self).check(
+                keys.clone(),
+                command.clone(),
+                seen,
+            ))),
             Turn::Act => {
                 // The ledger may know more about an earlier call than etcd does.
                 if let Some(outcome) = self.worker.foresee(order).await {
-                    return keys.answer(&call, &seen, &self.concluded(command, outcome)).await;
+                    return keys
+                        .answer(&call, &seen, &self.concluded(command, outcome))
+                        .await;
                 }
                 let order = in_time(command, now);
                 let until = now + order.clone().call().aborted_after();
-                let started = Started { agent: self.name.clone(), token: order.token, until };
+                let started = Started {
+                    agent: self.name.clone(),
+                    token: order.token,
+                    until,
+                };
                 let lease = keys.lease().await?;
                 let Some(revision) = keys.start(&call, &seen, &started, &lease).await? else {
                     keys.release(lease).await;
                     return Ok(false);
                 };
-                info!(event = "agent.call", %call, attempt = order.attempt, "{call} is carried out");
-                let command = Command { order, ..command.clone() };
+                info!(
+                    event = "agent.call",
+                    %call,
+                    attempt = order.attempt,
+                    "{call} is carried out"
+                );
+                let command = Command {
+                    order,
+                    ..command.clone()
+                };
                 tokio::spawn(Arc::clone(self).act(keys.clone(), command, seen, revision, lease));
             }
         }
@@ -258,12 +317,24 @@ impl Taker {
         command: Command,
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
-            tokio::time::sleep(time.duration_since(Clock.now().wall).try_into().unwrap_or_default()).await;
+            tokio::time::sleep(
+                time.duration_since(Clock.now().wall)
+                    .try_into()
+                    .unwrap_or_default(),
+            )
+            .await;
             self.take(command).await;
         })
     }
 
-    async fn act(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen, revision: i64, lease: Lease) {
+    async fn act(
+        self: Arc<Self>,
+        mut keys: Keys,
+        command: Command,
+        seen: Seen,
+        revision: i64,
+        lease: Lease,
+    ) {
         let call = command.call();
         let outcome = self.worker.take(command.order.clone()).await;
         let (kind, description) = outcome.kind_and_text();
@@ -274,7 +345,11 @@ impl Taker {
             match keys.conclude(&call, &seen, revision, &result).await {
                 Ok(true) => break,
                 Ok(false) => {
-                    warn!(event = "agent.superseded", %call, "{call} was restarted by another agent before this attempt ended");
+                    warn!(
+                        event = "agent.superseded",
+                        %call,
+                        "{call} was restarted by another agent before this attempt ended"
+                    );
                     break;
                 }
                 Err(_) => self.reconnect(&mut keys).await,
@@ -285,8 +360,11 @@ impl Taker {
 
     async fn check(self: Arc<Self>, mut keys: Keys, command: Command, seen: Seen) {
         let call = command.call();
-        let other =
-            seen.started.as_ref().map(|kept| &kept.value).filter(|started| started.agent != self.name);
+        let other = seen
+            .started
+            .as_ref()
+            .map(|kept| &kept.value)
+            .filter(|started| started.agent != self.name);
         if let Some(other) = other
             && let Err(why) = self.worker.learn(&call, other.token).await
         {
@@ -295,13 +373,19 @@ impl Taker {
         }
         let order = in_time(&command, Clock.now().wall);
         let result = self.concluded(&command, self.worker.take(order).await);
-        while keys.answer(&call, &seen, &result).await.is_err() && Clock.now().wall < command.expires {
+        while keys.answer(&call, &seen, &result).await.is_err()
+            && Clock.now().wall < command.expires
+        {
             self.reconnect(&mut keys).await;
         }
     }
 
     fn concluded(&self, command: &Command, outcome: Outcome) -> Concluded {
-        Concluded { agent: self.name.clone(), token: command.order.token, outcome }
+        Concluded {
+            agent: self.name.clone(),
+            token: command.order.token,
+            outcome,
+        }
     }
 
     // ── etcd ──
@@ -329,7 +413,10 @@ impl Taker {
 fn in_time(command: &Command, now: Timestamp) -> RemoteCall {
     let left = command.expires.duration_since(now).as_secs_f64().max(0.0);
     let timeout_seconds = command.order.timeout_seconds.min(left);
-    RemoteCall { timeout_seconds, ..command.order.clone() }
+    RemoteCall {
+        timeout_seconds,
+        ..command.order.clone()
+    }
 }
 
 /// Logs a failure once, and logs the recovery.

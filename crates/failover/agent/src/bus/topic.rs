@@ -17,7 +17,8 @@ use super::command::Message;
 
 /// How long one request may take, with its retries.
 const REQUEST_MAX: Duration = Duration::from_secs(5);
-/// Time for pauses between the library's own attempts, which it makes on two levels. Callers try again anyway, and say why.
+/// Time for pauses between the library's own attempts, which it makes on two levels. Callers try
+/// again anyway, and say why.
 const RETRIES_MAX: Duration = Duration::from_millis(300);
 /// How long a broker waits for a message before it says that there is none.
 const QUIET_MAX: Duration = Duration::from_secs(1);
@@ -54,11 +55,13 @@ pub(super) struct Reader {
 }
 
 impl Topic {
-    /// Connects through the broker that answers first. The library would try the brokers in turn, without a time limit
-    /// for each.
+    /// Connects through the broker that answers first. The library would try the brokers in turn,
+    /// without a time limit for each.
     pub async fn connect(net: &Net, kafka: &KafkaTopic) -> Result<Self, String> {
-        let attempts =
-            kafka.brokers.iter().map(|broker| Self::connect_through(net, kafka, broker.to_string()));
+        let attempts = kafka
+            .brokers
+            .iter()
+            .map(|broker| Self::connect_through(net, kafka, broker.to_string()));
         let mut attempts = attempts.collect::<FuturesUnordered<_>>();
         let mut first_error = None;
         while let Some(attempt) = attempts.next().await {
@@ -70,10 +73,15 @@ impl Topic {
         Err(first_error.unwrap_or_else(|| "Kafka: no broker is configured".to_owned()))
     }
 
-    async fn connect_through(net: &Net, kafka: &KafkaTopic, broker: String) -> Result<Self, String> {
+    async fn connect_through(
+        net: &Net,
+        kafka: &KafkaTopic,
+        broker: String,
+    ) -> Result<Self, String> {
         bound(async {
-            let mut builder =
-                ClientBuilder::new(vec![broker]).client_id("pointsman").backoff_config(BackoffConfig {
+            let mut builder = ClientBuilder::new(vec![broker])
+                .client_id("pointsman")
+                .backoff_config(BackoffConfig {
                     init_backoff: Duration::from_millis(50),
                     max_backoff: RETRIES_MAX,
                     base: 2.0,
@@ -81,12 +89,20 @@ impl Topic {
                 });
             let deadline = Clock.deadline(REQUEST_MAX);
             if let Some(tls) = &kafka.tls {
-                let files = TrustFiles { ca: tls.ca.clone(), identity: tls.identity.clone() };
-                let trust = net.trust(&files, deadline).await.map_err(|why| why.description)?;
+                let files = TrustFiles {
+                    ca: tls.ca.clone(),
+                    identity: tls.identity.clone(),
+                };
+                let trust = net
+                    .trust(&files, deadline)
+                    .await
+                    .map_err(|why| why.description)?;
                 builder = builder.tls_config(trust.config());
             }
             if let Some(login) = &kafka.login {
-                let password = read_secret(&login.password, deadline).await.map_err(|why| why.description)?;
+                let password = read_secret(&login.password, deadline)
+                    .await
+                    .map_err(|why| why.description)?;
                 let shown = Credentials::new(login.user.clone(), password.reveal().to_owned());
                 builder = builder.sasl_config(match login.mechanism {
                     KafkaMechanism::Plain => SaslConfig::Plain(shown),
@@ -95,21 +111,32 @@ impl Topic {
                 });
             }
             let client = builder.build().await.map_err(|why| describe_error(&why))?;
-            let topics = client.list_topics().await.map_err(|why| describe_error(&why))?;
-            let topic =
-                topics.into_iter().find(|topic| topic.name == kafka.topic && !topic.partitions.is_empty());
+            let topics = client
+                .list_topics()
+                .await
+                .map_err(|why| describe_error(&why))?;
+            let topic = topics
+                .into_iter()
+                .find(|topic| topic.name == kafka.topic && !topic.partitions.is_empty());
             let topic = topic.ok_or_else(|| format!("there is no topic `{}`", kafka.topic))?;
-            Ok(Self { client, name: topic.name, partitions: topic.partitions.into_iter().collect() })
+            Ok(Self {
+                client,
+                name: topic.name,
+                partitions: topic.partitions.into_iter().collect(),
+            })
         })
         .await
     }
 
     async fn partition(&self, number: i32) -> Result<PartitionClient, String> {
-        let client = self.client.partition_client(&self.name, number, UnknownTopicHandling::Error);
+        let client = self
+            .client
+            .partition_client(&self.name, number, UnknownTopicHandling::Error);
         client.await.map_err(|why| describe_error(&why))
     }
 
-    /// Returns once all replicas that are in sync have the message. It may be there after an error, or twice.
+    /// Returns once all replicas that are in sync have the message. It may be there after an error,
+    /// or twice.
     pub async fn send(&self, message: &Message, now: Timestamp) -> Result<(), String> {
         let at = stable_hash(&message.key) % self.partitions.len() as u64;
         let record = Record {
@@ -133,7 +160,12 @@ impl Topic {
     pub async fn read(&self, number: i32, from: From) -> Result<Reader, String> {
         bound(async {
             let client = self.partition(number).await?;
-            let offset = async |at| client.get_offset(at).await.map_err(|why| describe_error(&why));
+            let offset = async |at| {
+                client
+                    .get_offset(at)
+                    .await
+                    .map_err(|why| describe_error(&why))
+            };
             let next = match from {
                 From::Offset(next) => next,
                 From::Time(time) => match offset(OffsetAt::Timestamp(moment(time))).await? {
@@ -153,8 +185,8 @@ impl Reader {
     pub async fn next(&mut self) -> Result<Vec<Found>, String> {
         let mut fetched = self.fetch(READ_MAX).await?;
         if fetched.as_ref().is_err_and(is_unreadable) {
-            // One unreadable batch fails the whole fetch. With a limit that no batch fits into, the broker returns only
-            // the first batch.
+            // One unreadable batch fails the whole fetch. With a limit that no batch fits into, the
+            // broker returns only the first batch.
             fetched = self.fetch(1).await?;
         }
         match fetched {
@@ -162,34 +194,58 @@ impl Reader {
                 let found: Vec<Found> = records
                     .into_iter()
                     .map(|found| {
-                        let Record { key, value, headers, .. } = found.record;
+                        let Record {
+                            key,
+                            value,
+                            headers,
+                            ..
+                        } = found.record;
                         let key = key.unwrap_or_default();
                         let body = value.unwrap_or_default();
-                        Found { offset: found.offset, message: Ok(Message { key, headers, body }) }
+                        Found {
+                            offset: found.offset,
+                            message: Ok(Message { key, headers, body }),
+                        }
                     })
                     .collect();
                 self.next = found.last().map_or(self.next, |last| last.offset + 1);
                 Ok(found)
             }
             // Old messages were deleted, or the topic was recreated.
-            Err(Error::ServerError { protocol_error: ProtocolError::OffsetOutOfRange, .. }) => {
+            Err(Error::ServerError {
+                protocol_error: ProtocolError::OffsetOutOfRange,
+                ..
+            }) => {
                 let first = self.client.get_offset(OffsetAt::Earliest);
-                self.next = bound(async { first.await.map_err(|why| describe_error(&why)) }).await?;
+                self.next =
+                    bound(async { first.await.map_err(|why| describe_error(&why)) }).await?;
                 Ok(Vec::new())
             }
             Err(why) if is_unreadable(&why) => {
                 let offset = self.next;
                 self.next += 1;
-                Ok(vec![Found { offset, message: Err(describe_error(&why)) }])
+                Ok(vec![Found {
+                    offset,
+                    message: Err(describe_error(&why)),
+                }])
             }
             Err(why) => Err(describe_error(&why)),
         }
     }
 
-    async fn fetch(&self, octets: i32) -> Result<Result<(Vec<RecordAndOffset>, i64), Error>, String> {
+    async fn fetch(
+        &self,
+        octets: i32,
+    ) -> Result<Result<(Vec<RecordAndOffset>, i64), Error>, String> {
         let wait = i32::try_from(QUIET_MAX.as_millis()).unwrap_or(i32::MAX);
         // The library treats the limit as exclusive.
-        bound(async { Ok(self.client.fetch_records(self.next, 1..octets + 1, wait).await) }).await
+        bound(async {
+            Ok(self
+                .client
+                .fetch_records(self.next, 1..octets + 1, wait)
+                .await)
+        })
+        .await
     }
 }
 
@@ -197,7 +253,10 @@ impl Reader {
 fn is_unreadable(why: &Error) -> bool {
     match why {
         Error::Request(why) => {
-            matches!(why, RequestError::ReadError(_) | RequestError::ReadVersionedError(_))
+            matches!(
+                why,
+                RequestError::ReadError(_) | RequestError::ReadVersionedError(_)
+            )
         }
         // The library uses the same error for invalid broker metadata.
         Error::InvalidResponse(why) => why.to_lowercase().contains("timestamp"),
@@ -208,7 +267,9 @@ fn is_unreadable(why: &Error) -> bool {
 /// Adds a timeout, because the library waits for an unresponsive broker for as long as TCP does.
 async fn bound<T>(asked: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let answer = tokio::time::timeout(REQUEST_MAX, asked).await;
-    answer.unwrap_or_else(|_| Err("no answer in time".to_owned())).map_err(|why| format!("Kafka: {why}"))
+    answer
+        .unwrap_or_else(|_| Err("no answer in time".to_owned()))
+        .map_err(|why| format!("Kafka: {why}"))
 }
 
 fn moment(at: Timestamp) -> DateTime<Utc> {
@@ -223,6 +284,11 @@ fn describe_error(error: &Error) -> String {
     match inner.downcast_ref() {
         Some(Error::ServerError { protocol_error, .. }) => protocol_error.to_string(),
         // Retries hide the reason in their text.
-        _ => inner.to_string().rsplit("Source: ").next().unwrap_or_default().to_owned(),
+        _ => inner
+            .to_string()
+            .rsplit("Source: ")
+            .next()
+            .unwrap_or_default()
+            .to_owned(),
     }
 }

@@ -49,12 +49,20 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
     let execution = ExecutionId(format!("agent-test-1-{run}"));
     let keys = Keys::connect(&bus.etcd).await?;
     let topic = Topic::connect(&Net::new(), &bus.kafka).await?;
-    let trial = Trial { keys, topic, op, execution };
+    let trial = Trial {
+        keys,
+        topic,
+        op,
+        execution,
+    };
 
     let first = trial.message("once", Act::Apply);
     trial.ask("once", &first, |_| {}).await?;
     let Some(once) = trial.answered("once").await? else {
-        return Err(format!("no agent takes calls from topic `{}`", bus.kafka.topic));
+        return Err(format!(
+            "no agent takes calls from topic `{}`",
+            bus.kafka.topic
+        ));
     };
     trial.send(&first).await?;
 
@@ -79,7 +87,10 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
             _ => trial.ask(stage, &message, change).await?,
         }
     }
-    let garbage = Message { body: b"{".to_vec(), ..trial.message("garbage", Act::Apply) };
+    let garbage = Message {
+        body: b"{".to_vec(),
+        ..trial.message("garbage", Act::Apply)
+    };
     trial.send(&garbage).await?;
 
     // An agent that takes the next call has seen all before it.
@@ -90,24 +101,47 @@ async fn run_trial(bus: &Bus, op: Op, restart: Option<Restart<'_>>) -> Result<Tr
 
     let mut tried = vec![
         ("performs a valid call", applied(&once)),
-        ("does not do it again if the message comes twice", trial.unchanged("once", &once).await?),
+        (
+            "does not do it again if the message comes twice",
+            trial.unchanged("once", &once).await?,
+        ),
     ];
     for (what, stage) in refused {
         let seen = trial.read(stage).await?;
         let begun = seen.started.is_some() || seen.result.is_some();
-        tried.push((what, if begun { Err("the agent starts the call".to_owned()) } else { Ok(()) }));
+        tried.push((
+            what,
+            if begun {
+                Err("the agent starts the call".to_owned())
+            } else {
+                Ok(())
+            },
+        ));
     }
     let silent = || Err("it does not answer".to_owned());
-    tried.push(("continues after an unreadable message", next.as_ref().map_or_else(silent, applied)));
-    tried.push(("checks the outcome of another agent's call", checked.map_or_else(silent, |_| Ok(()))));
+    tried.push((
+        "continues after an unreadable message",
+        next.as_ref().map_or_else(silent, applied),
+    ));
+    tried.push((
+        "checks the outcome of another agent's call",
+        checked.map_or_else(silent, |_| Ok(())),
+    ));
     if let Some(restart) = restart {
         restart()?;
         trial.send(&first).await?;
-        trial.ask("restarted", &trial.message("restarted", Act::Apply), |_| {}).await?;
+        trial
+            .ask("restarted", &trial.message("restarted", Act::Apply), |_| {})
+            .await?;
         let restarted = trial.answered("restarted").await?;
-        tried
-            .push(("takes calls again after it was killed", restarted.as_ref().map_or_else(silent, applied)));
-        tried.push(("repeats nothing after it was killed", trial.unchanged("once", &once).await?));
+        tried.push((
+            "takes calls again after it was killed",
+            restarted.as_ref().map_or_else(silent, applied),
+        ));
+        tried.push((
+            "repeats nothing after it was killed",
+            trial.unchanged("once", &once).await?,
+        ));
     }
     Ok(tried)
 }
@@ -144,12 +178,22 @@ impl Trial {
     }
 
     /// Makes a call as a daemon does, apart from a `change`.
-    async fn ask(&self, stage: &str, message: &Message, change: fn(&mut Request)) -> Result<(), String> {
+    async fn ask(
+        &self,
+        stage: &str,
+        message: &Message,
+        change: fn(&mut Request),
+    ) -> Result<(), String> {
         self.request(stage, message, change).await?;
         self.send(message).await
     }
 
-    async fn request(&self, stage: &str, message: &Message, change: fn(&mut Request)) -> Result<(), String> {
+    async fn request(
+        &self,
+        stage: &str,
+        message: &Message,
+        change: fn(&mut Request),
+    ) -> Result<(), String> {
         let mut request = Request {
             token: TOKEN,
             deadline: Clock.now().after(CALL_MAX).wall,
@@ -159,7 +203,10 @@ impl Trial {
         };
         change(&mut request);
         let seen = self.read(stage).await?;
-        self.keys.request(&self.call(stage), &seen, &request).await.map(drop)
+        self.keys
+            .request(&self.call(stage), &seen, &request)
+            .await
+            .map(drop)
     }
 
     /// Waits for a result, and returns all keys of the call; `None` after a timeout.
@@ -170,7 +217,10 @@ impl Trial {
             if seen.result.is_some() {
                 return Ok(Some(seen));
             }
-            match deadline.bound(self.keys.changed(&self.call(stage), &seen)).await {
+            match deadline
+                .bound(self.keys.changed(&self.call(stage), &seen))
+                .await
+            {
                 Ok(changed) => changed?,
                 Err(_) => return Ok(None),
             }
@@ -181,11 +231,21 @@ impl Trial {
     async fn check(&self, stage: &str) -> Result<Option<Seen>, String> {
         let call = self.call(stage);
         let message = self.message(stage, Act::Observe);
-        self.request(stage, &message, |request| request.token.index -= 1).await?;
-        let earlier = Token { index: TOKEN.index - 1, ..TOKEN };
-        let started = Started { agent: "gone".to_owned(), token: earlier, until: Timestamp::UNIX_EPOCH };
+        self.request(stage, &message, |request| request.token.index -= 1)
+            .await?;
+        let earlier = Token {
+            index: TOKEN.index - 1,
+            ..TOKEN
+        };
+        let started = Started {
+            agent: "gone".to_owned(),
+            token: earlier,
+            until: Timestamp::UNIX_EPOCH,
+        };
         let lease = self.keys.lease().await?;
-        self.keys.start(&call, &self.read(stage).await?, &started, &lease).await?;
+        self.keys
+            .start(&call, &self.read(stage).await?, &started, &lease)
+            .await?;
         self.keys.release(lease).await;
         self.ask(stage, &message, |_| {}).await?;
         self.answered(stage).await
@@ -194,14 +254,22 @@ impl Trial {
     async fn unchanged(&self, stage: &str, before: &Seen) -> Result<Result<(), String>, String> {
         let now = self.read(stage).await?;
         let same = (&now.started, &now.result) == (&before.started, &before.result);
-        Ok(if same { Ok(()) } else { Err("the agent answers a second time".to_owned()) })
+        Ok(if same {
+            Ok(())
+        } else {
+            Err("the agent answers a second time".to_owned())
+        })
     }
 }
 
 fn applied(seen: &Seen) -> Result<(), String> {
     match seen.result.as_ref().map(|result| &result.value.outcome) {
         Some(Outcome::Applied { .. }) => Ok(()),
-        Some(other) => Err(format!("it answers `{}`, {}", other.kind_and_text().0, other.kind_and_text().1)),
+        Some(other) => Err(format!(
+            "it answers `{}`, {}",
+            other.kind_and_text().0,
+            other.kind_and_text().1
+        )),
         None => Err("it does not answer".to_owned()),
     }
 }

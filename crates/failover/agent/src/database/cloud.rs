@@ -20,7 +20,8 @@ const PROGRAM_TIME_MAX: Duration = Duration::from_secs(60);
 /// Part of the call's time that the program leaves for the outcome.
 const RESERVE: Duration = Duration::from_secs(1);
 
-/// Asks the provider to promote a replica. Unless the error is [`Outcome::Unknown`], it has not accepted that.
+/// Asks the provider to promote a replica. Unless the error is [`Outcome::Unknown`], it has not
+/// accepted that.
 pub(super) async fn request(task: Task<'_>, id: ServerId) -> CallResult<()> {
     run(task, id, "promote").await
 }
@@ -35,20 +36,29 @@ pub(super) async fn test(task: Task<'_>, id: ServerId) -> Result<(), String> {
 
 /// Gives each replica that fails [`test()`] a defect.
 pub(super) async fn test_replicas(task: Task<'_>, snapshot: &mut Snapshot) {
-    let each = snapshot.servers.iter_mut().enumerate().map(|(id, server)| async move {
-        if let Server::Answers(state) = server
-            && !state.is_primary()
-        {
-            state
-                .defects
-                .extend(test(task, id).await.err().map(|what| Defect::new(Concern::Promotion, what)));
-        }
-    });
+    let each = snapshot
+        .servers
+        .iter_mut()
+        .enumerate()
+        .map(|(id, server)| async move {
+            if let Server::Answers(state) = server
+                && !state.is_primary()
+            {
+                state.defects.extend(
+                    test(task, id)
+                        .await
+                        .err()
+                        .map(|what| Defect::new(Concern::Promotion, what)),
+                );
+            }
+        });
     join_all(each).await;
 }
 
 async fn run(task: Task<'_>, id: ServerId, verb: &str) -> CallResult<()> {
-    let Some(service) = &task.op.cloud else { return Ok(()) };
+    let Some(service) = &task.op.cloud else {
+        return Ok(());
+    };
     let node = &task.op.nodes[id];
     let name = &service.program;
     let environment = [
@@ -63,16 +73,33 @@ async fn run(task: Task<'_>, id: ServerId, verb: &str) -> CallResult<()> {
     let limit = deadline.left();
     match program::run(name, &arguments, environment, deadline).await {
         Ok(ended) => exec::success(&ended, limit).map(drop),
-        Err(NotRun::Start(why)) => {
-            Err(not_applied(format!("cannot run `{name}`: {why}"), RetryAdvice::Backoff))
-        }
+        Err(NotRun::Start(why)) => Err(not_applied(
+            format!("cannot run `{name}`: {why}"),
+            RetryAdvice::Backoff,
+        )),
         Err(NotRun::Wait(why)) => Err(unknown(format!("cannot tell how `{name}` ended: {why}"))),
     }
 }
 
 /// Changes nothing.
-pub(super) async fn rejoin(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
-    let survey = Survey::<Node>::open(Task { agents, call, op: &op.database, deadline }, |_| true).await;
+pub(super) async fn rejoin(
+    agents: &Agents,
+    call: &Call,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Outcome {
+    let survey = Survey::<Node>::open(
+        Task {
+            agents,
+            call,
+            op: &op.database,
+            deadline,
+        },
+        |_| true,
+    )
+    .await;
     replicas_follow(survey.snapshot(), &Terms::new(call, op).request())
-        .map_or_else(ended_by, |()| applied(format!("{} follows the writer", op.database.region)))
+        .map_or_else(ended_by, |()| {
+            applied(format!("{} follows the writer", op.database.region))
+        })
 }

@@ -1,4 +1,5 @@
-//! Performs one attempt: observes, asks the rules, and performs their steps, until there is an outcome.
+//! Performs one attempt: observes, asks the rules, and performs their steps, until there is an
+//! outcome.
 
 mod cloud;
 mod first_step;
@@ -10,10 +11,12 @@ use std::time::Duration;
 use pointsman_base::Timestamp;
 use pointsman_io::{Clock, Deadline, Late};
 use pointsman_promotion::{
-    self as promotion, Admission, AttemptPlan, AttemptVerdict, Awaited, Commits, Notes, ReportedState,
-    Request, RequestTerms, ServerId, Step, WriteRole,
+    self as promotion, Admission, AttemptPlan, AttemptVerdict, Awaited, Commits, Notes,
+    ReportedState, Request, RequestTerms, ServerId, Step, WriteRole,
 };
-use pointsman_workflow::{Act, Call, DatabaseRole, Outcome, Promoted, RetryAdvice, TookOver, with_phrases};
+use pointsman_workflow::{
+    Act, Call, DatabaseRole, Outcome, Promoted, RetryAdvice, TookOver, with_phrases,
+};
 
 use super::patroni;
 use super::report::Report;
@@ -27,19 +30,23 @@ use crate::{not_applied, unknown};
 const GRACE: Duration = Duration::from_millis(500);
 /// Time between two observations while the attempt waits.
 const OBSERVE_EVERY: Duration = Duration::from_millis(150);
-/// A promotion that an attempt requested just before it died shows within this time, because the standby had replayed
-/// everything before the request.
+/// A promotion that an attempt requested just before it died shows within this time, because the
+/// standby had replayed everything before the request.
 const SETTLES_WITHIN: Duration = Duration::from_secs(2);
 /// Part of the time limit that a wait leaves for the outcome.
 const RESERVE: Duration = Duration::from_secs(2);
-/// How long a promotion waits for the old writer to shut down. Applications have no writer meanwhile.
+/// How long a promotion waits for the old writer to shut down. Applications have no writer
+/// meanwhile.
 const RETIRES_WITHIN: Duration = Duration::from_secs(15);
 
 const UNDO_TIMED_OUT: &str = "the time to undo the fence has run out";
 
 pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
     let undo_time = task.call.undo_time();
-    let undo_call = Call { timeout: task.call.timeout + undo_time, ..task.call.clone() };
+    let undo_call = Call {
+        timeout: task.call.timeout + undo_time,
+        ..task.call.clone()
+    };
     let mut attempt = Attempt::<S>::open(task).await;
     let outcome = match task.deadline.plus(GRACE).bound(attempt.run()).await {
         Ok(Ok(done)) => return done,
@@ -51,12 +58,26 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
         Err(Late) => not_applied("the attempt timed out", RetryAdvice::Backoff),
     };
     if attempt.leaves_no_writer(&outcome) {
-        let undo = Task { call: &undo_call, deadline: task.deadline.plus(undo_time), ..task };
-        let given_back = undo.deadline.plus(GRACE).bound(attempt.give_back(undo)).await;
-        attempt.report.gave_back(given_back.unwrap_or_else(|Late| Err(UNDO_TIMED_OUT.to_owned())));
+        let undo = Task {
+            call: &undo_call,
+            deadline: task.deadline.plus(undo_time),
+            ..task
+        };
+        let given_back = undo
+            .deadline
+            .plus(GRACE)
+            .bound(attempt.give_back(undo))
+            .await;
+        attempt
+            .report
+            .gave_back(given_back.unwrap_or_else(|Late| Err(UNDO_TIMED_OUT.to_owned())));
     }
     let report = &attempt.report;
-    if task.call.act == Act::Apply && !report.requested && report.fact.is_none() && report.demoted.is_none() {
+    if task.call.act == Act::Apply
+        && !report.requested
+        && report.fact.is_none()
+        && report.demoted.is_none()
+    {
         poolers::resume(task.net(), &task.op.poolers, task.call.token);
     }
     attempt.with_effect(attempt.report.unfinished(outcome))
@@ -65,11 +86,24 @@ pub(super) async fn perform<S: Server>(task: Task<'_>) -> Outcome {
 /// The outcome of an attempt that does not continue after this verdict.
 pub(super) fn ended_by(verdict: AttemptVerdict) -> Outcome {
     match verdict {
-        AttemptVerdict::Ask { question, hazards } => Outcome::Ask { question, hazards, shut: None },
+        AttemptVerdict::Ask { question, hazards } => Outcome::Ask {
+            question,
+            hazards,
+            shut: None,
+        },
         AttemptVerdict::Refuse(refusals) => {
-            let is_final = refusals.iter().any(|refusal| refusal.retry == RetryAdvice::Never);
+            let is_final = refusals
+                .iter()
+                .any(|refusal| refusal.retry == RetryAdvice::Never);
             let reasons: Vec<String> = refusals.iter().map(ToString::to_string).collect();
-            not_applied(reasons.join(". "), if is_final { RetryAdvice::Never } else { RetryAdvice::Backoff })
+            not_applied(
+                reasons.join(". "),
+                if is_final {
+                    RetryAdvice::Never
+                } else {
+                    RetryAdvice::Backoff
+                },
+            )
         }
         AttemptVerdict::Unreachable(reason) => Outcome::Unreachable { reason, shut: None },
         AttemptVerdict::Stale(reason) => Outcome::Stale { reason },
@@ -82,8 +116,17 @@ pub(super) fn ended_by(verdict: AttemptVerdict) -> Outcome {
 
 /// A promotion by this plan that has no record yet.
 fn fact(task: Task<'_>, plan: &AttemptPlan, took_over: Option<&TookOver>) -> Promoted {
-    let unfenced = plan.unfenced.iter().map(|id| task.op.nodes[*id].target.address.clone()).collect();
-    Promoted { token: None, unfenced, took_over: took_over.cloned(), lowered: None }
+    let unfenced = plan
+        .unfenced
+        .iter()
+        .map(|id| task.op.nodes[*id].target.address.clone())
+        .collect();
+    Promoted {
+        token: None,
+        unfenced,
+        took_over: took_over.cloned(),
+        lowered: None,
+    }
 }
 
 struct Attempt<'a, S> {
@@ -106,7 +149,10 @@ impl<'a, S: Server> Attempt<'a, S> {
         let began = Clock.now().wall;
         // Clients wait meanwhile, so servers that cannot change the outcome get one short try.
         let all_matter = task.call.act == Act::Apply && task.op.spanning_patroni().is_none();
-        let survey = Survey::open(task, |id| all_matter || task.op.nodes[id].region == task.op.region).await;
+        let survey = Survey::open(task, |id| {
+            all_matter || task.op.nodes[id].region == task.op.region
+        })
+        .await;
         let key = task.call.idempotency_key();
         Self {
             task,
@@ -172,7 +218,8 @@ impl<'a, S: Server> Attempt<'a, S> {
             for id in promotion::shut_out(snapshot, &self.request()) {
                 self.report.found_shut(id, snapshot.state(id));
             }
-            self.report.saw_all = (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
+            self.report.saw_all =
+                (0..self.task.op.nodes.len()).all(|id| snapshot.state(id).is_some());
             // A demoted writer shows no fence, although applications are still shut out.
             self.report.saw_all &=
                 op.provider.is_none() || snapshot.reachable().any(|(_, it)| it.is_primary());
@@ -181,21 +228,29 @@ impl<'a, S: Server> Attempt<'a, S> {
         Ok(())
     }
 
-    /// Waits until a writer that an earlier attempt has promoted has the synchronous standbys that are being rejoined.
+    /// Waits until a writer that an earlier attempt has promoted has the synchronous standbys that
+    /// are being rejoined.
     async fn await_standby(&mut self) -> crate::CallResult<()> {
         if self.report.fact.is_none() || !self.task.op.is_plain_postgres() {
             return Ok(());
         }
-        let until = self.task.deadline.less((RESERVE * 3).min(self.task.call.timeout / 2));
+        let until = self
+            .task
+            .deadline
+            .less((RESERVE * 3).min(self.task.call.timeout / 2));
         self.survey.refresh(Depth::Defects).await;
         while let Some(why) = promotion::awaited_standby(self.survey.snapshot(), &self.request()) {
-            until.sleep(OBSERVE_EVERY).await.map_err(|Late| not_applied(why, RetryAdvice::Backoff))?;
+            until
+                .sleep(OBSERVE_EVERY)
+                .await
+                .map_err(|Late| not_applied(why, RetryAdvice::Backoff))?;
             self.survey.retry(Depth::Defects).await;
         }
         Ok(())
     }
 
-    /// Whether the attempt ends with a fence of this execution, and without a promotion that could take effect.
+    /// Whether the attempt ends with a fence of this execution, and without a promotion that could
+    /// take effect.
     fn leaves_no_writer(&self, outcome: &Outcome) -> bool {
         matches!(outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. })
             && self.promotes()
@@ -204,8 +259,8 @@ impl<'a, S: Server> Attempt<'a, S> {
             && !self.report.shut.is_empty()
     }
 
-    /// Follows the rules to an outcome. Returns `None` if an absent server has returned, so that the attempt must plan
-    /// again.
+    /// Follows the rules to an outcome. Returns `None` if an absent server has returned, so that
+    /// the attempt must plan again.
     async fn converge(&mut self) -> crate::CallResult<Option<Outcome>> {
         let task = self.task;
         let stream = task.catch_up();
@@ -217,8 +272,9 @@ impl<'a, S: Server> Attempt<'a, S> {
             let (awaited, why) = match promotion::assess(self.survey.snapshot(), &self.request()) {
                 AttemptVerdict::Go(plan) | AttemptVerdict::Already(plan) => {
                     for step in &plan.steps {
-                        // The old writer may have come back while we inspected the standby. Barring it now would kill a
-                        // working server whose newest commits the standby lacks.
+                        // The old writer may have come back while we inspected the standby. Barring
+                        // it now would kill a working server whose newest commits the standby
+                        // lacks.
                         if step.bars_region() && Box::pin(self.survey.find_returned()).await {
                             return Ok(None);
                         }
@@ -240,7 +296,10 @@ impl<'a, S: Server> Attempt<'a, S> {
                         continue;
                     }
                     self.assume_role(&plan).await;
-                    return self.report.finished(&plan, self.survey.snapshot()).map(Some);
+                    return self
+                        .report
+                        .finished(&plan, self.survey.snapshot())
+                        .map(Some);
                 }
                 AttemptVerdict::Wait { awaited, why } => (awaited, why),
                 // A daemon of release 0.1 sends back only the text.
@@ -262,8 +321,13 @@ impl<'a, S: Server> Attempt<'a, S> {
                 }
                 Awaited::SignOfLife => self.patient = waited(task.before_promotion()).await,
                 Awaited::Disconnect(left) => {
-                    if left > task.before_promotion().left() || !waited(task.before_promotion()).await {
-                        return Err(not_applied(why, RetryAdvice::After(left + Duration::from_secs(1))));
+                    if left > task.before_promotion().left()
+                        || !waited(task.before_promotion()).await
+                    {
+                        return Err(not_applied(
+                            why,
+                            RetryAdvice::After(left + Duration::from_secs(1)),
+                        ));
                     }
                 }
                 Awaited::Provider => self.await_provider(why).await?,
@@ -278,11 +342,16 @@ impl<'a, S: Server> Attempt<'a, S> {
                     }
                 }
             }
-            self.observe(!matches!(awaited, Awaited::Stream(_) | Awaited::EarlierAttempt)).await?;
+            self.observe(!matches!(
+                awaited,
+                Awaited::Stream(_) | Awaited::EarlierAttempt
+            ))
+            .await?;
         }
     }
 
-    /// Takes a snapshot that the rules can rely on. `retry`: servers that have not answered are tried again.
+    /// Takes a snapshot that the rules can rely on. `retry`: servers that have not answered are
+    /// tried again.
     async fn observe(&mut self, mut retry: bool) -> crate::CallResult<()> {
         loop {
             // Without the lock, the candidate may show the middle of another attempt.
@@ -294,7 +363,8 @@ impl<'a, S: Server> Attempt<'a, S> {
             } else {
                 self.survey.refresh(Depth::Defects).await;
             }
-            // A fence is on the server's disk before the standby can replay it, so it holds even if the session ends.
+            // A fence is on the server's disk before the standby can replay it, so it holds even if
+            // the session ends.
             for (id, state) in &self.fenced {
                 self.survey.assume(*id, state);
             }
@@ -308,7 +378,8 @@ impl<'a, S: Server> Attempt<'a, S> {
         let snapshot = self.survey.snapshot();
         let request = self.request();
         let may_lock = self.promotes() && promotion::superseded(snapshot, &request).is_none();
-        promotion::candidate(snapshot, &request).filter(|id| may_lock && !self.survey.is_locked(*id))
+        promotion::candidate(snapshot, &request)
+            .filter(|id| may_lock && !self.survey.is_locked(*id))
     }
 
     async fn perform(&mut self, plan: &AttemptPlan, step: &Step) -> crate::CallResult<()> {
@@ -316,10 +387,17 @@ impl<'a, S: Server> Attempt<'a, S> {
         let guards = &task.agents.guards;
         let cluster = &task.op.cluster;
         let region = |id: &ServerId| task.op.nodes[*id].region.as_str();
-        let writer =
-            || plan.writer.ok_or_else(|| not_applied("the plan has no writer", RetryAdvice::Backoff));
-        if matches!(step, Step::Fence { was_writer: true, .. } | Step::Switchover { .. })
-            && self.report.shut.is_empty()
+        let writer = || {
+            plan.writer
+                .ok_or_else(|| not_applied("the plan has no writer", RetryAdvice::Backoff))
+        };
+        if matches!(
+            step,
+            Step::Fence {
+                was_writer: true,
+                ..
+            } | Step::Switchover { .. }
+        ) && self.report.shut.is_empty()
         {
             if let Some(id) = plan.writer
                 && self.promotes()
@@ -328,26 +406,49 @@ impl<'a, S: Server> Attempt<'a, S> {
                     .await
                     .map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
             }
-            let paused =
-                poolers::pause(task.net(), &task.op.poolers, task.call.token, task.before_promotion());
+            let paused = poolers::pause(
+                task.net(),
+                &task.op.poolers,
+                task.call.token,
+                task.before_promotion(),
+            );
             self.report.remarks.extend(Box::pin(paused).await);
         }
         match step {
-            Step::AllowWriter => guards.open(cluster, &task.op.region, task.before_promotion()).await,
+            Step::AllowWriter => {
+                guards
+                    .open(cluster, &task.op.region, task.before_promotion())
+                    .await
+            }
             Step::Checkpoint(id) => {
-                self.survey.hosts.checkpoint(task, *id, task.catch_up()).await;
+                self.survey
+                    .hosts
+                    .checkpoint(task, *id, task.catch_up())
+                    .await;
                 Ok(())
             }
             Step::Retire(id) => self.retire(*id, writer()?).await,
             Step::CatchUp(of) => self.replay(writer()?, *of, task.catch_up()).await,
             Step::Replay(of) => self.replay(writer()?, *of, task.before_promotion()).await,
-            Step::Fence { server, record, was_writer } => {
-                self.fence(*server, Fencing { record: *record, was_writer: *was_writer }).await
+            Step::Fence {
+                server,
+                record,
+                was_writer,
+            } => {
+                self.fence(
+                    *server,
+                    Fencing {
+                        record: *record,
+                        was_writer: *was_writer,
+                    },
+                )
+                .await
             }
             Step::StopByGuard(id) => {
                 self.report.barred(region(id), true);
-                // A writer that starts just after the bar commits until its guard has read the bar. The second check
-                // then finds it stopped, and must still know what it has committed.
+                // A writer that starts just after the bar commits until its guard has read the bar.
+                // The second check then finds it stopped, and must still know what it has
+                // committed.
                 tokio::select! {
                     closed = guards.close(cluster, region(id), &self.key, task.before_promotion()) => closed,
                     never = Box::pin(self.survey.watch_barred(region(id))) => match never {},
@@ -361,21 +462,37 @@ impl<'a, S: Server> Attempt<'a, S> {
             }
             Step::Switchover { leader, names } => {
                 self.survey.locked(*leader).await?;
-                patroni::switch_over(task, &task.op.nodes[*leader], names, &mut self.report.requested).await
+                patroni::switch_over(
+                    task,
+                    &task.op.nodes[*leader],
+                    names,
+                    &mut self.report.requested,
+                )
+                .await
             }
             Step::Provider(id, change) => Box::pin(self.ask_provider(plan, *id, change)).await,
             Step::Recheck => {
-                self.observe(!plan.unfenced.is_empty() || task.op.spanning_patroni().is_some()).await
+                self.observe(!plan.unfenced.is_empty() || task.op.spanning_patroni().is_some())
+                    .await
             }
             Step::Promote => {
                 let id = writer()?;
                 pointsman_log::info!(region = region(&id), "promoting");
-                let cut = self.survey.locked(id).await?.promote(task, &mut self.report.requested).await?;
+                let cut = self
+                    .survey
+                    .locked(id)
+                    .await?
+                    .promote(task, &mut self.report.requested)
+                    .await?;
                 self.promoted(plan, cut);
                 Ok(())
             }
-            Step::Announce(terms) => Box::pin(self.announce(writer()?, RequestTerms::clone(terms))).await,
-            Step::Request(terms) => Box::pin(self.send_request(writer()?, RequestTerms::clone(terms))).await,
+            Step::Announce(terms) => {
+                Box::pin(self.announce(writer()?, RequestTerms::clone(terms))).await
+            }
+            Step::Request(terms) => {
+                Box::pin(self.send_request(writer()?, RequestTerms::clone(terms))).await
+            }
             Step::Admit(admission) => self.admit(writer()?, plan, *admission).await,
             Step::Count { server, against } => self.count(plan, *server, against.as_ref()).await,
             Step::Follow(server) => {
@@ -391,11 +508,24 @@ impl<'a, S: Server> Attempt<'a, S> {
         self.took_over = Some(cut);
     }
 
-    async fn replay(&mut self, standby: ServerId, of: ServerId, until: Deadline) -> crate::CallResult<()> {
-        let Some(log) = self.survey.snapshot().state(of).map(|state| state.log.clone()) else {
+    async fn replay(
+        &mut self,
+        standby: ServerId,
+        of: ServerId,
+        until: Deadline,
+    ) -> crate::CallResult<()> {
+        let Some(log) = self
+            .survey
+            .snapshot()
+            .state(of)
+            .map(|state| state.log.clone())
+        else {
             return Ok(());
         };
-        self.survey.session(standby)?.replay(self.task, &log, until).await
+        self.survey
+            .session(standby)?
+            .replay(self.task, &log, until)
+            .await
     }
 
     async fn fence(&mut self, id: ServerId, fencing: Fencing) -> crate::CallResult<()> {
@@ -426,10 +556,16 @@ impl<'a, S: Server> Attempt<'a, S> {
         let remark = match self.survey.hosts.retire(task, id, until).await {
             Ok(last_record) => {
                 let end = promotion::Log::wal_until(last_record + 1);
-                match self.survey.session(successor)?.replay(task, &end, until.within(SETTLES_WITHIN)).await {
+                match self
+                    .survey
+                    .session(successor)?
+                    .replay(task, &end, until.within(SETTLES_WITHIN))
+                    .await
+                {
                     Ok(()) => format!("{name} was shut down cleanly, and follows without a rewind"),
                     Err(_) => format!(
-                        "{name} was shut down, but its last record has not arrived, so it needs a rewind"
+                        "{name} was shut down, but its last record has not arrived, so it needs a \
+                         rewind"
                     ),
                 }
             }
@@ -453,28 +589,51 @@ impl<'a, S: Server> Attempt<'a, S> {
     ) -> crate::CallResult<()> {
         let task = self.task;
         let nodes = || plan.unfenced.iter().map(|id| &task.op.nodes[*id]);
-        let owed = nodes().map(|node| node.region.as_str()).find(|region| *region != task.op.region);
-        let unfenced = Some(nodes().map(|node| node.target.address.to_string()).collect());
-        let mut entry =
-            Entry { number: None, owed, notes: Notes { loss: plan.loss, unfenced, ..Notes::default() } };
+        let owed = nodes()
+            .map(|node| node.region.as_str())
+            .find(|region| *region != task.op.region);
+        let unfenced = Some(
+            nodes()
+                .map(|node| node.target.address.to_string())
+                .collect(),
+        );
+        let mut entry = Entry {
+            number: None,
+            owed,
+            notes: Notes {
+                loss: plan.loss,
+                unfenced,
+                ..Notes::default()
+            },
+        };
         match &plan.commits {
             Commits::Acknowledged => {}
             Commits::Awaited(_) => entry.notes.awaits_standby = true,
             Commits::Alone(lowered) => entry.notes.lowered = Some(lowered.clone()),
         }
-        let accepted_writes =
-            self.survey.snapshot().state(id).is_some_and(ReportedState::may_have_own_commits);
-        let restarts =
-            self.survey.snapshot().declarations.get(id).into_iter().flatten().map(|it| it.restarts).sum();
+        let accepted_writes = self
+            .survey
+            .snapshot()
+            .state(id)
+            .is_some_and(ReportedState::may_have_own_commits);
+        let restarts = self
+            .survey
+            .snapshot()
+            .declarations
+            .get(id)
+            .into_iter()
+            .flatten()
+            .map(|it| it.restarts)
+            .sum();
         let session = self.survey.locked(id).await?;
         session.expect_restarts(restarts);
         if let Admission::New { number, after } = admission {
             let cut = match self.took_over.take() {
                 Some(cut) => cut,
-                None => session
-                    .cut(task)
-                    .await
-                    .map(|cut| TookOver { late: cut.late && accepted_writes, ..cut })?,
+                None => session.cut(task).await.map(|cut| TookOver {
+                    late: cut.late && accepted_writes,
+                    ..cut
+                })?,
             };
             self.took_over = Some(TookOver { after, ..cut });
             entry.number = Some(number);
@@ -483,13 +642,24 @@ impl<'a, S: Server> Attempt<'a, S> {
         }
         self.report.requested = true;
         self.report.promoted = true;
-        let fact = self.report.fact.get_or_insert_with(|| fact(task, plan, self.took_over.as_ref()));
+        let fact = self
+            .report
+            .fact
+            .get_or_insert_with(|| fact(task, plan, self.took_over.as_ref()));
         let roles = session.admit(task, &entry).await?;
-        let Notes { promoted, took_over, lowered, .. } = entry.notes.clone();
+        let Notes {
+            promoted,
+            took_over,
+            lowered,
+            ..
+        } = entry.notes.clone();
         fact.token = promoted.or(fact.token);
         fact.took_over = took_over.or(fact.took_over.take());
         fact.lowered = lowered.or(fact.lowered.take());
-        for node in nodes().filter(|node| !fact.unfenced.contains(&node.target.address)).collect::<Vec<_>>() {
+        for node in nodes()
+            .filter(|node| !fact.unfenced.contains(&node.target.address))
+            .collect::<Vec<_>>()
+        {
             fact.unfenced.push(node.target.address.clone());
         }
         if let Commits::Awaited(why) = &plan.commits {
@@ -500,16 +670,22 @@ impl<'a, S: Server> Attempt<'a, S> {
         self.survey.read_state(id).await.map(drop)
     }
 
-    /// A count that fails does not fail a stage, because clients wait for the next one. An obligation is retried.
+    /// A count that fails does not fail a stage, because clients wait for the next one. An
+    /// obligation is retried.
     async fn count(
         &mut self,
         plan: &AttemptPlan,
         id: ServerId,
         against: Option<&TookOver>,
     ) -> crate::CallResult<()> {
-        let Some(cut) = against.or(self.took_over.as_ref()) else { return Ok(()) };
+        let Some(cut) = against.or(self.took_over.as_ref()) else {
+            return Ok(());
+        };
         let counted = match self.survey.session(id) {
-            Ok(session) => session.count(self.task, cut).await.map_err(|error| error.failure.description),
+            Ok(session) => session
+                .count(self.task, cut)
+                .await
+                .map_err(|error| error.failure.description),
             Err(outcome) => Err(outcome.kind_and_text().1.to_owned()),
         };
         let counted = counted.map(|it| it.unless_diverged(self.task.op, id, plan.writer));
@@ -520,11 +696,13 @@ impl<'a, S: Server> Attempt<'a, S> {
             ));
         }
         let is_nothing = counted.as_ref().is_ok_and(|counted| counted.is_nothing());
-        // The operator must learn that a server on its own timeline cannot be rewound, whatever commits it holds.
+        // The operator must learn that a server on its own timeline cannot be rewound, whatever
+        // commits it holds.
         let has_branched = self.survey.snapshot().state(id).is_some_and(|state| {
             matches!(state.log, promotion::Log::Wal { timeline, .. } if cut.timeline.is_some_and(|at| at < timeline))
         });
-        self.report.counted(id, plan, self.survey.snapshot(), counted);
+        self.report
+            .counted(id, plan, self.survey.snapshot(), counted);
         // A Redis server with data of its own saves it instead of following.
         if is_nothing || has_branched || self.task.op.redis {
             self.follow(plan, id).await;
@@ -534,8 +712,11 @@ impl<'a, S: Server> Attempt<'a, S> {
 
     async fn assume_role(&mut self, plan: &AttemptPlan) {
         let snapshot = self.survey.snapshot();
-        let accepts_writes =
-            |id: &ServerId| snapshot.state(*id).is_some_and(|state| state.role == WriteRole::Writer);
+        let accepts_writes = |id: &ServerId| {
+            snapshot
+                .state(*id)
+                .is_some_and(|state| state.role == WriteRole::Writer)
+        };
         let Some(writer) = plan.writer.filter(accepts_writes) else {
             return;
         };
@@ -544,15 +725,20 @@ impl<'a, S: Server> Attempt<'a, S> {
         }
         let expects_standby = snapshot.reachable().count() > 1;
         if let Ok(session) = self.survey.session(writer) {
-            self.report.remarks.extend(session.assume_role(self.task, expects_standby).await);
+            self.report
+                .remarks
+                .extend(session.assume_role(self.task, expects_standby).await);
         }
     }
 
     async fn follow(&mut self, plan: &AttemptPlan, id: ServerId) {
         let task = self.task;
-        let writer =
-            plan.writer.and_then(|writer| Some((writer, self.survey.snapshot().state(writer)?.clone())));
-        let Some((writer, state)) = writer else { return };
+        let writer = plan
+            .writer
+            .and_then(|writer| Some((writer, self.survey.snapshot().state(writer)?.clone())));
+        let Some((writer, state)) = writer else {
+            return;
+        };
         if task.call.act != Act::Apply {
             return;
         }

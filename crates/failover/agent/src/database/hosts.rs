@@ -35,10 +35,24 @@ async fn ask(
 }
 
 /// Asks the agents of the regions for which `is_wanted` holds.
-async fn describe(task: Task<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec<(PlannedRejoin, Description)> {
-    let rejoins = task.op.rejoins.iter().filter(|rejoin| rejoin.region.as_deref().is_none_or(&is_wanted));
+async fn describe(
+    task: Task<'_>,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Vec<(PlannedRejoin, Description)> {
+    let rejoins = task
+        .op
+        .rejoins
+        .iter()
+        .filter(|rejoin| rejoin.region.as_deref().is_none_or(&is_wanted));
     let each = rejoins.map(|rejoin| async move {
-        match ask(task, &rejoin.agent, HostRequest::Describe, task.deadline.within(DESCRIBE_TIME_MAX)).await {
+        match ask(
+            task,
+            &rejoin.agent,
+            HostRequest::Describe,
+            task.deadline.within(DESCRIBE_TIME_MAX),
+        )
+        .await
+        {
             Ok(HostAnswer::Described(description)) => Some((rejoin.clone(), description)),
             _ => None,
         }
@@ -53,16 +67,33 @@ impl Hosts {
         // An ordinary failover must not wait for any agent.
         let is_needed = snapshot.reachable().any(|(_, state)| {
             let is_planned = state.is_primary() && snapshot.absent().next().is_none();
-            is_planned || state.profile.synchronous.as_ref().is_some_and(|waits| !waits.is_met())
+            is_planned
+                || state
+                    .profile
+                    .synchronous
+                    .as_ref()
+                    .is_some_and(|waits| !waits.is_met())
         });
         if self.0.is_none() && is_needed && (call.act == Act::Apply || call.stage.is_empty()) {
-            let answers = |region: &str| snapshot.reachable().any(|(id, _)| op.nodes[id].region == region);
+            let answers = |region: &str| {
+                snapshot
+                    .reachable()
+                    .any(|(id, _)| op.nodes[id].region == region)
+            };
             self.0 = Some(describe(task, answers).await);
         }
         for (node, server) in op.nodes.iter().zip(&mut snapshot.servers) {
-            let promotion::Server::Answers(state) = server else { continue };
-            let own = self.0.iter().flatten().filter(|(_, it)| it.server == node.target.address);
-            for (rejoin, name) in own.filter_map(|(rejoin, it)| Some((rejoin, it.standby_name.as_ref()?))) {
+            let promotion::Server::Answers(state) = server else {
+                continue;
+            };
+            let own = self
+                .0
+                .iter()
+                .flatten()
+                .filter(|(_, it)| it.server == node.target.address);
+            for (rejoin, name) in
+                own.filter_map(|(rejoin, it)| Some((rejoin, it.standby_name.as_ref()?)))
+            {
                 state.profile.can_retire = state.role != WriteRole::Standby;
                 if rejoin.is_immediate {
                     state.profile.rejoins_as = Some(name.clone());
@@ -78,20 +109,38 @@ impl Hosts {
         request: HostRequest,
         until: Deadline,
     ) -> Result<HostAnswer, HostFailure> {
-        match self.0.iter().flatten().find(|(_, it)| it.server == task.op.nodes[id].target.address) {
+        match self
+            .0
+            .iter()
+            .flatten()
+            .find(|(_, it)| it.server == task.op.nodes[id].target.address)
+        {
             Some((rejoin, _)) => ask(task, &rejoin.agent, request, until).await,
-            None => Err(HostFailure { why: "its agent does not answer".to_owned(), may_take_effect: false }),
+            None => Err(HostFailure {
+                why: "its agent does not answer".to_owned(),
+                may_take_effect: false,
+            }),
         }
     }
 
     pub async fn checkpoint(&self, task: Task<'_>, id: ServerId, until: Deadline) {
-        if let Err(HostFailure { why, .. }) = self.order(task, id, HostRequest::Checkpoint, until).await {
-            pointsman_log::info!(why, "the writer has made no checkpoint, so its shutdown may take longer");
+        if let Err(HostFailure { why, .. }) =
+            self.order(task, id, HostRequest::Checkpoint, until).await
+        {
+            pointsman_log::info!(
+                why,
+                "the writer has made no checkpoint, so its shutdown may take longer"
+            );
         }
     }
 
     /// Shuts a fenced server down, and returns the position of its last record.
-    pub async fn retire(&self, task: Task<'_>, id: ServerId, until: Deadline) -> Result<u64, HostFailure> {
+    pub async fn retire(
+        &self,
+        task: Task<'_>,
+        id: ServerId,
+        until: Deadline,
+    ) -> Result<u64, HostFailure> {
         match self.order(task, id, HostRequest::Retire, until).await? {
             HostAnswer::Retired(last_record) => Ok(last_record),
             _ => Err(HostFailure {
@@ -114,7 +163,9 @@ impl Hosts {
 
     /// Starts a retired server as a primary.
     pub async fn resume(&mut self, task: Task<'_>, id: ServerId) -> Result<(), String> {
-        let resumed = self.order(task, id, HostRequest::Resume, task.deadline).await;
+        let resumed = self
+            .order(task, id, HostRequest::Resume, task.deadline)
+            .await;
         resumed
             .map(|_| self.0 = None)
             .map_err(|failure| format!("the old writer cannot be started: {}", failure.why))

@@ -1,4 +1,5 @@
-//! What a provider can do: report a [`Declaration`], apply a [`ProviderChange`], and explain a rebuild.
+//! What a provider can do: report a [`Declaration`], apply a [`ProviderChange`], and explain a
+//! rebuild.
 
 mod cloudnative_pg;
 
@@ -21,25 +22,45 @@ const PATIENT_EVERY: u32 = 8;
 
 fn object(task: Task<'_>, id: ServerId) -> Result<&KubernetesObject, String> {
     let region = &task.op.nodes[id].region;
-    let object =
-        task.op.provider.as_deref().and_then(|DatabaseProvider::CloudnativePg(objects)| objects.get(region));
+    let object = task
+        .op
+        .provider
+        .as_deref()
+        .and_then(|DatabaseProvider::CloudnativePg(objects)| objects.get(region));
     object.ok_or_else(|| format!("`cloudnative_pg` names no Cluster in {region}"))
 }
 
 /// Reads the declarations for the servers of a snapshot. There are none without a provider.
-pub(super) async fn observe(task: Task<'_>, snapshot: &Snapshot) -> Vec<Result<Declaration, String>> {
-    let may_be_open = |id: ServerId| snapshot.state(id).is_none_or(|state| state.role == WriteRole::Writer);
+pub(super) async fn observe(
+    task: Task<'_>,
+    snapshot: &Snapshot,
+) -> Vec<Result<Declaration, String>> {
+    let may_be_open = |id: ServerId| {
+        snapshot
+            .state(id)
+            .is_none_or(|state| state.role == WriteRole::Writer)
+    };
     let is_own = |id: ServerId| task.op.nodes[id].region == task.op.region;
-    let servers = if task.op.provider.is_some() { 0..task.op.nodes.len() } else { 0..0 };
+    let servers = if task.op.provider.is_some() {
+        0..task.op.nodes.len()
+    } else {
+        0..0
+    };
     let fence_waits = task.op.owed.is_some()
         && servers.clone().any(|id| is_own(id) && may_be_open(id))
         && !task.call.attempt.is_multiple_of(PATIENT_EVERY);
     let each = servers.map(|id| async move {
         let is_lost = !is_own(id) && snapshot.state(id).is_none();
-        let until = task.deadline.within(if is_lost || fence_waits { QUICK_TRY } else { PATIENCE });
+        let until = task.deadline.within(if is_lost || fence_waits {
+            QUICK_TRY
+        } else {
+            PATIENCE
+        });
         let declared = cloudnative_pg::observe(task.net(), object(task, id)?, until).await?;
         let has_system = |own| {
-            snapshot.reachable().any(|(_, it)| matches!(it.log, Log::Wal { system, .. } if system == own))
+            snapshot
+                .reachable()
+                .any(|(_, it)| matches!(it.log, Log::Wal { system, .. } if system == own))
         };
         if declared.system.is_none_or(has_system) {
             Ok(declared)
@@ -53,8 +74,8 @@ pub(super) async fn observe(task: Task<'_>, snapshot: &Snapshot) -> Vec<Result<D
     join_all(each).await
 }
 
-/// Requests a change, unless the declaration differs from the one in `seen`. The error is "not applied" only if the
-/// provider has certainly not accepted it.
+/// Requests a change, unless the declaration differs from the one in `seen`. The error is "not
+/// applied" only if the provider has certainly not accepted it.
 pub(super) async fn request(
     task: Task<'_>,
     seen: &Snapshot,
@@ -62,12 +83,31 @@ pub(super) async fn request(
     change: &ProviderChange,
 ) -> CallResult<()> {
     let object = object(task, id).map_err(|why| not_applied(why, RetryAdvice::Never))?;
-    let seen = seen.declarations[id].as_ref().map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
-    cloudnative_pg::request(task.net(), object, seen, change, task.deadline.within(PATIENCE)).await
+    let seen = seen.declarations[id]
+        .as_ref()
+        .map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
+    cloudnative_pg::request(
+        task.net(),
+        object,
+        seen,
+        change,
+        task.deadline.within(PATIENCE),
+    )
+    .await
 }
 
 /// The steps with which an operator rebuilds a region as a copy of the writer, and keeps its data.
-pub(super) fn rebuild_steps(task: Task<'_>, seen: &Snapshot, id: ServerId, writer: ServerId) -> String {
-    let source = seen.declarations[writer].as_ref().map_or("NAME", |it| &it.name);
-    object(task, id).map_or_else(|why| why, |object| cloudnative_pg::rebuild_steps(object, source))
+pub(super) fn rebuild_steps(
+    task: Task<'_>,
+    seen: &Snapshot,
+    id: ServerId,
+    writer: ServerId,
+) -> String {
+    let source = seen.declarations[writer]
+        .as_ref()
+        .map_or("NAME", |it| &it.name);
+    object(task, id).map_or_else(
+        |why| why,
+        |object| cloudnative_pg::rebuild_steps(object, source),
+    )
 }

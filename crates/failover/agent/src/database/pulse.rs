@@ -1,5 +1,5 @@
-//! Detects whether messages arrive on a standby's connection. One attempt may be too short to see a message, so the
-//! first observation is kept for the later attempts of a stage.
+//! Detects whether messages arrive on a standby's connection. One attempt may be too short to see a
+//! message, so the first observation is kept for the later attempts of a stage.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,12 +35,21 @@ struct Observed {
 
 impl Pulses {
     /// Completes a stream with what the comparison of `pulse` with earlier observations shows.
-    pub(super) fn compare(&self, key: (String, ServerId), pulse: Pulse, now: Mono, stream: &mut Stream) {
+    pub(super) fn compare(
+        &self,
+        key: (String, ServerId),
+        pulse: Pulse,
+        now: Mono,
+        stream: &mut Stream,
+    ) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() > REMEMBERED_MAX {
             all.clear();
         }
-        let observed = all.entry(key).or_insert(Observed { first: (pulse, now), last: (pulse, now) });
+        let observed = all.entry(key).or_insert(Observed {
+            first: (pulse, now),
+            last: (pulse, now),
+        });
         if observed.last.0 != pulse {
             observed.last = (pulse, now);
         }
@@ -53,6 +62,8 @@ impl Pulses {
         // A new connection shows that the sender has accepted it.
         stream.active = arrived || first.connection != pulse.connection;
         // MySQL counts messages, and does not say when the last one came.
-        stream.silent_for = stream.silent_for.or(pulse.counter.map(|_| now.since(observed.last.1)));
+        stream.silent_for = stream
+            .silent_for
+            .or(pulse.counter.map(|_| now.since(observed.last.1)));
     }
 }

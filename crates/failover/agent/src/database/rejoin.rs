@@ -1,4 +1,5 @@
-//! Performs one attempt of a rejoin, for every product: runs the [`Course`], and has a [`Procedure`] observe and act.
+//! Performs one attempt of a rejoin, for every product: runs the [`Course`], and has a
+//! [`Procedure`] observe and act.
 
 use std::time::Duration;
 
@@ -13,8 +14,8 @@ use super::server::{Depth, Server};
 use super::survey::Survey;
 use crate::{CallResult, not_applied};
 
-/// Part of the time limit that a wait leaves. An observation that runs out of time would find no writer, and hide the
-/// reason for the wait.
+/// Part of the time limit that a wait leaves. An observation that runs out of time would find no
+/// writer, and hide the reason for the wait.
 const RESERVE: Duration = Duration::from_secs(2);
 
 /// The part of a rejoin that depends on the product.
@@ -32,7 +33,11 @@ pub(super) trait Procedure {
     async fn observe(&mut self);
 
     /// Reads what the rules need besides the snapshot, and asks them. Changes nothing.
-    async fn decide(&mut self, course: &Course<Self::Step>, now: Mono) -> CallResult<Turn<Self::Step>>;
+    async fn decide(
+        &mut self,
+        course: &Course<Self::Step>,
+        now: Mono,
+    ) -> CallResult<Turn<Self::Step>>;
 
     /// Performs a step. A returned turn replaces the remaining steps.
     async fn perform(
@@ -56,7 +61,10 @@ pub(super) trait Procedure {
 }
 
 /// Runs an attempt whose procedure has just observed the servers.
-pub(super) async fn drive<P: Procedure>(mut procedure: P, deadline: Deadline) -> CallResult<Outcome> {
+pub(super) async fn drive<P: Procedure>(
+    mut procedure: P,
+    deadline: Deadline,
+) -> CallResult<Outcome> {
     let mut course = Course::new(procedure.steps_max());
     let ended = converge(&mut procedure, &mut course, patience(deadline)).await;
     if ended.is_err() {
@@ -94,7 +102,8 @@ async fn converge<P: Procedure>(
             }
             Action::Pause(why) if patience.sleep(P::OBSERVE_EVERY).await.is_err() => break why,
             Action::Pause(why) => {
-                // The daemon learns the reason only at the end of the attempt. Positions in it change all the time.
+                // The daemon learns the reason only at the end of the attempt. Positions in it
+                // change all the time.
                 let subject: String = why.chars().take_while(|letter| *letter != ',').collect();
                 if subject != logged {
                     pointsman_log::info!(why, "the rejoin waits");
@@ -105,7 +114,10 @@ async fn converge<P: Procedure>(
             Action::Finish => return procedure.finish(course.done()).await,
         }
     };
-    Err(not_applied(format!("{why}{}", procedure.explain()), RetryAdvice::Backoff))
+    Err(not_applied(
+        format!("{why}{}", procedure.explain()),
+        RetryAdvice::Backoff,
+    ))
 }
 
 /// What an attempt is asked to do.
@@ -121,7 +133,13 @@ impl<'a> Terms<'a> {
     pub fn new(call: &'a Call, op: &'a RejoinOp) -> Self {
         let key = call.idempotency_key();
         let began = Clock.now().wall;
-        Self { op: &op.database, call, policy: op.lost_commits, key, began }
+        Self {
+            op: &op.database,
+            call,
+            policy: op.lost_commits,
+            key,
+            began,
+        }
     }
 
     pub fn request(&self) -> Request<'_> {
@@ -129,7 +147,16 @@ impl<'a> Terms<'a> {
         let act = Act::Apply;
         let token = self.call.token;
         let approval = self.call.approval();
-        Request { op, act, key: &self.key, token, approval, began: self.began, done: &[], patient: true }
+        Request {
+            op,
+            act,
+            key: &self.key,
+            token,
+            approval,
+            began: self.began,
+            done: &[],
+            patient: true,
+        }
     }
 
     pub fn execution(&self) -> &'a str {
@@ -142,9 +169,13 @@ impl<'a> Terms<'a> {
 
     /// The writer, provided that the rules let all of these servers follow it.
     pub fn writer(&self, snapshot: &Snapshot, followers: &[ServerId]) -> CallResult<ServerId> {
-        let nobody = Err(not_applied("the stage has no server to rejoin", RetryAdvice::Never));
-        let each =
-            followers.iter().map(|id| rejoin::source(snapshot, &self.request(), *id).map_err(ended_by));
+        let nobody = Err(not_applied(
+            "the stage has no server to rejoin",
+            RetryAdvice::Never,
+        ));
+        let each = followers
+            .iter()
+            .map(|id| rejoin::source(snapshot, &self.request(), *id).map_err(ended_by));
         each.reduce(Result::and).unwrap_or(nobody)
     }
 
@@ -160,18 +191,27 @@ impl<'a> Terms<'a> {
         if self.writer(survey.snapshot(), followers)? != writer
             || history(survey.snapshot(), writer) != before
         {
-            return Err(not_applied("the writer has changed meanwhile", RetryAdvice::Backoff));
+            return Err(not_applied(
+                "the writer has changed meanwhile",
+                RetryAdvice::Backoff,
+            ));
         }
         Ok(())
     }
 
     /// The output `method` of an attempt that has changed nothing.
     pub fn unchanged(&self) -> &'static str {
-        if self.call.attempt > 1 { "resumed" } else { "none" }
+        if self.call.attempt > 1 {
+            "resumed"
+        } else {
+            "none"
+        }
     }
 }
 
 /// The timeline and the last promotion of a server that answers.
 pub(super) fn history(snapshot: &Snapshot, id: ServerId) -> Option<(u32, Option<Token>)> {
-    snapshot.state(id).map(|state| (state.timeline(), state.promotion()))
+    snapshot
+        .state(id)
+        .map(|state| (state.timeline(), state.promotion()))
 }

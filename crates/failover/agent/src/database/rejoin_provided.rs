@@ -24,12 +24,21 @@ pub(super) async fn perform(
     op: &RejoinOp,
     deadline: Deadline,
 ) -> CallResult<Outcome> {
-    let task = Task { agents, call, op: &op.database, deadline };
+    let task = Task {
+        agents,
+        call,
+        op: &op.database,
+        deadline,
+    };
     let terms = Terms::new(call, op);
     let region = &task.op.region;
     let id = task.op.nodes.iter().position(|node| node.region == *region);
-    let id =
-        id.ok_or_else(|| not_applied(format!("the database has no server in {region}"), RetryAdvice::Never))?;
+    let id = id.ok_or_else(|| {
+        not_applied(
+            format!("the database has no server in {region}"),
+            RetryAdvice::Never,
+        )
+    })?;
     let until = patience(deadline);
     let mut method = terms.unchanged();
     let mut survey = Survey::<Node>::open(task, |_| true).await;
@@ -54,21 +63,35 @@ pub(super) async fn perform(
             Rejoin::Rebuild(writer) => {
                 let mut steps = provider::rebuild_steps(task, seen, id, writer);
                 if task.op.have_diverged(id, writer) {
-                    steps += " Before you retry, confirm the new standby with the command that `pointsman status` shows.";
+                    steps += " Before you retry, confirm the new standby with the command that \
+                              `pointsman status` shows.";
                 }
-                let why =
-                    format!("{region} may hold the only copy of some commits, and must be rebuilt. {steps}");
+                let why = format!(
+                    "{region} may hold the only copy of some commits, and must be rebuilt. {steps}"
+                );
                 return Err(not_applied(why, RetryAdvice::Never));
             }
         };
         survey.close();
-        until.sleep(OBSERVE_EVERY).await.map_err(|_| not_applied(why, RetryAdvice::Backoff))?;
+        until
+            .sleep(OBSERVE_EVERY)
+            .await
+            .map_err(|_| not_applied(why, RetryAdvice::Backoff))?;
     }
 }
 
-pub(super) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<ReadinessFinding> {
+pub(super) async fn ready(
+    agents: &Agents,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Vec<ReadinessFinding> {
     let call = inspection("ready", &op.database, deadline);
-    let task = Task { agents, call: &call, op: &op.database, deadline };
+    let task = Task {
+        agents,
+        call: &call,
+        op: &op.database,
+        deadline,
+    };
     let survey = Survey::<Node>::open(task, |_| false).await;
     let declared = provider::observe(task, survey.snapshot()).await.into_iter();
     declared

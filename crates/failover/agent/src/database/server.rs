@@ -1,10 +1,13 @@
-//! What a database product must be able to do. An implementation performs I/O and reports facts; it decides nothing.
+//! What a database product must be able to do. An implementation performs I/O and reports facts; it
+//! decides nothing.
 
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use pointsman_io::{Deadline, Failure};
-use pointsman_promotion::{Counted, Defect, FenceRecord, Log, Notes, ReportedState, ServerProfile, Stuck};
+use pointsman_promotion::{
+    Counted, Defect, FenceRecord, Log, Notes, ReportedState, ServerProfile, Stuck,
+};
 use pointsman_workflow::{DatabaseNode, TookOver};
 
 use super::pulse::Pulse;
@@ -20,9 +23,13 @@ pub(super) trait Server: Sized {
     async fn record(&mut self, task: Task<'_>) -> Result<Option<FenceRecord>, NoAnswer>;
 
     /// Reads role, log, record and replication.
-    async fn read_state(&mut self, task: Task<'_>) -> Result<(ReportedState, Option<Pulse>), NoAnswer>;
+    async fn read_state(
+        &mut self,
+        task: Task<'_>,
+    ) -> Result<(ReportedState, Option<Pulse>), NoAnswer>;
 
-    /// Finds problems with privileges, settings and sessions. `state` is the result of [`Server::read_state`].
+    /// Finds problems with privileges, settings and sessions. `state` is the result of
+    /// [`Server::read_state`].
     async fn inspect(
         &mut self,
         task: Task<'_>,
@@ -35,7 +42,8 @@ pub(super) trait Server: Sized {
         Ok(ServerProfile::default())
     }
 
-    /// Set if a commit is waiting for the disk at this moment. This writes nothing, so it cannot hang itself.
+    /// Set if a commit is waiting for the disk at this moment. This writes nothing, so it cannot
+    /// hang itself.
     async fn waiting_commit(&mut self, _task: Task<'_>) -> Result<Option<Stuck>, NoAnswer> {
         Ok(None)
     }
@@ -48,13 +56,14 @@ pub(super) trait Server: Sized {
     /// Takes the lock by which one attempt at a time acts on the server. It ends with the session.
     async fn lock(&mut self, task: Task<'_>) -> CallResult<()>;
 
-    /// Lets a standby connect to its source now, if the product would wait for long or an earlier attempt stopped it.
+    /// Lets a standby connect to its source now, if the product would wait for long or an earlier
+    /// attempt stopped it.
     async fn reconnect(&mut self, _task: Task<'_>) -> CallResult<()> {
         Ok(())
     }
 
-    /// Makes sure that no application can write, and proves it. `shut` is set to the roles that are shut out as soon
-    /// as applications may be affected, even if the fence fails afterwards.
+    /// Makes sure that no application can write, and proves it. `shut` is set to the roles that are
+    /// shut out as soon as applications may be affected, even if the fence fails afterwards.
     async fn fence(
         &mut self,
         task: Task<'_>,
@@ -62,7 +71,8 @@ pub(super) trait Server: Sized {
         shut: &mut Option<Vec<String>>,
     ) -> CallResult<Fence>;
 
-    /// Stops what could promote a server in a region whose writer does not answer, as far as that is reachable.
+    /// Stops what could promote a server in a region whose writer does not answer, as far as that
+    /// is reachable.
     async fn bar(_task: Task<'_>, _region: &str) -> CallResult<()> {
         Ok(())
     }
@@ -70,7 +80,8 @@ pub(super) trait Server: Sized {
     /// Waits until a standby has replayed all of this log.
     async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()>;
 
-    /// Ends a standby's replication, and returns what it had. `requested` is true while that may take effect.
+    /// Ends a standby's replication, and returns what it had. `requested` is true while that may
+    /// take effect.
     async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver>;
 
     /// Like [`Server::promote`], but `request` asks a provider to do it.
@@ -80,26 +91,36 @@ pub(super) trait Server: Sized {
         _request: BoxFuture<'_, CallResult<()>>,
         _requested: &mut bool,
     ) -> CallResult<TookOver> {
-        Err(crate::not_applied("no provider runs this product", pointsman_workflow::RetryAdvice::Never))
+        Err(crate::not_applied(
+            "no provider runs this product",
+            pointsman_workflow::RetryAdvice::Never,
+        ))
     }
 
     /// The current transactions of a primary whose promotion this attempt did not observe.
     async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver>;
 
-    /// Records that the server is the writer, and lets applications write. Returns the roles that may log in again.
+    /// Records that the server is the writer, and lets applications write. Returns the roles that
+    /// may log in again.
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>>;
 
-    /// Proves that a commit is acknowledged, and records that. It first lowers durability if `entry` notes that. Returns a description.
+    /// Proves that a commit is acknowledged, and records that. It first lowers durability if
+    /// `entry` notes that. Returns a description.
     async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String>;
 
     /// Counts the server's commits beyond `cut`.
     async fn count(&mut self, task: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer>;
 
-    /// Makes a server that has no commits of its own follow the writer, or explains how to. Returns a description.
-    async fn follow(&mut self, task: Task<'_>, writer: (&DatabaseNode, &ReportedState)) -> Option<String>;
+    /// Makes a server that has no commits of its own follow the writer, or explains how to. Returns
+    /// a description.
+    async fn follow(
+        &mut self,
+        task: Task<'_>,
+        writer: (&DatabaseNode, &ReportedState),
+    ) -> Option<String>;
 
-    /// Gives the writer the settings of its role, once its standbys follow it. `expects_standby`: one may be connecting.
-    /// Returns a description if there was something to do.
+    /// Gives the writer the settings of its role, once its standbys follow it. `expects_standby`:
+    /// one may be connecting. Returns a description if there was something to do.
     async fn assume_role(&mut self, _task: Task<'_>, _expects_standby: bool) -> Option<String> {
         None
     }

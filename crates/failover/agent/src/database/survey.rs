@@ -9,8 +9,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pointsman_io::{Clock, Failure, FailureClass};
 use pointsman_promotion::{
-    self as promotion, Absence, Concern, Defect, ReportedState, ServerId, ServerProfile, Snapshot, Stuck,
-    WriteRole,
+    self as promotion, Absence, Concern, Defect, ReportedState, ServerId, ServerProfile, Snapshot,
+    Stuck, WriteRole,
 };
 use pointsman_workflow::RetryAdvice;
 
@@ -78,19 +78,25 @@ impl<'a, S: Server> Survey<'a, S> {
         survey
     }
 
-    /// Keeps the sessions and their locks, and observes the servers within the time limits of another task.
+    /// Keeps the sessions and their locks, and observes the servers within the time limits of
+    /// another task.
     pub async fn continue_as(&mut self, task: Task<'a>) {
         self.task = task;
         self.refresh(Depth::State).await;
     }
 
-    /// Ends all sessions, which releases their locks, and opens new ones within the time limits of another task.
+    /// Ends all sessions, which releases their locks, and opens new ones within the time limits of
+    /// another task.
     pub async fn reopen(&mut self, task: Task<'a>) {
         self.slots.clear();
-        *self = Self { hosts: std::mem::take(&mut self.hosts), ..Self::open(task, |_| true).await };
+        *self = Self {
+            hosts: std::mem::take(&mut self.hosts),
+            ..Self::open(task, |_| true).await
+        };
     }
 
-    /// Ends all sessions, which would delay a provider's restart of their servers. [`Self::retry`] opens them again.
+    /// Ends all sessions, which would delay a provider's restart of their servers. [`Self::retry`]
+    /// opens them again.
     pub fn close(&mut self) {
         for slot in &mut self.slots {
             slot.session = None;
@@ -109,8 +115,14 @@ impl<'a, S: Server> Survey<'a, S> {
 
     async fn reach(&mut self, patient: &[bool], depth: Depth) {
         let task = self.task;
-        let Leadership { passive, leaderless } = patroni::leadership(task).await;
-        self.snapshot.leaderless = leaderless.iter().map(|(id, failure)| (*id, absence(failure))).collect();
+        let Leadership {
+            passive,
+            leaderless,
+        } = patroni::leadership(task).await;
+        self.snapshot.leaderless = leaderless
+            .iter()
+            .map(|(id, failure)| (*id, absence(failure)))
+            .collect();
         let slots = self.slots.iter_mut().enumerate();
         join_all(slots.map(|(id, slot)| slot.open(task, id, passive[id], patient[id]))).await;
         self.refresh(depth).await;
@@ -119,10 +131,20 @@ impl<'a, S: Server> Survey<'a, S> {
     /// Observes the servers that have answered again.
     pub async fn refresh(&mut self, depth: Depth) {
         let task = self.task;
-        join_all(self.slots.iter_mut().enumerate().map(|(id, slot)| slot.observe(task, id, depth))).await;
+        join_all(
+            self.slots
+                .iter_mut()
+                .enumerate()
+                .map(|(id, slot)| slot.observe(task, id, depth)),
+        )
+        .await;
         // Primaries once more, after all standbys.
         let is_primary = |slot: &Slot<S>| slot.seen.as_ref().is_ok_and(ReportedState::is_primary);
-        let primaries = self.slots.iter_mut().enumerate().filter(|(_, slot)| is_primary(slot));
+        let primaries = self
+            .slots
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, slot)| is_primary(slot));
         join_all(primaries.map(|(id, slot)| slot.read_state(task, id))).await;
         self.publish();
         self.ask_others(depth).await;
@@ -132,7 +154,10 @@ impl<'a, S: Server> Survey<'a, S> {
     pub async fn read_state(&mut self, id: ServerId) -> CallResult<&ReportedState> {
         let slot = &mut self.slots[id];
         slot.read_state(self.task, id).await;
-        let state = slot.seen.as_ref().map_err(|failure| lost(self.task, id, failure))?;
+        let state = slot
+            .seen
+            .as_ref()
+            .map_err(|failure| lost(self.task, id, failure))?;
         self.snapshot.servers[id] = promotion::Server::Answers(state.clone());
         Ok(state)
     }
@@ -140,8 +165,10 @@ impl<'a, S: Server> Survey<'a, S> {
     /// Reads the profiles of the servers that answer, without inspecting them.
     pub async fn read_profiles(&mut self) {
         let task = self.task;
-        let each =
-            self.slots.iter_mut().filter_map(|slot| slot.session.as_mut().zip(slot.seen.as_mut().ok()));
+        let each = self
+            .slots
+            .iter_mut()
+            .filter_map(|slot| slot.session.as_mut().zip(slot.seen.as_mut().ok()));
         join_all(each.map(|(session, state)| async move {
             state.profile = session.profile(task).await.unwrap_or_default();
         }))
@@ -152,8 +179,10 @@ impl<'a, S: Server> Survey<'a, S> {
     /// Substitutes an earlier state for a server that has stopped responding.
     pub fn assume(&mut self, id: ServerId, state: &ReportedState) {
         if self.snapshot.state(id).is_none() {
-            self.snapshot.servers[id] =
-                promotion::Server::Answers(ReportedState { stream: None, ..state.clone() });
+            self.snapshot.servers[id] = promotion::Server::Answers(ReportedState {
+                stream: None,
+                ..state.clone()
+            });
         }
     }
 
@@ -161,7 +190,9 @@ impl<'a, S: Server> Survey<'a, S> {
     pub fn session(&mut self, id: ServerId) -> CallResult<&mut S> {
         let Slot { session, seen, .. } = &mut self.slots[id];
         let closed = Failure::refused("the session has ended");
-        session.as_mut().ok_or_else(|| lost(self.task, id, seen.as_ref().err().unwrap_or(&closed)))
+        session
+            .as_mut()
+            .ok_or_else(|| lost(self.task, id, seen.as_ref().err().unwrap_or(&closed)))
     }
 
     /// The session at a server, holding its lock.
@@ -181,28 +212,46 @@ impl<'a, S: Server> Survey<'a, S> {
     fn publish(&mut self) {
         let task = self.task;
         let mut absent_regions = BTreeSet::new();
-        let by_region = task.op.patroni.as_ref().is_some_and(|patroni| !patroni.spans_regions);
-        absent_regions.extend(self.snapshot.leaderless.iter().map(|(id, _)| &task.op.nodes[*id].region));
-        let servers = self.slots.iter().zip(&task.op.nodes).map(|(slot, node)| match &slot.seen {
-            _ if slot.passive => promotion::Server::Passive,
-            Ok(state) => match slot.still_stuck() {
-                Some(stuck) => promotion::Server::Absent(stuck.into()),
-                None => promotion::Server::Answers(state.clone()),
-            },
-            // Such a region has one writer at most, however many of its servers do not answer.
-            Err(_) if by_region && !absent_regions.insert(&node.region) => promotion::Server::Passive,
-            Err(failure) => promotion::Server::Absent(match slot.still_stuck() {
-                Some(stuck) => stuck.into(),
-                // Commits that hang use up all connections, and no statement can repair that.
-                None if slot.may_open_soon
-                    && failure.class == FailureClass::Denied
-                    && node.region != task.op.region =>
-                {
-                    Absence { why: failure.description.clone(), ..Stuck::Crowded.into() }
+        let by_region = task
+            .op
+            .patroni
+            .as_ref()
+            .is_some_and(|patroni| !patroni.spans_regions);
+        absent_regions.extend(
+            self.snapshot
+                .leaderless
+                .iter()
+                .map(|(id, _)| &task.op.nodes[*id].region),
+        );
+        let servers = self
+            .slots
+            .iter()
+            .zip(&task.op.nodes)
+            .map(|(slot, node)| match &slot.seen {
+                _ if slot.passive => promotion::Server::Passive,
+                Ok(state) => match slot.still_stuck() {
+                    Some(stuck) => promotion::Server::Absent(stuck.into()),
+                    None => promotion::Server::Answers(state.clone()),
+                },
+                // Such a region has one writer at most, however many of its servers do not answer.
+                Err(_) if by_region && !absent_regions.insert(&node.region) => {
+                    promotion::Server::Passive
                 }
-                None => absence(failure),
-            }),
-        });
+                Err(failure) => promotion::Server::Absent(match slot.still_stuck() {
+                    Some(stuck) => stuck.into(),
+                    // Commits that hang use up all connections, and no statement can repair that.
+                    None if slot.may_open_soon
+                        && failure.class == FailureClass::Denied
+                        && node.region != task.op.region =>
+                    {
+                        Absence {
+                            why: failure.description.clone(),
+                            ..Stuck::Crowded.into()
+                        }
+                    }
+                    None => absence(failure),
+                }),
+            });
         self.snapshot.servers = servers.collect();
         self.snapshot.late_positions = task.agents.late_positions.of(&task.call.idempotency_key());
         self.snapshot.at = Clock.now().wall;
@@ -210,15 +259,25 @@ impl<'a, S: Server> Survey<'a, S> {
             return;
         }
         for (id, slot) in self.slots.iter().enumerate() {
-            let is_unseen =
-                self.snapshot.state(id).is_some_and(|state| self.snapshot.upstream(state).is_none());
+            let is_unseen = self
+                .snapshot
+                .state(id)
+                .is_some_and(|state| self.snapshot.upstream(state).is_none());
             if let (
-                promotion::Server::Answers(ReportedState { stream: Some(stream), .. }),
+                promotion::Server::Answers(ReportedState {
+                    stream: Some(stream),
+                    ..
+                }),
                 Some(pulse),
                 true,
             ) = (&mut self.snapshot.servers[id], slot.pulse, is_unseen)
             {
-                task.agents.pulses.compare((task.call.idempotency_key(), id), pulse, Clock.mono(), stream);
+                task.agents.pulses.compare(
+                    (task.call.idempotency_key(), id),
+                    pulse,
+                    Clock.mono(),
+                    stream,
+                );
             }
         }
     }
@@ -235,18 +294,36 @@ impl<'a, S: Server> Survey<'a, S> {
         if depth == Depth::Notes {
             cloud::test_replicas(task, &mut self.snapshot).await;
         }
-        let Snapshot { servers, leaderless, .. } = &mut self.snapshot;
-        let silent = servers.iter_mut().enumerate().filter_map(|(id, server)| match server {
-            promotion::Server::Absent(absence) => Some((id, absence)),
-            _ => None,
-        });
-        let absent: Vec<_> =
-            silent.chain(leaderless.iter_mut().map(|(id, absence)| (*id, absence))).collect();
+        let Snapshot {
+            servers,
+            leaderless,
+            ..
+        } = &mut self.snapshot;
+        let silent = servers
+            .iter_mut()
+            .enumerate()
+            .filter_map(|(id, server)| match server {
+                promotion::Server::Absent(absence) => Some((id, absence)),
+                _ => None,
+            });
+        let absent: Vec<_> = silent
+            .chain(leaderless.iter_mut().map(|(id, absence)| (*id, absence)))
+            .collect();
         for (id, absence) in absent {
             let region = &task.op.nodes[id].region;
-            let servers = task.op.nodes.iter().filter(|node| node.region == *region).count();
-            absence.guarded =
-                task.agents.guards.of_region(&task.op.cluster, region, servers).await.lease.is_some();
+            let servers = task
+                .op
+                .nodes
+                .iter()
+                .filter(|node| node.region == *region)
+                .count();
+            absence.guarded = task
+                .agents
+                .guards
+                .of_region(&task.op.cluster, region, servers)
+                .await
+                .lease
+                .is_some();
         }
     }
 }
@@ -264,13 +341,21 @@ impl<S: Server> Slot<S> {
         let patience = (task.call.timeout / 4).min(PATIENCE_MAX);
         let until = task.deadline.within(patience);
         let budget = if patient { patience / TRIES } else { QUICK_TRY };
-        // The daemon's checks stand in for the earlier tries. The call cannot succeed without its own region, so more
-        // tries there delay no client.
+        // The daemon's checks stand in for the earlier tries. The call cannot succeed without its
+        // own region, so more tries there delay no client.
         let node = &task.op.nodes[id];
-        let has_failed = node.region != task.op.region && task.op.refusing.contains(&node.target.address);
-        let is_silent =
-            has_failed || self.seen.as_ref().is_err_and(|failure| failure.class == FailureClass::Silent);
-        let budget = if is_silent { budget } else { task.or_distant(budget).min(budget.max(task.share())) };
+        let has_failed =
+            node.region != task.op.region && task.op.refusing.contains(&node.target.address);
+        let is_silent = has_failed
+            || self
+                .seen
+                .as_ref()
+                .is_err_and(|failure| failure.class == FailureClass::Silent);
+        let budget = if is_silent {
+            budget
+        } else {
+            task.or_distant(budget).min(budget.max(task.share()))
+        };
         for tries in 1.. {
             let NoAnswer { failure, soon } = match S::open(task, node, budget).await {
                 Ok(session) => return self.session = Some(session),
@@ -292,10 +377,20 @@ impl<S: Server> Slot<S> {
     /// Reads the server's state, and keeps the defects and the profile that were found before.
     async fn read_state(&mut self, task: Task<'_>, id: ServerId) {
         for is_last in [false, true] {
-            let Some(session) = &mut self.session else { return };
+            let Some(session) = &mut self.session else {
+                return;
+            };
             // A server that hangs must not use up the attempt's time.
-            let within = task.deadline.within(task.share().min(task.or_distant(PATIENCE_MAX)));
-            match session.read_state(Task { deadline: within, ..task }).await {
+            let within = task
+                .deadline
+                .within(task.share().min(task.or_distant(PATIENCE_MAX)));
+            match session
+                .read_state(Task {
+                    deadline: within,
+                    ..task
+                })
+                .await
+            {
                 Ok((mut state, pulse)) => {
                     if let Ok(seen) = &mut self.seen {
                         state.defects = std::mem::take(&mut seen.defects);
@@ -330,14 +425,23 @@ impl<S: Server> Slot<S> {
                 error.failure.description
             );
             vec![Defect::new(
-                if state.role == WriteRole::Fenced { Concern::Fence } else { Concern::Access },
+                if state.role == WriteRole::Fenced {
+                    Concern::Fence
+                } else {
+                    Concern::Access
+                },
                 what,
             )]
         };
-        let inspected =
-            async { Ok((session.inspect(task, state, depth).await?, session.profile(task).await?)) };
-        (state.defects, state.profile) =
-            inspected.await.unwrap_or_else(|error| (failed(error), ServerProfile::default()));
+        let inspected = async {
+            Ok((
+                session.inspect(task, state, depth).await?,
+                session.profile(task).await?,
+            ))
+        };
+        (state.defects, state.profile) = inspected
+            .await
+            .unwrap_or_else(|error| (failed(error), ServerProfile::default()));
     }
 }
 
@@ -355,5 +459,8 @@ fn absence(failure: &Failure) -> Absence {
 /// The outcome if a step needs a server that has stopped answering.
 fn lost(task: Task<'_>, id: ServerId, failure: &Failure) -> pointsman_workflow::Outcome {
     let name = task.op.name_of(&task.op.nodes[id]);
-    not_applied(format!("{name} has stopped answering: {}", failure.description), RetryAdvice::Backoff)
+    not_applied(
+        format!("{name} has stopped answering: {}", failure.description),
+        RetryAdvice::Backoff,
+    )
 }

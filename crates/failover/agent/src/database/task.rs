@@ -34,8 +34,8 @@ impl<'a> Task<'a> {
         self.deadline.within(self.or_distant(STATEMENT_TIME_MAX))
     }
 
-    /// A time limit for a login or a few statements, raised to what the cluster's `timeout` allows a distant server.
-    /// An agent's session takes more round trips than a check's.
+    /// A time limit for a login or a few statements, raised to what the cluster's `timeout` allows
+    /// a distant server. An agent's session takes more round trips than a check's.
     pub fn or_distant(self, limit: Duration) -> Duration {
         limit.max(self.op.context.timeout * 3 / 2)
     }
@@ -47,7 +47,8 @@ impl<'a> Task<'a> {
 
     /// The deadline of a standby that begins to catch up now.
     pub fn catch_up(self) -> Deadline {
-        self.deadline.within(CATCH_UP_MAX.min(self.call.timeout / PROMOTION_SHARE))
+        self.deadline
+            .within(CATCH_UP_MAX.min(self.call.timeout / PROMOTION_SHARE))
     }
 
     /// The deadline by which everything must be ready for the promotion.

@@ -10,12 +10,17 @@ use tokio::sync::watch;
 
 use crate::{Agents, not_applied, unknown};
 
-/// How long the other agents wait for the first. A standby that replicates from the first server follows the writer
-/// through it afterwards, and is then left as it is.
+/// How long the other agents wait for the first. A standby that replicates from the first server
+/// follows the writer through it afterwards, and is then left as it is.
 const HEAD_START: Duration = Duration::from_secs(30);
 
 impl Agents {
-    pub(super) async fn dispatch_to_all(&self, call: &Call, op: &RemoteOp, deadline: Deadline) -> Outcome {
+    pub(super) async fn dispatch_to_all(
+        &self,
+        call: &Call,
+        op: &RemoteOp,
+        deadline: Deadline,
+    ) -> Outcome {
         let ops = op.split();
         let (first_ended, _) = watch::channel(false);
         let first_ended = &first_ended;
@@ -26,8 +31,16 @@ impl Agents {
                     .bound(async { first_ended.subscribe().wait_for(|it| *it).await.is_ok() })
                     .await;
             }
-            let outcome =
-                self.dispatch_to_one(&Call { timeout: deadline.left(), ..call.clone() }, one, deadline).await;
+            let outcome = self
+                .dispatch_to_one(
+                    &Call {
+                        timeout: deadline.left(),
+                        ..call.clone()
+                    },
+                    one,
+                    deadline,
+                )
+                .await;
             first_ended.send_replace(true);
             outcome
         });
@@ -35,10 +48,14 @@ impl Agents {
     }
 }
 
-/// The outcome of the stage. An agent that has completed its part answers the next attempt from its ledger.
+/// The outcome of the stage. An agent that has completed its part answers the next attempt from its
+/// ledger.
 fn combined(outcomes: Vec<Outcome>) -> Outcome {
-    let text =
-        outcomes.iter().map(|it| it.kind_and_text().1.trim_end_matches('.')).collect::<Vec<_>>().join(". ");
+    let text = outcomes
+        .iter()
+        .map(|it| it.kind_and_text().1.trim_end_matches('.'))
+        .collect::<Vec<_>>()
+        .join(". ");
     let mut outputs = BTreeMap::new();
     let mut asked = None;
     let mut retries = Vec::new();
@@ -46,7 +63,8 @@ fn combined(outcomes: Vec<Outcome>) -> Outcome {
     for outcome in outcomes {
         match outcome {
             Outcome::Applied { outputs: own, .. } => {
-                own.into_iter().for_each(|(name, value)| add(&mut outputs, name, value));
+                own.into_iter()
+                    .for_each(|(name, value)| add(&mut outputs, name, value));
             }
             Outcome::Ask { hazards, .. } => asked.get_or_insert_with(Vec::new).extend(hazards),
             Outcome::Stale { .. } => return Outcome::Stale { reason: text },
@@ -56,17 +74,25 @@ fn combined(outcomes: Vec<Outcome>) -> Outcome {
         }
     }
     match asked {
-        Some(hazards) => Outcome::Ask { question: text, hazards, shut: None },
+        Some(hazards) => Outcome::Ask {
+            question: text,
+            hazards,
+            shut: None,
+        },
         None if is_unknown => unknown(text),
         None if retries.is_empty() => Outcome::applied_owing(text, outputs, Vec::new()),
         None => not_applied(
             text,
-            retries.into_iter().find(|retry| *retry != RetryAdvice::Never).unwrap_or(RetryAdvice::Never),
+            retries
+                .into_iter()
+                .find(|retry| *retry != RetryAdvice::Never)
+                .unwrap_or(RetryAdvice::Never),
         ),
     }
 }
 
-/// Texts are listed. Of counts the highest stays, because the servers of a region have mostly the same commits.
+/// Texts are listed. Of counts the highest stays, because the servers of a region have mostly the
+/// same commits.
 fn add(outputs: &mut BTreeMap<String, String>, name: String, value: String) {
     let merged = match outputs.remove(&name).filter(|earlier| *earlier != value) {
         None => value,
@@ -85,11 +111,18 @@ mod tests {
 
     #[test]
     fn the_stage_is_done_only_if_every_agent_is() {
-        let ask = || Outcome::Ask { question: "b?".to_owned(), hazards: Vec::new(), shut: None };
+        let ask = || Outcome::Ask {
+            question: "b?".to_owned(),
+            hazards: Vec::new(),
+            shut: None,
+        };
         let never = || not_applied("b", RetryAdvice::Never);
         for (outcomes, expected) in [
             (vec![applied("a"), applied("b")], applied("a. b")),
-            (vec![applied("a"), never()], not_applied("a. b", RetryAdvice::Never)),
+            (
+                vec![applied("a"), never()],
+                not_applied("a. b", RetryAdvice::Never),
+            ),
             (
                 vec![not_applied("a", RetryAdvice::Backoff), never()],
                 not_applied("a. b", RetryAdvice::Backoff),
@@ -97,7 +130,11 @@ mod tests {
             (vec![unknown("a"), never()], unknown("a. b")),
             (
                 vec![unknown("a"), ask()],
-                Outcome::Ask { question: "a. b?".to_owned(), hazards: Vec::new(), shut: None },
+                Outcome::Ask {
+                    question: "a. b?".to_owned(),
+                    hazards: Vec::new(),
+                    shut: None,
+                },
             ),
         ] {
             assert_eq!(combined(outcomes), expected);

@@ -1,4 +1,5 @@
-//! The guard process on a server's host: keeps the lease, and exits when the server must be stopped.
+//! The guard process on a server's host: keeps the lease, and exits when the server must be
+//! stopped.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,15 +28,17 @@ pub(super) const MAY_RUN: &str = "the server may run";
 
 /// How often to check the server's role and to notify systemd's watchdog.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Time between two renewals. A partition may begin just before one, so it is deducted from the longest harmless partition.
+/// Time between two renewals. A partition may begin just before one, so it is deducted from the
+/// longest harmless partition.
 const RENEW_EVERY: Duration = Duration::from_secs(1);
-/// How often the sites are asked while the lease is not renewed. They take some seconds to notice that etcd is lost.
+/// How often the sites are asked while the lease is not renewed. They take some seconds to notice
+/// that etcd is lost.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// Time limit for asking etcd or the sites once.
 pub(super) const ASK_MAX: Duration = Duration::from_secs(3);
 
-/// How long `--forget` lets a writer start although the sites do not vouch for etcd. The permission must end soon, because
-/// a snapshot could bring it back.
+/// How long `--forget` lets a writer start although the sites do not vouch for etcd. The permission
+/// must end soon, because a snapshot could bring it back.
 const ALLOWED_FOR: Duration = Duration::from_secs(30);
 
 /// The settings of a guard.
@@ -68,18 +71,36 @@ impl GuardSettings {
     /// The reason why the server must stop.
     pub async fn keep(self, supervisor: Arc<dyn Supervisor>) -> Result<(), String> {
         let mut end = signal(SignalKind::terminate()).map_err(|why| why.to_string())?;
-        let held =
-            watch::Sender::new(Held { vouches: supervisor.is_armed() != Some(false), ..Held::default() });
+        let held = watch::Sender::new(Held {
+            vouches: supervisor.is_armed() != Some(false),
+            ..Held::default()
+        });
         let seen = self.server.clone().watch().await;
-        let placement =
-            Placement::watch(self.server.clone(), seen.clone(), Arc::clone(&supervisor), self.idle_beat());
+        let placement = Placement::watch(
+            self.server.clone(),
+            seen.clone(),
+            Arc::clone(&supervisor),
+            self.idle_beat(),
+        );
         let mut renewing = JoinSet::new();
-        let copies = (self.clone(), Arc::clone(&supervisor), held.clone(), seen.clone(), placement.clone());
+        let copies = (
+            self.clone(),
+            Arc::clone(&supervisor),
+            held.clone(),
+            seen.clone(),
+            placement.clone(),
+        );
         renewing.spawn(async move {
             let (guard, supervisor, held, seen, placement) = copies;
             let etcd = Connection::new(guard.store.clone());
-            let renewals =
-                Renewals { guard: &guard, etcd, supervisor: &*supervisor, held: &held, seen, placement };
+            let renewals = Renewals {
+                guard: &guard,
+                etcd,
+                supervisor: &*supervisor,
+                held: &held,
+                seen,
+                placement,
+            };
             tokio::select! {
                 () = renewals.run() => {}
                 () = guard.ask_sites(&held) => {}
@@ -91,7 +112,8 @@ impl GuardSettings {
             let current = held.borrow().clone();
             let placed = placement.borrow().clone();
             let mut role = seen.borrow().role.clone();
-            // MySQL starts read-only, but an operator may make it the writer again as soon as it answers.
+            // MySQL starts read-only, but an operator may make it the writer again as soon as it
+            // answers.
             if matches!(role, Role::ReaderAt(_))
                 && !may_have_started
                 && placed.process().is_none()
@@ -103,13 +125,15 @@ impl GuardSettings {
             // A renewal lets the server start, too, when it gets the first permission.
             may_have_started |= verdict == Verdict::Runs || !current.latest.is_zero();
             if let Verdict::Not(why) = &verdict {
-                // While etcd answers and has no bar, the next renewal withdraws from a server outside its unit.
+                // While etcd answers and has no bar, the next renewal withdraws from a server
+                // outside its unit.
                 let will_withdraw = !may_have_started
                     && matches!(placed, Placement::Unverified(..))
                     && current.barred.is_none()
                     && current.trouble.is_none();
                 // With `BindsTo=`, systemd stops the unit in the way that its drop-in says.
-                let is_stopping = matches!(placed, Placement::Inside(_)) && supervisor.is_armed().is_none();
+                let is_stopping =
+                    matches!(placed, Placement::Inside(_)) && supervisor.is_armed().is_none();
                 if let Some(process) = placed.process()
                     && current.vouches
                     && !will_withdraw
@@ -117,12 +141,20 @@ impl GuardSettings {
                 {
                     process.kill();
                 }
-                // Even a guard that does not vouch must begin again, or systemd would let the server start.
+                // Even a guard that does not vouch must begin again, or systemd would let the
+                // server start.
                 if may_have_started {
-                    return if current.vouches { Err(why.clone()) } else { Ok(()) };
+                    return if current.vouches {
+                        Err(why.clone())
+                    } else {
+                        Ok(())
+                    };
                 }
             }
-            supervisor.report(verdict == Verdict::Runs, &status(&verdict, &current, &placed));
+            supervisor.report(
+                verdict == Verdict::Runs,
+                &status(&verdict, &current, &placed),
+            );
             if current.is_leaving {
                 supervisor.delay_stop();
             }
@@ -141,12 +173,18 @@ impl GuardSettings {
     /// # Errors
     /// etcd does not answer.
     pub async fn registration(&self) -> Result<Registration, String> {
-        let found = Client::connect(&self.store).await?.all(beginning_with(&self.below())).await?;
+        let found = Client::connect(&self.store)
+            .await?
+            .all(beginning_with(&self.below()))
+            .await?;
         let mut stored = Stored::read(&found, &self.below());
         Ok(if stored.guards.contains_key(&self.name) {
             Registration::Vouches
         } else {
-            stored.unverified.remove(&self.name).map_or(Registration::Absent, Registration::Unverified)
+            stored
+                .unverified
+                .remove(&self.name)
+                .map_or(Registration::Absent, Registration::Unverified)
         })
     }
 
@@ -165,8 +203,8 @@ impl GuardSettings {
         of_region(&self.store.prefix, &self.cluster, &self.region)
     }
 
-    /// While a renewal is overdue, lets a writer continue if no site can promote. This never waits for etcd, which may
-    /// hang for all of the writer's remaining time.
+    /// While a renewal is overdue, lets a writer continue if no site can promote. This never waits
+    /// for etcd, which may hang for all of the writer's remaining time.
     async fn ask_sites(&self, report: &watch::Sender<Held>) {
         // A question that was sent during a partition must not delay the next one.
         let mut questions = FuturesUnordered::new();
@@ -183,7 +221,8 @@ impl GuardSettings {
     async fn ask_sites_if_due(&self, report: &watch::Sender<Held>) {
         let sent = now();
         // Only an existing permission may be extended.
-        let is_due = |until: Duration| sent < until && until + self.beat() + ASK_EVERY < sent + self.lease;
+        let is_due =
+            |until: Duration| sent < until && until + self.beat() + ASK_EVERY < sent + self.lease;
         if !report.borrow().until.is_some_and(is_due) || !self.nobody_promotes().await {
             return;
         }
@@ -197,7 +236,12 @@ impl GuardSettings {
 
     /// Whether every site reports that it cannot reach etcd, and so cannot promote.
     async fn nobody_promotes(&self) -> bool {
-        !self.sites.is_empty() && self.sites_are_alone().await.into_iter().all(|alone| alone == Ok(true))
+        !self.sites.is_empty()
+            && self
+                .sites_are_alone()
+                .await
+                .into_iter()
+                .all(|alone| alone == Ok(true))
     }
 
     /// Asks each site whether it has lost etcd. An error names a site that does not answer.
@@ -208,10 +252,18 @@ impl GuardSettings {
             url.set_path("/v1/alone");
             let ca = self.sites_ca.clone();
             asking.spawn(async move {
-                let request = Request { method: Method::GET, url, headers: Default::default(), body: None };
+                let request = Request {
+                    method: Method::GET,
+                    url,
+                    headers: Default::default(),
+                    body: None,
+                };
                 let answer =
-                    send_trusting(&Net::new(), request, ca.as_deref(), Clock.deadline(ASK_MAX)).await;
-                answer.map(|answer| answer.status.is_success()).map_err(|why| format!("{site}: {why}"))
+                    send_trusting(&Net::new(), request, ca.as_deref(), Clock.deadline(ASK_MAX))
+                        .await;
+                answer
+                    .map(|answer| answer.status.is_success())
+                    .map_err(|why| format!("{site}: {why}"))
             });
         }
         asking.join_all().await
@@ -241,8 +293,9 @@ fn status(verdict: &Verdict, held: &Held, placement: &Placement) -> String {
     }
 }
 
-/// Removes what is stored about the guards of a cluster in a region. Returns what it was. Leases stay until they end: a
-/// promotion may be waiting for that. For a short time the region's writer may start even if etcd went backwards.
+/// Removes what is stored about the guards of a cluster in a region. Returns what it was. Leases
+/// stay until they end: a promotion may be waiting for that. For a short time the region's writer
+/// may start even if etcd went backwards.
 ///
 /// # Errors
 /// etcd does not answer.
@@ -250,15 +303,34 @@ pub async fn forget(store: &EtcdStore, cluster: &str, region: &str) -> Result<St
     let below = of_region(&store.prefix, cluster, region);
     let client = Client::connect(store).await?;
     let stored = Stored::read(&client.all(beginning_with(&below)).await?, &below);
-    let allowed = put(format!("{below}{ALLOWED}"), String::new(), client.grant(ALLOWED_FOR).await?);
+    let allowed = put(
+        format!("{below}{ALLOWED}"),
+        String::new(),
+        client.grant(ALLOWED_FOR).await?,
+    );
     let [records, notes] =
         [RECORDS, UNVERIFIED].map(|kind| delete(beginning_with(&format!("{below}{kind}"))));
-    client.transact(all([records, notes, delete(key(format!("{below}{BARRED}"))), allowed])).await?;
+    client
+        .transact(all([
+            records,
+            notes,
+            delete(key(format!("{below}{BARRED}"))),
+            allowed,
+        ]))
+        .await?;
     let guards: Vec<&str> = stored.guards.keys().map(String::as_str).collect();
-    let were =
-        if guards.is_empty() { String::new() } else { format!(" (there was `{}`)", guards.join("`, `")) };
+    let were = if guards.is_empty() {
+        String::new()
+    } else {
+        format!(" (there was `{}`)", guards.join("`, `"))
+    };
     let barred = stored.barred.map_or_else(String::new, |bar| {
-        format!("; its server may be the writer again, which {} had forbidden", bar.by)
+        format!(
+            "; its server may be the writer again, which {} had forbidden",
+            bar.by
+        )
     });
-    Ok(format!("etcd knows of no guard of {cluster} in {region} any more{were}{barred}"))
+    Ok(format!(
+        "etcd knows of no guard of {cluster} in {region} any more{were}{barred}"
+    ))
 }

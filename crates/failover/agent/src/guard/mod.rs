@@ -1,25 +1,29 @@
-//! Guards of writers: a process on each database host keeps a lease in the sites' etcd, and exits when its server may
-//! no longer accept writes. systemd then stops the server.
+//! Guards of writers: a process on each database host keeps a lease in the sites' etcd, and exits
+//! when its server may no longer accept writes. systemd then stops the server.
 //!
 //! ```text
 //!  guard (`keeper`) ──renews── …/lease/NAME ──ends with the guard──► a promotion waits until it is gone (`passage`)
 //!        └───────────reads──── …/barred ◄──written before that── the new writer is elsewhere
 //! ```
 //!
-//! This proves that an unreachable writer has stopped: either its guard stopped it because the lease could not be
-//! renewed, or systemd stopped it because the guard died or hung. Both happen before the lease expires. While `barred`
-//! exists, the server starts only as a standby, which needs no lease. Its guard keeps `…/present/NAME` instead, so that
-//! readiness can tell whether the guard would take a lease when the bar is lifted.
+//! This proves that an unreachable writer has stopped: either its guard stopped it because the
+//! lease could not be renewed, or systemd stopped it because the guard died or hung. Both happen
+//! before the lease expires. While `barred` exists, the server starts only as a standby, which
+//! needs no lease. Its guard keeps `…/present/NAME` instead, so that readiness can tell whether the
+//! guard would take a lease when the bar is lifted.
 //!
-//! A guard *vouches* for its server while etcd may have its record, and stops it only then. It withdraws the record before
-//! a clean exit, and while the server runs where systemd would not stop it (`placement`). Promotions then ask.
+//! A guard *vouches* for its server while etcd may have its record, and stops it only then. It
+//! withdraws the record before a clean exit, and while the server runs where systemd would not stop
+//! it (`placement`). Promotions then ask.
 //!
-//! If etcd is lost completely, no lease can be renewed. A writer then continues for as long as every site reports to
-//! the guard that it cannot reach etcd either, because no site promotes without etcd. A site that reconnects waits
-//! until such a report has expired before it promotes past a guard.
+//! If etcd is lost completely, no lease can be renewed. A writer then continues for as long as
+//! every site reports to the guard that it cannot reach etcd either, because no site promotes
+//! without etcd. A site that reconnects waits until such a report has expired before it promotes
+//! past a guard.
 //!
-//! If etcd goes backwards, leases and bars are lost. The leader site writes the bars again (`rebuild`). Until then no
-//! guard lets a stopped writer start (`trust`), and a promotion waits for a full lease.
+//! If etcd goes backwards, leases and bars are lost. The leader site writes the bars again
+//! (`rebuild`). Until then no guard lets a stopped writer start (`trust`), and a promotion waits
+//! for a full lease.
 
 mod keeper;
 mod passage;
@@ -56,7 +60,8 @@ struct Record {
     /// It can be stopped without stopping the server.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     can_withdraw: bool,
-    /// It keeps a key below [`PRESENT`] while its region is barred. Guards of earlier releases do not.
+    /// It keeps a key below [`PRESENT`] while its region is barred. Guards of earlier releases do
+    /// not.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     shows_presence: bool,
 }
@@ -83,19 +88,25 @@ struct Stored {
 struct Bar {
     /// The execution and the stage that moved the writer to another region.
     by: String,
-    /// The bar was written after a rollback of etcd, when it was unknown whether the cluster has guards.
+    /// The bar was written after a rollback of etcd, when it was unknown whether the cluster has
+    /// guards.
     rebuilt: bool,
     /// The revision at which it was written.
     revision: i64,
 }
 
 impl Bar {
-    /// Ends the value of a rebuilt bar. The value is plain text, because guards of earlier releases print it.
+    /// Ends the value of a rebuilt bar. The value is plain text, because guards of earlier releases
+    /// print it.
     const REBUILT: &str = " (rebuilt)";
 
     fn read(text: &str, revision: i64) -> Self {
         let by = text.strip_suffix(Self::REBUILT);
-        Self { by: by.unwrap_or(text).to_owned(), rebuilt: by.is_some(), revision }
+        Self {
+            by: by.unwrap_or(text).to_owned(),
+            rebuilt: by.is_some(),
+            revision,
+        }
     }
 
     fn rebuilt_text(by: &str) -> String {
@@ -106,10 +117,20 @@ impl Bar {
 impl Stored {
     fn read(found: &Found, below: &str) -> Self {
         let mut stored = Self::default();
-        for (pair, (key, text)) in found.pairs.iter().filter_map(|pair| Some((pair, pair.texts()?))) {
-            let Some(key) = key.strip_prefix(below) else { continue };
+        for (pair, (key, text)) in found
+            .pairs
+            .iter()
+            .filter_map(|pair| Some((pair, pair.texts()?)))
+        {
+            let Some(key) = key.strip_prefix(below) else {
+                continue;
+            };
             if let Some(name) = key.strip_prefix(RECORDS) {
-                stored.guards.extend(serde_json::from_str(text).ok().map(|record| (name.to_owned(), record)));
+                stored.guards.extend(
+                    serde_json::from_str(text)
+                        .ok()
+                        .map(|record| (name.to_owned(), record)),
+                );
             } else if let Some(name) = key.strip_prefix(LEASES) {
                 stored.leases.insert(name.to_owned(), text.to_owned());
             } else if let Some(name) = key.strip_prefix(PRESENT) {
@@ -125,8 +146,8 @@ impl Stored {
         stored
     }
 
-    /// Whether guards are installed, and none has the lease that it should have. The guard of a standby that may not become
-    /// the writer only has to be present.
+    /// Whether guards are installed, and none has the lease that it should have. The guard of a
+    /// standby that may not become the writer only has to be present.
     fn lacks_lease(&self, writes: bool) -> bool {
         if self.guards.is_empty() || !self.leases.is_empty() {
             return false;
@@ -139,7 +160,13 @@ impl Stored {
 
     /// The longest lease.
     fn longest(&self) -> Duration {
-        Duration::from_secs(self.guards.values().map(|guard| guard.lease).max().unwrap_or_default())
+        Duration::from_secs(
+            self.guards
+                .values()
+                .map(|guard| guard.lease)
+                .max()
+                .unwrap_or_default(),
+        )
     }
 }
 
@@ -151,16 +178,26 @@ const ALLOWED: &str = "allowed";
 /// The time since boot. Unlike the monotonic clock, it advances while the machine is suspended.
 fn now() -> Duration {
     let time = clock_gettime(ClockId::Boottime);
-    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
+    Duration::new(
+        time.tv_sec.unsigned_abs(),
+        u32::try_from(time.tv_nsec).unwrap_or_default(),
+    )
 }
 
 /// The range of a single key.
 fn key(key: String) -> Range {
-    Range { key: key.into(), end: Vec::new() }
+    Range {
+        key: key.into(),
+        end: Vec::new(),
+    }
 }
 
 fn put(key: String, value: String, lease: i64) -> Operation {
-    Operation::Put(Put { key: key.into(), value: value.into(), lease })
+    Operation::Put(Put {
+        key: key.into(),
+        value: value.into(),
+        lease,
+    })
 }
 
 fn delete(range: Range) -> Operation {
@@ -169,7 +206,11 @@ fn delete(range: Range) -> Operation {
 
 fn all(operations: impl IntoIterator<Item = Operation>) -> Transaction {
     let then = operations.into_iter().map(Into::into).collect();
-    Transaction { when: Vec::new(), then, otherwise: Vec::new() }
+    Transaction {
+        when: Vec::new(),
+        then,
+        otherwise: Vec::new(),
+    }
 }
 
 #[cfg(test)]
@@ -179,13 +220,35 @@ mod tests {
     #[test]
     fn the_guard_of_a_barred_standby_only_has_to_be_present() {
         let name = || "server".to_owned();
-        let record = Record { lease: 20, can_withdraw: true, shows_presence: true };
-        let installed = Stored { guards: [(name(), record)].into(), ..Stored::default() };
-        let held = Stored { leases: [(name(), "7".to_owned())].into(), ..installed.clone() };
-        let barred = Stored { barred: Some(Bar::read("move-7/promote", 9)), ..installed.clone() };
-        let present = Stored { present: [name()].into(), ..barred.clone() };
-        let of_earlier_release = Record { shows_presence: false, ..record };
-        let earlier = Stored { guards: [(name(), of_earlier_release)].into(), ..barred.clone() };
+        let record = Record {
+            lease: 20,
+            can_withdraw: true,
+            shows_presence: true,
+        };
+        let installed = Stored {
+            guards: [(name(), record)].into(),
+            ..Stored::default()
+        };
+        let held = Stored {
+            leases: [(name(), "7".to_owned())].into(),
+            ..installed.clone()
+        };
+        let barred = Stored {
+            barred: Some(Bar::read("move-7/promote", 9)),
+            ..installed.clone()
+        };
+        let present = Stored {
+            present: [name()].into(),
+            ..barred.clone()
+        };
+        let of_earlier_release = Record {
+            shows_presence: false,
+            ..record
+        };
+        let earlier = Stored {
+            guards: [(name(), of_earlier_release)].into(),
+            ..barred.clone()
+        };
         // What is stored → whether a writer, and a standby, lacks its lease.
         let table = [
             (&Stored::default(), [false, false]),
@@ -196,7 +259,11 @@ mod tests {
             (&earlier, [true, false]),
         ];
         for (stored, lacks) in table {
-            assert_eq!([true, false].map(|writes| stored.lacks_lease(writes)), lacks, "{stored:?}");
+            assert_eq!(
+                [true, false].map(|writes| stored.lacks_lease(writes)),
+                lacks,
+                "{stored:?}"
+            );
         }
     }
 }

@@ -33,8 +33,8 @@ impl Placement {
         }
     }
 
-    /// Keeps the placement current for as long as a receiver exists. A hanging disk blocks only its own thread.
-    /// `beat`: how often the service manager is asked about an unchanged process.
+    /// Keeps the placement current for as long as a receiver exists. A hanging disk blocks only its
+    /// own thread. `beat`: how often the service manager is asked about an unchanged process.
     pub fn watch(
         server: GuardedServer,
         seen: watch::Receiver<Observation>,
@@ -42,8 +42,14 @@ impl Placement {
         beat: Duration,
     ) -> watch::Receiver<Self> {
         let (report, placement) = watch::channel(Self::Unknown);
-        let mut search =
-            Search { server, supervisor, beat, missing_since: None, asked: None, verified: Reach::Unknown };
+        let mut search = Search {
+            server,
+            supervisor,
+            beat,
+            missing_since: None,
+            asked: None,
+            verified: Reach::Unknown,
+        };
         std::thread::spawn(move || {
             while !report.is_closed() {
                 let seen = seen.borrow().clone();
@@ -124,17 +130,25 @@ impl Search {
 
     fn find(&mut self, seen: &Observation) -> Result<Option<ServerProcess>, String> {
         // A process can outlive its PID file.
-        let known = self.asked.and_then(|(process, _)| process).filter(|it| it.is_alive());
+        let known = self
+            .asked
+            .and_then(|(process, _)| process)
+            .filter(|it| it.is_alive());
         let (file, answered) = match (&self.server, &seen.pid_file) {
-            (GuardedServer::Postgres(data), _) => return Ok(ServerProcess::of_postgres(data)?.or(known)),
+            (GuardedServer::Postgres(data), _) => {
+                return Ok(ServerProcess::of_postgres(data)?.or(known));
+            }
             (_, Some(named)) => named,
             (_, None) => return Ok(None),
         };
         let found = ServerProcess::of_mysql(file)?.or(known);
-        self.missing_since = found.is_none().then(|| self.missing_since.unwrap_or_else(now));
+        self.missing_since = found
+            .is_none()
+            .then(|| self.missing_since.unwrap_or_else(now));
         match self.missing_since {
             Some(since) if since < *answered => Err(format!(
-                "the server answers, but {} names no process of it on this host. Run the guard beside the server",
+                "the server answers, but {} names no process of it on this host. Run the guard \
+                 beside the server",
                 file.display()
             )),
             _ => Ok(found),

@@ -27,7 +27,10 @@ impl ServerProgram {
     pub fn servers(self) -> impl Iterator<Item = ServerProcess> {
         let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
         let processes = entries.filter_map(move |entry| self.process(entry.file_name().to_str()?));
-        processes.filter(move |it| it.status("PPid").is_some_and(|parent| self.process(&parent).is_none()))
+        processes.filter(move |it| {
+            it.status("PPid")
+                .is_some_and(|parent| self.process(&parent).is_none())
+        })
     }
 
     /// `None` if the process has ended, or its number belongs to another program.
@@ -53,11 +56,15 @@ impl ServerProcess {
     /// # Errors
     /// Its PID file cannot be read.
     pub fn of_postgres(data: &Path) -> Result<Option<Self>, String> {
-        // A negative number is a server in single-user mode, which has no clients. pg_rewind starts one.
-        let Some(id) = first_line(&data.join("postmaster.pid"))?.filter(|id| !id.starts_with('-')) else {
+        // A negative number is a server in single-user mode, which has no clients. pg_rewind starts
+        // one.
+        let Some(id) = first_line(&data.join("postmaster.pid"))?.filter(|id| !id.starts_with('-'))
+        else {
             return Ok(None);
         };
-        let named = ServerProgram::Postgres.process(&id).filter(|it| it.works_in(data) != Some(false));
+        let named = ServerProgram::Postgres
+            .process(&id)
+            .filter(|it| it.works_in(data) != Some(false));
         if named.is_some() {
             return Ok(named);
         }
@@ -65,7 +72,10 @@ impl ServerProcess {
         let servers: Vec<_> = ServerProgram::Postgres.servers().collect();
         let found = servers.iter().find(|it| it.works_in(data) == Some(true));
         let own_user = Some(getuid().as_raw().to_string());
-        match servers.iter().find(|it| it.directory().is_none() && it.user() == own_user && it.is_alive()) {
+        match servers
+            .iter()
+            .find(|it| it.directory().is_none() && it.user() == own_user && it.is_alive())
+        {
             Some(hidden) if found.is_none() => Err(format!(
                 "process {} cannot be inspected. Run the guard with the server's group",
                 hidden.id()
@@ -99,13 +109,22 @@ impl ServerProcess {
 
     /// The path of its program, even if an upgrade has replaced the file.
     pub fn executable(self) -> Option<PathBuf> {
-        Some(fs::read_link(self.file("exe")).ok()?.to_str()?.trim_end_matches(" (deleted)").into())
+        Some(
+            fs::read_link(self.file("exe"))
+                .ok()?
+                .to_str()?
+                .trim_end_matches(" (deleted)")
+                .into(),
+        )
     }
 
     /// Its control group in systemd's hierarchy; `None` if it has ended.
     pub fn control_group(self) -> Option<PathBuf> {
         let text = fs::read_to_string(self.file("cgroup")).ok()?;
-        let after = |prefix: &str| text.lines().find_map(|line| Some(line.split_once(prefix)?.1));
+        let after = |prefix: &str| {
+            text.lines()
+                .find_map(|line| Some(line.split_once(prefix)?.1))
+        };
         // With cgroup v1, the unified hierarchy may exist without being used.
         after("0::")
             .filter(|group| *group != "/")
@@ -117,7 +136,11 @@ impl ServerProcess {
     /// Ends the server without waiting for its clients or its disk.
     pub(super) fn kill(self) {
         // The sessions of a killed postmaster would continue.
-        let signal = if self.program == ServerProgram::Postgres { Signal::QUIT } else { Signal::KILL };
+        let signal = if self.program == ServerProgram::Postgres {
+            Signal::QUIT
+        } else {
+            Signal::KILL
+        };
         let _ = kill_process(self.id, signal);
     }
 
@@ -128,7 +151,9 @@ impl ServerProcess {
 
     fn status(self, field: &str) -> Option<String> {
         let text = fs::read_to_string(self.file("status")).ok()?;
-        let value = text.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+        let value = text
+            .lines()
+            .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
         value.split_whitespace().next().map(str::to_owned)
     }
 
@@ -139,10 +164,14 @@ impl ServerProcess {
 
 fn first_line(file: &Path) -> Result<Option<String>, String> {
     match fs::read(file) {
-        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes).lines().next().map(str::to_owned)),
-        Err(why) if why.kind() == io::ErrorKind::PermissionDenied => {
-            Err(format!("cannot read {}: {why}. Run the guard as the server's user", file.display()))
-        }
+        Ok(bytes) => Ok(String::from_utf8_lossy(&bytes)
+            .lines()
+            .next()
+            .map(str::to_owned)),
+        Err(why) if why.kind() == io::ErrorKind::PermissionDenied => Err(format!(
+            "cannot read {}: {why}. Run the guard as the server's user",
+            file.display()
+        )),
         // The file is missing, or its disk has failed. Then no new server can start.
         Err(_) => Ok(None),
     }

@@ -45,7 +45,8 @@ struct Read {
 struct Leases {
     /// The lease that lets a writer run.
     writer: Option<i64>,
-    /// The lease that only shows that the guard of a barred server still reaches etcd. No promotion waits for it.
+    /// The lease that only shows that the guard of a barred server still reaches etcd. No promotion
+    /// waits for it.
     presence: Option<i64>,
 }
 
@@ -70,8 +71,10 @@ impl Renewals<'_> {
         let mut changes = self.held.subscribe();
         while let Some(read) = self.read(&mut trust).await {
             let is_leaving = self.held.borrow().is_leaving;
-            let renewed = tokio::time::timeout(ASK_MAX, self.renew(&mut leases, &mut trust, &read)).await;
-            let renewed = renewed.unwrap_or_else(|_| Err("etcd does not answer in time".to_owned()));
+            let renewed =
+                tokio::time::timeout(ASK_MAX, self.renew(&mut leases, &mut trust, &read)).await;
+            let renewed =
+                renewed.unwrap_or_else(|_| Err("etcd does not answer in time".to_owned()));
 
             if is_leaving && self.may_leave() {
                 if let Err(why) = renewed {
@@ -81,7 +84,8 @@ impl Renewals<'_> {
             }
 
             let pause = match renewed {
-                // Without a permission, each read includes the sites' large reports, and a bar can last for months.
+                // Without a permission, each read includes the sites' large reports, and a bar can
+                // last for months.
                 Ok(Permission::Barred(_)) if !is_leaving => self.guard.idle_beat(),
                 Ok(_) => self.guard.beat(),
                 Err(_) => self.overdue_after(),
@@ -101,23 +105,37 @@ impl Renewals<'_> {
 
     /// Reads etcd, for however long that takes. Returns `None` if the guard stops instead.
     ///
-    /// Only the read and the renewal of the lease are ever sent in parallel. One read is judged at a time, and each was
-    /// sent after the previous one was answered: an older answer would look like a rollback of etcd.
+    /// Only the read and the renewal of the lease are ever sent in parallel. One read is judged at
+    /// a time, and each was sent after the previous one was answered: an older answer would look
+    /// like a rollback of etcd.
     async fn read(&self, trust: &mut Trust) -> Option<Read> {
         let send = |client: Client| {
             async move {
                 let sent = now();
                 let permitted = self.held.borrow().until.is_some_and(|until| sent < until);
-                let (stored, reading) =
-                    reading::read(&client, &self.guard.store.prefix, &self.guard.below(), !permitted).await?;
-                Ok(Read { stored, reading, sent, permitted })
+                let (stored, reading) = reading::read(
+                    &client,
+                    &self.guard.store.prefix,
+                    &self.guard.below(),
+                    !permitted,
+                )
+                .await?;
+                Ok(Read {
+                    stored,
+                    reading,
+                    sent,
+                    permitted,
+                })
             }
             .boxed()
         };
 
         let mut request = self.etcd.repeat(&send);
         loop {
-            match request.first_answer(Clock.deadline(ASK_MAX), || self.overdue_after()).await {
+            match request
+                .first_answer(Clock.deadline(ASK_MAX), || self.overdue_after())
+                .await
+            {
                 Ok(read) => return Some(read),
                 Err(why) if self.held.borrow().is_leaving && self.may_leave() => {
                     warn_of_record(&why.to_string());
@@ -134,13 +152,27 @@ impl Renewals<'_> {
 
     fn note_permission(&self, permission: Permission, sent: Duration) {
         self.held.send_modify(|held| {
-            let nothing = Held { until: None, barred: None, doubt: None, trouble: None, ..*held };
+            let nothing = Held {
+                until: None,
+                barred: None,
+                doubt: None,
+                trouble: None,
+                ..*held
+            };
             *held = match permission {
-                Permission::Granted => {
-                    Held { until: held.until, ..nothing }.extended(sent + self.guard.lease)
+                Permission::Granted => Held {
+                    until: held.until,
+                    ..nothing
                 }
-                Permission::Barred(by) => Held { barred: Some(by), ..nothing },
-                Permission::Withheld(doubt) => Held { doubt: Some(doubt), ..nothing },
+                .extended(sent + self.guard.lease),
+                Permission::Barred(by) => Held {
+                    barred: Some(by),
+                    ..nothing
+                },
+                Permission::Withheld(doubt) => Held {
+                    doubt: Some(doubt),
+                    ..nothing
+                },
             };
         });
     }
@@ -160,22 +192,40 @@ impl Renewals<'_> {
             || self.supervisor.is_armed().is_none()
     }
 
-    async fn renew(&self, leases: &mut Leases, trust: &mut Trust, read: &Read) -> Result<Permission, String> {
+    async fn renew(
+        &self,
+        leases: &mut Leases,
+        trust: &mut Trust,
+        read: &Read,
+    ) -> Result<Permission, String> {
         let held = self.held.borrow().clone();
         let writes = self.seen.borrow().role.writes(held.latest);
         let permission = trust.judge(&read.reading, read.permitted, now());
-        let renewal = Renewal { stored: &read.stored, writes, permitted: read.permitted };
+        let renewal = Renewal {
+            stored: &read.stored,
+            writes,
+            permitted: read.permitted,
+        };
 
         let placement = self.placement.borrow().clone();
         if let Stance::Withdraw(why) = stance(&held, &placement, &permission, writes) {
-            return Ok(self.withdraw(renewal, &mut leases.writer, why).await?.unwrap_or(permission));
+            return Ok(self
+                .withdraw(renewal, &mut leases.writer, why)
+                .await?
+                .unwrap_or(permission));
         }
         if !held.vouches && placement != Placement::Stopped {
             if permission == Permission::Granted {
-                // The record is written together with a lease that lasts at least this long, or not at all.
+                // The record is written together with a lease that lasts at least this long, or not
+                // at all.
                 let until = read.sent + self.guard.lease;
-                self.held
-                    .send_modify(|held| *held = Held { barred: None, doubt: None, ..held.extended(until) });
+                self.held.send_modify(|held| {
+                    *held = Held {
+                        barred: None,
+                        doubt: None,
+                        ..held.extended(until)
+                    }
+                });
             }
             // The watchdog must run before the record exists.
             self.supervisor.report(true, MAY_RUN);
@@ -183,16 +233,21 @@ impl Renewals<'_> {
         self.set_vouching(true)?;
         let permission = self.vouch(renewal, &mut leases.writer, permission).await?;
 
-        // A guard that still has its permission must act on a new bar first. These requests could delay that, or fail, and
-        // whatever a barred writer still commits is lost.
+        // A guard that still has its permission must act on a new bar first. These requests could
+        // delay that, or fail, and whatever a barred writer still commits is lost.
         if matches!(permission, Permission::Barred(_)) && !read.permitted {
-            self.show_presence(&read.stored, &mut leases.presence).await?;
+            self.show_presence(&read.stored, &mut leases.presence)
+                .await?;
         }
         Ok(permission)
     }
 
     async fn show_presence(&self, stored: &Stored, lease: &mut Option<i64>) -> Result<(), String> {
-        let GuardSettings { name, lease: length, .. } = self.guard;
+        let GuardSettings {
+            name,
+            lease: length,
+            ..
+        } = self.guard;
         if let Some(id) = *lease
             && stored.present.contains(name)
             && self.keep_alive(id).await?
@@ -202,7 +257,9 @@ impl Renewals<'_> {
 
         let client = self.etcd.current()?;
         let id = client.grant(*length).await?;
-        client.transact(all([put(self.key(PRESENT, name), String::new(), id)])).await?;
+        client
+            .transact(all([put(self.key(PRESENT, name), String::new(), id)]))
+            .await?;
         *lease = Some(id);
         Ok(())
     }
@@ -224,7 +281,10 @@ impl Renewals<'_> {
     ) -> Result<Option<Permission>, String> {
         let name = &self.guard.name;
         let vouches = self.held.borrow().vouches;
-        if !vouches && !stored.guards.contains_key(name) && stored.unverified.get(name) == why.as_ref() {
+        if !vouches
+            && !stored.guards.contains_key(name)
+            && stored.unverified.get(name) == why.as_ref()
+        {
             return Ok(None);
         }
         let client = self.etcd.current()?;
@@ -240,8 +300,8 @@ impl Renewals<'_> {
         let bar = self.new_bar(&done.await?, stored);
         if bar.is_none() || !writes {
             self.set_vouching(false)?;
-            // A registration that is still on its way fails without its lease. Under a bar, the server may still be
-            // stopping, so the lease is left to expire.
+            // A registration that is still on its way fails without its lease. Under a bar, the
+            // server may still be stopping, so the lease is left to expire.
             if let Some(id) = lease.take()
                 && stored.barred.is_none()
             {
@@ -251,17 +311,30 @@ impl Renewals<'_> {
         Ok(bar)
     }
 
-    /// Renews the lease, or takes a new one, if a writer may run. The lease of a barred server is not renewed, because
-    /// the promotion waits for it to expire.
+    /// Renews the lease, or takes a new one, if a writer may run. The lease of a barred server is
+    /// not renewed, because the promotion waits for it to expire.
     async fn vouch(
         &self,
-        Renewal { stored, writes, permitted }: Renewal<'_>,
+        Renewal {
+            stored,
+            writes,
+            permitted,
+        }: Renewal<'_>,
         lease: &mut Option<i64>,
         permission: Permission,
     ) -> Result<Permission, String> {
-        let GuardSettings { name, lease: length, .. } = self.guard;
+        let GuardSettings {
+            name,
+            lease: length,
+            ..
+        } = self.guard;
         let own = self.key(LEASES, name);
-        let is_own = |id: i64| stored.leases.get(name).is_some_and(|lease| *lease == id.to_string());
+        let is_own = |id: i64| {
+            stored
+                .leases
+                .get(name)
+                .is_some_and(|lease| *lease == id.to_string())
+        };
         let record = Record {
             lease: length.as_secs(),
             can_withdraw: self.supervisor.is_armed().is_some(),
@@ -269,7 +342,11 @@ impl Renewals<'_> {
         };
         let is_recorded = stored.guards.get(name) == Some(&record);
         let registration = [
-            put(self.key(RECORDS, name), serde_json::json!(record).to_string(), 0),
+            put(
+                self.key(RECORDS, name),
+                serde_json::json!(record).to_string(),
+                0,
+            ),
             delete(key(self.key(UNVERIFIED, name))),
         ];
         if permission != Permission::Granted {
@@ -280,13 +357,13 @@ impl Renewals<'_> {
                 changes.extend(registration);
             }
             if writes && permitted && !stored.leases.contains_key(name) {
-                // etcd has lost the lease, and a promotion must not assume that the server has stopped while it is
-                // still stopping.
+                // etcd has lost the lease, and a promotion must not assume that the server has
+                // stopped while it is still stopping.
                 let id = client.grant(*length).await?;
                 changes.push(put(own, id.to_string(), id));
             } else if lease.is_some_and(is_own) && !writes {
-                // A standby needs no lease. The lease of an earlier process stays, because its server may still be
-                // stopping.
+                // A standby needs no lease. The lease of an earlier process stays, because its
+                // server may still be stopping.
                 changes.push(delete(key(own)));
             }
             if !changes.is_empty() {
@@ -311,16 +388,23 @@ impl Renewals<'_> {
         }
         let done = client.transact(all(registration.into_iter().chain([
             put(own, id.to_string(), id),
-            // A promotion reads the leases after it writes the bar, so at least one side sees the other.
+            // A promotion reads the leases after it writes the bar, so at least one side sees the
+            // other.
             Operation::Get(key(self.key(BARRED, ""))),
         ])));
-        Ok(self.new_bar(&done.await?, stored).unwrap_or(Permission::Granted))
+        Ok(self
+            .new_bar(&done.await?, stored)
+            .unwrap_or(Permission::Granted))
     }
 
     /// Renews the lease. Returns whether it still existed.
     async fn keep_alive(&self, lease: i64) -> Result<bool, String> {
         let send = |client: Client| async move { client.renew_once(lease).await }.boxed();
-        Ok(self.etcd.repeat(&send).first_answer(Clock.deadline(ASK_MAX), || self.overdue_after()).await?)
+        Ok(self
+            .etcd
+            .repeat(&send)
+            .first_answer(Clock.deadline(ASK_MAX), || self.overdue_after())
+            .await?)
     }
 
     /// The bar that a transaction has read, if it was set since `stored`.
@@ -329,7 +413,8 @@ impl Renewals<'_> {
             Some(StepResult::Found(found)) => Stored::read(found, &self.guard.below()).barred,
             _ => None,
         });
-        bar.filter(|bar| Some(bar) != stored.barred.as_ref()).map(|bar| Permission::Barred(bar.by))
+        bar.filter(|bar| Some(bar) != stored.barred.as_ref())
+            .map(|bar| Permission::Barred(bar.by))
     }
 
     fn key(&self, kind: &str, name: &str) -> String {
@@ -338,5 +423,8 @@ impl Renewals<'_> {
 }
 
 fn warn_of_record(why: &str) {
-    pointsman_log::warn!(%why, "etcd still knows of this guard: `pointsman guard --forget` removes it");
+    pointsman_log::warn!(
+        %why,
+        "etcd still knows of this guard: `pointsman guard --forget` removes it"
+    );
 }

@@ -8,7 +8,8 @@ use super::trust::{Doubt, Permission};
 
 /// How long a request to etcd may take before it is also sent over new connections.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1);
-/// The same while the writer is about to be stopped. It is the most that the end of a partition can go unnoticed.
+/// The same while the writer is about to be stopped. It is the most that the end of a partition can
+/// go unnoticed.
 const URGENTLY_OVERDUE_AFTER: Duration = Duration::from_millis(200);
 /// The writer is about to be stopped if it has less than this left.
 const URGENT_WITHIN: Duration = Duration::from_secs(5);
@@ -20,7 +21,8 @@ pub(super) struct Held {
     pub vouches: bool,
     /// The guard was asked to stop.
     pub is_leaving: bool,
-    /// Until when a writer may run, on the clock of [`now`]; `None` if no permission was granted yet.
+    /// Until when a writer may run, on the clock of [`now`]; `None` if no permission was granted
+    /// yet.
     pub until: Option<Duration>,
     /// The latest `until` that there has been.
     pub latest: Duration,
@@ -41,7 +43,11 @@ impl Held {
 
     /// A copy in which a writer may run at least until `until`.
     pub fn extended(&self, until: Duration) -> Self {
-        Self { until: self.until.max(Some(until)), latest: self.latest.max(until), ..self.clone() }
+        Self {
+            until: self.until.max(Some(until)),
+            latest: self.latest.max(until),
+            ..self.clone()
+        }
     }
 }
 
@@ -54,20 +60,22 @@ pub(super) enum Verdict {
     Not(String),
 }
 
-/// Decides whether the server may run. `by`: when the server would have stopped if the stop began now.
+/// Decides whether the server may run. `by`: when the server would have stopped if the stop began
+/// now.
 pub(super) fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
     if !role.writes(held.latest) {
         return Verdict::Runs;
     }
     let not = |why: String| match role {
-        Role::Unknown(trouble) => {
-            Verdict::Not(format!("{why}; the server does not report its role: {trouble}"))
-        }
+        Role::Unknown(trouble) => Verdict::Not(format!(
+            "{why}; the server does not report its role: {trouble}"
+        )),
         _ => Verdict::Not(why),
     };
     if let Some(by) = &held.barred {
         return not(format!(
-            "the writer has been in another region since {by}: make this server a standby, or run `pointsman guard --forget`"
+            "the writer has been in another region since {by}: make this server a standby, or run \
+             `pointsman guard --forget`"
         ));
     }
     if let Some(doubt) = held.doubt {
@@ -76,7 +84,10 @@ pub(super) fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
     match held.until {
         Some(until) if by < until => Verdict::Runs,
         _ => {
-            let why = held.trouble.as_deref().unwrap_or("it was not renewed in time");
+            let why = held
+                .trouble
+                .as_deref()
+                .unwrap_or("it was not renewed in time");
             not(format!("there is no lease: {why}"))
         }
     }
@@ -84,11 +95,17 @@ pub(super) fn judge(role: &Role, held: &Held, by: Duration) -> Verdict {
 
 /// How long to wait for etcd before trying new connections. `by`: as for [`judge`].
 ///
-/// Only a guard that can still save its writer hurries. Otherwise all guards together would flood an etcd that is
-/// overloaded, or that returns from a long outage.
+/// Only a guard that can still save its writer hurries. Otherwise all guards together would flood
+/// an etcd that is overloaded, or that returns from a long outage.
 pub(super) fn overdue_after(held: &Held, by: Duration) -> Duration {
-    let is_urgent = held.until.is_some_and(|until| by < until && until - by < URGENT_WITHIN);
-    if is_urgent { URGENTLY_OVERDUE_AFTER } else { OVERDUE_AFTER }
+    let is_urgent = held
+        .until
+        .is_some_and(|until| by < until && until - by < URGENT_WITHIN);
+    if is_urgent {
+        URGENTLY_OVERDUE_AFTER
+    } else {
+        OVERDUE_AFTER
+    }
 }
 
 /// What a renewal does with the guard's record.
@@ -100,7 +117,12 @@ pub(super) enum Stance {
 }
 
 /// `writes`: the server may accept writes.
-pub(super) fn stance(held: &Held, placement: &Placement, permission: &Permission, writes: bool) -> Stance {
+pub(super) fn stance(
+    held: &Held,
+    placement: &Placement,
+    permission: &Permission,
+    writes: bool,
+) -> Stance {
     let bar = match permission {
         Permission::Barred(by) if writes && *placement != Placement::Stopped => Some(by),
         _ => None,
@@ -113,12 +135,14 @@ pub(super) fn stance(held: &Held, placement: &Placement, permission: &Permission
         (Placement::Stopped, _) => Stance::Vouch,
         _ if held.vouches => Stance::Vouch,
         (Placement::Unknown, _) => Stance::Withdraw(Some(
-            "it has not found the server's process: check that its user can read the password and log in"
+            "it has not found the server's process: check that its user can read the password and \
+             log in"
                 .to_owned(),
         )),
         // To begin vouching must not stop a running server, or one that is being promoted.
         (_, Some(by)) => Stance::Withdraw(Some(format!(
-            "{by} has moved the writer to another region. Make this server a standby, or run `pointsman guard --forget`"
+            "{by} has moved the writer to another region. Make this server a standby, or run \
+             `pointsman guard --forget`"
         ))),
         _ if matches!(permission, Permission::Withheld(_)) => Stance::Withdraw(None),
         _ => Stance::Vouch,
@@ -132,8 +156,14 @@ mod tests {
     #[test]
     fn a_writer_runs_only_with_a_lease_that_outlasts_its_stop() {
         let second = Duration::from_secs;
-        let held = Held { until: Some(second(100)), ..Held::default() };
-        let barred = Held { barred: Some("move-7".to_owned()), ..held.clone() };
+        let held = Held {
+            until: Some(second(100)),
+            ..Held::default()
+        };
+        let barred = Held {
+            barred: Some("move-7".to_owned()),
+            ..held.clone()
+        };
         // Writes, what is held, when it would have stopped → whether it runs.
         let table = [
             (true, &held, 99, true),
@@ -145,17 +175,32 @@ mod tests {
         ];
         for (writes, held, by, runs) in table {
             let role = if writes { Role::Writer } else { Role::Reader };
-            assert_eq!(judge(&role, held, second(by)) == Verdict::Runs, runs, "{writes} {held:?} {by}");
+            assert_eq!(
+                judge(&role, held, second(by)) == Verdict::Runs,
+                runs,
+                "{writes} {held:?} {by}"
+            );
         }
     }
 
     #[test]
     fn only_a_guard_that_can_still_save_its_writer_hurries() {
         let second = Duration::from_secs;
-        let held = Held { until: Some(second(100)), ..Held::default() };
+        let held = Held {
+            until: Some(second(100)),
+            ..Held::default()
+        };
 
         let waits = [90, 96, 99, 100].map(|by| overdue_after(&held, second(by)));
-        assert_eq!(waits, [OVERDUE_AFTER, URGENTLY_OVERDUE_AFTER, URGENTLY_OVERDUE_AFTER, OVERDUE_AFTER]);
+        assert_eq!(
+            waits,
+            [
+                OVERDUE_AFTER,
+                URGENTLY_OVERDUE_AFTER,
+                URGENTLY_OVERDUE_AFTER,
+                OVERDUE_AFTER
+            ]
+        );
         assert_eq!(overdue_after(&Held::default(), second(1)), OVERDUE_AFTER);
     }
 
@@ -164,14 +209,29 @@ mod tests {
         let outside = Placement::Unverified(None, "outside".to_owned());
         let barred = Permission::Barred("move-7".to_owned());
         let withdraws = Stance::Withdraw(Some("outside".to_owned()));
-        let vouching = Held { vouches: true, ..Held::default() };
-        assert_eq!(stance(&vouching, &outside, &Permission::Granted, true), withdraws);
+        let vouching = Held {
+            vouches: true,
+            ..Held::default()
+        };
+        assert_eq!(
+            stance(&vouching, &outside, &Permission::Granted, true),
+            withdraws
+        );
         assert_eq!(stance(&vouching, &outside, &barred, false), withdraws);
         assert_eq!(stance(&Held::default(), &outside, &barred, true), withdraws);
         assert_eq!(stance(&vouching, &outside, &barred, true), Stance::Vouch);
 
-        let leaving = Held { is_leaving: true, ..vouching };
-        assert_eq!(stance(&leaving, &Placement::Unknown, &barred, true), Stance::Vouch);
-        assert_eq!(stance(&leaving, &Placement::Stopped, &barred, true), Stance::Withdraw(None));
+        let leaving = Held {
+            is_leaving: true,
+            ..vouching
+        };
+        assert_eq!(
+            stance(&leaving, &Placement::Unknown, &barred, true),
+            Stance::Vouch
+        );
+        assert_eq!(
+            stance(&leaving, &Placement::Stopped, &barred, true),
+            Stance::Withdraw(None)
+        );
     }
 }

@@ -37,8 +37,8 @@ pub(super) enum Role {
 }
 
 impl Role {
-    /// Whether the server may accept writes. `leased_until`: the end of the guard's last lease. A server whose guard
-    /// has no lease is never promoted.
+    /// Whether the server may accept writes. `leased_until`: the end of the guard's last lease. A
+    /// server whose guard has no lease is never promoted.
     pub fn writes(&self, leased_until: Duration) -> bool {
         match self {
             Self::Writer | Self::Unknown(_) => true,
@@ -55,8 +55,12 @@ impl Role {
             (Err(error), _) if error.failure.class == FailureClass::Denied => {
                 Self::Unknown(error.to_string())
             }
-            (Err(_), Some(Self::Reader)) => Self::ReaderAt(asked.saturating_sub(ASK_EVERY + ASK_MAX)),
-            (Err(error), None | Some(Self::Unknown(_))) if error.failure.class == FailureClass::Refused => {
+            (Err(_), Some(Self::Reader)) => {
+                Self::ReaderAt(asked.saturating_sub(ASK_EVERY + ASK_MAX))
+            }
+            (Err(error), None | Some(Self::Unknown(_)))
+                if error.failure.class == FailureClass::Refused =>
+            {
                 Self::ReaderAt(asked)
             }
             (Err(error), None) => Self::Unknown(error.to_string()),
@@ -105,10 +109,12 @@ impl GuardedServer {
             Self::Postgres(_) => Role::Writer,
             Self::Mysql(address, login) => {
                 let asked = now();
-                let read_only = ask(net, address, login, session).await.map(|(read_only, file)| {
-                    pid_file = Some((file, asked));
-                    read_only
-                });
+                let read_only = ask(net, address, login, session)
+                    .await
+                    .map(|(read_only, file)| {
+                        pid_file = Some((file, asked));
+                        read_only
+                    });
                 failure = read_only
                     .as_ref()
                     .err()
@@ -117,12 +123,16 @@ impl GuardedServer {
                 Role::after(role, read_only, asked)
             }
         };
-        Observation { role, pid_file, failure }
+        Observation {
+            role,
+            pid_file,
+            failure,
+        }
     }
 }
 
-/// Whether the server is read-only, and its PID file. The session is kept, so that a server without a free connection
-/// still answers.
+/// Whether the server is read-only, and its PID file. The session is kept, so that a server without
+/// a free connection still answers.
 async fn ask(
     net: &Net,
     address: &HostPort,
@@ -133,19 +143,27 @@ async fn ask(
     let mut session = match kept.take() {
         Some(session) => session,
         None => {
-            let tls = login
-                .tls
-                .as_ref()
-                .map(|tls| TrustFiles { ca: tls.ca.clone(), identity: tls.identity.clone() });
-            let login =
-                Login { address, user: &login.user, password: login.password.as_ref(), tls: tls.as_ref() };
+            let tls = login.tls.as_ref().map(|tls| TrustFiles {
+                ca: tls.ca.clone(),
+                identity: tls.identity.clone(),
+            });
+            let login = Login {
+                address,
+                user: &login.user,
+                password: login.password.as_ref(),
+                tls: tls.as_ref(),
+            };
             Session::open(&mut contact, net, &login).await?
         }
     };
-    let rows = session.query(&contact, "SELECT @@global.read_only, @@datadir, @@pid_file").await?;
+    let rows = session
+        .query(&contact, "SELECT @@global.read_only, @@datadir, @@pid_file")
+        .await?;
     *kept = Some(session);
     let mut values = rows.into_iter().flatten().flatten();
-    let read_only = values.next().is_some_and(|value| !matches!(value.as_str(), "0" | "OFF"));
+    let read_only = values
+        .next()
+        .is_some_and(|value| !matches!(value.as_str(), "0" | "OFF"));
     // The PID file may be relative to the data directory.
     Ok((read_only, values.collect()))
 }
@@ -156,19 +174,28 @@ mod tests {
 
     use super::*;
 
-    /// Whether a server counts as a writer after these answers, ten seconds apart from second 10 on: `r`ead-only,
-    /// `w`ritable, `c`onnection refused, `s`ilent, `d`enied.
+    /// Whether a server counts as a writer after these answers, ten seconds apart from second 10
+    /// on: `r`ead-only, `w`ritable, `c`onnection refused, `s`ilent, `d`enied.
     fn writes(answers: &str, leased_until: u64) -> bool {
-        let role = answers.chars().zip(1..).fold(None, |before, (answer, nth)| {
-            let failed = |class| Err(Failure { class, ..Failure::refused("no") }.into());
-            let answer = match answer {
-                'r' | 'w' => Ok(answer == 'r'),
-                'c' => failed(FailureClass::Refused),
-                's' => failed(FailureClass::Silent),
-                _ => failed(FailureClass::Denied),
-            };
-            Some(Role::after(before, answer, Duration::from_secs(10 * nth)))
-        });
+        let role = answers
+            .chars()
+            .zip(1..)
+            .fold(None, |before, (answer, nth)| {
+                let failed = |class| {
+                    Err(Failure {
+                        class,
+                        ..Failure::refused("no")
+                    }
+                    .into())
+                };
+                let answer = match answer {
+                    'r' | 'w' => Ok(answer == 'r'),
+                    'c' => failed(FailureClass::Refused),
+                    's' => failed(FailureClass::Silent),
+                    _ => failed(FailureClass::Denied),
+                };
+                Some(Role::after(before, answer, Duration::from_secs(10 * nth)))
+            });
         role.unwrap().writes(Duration::from_secs(leased_until))
     }
 

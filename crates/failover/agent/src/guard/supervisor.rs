@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 /// The service manager, which stops the server if the guard dies or hangs.
 pub trait Supervisor: Send + Sync + 'static {
-    /// Shows that the guard is alive. The first `may_run` lets the server start, and starts the watchdog.
+    /// Shows that the guard is alive. The first `may_run` lets the server start, and starts the
+    /// watchdog.
     fn report(&self, may_run: bool, status: &str);
 
     /// Shows that the guard is alive although it was asked to stop.
@@ -14,8 +15,8 @@ pub trait Supervisor: Send + Sync + 'static {
     /// What is stopped with the guard. This may block.
     fn reach(&self) -> Reach;
 
-    /// Whether the end of the guard stops the server. `None` if the guard cannot change that, because the server's unit
-    /// has `BindsTo=`.
+    /// Whether the end of the guard stops the server. `None` if the guard cannot change that,
+    /// because the server's unit has `BindsTo=`.
     fn is_armed(&self) -> Option<bool>;
 
     /// Changes [`Supervisor::is_armed`], if that is possible.

@@ -1,6 +1,7 @@
 //! Sends notifications through a webhook, Slack, PagerDuty or mail, and traces to their collector.
 //!
-//! A message may be sent twice. Each format has a stable key, so that the receiver can deduplicate it.
+//! A message may be sent twice. Each format has a stable key, so that the receiver can deduplicate
+//! it.
 
 pub(crate) mod mail;
 
@@ -29,8 +30,13 @@ pub(super) async fn perform(
     deadline: Deadline,
 ) -> Outcome {
     match call.act {
-        Act::Apply => notify(net, mails, call, op, deadline).await.unwrap_or_else(|outcome| outcome),
-        Act::Observe => unknown(format!("it is unknown whether `{}` got the message", op.channel)),
+        Act::Apply => notify(net, mails, call, op, deadline)
+            .await
+            .unwrap_or_else(|outcome| outcome),
+        Act::Observe => unknown(format!(
+            "it is unknown whether `{}` got the message",
+            op.channel
+        )),
     }
 }
 
@@ -55,26 +61,53 @@ async fn notify(
         }
         Receiver::Traces { traces } => {
             let body = serde_json::from_str(&op.message).unwrap_or_default();
-            (text(&traces.url, deadline).await?, traces.headers.clone(), body)
+            (
+                text(&traces.url, deadline).await?,
+                traces.headers.clone(),
+                body,
+            )
         }
-        Receiver::Slack { slack } => {
-            (text(slack, deadline).await?, BTreeMap::new(), json!({"text": slack_text(&op.message)}))
-        }
+        Receiver::Slack { slack } => (
+            text(slack, deadline).await?,
+            BTreeMap::new(),
+            json!({"text": slack_text(&op.message)}),
+        ),
         Receiver::Pagerduty { pagerduty } => {
             let key = text(&pagerduty.key, deadline).await?;
             let to = url(&pagerduty.url, &address)?;
-            let send =
-                async |event| post(net, call, op, (to.clone(), BTreeMap::new()), &event, deadline).await;
-            // The message goes first, so that an incident is open at all times while somebody is needed.
+            let send = async |event| {
+                post(
+                    net,
+                    call,
+                    op,
+                    (to.clone(), BTreeMap::new()),
+                    &event,
+                    deadline,
+                )
+                .await
+            };
+            // The message goes first, so that an incident is open at all times while somebody is
+            // needed.
             let outcome = send(event(call, op, &key)).await?;
             for incident in &op.resolves {
                 let dedup_key = dedup_key(call, Some(incident));
-                send(json!({"routing_key": key, "event_action": "resolve", "dedup_key": dedup_key})).await?;
+                send(
+                    json!({"routing_key": key, "event_action": "resolve", "dedup_key": dedup_key}),
+                )
+                .await?;
             }
             return Ok(outcome);
         }
     };
-    post(net, call, op, (url(&to, &address)?, further), &body, deadline).await
+    post(
+        net,
+        call,
+        op,
+        (url(&to, &address)?, further),
+        &body,
+        deadline,
+    )
+    .await
 }
 
 async fn post(
@@ -101,13 +134,19 @@ async fn post(
 
 /// Escapes the characters that would start a link or a mention.
 fn slack_text(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    text.replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;")
 }
 
 /// The key of one of an execution's incidents at PagerDuty, which accepts at most 255 characters.
 fn dedup_key(call: &Call, incident: Option<&String>) -> String {
     match incident {
-        Some(incident) => format!("{}/{:016x}", call.execution.0, stable_hash(incident.as_bytes())),
+        Some(incident) => format!(
+            "{}/{:016x}",
+            call.execution.0,
+            stable_hash(incident.as_bytes())
+        ),
         None => call.execution.0.clone(),
     }
 }

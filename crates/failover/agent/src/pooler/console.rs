@@ -26,7 +26,11 @@ pub(super) struct Lookup {
 }
 
 impl Console {
-    pub async fn open(net: &Net, pgbouncer: &PgBouncer, deadline: Deadline) -> Result<Self, String> {
+    pub async fn open(
+        net: &Net,
+        pgbouncer: &PgBouncer,
+        deadline: Deadline,
+    ) -> Result<Self, String> {
         let login = Login {
             address: &pgbouncer.address,
             pinned: None,
@@ -43,20 +47,31 @@ impl Console {
             Some(socket) => Session::open_local(&mut contact, net, &login, socket).await,
             None => Session::open(&mut contact, net, &login).await,
         };
-        Ok(Self { session: session.map_err(|why| why.to_string())?, deadline })
+        Ok(Self {
+            session: session.map_err(|why| why.to_string())?,
+            deadline,
+        })
     }
 
     async fn run(&self, command: &str) -> Result<Vec<SimpleQueryRow>, String> {
-        self.session.simple(command, self.deadline).await.map_err(|why| format!("{command}: {why}"))
+        self.session
+            .simple(command, self.deadline)
+            .await
+            .map_err(|why| format!("{command}: {why}"))
     }
 
-    /// Returns once the database has no open transaction. The pause outlives a session that ends earlier.
+    /// Returns once the database has no open transaction. The pause outlives a session that ends
+    /// earlier.
     pub async fn pause(&self, database: &str) -> Result<(), String> {
-        self.run(&format!("PAUSE {}", quoted(database))).await.map(drop)
+        self.run(&format!("PAUSE {}", quoted(database)))
+            .await
+            .map(drop)
     }
 
     pub async fn resume(&self, database: &str) -> Result<(), String> {
-        self.run(&format!("RESUME {}", quoted(database))).await.map(drop)
+        self.run(&format!("RESUME {}", quoted(database)))
+            .await
+            .map(drop)
     }
 
     /// The number of sessions on the console of this process.
@@ -71,7 +86,9 @@ impl Console {
     /// Whether PgBouncer lets other processes listen on its port.
     pub async fn reuses_port(&self) -> Result<bool, String> {
         let settings = self.run("SHOW CONFIG").await?;
-        Ok(settings.iter().any(|row| cell(row, "key") == "so_reuseport" && cell(row, "value") == "1"))
+        Ok(settings
+            .iter()
+            .any(|row| cell(row, "key") == "so_reuseport" && cell(row, "value") == "1"))
     }
 
     /// The databases that are paused.
@@ -85,12 +102,23 @@ impl Console {
     }
 
     /// Fails if a pause would not help applications, with the setting to change.
-    pub async fn inspect(&self, PgBouncer { user, databases, .. }: &PgBouncer) -> Result<Lookup, String> {
+    pub async fn inspect(
+        &self,
+        PgBouncer {
+            user, databases, ..
+        }: &PgBouncer,
+    ) -> Result<Lookup, String> {
         let settings = self.run("SHOW CONFIG").await?;
         let setting = |key: &str| {
-            settings.iter().find(|row| cell(row, "key") == key).map_or("", |row| cell(row, "value"))
+            settings
+                .iter()
+                .find(|row| cell(row, "key") == key)
+                .map_or("", |row| cell(row, "value"))
         };
-        if !setting("admin_users").split(',').any(|admin| admin.trim() == user) {
+        if !setting("admin_users")
+            .split(',')
+            .any(|admin| admin.trim() == user)
+        {
             return Err(format!("add `{user}` to PgBouncer's `admin_users`"));
         }
         let known = self.run("SHOW DATABASES").await?;
@@ -98,28 +126,36 @@ impl Console {
         let mut hosts = Vec::new();
         for name in databases {
             let database = known.iter().find(|row| cell(row, "name") == name);
-            let database = database.ok_or_else(|| format!("add `{name}` to PgBouncer's [databases]"))?;
+            let database =
+                database.ok_or_else(|| format!("add `{name}` to PgBouncer's [databases]"))?;
             // A user can have a mode of its own, which only its pool shows.
-            let of_users =
-                pools.iter().filter(|row| cell(row, "database") == name).map(|row| cell(row, "pool_mode"));
+            let of_users = pools
+                .iter()
+                .filter(|row| cell(row, "database") == name)
+                .map(|row| cell(row, "pool_mode"));
             if of_users
                 .chain([or(cell(database, "pool_mode"), setting("pool_mode"))])
                 .any(|mode| mode == "session")
             {
                 return Err(format!(
-                    "`{name}` pools sessions, which a pause cannot interrupt: set `pool_mode = transaction`"
+                    "`{name}` pools sessions, which a pause cannot interrupt: set `pool_mode = \
+                     transaction`"
                 ));
             }
             let host = host_name(cell(database, "host"));
             let host = host.ok_or_else(|| {
-                format!("`{name}` would not follow the move: set its `host` to the service's DNS name")
+                format!(
+                    "`{name}` would not follow the move: set its `host` to the service's DNS name"
+                )
             })?;
             if !hosts.contains(&host) {
                 hosts.push(host);
             }
         }
-        let cached_for =
-            setting("dns_max_ttl").parse().ok().and_then(|it| Duration::try_from_secs_f64(it).ok());
+        let cached_for = setting("dns_max_ttl")
+            .parse()
+            .ok()
+            .and_then(|it| Duration::try_from_secs_f64(it).ok());
         let cached_for = cached_for.filter(|span| *span <= DNS_CACHE_MAX);
         Ok(Lookup {
             hosts,
@@ -132,9 +168,14 @@ impl Console {
 
 /// `None` for an address, a socket or a list.
 fn host_name(host: &str) -> Option<Name> {
-    let is_name =
-        !host.is_empty() && !host.contains(['/', '@', ',']) && host.parse::<std::net::IpAddr>().is_err();
-    if is_name { Name::parse(host).ok() } else { None }
+    let is_name = !host.is_empty()
+        && !host.contains(['/', '@', ','])
+        && host.parse::<std::net::IpAddr>().is_err();
+    if is_name {
+        Name::parse(host).ok()
+    } else {
+        None
+    }
 }
 
 fn cell<'a>(row: &'a SimpleQueryRow, column: &str) -> &'a str {

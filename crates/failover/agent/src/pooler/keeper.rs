@@ -1,4 +1,5 @@
-//! Holds the pauses of one PgBouncer. One task sends all commands, so that a `RESUME` never overtakes its `PAUSE`.
+//! Holds the pauses of one PgBouncer. One task sends all commands, so that a `RESUME` never
+//! overtakes its `PAUSE`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use super::marker::Marker;
 use super::upstream::Upstream;
 use super::{PoolerAnswer, PoolerOrder};
 
-/// Time limit of a session on the console. For `PAUSE`, it is the time that open transactions have to end.
+/// Time limit of a session on the console. For `PAUSE`, it is the time that open transactions have
+/// to end.
 const SESSION_MAX: Duration = Duration::from_secs(2);
 /// The chance that this many sessions all miss one of two processes on a port is one in a million.
 const SAMPLED_SESSIONS: usize = 20;
@@ -76,9 +78,12 @@ impl State {
     async fn resume_is_due(&self) -> End {
         match self {
             Self::Idle => std::future::pending().await,
-            Self::Holding { until, upstream, .. } => {
-                until.bound(upstream.until_moved()).await.map_or(End::Deadline, |()| End::Moved)
-            }
+            Self::Holding {
+                until, upstream, ..
+            } => until
+                .bound(upstream.until_moved())
+                .await
+                .map_or(End::Deadline, |()| End::Moved),
             Self::Resuming { end, at } => {
                 tokio::time::sleep(at.left()).await;
                 *end
@@ -90,7 +95,13 @@ impl State {
 impl Keeper {
     pub fn new(pgbouncer: PgBouncer, directory: &Path) -> Self {
         let marker = Marker::within(directory);
-        Self { net: Net::new(), pgbouncer, paused: marker.read(), marker, state: State::Idle }
+        Self {
+            net: Net::new(),
+            pgbouncer,
+            paused: marker.read(),
+            marker,
+            state: State::Idle,
+        }
     }
 
     pub async fn run(mut self, mut messages: mpsc::Receiver<Message>) {
@@ -115,7 +126,8 @@ impl Keeper {
         match (order, &mut self.state) {
             (_, State::Resuming { .. }) => {
                 return Err(
-                    "an earlier pause cannot be ended: see `pooler.stuck` in the agent's log".to_owned()
+                    "an earlier pause cannot be ended: see `pooler.stuck` in the agent's log"
+                        .to_owned(),
                 );
             }
             (PoolerOrder::Check, State::Idle) => drop(self.inspect().await?),
@@ -148,10 +160,19 @@ impl Keeper {
         let paused = console.paused().await?;
         let others = self.sample_port(&console).await?;
         if !others.is_empty() && console.sessions(&self.pgbouncer.user).await? <= others.len() {
-            return Err("several processes share its port (`so_reuseport`): set the agent's `address` to the Unix socket of one".to_owned());
+            return Err(
+                "several processes share its port (`so_reuseport`): set the agent's `address` to \
+                 the Unix socket of one"
+                    .to_owned(),
+            );
         }
-        let running =
-            self.pgbouncer.databases.iter().filter(|name| !paused.contains(name)).cloned().collect();
+        let running = self
+            .pgbouncer
+            .databases
+            .iter()
+            .filter(|name| !paused.contains(name))
+            .cloned()
+            .collect();
         Ok((Upstream::observe(lookup).await?, running))
     }
 
@@ -159,7 +180,11 @@ impl Keeper {
         let (upstream, running) = self.inspect().await?;
         self.marker.write(&running)?;
         self.paused = running;
-        self.state = State::Holding { token, until: Clock.deadline(self.pgbouncer.pause_max), upstream };
+        self.state = State::Holding {
+            token,
+            until: Clock.deadline(self.pgbouncer.pause_max),
+            upstream,
+        };
         let answer = self.send_pauses().await;
         match answer {
             Ok(_) => info!(
@@ -173,16 +198,26 @@ impl Keeper {
     }
 
     async fn send_pauses(&self) -> Result<PoolerAnswer, String> {
-        let each = self.paused.iter().map(|name| async move { self.console().await?.pause(name).await });
+        let each = self
+            .paused
+            .iter()
+            .map(|name| async move { self.console().await?.pause(name).await });
         let Some(why) = join_all(each).await.into_iter().find_map(Result::err) else {
             return Ok(PoolerAnswer::Done);
         };
         let paused = self.console().await?.paused().await?;
-        if self.paused.iter().all(|name| paused.contains(name)) { Ok(PoolerAnswer::Busy) } else { Err(why) }
+        if self.paused.iter().all(|name| paused.contains(name)) {
+            Ok(PoolerAnswer::Busy)
+        } else {
+            Err(why)
+        }
     }
 
     async fn resume(&mut self, end: End) {
-        let is_retry = matches!(std::mem::replace(&mut self.state, State::Idle), State::Resuming { .. });
+        let is_retry = matches!(
+            std::mem::replace(&mut self.state, State::Idle),
+            State::Resuming { .. }
+        );
         if self.paused.is_empty() {
             return;
         }
@@ -190,17 +225,24 @@ impl Keeper {
             if !is_retry {
                 error!(
                     event = "pooler.stuck",
-                    "applications may be waiting, because PgBouncer cannot be resumed: {why}. Run RESUME for {} on its console",
+                    "applications may be waiting, because PgBouncer cannot be resumed: {why}. Run \
+                     RESUME for {} on its console",
                     self.paused.join(", ")
                 );
             }
-            self.state = State::Resuming { end, at: Clock.deadline(RESUME_AGAIN_AFTER) };
+            self.state = State::Resuming {
+                end,
+                at: Clock.deadline(RESUME_AGAIN_AFTER),
+            };
             return;
         }
         self.paused.clear();
         let cause = end.as_str();
         match end {
-            End::Moved => info!(event = "pooler.resumed", cause, "PgBouncer is resumed at the new writer"),
+            End::Moved => info!(
+                event = "pooler.resumed",
+                cause, "PgBouncer is resumed at the new writer"
+            ),
             _ => warn!(
                 event = "pooler.resumed",
                 cause, "PgBouncer is resumed, although it may not have the address of a new writer"

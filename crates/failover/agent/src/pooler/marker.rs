@@ -1,4 +1,5 @@
-//! The file that lists the databases which the agent has paused, so that its next process can resume them.
+//! The file that lists the databases which the agent has paused, so that its next process can
+//! resume them.
 //!
 //! It is not synced: a crash of the host also ends PgBouncer, and the pause with it.
 
@@ -14,7 +15,10 @@ impl Marker {
 
     /// A file that is incomplete was written before any pause.
     pub fn read(&self) -> Vec<String> {
-        fs::read(&self.0).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
+        fs::read(&self.0)
+            .ok()
+            .and_then(|text| serde_json::from_slice(&text).ok())
+            .unwrap_or_default()
     }
 
     pub fn write(&self, databases: &[String]) -> Result<(), String> {
@@ -23,7 +27,11 @@ impl Marker {
     }
 
     pub fn remove(&self) -> Result<(), String> {
-        let failure = fs::remove_file(&self.0).err().filter(|why| why.kind() != io::ErrorKind::NotFound);
-        failure.map_or(Ok(()), |why| Err(format!("cannot remove {}: {why}", self.0.display())))
+        let failure = fs::remove_file(&self.0)
+            .err()
+            .filter(|why| why.kind() != io::ErrorKind::NotFound);
+        failure.map_or(Ok(()), |why| {
+            Err(format!("cannot remove {}: {why}", self.0.display()))
+        })
     }
 }

@@ -4,9 +4,10 @@
 //! promotion (`client`) ──POST /v1/pooler──► agent on PgBouncer's host (`keeper`) ──PAUSE, RESUME──► `console`
 //! ```
 //!
-//! PgBouncer finds the writer through DNS, as it does after a failover, so the agent never tells it where to connect. The
-//! agent ends a pause when DNS has changed (`upstream`) or the time is up, and needs no further message for either. The
-//! fence protects the data: a pause that fails or ends early costs only errors.
+//! PgBouncer finds the writer through DNS, as it does after a failover, so the agent never tells it
+//! where to connect. The agent ends a pause when DNS has changed (`upstream`) or the time is up,
+//! and needs no further message for either. The fence protects the data: a pause that fails or ends
+//! early costs only errors.
 
 pub(crate) mod client;
 mod console;
@@ -32,7 +33,8 @@ pub enum PoolerOrder {
     Check,
     /// Pause for the attempt with this token.
     Pause(Token),
-    /// The attempt with this token has left the writer where it was. The pause of a later attempt continues.
+    /// The attempt with this token has left the writer where it was. The pause of a later attempt
+    /// continues.
     Resume(Token),
 }
 
@@ -53,16 +55,22 @@ pub enum PoolerAnswer {
 pub struct Pooler(mpsc::Sender<Message>);
 
 impl Pooler {
-    /// Also returns that task, which first ends a pause that an earlier process has left. `state`: the agent's directory.
+    /// Also returns that task, which first ends a pause that an earlier process has left. `state`:
+    /// the agent's directory.
     pub fn new(pgbouncer: PgBouncer, state: &Path) -> (Self, BoxFuture<'static, ()>) {
         let (sender, messages) = mpsc::channel(1);
-        (Self(sender), Box::pin(Keeper::new(pgbouncer, state).run(messages)))
+        (
+            Self(sender),
+            Box::pin(Keeper::new(pgbouncer, state).run(messages)),
+        )
     }
 
     pub(crate) async fn take(&self, order: PoolerOrder) -> PoolerAnswer {
         let (reply, answer) = oneshot::channel();
         let _ = self.0.send(Message::Order(order, reply)).await;
-        answer.await.unwrap_or_else(|_| PoolerAnswer::Refused("the agent is stopping".to_owned()))
+        answer
+            .await
+            .unwrap_or_else(|_| PoolerAnswer::Refused("the agent is stopping".to_owned()))
     }
 
     /// Ends a pause, and the task.

@@ -4,7 +4,9 @@ use pointsman_base::SecretRef;
 use pointsman_config::Reached;
 use pointsman_io::web::{Answer, NoAnswer, Request, send_trusting};
 use pointsman_io::{Deadline, Net, read_secret};
-use pointsman_workflow::{Act, Call, Outcome, PlannedAgent, ReadinessFinding, RemoteOp, RetryAdvice};
+use pointsman_workflow::{
+    Act, Call, Outcome, PlannedAgent, ReadinessFinding, RemoteOp, RetryAdvice,
+};
 use reqwest::Method;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
@@ -32,7 +34,10 @@ pub(crate) async fn perform(
     match ask(net, &op.agent, place, "v1/calls", &order, deadline).await {
         Ok(answer) if answer.status.is_success() => match serde_json::from_str(&answer.body) {
             Ok(outcome) => outcome,
-            Err(why) => unknown(format!("agent `{}` sent an invalid response: {why}", op.agent)),
+            Err(why) => unknown(format!(
+                "agent `{}` sent an invalid response: {why}",
+                op.agent
+            )),
         },
         Ok(answer) => settled(unexpected(&answer, call.attempt), call.act),
         Err(outcome) => settled(outcome, call.act),
@@ -42,9 +47,10 @@ pub(crate) async fn perform(
 /// A check that did not reach the agent says nothing about the original call.
 fn settled(outcome: Outcome, act: Act) -> Outcome {
     match (outcome, act) {
-        (Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. }, Act::Observe) => {
-            unknown(reason)
-        }
+        (
+            Outcome::NotApplied { reason, .. } | Outcome::Unreachable { reason, .. },
+            Act::Observe,
+        ) => unknown(reason),
         (outcome, _) => outcome,
     }
 }
@@ -56,8 +62,14 @@ pub(crate) async fn ready(
     place: Place<'_>,
     deadline: Deadline,
 ) -> Vec<ReadinessFinding> {
-    let order = serialize_op(&op.op, serde_json::value::Serializer).expect("an operation is valid JSON");
-    let stops = |why: &str| vec![ReadinessFinding::stops(format!("agent `{}`: {why}", op.agent))];
+    let order =
+        serialize_op(&op.op, serde_json::value::Serializer).expect("an operation is valid JSON");
+    let stops = |why: &str| {
+        vec![ReadinessFinding::stops(format!(
+            "agent `{}`: {why}",
+            op.agent
+        ))]
+    };
     match ask(net, &op.agent, place, "v1/ready", &order, deadline).await {
         Ok(answer) if answer.status.is_success() => {
             match serde_json::from_str::<Vec<ReadinessFinding>>(&answer.body) {
@@ -82,24 +94,45 @@ pub(crate) async fn ask_host(
     order: &HostOrder,
     deadline: Deadline,
 ) -> Result<HostAnswer, HostFailure> {
-    let failure = |why: &str, may_take_effect| HostFailure { why: why.to_owned(), may_take_effect };
+    let failure = |why: &str, may_take_effect| HostFailure {
+        why: why.to_owned(),
+        may_take_effect,
+    };
     let Reached::Http { url, token, ca } = &agent.reached else {
         return Err(failure("its agent takes calls only over Kafka", false));
     };
-    let place = Place { url, token, ca: ca.as_deref() };
-    match ask(net, &agent.name, place, "v1/host", &serde_json::json!(order), deadline).await {
+    let place = Place {
+        url,
+        token,
+        ca: ca.as_deref(),
+    };
+    match ask(
+        net,
+        &agent.name,
+        place,
+        "v1/host",
+        &serde_json::json!(order),
+        deadline,
+    )
+    .await
+    {
         Ok(answer) if answer.status.is_success() => match serde_json::from_str(&answer.body) {
             Ok(HostAnswer::Failed(failure)) => Err(failure),
             Ok(answer) => Ok(answer),
-            Err(why) => {
-                Err(failure(&format!("agent `{}` sent an invalid response: {why}", agent.name), true))
-            }
+            Err(why) => Err(failure(
+                &format!("agent `{}` sent an invalid response: {why}", agent.name),
+                true,
+            )),
         },
         // Earlier releases and custom agents do not have this endpoint.
-        Ok(answer) => {
-            Err(failure(unexpected(&answer, 1).kind_and_text().1, !answer.status.is_client_error()))
-        }
-        Err(outcome) => Err(failure(outcome.kind_and_text().1, matches!(outcome, Outcome::Unknown { .. }))),
+        Ok(answer) => Err(failure(
+            unexpected(&answer, 1).kind_and_text().1,
+            !answer.status.is_client_error(),
+        )),
+        Err(outcome) => Err(failure(
+            outcome.kind_and_text().1,
+            matches!(outcome, Outcome::Unknown { .. }),
+        )),
     }
 }
 
@@ -117,16 +150,27 @@ pub(crate) async fn ask(
     let token = read_secret(place.token, deadline).await;
     let token = token.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
     let mut shown = HeaderValue::from_str(&format!("Bearer {}", token.reveal())).map_err(|_| {
-        not_applied(format!("the secret in {} cannot be sent in a header", place.token), RetryAdvice::Never)
+        not_applied(
+            format!("the secret in {} cannot be sent in a header", place.token),
+            RetryAdvice::Never,
+        )
     })?;
     shown.set_sensitive(true);
     let json = HeaderValue::from_static("application/json");
     let headers = HeaderMap::from_iter([(AUTHORIZATION, shown), (CONTENT_TYPE, json)]);
-    let request = Request { method: Method::POST, url, headers, body: Some(body.to_string()) };
-    send_trusting(net, request, place.ca, deadline).await.map_err(|none| match none {
-        NoAnswer::NotSent(failure) => {
-            Outcome::Unreachable { reason: format!("agent `{agent}`: {}", failure.description), shut: None }
-        }
-        NoAnswer::Lost(failure) => unknown(format!("agent `{agent}`: {}", failure.description)),
-    })
+    let request = Request {
+        method: Method::POST,
+        url,
+        headers,
+        body: Some(body.to_string()),
+    };
+    send_trusting(net, request, place.ca, deadline)
+        .await
+        .map_err(|none| match none {
+            NoAnswer::NotSent(failure) => Outcome::Unreachable {
+                reason: format!("agent `{agent}`: {}", failure.description),
+                shut: None,
+            },
+            NoAnswer::Lost(failure) => unknown(format!("agent `{agent}`: {}", failure.description)),
+        })
 }

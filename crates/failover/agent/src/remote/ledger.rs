@@ -1,4 +1,5 @@
-//! An agent's durable record of each stage: the newest token that it has seen, and the outcome of the call.
+//! An agent's durable record of each stage: the newest token that it has seen, and the outcome of
+//! the call.
 
 use std::fs;
 use std::io;
@@ -47,17 +48,28 @@ pub(crate) enum Next {
     Answer(Outcome),
 }
 
-/// Decides what to do with a call. `under_way`: this process is running the stage. `now`: the time, if a program can
-/// have outlived the agent that started it.
+/// Decides what to do with a call. `under_way`: this process is running the stage. `now`: the time,
+/// if a program can have outlived the agent that started it.
 pub(crate) fn next(
     known: Option<&Entry>,
     (token, act): (Token, Act),
     under_way: bool,
     now: Option<Timestamp>,
 ) -> Next {
-    let not_applied = |reason: &str| Next::Answer(Outcome::not_applied(reason, RetryAdvice::Backoff));
-    let unknown = |reason: &str| Next::Answer(Outcome::Unknown { reason: reason.to_owned(), shut: None });
-    let Some(Entry { token: newest, state, .. }) = known else {
+    let not_applied =
+        |reason: &str| Next::Answer(Outcome::not_applied(reason, RetryAdvice::Backoff));
+    let unknown = |reason: &str| {
+        Next::Answer(Outcome::Unknown {
+            reason: reason.to_owned(),
+            shut: None,
+        })
+    };
+    let Some(Entry {
+        token: newest,
+        state,
+        ..
+    }) = known
+    else {
         return match act {
             Act::Apply => Next::Act,
             Act::Observe => not_applied("the call never came, and is refused from now on"),
@@ -77,7 +89,9 @@ pub(crate) fn next(
         (_, State::Begun(until)) if now.is_some_and(|now| now < *until) => {
             unknown("the agent was killed during the call, and what it has started may still run")
         }
-        (Act::Apply, State::Begun(_)) if token == *newest => unknown("the agent was killed during the call"),
+        (Act::Apply, State::Begun(_)) if token == *newest => {
+            unknown("the agent was killed during the call")
+        }
         (Act::Apply, State::NeverCame) if token == *newest => not_applied("it was given up"),
         (Act::Apply, _) => Next::Act,
         (Act::Observe, State::Begun(_) | State::Ended(Outcome::Unknown { .. })) => Next::Check,
@@ -97,7 +111,12 @@ impl CallLog {
         for file in fs::read_dir(directory)? {
             let file = file?;
             let age = file.metadata()?.modified()?.elapsed().unwrap_or_default();
-            if age > KEPT && file.path().extension().is_some_and(|extension| extension == "json") {
+            if age > KEPT
+                && file
+                    .path()
+                    .extension()
+                    .is_some_and(|extension| extension == "json")
+            {
                 fs::remove_file(file.path())?;
             }
         }
@@ -106,7 +125,8 @@ impl CallLog {
 
     fn path(&self, key: &str) -> PathBuf {
         let half = |which: &str| stable_hash(format!("{which} {key}").as_bytes());
-        self.0.join(format!("{:016x}{:016x}.json", half("one"), half("two")))
+        self.0
+            .join(format!("{:016x}{:016x}.json", half("one"), half("two")))
     }
 
     pub fn read(&self, key: &str) -> io::Result<Option<Entry>> {
@@ -135,11 +155,20 @@ mod tests {
     }
 
     fn entry(state: State) -> Entry {
-        Entry { key: "move-7-abcd/freeze".to_owned(), token: token(5), state }
+        Entry {
+            key: "move-7-abcd/freeze".to_owned(),
+            token: token(5),
+            state,
+        }
     }
 
     fn applied() -> Outcome {
-        Outcome::Applied { detail: "done".to_owned(), outputs: [].into(), owed: None, also_owed: Vec::new() }
+        Outcome::Applied {
+            detail: "done".to_owned(),
+            outputs: [].into(),
+            owed: None,
+            also_owed: Vec::new(),
+        }
     }
 
     fn failed() -> Outcome {
@@ -157,35 +186,77 @@ mod tests {
 
     #[test]
     fn a_stage_happens_once_whatever_becomes_of_calls_and_answers() {
-        let unknown = || Outcome::Unknown { reason: "?".to_owned(), shut: None };
+        let unknown = || Outcome::Unknown {
+            reason: "?".to_owned(),
+            shut: None,
+        };
         let now = Timestamp::UNIX_EPOCH + Duration::from_secs(100);
         let over = now - Duration::from_secs(1);
         let later = now + Duration::from_secs(1);
-        // The ledger's entry and whether the stage is running → the decisions for a call with an older, the same and a
-        // newer token, and for a check with a newer token.
+        // The ledger's entry and whether the stage is running → the decisions for a call with an
+        // older, the same and a newer token, and for a check with a newer token.
         let table = [
             (None, false, ["act", "act", "act", "not_applied"]),
-            (Some(State::Begun(over)), true, ["stale", "join", "unknown", "unknown"]),
-            (Some(State::Begun(over)), false, ["stale", "unknown", "act", "look"]),
+            (
+                Some(State::Begun(over)),
+                true,
+                ["stale", "join", "unknown", "unknown"],
+            ),
+            (
+                Some(State::Begun(over)),
+                false,
+                ["stale", "unknown", "act", "look"],
+            ),
             // A program that the killed agent has left behind may still run.
-            (Some(State::Begun(later)), false, ["stale", "unknown", "unknown", "unknown"]),
-            (Some(State::Ended(applied())), false, ["stale", "applied", "applied", "applied"]),
-            (Some(State::Ended(failed())), false, ["stale", "not_applied", "act", "not_applied"]),
-            (Some(State::Ended(unknown())), false, ["stale", "unknown", "act", "look"]),
-            (Some(State::NeverCame), false, ["stale", "not_applied", "act", "not_applied"]),
+            (
+                Some(State::Begun(later)),
+                false,
+                ["stale", "unknown", "unknown", "unknown"],
+            ),
+            (
+                Some(State::Ended(applied())),
+                false,
+                ["stale", "applied", "applied", "applied"],
+            ),
+            (
+                Some(State::Ended(failed())),
+                false,
+                ["stale", "not_applied", "act", "not_applied"],
+            ),
+            (
+                Some(State::Ended(unknown())),
+                false,
+                ["stale", "unknown", "act", "look"],
+            ),
+            (
+                Some(State::NeverCame),
+                false,
+                ["stale", "not_applied", "act", "not_applied"],
+            ),
         ];
         for (state, under_way, expected) in table {
             let known = state.clone().map(entry);
-            let calls = [(4, Act::Apply), (5, Act::Apply), (6, Act::Apply), (6, Act::Observe)];
-            let found =
-                calls.map(|(index, act)| next(known.as_ref(), (token(index), act), under_way, Some(now)));
-            assert_eq!(found.each_ref().map(label), expected, "{state:?} {under_way}");
+            let calls = [
+                (4, Act::Apply),
+                (5, Act::Apply),
+                (6, Act::Apply),
+                (6, Act::Observe),
+            ];
+            let found = calls.map(|(index, act)| {
+                next(known.as_ref(), (token(index), act), under_way, Some(now))
+            });
+            assert_eq!(
+                found.each_ref().map(label),
+                expected,
+                "{state:?} {under_way}"
+            );
         }
     }
 
     #[test]
     fn what_is_remembered_outlives_the_process() {
-        let directory = std::env::temp_dir().join(format!("pointsman-ledger-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-ledger-{}", std::process::id()));
         let first = entry(State::Ended(applied()));
         CallLog::open(&directory).unwrap().write(&first).unwrap();
         let again = CallLog::open(&directory).unwrap();

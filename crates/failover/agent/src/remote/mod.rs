@@ -6,8 +6,9 @@
 //!                              └─ records for each stage the newest token and the outcome    (`ledger`)
 //! ```
 //!
-//! The ledger makes a stage take effect at most once. A repeated call gets the outcome of the first call, a check
-//! learns the outcome of a call whose answer was lost, and a call that arrives after such a check is refused.
+//! The ledger makes a stage take effect at most once. A repeated call gets the outcome of the first
+//! call, a check learns the outcome of a call whose answer was lost, and a call that arrives after
+//! such a check is refused.
 
 mod client;
 pub(crate) mod host;

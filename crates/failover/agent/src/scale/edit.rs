@@ -1,7 +1,7 @@
 //! How one object is raised or restored: a pure decision from the object as it was read.
 //!
-//! The previous values are kept in an annotation of the object. One patch writes both, so a crash cannot separate them,
-//! and any site or agent can restore them.
+//! The previous values are kept in an annotation of the object. One patch writes both, so a crash
+//! cannot separate them, and any site or agent can restore them.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,8 @@ use super::note::Note;
 use super::resource::{Kind, Resource};
 
 const ANNOTATION: &str = "pointsman.io/previous-capacity";
-/// While this is set and no trigger is active, KEDA ignores the minimum. A region without clients has no active trigger.
+/// While this is set and no trigger is active, KEDA ignores the minimum. A region without clients
+/// has no active trigger.
 const IDLE: &str = "idleReplicaCount";
 
 /// `None`: the field is not set.
@@ -70,18 +71,45 @@ impl Edit {
     pub fn raise(kind: Kind, object: &Value, pods: u32) -> Self {
         let value = |field: &str| object["spec"][field].as_u64();
         let pods = u64::from(pods);
-        let low = bounds(kind).iter().filter(|(field, default)| value(field).unwrap_or(*default) < pods);
-        let wanted = low.map(|(field, _)| (*field, Some(pods))).chain(value(IDLE).map(|_| (IDLE, None)));
-        let changes = wanted.map(|(field, to)| (field.to_owned(), Change { from: value(field), to }));
-        Self { changes: changes.collect(), ..Self::default() }
+        let low = bounds(kind)
+            .iter()
+            .filter(|(field, default)| value(field).unwrap_or(*default) < pods);
+        let wanted = low
+            .map(|(field, _)| (*field, Some(pods)))
+            .chain(value(IDLE).map(|_| (IDLE, None)));
+        let changes = wanted.map(|(field, to)| {
+            (
+                field.to_owned(),
+                Change {
+                    from: value(field),
+                    to,
+                },
+            )
+        });
+        Self {
+            changes: changes.collect(),
+            ..Self::default()
+        }
     }
 
-    /// Also records the previous values. After several stages in a row, those are the values before the first.
+    /// Also records the previous values. After several stages in a row, those are the values before
+    /// the first.
     pub fn recorded(mut self, object: &Value, now: Timestamp) -> Self {
-        let mut fields = Record::of(object).map(|record| record.fields).unwrap_or_default();
+        let mut fields = Record::of(object)
+            .map(|record| record.fields)
+            .unwrap_or_default();
         for (field, change) in &self.changes {
-            let first = fields.get(field).filter(|earlier| earlier.to == change.from).unwrap_or(change);
-            fields.insert(field.clone(), Change { from: first.from, to: change.to });
+            let first = fields
+                .get(field)
+                .filter(|earlier| earlier.to == change.from)
+                .unwrap_or(change);
+            fields.insert(
+                field.clone(),
+                Change {
+                    from: first.from,
+                    to: change.to,
+                },
+            );
         }
         if !fields.is_empty() {
             self.annotation = Annotation::Write(Record { at: now, fields });
@@ -89,32 +117,66 @@ impl Edit {
         self
     }
 
-    /// Restores the recorded fields that nobody has changed since. `began`: when the restoring stage began.
+    /// Restores the recorded fields that nobody has changed since. `began`: when the restoring
+    /// stage began.
     pub fn restore(resource: &Resource, object: &Value, began: Timestamp) -> Self {
-        let Some(record) = Record::of(object) else { return Self::default() };
+        let Some(record) = Record::of(object) else {
+            return Self::default();
+        };
         if record.at > began {
-            return Self { notes: vec![Note::NeededAgain(resource.clone())], ..Self::default() };
+            return Self {
+                notes: vec![Note::NeededAgain(resource.clone())],
+                ..Self::default()
+            };
         }
         let value = |field: &str| object["spec"][field].as_u64();
-        let known = bounds(resource.kind).iter().map(|(field, _)| *field).chain([IDLE]);
+        let known = bounds(resource.kind)
+            .iter()
+            .map(|(field, _)| *field)
+            .chain([IDLE]);
         let raised = known.filter_map(|field| Some((field, *record.fields.get(field)?)));
-        let raised: Vec<_> = raised.filter(|(field, change)| value(field) != change.from).collect();
-        let untouched = raised.iter().filter(|(field, change)| value(field) == change.to);
-        let mut changes: BTreeMap<_, _> =
-            untouched.map(|(field, it)| ((*field).to_owned(), Change { from: it.to, to: it.from })).collect();
+        let raised: Vec<_> = raised
+            .filter(|(field, change)| value(field) != change.from)
+            .collect();
+        let untouched = raised
+            .iter()
+            .filter(|(field, change)| value(field) == change.to);
+        let mut changes: BTreeMap<_, _> = untouched
+            .map(|(field, it)| {
+                (
+                    (*field).to_owned(),
+                    Change {
+                        from: it.to,
+                        to: it.from,
+                    },
+                )
+            })
+            .collect();
         // An old maximum or idle count must not defeat a minimum that somebody has chosen since.
         let after = |(field, default): &(&str, u64)| {
-            changes.get(*field).map_or(value(field), |it| it.to).unwrap_or(*default)
+            changes
+                .get(*field)
+                .map_or(value(field), |it| it.to)
+                .unwrap_or(*default)
         };
         let (minimum, _) = bounds(resource.kind)[0];
-        let has_new_minimum = raised.iter().any(|(field, it)| *field == minimum && value(field) != it.to);
+        let has_new_minimum = raised
+            .iter()
+            .any(|(field, it)| *field == minimum && value(field) != it.to);
         if has_new_minimum || !bounds(resource.kind).iter().map(after).is_sorted() {
             changes.clear();
         }
-        let kept = raised.iter().filter(|(field, _)| !changes.contains_key(*field));
-        let notes =
-            kept.map(|(field, _)| Note::ChangedSince(resource.clone(), (*field).to_owned())).collect();
-        Self { changes, annotation: Annotation::Remove, notes }
+        let kept = raised
+            .iter()
+            .filter(|(field, _)| !changes.contains_key(*field));
+        let notes = kept
+            .map(|(field, _)| Note::ChangedSince(resource.clone(), (*field).to_owned()))
+            .collect();
+        Self {
+            changes,
+            annotation: Annotation::Remove,
+            notes,
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -123,7 +185,11 @@ impl Edit {
 
     /// The merge patch. It fails if the object has changed since it was read.
     pub fn patch(&self, object: &Value) -> Value {
-        let spec: BTreeMap<_, _> = self.changes.iter().map(|(field, change)| (field, change.to)).collect();
+        let spec: BTreeMap<_, _> = self
+            .changes
+            .iter()
+            .map(|(field, change)| (field, change.to))
+            .collect();
         let mut metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
         match &self.annotation {
             Annotation::Keep => {}
@@ -136,8 +202,11 @@ impl Edit {
     }
 
     pub fn describe(&self) -> impl Iterator<Item = String> {
-        let show = |value: Option<u64>| value.map_or_else(|| "unset".to_owned(), |it| it.to_string());
-        self.changes.iter().map(move |(field, it)| format!("{field} {} → {}", show(it.from), show(it.to)))
+        let show =
+            |value: Option<u64>| value.map_or_else(|| "unset".to_owned(), |it| it.to_string());
+        self.changes
+            .iter()
+            .map(move |(field, it)| format!("{field} {} → {}", show(it.from), show(it.to)))
     }
 
     pub fn into_notes(self) -> Vec<Note> {
@@ -165,11 +234,21 @@ mod tests {
     }
 
     fn raise(object: &mut Value, pods: u32, second: i64) {
-        apply(Edit::raise(Kind::ScaledObject, object, pods).recorded(object, at(second)), object);
+        apply(
+            Edit::raise(Kind::ScaledObject, object, pods).recorded(object, at(second)),
+            object,
+        );
     }
 
     fn restore(object: &mut Value, second: i64) -> Vec<Note> {
-        apply(Edit::restore(&Resource::of(Kind::ScaledObject, object), object, at(second)), object)
+        apply(
+            Edit::restore(
+                &Resource::of(Kind::ScaledObject, object),
+                object,
+                at(second),
+            ),
+            object,
+        )
     }
 
     fn between(least: u32, most: u32) -> Value {
@@ -178,11 +257,14 @@ mod tests {
 
     #[test]
     fn the_values_before_the_first_of_several_stages_return() {
-        for spec in
-            [json!({"maxReplicaCount": 6}), json!({IDLE: 0, "minReplicaCount": 2, "maxReplicaCount": 6})]
-        {
+        for spec in [
+            json!({"maxReplicaCount": 6}),
+            json!({IDLE: 0, "minReplicaCount": 2, "maxReplicaCount": 6}),
+        ] {
             let mut object = json!({"spec": spec});
-            [4, 8, 3].into_iter().for_each(|pods| raise(&mut object, pods, 1));
+            [4, 8, 3]
+                .into_iter()
+                .for_each(|pods| raise(&mut object, pods, 1));
             assert_eq!(object["spec"], between(8, 8));
             assert_eq!(restore(&mut object, 2), []);
             assert!(object["spec"] == spec && !has_record(&object), "{object}");
@@ -199,7 +281,10 @@ mod tests {
             let mut object = json!({"spec": between(2, 6)});
             raise(&mut object, 8, 1);
             object["spec"] = changed;
-            assert_eq!((restore(&mut object, 2).len(), &object["spec"]), (notes, &restored));
+            assert_eq!(
+                (restore(&mut object, 2).len(), &object["spec"]),
+                (notes, &restored)
+            );
         }
     }
 
@@ -218,7 +303,10 @@ mod tests {
         let mut object = json!({"spec": between(2, 8)});
         raise(&mut object, 8, 1);
         raise(&mut object, 8, 3);
-        assert!(matches!(restore(&mut object, 2)[..], [Note::NeededAgain(_)]));
+        assert!(matches!(
+            restore(&mut object, 2)[..],
+            [Note::NeededAgain(_)]
+        ));
         assert_eq!(object["spec"], between(8, 8));
         restore(&mut object, 4);
         assert_eq!(object["spec"], between(2, 8));

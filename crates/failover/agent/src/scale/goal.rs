@@ -1,4 +1,5 @@
-//! Which workloads have to be scaled, and to what size: a pure decision from the autoscalers of a namespace.
+//! Which workloads have to be scaled, and to what size: a pure decision from the autoscalers of a
+//! namespace.
 
 use std::collections::BTreeMap;
 
@@ -34,21 +35,29 @@ impl Scaler {
         let metadata = &object["metadata"];
         let spec = &object["spec"];
         let mut owners = metadata["ownerReferences"].as_array().into_iter().flatten();
-        let maximum = spec["maxReplicas"].as_u64().or(spec["maxReplicaCount"].as_u64());
+        let maximum = spec["maxReplicas"]
+            .as_u64()
+            .or(spec["maxReplicaCount"].as_u64());
         Self {
             resource: Resource::of(kind, object),
             target: Resource::target_of(object),
             is_derived: owners.any(|owner| owner["kind"] == "ScaledObject"),
             has_record: super::edit::has_record(object),
             maximum: maximum.and_then(|it| u32::try_from(it).ok()),
-            pause: if kind == Kind::ScaledObject { pause(&metadata["annotations"]) } else { None },
+            pause: if kind == Kind::ScaledObject {
+                pause(&metadata["annotations"])
+            } else {
+                None
+            },
         }
     }
 
     /// Why a higher minimum would have no effect.
     fn obstacle(&self) -> Option<Obstacle> {
         if self.is_derived {
-            Some(Obstacle::NoAccess("its ScaledObject cannot be read".to_owned()))
+            Some(Obstacle::NoAccess(
+                "its ScaledObject cannot be read".to_owned(),
+            ))
         } else {
             self.pause.map(Obstacle::Paused)
         }
@@ -58,13 +67,22 @@ impl Scaler {
 /// The annotation that keeps KEDA from adding pods.
 fn pause(annotations: &Value) -> Option<&'static str> {
     let is_on = |key: &&str| {
-        annotations[*key].as_str().is_some_and(|it| !["0", "f", "false"].contains(&&*it.to_ascii_lowercase()))
+        annotations[*key]
+            .as_str()
+            .is_some_and(|it| !["0", "f", "false"].contains(&&*it.to_ascii_lowercase()))
     };
-    let fixed = Some("autoscaling.keda.sh/paused-replicas").filter(|key| annotations[*key].is_string());
-    fixed.or(["autoscaling.keda.sh/paused", "autoscaling.keda.sh/paused-scale-out"].into_iter().find(is_on))
+    let fixed =
+        Some("autoscaling.keda.sh/paused-replicas").filter(|key| annotations[*key].is_string());
+    fixed.or([
+        "autoscaling.keda.sh/paused",
+        "autoscaling.keda.sh/paused-scale-out",
+    ]
+    .into_iter()
+    .find(is_on))
 }
 
-/// The goals for a percentage of the full capacity. `named`: the pods at 100 %; if it is empty, the scalers decide.
+/// The goals for a percentage of the full capacity. `named`: the pods at 100 %; if it is empty, the
+/// scalers decide.
 pub(super) fn goals(
     named: &BTreeMap<Resource, u32>,
     percent: u32,
@@ -86,9 +104,17 @@ pub(super) fn goals(
     for (workload, full) in named {
         let scaler = by_target.get(&Ok(workload));
         let obstacle = scaler.and_then(|it| it.obstacle());
-        let scaler = if obstacle.is_none() { scaler.map(|it| it.resource.clone()) } else { None };
+        let scaler = if obstacle.is_none() {
+            scaler.map(|it| it.resource.clone())
+        } else {
+            None
+        };
         notes.extend(obstacle.map(|why| Note::Unprotected(workload.clone(), why)));
-        goals.push(Goal { workload: workload.clone(), pods: part(*full), scaler });
+        goals.push(Goal {
+            workload: workload.clone(),
+            pods: part(*full),
+            scaler,
+        });
     }
     for scaler in by_target.into_values() {
         match (scaler.target.clone(), scaler.obstacle(), scaler.maximum) {
@@ -118,8 +144,15 @@ mod tests {
     use super::*;
 
     fn scaler(kind: Kind, metadata: Value, target: Value, most: Option<u32>) -> Scaler {
-        let key = if kind == Kind::Autoscaler { "maxReplicas" } else { "maxReplicaCount" };
-        Scaler::read(kind, &json!({"metadata": metadata, "spec": {"scaleTargetRef": target, key: most}}))
+        let key = if kind == Kind::Autoscaler {
+            "maxReplicas"
+        } else {
+            "maxReplicaCount"
+        };
+        Scaler::read(
+            kind,
+            &json!({"metadata": metadata, "spec": {"scaleTargetRef": target, key: most}}),
+        )
     }
 
     fn web() -> Resource {
@@ -127,27 +160,57 @@ mod tests {
     }
 
     /// The pods and the scaler of each goal. `named`: the entry of `deployment/web` in `replicas`.
-    fn plan(named: Option<u32>, percent: u32, scalers: &[Scaler]) -> (Vec<(u32, Option<Kind>)>, Vec<Note>) {
+    fn plan(
+        named: Option<u32>,
+        percent: u32,
+        scalers: &[Scaler],
+    ) -> (Vec<(u32, Option<Kind>)>, Vec<Note>) {
         let named = named.map(|pods| (web(), pods)).into_iter().collect();
         let mut notes = Vec::new();
         let goals = goals(&named, percent, scalers, &mut notes);
-        (goals.into_iter().map(|goal| (goal.pods, goal.scaler.map(|it| it.kind))).collect(), notes)
+        (
+            goals
+                .into_iter()
+                .map(|goal| (goal.pods, goal.scaler.map(|it| it.kind)))
+                .collect(),
+            notes,
+        )
     }
 
     #[test]
     fn only_a_named_workload_exceeds_its_maximum() {
-        let scalers = [scaler(Kind::Autoscaler, json!({}), json!({"name": "web"}), Some(3))];
-        for (named, percent, pods) in [(None, 100, 3), (None, 50, 2), (None, 300, 3), (Some(20), 50, 10)] {
-            assert_eq!(plan(named, percent, &scalers), (vec![(pods, Some(Kind::Autoscaler))], vec![]));
+        let scalers = [scaler(
+            Kind::Autoscaler,
+            json!({}),
+            json!({"name": "web"}),
+            Some(3),
+        )];
+        for (named, percent, pods) in [
+            (None, 100, 3),
+            (None, 50, 2),
+            (None, 300, 3),
+            (Some(20), 50, 10),
+        ] {
+            assert_eq!(
+                plan(named, percent, &scalers),
+                (vec![(pods, Some(Kind::Autoscaler))], vec![])
+            );
         }
         assert_eq!(plan(Some(4), 50, &[]).0, [(2, None)]);
     }
 
     #[test]
     fn a_kind_is_known_by_its_group_too() {
-        for (version, count) in [("argoproj.io/v1alpha1", 1), ("rollouts.kruise.io/v1beta1", 0)] {
+        for (version, count) in [
+            ("argoproj.io/v1alpha1", 1),
+            ("rollouts.kruise.io/v1beta1", 0),
+        ] {
             let target = json!({"apiVersion": version, "kind": "Rollout", "name": "api"});
-            let (goals, notes) = plan(None, 100, &[scaler(Kind::Autoscaler, json!({}), target, Some(3))]);
+            let (goals, notes) = plan(
+                None,
+                100,
+                &[scaler(Kind::Autoscaler, json!({}), target, Some(3))],
+            );
             assert_eq!((goals.len(), notes.len()), (count, 1 - count));
         }
     }
@@ -157,9 +220,17 @@ mod tests {
         let owned = json!({"ownerReferences": [{"kind": "ScaledObject"}]});
         let both = [
             scaler(Kind::Autoscaler, owned, json!({"name": "web"}), Some(3)),
-            scaler(Kind::ScaledObject, json!({}), json!({"name": "web"}), Some(3)),
+            scaler(
+                Kind::ScaledObject,
+                json!({}),
+                json!({"name": "web"}),
+                Some(3),
+            ),
         ];
-        assert_eq!(plan(None, 100, &both), (vec![(3, Some(Kind::ScaledObject))], vec![]));
+        assert_eq!(
+            plan(None, 100, &both),
+            (vec![(3, Some(Kind::ScaledObject))], vec![])
+        );
         assert_eq!(plan(Some(5), 100, &both[..1]).0, [(5, None)]);
         let (goals, notes) = plan(None, 100, &both[..1]);
         assert!(goals.is_empty() && notes[0].is_beyond_reach());
@@ -175,10 +246,23 @@ mod tests {
             ("paused", "false", None, 0),
             ("paused", "false", Some(0), 0),
         ] {
-            let metadata = json!({"annotations": {format!("autoscaling.keda.sh/{annotation}"): value}});
-            let (goals, notes) =
-                plan(None, 100, &[scaler(Kind::ScaledObject, metadata, json!({"name": "web"}), most)]);
-            assert_eq!((goals.len(), notes.len()), (count, 1 - count), "{annotation}: {value}");
+            let metadata =
+                json!({"annotations": {format!("autoscaling.keda.sh/{annotation}"): value}});
+            let (goals, notes) = plan(
+                None,
+                100,
+                &[scaler(
+                    Kind::ScaledObject,
+                    metadata,
+                    json!({"name": "web"}),
+                    most,
+                )],
+            );
+            assert_eq!(
+                (goals.len(), notes.len()),
+                (count, 1 - count),
+                "{annotation}: {value}"
+            );
         }
     }
 }

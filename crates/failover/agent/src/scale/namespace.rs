@@ -45,15 +45,38 @@ pub(super) struct Namespace<'n> {
 }
 
 impl<'n> Namespace<'n> {
-    pub async fn open(net: &'n Net, wanted: &Workloads, mode: Mode, deadline: Deadline) -> CallResult<Self> {
-        let api = Api::open(wanted.kubeconfig.as_ref(), wanted.context.as_deref(), deadline);
-        let api = api.await.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
-        let name = wanted.namespace.clone().unwrap_or_else(|| api.namespace.clone());
+    pub async fn open(
+        net: &'n Net,
+        wanted: &Workloads,
+        mode: Mode,
+        deadline: Deadline,
+    ) -> CallResult<Self> {
+        let api = Api::open(
+            wanted.kubeconfig.as_ref(),
+            wanted.context.as_deref(),
+            deadline,
+        );
+        let api = api
+            .await
+            .map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
+        let name = wanted
+            .namespace
+            .clone()
+            .unwrap_or_else(|| api.namespace.clone());
         let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         if name.is_empty() || !name.bytes().all(fits) {
-            return Err(not_applied(format!("`{name}` cannot name a namespace"), RetryAdvice::Never));
+            return Err(not_applied(
+                format!("`{name}` cannot name a namespace"),
+                RetryAdvice::Never,
+            ));
         }
-        Ok(Self { net, api, name, mode, deadline })
+        Ok(Self {
+            net,
+            api,
+            name,
+            mode,
+            deadline,
+        })
     }
 
     pub fn name(&self) -> &str {
@@ -61,7 +84,12 @@ impl<'n> Namespace<'n> {
     }
 
     fn collection(&self, kind: Kind) -> String {
-        format!("/apis/{}/namespaces/{}/{}", kind.api_version(), self.name, kind.plural())
+        format!(
+            "/apis/{}/namespaces/{}/{}",
+            kind.api_version(),
+            self.name,
+            kind.plural()
+        )
     }
 
     pub fn path(&self, resource: &Resource, part: Part) -> String {
@@ -69,7 +97,11 @@ impl<'n> Namespace<'n> {
             Part::Object => "",
             Part::Scale => "/scale",
         };
-        format!("{}/{}{suffix}", self.collection(resource.kind), resource.name)
+        format!(
+            "{}/{}{suffix}",
+            self.collection(resource.kind),
+            resource.name
+        )
     }
 
     pub async fn get(&self, path: &str) -> Result<Value, ApiError> {
@@ -102,38 +134,52 @@ impl<'n> Namespace<'n> {
                 report.notes.push(Note::Unlisted(kind));
                 Ok(Vec::new())
             }
-            // The kind has a definition, which an API server that has just started may not serve yet.
-            Err(why) if why.is(StatusCode::NOT_FOUND) && kind.is_optional() => {
-                Err(not_applied(self.describe(&kind.plural(), &why), RetryAdvice::Backoff))
-            }
+            // The kind has a definition, which an API server that has just started may not serve
+            // yet.
+            Err(why) if why.is(StatusCode::NOT_FOUND) && kind.is_optional() => Err(not_applied(
+                self.describe(&kind.plural(), &why),
+                RetryAdvice::Backoff,
+            )),
             result => result.map_err(|why| self.outcome(&kind.plural(), &why)),
         }
     }
 
-    /// Whether the cluster is known to have no definition of a kind. After an error, another attempt may find out.
+    /// Whether the cluster is known to have no definition of a kind. After an error, another
+    /// attempt may find out.
     async fn lacks(&self, kind: Kind) -> Result<bool, ApiError> {
         if !kind.is_optional() {
             return Ok(false);
         }
         match self.get(&format!("/apis/{}", kind.api_version())).await {
             // Argo CD has the same group as Argo Rollouts.
-            Ok(group) => {
-                Ok(!group["resources"].as_array().into_iter().flatten().any(|it| it["name"] == kind.plural()))
-            }
+            Ok(group) => Ok(!group["resources"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|it| it["name"] == kind.plural())),
             Err(why) if is_final(&why) => Ok(why.is(StatusCode::NOT_FOUND)),
             Err(why) => Err(why),
         }
     }
 
     pub async fn scalers(&self, report: &mut Report) -> CallResult<Vec<Scaler>> {
-        let plain =
-            self.list(Kind::Autoscaler).await.map_err(|why| self.outcome(&"the autoscalers", &why))?;
+        let plain = self
+            .list(Kind::Autoscaler)
+            .await
+            .map_err(|why| self.outcome(&"the autoscalers", &why))?;
         let of_keda = self.list_if_allowed(Kind::ScaledObject, report).await?;
         let plain = plain.iter().map(|it| Scaler::read(Kind::Autoscaler, it));
-        Ok(plain.chain(of_keda.iter().map(|it| Scaler::read(Kind::ScaledObject, it))).collect())
+        Ok(plain
+            .chain(
+                of_keda
+                    .iter()
+                    .map(|it| Scaler::read(Kind::ScaledObject, it)),
+            )
+            .collect())
     }
 
-    /// Patches an object as `decide` says. A dry run also sends an empty patch, to test the permission.
+    /// Patches an object as `decide` says. A dry run also sends an empty patch, to test the
+    /// permission.
     pub async fn edit(
         &self,
         resource: &Resource,
@@ -149,8 +195,14 @@ impl<'n> Namespace<'n> {
             let object = self.read(resource).await?;
             let edit = decide(&object);
             if is_dry || !edit.is_empty() {
-                match Box::pin(self.api.merge(self.net, &path, &edit.patch(&object), is_dry, self.deadline))
-                    .await
+                match Box::pin(self.api.merge(
+                    self.net,
+                    &path,
+                    &edit.patch(&object),
+                    is_dry,
+                    self.deadline,
+                ))
+                .await
                 {
                     Err(why) if why.is(StatusCode::CONFLICT) && conflicts < CONFLICTS_MAX => {
                         conflicts += 1;
@@ -159,27 +211,41 @@ impl<'n> Namespace<'n> {
                     result => drop(result?),
                 }
             }
-            report.changes.extend(edit.describe().map(|change| format!("{resource}: {change}")));
+            report.changes.extend(
+                edit.describe()
+                    .map(|change| format!("{resource}: {change}")),
+            );
             report.notes.extend(edit.into_notes());
             return Ok(());
         }
     }
 
-    /// An obstacle if the kind is optional and lacks its definition or a permission. Other errors fail the call.
+    /// An obstacle if the kind is optional and lacks its definition or a permission. Other errors
+    /// fail the call.
     pub async fn tolerate(&self, resource: &Resource, why: &ApiError) -> CallResult<Obstacle> {
         if resource.kind.is_optional() && why.is(StatusCode::FORBIDDEN) {
             Ok(Obstacle::NoAccess(why.to_string()))
         } else if why.is(StatusCode::NOT_FOUND)
-            && self.lacks(resource.kind).await.map_err(|why| self.outcome(resource, &why))?
+            && self
+                .lacks(resource.kind)
+                .await
+                .map_err(|why| self.outcome(resource, &why))?
         {
-            Ok(Obstacle::NoAccess(format!("the cluster has no definition of {}", resource.kind.plural())))
+            Ok(Obstacle::NoAccess(format!(
+                "the cluster has no definition of {}",
+                resource.kind.plural()
+            )))
         } else {
             Err(self.outcome(resource, why))
         }
     }
 
     pub fn outcome(&self, what: &dyn std::fmt::Display, trouble: &ApiError) -> Outcome {
-        let retry = if is_final(trouble) { RetryAdvice::Never } else { RetryAdvice::Backoff };
+        let retry = if is_final(trouble) {
+            RetryAdvice::Never
+        } else {
+            RetryAdvice::Backoff
+        };
         not_applied(self.describe(what, trouble), retry)
     }
 
@@ -190,5 +256,11 @@ impl<'n> Namespace<'n> {
 
 /// Missing permissions and missing workloads do not go away on a retry.
 pub(super) fn is_final(trouble: &ApiError) -> bool {
-    matches!(trouble, ApiError::Refused { status: 403 | 404 | 422, .. })
+    matches!(
+        trouble,
+        ApiError::Refused {
+            status: 403 | 404 | 422,
+            ..
+        }
+    )
 }

@@ -35,52 +35,82 @@ pub(super) enum Obstacle {
 }
 
 impl Note {
-    /// Whether it only repeats what the owners of the workloads have chosen, so that readiness omits it.
+    /// Whether it only repeats what the owners of the workloads have chosen, so that readiness
+    /// omits it.
     pub fn is_routine(&self) -> bool {
-        matches!(self, Self::Missing(_) | Self::SwitchedOff(_) | Self::Unnamed(_))
+        matches!(
+            self,
+            Self::Missing(_) | Self::SwitchedOff(_) | Self::Unnamed(_)
+        )
     }
 
     /// Whether the workload was named correctly, although it gets no pods.
     pub fn is_beyond_reach(&self) -> bool {
-        matches!(self, Self::LeftOut(_, Obstacle::NoAccess(_)) | Self::Halted(_))
+        matches!(
+            self,
+            Self::LeftOut(_, Obstacle::NoAccess(_)) | Self::Halted(_)
+        )
     }
 }
 
 impl fmt::Display for Note {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names =
-            |all: &[Resource]| pointsman_base::listed(&Vec::from_iter(all.iter().map(Resource::to_string)));
+        let names = |all: &[Resource]| {
+            pointsman_base::listed(&Vec::from_iter(all.iter().map(Resource::to_string)))
+        };
         match self {
             Self::Missing(it) => write!(f, "{it} does not exist"),
             Self::SwitchedOff(it) => write!(f, "{it} is switched off"),
             Self::Halted(it) => write!(
                 f,
-                "{it} is paused or has an inconclusive analysis, and gets no pods until it is resumed"
+                "{it} is paused or has an inconclusive analysis, and gets no pods until it is \
+                 resumed"
             ),
-            Self::Unnamed(all) => write!(f, "left out, because not under `replicas`: {}", names(all)),
+            Self::Unnamed(all) => {
+                write!(f, "left out, because not under `replicas`: {}", names(all))
+            }
             Self::WithoutAutoscaler(all) => {
-                write!(f, "left out, for lack of an autoscaler or `replicas`: {}", names(all))
+                write!(
+                    f,
+                    "left out, for lack of an autoscaler or `replicas`: {}",
+                    names(all)
+                )
             }
             Self::UnknownKind(it) => write!(f, "{it} is left out: its kind needs a `hook`"),
             Self::LeftOut(it, why) => write!(f, "{it} is left out: {why}"),
             Self::Unprotected(it, why) => write!(f, "KEDA may scale {it} down again: {why}"),
             Self::Unlisted(kind) => {
-                write!(f, "{} were not listed, so some may be left out: is `list` allowed?", kind.plural())
+                write!(
+                    f,
+                    "{} were not listed, so some may be left out: is `list` allowed?",
+                    kind.plural()
+                )
             }
             Self::Unrecorded(it, why) => {
                 write!(
                     f,
-                    "the size of {it} cannot be recorded for `percent: previous`, which needs `patch`: {why}"
+                    "the size of {it} cannot be recorded for `percent: previous`, which needs \
+                     `patch`: {why}"
                 )
             }
             Self::Reverted(it) => {
-                write!(f, "{it} was lowered again: make its GitOps controller or owner ignore these fields")
+                write!(
+                    f,
+                    "{it} was lowered again: make its GitOps controller or owner ignore these \
+                     fields"
+                )
             }
             Self::ChangedSince(it, field) => {
-                write!(f, "{it} keeps its {field}, because the object was changed since")
+                write!(
+                    f,
+                    "{it} keeps its {field}, because the object was changed since"
+                )
             }
             Self::NeededAgain(it) => {
-                write!(f, "{it} is not restored, because a later stage has asked for its capacity")
+                write!(
+                    f,
+                    "{it} is not restored, because a later stage has asked for its capacity"
+                )
             }
         }
     }
@@ -89,10 +119,12 @@ impl fmt::Display for Note {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Paused(annotation) => write!(f, "its ScaledObject has the annotation {annotation}"),
-            Self::NoMaximum => {
-                f.write_str("set `maxReplicaCount` in its ScaledObject, or name it under `replicas`")
+            Self::Paused(annotation) => {
+                write!(f, "its ScaledObject has the annotation {annotation}")
             }
+            Self::NoMaximum => f.write_str(
+                "set `maxReplicaCount` in its ScaledObject, or name it under `replicas`",
+            ),
             Self::NoAccess(why) => f.write_str(why),
         }
     }

@@ -9,7 +9,8 @@ pub(super) struct Available {
     pub pods: u64,
     /// The controller has seen the present spec.
     pub is_current: bool,
-    /// The `ReplicaSet` that alone counts, because it must be able to take all traffic back from a canary.
+    /// The `ReplicaSet` that alone counts, because it must be able to take all traffic back from a
+    /// canary.
     pub stable_set: Option<String>,
 }
 
@@ -19,15 +20,26 @@ impl Available {
         let canary = &workload["spec"]["strategy"]["canary"];
         // A Rollout has the number in a string.
         let observed = &status["observedGeneration"];
-        let observed = observed.as_u64().or_else(|| observed.as_str()?.parse().ok());
+        let observed = observed
+            .as_u64()
+            .or_else(|| observed.as_str()?.parse().ok());
         let has_extra_pods = canary["trafficRouting"].is_object()
             && canary["dynamicStableScale"] != true
             && status["stableRS"] != status["currentPodHash"];
-        let stable = workload["metadata"]["name"].as_str().zip(status["stableRS"].as_str());
-        let stable_set =
-            if has_extra_pods { stable.map(|(name, hash)| format!("{name}-{hash}")) } else { None };
+        let stable = workload["metadata"]["name"]
+            .as_str()
+            .zip(status["stableRS"].as_str());
+        let stable_set = if has_extra_pods {
+            stable.map(|(name, hash)| format!("{name}-{hash}"))
+        } else {
+            None
+        };
         let count = |field: &str| status[field].as_u64().unwrap_or(0);
-        let extra = if stable_set.is_some() { count("updatedReplicas") } else { 0 };
+        let extra = if stable_set.is_some() {
+            count("updatedReplicas")
+        } else {
+            0
+        };
         Self {
             pods: count("availableReplicas").saturating_sub(extra),
             is_current: observed >= workload["metadata"]["generation"].as_u64(),
@@ -47,7 +59,10 @@ pub(super) fn pending(pods: &Value) -> String {
         }
     }
     reasons.sort_by_key(|(count, _)| std::cmp::Reverse(*count));
-    let describe = reasons.iter().take(2).map(|(count, reason)| format!("{count} × {reason}"));
+    let describe = reasons
+        .iter()
+        .take(2)
+        .map(|(count, reason)| format!("{count} × {reason}"));
     describe.collect::<Vec<_>>().join("; ")
 }
 
@@ -59,29 +74,48 @@ fn reason(pod: &Value) -> Option<String> {
     };
     let describe = |about: &Value| {
         let texts = ["reason", "message"].map(|key| about[key].as_str().unwrap_or_default());
-        let text = texts.iter().filter(|text| !text.is_empty()).copied().collect::<Vec<_>>().join(": ");
+        let text = texts
+            .iter()
+            .filter(|text| !text.is_empty())
+            .copied()
+            .collect::<Vec<_>>()
+            .join(": ");
         text.chars().take(200).collect::<String>()
     };
     if condition("Ready").is_some_and(|ready| ready["status"] == "True") {
         return None;
     }
-    if let Some(scheduled) = condition("PodScheduled").filter(|scheduled| scheduled["status"] == "False") {
+    if let Some(scheduled) =
+        condition("PodScheduled").filter(|scheduled| scheduled["status"] == "False")
+    {
         return Some(describe(scheduled));
     }
-    let containers = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
-    let waiting =
-        containers.map(|container| &container["state"]["waiting"]).find(|waiting| !waiting.is_null());
+    let containers = pod["status"]["containerStatuses"]
+        .as_array()
+        .into_iter()
+        .flatten();
+    let waiting = containers
+        .map(|container| &container["state"]["waiting"])
+        .find(|waiting| !waiting.is_null());
     Some(match waiting {
         Some(waiting) => describe(waiting),
-        None => pod["status"]["phase"].as_str().unwrap_or("not created").to_lowercase(),
+        None => pod["status"]["phase"]
+            .as_str()
+            .unwrap_or("not created")
+            .to_lowercase(),
     })
 }
 
-/// Whether Argo Rollouts leaves the ReplicaSets of a canary as they are (`haltProgress`). A pause step does not do that.
+/// Whether Argo Rollouts leaves the ReplicaSets of a canary as they are (`haltProgress`). A pause
+/// step does not do that.
 pub(super) fn is_halted(workload: &Value) -> bool {
-    let mut pauses = workload["status"]["pauseConditions"].as_array().into_iter().flatten();
+    let mut pauses = workload["status"]["pauseConditions"]
+        .as_array()
+        .into_iter()
+        .flatten();
     workload["spec"]["strategy"]["canary"].is_object()
-        && (workload["spec"]["paused"] == true || pauses.any(|it| it["reason"] == "InconclusiveAnalysisRun"))
+        && (workload["spec"]["paused"] == true
+            || pauses.any(|it| it["reason"] == "InconclusiveAnalysisRun"))
 }
 
 #[cfg(test)]
@@ -95,7 +129,11 @@ mod tests {
         for (canary, current, pods) in [
             (json!({"trafficRouting": {}}), "new", 4),
             (json!({"trafficRouting": {}}), "old", 6),
-            (json!({"trafficRouting": {}, "dynamicStableScale": true}), "new", 6),
+            (
+                json!({"trafficRouting": {}, "dynamicStableScale": true}),
+                "new",
+                6,
+            ),
             (json!({}), "new", 6),
         ] {
             let rollout = json!({
@@ -104,7 +142,14 @@ mod tests {
                     "stableRS": "old", "currentPodHash": current},
             });
             let stable_set = (pods == 4).then(|| "api-old".to_owned());
-            assert_eq!(Available::of(&rollout), Available { pods, is_current: true, stable_set });
+            assert_eq!(
+                Available::of(&rollout),
+                Available {
+                    pods,
+                    is_current: true,
+                    stable_set
+                }
+            );
         }
     }
 
@@ -114,10 +159,12 @@ mod tests {
             {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": "no room"}]}});
         let pulling = json!({"status": {"phase": "Pending", "containerStatuses": [
             {"state": {"waiting": {"reason": "ImagePullBackOff"}}}]}});
-        let ready =
-            json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
+        let ready = json!({"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}});
         let pods = json!([pulling, unscheduled, unscheduled, ready]);
-        assert_eq!(pending(&pods), "2 × Unschedulable: no room; 1 × ImagePullBackOff");
+        assert_eq!(
+            pending(&pods),
+            "2 × Unschedulable: no room; 1 × ImagePullBackOff"
+        );
     }
 
     #[test]

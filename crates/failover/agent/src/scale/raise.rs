@@ -1,4 +1,5 @@
-//! Scales workloads up. An autoscaler would undo a larger number of pods, so its minimum is raised first.
+//! Scales workloads up. An autoscaler would undo a larger number of pods, so its minimum is raised
+//! first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -44,7 +45,10 @@ pub(super) async fn raise(
     note_others(namespace, named, &scalers, report).await;
     if raised.is_empty() && !report.notes.iter().any(Note::is_beyond_reach) {
         let why = "no workload can be scaled: name what is to be scaled under `replicas`";
-        return Err(not_applied(format!("namespace {}: {why}", namespace.name()), RetryAdvice::Never));
+        return Err(not_applied(
+            format!("namespace {}: {why}", namespace.name()),
+            RetryAdvice::Never,
+        ));
     }
     Ok(raised)
 }
@@ -62,17 +66,22 @@ async fn raise_one(
         let object = match namespace.read(&workload).await {
             Ok(object) => object,
             Err(why) => match namespace.tolerate(&workload, &why).await {
-                Err(Outcome::NotApplied { retry: RetryAdvice::Never, .. })
-                    if why.is(StatusCode::NOT_FOUND) && !is_named =>
-                {
+                Err(Outcome::NotApplied {
+                    retry: RetryAdvice::Never,
+                    ..
+                }) if why.is(StatusCode::NOT_FOUND) && !is_named => {
                     break 'left_out Note::Missing(workload);
                 }
                 obstacle => break 'left_out Note::LeftOut(workload, obstacle?),
             },
         };
-        // A plain autoscaler ignores a workload without pods. Under KEDA such a workload is only idle.
+        // A plain autoscaler ignores a workload without pods. Under KEDA such a workload is only
+        // idle.
         let is_off = object["spec"]["replicas"] == 0
-            && goal.scaler.as_ref().is_some_and(|it| it.kind == Kind::Autoscaler);
+            && goal
+                .scaler
+                .as_ref()
+                .is_some_and(|it| it.kind == Kind::Autoscaler);
         if is_off && !is_named {
             break 'left_out Note::SwitchedOff(workload);
         }
@@ -83,7 +92,9 @@ async fn raise_one(
             if !is_named {
                 break 'left_out Note::LeftOut(workload, obstacle);
             }
-            report.notes.push(Note::Unprotected(workload.clone(), obstacle));
+            report
+                .notes
+                .push(Note::Unprotected(workload.clone(), obstacle));
             goal.scaler = None;
         }
         // Otherwise the scaler removes the pods once its bounds are restored.
@@ -92,7 +103,11 @@ async fn raise_one(
             Ok(()) if is_halted(&object) => Note::Halted(workload),
             Ok(()) => return Ok(Some(goal)),
             // The scaler adds the pods, only later.
-            Err(why) if why.is(StatusCode::FORBIDDEN) && workload.kind.is_optional() && !needs_record => {
+            Err(why)
+                if why.is(StatusCode::FORBIDDEN)
+                    && workload.kind.is_optional()
+                    && !needs_record =>
+            {
                 if is_halted(&object) {
                     break 'left_out Note::Halted(workload);
                 }
@@ -111,8 +126,12 @@ async fn raise_and_record(
     pods: u32,
     report: &mut Report,
 ) -> Result<(), ApiError> {
-    let decide = |object: &Value| Edit::raise(resource.kind, object, pods).recorded(object, Clock.now().wall);
-    namespace.edit(resource, Part::Object, &decide, report).await
+    let decide = |object: &Value| {
+        Edit::raise(resource.kind, object, pods).recorded(object, Clock.now().wall)
+    };
+    namespace
+        .edit(resource, Part::Object, &decide, report)
+        .await
 }
 
 async fn add_pods(
@@ -122,12 +141,16 @@ async fn add_pods(
     report: &mut Report,
 ) -> Result<(), ApiError> {
     let Goal { workload, pods, .. } = goal;
-    // Besides permissions, an admission webhook that is down can refuse the object and not its scale.
+    // Besides permissions, an admission webhook that is down can refuse the object and not its
+    // scale.
     let mut note = None;
     if needs_record {
-        let Err(why) = raise_and_record(namespace, workload, *pods, report).await else { return Ok(()) };
+        let Err(why) = raise_and_record(namespace, workload, *pods, report).await else {
+            return Ok(());
+        };
 
-        // Once the pods are added, no later attempt can record the old size. So one failed request must not decide that.
+        // Once the pods are added, no later attempt can record the old size. So one failed request
+        // must not decide that.
         if !is_final(&why) {
             let again = raise_and_record(namespace, workload, *pods, report);
             if let Ok(Ok(())) = Clock.deadline(RECORD_TIME_MAX).bound(again).await {
@@ -137,7 +160,12 @@ async fn add_pods(
         note = Some(Note::Unrecorded(workload.clone(), why.to_string()));
     }
     namespace
-        .edit(workload, Part::Scale, &|object| Edit::raise(workload.kind, object, *pods), report)
+        .edit(
+            workload,
+            Part::Scale,
+            &|object| Edit::raise(workload.kind, object, *pods),
+            report,
+        )
         .await?;
     report.notes.extend(note);
     Ok(())
@@ -150,9 +178,13 @@ async fn note_others(
     scalers: &[Scaler],
     report: &mut Report,
 ) {
-    let scaled: BTreeSet<_> = scalers.iter().filter_map(|it| it.target.clone().ok()).collect();
+    let scaled: BTreeSet<_> = scalers
+        .iter()
+        .filter_map(|it| it.target.clone().ok())
+        .collect();
     let mut others = scaled.clone();
-    let lists = Kind::WORKLOADS.map(|kind| Clock.deadline(LIST_TIME_MAX).bound(namespace.list(kind)));
+    let lists =
+        Kind::WORKLOADS.map(|kind| Clock.deadline(LIST_TIME_MAX).bound(namespace.list(kind)));
     for (kind, list) in Kind::WORKLOADS.into_iter().zip(join_all(lists).await) {
         match list {
             Ok(Ok(objects)) => others.extend(objects.iter().map(|it| Resource::of(kind, it))),
@@ -160,9 +192,19 @@ async fn note_others(
             _ => {}
         }
     }
-    others.retain(|it| if named.is_empty() { !scaled.contains(it) } else { !named.contains_key(it) });
+    others.retain(|it| {
+        if named.is_empty() {
+            !scaled.contains(it)
+        } else {
+            !named.contains_key(it)
+        }
+    });
     if !others.is_empty() {
-        let note = if named.is_empty() { Note::WithoutAutoscaler } else { Note::Unnamed };
+        let note = if named.is_empty() {
+            Note::WithoutAutoscaler
+        } else {
+            Note::Unnamed
+        };
         report.notes.push(note(others.into_iter().collect()));
     }
 }

@@ -55,7 +55,13 @@ pub(super) struct Resource {
 
 impl Resource {
     pub fn of(kind: Kind, object: &Value) -> Self {
-        Self { kind, name: object["metadata"]["name"].as_str().unwrap_or_default().to_owned() }
+        Self {
+            kind,
+            name: object["metadata"]["name"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned(),
+        }
     }
 
     /// Reads a name such as `deployment/web`.
@@ -65,18 +71,28 @@ impl Resource {
             return None;
         }
         let kind = Kind::WORKLOADS.into_iter().find(|it| it.as_str() == kind)?;
-        Some(Self { kind, name: name.to_owned() })
+        Some(Self {
+            kind,
+            name: name.to_owned(),
+        })
     }
 
     /// The workload that an autoscaler scales. The error is the name of a workload of another kind.
     pub fn target_of(scaler: &Value) -> Result<Self, String> {
-        let field = |key: &str| scaler["spec"]["scaleTargetRef"][key].as_str().filter(|it| !it.is_empty());
+        let field = |key: &str| {
+            scaler["spec"]["scaleTargetRef"][key]
+                .as_str()
+                .filter(|it| !it.is_empty())
+        };
         let kind = field("kind").unwrap_or("Deployment").to_ascii_lowercase();
         let name = format!("{kind}/{}", field("name").unwrap_or_default());
         // Other projects have kinds with the same names.
-        let group = field("apiVersion").and_then(|it| it.split_once('/')).map(|(group, _)| group);
+        let group = field("apiVersion")
+            .and_then(|it| it.split_once('/'))
+            .map(|(group, _)| group);
         let is_known = |it: &Self| {
-            matches!(group, None | Some("extensions")) || it.kind.api_version().split('/').next() == group
+            matches!(group, None | Some("extensions"))
+                || it.kind.api_version().split('/').next() == group
         };
         Self::workload(&name).filter(is_known).ok_or(name)
     }

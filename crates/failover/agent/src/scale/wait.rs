@@ -30,7 +30,11 @@ pub(super) async fn wait(
         let is_last = deadline.left() <= REASONS_TIME + POLL_INTERVAL;
         for (goal, known) in std::mem::take(&mut missing) {
             match available(namespace, goal).await {
-                Ok(Available { pods, is_current: true, .. }) if pods >= u64::from(goal.pods) => {
+                Ok(Available {
+                    pods,
+                    is_current: true,
+                    ..
+                }) if pods >= u64::from(goal.pods) => {
                     sizes.push(format!("{} has {pods} pods", goal.workload));
                 }
                 Ok(available) => missing.push((goal, available.pods)),
@@ -52,8 +56,12 @@ pub(super) async fn wait(
 async fn available(namespace: &Namespace<'_>, goal: &Goal) -> Result<Available, ApiError> {
     let mut available = Available::of(&namespace.read(&goal.workload).await?);
     if let Some(name) = &available.stable_set
-        && let Ok(set) =
-            namespace.get(&format!("/apis/apps/v1/namespaces/{}/replicasets/{name}", namespace.name())).await
+        && let Ok(set) = namespace
+            .get(&format!(
+                "/apis/apps/v1/namespaces/{}/replicasets/{name}",
+                namespace.name()
+            ))
+            .await
     {
         available.pods = Available::of(&set).pods;
     }
@@ -65,7 +73,9 @@ pub(super) async fn reverted(namespace: &Namespace<'_>, goals: &[Goal]) -> Vec<N
     let mut notes = Vec::new();
     for goal in goals {
         let resource = goal.scaler.as_ref().unwrap_or(&goal.workload);
-        let Ok(object) = namespace.read(resource).await else { break };
+        let Ok(object) = namespace.read(resource).await else {
+            break;
+        };
         if !Edit::raise(resource.kind, &object, goal.pods).is_empty() {
             notes.push(Note::Reverted(resource.clone()));
         }
@@ -77,17 +87,31 @@ pub(super) async fn reverted(namespace: &Namespace<'_>, goals: &[Goal]) -> Vec<N
 async fn shortage(namespace: &Namespace<'_>, missing: &[(&Goal, u64)]) -> Outcome {
     let mut description = Vec::new();
     for (goal, available) in missing {
-        let why = reasons(namespace, goal).await.map(|why| format!(" ({why})")).unwrap_or_default();
-        description.push(format!("{}: {available} of {} pods are available{why}", goal.workload, goal.pods));
+        let why = reasons(namespace, goal)
+            .await
+            .map(|why| format!(" ({why})"))
+            .unwrap_or_default();
+        description.push(format!(
+            "{}: {available} of {} pods are available{why}",
+            goal.workload, goal.pods
+        ));
     }
     not_applied(description.join(", "), RetryAdvice::Backoff)
 }
 
 async fn reasons(namespace: &Namespace<'_>, goal: &Goal) -> Option<String> {
-    let scale = namespace.get(&namespace.path(&goal.workload, Part::Scale)).await.ok()?;
+    let scale = namespace
+        .get(&namespace.path(&goal.workload, Part::Scale))
+        .await
+        .ok()?;
     let mut url = reqwest::Url::parse("http://pods").ok()?;
-    url.query_pairs_mut().append_pair("labelSelector", scale["status"]["selector"].as_str()?);
-    let path = format!("/api/v1/namespaces/{}/pods?{}", namespace.name(), url.query()?);
+    url.query_pairs_mut()
+        .append_pair("labelSelector", scale["status"]["selector"].as_str()?);
+    let path = format!(
+        "/api/v1/namespaces/{}/pods?{}",
+        namespace.name(),
+        url.query()?
+    );
     let pods = namespace.get(&path).await.ok()?;
     Some(pending(&pods["items"])).filter(|why| !why.is_empty())
 }

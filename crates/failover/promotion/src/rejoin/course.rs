@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use pointsman_base::Mono;
 
-/// An attempt ends with the reason if it has waited this long without progress, however long it may take otherwise.
+/// An attempt ends with the reason if it has waited this long without progress, however long it may
+/// take otherwise.
 pub const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// The same for a server that is starting, whose progress is not visible.
 pub const STARTED_WITHIN: Duration = Duration::from_secs(600);
@@ -43,7 +44,11 @@ impl<S> Turn<S> {
 
     /// A wait whose progress is not visible.
     pub fn wait(why: String) -> Self {
-        Self::Wait { why, progress: 0, limit: STALLED_AFTER }
+        Self::Wait {
+            why,
+            progress: 0,
+            limit: STALLED_AFTER,
+        }
     }
 }
 
@@ -77,7 +82,8 @@ struct Waiting {
     progress: u64,
     /// The limit of the current reason, and when that reason began.
     current: (Duration, Mono),
-    /// The time spent earlier under each limit. A server that fails again and again alternates between two reasons.
+    /// The time spent earlier under each limit. A server that fails again and again alternates
+    /// between two reasons.
     earlier: BTreeMap<Duration, Duration>,
 }
 
@@ -96,7 +102,12 @@ impl Waiting {
 impl<S> Course<S> {
     /// A course that gives up after this many steps, because something must be undoing them.
     pub fn new(steps_max: usize) -> Self {
-        Self { pending: VecDeque::new(), done: Vec::new(), steps_max, waiting: None }
+        Self {
+            pending: VecDeque::new(),
+            done: Vec::new(),
+            steps_max,
+            waiting: None,
+        }
     }
 
     /// The next action.
@@ -111,7 +122,10 @@ impl<S> Course<S> {
 
     /// For how long the attempt has waited with this progress.
     pub fn waited(&self, progress: u64, now: Mono) -> Duration {
-        let same = self.waiting.as_ref().filter(|waiting| waiting.progress == progress);
+        let same = self
+            .waiting
+            .as_ref()
+            .filter(|waiting| waiting.progress == progress);
         same.map_or(Duration::ZERO, |waiting| now.since(waiting.current.1))
     }
 
@@ -120,26 +134,48 @@ impl<S> Course<S> {
         self.pending = match turn {
             Turn::Done => [Action::Finish].into(),
             Turn::Steps(_) if self.done.len() >= self.steps_max => {
-                let why = format!("the servers do not follow the writer after {} steps", self.done.len());
+                let why = format!(
+                    "the servers do not follow the writer after {} steps",
+                    self.done.len()
+                );
                 [Action::GiveUp(why)].into()
             }
             Turn::Steps(steps) => steps.into_iter().map(Action::Perform).collect(),
-            Turn::Wait { why, progress, limit } => {
-                let same = self.waiting.take().filter(|waiting| waiting.progress == progress);
-                let new = Waiting { progress, current: (limit, now), earlier: BTreeMap::new() };
+            Turn::Wait {
+                why,
+                progress,
+                limit,
+            } => {
+                let same = self
+                    .waiting
+                    .take()
+                    .filter(|waiting| waiting.progress == progress);
+                let new = Waiting {
+                    progress,
+                    current: (limit, now),
+                    earlier: BTreeMap::new(),
+                };
                 let waiting = self.waiting.insert(same.unwrap_or(new));
-                [if waiting.exceeds(limit, now) { Action::GiveUp(why) } else { Action::Pause(why) }].into()
+                [if waiting.exceeds(limit, now) {
+                    Action::GiveUp(why)
+                } else {
+                    Action::Pause(why)
+                }]
+                .into()
             }
         };
     }
 
-    /// Takes the result of a step. `instead` replaces the remaining steps. A step that has to wait is not complete.
+    /// Takes the result of a step. `instead` replaces the remaining steps. A step that has to wait
+    /// is not complete.
     pub fn performed(&mut self, step: S, instead: Option<Turn<S>>, now: Mono) {
         if instead.is_none() {
             self.done.push(step);
             self.waiting = None;
         }
-        instead.into_iter().for_each(|turn| self.observed(turn, now));
+        instead
+            .into_iter()
+            .for_each(|turn| self.observed(turn, now));
     }
 }
 
@@ -155,7 +191,14 @@ mod tests {
     fn a_wait_ends_only_without_progress() {
         let mut course = Course::<()>::new(9);
         let mut gives_up = |progress, now| {
-            course.observed(Turn::Wait { why: String::new(), progress, limit: STALLED_AFTER }, at(now));
+            course.observed(
+                Turn::Wait {
+                    why: String::new(),
+                    progress,
+                    limit: STALLED_AFTER,
+                },
+                at(now),
+            );
             matches!(course.advance(), Action::GiveUp(_))
         };
         assert!(!gives_up(1, 0) && !gives_up(1, 59) && !gives_up(2, 100) && !gives_up(2, 159));
@@ -166,8 +209,19 @@ mod tests {
     fn a_wait_that_alternates_between_two_reasons_ends() {
         let mut course = Course::<()>::new(9);
         let end = (0..1000).find(|now| {
-            let limit = if now % 2 == 0 { STALLED_AFTER } else { STARTED_WITHIN };
-            course.observed(Turn::Wait { why: String::new(), progress: 0, limit }, at(*now));
+            let limit = if now % 2 == 0 {
+                STALLED_AFTER
+            } else {
+                STARTED_WITHIN
+            };
+            course.observed(
+                Turn::Wait {
+                    why: String::new(),
+                    progress: 0,
+                    limit,
+                },
+                at(*now),
+            );
             matches!(course.advance(), Action::GiveUp(_))
         });
         assert_eq!(end, Some(120));
@@ -181,7 +235,10 @@ mod tests {
             course.observed(Turn::Steps(vec!["lock", "stop"]), at(now));
             assert_eq!(course.advance(), Action::Perform("lock"));
             course.performed("lock", Some(Turn::wait(why())), at(now));
-            assert_eq!([course.advance(), course.advance()], [expected, Action::Observe]);
+            assert_eq!(
+                [course.advance(), course.advance()],
+                [expected, Action::Observe]
+            );
         }
         assert!(course.done().is_empty());
     }
@@ -195,6 +252,9 @@ mod tests {
             course.performed("start", None, at(0));
             action
         });
-        assert!(matches!(actions, [Action::Perform(_), Action::Perform(_), Action::GiveUp(_)]));
+        assert!(matches!(
+            actions,
+            [Action::Perform(_), Action::Perform(_), Action::GiveUp(_)]
+        ));
     }
 }

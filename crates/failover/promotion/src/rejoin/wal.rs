@@ -1,4 +1,5 @@
-//! Role `standby` for PostgreSQL without Patroni: the steps that follow from [`next`] and [`method`].
+//! Role `standby` for PostgreSQL without Patroni: the steps that follow from [`next`] and
+//! [`method`].
 
 use pointsman_workflow::{LostCommits, RetryAdvice};
 
@@ -59,8 +60,13 @@ pub fn assess(
         Some(Log::Wal { replayed, .. }) => *replayed,
         _ => 0,
     };
-    let is_changed = done.iter().any(|step| matches!(step, Step::Repoint | Step::Install(_)));
-    let upstream = snapshot.state(id).and_then(|own| snapshot.upstream(own)).map(|(upstream, _)| upstream);
+    let is_changed = done
+        .iter()
+        .any(|step| matches!(step, Step::Repoint | Step::Install(_)));
+    let upstream = snapshot
+        .state(id)
+        .and_then(|own| snapshot.upstream(own))
+        .map(|(upstream, _)| upstream);
     let next = match next(snapshot, id, writer, facts.installation) {
         Next::CatchUp if facts.is_awaited && upstream != Some(writer) => Next::Compare,
         Next::CatchUp if !is_changed && request.op.have_diverged(id, writer) => Next::Compare,
@@ -78,23 +84,38 @@ pub fn assess(
                 lsn(progress),
                 lsn(goal)
             );
-            Turn::Wait { why, progress, limit: STALLED_AFTER }
+            Turn::Wait {
+                why,
+                progress,
+                limit: STALLED_AFTER,
+            }
         }
-        // PostgreSQL connects only once it has replayed the log that it has, which takes as long as the delay.
+        // PostgreSQL connects only once it has replayed the log that it has, which takes as long as
+        // the delay.
         Next::Compare if is_changed && facts.is_delayed => Turn::Done,
         Next::Compare if is_changed => {
             let why = format!("{name} does not replicate from {}", case.name(writer));
-            Turn::Wait { why, progress: replayed(id), limit: STALLED_AFTER }
+            Turn::Wait {
+                why,
+                progress: replayed(id),
+                limit: STALLED_AFTER,
+            }
         }
-        Next::Compare => Turn::step(if facts.is_locked { Step::Compare } else { Step::Lock }),
+        Next::Compare => Turn::step(if facts.is_locked {
+            Step::Compare
+        } else {
+            Step::Lock
+        }),
         Next::Start | Next::StartDetached if done.contains(&Step::Start) => {
             Turn::wait(format!("{name} does not run although it was started"))
         }
         Next::Start => Turn::step(Step::Start),
         Next::StartDetached => Turn::Steps(vec![Step::Detach, Step::Start]),
-        Next::AwaitAnswer | Next::Repoint | Next::Detach(_) | Next::Replace(_) => {
-            Turn::Wait { why: await_answer(case, id), progress: 0, limit: STARTED_WITHIN }
-        }
+        Next::AwaitAnswer | Next::Repoint | Next::Detach(_) | Next::Replace(_) => Turn::Wait {
+            why: await_answer(case, id),
+            progress: 0,
+            limit: STARTED_WITHIN,
+        },
     }
 }
 
@@ -113,14 +134,28 @@ pub fn after_comparison(
     let (method, changes) = match method(snapshot, request, (id, writer), comparison, policy)? {
         Next::Repoint => (None, vec![Step::Repoint]),
         Next::Detach(_) if done.contains(&Step::Detach) => {
-            let why = format!("{name} still has a source: remove `primary_conninfo` from its command line");
+            let why = format!(
+                "{name} still has a source: remove `primary_conninfo` from its command line"
+            );
             return Err(AttemptVerdict::refuse(why, RetryAdvice::Backoff));
         }
         Next::Detach(plan) => (Some(plan.method), vec![Step::Detach]),
-        Next::Replace(plan) => (Some(plan.method), vec![Step::Fetch(plan.method), Step::Install(plan)]),
+        Next::Replace(plan) => (
+            Some(plan.method),
+            vec![Step::Fetch(plan.method), Step::Install(plan)],
+        ),
         Next::CatchUp | Next::AwaitAnswer | Next::Start | Next::StartDetached | Next::Compare => {
-            return Ok(Turn::wait(format!("{name} or the writer has stopped answering")));
+            return Ok(Turn::wait(format!(
+                "{name} or the writer has stopped answering"
+            )));
         }
     };
-    Ok(Turn::Steps([&[Step::Check(method), Step::Stop], &changes[..], &[Step::Start]].concat()))
+    Ok(Turn::Steps(
+        [
+            &[Step::Check(method), Step::Stop],
+            &changes[..],
+            &[Step::Start],
+        ]
+        .concat(),
+    ))
 }

@@ -32,12 +32,19 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Approval = read(node, reader.diagnostics)?;
     reader.template(&spec.question);
     let persons = spec.persons.as_ref().map_or(1, |persons| persons.value);
-    if let Some(written) = spec.persons.filter(|persons| !(1..=PERSONS_MAX).contains(&persons.value)) {
-        reader
-            .diagnostics
-            .error(&written.place, format!("{persons} is not between 1 and {PERSONS_MAX} persons"));
+    if let Some(written) = spec
+        .persons
+        .filter(|persons| !(1..=PERSONS_MAX).contains(&persons.value))
+    {
+        reader.diagnostics.error(
+            &written.place,
+            format!("{persons} is not between 1 and {PERSONS_MAX} persons"),
+        );
     }
-    Some(Spec::Fixed(Op::Approval(ApprovalOp { question: marked_lines(&spec.question.value), persons })))
+    Some(Spec::Fixed(Op::Approval(ApprovalOp {
+        question: marked_lines(&spec.question.value),
+        persons,
+    })))
 }
 
 /// Asks operators for approval to continue.

@@ -64,7 +64,10 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
     match (owner, key) {
         ("Capacity", "percent") => Some(Shape::Either(vec![
             shape_of::<u32>(forms),
-            Shape::matching("^(forecast|previous)$", "a number, `forecast` or `previous`"),
+            Shape::matching(
+                "^(forecast|previous)$",
+                "a number, `forecast` or `previous`",
+            ),
         ])),
         ("Hook", "headers") => Some(Shape::plain_or_secret(Shape::any_scalar())),
         _ => None,
@@ -80,7 +83,9 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let extra = passed_on(reader, node);
     let named = spec.region.as_ref().and_then(|name| reader.region(name));
     let by_cluster = node.get("cluster").and_then(|cluster| {
-        let Value::Text(name) = &cluster.value else { return None };
+        let Value::Text(name) = &cluster.value else {
+            return None;
+        };
         Some((cluster, reader.config.aliases.get(name)?.region?))
     });
     if let (Some(named), Some((cluster, other))) = (named, by_cluster)
@@ -93,13 +98,24 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
             format!("`cluster` stands for region `{other}`, and `region` says `{named}`"),
         );
     }
-    let default = if percent == CapacitySize::Previous { Side::Deactivated } else { Side::Activated };
-    let region = named.or(by_cluster.map(|(_, region)| region)).map_or(default, Side::Region);
+    let default = if percent == CapacitySize::Previous {
+        Side::Deactivated
+    } else {
+        Side::Activated
+    };
+    let region = named
+        .or(by_cluster.map(|(_, region)| region))
+        .map_or(default, Side::Region);
     let hook = spec.hook.map(|hook| {
         reader.template(&hook.url);
         (hook.url.value, reader.headers(&hook.headers))
     });
-    Some(Spec::Capacity { region, percent, hook, extra })
+    Some(Spec::Capacity {
+        region,
+        percent,
+        hook,
+        extra,
+    })
 }
 
 fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
@@ -107,28 +123,43 @@ fn percent(reader: &mut Reader<'_>, written: &Node) -> Option<CapacitySize> {
         return Some(CapacitySize::Previous);
     }
     if matches!(&written.value, Value::Text(text) if text == "forecast") {
-        if reader.config.regions.values().filter(|region| region.load.is_some()).count() < 2 {
+        if reader
+            .config
+            .regions
+            .values()
+            .filter(|region| region.load.is_some())
+            .count()
+            < 2
+        {
             reader
                 .diagnostics
                 .error(
                     &written.place,
                     "`percent: forecast` needs the load of the source and the target region",
                 )
-                .help("give both regions `capacity` and `load` in the configuration, or write a number");
+                .help(
+                    "give both regions `capacity` and `load` in the configuration, or write a \
+                     number",
+                );
         }
         return Some(CapacitySize::Forecast);
     }
     let percent = read::<u32>(written, reader.diagnostics)?;
     let most = CapacityOp::PERCENT_MAX;
     if !(1..=most).contains(&percent) {
-        reader.diagnostics.error(&written.place, format!("{percent} is not between 1 and {most} percent"));
+        reader.diagnostics.error(
+            &written.place,
+            format!("{percent} is not between 1 and {most} percent"),
+        );
     }
     Some(CapacitySize::Percent(percent))
 }
 
 /// The keys of a capacity spec that Pointsman does not know, for the hook.
 fn passed_on(reader: &mut Reader<'_>, node: &Node) -> BTreeMap<String, serde_json::Value> {
-    let Value::Map(entries) = &node.value else { return BTreeMap::new() };
+    let Value::Map(entries) = &node.value else {
+        return BTreeMap::new();
+    };
     let mut extra = BTreeMap::new();
     for (key, value) in entries {
         if Capacity::KEYS.contains(&key.text.as_str()) {
@@ -137,7 +168,10 @@ fn passed_on(reader: &mut Reader<'_>, node: &Node) -> BTreeMap<String, serde_jso
         if let Some(near) = nearest(&key.text, Capacity::KEYS) {
             reader
                 .diagnostics
-                .warn(&key.place, format!("`{}` is passed on to the hook as it is", key.text))
+                .warn(
+                    &key.place,
+                    format!("`{}` is passed on to the hook as it is", key.text),
+                )
                 .help(format!("did you mean `{near}`?"));
         }
         let value = json(reader, value);
@@ -153,12 +187,17 @@ fn json(reader: &mut Reader<'_>, node: &Node) -> serde_json::Value {
         Value::Int(value) => (*value).into(),
         Value::Float(value) => (*value).into(),
         Value::Text(text) => {
-            reader.template(&Placed { value: text.clone(), place: node.place.clone() });
+            reader.template(&Placed {
+                value: text.clone(),
+                place: node.place.clone(),
+            });
             text.clone().into()
         }
         Value::List(items) => items.iter().map(|item| json(reader, item)).collect(),
         Value::Map(entries) => {
-            let entries = entries.iter().map(|(key, value)| (key.text.clone(), json(reader, value)));
+            let entries = entries
+                .iter()
+                .map(|(key, value)| (key.text.clone(), json(reader, value)));
             serde_json::Value::Object(entries.collect())
         }
     }
@@ -203,7 +242,10 @@ pub(super) fn plan(
     };
     let op = |from| {
         let fixed = CapacityOp::new(name.to_string(), number, from);
-        Op::Capacity(CapacityOp { by_forecast: percent == CapacitySize::Forecast, ..fixed })
+        Op::Capacity(CapacityOp {
+            by_forecast: percent == CapacitySize::Forecast,
+            ..fixed
+        })
     };
     let (url, headers) = match (hook, &settings.capacity_hook, &settings.kubernetes) {
         (Some((url, headers)), ..) => (url.clone(), headers.clone()),
@@ -212,22 +254,37 @@ pub(super) fn plan(
                 return Err(Unplannable::new(format!(
                     "the URL of region `{name}`'s capacity hook is a secret"
                 ))
-                .help("calls are kept in the journal: write the URL out, and keep the secret in a header"));
+                .help(
+                    "calls are kept in the journal: write the URL out, and keep the secret in a \
+                     header",
+                ));
             };
-            let headers = hook.headers.iter().map(|(name, value)| (name.clone(), Text::from(value)));
+            let headers = hook
+                .headers
+                .iter()
+                .map(|(name, value)| (name.clone(), Text::from(value)));
             (url.clone(), headers.collect())
         }
         (None, None, Some(kubernetes)) => {
-            let kubernetes = Workloads { restore, ..workloads(kubernetes, extra)? };
+            let kubernetes = Workloads {
+                restore,
+                ..workloads(kubernetes, extra)?
+            };
             return Ok(op(Provider::Kubernetes { kubernetes }));
         }
         (None, None, None) => {
             return Err(Unplannable::new(format!("there is no capacity hook for region `{name}`")).help(format!(
-                "give the stage `hook: {{url: …}}`, or region `{name}` a `capacity_hook: {{url: …}}` or `kubernetes: {{…}}` in the configuration"
+                "give the stage `hook: {{url: …}}`, or region `{name}` a `capacity_hook: {{url: \
+                 …}}` or `kubernetes: {{…}}` in the configuration"
             )));
         }
     };
-    Ok(op(Provider::Hook(CapacityHook { capacity: settings.capacity, url, headers, extra: extra.clone() })))
+    Ok(op(Provider::Hook(CapacityHook {
+        capacity: settings.capacity,
+        url,
+        headers,
+        extra: extra.clone(),
+    })))
 }
 
 /// The workloads of a region's Kubernetes cluster, with the stage's overrides.
@@ -235,8 +292,19 @@ fn workloads(
     region: &Kubernetes,
     stage: &BTreeMap<String, serde_json::Value>,
 ) -> Result<Workloads, Unplannable> {
-    let Kubernetes { kubeconfig, context, namespace, replicas } = region.clone();
-    let mut workloads = Workloads { kubeconfig, context, namespace, replicas, restore: false };
+    let Kubernetes {
+        kubeconfig,
+        context,
+        namespace,
+        replicas,
+    } = region.clone();
+    let mut workloads = Workloads {
+        kubeconfig,
+        context,
+        namespace,
+        replicas,
+        restore: false,
+    };
     for (key, value) in stage {
         match (key.as_str(), value) {
             ("namespace", serde_json::Value::String(namespace)) => {
@@ -247,10 +315,14 @@ fn workloads(
                     let count = count.as_u64().and_then(|count| u32::try_from(count).ok())?;
                     is_workload(name).then(|| (name.clone(), count))
                 };
-                workloads.replicas = entries.iter().map(read).collect::<Option<_>>().ok_or_else(|| {
-                    Unplannable::new("`replicas` must map workloads to numbers of pods")
-                        .help("write it like `{deployment/web: 12, statefulset/cart: 3, rollout/api: 6}`")
-                })?;
+                workloads.replicas = entries.iter().map(read).collect::<Option<_>>().ok_or_else(
+                    || {
+                        Unplannable::new("`replicas` must map workloads to numbers of pods").help(
+                            "write it like `{deployment/web: 12, statefulset/cart: 3, rollout/api: \
+                             6}`",
+                        )
+                    },
+                )?;
             }
             // An alias for the region, as in other agents' specs.
             ("cluster", _) => {}
@@ -298,7 +370,13 @@ impl CapacityOp {
 
     /// Requests a fixed percentage.
     pub fn new(region: String, percent: u32, from: Provider) -> Self {
-        Self { region, percent, by_forecast: false, need: None, from }
+        Self {
+            region,
+            percent,
+            by_forecast: false,
+            need: None,
+            from,
+        }
     }
 
     /// Whether it undoes earlier stages instead of adding capacity.
@@ -306,7 +384,8 @@ impl CapacityOp {
         matches!(&self.from, Provider::Kubernetes { kubernetes } if kubernetes.restore)
     }
 
-    /// Records the expected load. `size`: the multiple of the region's capacity that carries it at the target.
+    /// Records the expected load. `size`: the multiple of the region's capacity that carries it at
+    /// the target.
     pub fn expect(&mut self, need: CapacityNeed, size: f64) {
         self.need = Some(need);
         if self.by_forecast {
@@ -348,17 +427,18 @@ pub struct CapacityHook {
 /// Workloads of a Kubernetes cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Workloads {
-    /// Where the kubeconfig file is kept; `None`: the service account of the pod that the daemon runs in.
+    /// Where the kubeconfig file is kept; `None`: the service account of the pod that the daemon
+    /// runs in.
     pub kubeconfig: Option<SecretRef>,
     /// The context in that file; `None`: its current one.
     pub context: Option<String>,
     /// Their namespace; `None`: that of the context.
     pub namespace: Option<String>,
-    /// How many pods each has at 100 %, by names like `deployment/web`. Empty: all that have an autoscaler, at its
-    /// maximum.
+    /// How many pods each has at 100 %, by names like `deployment/web`. Empty: all that have an
+    /// autoscaler, at its maximum.
     pub replicas: BTreeMap<String, u32>,
-    /// They get back the values that earlier stages have raised. Earlier releases ignore this, and read a request for
-    /// 0 %.
+    /// They get back the values that earlier stages have raised. Earlier releases ignore this, and
+    /// read a request for 0 %.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restore: bool,
 }
@@ -370,7 +450,10 @@ impl Operation for CapacityOp {
 
     fn describe(&self) -> String {
         if self.restores() {
-            return format!("restores the previous capacity of {}, in Kubernetes", self.region);
+            return format!(
+                "restores the previous capacity of {}, in Kubernetes",
+                self.region
+            );
         }
         let by = match &self.from {
             Provider::Hook(hook) => format!("by {}", without_query(&hook.url)),
@@ -381,15 +464,22 @@ impl Operation for CapacityOp {
             (true, None) => " because the load is not known".to_owned(),
             (false, _) => String::new(),
         };
-        format!("brings {} to {} percent of its capacity{why}, {by}", self.region, self.percent)
+        format!(
+            "brings {} to {} percent of its capacity{why}, {by}",
+            self.region, self.percent
+        )
     }
 
     fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
         match &mut self.from {
             Provider::Hook(hook) => {
                 visit(&mut hook.url);
-                hook.headers.values_mut().for_each(|text| text.visit_plain(visit));
-                hook.extra.values_mut().for_each(|value| each_json_text(value, visit));
+                hook.headers
+                    .values_mut()
+                    .for_each(|text| text.visit_plain(visit));
+                hook.extra
+                    .values_mut()
+                    .for_each(|value| each_json_text(value, visit));
             }
             Provider::Kubernetes { kubernetes } => kubernetes.namespace.iter_mut().for_each(visit),
         }
@@ -408,7 +498,8 @@ impl Operation for CapacityOp {
     }
 
     fn refuses_old_tokens(&self) -> bool {
-        // A late call only adds pods, or restores values that no stage has asked for since it began.
+        // A late call only adds pods, or restores values that no stage has asked for since it
+        // began.
         matches!(self.from, Provider::Kubernetes { .. })
     }
 
@@ -452,7 +543,10 @@ impl Directed for CapacityOp {
             };
             return Some(Objection { what, harms: true });
         }
-        let makes_room = plan.all.iter().any(|op| matches!(op, Op::Capacity(op) if op.region == to));
+        let makes_room = plan
+            .all
+            .iter()
+            .any(|op| matches!(op, Op::Capacity(op) if op.region == to));
         (self.region == from && self.percent >= ROOM_PERCENT && !makes_room).then(|| Objection {
             what: format!("adds capacity in {from}, but {from} is the source region"),
             harms: false,
@@ -464,8 +558,12 @@ fn each_json_text(value: &mut serde_json::Value, visit: &mut dyn FnMut(&mut Stri
     use serde_json::Value;
     match value {
         Value::String(text) => visit(text),
-        Value::Array(items) => items.iter_mut().for_each(|item| each_json_text(item, visit)),
-        Value::Object(entries) => entries.values_mut().for_each(|entry| each_json_text(entry, visit)),
+        Value::Array(items) => items
+            .iter_mut()
+            .for_each(|item| each_json_text(item, visit)),
+        Value::Object(entries) => entries
+            .values_mut()
+            .for_each(|entry| each_json_text(entry, visit)),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

@@ -1,4 +1,5 @@
-//! What each agent must define. Nothing here has a default, so the compiler asks a new agent every question.
+//! What each agent must define. Nothing here has a default, so the compiler asks a new agent every
+//! question.
 
 use pointsman_config::schema::Shape;
 use pointsman_config::yaml::Node;
@@ -14,10 +15,11 @@ pub(crate) struct Definition {
     pub bind: fn(&mut Reader<'_>, &Node) -> Option<Spec>,
     /// The shape of `spec`, for the JSON Schema.
     pub shape: fn() -> Shape,
-    /// The keys whose values have no quoting, such as arguments, host names and paths. A webhook's parameters are
-    /// restricted there. This applies to keys of the same name in all stages.
+    /// The keys whose values have no quoting, such as arguments, host names and paths. A webhook's
+    /// parameters are restricted there. This applies to keys of the same name in all stages.
     pub unquoted_keys: &'static [&'static str],
-    /// The agent's value in `carries` of a remote agent; `None` if its stages always run in the daemon.
+    /// The agent's value in `carries` of a remote agent; `None` if its stages always run in the
+    /// daemon.
     pub remote: Option<Carried>,
     /// Whether its stages are allowed under `finally` and `rollback`.
     pub may_clean_up: bool,
@@ -43,13 +45,15 @@ pub(crate) trait Operation {
     /// See [`Op::refuses_old_tokens`].
     fn refuses_old_tokens(&self) -> bool;
 
-    /// Whether the operation leaves nothing that must be reverted, so that a failover need not wait for its calls.
+    /// Whether the operation leaves nothing that must be reverted, so that a failover need not wait
+    /// for its calls.
     fn is_harmless(&self) -> bool;
 
     /// See [`Op::resource`].
     fn resource(&self) -> Option<&str>;
 
-    /// The built-in rollback, if there is one. `stage` performed the operation, in a move from the region `from`.
+    /// The built-in rollback, if there is one. `stage` performed the operation, in a move from the
+    /// region `from`.
     fn undone(&self, stage: &str, from: &str) -> Option<Op>;
 
     /// `Some` if the operation gives a region a writer, clients or capacity, or takes them away.
@@ -103,7 +107,8 @@ pub enum Recovery {
 }
 
 impl Recovery {
-    /// Recovery of `exec` and `http`: only the workflow's author knows whether they can be checked or repeated.
+    /// Recovery of `exec` and `http`: only the workflow's author knows whether they can be checked
+    /// or repeated.
     pub(super) fn declared(observable: bool, idempotent: bool) -> Self {
         match (observable, idempotent) {
             (true, true) => Self::LookThenRedo,

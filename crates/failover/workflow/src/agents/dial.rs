@@ -1,4 +1,5 @@
-//! The `dial` agent: sets the shares of traffic in the daemon's own table. `file::steps` turns `steps` into stages.
+//! The `dial` agent: sets the shares of traffic in the daemon's own table. `file::steps` turns
+//! `steps` into stages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,21 +69,30 @@ pub enum Shares {
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Dial = read(node, reader.diagnostics)?;
     let services = match (&spec.service, &spec.endpoint, &spec.services) {
-        (Some(name), None, None) | (None, Some(name), None) => reader.service(name).map(|id| vec![id]),
+        (Some(name), None, None) | (None, Some(name), None) => {
+            reader.service(name).map(|id| vec![id])
+        }
         (None, None, Some(names)) => group(reader, names),
         (Some(_), Some(endpoint), _) => {
-            reader.diagnostics.error(&endpoint.place, "`service` and `endpoint` cannot be used together");
+            reader.diagnostics.error(
+                &endpoint.place,
+                "`service` and `endpoint` cannot be used together",
+            );
             None
         }
         (_, _, Some(names)) => {
-            reader
-                .diagnostics
-                .error(&names.place, "`services` cannot be used together with `service` or `endpoint`");
+            reader.diagnostics.error(
+                &names.place,
+                "`services` cannot be used together with `service` or `endpoint`",
+            );
             None
         }
         (None, None, None) => {
             // A key that is present but invalid was reported already.
-            if ["service", "endpoint", "services"].iter().all(|key| node.get(key).is_none()) {
+            if ["service", "endpoint", "services"]
+                .iter()
+                .all(|key| node.get(key).is_none())
+            {
                 reader
                     .diagnostics
                     .error(&node.place, "`service` is missing")
@@ -93,10 +103,14 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     };
     let shares = match (spec.region, spec.shares) {
         (None, None) => Some(Shares::All(Side::Activated)),
-        (Some(name), None) => reader.region(&name).map(|region| Shares::All(Side::Region(region))),
+        (Some(name), None) => reader
+            .region(&name)
+            .map(|region| Shares::All(Side::Region(region))),
         (None, Some(shares)) => bind_shares(reader, &shares),
         (Some(name), Some(_)) => {
-            reader.diagnostics.error(&name.place, "`region` and `shares` cannot be used together");
+            reader
+                .diagnostics
+                .error(&name.place, "`region` and `shares` cannot be used together");
             None
         }
     };
@@ -108,13 +122,18 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
 /// Services that are dialled together.
 fn group(reader: &mut Reader<'_>, names: &Placed<Vec<Placed<String>>>) -> Option<Vec<ServiceId>> {
     if names.is_empty() {
-        reader.diagnostics.error(&names.place, "there is no service to dial").help("name at least one");
+        reader
+            .diagnostics
+            .error(&names.place, "there is no service to dial")
+            .help("name at least one");
     }
     let mut group = Vec::new();
     for name in names.iter() {
         match reader.service(name) {
             Some(id) if group.contains(&id) => {
-                reader.diagnostics.error(&name.place, format!("`{}` is named twice", name.value));
+                reader
+                    .diagnostics
+                    .error(&name.place, format!("`{}` is named twice", name.value));
             }
             Some(id) => group.push(id),
             None => {}
@@ -129,29 +148,46 @@ fn bind_shares(reader: &mut Reader<'_>, shares: &Placed<Entries<Placed<u32>>>) -
     for (name, percent) in shares.iter() {
         match reader.region(name) {
             Some(region) if bound.insert(region, percent.value).is_some() => {
-                reader.diagnostics.error(&name.place, format!("region `{}` is named twice", name.value));
+                reader.diagnostics.error(
+                    &name.place,
+                    format!("region `{}` is named twice", name.value),
+                );
             }
             Some(_) => {}
             None => whole = false,
         }
     }
-    let sum: u64 = shares.iter().map(|(_, percent)| u64::from(percent.value)).sum();
+    let sum: u64 = shares
+        .iter()
+        .map(|(_, percent)| u64::from(percent.value))
+        .sum();
     if sum != 100 {
-        reader.diagnostics.error(&shares.place, format!("the shares add up to {sum} percent, not to 100"));
+        reader.diagnostics.error(
+            &shares.place,
+            format!("the shares add up to {sum} percent, not to 100"),
+        );
         return None;
     }
     whole.then_some(Shares::Percent(bound))
 }
 
-pub(super) fn hashed(config: &Config, services: &[ServiceId], shares: &Shares) -> serde_json::Value {
+pub(super) fn hashed(
+    config: &Config,
+    services: &[ServiceId],
+    shares: &Shares,
+) -> serde_json::Value {
     let shares: BTreeMap<String, u32> = match shares {
         Shares::All(side) => [(side.hashed(config), 100)].into(),
         Shares::Part(side, percent) => [(side.hashed(config), *percent)].into(),
-        Shares::Percent(shares) => {
-            shares.iter().map(|(region, share)| (config.regions.name(*region).to_string(), *share)).collect()
-        }
+        Shares::Percent(shares) => shares
+            .iter()
+            .map(|(region, share)| (config.regions.name(*region).to_string(), *share))
+            .collect(),
     };
-    let names: Vec<&str> = services.iter().map(|id| &**config.services.name(*id)).collect();
+    let names: Vec<&str> = services
+        .iter()
+        .map(|id| &**config.services.name(*id))
+        .collect();
     match names.as_slice() {
         [service] => serde_json::json!({ "service": service, "shares": shares }),
         services => serde_json::json!({ "services": services, "shares": shares }),
@@ -177,18 +213,30 @@ pub(super) fn plan(
         let policy = &config.services[*id].regions;
         if let Some(stranger) = shares.keys().find(|region| !policy.contains(region)) {
             let stranger = config.regions.name(*stranger);
-            return Err(Unplannable::new(format!("service `{name}` is not served by region `{stranger}`"))
-                .help("its policy and its answers must name the region"));
+            return Err(Unplannable::new(format!(
+                "service `{name}` is not served by region `{stranger}`"
+            ))
+            .help("its policy and its answers must name the region"));
         }
     }
-    let shares = shares.iter().map(|(region, share)| (config.regions.name(*region).to_string(), *share));
+    let shares = shares
+        .iter()
+        .map(|(region, share)| (config.regions.name(*region).to_string(), *share));
     let shares = shares.collect();
-    let mut names = services.iter().map(|id| config.services.name(*id).to_string());
-    let service = names.next().ok_or_else(|| Unplannable::new("there is no service to dial"))?;
-    Ok(Op::Dial(DialOp { with: names.collect(), ..DialOp::of(&service, shares) }))
+    let mut names = services
+        .iter()
+        .map(|id| config.services.name(*id).to_string());
+    let service = names
+        .next()
+        .ok_or_else(|| Unplannable::new("there is no service to dial"))?;
+    Ok(Op::Dial(DialOp {
+        with: names.collect(),
+        ..DialOp::of(&service, shares)
+    }))
 }
 
-/// Sets what share of the traffic of one or more services each region gets, all at once or not at all.
+/// Sets what share of the traffic of one or more services each region gets, all at once or not at
+/// all.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct DialOp {
     /// The service's name.
@@ -254,7 +302,9 @@ impl DialOp {
 
     /// The names of all services.
     pub fn services(&self) -> impl Iterator<Item = &str> {
-        std::iter::once(&self.service).chain(&self.with).map(String::as_str)
+        std::iter::once(&self.service)
+            .chain(&self.with)
+            .map(String::as_str)
     }
 }
 
@@ -266,7 +316,11 @@ impl Operation for DialOp {
     fn describe(&self) -> String {
         let services: Vec<&str> = self.services().collect();
         if let Some(undone) = &self.undoes {
-            return format!("reverts for {} what `{}` has changed", listed(&services), undone.stage);
+            return format!(
+                "reverts for {} what `{}` has changed",
+                listed(&services),
+                undone.stage
+            );
         }
         let shares = self.shares.iter().filter(|(_, share)| **share > 0);
         let to: Vec<String> = shares
@@ -276,7 +330,11 @@ impl Operation for DialOp {
             })
             .collect();
         let to: Vec<&str> = to.iter().map(String::as_str).collect();
-        format!("sends the clients of {} to {}", listed(&services), listed(&to))
+        format!(
+            "sends the clients of {} to {}",
+            listed(&services),
+            listed(&to)
+        )
     }
 
     fn each_text(&mut self, _visit: &mut dyn FnMut(&mut String)) {}
@@ -286,8 +344,8 @@ impl Operation for DialOp {
     }
 
     fn recovery(&self) -> Recovery {
-        // The daemon can always read its own table. Repeating the dial without a check could overwrite a dial that an
-        // operator has set in between.
+        // The daemon can always read its own table. Repeating the dial without a check could
+        // overwrite a dial that an operator has set in between.
         Recovery::LookThenAsk
     }
 
@@ -304,8 +362,15 @@ impl Operation for DialOp {
     }
 
     fn undone(&self, stage: &str, _from: &str) -> Option<Op> {
-        let undoes = UndoneDial { stage: stage.to_owned(), before: BTreeMap::new() };
-        Some(Op::Dial(Self { shares: BTreeMap::new(), undoes: Some(Box::new(undoes)), ..self.clone() }))
+        let undoes = UndoneDial {
+            stage: stage.to_owned(),
+            before: BTreeMap::new(),
+        };
+        Some(Op::Dial(Self {
+            shares: BTreeMap::new(),
+            undoes: Some(Box::new(undoes)),
+            ..self.clone()
+        }))
     }
 
     fn directed(&self) -> Option<&dyn Directed> {
@@ -319,20 +384,35 @@ impl Directed for DialOp {
     }
 
     fn uses(&self) -> Vec<&str> {
-        self.shares.iter().filter(|(_, share)| **share > 0).map(|(region, _)| region.as_str()).collect()
+        self.shares
+            .iter()
+            .filter(|(_, share)| **share > 0)
+            .map(|(region, _)| region.as_str())
+            .collect()
     }
 
     fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection> {
-        let PlanContext { config, from, to, later, .. } = *plan;
+        let PlanContext {
+            config,
+            from,
+            to,
+            later,
+            ..
+        } = *plan;
         let share = |region: &str| self.shares.get(region).copied().unwrap_or_default();
-        let is_last = !later.iter().any(|op| matches!(op, Op::Dial(op) if op.services().eq(self.services())));
+        let is_last = !later
+            .iter()
+            .any(|op| matches!(op, Op::Dial(op) if op.services().eq(self.services())));
         if share(from) == 0 || share(to) > 0 || !is_last {
             return None;
         }
-        let mut services = self.services().filter_map(|service| config.services.id(service));
+        let mut services = self
+            .services()
+            .filter_map(|service| config.services.id(service));
         let harms = services.any(|id| config.services[id].switched_by == SwitchedBy::Workflow);
         let names = self.services().collect::<Vec<_>>().join("`, `");
-        let what = format!("sends the clients of `{names}` to {from}, but {from} is the source region");
+        let what =
+            format!("sends the clients of `{names}` to {from}, but {from} is the source region");
         Some(Objection { what, harms })
     }
 }
@@ -344,13 +424,22 @@ mod tests {
     #[test]
     fn a_dial_names_its_services_and_regions() {
         let shares = |shares: &[(&str, u32)]| -> BTreeMap<String, u32> {
-            shares.iter().map(|(region, share)| ((*region).to_owned(), *share)).collect()
+            shares
+                .iter()
+                .map(|(region, share)| ((*region).to_owned(), *share))
+                .collect()
         };
         let one = Op::Dial(DialOp::of("shop", shares(&[("eu", 0), ("us", 100)])));
         assert_eq!(one.describe(), "sends the clients of shop to us");
         let with = vec!["cart".to_owned()];
-        let both = DialOp { with, ..DialOp::of("shop", shares(&[("eu", 30), ("us", 70)])) };
+        let both = DialOp {
+            with,
+            ..DialOp::of("shop", shares(&[("eu", 30), ("us", 70)]))
+        };
         let describe = Op::Dial(both).describe();
-        assert_eq!(describe, "sends the clients of shop, cart to eu (30 percent), us (70 percent)");
+        assert_eq!(
+            describe,
+            "sends the clients of shop, cart to eu (30 percent), us (70 percent)"
+        );
     }
 }

@@ -45,15 +45,26 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Exec = read(node, reader.diagnostics)?;
     let argv = arguments(reader, &spec.command);
-    let observe = spec.observe.as_ref().map(|observe| arguments(reader, observe));
+    let observe = spec
+        .observe
+        .as_ref()
+        .map(|observe| arguments(reader, observe));
     let mut env = BTreeMap::new();
     for (name, value) in &spec.env {
         if name.is_empty() || name.contains(['=', '\0']) {
-            reader.diagnostics.error(&value.place, format!("`{name}` cannot name an environment variable"));
+            reader.diagnostics.error(
+                &value.place,
+                format!("`{name}` cannot name an environment variable"),
+            );
         }
         env.extend(reader.text(value).map(|text| (name.clone(), text)));
     }
-    Some(Spec::Fixed(Op::Exec(ExecOp { argv, env, observe, idempotent: spec.idempotent })))
+    Some(Spec::Fixed(Op::Exec(ExecOp {
+        argv,
+        env,
+        observe,
+        idempotent: spec.idempotent,
+    })))
 }
 
 fn arguments(reader: &mut Reader<'_>, argv: &Placed<Vec<Placed<String>>>) -> Vec<String> {
@@ -64,12 +75,16 @@ fn arguments(reader: &mut Reader<'_>, argv: &Placed<Vec<Placed<String>>>) -> Vec
             .help("write [\"/path/to/program\", \"argument\"]");
     }
     if argv.len() > ARGUMENTS_MAX {
-        reader.diagnostics.error(&argv.place, format!("more than {ARGUMENTS_MAX} arguments"));
+        reader
+            .diagnostics
+            .error(&argv.place, format!("more than {ARGUMENTS_MAX} arguments"));
     }
     for argument in argv.iter() {
         reader.template(argument);
         if argument.value.contains('\0') {
-            reader.diagnostics.error(&argument.place, "an argument cannot hold a NUL byte");
+            reader
+                .diagnostics
+                .error(&argument.place, "an argument cannot hold a NUL byte");
         }
     }
     argv.iter().map(|argument| argument.value.clone()).collect()
@@ -85,7 +100,8 @@ pub struct ExecOp {
     pub argv: Vec<String>,
     /// Further environment variables.
     pub env: BTreeMap<String, Text>,
-    /// A command that checks whether the program took effect. Exit status 0 means yes, 1 no, and anything else unknown.
+    /// A command that checks whether the program took effect. Exit status 0 means yes, 1 no, and
+    /// anything else unknown.
     pub observe: Option<Vec<String>>,
     /// Whether the program can safely run twice.
     pub idempotent: bool,
@@ -102,7 +118,9 @@ impl Operation for ExecOp {
 
     fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
         self.argv.iter_mut().for_each(&mut *visit);
-        self.env.values_mut().for_each(|text| text.visit_plain(visit));
+        self.env
+            .values_mut()
+            .for_each(|text| text.visit_plain(visit));
         self.observe.iter_mut().flatten().for_each(visit);
     }
 

@@ -56,19 +56,28 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Http = read(node, reader.diagnostics)?;
     reader.template(&spec.url);
-    let method = spec.method.as_ref().map_or("POST", |method| method.value.as_str());
+    let method = spec
+        .method
+        .as_ref()
+        .map_or("POST", |method| method.value.as_str());
     if let Some(written) = &spec.method
         && !METHODS.contains(&method)
     {
         reader
             .diagnostics
-            .error(&written.place, format!("`{method}` is not a supported HTTP method"))
+            .error(
+                &written.place,
+                format!("`{method}` is not a supported HTTP method"),
+            )
             .help(format!("one of {}", METHODS.join(", ")));
     }
     if let Some(body) = &spec.body {
         reader.template(body);
         if matches!(method, "GET" | "HEAD") {
-            reader.diagnostics.error(&body.place, format!("{method} carries no body (RFC 9110 §9.3.1)"));
+            reader.diagnostics.error(
+                &body.place,
+                format!("{method} carries no body (RFC 9110 §9.3.1)"),
+            );
         }
     }
     let headers = reader.headers(&spec.headers);
@@ -77,7 +86,10 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         reader.template(&observe.url);
         let mut code = |written: Option<Placed<u16>>, default| match written {
             Some(code) if !(100..=599).contains(&code.value) => {
-                reader.diagnostics.error(&code.place, format!("`{}` is not a status code", code.value));
+                reader.diagnostics.error(
+                    &code.place,
+                    format!("`{}` is not a status code", code.value),
+                );
                 default
             }
             Some(code) => code.value,
@@ -91,10 +103,16 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                 format!("{applied} cannot be the status code of both `applied` and `not_applied`"),
             );
         }
-        HttpObserve { url: observe.url.value, applied, not_applied }
+        HttpObserve {
+            url: observe.url.value,
+            applied,
+            not_applied,
+        }
     });
     // By default, the methods that RFC 9110 §9.2.2 defines as idempotent.
-    let idempotent = spec.idempotent.unwrap_or(matches!(method, "GET" | "HEAD" | "PUT" | "DELETE"));
+    let idempotent = spec
+        .idempotent
+        .unwrap_or(matches!(method, "GET" | "HEAD" | "PUT" | "DELETE"));
     let body = spec.body.map(|body| body.value);
     let method = method.to_owned();
     Some(Spec::Fixed(Op::Http(HttpOp {
@@ -150,14 +168,20 @@ impl Operation for HttpOp {
 
     fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
         visit(&mut self.url);
-        self.headers.values_mut().for_each(|text| text.visit_plain(visit));
+        self.headers
+            .values_mut()
+            .for_each(|text| text.visit_plain(visit));
         self.body.iter_mut().for_each(&mut *visit);
-        self.observe.iter_mut().for_each(|observe| visit(&mut observe.url));
+        self.observe
+            .iter_mut()
+            .for_each(|observe| visit(&mut observe.url));
     }
 
     fn check_filled(&self) -> Result<(), Unplannable> {
         check_url(&self.url)?;
-        self.observe.iter().try_for_each(|observe| check_url(&observe.url))
+        self.observe
+            .iter()
+            .try_for_each(|observe| check_url(&observe.url))
     }
 
     fn recovery(&self) -> Recovery {

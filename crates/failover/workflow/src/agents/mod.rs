@@ -1,8 +1,9 @@
 //! The stage agents. Each has one module, and this file has the enums that dispatch to them.
 //!
-//! An [`Agent`] reads a stage's keys into a [`Spec`]. For the two regions of a move, a `Spec` becomes an [`Op`], which
-//! leaves nothing to look up. Targets are chosen once, at admission, and written to the journal, so that every attempt
-//! of every process addresses the same targets. Secrets remain references.
+//! An [`Agent`] reads a stage's keys into a [`Spec`]. For the two regions of a move, a `Spec`
+//! becomes an [`Op`], which leaves nothing to look up. Targets are chosen once, at admission, and
+//! written to the journal, so that every attempt of every process addresses the same targets.
+//! Secrets remain references.
 
 pub(crate) mod approval;
 pub(crate) mod capacity;
@@ -70,18 +71,26 @@ impl Agent {
     /// All agents with their names. The list is derived from the enum, so it cannot miss one.
     pub fn all() -> impl Iterator<Item = (&'static str, &'static Definition)> {
         static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
-            let Shape::Kinds(kinds) = shape_of::<Agent>(|_, _| None) else { unreachable!("it is an enum") };
+            let Shape::Kinds(kinds) = shape_of::<Agent>(|_, _| None) else {
+                unreachable!("it is an enum")
+            };
             kinds.iter().map(|kind| kind.key).collect()
         });
         NAMES.iter().map(|name| {
             let agent = Self::deserialize(StrDeserializer::<serde::de::value::Error>::new(name));
-            (*name, agent.expect("the name is that of a variant").definition())
+            (
+                *name,
+                agent.expect("the name is that of a variant").definition(),
+            )
         })
     }
 
     /// The names of the agents that `wanted` selects, as in "exec, http or wait".
     pub fn names(wanted: fn(&Definition) -> bool, conjunction: &str) -> String {
-        let names: Vec<_> = Self::all().filter(|(_, agent)| wanted(agent)).map(|(name, _)| name).collect();
+        let names: Vec<_> = Self::all()
+            .filter(|(_, agent)| wanted(agent))
+            .map(|(name, _)| name)
+            .collect();
         match names.split_last() {
             Some((last, rest @ [_, ..])) => format!("{} {conjunction} {last}", rest.join(", ")),
             _ => names.concat(),
@@ -91,7 +100,10 @@ impl Agent {
 
 /// What a stage does, before the regions of the move are known.
 #[derive(Clone, PartialEq, Debug)]
-#[allow(clippy::large_enum_variant, reason = "there is one for each stage of a file")]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "there is one for each stage of a file"
+)]
 pub enum Spec {
     /// Requests capacity in a region.
     Capacity {
@@ -170,17 +182,34 @@ impl Spec {
 
     /// Whether it scales workloads down.
     pub(crate) fn removes_capacity(&self) -> bool {
-        matches!(self, Self::Capacity { percent: capacity::CapacitySize::Previous, .. })
+        matches!(
+            self,
+            Self::Capacity {
+                percent: capacity::CapacitySize::Previous,
+                ..
+            }
+        )
     }
 
-    /// What the stage adds to the workflow's hash. Journals store the hash, so this form must not change.
+    /// What the stage adds to the workflow's hash. Journals store the hash, so this form must not
+    /// change.
     pub(crate) fn hashed(&self, config: &Config) -> serde_json::Value {
         match self {
-            Self::Capacity { region, percent, hook, extra } => {
-                capacity::hashed(config, *region, *percent, hook.as_ref(), extra)
-            }
-            Self::Database { cluster, role, region } => database::hashed(config, *cluster, *role, *region),
-            Self::Rejoin { cluster, lost_commits } => rejoin::hashed(config, *cluster, *lost_commits),
+            Self::Capacity {
+                region,
+                percent,
+                hook,
+                extra,
+            } => capacity::hashed(config, *region, *percent, hook.as_ref(), extra),
+            Self::Database {
+                cluster,
+                role,
+                region,
+            } => database::hashed(config, *cluster, *role, *region),
+            Self::Rejoin {
+                cluster,
+                lost_commits,
+            } => rejoin::hashed(config, *cluster, *lost_commits),
             Self::Bootstrap(cluster) => bootstrap::hashed(config, *cluster),
             Self::Dial { services, shares } => dial::hashed(config, services, shares),
             Self::Fixed(op) => serde_json::json!(op),
@@ -188,17 +217,28 @@ impl Spec {
     }
 
     /// The operation for a move, before its placeholders are filled in.
-    pub(crate) fn plan(&self, config: &Config, ends: Ends, runs_on: Option<&str>) -> Result<Op, Unplannable> {
+    pub(crate) fn plan(
+        &self,
+        config: &Config,
+        ends: Ends,
+        runs_on: Option<&str>,
+    ) -> Result<Op, Unplannable> {
         match self {
-            Self::Capacity { region, percent, hook, extra } => {
-                capacity::plan(config, region.of(ends), *percent, hook.as_ref(), extra)
-            }
-            Self::Database { cluster, role, region } => {
-                database::plan(config, *cluster, *role, region.of(ends)).map(Op::Database)
-            }
-            Self::Rejoin { cluster, lost_commits } => {
-                rejoin::plan(config, *cluster, *lost_commits, ends.activate, runs_on)
-            }
+            Self::Capacity {
+                region,
+                percent,
+                hook,
+                extra,
+            } => capacity::plan(config, region.of(ends), *percent, hook.as_ref(), extra),
+            Self::Database {
+                cluster,
+                role,
+                region,
+            } => database::plan(config, *cluster, *role, region.of(ends)).map(Op::Database),
+            Self::Rejoin {
+                cluster,
+                lost_commits,
+            } => rejoin::plan(config, *cluster, *lost_commits, ends.activate, runs_on),
             Self::Bootstrap(cluster) => bootstrap::plan(config, *cluster),
             Self::Dial { services, shares } => dial::plan(config, services, shares, ends),
             Self::Fixed(op) => Ok(op.clone()),
@@ -219,9 +259,14 @@ pub enum Op {
     #[serde(alias = "previous_capacity")]
     Capacity(capacity::CapacityOp),
     /// Gives a database's writer role to a region, or takes it away.
-    #[serde(alias = "redis_database", alias = "provided_database", alias = "diverged_database")]
+    #[serde(
+        alias = "redis_database",
+        alias = "provided_database",
+        alias = "diverged_database"
+    )]
     Database(DatabaseOp),
-    /// Sets the shares of traffic in the daemon's own table. Done by the daemon itself, not by an agent.
+    /// Sets the shares of traffic in the daemon's own table. Done by the daemon itself, not by an
+    /// agent.
     Dial(dial::DialOp),
     /// Runs a program.
     Exec(exec::ExecOp),
@@ -285,13 +330,14 @@ impl Op {
         self.operation().describe()
     }
 
-    /// Whether the target itself refuses a call with an older fencing token, or a late call is harmless. If so, a new
-    /// owner need not wait for earlier calls to time out.
+    /// Whether the target itself refuses a call with an older fencing token, or a late call is
+    /// harmless. If so, a new owner need not wait for earlier calls to time out.
     pub fn refuses_old_tokens(&self) -> bool {
         self.operation().refuses_old_tokens()
     }
 
-    /// What the operation changes outside the daemon. A bus keeps the calls for one resource in order.
+    /// What the operation changes outside the daemon. A bus keeps the calls for one resource in
+    /// order.
     pub fn resource(&self) -> Option<&str> {
         self.operation().resource()
     }
@@ -333,7 +379,10 @@ mod tests {
     #[test]
     fn carries_names_each_agent_as_workflow_files_do() {
         for (name, agent) in Agent::all() {
-            assert!(agent.remote.is_none_or(|carried| carried.as_str() == name), "{name}");
+            assert!(
+                agent.remote.is_none_or(|carried| carried.as_str() == name),
+                "{name}"
+            );
         }
     }
 }

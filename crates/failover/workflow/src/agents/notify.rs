@@ -34,14 +34,20 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Notify = read(node, reader.diagnostics)?;
     reader.template(&spec.message);
     let Some(channel) = reader.config.channels.get(&spec.channel.value) else {
-        let near = nearest(&spec.channel.value, reader.config.channels.keys().map(String::as_str));
+        let near = nearest(
+            &spec.channel.value,
+            reader.config.channels.keys().map(String::as_str),
+        );
         let help = match near {
             Some(near) => format!("did you mean `{near}`?"),
             None => "declare it under `channels:` in the configuration".to_owned(),
         };
         reader
             .diagnostics
-            .error(&spec.channel.place, format!("there is no channel `{}`", spec.channel.value))
+            .error(
+                &spec.channel.place,
+                format!("there is no channel `{}`", spec.channel.value),
+            )
             .help(help);
         return None;
     };
@@ -70,8 +76,8 @@ pub struct NotifyOp {
     /// The incident that earlier messages reported is resolved, so paging can stop.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub settled: bool,
-    /// Distinguishes this message's incident at a pager from the execution's other incidents. A pager does not notify
-    /// anybody of a message that is added to an acknowledged incident.
+    /// Distinguishes this message's incident at a pager from the execution's other incidents. A
+    /// pager does not notify anybody of a message that is added to an acknowledged incident.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incident: Option<String>,
     /// The execution's other incidents that this message resolves.
@@ -117,17 +123,29 @@ impl From<&Channel> for Receiver {
         match channel {
             Channel::Webhook(hook) => Self::Webhook {
                 url: Text::from(&hook.url),
-                headers: hook.headers.iter().map(|(name, value)| (name.clone(), Text::from(value))).collect(),
+                headers: hook
+                    .headers
+                    .iter()
+                    .map(|(name, value)| (name.clone(), Text::from(value)))
+                    .collect(),
             },
-            Channel::Slack(url) => Self::Slack { slack: Text::from(url) },
-            Channel::Pagerduty { url, key } => {
-                Self::Pagerduty { pagerduty: PagerdutyService { url: url.clone(), key: Text::from(key) } }
-            }
+            Channel::Slack(url) => Self::Slack {
+                slack: Text::from(url),
+            },
+            Channel::Pagerduty { url, key } => Self::Pagerduty {
+                pagerduty: PagerdutyService {
+                    url: url.clone(),
+                    key: Text::from(key),
+                },
+            },
             Channel::Mail(server) => Self::Mail {
                 mail: Mailboxes {
                     server: server.server.clone(),
                     tls: server.tls,
-                    login: server.login.as_ref().map(|(user, password)| (user.clone(), Text::from(password))),
+                    login: server
+                        .login
+                        .as_ref()
+                        .map(|(user, password)| (user.clone(), Text::from(password))),
                     from: server.from.clone(),
                     to: server.to.clone(),
                 },
@@ -147,8 +165,14 @@ pub struct Collector {
 
 impl From<&Hook> for Collector {
     fn from(hook: &Hook) -> Self {
-        let headers = hook.headers.iter().map(|(name, value)| (name.clone(), Text::from(value)));
-        Self { url: Text::from(&hook.url), headers: headers.collect() }
+        let headers = hook
+            .headers
+            .iter()
+            .map(|(name, value)| (name.clone(), Text::from(value)));
+        Self {
+            url: Text::from(&hook.url),
+            headers: headers.collect(),
+        }
     }
 }
 
@@ -194,7 +218,8 @@ impl Operation for NotifyOp {
     }
 
     fn recovery(&self) -> Recovery {
-        // A repeated message is better than a lost one; the receiver can recognise it by its idempotency key.
+        // A repeated message is better than a lost one; the receiver can recognise it by its
+        // idempotency key.
         Recovery::Redo
     }
 

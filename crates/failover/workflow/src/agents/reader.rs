@@ -1,9 +1,12 @@
-//! Reads the values that the keys of several agents have: texts, secrets, and names from the configuration.
+//! Reads the values that the keys of several agents have: texts, secrets, and names from the
+//! configuration.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use pointsman_base::{ClusterId, Diagnostics, Index, Named, RegionId, SecretRef, ServiceId, nearest};
+use pointsman_base::{
+    ClusterId, Diagnostics, Index, Named, RegionId, SecretRef, ServiceId, nearest,
+};
 use pointsman_config::read::{Placed, read};
 use pointsman_config::yaml::{Node, Value};
 use pointsman_config::{Alias, Config, InvalidValue, parse_status};
@@ -23,7 +26,9 @@ pub(crate) struct Reader<'a> {
 
 impl Reader<'_> {
     pub fn statuses(&mut self, written: Option<&[Node]>) -> Vec<(u16, u16)> {
-        let Some(nodes) = written else { return vec![SUCCESS] };
+        let Some(nodes) = written else {
+            return vec![SUCCESS];
+        };
         let mut ranges = Vec::new();
         for node in nodes {
             match parse_status(node) {
@@ -40,7 +45,9 @@ impl Reader<'_> {
         if let Some(fault) = template::fault(&text.value) {
             self.diagnostics.error(&text.place, fault).help(format!(
                 "one of {}",
-                template::PLACEHOLDERS.map(|word| format!("`${{{word}}}`")).join(", ")
+                template::PLACEHOLDERS
+                    .map(|word| format!("`${{{word}}}`"))
+                    .join(", ")
             ));
         }
     }
@@ -50,20 +57,26 @@ impl Reader<'_> {
         text: &Placed<String>,
         parse: fn(&str) -> Result<T, InvalidValue>,
     ) -> Option<T> {
-        parse(&text.value).map_err(|unfit| unfit.note(&text.place, self.diagnostics)).ok()
+        parse(&text.value)
+            .map_err(|unfit| unfit.note(&text.place, self.diagnostics))
+            .ok()
     }
 
     pub fn headers(&mut self, headers: &BTreeMap<String, Node>) -> BTreeMap<String, Text> {
         let mut bound = BTreeMap::new();
         for (name, node) in headers {
             if http::header::HeaderName::from_bytes(name.as_bytes()).is_err() {
-                self.diagnostics.error(&node.place, format!("`{name}` cannot name a header"));
+                self.diagnostics
+                    .error(&node.place, format!("`{name}` cannot name a header"));
             }
             let text = self.text(node);
             if let Some(Text::Plain(value)) = &text
                 && http::header::HeaderValue::from_str(value).is_err()
             {
-                self.diagnostics.error(&node.place, "a header holds no line breaks or control characters");
+                self.diagnostics.error(
+                    &node.place,
+                    "a header holds no line breaks or control characters",
+                );
             }
             bound.extend(text.map(|text| (name.to_ascii_lowercase(), text)));
         }
@@ -74,7 +87,10 @@ impl Reader<'_> {
     pub fn text(&mut self, node: &Node) -> Option<Text> {
         match &node.value {
             Value::Text(text) => {
-                self.template(&Placed { value: text.clone(), place: node.place.clone() });
+                self.template(&Placed {
+                    value: text.clone(),
+                    place: node.place.clone(),
+                });
                 Some(Text::Plain(text.clone()))
             }
             Value::Int(_) | Value::Float(_) | Value::Bool(_) => {
@@ -99,20 +115,30 @@ impl Reader<'_> {
 
     pub fn region(&mut self, name: &Placed<String>) -> Option<RegionId> {
         let config = self.config;
-        self.named(name, "region", "regions", &config.regions, |alias| alias.region)
+        self.named(name, "region", "regions", &config.regions, |alias| {
+            alias.region
+        })
     }
 
     pub fn service(&mut self, name: &Placed<String>) -> Option<ServiceId> {
         let config = self.config;
-        self.named(name, "service", "services", &config.services, |alias| alias.service)
+        self.named(name, "service", "services", &config.services, |alias| {
+            alias.service
+        })
     }
 
     /// A cluster, and the region if the name is an alias that stands for one.
     pub fn cluster(&mut self, name: &Placed<String>) -> Option<(ClusterId, Option<RegionId>)> {
         let config = self.config;
-        let cluster = self.named(name, "cluster", "clusters", &config.clusters, |alias| alias.cluster)?;
+        let cluster = self.named(name, "cluster", "clusters", &config.clusters, |alias| {
+            alias.cluster
+        })?;
         let direct = config.clusters.id(&name.value).is_some();
-        let alias = if direct { None } else { config.aliases.get(&name.value) };
+        let alias = if direct {
+            None
+        } else {
+            config.aliases.get(&name.value)
+        };
         Some((cluster, alias.and_then(|alias| alias.region)))
     }
 
@@ -130,17 +156,30 @@ impl Reader<'_> {
         }
         if alias.is_some() {
             self.diagnostics
-                .error(&name.place, format!("alias `{}` stands for no {kind}", name.value))
-                .help(format!("give it a `{kind}` under `aliases:` in the configuration"));
+                .error(
+                    &name.place,
+                    format!("alias `{}` stands for no {kind}", name.value),
+                )
+                .help(format!(
+                    "give it a `{kind}` under `aliases:` in the configuration"
+                ));
             return None;
         }
-        let aliases = self.config.aliases.iter().filter(|(_, alias)| by_alias(alias).is_some());
+        let aliases = self
+            .config
+            .aliases
+            .iter()
+            .filter(|(_, alias)| by_alias(alias).is_some());
         let known = things.names().chain(aliases.map(|(name, _)| name.as_str()));
         let help = match nearest(&name.value, known) {
             Some(near) => format!("did you mean `{near}`?"),
-            None => format!("declare it under `{section}:`, or as one of `aliases:`, in the configuration"),
+            None => format!(
+                "declare it under `{section}:`, or as one of `aliases:`, in the configuration"
+            ),
         };
-        self.diagnostics.error(&name.place, format!("there is no {kind} `{}`", name.value)).help(help);
+        self.diagnostics
+            .error(&name.place, format!("there is no {kind} `{}`", name.value))
+            .help(help);
         None
     }
 }

@@ -17,7 +17,8 @@ pub struct RemoteOp {
     pub reached: Reached,
     /// The operation that the agent performs.
     pub op: Box<Op>,
-    /// Further agents that perform the operation, each for its own server. Earlier releases ignore them.
+    /// Further agents that perform the operation, each for its own server. Earlier releases ignore
+    /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub also: Vec<PlannedAgent>,
 }
@@ -34,8 +35,13 @@ pub struct PlannedAgent {
 impl RemoteOp {
     /// All agents that perform the operation.
     pub fn agents(&self) -> Vec<PlannedAgent> {
-        let first = PlannedAgent { name: self.agent.clone(), reached: self.reached.clone() };
-        std::iter::once(first).chain(self.also.iter().cloned()).collect()
+        let first = PlannedAgent {
+            name: self.agent.clone(),
+            reached: self.reached.clone(),
+        };
+        std::iter::once(first)
+            .chain(self.also.iter().cloned())
+            .collect()
     }
 
     /// The operation of each of those agents alone.
@@ -50,15 +56,22 @@ impl RemoteOp {
     }
 }
 
-/// The agents that a value of `runs_on` names: one, or with a final `*` all whose names start with the rest.
+/// The agents that a value of `runs_on` names: one, or with a final `*` all whose names start with
+/// the rest.
 pub(crate) fn named_agents<'a>(
     config: &'a Config,
     pattern: &'a str,
 ) -> impl Iterator<Item = PlannedAgent> + 'a {
-    let matches =
-        move |name: &str| pattern.strip_suffix('*').map_or(name == pattern, |start| name.starts_with(start));
+    let matches = move |name: &str| {
+        pattern
+            .strip_suffix('*')
+            .map_or(name == pattern, |start| name.starts_with(start))
+    };
     let named = config.agents.iter().filter(move |(name, _)| matches(name));
-    named.map(|(name, place)| PlannedAgent { name: name.clone(), reached: place.reached.clone() })
+    named.map(|(name, place)| PlannedAgent {
+        name: name.clone(),
+        reached: place.reached.clone(),
+    })
 }
 
 impl Operation for RemoteOp {
@@ -67,7 +80,11 @@ impl Operation for RemoteOp {
     }
 
     fn describe(&self) -> String {
-        let agents: Vec<String> = self.agents().iter().map(|it| format!("agent `{}`", it.name)).collect();
+        let agents: Vec<String> = self
+            .agents()
+            .iter()
+            .map(|it| format!("agent `{}`", it.name))
+            .collect();
         format!("{}, by {}", self.op.describe(), agents.join(" and "))
     }
 

@@ -41,5 +41,7 @@ pub(super) fn without_query(url: &str) -> &str {
 
 /// Validates a URL whose placeholders are filled in.
 pub(super) fn check_url(url: &str) -> Result<(), Unplannable> {
-    parse_url(url).map(drop).map_err(|unfit| Unplannable::new(unfit.message))
+    parse_url(url)
+        .map(drop)
+        .map_err(|unfit| Unplannable::new(unfit.message))
 }

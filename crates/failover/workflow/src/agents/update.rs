@@ -20,7 +20,14 @@ use crate::unplannable::Unplannable;
 pub(super) const AGENT: Definition = Definition {
     bind,
     shape: || shape_of::<Update>(|_, _| None),
-    unquoted_keys: &["endpoint", "hosted_zone", "profile", "records", "server", "zone"],
+    unquoted_keys: &[
+        "endpoint",
+        "hosted_zone",
+        "profile",
+        "records",
+        "server",
+        "zone",
+    ],
     remote: Some(Carried::Update),
     may_clean_up: true,
 };
@@ -62,15 +69,23 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Update = read(node, reader.diagnostics)?;
     let zone = Name::parse(&spec.zone.value);
     if let Err(why) = &zone {
-        reader.diagnostics.error(&spec.zone.place, format!("`{}`: {why}", spec.zone.value));
+        reader
+            .diagnostics
+            .error(&spec.zone.place, format!("`{}`: {why}", spec.zone.value));
     }
     let host = match (spec.route53, spec.server, spec.key) {
         (None, Some(server), Some(key)) => name_server(reader, &server, &key),
-        (Some(route53), None, None) => zone.as_ref().ok().and_then(|zone| hosted_zone(reader, route53, zone)),
+        (Some(route53), None, None) => zone
+            .as_ref()
+            .ok()
+            .and_then(|zone| hosted_zone(reader, route53, zone)),
         (Some(route53), ..) => {
             reader
                 .diagnostics
-                .error(&route53.place, "`route53` cannot be used together with `server` or `key`")
+                .error(
+                    &route53.place,
+                    "`route53` cannot be used together with `server` or `key`",
+                )
                 .help("`server` and `key` are for a name server that takes dynamic updates");
             return None;
         }
@@ -87,31 +102,58 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let host = host?;
     let weighs = matches!(&host, ZoneHost::Route53 { route53 } if !route53.weights.is_empty());
     if spec.records.is_empty() && !weighs {
-        let or = if matches!(host, ZoneHost::Route53 { .. }) { ", and so is `weights`" } else { "" };
+        let or = if matches!(host, ZoneHost::Route53 { .. }) {
+            ", and so is `weights`"
+        } else {
+            ""
+        };
         reader
             .diagnostics
-            .error(&node.place, format!("`records` is missing{or}: there is nothing to change"))
+            .error(
+                &node.place,
+                format!("`records` is missing{or}: there is nothing to change"),
+            )
             .help("write `records: {REGION: [\"www 60 A 192.0.2.10\"]}`");
         return None;
     }
     let records = records(reader, spec.records, &zone);
     let zone = zone.to_string();
     let region = "${activate}".to_owned();
-    Some(Spec::Fixed(Op::Update(UpdateOp { host, zone, region, records, ttl: TTL })))
+    Some(Spec::Fixed(Op::Update(UpdateOp {
+        host,
+        zone,
+        region,
+        records,
+        ttl: TTL,
+    })))
 }
 
-fn name_server(reader: &mut Reader<'_>, server: &Placed<String>, key: &Placed<String>) -> Option<ZoneHost> {
+fn name_server(
+    reader: &mut Reader<'_>,
+    server: &Placed<String>,
+    key: &Placed<String>,
+) -> Option<ZoneHost> {
     let text = &server.value;
     let address = text.parse::<SocketAddr>();
-    let address = address.or_else(|_| text.parse::<IpAddr>().map(|address| (address, DNS_PORT).into()));
+    let address = address.or_else(|_| {
+        text.parse::<IpAddr>()
+            .map(|address| (address, DNS_PORT).into())
+    });
     if address.is_err() {
         reader
             .diagnostics
             .error(&server.place, format!("`{text}` is not an address"))
-            .help("write the address of the zone's primary server, like `192.0.2.53` or `192.0.2.53:5353`");
+            .help(
+                "write the address of the zone's primary server, like `192.0.2.53` or \
+                 `192.0.2.53:5353`",
+            );
     }
     let wanted = Name::parse(&key.value).ok();
-    let known = reader.config.keys.iter().find(|known| Some(&known.name) == wanted.as_ref());
+    let known = reader
+        .config
+        .keys
+        .iter()
+        .find(|known| Some(&known.name) == wanted.as_ref());
     if known.is_none() {
         reader
             .diagnostics
@@ -122,7 +164,14 @@ fn name_server(reader: &mut Reader<'_>, server: &Placed<String>, key: &Placed<St
     let key = known?;
     let name = key.name.to_string();
     let secret = key.secret.clone();
-    Some(ZoneHost::Server { server, key: UpdateKey { name, algorithm: key.algorithm, secret } })
+    Some(ZoneHost::Server {
+        server,
+        key: UpdateKey {
+            name,
+            algorithm: key.algorithm,
+            secret,
+        },
+    })
 }
 
 fn records(
@@ -137,34 +186,53 @@ fn records(
             let source = SourceText::new("record", format!("$TTL {TTL}\n{}\n", line.value));
             let mut no_files = |_: &Path| Err("a record includes no file".to_owned());
             if let Err(wrong) = pointsman_zone::parse_view(&source, zone, &mut no_files) {
-                let why =
-                    wrong.iter().next().map_or_else(String::new, |diagnostic| diagnostic.message.clone());
+                let why = wrong
+                    .iter()
+                    .next()
+                    .map_or_else(String::new, |diagnostic| diagnostic.message.clone());
                 reader
                     .diagnostics
                     .error(&line.place, format!("`{}`: {why}", line.value))
                     .help("write it as in a zone file: `www 60 A 192.0.2.10`");
             }
         }
-        records.insert(region.value, lines.into_iter().map(|line| line.value).collect());
+        records.insert(
+            region.value,
+            lines.into_iter().map(|line| line.value).collect(),
+        );
     }
     records
 }
 
 fn hosted_zone(reader: &mut Reader<'_>, written: Placed<Route53>, zone: &Name) -> Option<ZoneHost> {
-    let Placed { value: written, place } = written;
+    let Placed {
+        value: written,
+        place,
+    } = written;
     let id = written.hosted_zone;
     let is_id = (1..=HOSTED_ZONE_BYTES_MAX).contains(&id.value.len())
         && id.value.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if !is_id {
-        reader.diagnostics.error(&id.place, format!("`{}` is not the id of a hosted zone", id.value)).help(
-            "`aws route53 list-hosted-zones` shows it after `/hostedzone/`, like `Z0123456789ABCDEFGHIJ`",
-        );
+        reader
+            .diagnostics
+            .error(
+                &id.place,
+                format!("`{}` is not the id of a hosted zone", id.value),
+            )
+            .help(
+                "`aws route53 list-hosted-zones` shows it after `/hostedzone/`, like \
+                 `Z0123456789ABCDEFGHIJ`",
+            );
     }
     let endpoint = match &written.endpoint {
         Some(endpoint) => reader.value(endpoint, parse_url).map(|url| url.to_string()),
         None => Some(ENDPOINT.to_owned()),
     };
-    let key = (written.access_key_id, written.secret_access_key, written.session_token);
+    let key = (
+        written.access_key_id,
+        written.secret_access_key,
+        written.session_token,
+    );
     let credentials = match (written.credentials, written.profile, key) {
         (None, None, (Some(id), Some(key), token)) => AwsCredentials::Key {
             access_key_id: reader.secret(id),
@@ -176,20 +244,37 @@ fn hosted_zone(reader: &mut Reader<'_>, written: Placed<Route53>, zone: &Name) -
             profile: profile.map_or_else(|| PROFILE.to_owned(), |profile| profile.value),
         },
         _ => {
-            reader.diagnostics
-                .error(&place, "Route 53 needs either an access key or a file with credentials")
-                .help("write `access_key_id` and `secret_access_key`, or `credentials` with or without a `profile`");
+            reader
+                .diagnostics
+                .error(
+                    &place,
+                    "Route 53 needs either an access key or a file with credentials",
+                )
+                .help(
+                    "write `access_key_id` and `secret_access_key`, or `credentials` with or \
+                     without a `profile`",
+                );
             return None;
         }
     };
     let mut weights = BTreeMap::new();
     for (region, names) in written.weights.0 {
         reader.region(&region);
-        weights.insert(region.value, bind_weights(reader, names, zone, &region.place));
+        weights.insert(
+            region.value,
+            bind_weights(reader, names, zone, &region.place),
+        );
     }
     let id = id.value;
     let endpoint = endpoint?;
-    Some(ZoneHost::Route53 { route53: Box::new(HostedZone { id, endpoint, credentials, weights }) })
+    Some(ZoneHost::Route53 {
+        route53: Box::new(HostedZone {
+            id,
+            endpoint,
+            credentials,
+            weights,
+        }),
+    })
 }
 
 fn bind_weights(
@@ -200,7 +285,10 @@ fn bind_weights(
 ) -> Weights {
     let mut weights = Weights::new();
     if names.is_empty() {
-        reader.diagnostics.error(place, "no name gets weights here").help("write `{www: {IDENTIFIER: 100}}`");
+        reader
+            .diagnostics
+            .error(place, "no name gets weights here")
+            .help("write `{www: {IDENTIFIER: 100}}`");
     }
     for (name, sets) in names.0 {
         let absolute = match name.value.as_str() {
@@ -221,10 +309,14 @@ fn bind_weights(
                 weights.insert(parsed.to_string(), sets.collect());
             }
             Ok(parsed) => {
-                reader.diagnostics.error(&name.place, format!("{parsed} is not in {zone}"));
+                reader
+                    .diagnostics
+                    .error(&name.place, format!("{parsed} is not in {zone}"));
             }
             Err(why) => {
-                reader.diagnostics.error(&name.place, format!("`{}`: {why}", name.value));
+                reader
+                    .diagnostics
+                    .error(&name.place, format!("`{}`: {why}", name.value));
             }
         }
     }
@@ -241,7 +333,8 @@ pub struct UpdateOp {
     pub zone: String,
     /// The region whose records the zone gets.
     pub region: String,
-    /// The records of each region, as lines of a master file. They replace all records of the same name and type.
+    /// The records of each region, as lines of a master file. They replace all records of the same
+    /// name and type.
     pub records: BTreeMap<String, Vec<String>>,
     /// The TTL of lines that name none, in seconds.
     pub ttl: u32,
@@ -250,8 +343,7 @@ pub struct UpdateOp {
 impl UpdateOp {
     /// Whether records or weights are defined for the target region.
     fn knows_region(&self) -> bool {
-        let has_weights =
-            matches!(&self.host, ZoneHost::Route53 { route53 } if route53.weights.contains_key(&self.region));
+        let has_weights = matches!(&self.host, ZoneHost::Route53 { route53 } if route53.weights.contains_key(&self.region));
         has_weights || self.records.contains_key(&self.region)
     }
 }
@@ -330,7 +422,10 @@ impl Operation for UpdateOp {
 
     fn describe(&self) -> String {
         let records = self.records.get(&self.region).map_or(0, Vec::len);
-        format!("gives {} the records of {} ({records})", self.zone, self.region)
+        format!(
+            "gives {} the records of {} ({records})",
+            self.zone, self.region
+        )
     }
 
     fn each_text(&mut self, visit: &mut dyn FnMut(&mut String)) {
@@ -363,7 +458,10 @@ impl Operation for UpdateOp {
     }
 
     fn undone(&self, _stage: &str, from: &str) -> Option<Op> {
-        let before = Self { region: from.to_owned(), ..self.clone() };
+        let before = Self {
+            region: from.to_owned(),
+            ..self.clone()
+        };
         before.knows_region().then_some(Op::Update(before))
     }
 
@@ -401,10 +499,20 @@ mod tests {
             algorithm: TsigAlgorithm::Sha256,
             secret: SecretRef::File("/etc/key".into()),
         };
-        assert_eq!(op.host, ZoneHost::Server { server: "192.0.2.53:53".parse().unwrap(), key });
+        assert_eq!(
+            op.host,
+            ZoneHost::Server {
+                server: "192.0.2.53:53".parse().unwrap(),
+                key
+            }
+        );
         // The form that is written is unchanged too, so older releases can read it.
-        let value = |text: &str| serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text).unwrap();
-        assert_eq!(value(&serde_json::to_string(&op).unwrap()), value(JOURNALED));
+        let value =
+            |text: &str| serde_json::from_str::<BTreeMap<String, serde_json::Value>>(text).unwrap();
+        assert_eq!(
+            value(&serde_json::to_string(&op).unwrap()),
+            value(JOURNALED)
+        );
     }
 
     #[test]
@@ -412,8 +520,15 @@ mod tests {
         let secret = |name: &str| SecretRef::Env(name.to_owned());
         let access_key_id = secret("ID");
         let secret_access_key = secret("KEY");
-        let key = AwsCredentials::Key { access_key_id, secret_access_key, session_token: None };
-        let file = AwsCredentials::File { credentials: secret("FILE"), profile: "default".to_owned() };
+        let key = AwsCredentials::Key {
+            access_key_id,
+            secret_access_key,
+            session_token: None,
+        };
+        let file = AwsCredentials::File {
+            credentials: secret("FILE"),
+            profile: "default".to_owned(),
+        };
         for credentials in [key, file] {
             let weights = [("www.example.org.".to_owned(), [("eu".to_owned(), 0)].into())].into();
             let route53 = HostedZone {
@@ -423,14 +538,20 @@ mod tests {
                 weights: [("us".to_owned(), weights)].into(),
             };
             let op = UpdateOp {
-                host: ZoneHost::Route53 { route53: Box::new(route53) },
+                host: ZoneHost::Route53 {
+                    route53: Box::new(route53),
+                },
                 zone: "example.org.".to_owned(),
                 region: "us".to_owned(),
                 records: BTreeMap::new(),
                 ttl: 60,
             };
             let text = serde_json::to_string(&op).unwrap();
-            assert_eq!(serde_json::from_str::<UpdateOp>(&text).unwrap(), op, "{text}");
+            assert_eq!(
+                serde_json::from_str::<UpdateOp>(&text).unwrap(),
+                op,
+                "{text}"
+            );
         }
     }
 }

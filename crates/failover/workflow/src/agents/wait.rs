@@ -80,7 +80,10 @@ fn forms(owner: &str, key: &str) -> Option<Shape> {
 
 fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     let spec: Wait = read(node, reader.diagnostics)?;
-    let interval = spec.interval.as_ref().map_or(INTERVAL, |interval| interval.value.0);
+    let interval = spec
+        .interval
+        .as_ref()
+        .map_or(INTERVAL, |interval| interval.value.0);
     let usual = if spec.holds.is_some() { FAILURES } else { 1 };
     let consecutive = spec.consecutive.as_ref().map_or(usual, |count| count.value);
     let holds = match (spec.holds, &spec.span) {
@@ -99,14 +102,23 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         (Some(span), None) if holds.is_some() => Until::Elapsed(span.value.0),
         (Some(span), None) => {
             let idle = [
-                ("interval", spec.interval.as_ref().map(|interval| &interval.place)),
-                ("consecutive", spec.consecutive.as_ref().map(|count| &count.place)),
+                (
+                    "interval",
+                    spec.interval.as_ref().map(|interval| &interval.place),
+                ),
+                (
+                    "consecutive",
+                    spec.consecutive.as_ref().map(|count| &count.place),
+                ),
             ];
             for (key, place) in idle {
                 if let Some(place) = place {
                     reader.diagnostics.error(
                         place,
-                        format!("`{key}` requires `until` or `while`; it has no effect with `for` alone"),
+                        format!(
+                            "`{key}` requires `until` or `while`; it has no effect with `for` \
+                             alone"
+                        ),
                     );
                 }
             }
@@ -114,7 +126,9 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         }
         (None, Some(until)) => condition(reader, until)?,
         (Some(span), Some(_)) => {
-            reader.diagnostics.error(&span.place, "`for` and `until` cannot be used together");
+            reader
+                .diagnostics
+                .error(&span.place, "`for` and `until` cannot be used together");
             return None;
         }
         (None, None) => {
@@ -122,7 +136,10 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
                 reader
                     .diagnostics
                     .error(&node.place, "nothing to wait for")
-                    .help("write `for: 30s`, or `until: {http: {url: …}}`, or `until: {tcp: {address: …}}`");
+                    .help(
+                        "write `for: 30s`, or `until: {http: {url: …}}`, or `until: {tcp: \
+                         {address: …}}`",
+                    );
             }
             return None;
         }
@@ -130,16 +147,25 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     if !(INTERVAL_MIN..=INTERVAL_MAX).contains(&interval)
         && let Some(written) = &spec.interval
     {
-        reader.diagnostics.error(&written.place, "an interval is between 100ms and 1h");
+        reader
+            .diagnostics
+            .error(&written.place, "an interval is between 100ms and 1h");
     }
     if let Some(written) = &spec.consecutive
         && !(1..=CONSECUTIVE_MAX).contains(&consecutive)
     {
-        reader
-            .diagnostics
-            .error(&written.place, format!("{consecutive} is not between 1 and {CONSECUTIVE_MAX}"));
+        reader.diagnostics.error(
+            &written.place,
+            format!("{consecutive} is not between 1 and {CONSECUTIVE_MAX}"),
+        );
     }
-    Some(Spec::Fixed(Op::Wait(WaitOp { until, holds, interval, consecutive, step: false })))
+    Some(Spec::Fixed(Op::Wait(WaitOp {
+        until,
+        holds,
+        interval,
+        consecutive,
+        step: false,
+    })))
 }
 
 /// The URL that a wait polls. A URL with `${…}` is validated after that is filled in.
@@ -148,7 +174,12 @@ fn awaited(reader: &mut Reader<'_>, url: &Placed<String>) -> Option<String> {
         None if url.value.contains("${") => return Some(url.value.clone()),
         None => {}
         // Only a warning, because files that earlier releases accepted must still load.
-        Some(fault) => drop(reader.diagnostics.warn(&url.place, fault).help("the text is sent unchanged")),
+        Some(fault) => drop(
+            reader
+                .diagnostics
+                .warn(&url.place, fault)
+                .help("the text is sent unchanged"),
+        ),
     }
     Some(reader.value(url, parse_url)?.to_string())
 }
@@ -157,12 +188,20 @@ fn condition(reader: &mut Reader<'_>, until: UntilKeys) -> Option<Until> {
     Some(match until {
         UntilKeys::Http(http) => {
             let status = reader.statuses(http.status.as_deref());
-            Until::Http { url: awaited(reader, &http.url)?, status }
+            Until::Http {
+                url: awaited(reader, &http.url)?,
+                status,
+            }
         }
-        UntilKeys::Tcp(tcp) => Until::Tcp { address: reader.value(&tcp.address, parse_host_port)? },
+        UntilKeys::Tcp(tcp) => Until::Tcp {
+            address: reader.value(&tcp.address, parse_host_port)?,
+        },
         UntilKeys::Prometheus(prometheus) => {
             let url = awaited(reader, &prometheus.url)?;
-            Until::Prometheus { url, query: prometheus.query.value }
+            Until::Prometheus {
+                url,
+                query: prometheus.query.value,
+            }
         }
     })
 }
@@ -177,7 +216,8 @@ pub struct WaitOp {
     pub holds: Option<Box<Until>>,
     /// Time between two checks.
     pub interval: Duration,
-    /// The number of consecutive checks in which `until` must hold, or in which `holds` must fail for the wait to fail.
+    /// The number of consecutive checks in which `until` must hold, or in which `holds` must fail
+    /// for the wait to fail.
     pub consecutive: u32,
     /// Whether the wait belongs to a step of a dial, which is the preceding stage.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -249,10 +289,12 @@ impl Operation for WaitOp {
     }
 
     fn check_filled(&self) -> Result<(), Unplannable> {
-        std::iter::once(&self.until).chain(self.holds.as_deref()).try_for_each(|until| match until {
-            Until::Http { url, .. } | Until::Prometheus { url, .. } => check_url(url),
-            Until::Elapsed(_) | Until::Tcp { .. } => Ok(()),
-        })
+        std::iter::once(&self.until)
+            .chain(self.holds.as_deref())
+            .try_for_each(|until| match until {
+                Until::Http { url, .. } | Until::Prometheus { url, .. } => check_url(url),
+                Until::Elapsed(_) | Until::Tcp { .. } => Ok(()),
+            })
     }
 
     fn recovery(&self) -> Recovery {

@@ -1,4 +1,5 @@
-//! Tells the daemon how near the dials of executions are, and learns from it when cached DNS answers expire.
+//! Tells the daemon how near the dials of executions are, and learns from it when cached DNS
+//! answers expire.
 
 use std::time::Duration;
 
@@ -37,11 +38,14 @@ impl Engine {
                 Op::Dial(dial) if dial.lasts.is_none() => Some(dial),
                 _ => None,
             });
-            dials.flat_map(|dial| dial.services()).map(move |service| (service, approach))
+            dials
+                .flat_map(|dial| dial.services())
+                .map(move |service| (service, approach))
         })
     }
 
-    /// Sets the end of each wait for cached answers. Such a stage does not start before this was called.
+    /// Sets the end of each wait for cached answers. Such a stage does not start before this was
+    /// called.
     pub fn time_ttl_waits(&mut self, now: Mono, expiry: impl Fn(&Plan) -> Mono) {
         let is_open = self.held.is_none() && self.disarmed.is_none();
         for execution in self.executions.values_mut() {

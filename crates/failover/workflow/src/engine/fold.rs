@@ -16,12 +16,22 @@ use crate::view::ExecutionView;
 
 impl Engine {
     pub(super) fn mark(&mut self, mark: Mark) {
-        let ran = self.ran.entry((mark.workflow, mark.region)).or_insert(mark.generation);
+        let ran = self
+            .ran
+            .entry((mark.workflow, mark.region))
+            .or_insert(mark.generation);
         *ran = mark.generation.max(*ran);
     }
 
-    /// Applies one durable record. `open` is false if the thread that the record opened was closed later.
-    pub(super) fn fold(&mut self, stamp: Stamp, record: Record, open: bool, now: Mono) -> Result<(), String> {
+    /// Applies one durable record. `open` is false if the thread that the record opened was closed
+    /// later.
+    pub(super) fn fold(
+        &mut self,
+        stamp: Stamp,
+        record: Record,
+        open: bool,
+        now: Mono,
+    ) -> Result<(), String> {
         if open && let Some((owed, of)) = record.owed() {
             let (execution, stage) = match of {
                 Subject::Stage { execution, stage } => (execution.clone(), stage.clone()),
@@ -29,7 +39,9 @@ impl Engine {
                     Some(paid) => (paid.execution.clone(), paid.stage.clone()),
                     None => return Err(format!("there is no {of}")),
                 },
-                Subject::Execution(_) => return Err("an execution as a whole owes nothing".to_owned()),
+                Subject::Execution(_) => {
+                    return Err("an execution as a whole owes nothing".to_owned());
+                }
             };
             let obligation = Obligation::new(owed, execution, stage, stamp, now);
             self.obligations.insert(obligation.id, obligation);
@@ -51,7 +63,10 @@ impl Engine {
                 for what in claimed(&execution.plan, execution.returned.as_ref()) {
                     let claim = Claim::Execution(execution.id.clone());
                     if let Some(Claim::Execution(other)) = self.claims.insert(what, claim) {
-                        return Err(format!("`{}` began while `{other}` was not over", execution.id));
+                        return Err(format!(
+                            "`{}` began while `{other}` was not over",
+                            execution.id
+                        ));
                     }
                 }
                 self.starting = self.starting.saturating_sub(1);
@@ -63,7 +78,10 @@ impl Engine {
                 let Some(obligation) = self.obligations.get_mut(&id) else {
                     return Err(format!("there is no obligation {id}"));
                 };
-                if obligation.fold(stamp, &record, now).map_err(|illegal| illegal.to_string())? {
+                if obligation
+                    .fold(stamp, &record, now)
+                    .map_err(|illegal| illegal.to_string())?
+                {
                     self.close(id);
                 }
                 Ok(())
@@ -72,10 +90,13 @@ impl Engine {
                 let number = id.number().unwrap_or_default();
                 match self.executions.get_mut(&number) {
                     Some(execution) if execution.id == id => {
-                        execution.fold(stamp, &record, now).map_err(|illegal| illegal.to_string())?;
+                        execution
+                            .fold(stamp, &record, now)
+                            .map_err(|illegal| illegal.to_string())?;
                         let promotions = execution.promotions().into_iter();
-                        let promotions: Vec<_> =
-                            promotions.map(|(cluster, made)| (cluster.to_owned(), made)).collect();
+                        let promotions: Vec<_> = promotions
+                            .map(|(cluster, made)| (cluster.to_owned(), made))
+                            .collect();
                         for (cluster, promotion) in promotions {
                             self.note_promotion(cluster, promotion);
                         }
@@ -92,33 +113,58 @@ impl Engine {
         }
     }
 
-    /// Removes an obligation that is met. A promotion that is not verified yet then stops warning of that region.
+    /// Removes an obligation that is met. A promotion that is not verified yet then stops warning
+    /// of that region.
     fn close(&mut self, id: ObligationId) {
         let Some(met) = self.obligations.remove(&id).filter(|met| {
-            !self.owes_for(&met.owed.region, met.owed.op.database().map_or("", |op| &op.cluster))
+            !self.owes_for(
+                &met.owed.region,
+                met.owed.op.database().map_or("", |op| &op.cluster),
+            )
         }) else {
             return;
         };
-        let execution = met.execution.number().and_then(|number| self.executions.get_mut(&number));
-        for stage in execution.into_iter().flat_map(|it| &mut it.stages).filter(|stage| stage.is_promoted) {
-            stage.left_unfenced.take_if(|region| *region == met.owed.region);
+        let execution = met
+            .execution
+            .number()
+            .and_then(|number| self.executions.get_mut(&number));
+        for stage in execution
+            .into_iter()
+            .flat_map(|it| &mut it.stages)
+            .filter(|stage| stage.is_promoted)
+        {
+            stage
+                .left_unfenced
+                .take_if(|region| *region == met.owed.region);
         }
     }
 
-    /// Removes the ended executions, and returns their last records by index. An engine that replaces this one can be
-    /// restored from them without parsing them again.
+    /// Removes the ended executions, and returns their last records by index. An engine that
+    /// replaces this one can be restored from them without parsing them again.
     pub fn take_ended(&mut self) -> BTreeMap<u64, Replayed> {
         let views = std::mem::take(&mut self.settled).into_values();
-        let ended = std::mem::take(&mut self.settled_by).into_values().zip(views);
+        let ended = std::mem::take(&mut self.settled_by)
+            .into_values()
+            .zip(views);
         ended
             .map(|(stamp, view)| {
-                (stamp.token.index, Replayed { stamp, record: Record::Settled(Box::new(view)), open: false })
+                (
+                    stamp.token.index,
+                    Replayed {
+                        stamp,
+                        record: Record::Settled(Box::new(view)),
+                        open: false,
+                    },
+                )
             })
             .collect()
     }
 
     fn settle(&mut self, mut view: ExecutionView, stamp: Stamp) -> Result<(), String> {
-        let number = view.id.number().ok_or_else(|| format!("`{}` is not an id", view.id))?;
+        let number = view
+            .id
+            .number()
+            .ok_or_else(|| format!("`{}` is not an id", view.id))?;
         if let Some(execution) = self.executions.remove(&number) {
             if !execution.is_over() {
                 return Err(format!("`{}` is not over", execution.id));

@@ -21,7 +21,10 @@ pub struct LateOutcome {
 impl LateOutcome {
     /// `None` if the next leader would gain nothing from the outcome.
     pub fn of(call: &Call, outcome: &Outcome) -> Option<Self> {
-        let is_certain = matches!(outcome, Outcome::Applied { .. } | Outcome::NotApplied { .. });
+        let is_certain = matches!(
+            outcome,
+            Outcome::Applied { .. } | Outcome::NotApplied { .. }
+        );
         (is_certain && call.outlasts_leadership()).then(|| Self {
             execution: call.execution.clone(),
             stage: call.stage.clone(),
@@ -47,7 +50,9 @@ impl Engine {
     pub fn accept_late(&mut self, late: &LateOutcome) {
         if let Some((number, position)) = self.awaiting(late)
             && let Some(execution) = self.executions.get_mut(&number)
-            && execution.stages[position].in_flight.accept_answer(late.token.index, &late.outcome)
+            && execution.stages[position]
+                .in_flight
+                .accept_answer(late.token.index, &late.outcome)
         {
             execution.evaluate_at = Mono::default();
         }
@@ -56,12 +61,16 @@ impl Engine {
     /// The number of the execution and the position of the stage that await an outcome.
     fn awaiting(&self, late: &LateOutcome) -> Option<(u64, usize)> {
         let number = late.execution.number()?;
-        let execution = self.executions.get(&number).filter(|execution| execution.id == late.execution)?;
+        let execution = self
+            .executions
+            .get(&number)
+            .filter(|execution| execution.id == late.execution)?;
         let position = execution.position(&late.stage)?;
         let stage = &execution.stages[position];
         // A restored store can give the same index to another call.
         let is_other = matches!(stage.phase, Phase::Running { intent } if intent != late.token);
-        let is_open = stage.attempts == late.attempt && stage.awaits(late.token.index) == Some(Act::Apply);
+        let is_open =
+            stage.attempts == late.attempt && stage.awaits(late.token.index) == Some(Act::Apply);
         (is_open && !is_other).then_some((number, position))
     }
 }

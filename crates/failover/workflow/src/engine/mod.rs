@@ -42,21 +42,24 @@ use super::execution::{Execution, Inheritance};
 use super::obligation::Obligation;
 use super::seen::Seen;
 use super::view::ExecutionView;
-use super::{Call, DatabaseUsers, ExecutionId, Outcome, Plan, Promotion, QuestionId, Return, Token};
+use super::{
+    Call, DatabaseUsers, ExecutionId, Outcome, Plan, Promotion, QuestionId, Return, Token,
+};
 use crate::record::{ExecutionOrder, Owes, Record, Replayed, Started};
 use crate::subject::Subject;
 use crate::trigger_mark::Mark;
 
 pub use self::late_outcomes::LateOutcome;
 pub use self::terms::{
-    Claimed, Done, EXECUTIONS_MAX, EngineAction, Entry, Gate, Implausible, OutcomeReceipt, Receipt, Refusal,
+    Claimed, Done, EXECUTIONS_MAX, EngineAction, Entry, Gate, Implausible, OutcomeReceipt, Receipt,
+    Refusal,
 };
 pub use approach::Approach;
 pub use databases::Holder;
 pub use waits::{DialStep, WaitId};
 
-/// The maximum number of records in a batch: large enough to share one sync among many records, and small enough that
-/// the first record is not delayed for long.
+/// The maximum number of records in a batch: large enough to share one sync among many records, and
+/// small enough that the first record is not delayed for long.
 const BATCH_MAX: usize = 1024;
 /// The number of finished executions that the engine and the store keep.
 pub const SETTLED_MAX: usize = 10_000;
@@ -78,7 +81,8 @@ pub struct Engine {
     claims: BTreeMap<Claimed, Claim>,
     /// The last completed promotion of each cluster.
     promotions: BTreeMap<String, Promotion>,
-    /// For each cluster, the promotion whose undone fences may be restored; see [`Engine::allow_restoring`].
+    /// For each cluster, the promotion whose undone fences may be restored; see
+    /// [`Engine::allow_restoring`].
     restorable: BTreeMap<String, Option<Token>>,
     /// A workflow may run for the returns of several regions at once.
     parallel_returns: bool,
@@ -108,8 +112,8 @@ pub struct Engine {
     advanced: Mono,
     /// Set if the journal contradicts the state. The engine then does nothing more.
     fault: Option<Implausible>,
-    /// When this process took over from one that may still be alive; `None` if the previous process has certainly
-    /// ended.
+    /// When this process took over from one that may still be alive; `None` if the previous process
+    /// has certainly ended.
     inherited: Option<Inheritance>,
     /// Name of the site that runs this engine, if there are several.
     owner: Option<String>,
@@ -129,7 +133,11 @@ enum Claim {
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum StoreHealth {
     Fine,
-    Failing { why: String, failures: u32, until: Mono },
+    Failing {
+        why: String,
+        failures: u32,
+        until: Mono,
+    },
 }
 
 impl Engine {
@@ -169,8 +177,9 @@ impl Engine {
         }
     }
 
-    /// Rebuilds an engine from the store: the marks and, in order, all records of open threads and the last record of
-    /// each closed thread. Backoffs and timeouts restart, so that nothing happens too early.
+    /// Rebuilds an engine from the store: the marks and, in order, all records of open threads and
+    /// the last record of each closed thread. Backoffs and timeouts restart, so that nothing
+    /// happens too early.
     ///
     /// # Errors
     /// The records contradict each other.
@@ -184,13 +193,23 @@ impl Engine {
         for mark in marks {
             engine.mark(mark);
         }
-        for Replayed { stamp, record, open } in records {
+        for Replayed {
+            stamp,
+            record,
+            open,
+        } in records
+        {
             let index = stamp.token.index;
             if stamp.token.epoch >= epoch {
-                let why = format!("it is of epoch {}, and this process is {epoch}", stamp.token.epoch);
+                let why = format!(
+                    "it is of epoch {}, and this process is {epoch}",
+                    stamp.token.epoch
+                );
                 return Err(Implausible { index, why });
             }
-            engine.fold(stamp, record, open, now).map_err(|why| Implausible { index, why })?;
+            engine
+                .fold(stamp, record, open, now)
+                .map_err(|why| Implausible { index, why })?;
         }
         Ok(engine)
     }
@@ -205,8 +224,9 @@ impl Engine {
         self.owner = Some(site.to_owned());
     }
 
-    /// Records that the previous process may still be alive, with calls in flight. Unless the target itself refuses old
-    /// tokens, such a call counts as lost only after its timeout. `ended`: an epoch whose process has certainly ended.
+    /// Records that the previous process may still be alive, with calls in flight. Unless the
+    /// target itself refuses old tokens, such a call counts as lost only after its timeout.
+    /// `ended`: an epoch whose process has certainly ended.
     pub fn inherits(&mut self, now: Mono, ended: Option<u64>) {
         self.inherited = Some(Inheritance { since: now, ended });
     }
@@ -215,8 +235,8 @@ impl Engine {
 
     /// Admits an execution. The execution exists once its record is durable.
     ///
-    /// For a flip, the owner should repeat this call for as long as the flip holds: the engine refuses it once the
-    /// execution exists, and forgets a request that a failing store has lost.
+    /// For a flip, the owner should repeat this call for as long as the flip holds: the engine
+    /// refuses it once the execution exists, and forgets a request that a failing store has lost.
     ///
     /// # Errors
     /// The reason why the execution may not start.
@@ -230,13 +250,20 @@ impl Engine {
         if let Some(why) = self.closed(gate) {
             return Err(Refusal::Closed(why));
         }
-        if let Cause::Flip { region, generation, .. } = &cause
-            && let Some(ran) =
-                self.ran(&plan.workflow, &plan.health_key(region)).filter(|ran| ran >= generation)
+        if let Cause::Flip {
+            region, generation, ..
+        } = &cause
+            && let Some(ran) = self
+                .ran(&plan.workflow, &plan.health_key(region))
+                .filter(|ran| ran >= generation)
         {
             let workflow = plan.workflow;
             let region = region.clone();
-            return Err(Refusal::AlreadyRan { workflow, region, generation: ran });
+            return Err(Refusal::AlreadyRan {
+                workflow,
+                region,
+                generation: ran,
+            });
         }
         if let Err(refusal) = self.admits(&plan, gate) {
             if let (Refusal::Busy { .. }, Cause::Flip { region, health, .. }) = (&refusal, &cause) {
@@ -262,11 +289,19 @@ impl Engine {
             return Err(Refusal::Full);
         }
         for what in claimed(&plan, returned.as_ref()) {
-            self.claims.insert(what, Claim::Starting(plan.workflow.clone()));
+            self.claims
+                .insert(what, Claim::Starting(plan.workflow.clone()));
         }
         self.starting += 1;
-        let tag = (0..4).map(|_| char::from(TAG_LETTERS[rng.usize(..TAG_LETTERS.len())])).collect();
-        Ok(self.ask(Record::Started(Box::new(Started { cause, plan, tag, returned }))))
+        let tag = (0..4)
+            .map(|_| char::from(TAG_LETTERS[rng.usize(..TAG_LETTERS.len())]))
+            .collect();
+        Ok(self.ask(Record::Started(Box::new(Started {
+            cause,
+            plan,
+            tag,
+            returned,
+        }))))
     }
 
     /// Whether an execution of a plan could start now.
@@ -274,7 +309,13 @@ impl Engine {
     /// # Errors
     /// The refusal that a start of this plan would get.
     pub fn admits(&self, plan: &Plan, gate: &Gate) -> Result<(), Refusal> {
-        let disarmed = || if plan.clusters().next().is_some() { self.disarmed.clone() } else { None };
+        let disarmed = || {
+            if plan.clusters().next().is_some() {
+                self.disarmed.clone()
+            } else {
+                None
+            }
+        };
         match self.closed(gate).or_else(disarmed) {
             Some(why) => Err(Refusal::Closed(why)),
             None => self.free(plan),
@@ -288,7 +329,10 @@ impl Engine {
         if call.token.epoch != self.epoch {
             return OutcomeReceipt::Late;
         }
-        let paying = self.obligations.values_mut().find(|obligation| obligation.awaits(intent));
+        let paying = self
+            .obligations
+            .values_mut()
+            .find(|obligation| obligation.awaits(intent));
         if let Some(obligation) = paying {
             obligation.evaluate_at = Mono::default();
             return if obligation.in_flight.accept_answer(intent, &outcome) {
@@ -297,18 +341,30 @@ impl Engine {
                 OutcomeReceipt::Late
             };
         }
-        let execution = call.execution.number().and_then(|number| self.executions.get_mut(&number));
+        let execution = call
+            .execution
+            .number()
+            .and_then(|number| self.executions.get_mut(&number));
         let Some(execution) = execution.filter(|execution| execution.id == call.execution) else {
             return OutcomeReceipt::Late;
         };
-        let stage = execution.stages.iter_mut().find(|stage| stage.plan.name == call.stage);
-        let Some(stage) = stage else { return OutcomeReceipt::Late };
+        let stage = execution
+            .stages
+            .iter_mut()
+            .find(|stage| stage.plan.name == call.stage);
+        let Some(stage) = stage else {
+            return OutcomeReceipt::Late;
+        };
         if stage.awaits(intent).is_some() && stage.in_flight.accept_answer(intent, &outcome) {
             execution.evaluate_at = Mono::default();
             return OutcomeReceipt::Taken;
         }
         // The answer is too late for the stage, but its obligations must still be met.
-        if let Outcome::Applied { owed: Some(owed), also_owed, .. } = outcome
+        if let Outcome::Applied {
+            owed: Some(owed),
+            also_owed,
+            ..
+        } = outcome
             && stage.awaits(intent).is_none()
             && stage.in_flight.take_given_up(intent)
         {
@@ -316,7 +372,10 @@ impl Engine {
             let stage = call.stage.clone();
             let of = Subject::Stage { execution, stage };
             let all = std::iter::once(*owed).chain(also_owed);
-            self.late.extend(all.map(|owed| Owes { of: of.clone(), owed }));
+            self.late.extend(all.map(|owed| Owes {
+                of: of.clone(),
+                owed,
+            }));
         }
         OutcomeReceipt::Late
     }
@@ -343,10 +402,14 @@ impl Engine {
 
     /// Resolves an order that names only the execution to the single stage that it can apply to.
     fn meant(&self, of: Subject, what: OrderVerb) -> Result<Subject, Refusal> {
-        let Subject::Execution(id) = &of else { return Ok(of) };
+        let Subject::Execution(id) = &of else {
+            return Ok(of);
+        };
         let execution = id.number().and_then(|number| self.executions.get(&number));
         match execution.filter(|execution| execution.id == *id) {
-            Some(execution) if what.is_for_a_stage() => execution.meant(what).map_err(Refusal::Unfit),
+            Some(execution) if what.is_for_a_stage() => {
+                execution.meant(what).map_err(Refusal::Unfit)
+            }
             _ => Ok(of),
         }
     }
@@ -355,26 +418,36 @@ impl Engine {
     fn fits(&self, order: &ExecutionOrder) -> Result<(), Refusal> {
         match &order.of {
             Subject::Obligation(id) => {
-                let obligation = self.obligations.get(id).ok_or(Refusal::NoSuchObligation(*id))?;
+                let obligation = self
+                    .obligations
+                    .get(id)
+                    .ok_or(Refusal::NoSuchObligation(*id))?;
                 obligation.may(order.what).map_err(Refusal::Unfit)
             }
             Subject::Execution(id) | Subject::Stage { execution: id, .. } => {
                 let number = id.number().unwrap_or_default();
-                match self.executions.get(&number).filter(|execution| execution.id == *id) {
+                match self
+                    .executions
+                    .get(&number)
+                    .filter(|execution| execution.id == *id)
+                {
                     Some(execution) => execution
                         .may(&order.of, order.what)
                         .and_then(|()| execution.check_order_is_current(order))
                         .map_err(Refusal::Unfit),
-                    None => Err(match self.settled.get(&number).filter(|view| view.id == *id) {
-                        Some(view) => Refusal::Over(view.describe_end()),
-                        None => Refusal::NoSuchExecution(id.to_string()),
-                    }),
+                    None => Err(
+                        match self.settled.get(&number).filter(|view| view.id == *id) {
+                            Some(view) => Refusal::Over(view.describe_end()),
+                            None => Refusal::NoSuchExecution(id.to_string()),
+                        },
+                    ),
                 }
             }
         }
     }
 
-    /// Marks the executions that block a plan, so that they can give way to the failover of `region`.
+    /// Marks the executions that block a plan, so that they can give way to the failover of
+    /// `region`.
     fn mark_blocking(&mut self, plan: &Plan, region: &str) {
         for number in self.in_the_way_of(plan) {
             if let Some(execution) = self.executions.get_mut(&number) {
@@ -383,15 +456,21 @@ impl Engine {
         }
     }
 
-    /// Checks that nothing blocks a plan: no execution of the same workflow or on the same cluster, and no obligation
-    /// of a region that the plan uses.
+    /// Checks that nothing blocks a plan: no execution of the same workflow or on the same cluster,
+    /// and no obligation of a region that the plan uses.
     fn free(&self, plan: &Plan) -> Result<(), Refusal> {
         self.unclaimed(claimed(plan, None))?;
         for region in plan.uses() {
-            if let Some(open) = self.quarantine(region, |cluster, users| plan.uses_database(cluster, users)) {
+            if let Some(open) =
+                self.quarantine(region, |cluster, users| plan.uses_database(cluster, users))
+            {
                 let region = region.to_owned();
                 let what = open.owed.what.clone();
-                return Err(Refusal::Owes { region, what, obligation: open.id });
+                return Err(Refusal::Owes {
+                    region,
+                    what,
+                    obligation: open.id,
+                });
             }
         }
         Ok(())
@@ -403,19 +482,33 @@ impl Engine {
             Claimed::Return(workflow, _) => self.claims.get(&Claimed::Workflow(workflow.clone())),
             Claimed::Workflow(_) | Claimed::Cluster(_) => None,
         };
-        let name = if let Claimed::Workflow(name) = what { name.as_str() } else { "" };
-        let parts = self.claims.range(Claimed::Return(name.to_owned(), String::new())..);
-        let parts = parts.take_while(move |(part, _)| matches!(part, Claimed::Return(of, _) if of == name));
-        self.claims.get(what).into_iter().chain(whole).chain(parts.map(|(_, claim)| claim))
+        let name = if let Claimed::Workflow(name) = what {
+            name.as_str()
+        } else {
+            ""
+        };
+        let parts = self
+            .claims
+            .range(Claimed::Return(name.to_owned(), String::new())..);
+        let parts =
+            parts.take_while(move |(part, _)| matches!(part, Claimed::Return(of, _) if of == name));
+        self.claims
+            .get(what)
+            .into_iter()
+            .chain(whole)
+            .chain(parts.map(|(_, claim)| claim))
     }
 
     /// The numbers of the executions that keep a plan from starting.
     fn in_the_way_of(&self, plan: &Plan) -> Vec<u64> {
         let wanted = claimed(plan, None);
-        let numbers = wanted.iter().flat_map(|what| self.holders(what)).filter_map(|claim| match claim {
-            Claim::Execution(id) => id.number(),
-            Claim::Starting(_) => None,
-        });
+        let numbers = wanted
+            .iter()
+            .flat_map(|what| self.holders(what))
+            .filter_map(|claim| match claim {
+                Claim::Execution(id) => id.number(),
+                Claim::Starting(_) => None,
+            });
         numbers.collect()
     }
 
@@ -429,7 +522,11 @@ impl Engine {
             };
             let other = number.and_then(|number| self.executions.get(&number));
             let waits = other.is_some_and(Execution::waits_for_operator);
-            return Err(Refusal::Busy { what, execution, waits });
+            return Err(Refusal::Busy {
+                what,
+                execution,
+                waits,
+            });
         }
         Ok(())
     }
@@ -441,7 +538,9 @@ const TAG_LETTERS: &[u8] = b"abcdefghjkmnpqrstuvwxyz23456789";
 /// The workflow and the clusters that an execution of a plan holds until it ends.
 fn claimed(plan: &Plan, returned: Option<&Return>) -> Vec<Claimed> {
     let clusters: BTreeSet<&str> = plan.clusters().collect();
-    let clusters = clusters.into_iter().map(|cluster| Claimed::Cluster(cluster.to_owned()));
+    let clusters = clusters
+        .into_iter()
+        .map(|cluster| Claimed::Cluster(cluster.to_owned()));
     let workflow = match returned {
         Some(returned) => Claimed::Return(plan.workflow.clone(), returned.region.clone()),
         None => Claimed::Workflow(plan.workflow.clone()),
@@ -449,7 +548,8 @@ fn claimed(plan: &Plan, returned: Option<&Return>) -> Vec<Claimed> {
     std::iter::once(workflow).chain(clusters).collect()
 }
 
-/// The execution or obligation that an order is about. Each gets at most one order per batch. `None` for other records.
+/// The execution or obligation that an order is about. Each gets at most one order per batch.
+/// `None` for other records.
 fn whole(record: &Record) -> Option<Subject> {
     match record {
         Record::Order(order) => Some(match &order.of {

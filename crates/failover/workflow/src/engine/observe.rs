@@ -24,17 +24,21 @@ pub(super) enum Due {
 }
 
 impl Engine {
-    /// Whether the engine needs observations: there is an obligation, or an execution that is ending or waits for an
-    /// operator.
+    /// Whether the engine needs observations: there is an obligation, or an execution that is
+    /// ending or waits for an operator.
     pub fn needs_observations(&self) -> bool {
         !self.watched.is_empty() || !self.obligations.is_empty()
     }
 
     /// Services that the watched executions dial.
     pub fn dials(&self) -> impl Iterator<Item = &str> {
-        let watched = self.watched.iter().filter_map(|number| self.executions.get(number));
-        let dials =
-            watched.flat_map(|execution| &execution.plan.stages).filter_map(|stage| match &stage.op {
+        let watched = self
+            .watched
+            .iter()
+            .filter_map(|number| self.executions.get(number));
+        let dials = watched
+            .flat_map(|execution| &execution.plan.stages)
+            .filter_map(|stage| match &stage.op {
                 Op::Dial(dial) => Some(dial),
                 _ => None,
             });
@@ -43,14 +47,19 @@ impl Engine {
 
     /// The names of the healths that the watched executions depend on.
     pub fn health_keys(&self) -> impl Iterator<Item = String> {
-        let watched = self.watched.iter().filter_map(|number| self.executions.get(number));
+        let watched = self
+            .watched
+            .iter()
+            .filter_map(|number| self.executions.get(number));
         watched.flat_map(|Execution { plan, blocks, .. }| {
             let ends = [&plan.activate, &plan.deactivate].map(|region| plan.health_key(region));
-            ends.into_iter().chain(blocks.iter().map(|(_, lost)| lost.clone()))
+            ends.into_iter()
+                .chain(blocks.iter().map(|(_, lost)| lost.clone()))
         })
     }
 
-    /// Compares the watched executions with new observations, and has obligations checked again if anything changed.
+    /// Compares the watched executions with new observations, and has obligations checked again if
+    /// anything changed.
     pub fn observe(&mut self, seen: Seen, now: Mono) {
         for number in &self.watched {
             if let Some(execution) = self.executions.get_mut(number) {
@@ -58,26 +67,35 @@ impl Engine {
             }
         }
         if self.seen != seen {
-            self.obligations.values_mut().for_each(|open| open.evaluate_at = open.evaluate_at.min(now));
+            self.obligations
+                .values_mut()
+                .for_each(|open| open.evaluate_at = open.evaluate_at.min(now));
         }
         self.seen = seen;
     }
 
     /// Watches an execution for exactly as long as it is ending or waits for an operator.
     pub(super) fn watch(&mut self, number: u64) {
-        let wants = |execution: &Execution| execution.ending.is_some() || execution.waits_for_operator();
+        let wants =
+            |execution: &Execution| execution.ending.is_some() || execution.waits_for_operator();
         if self.executions.get(&number).is_some_and(wants) {
             self.watched.insert(number)
         } else {
             self.watched.remove(&number)
         };
-        let own = self.obligations.values_mut().filter(|open| open.execution.number() == Some(number));
+        let own = self
+            .obligations
+            .values_mut()
+            .filter(|open| open.execution.number() == Some(number));
         own.for_each(|open| open.evaluate_at = Mono::default());
     }
 
     /// Obligations that are not due now, by number.
     pub(super) fn not_due(&self, now: Mono) -> BTreeMap<u64, Due> {
-        let each = self.obligations.values().map(|open| (open.id.0, self.due(open, now)));
+        let each = self
+            .obligations
+            .values()
+            .map(|open| (open.id.0, self.due(open, now)));
         each.filter(|(_, due)| *due != Due::Now).collect()
     }
 
@@ -85,18 +103,29 @@ impl Engine {
         if let Some(due) = self.restoring_due(&open.owed) {
             return due;
         }
-        let Op::Database(fence) = &open.owed.op else { return Due::Now };
-        // An attempt fences the writers that it reaches. The obligation's newer token would make that attempt stale.
-        let execution = open.execution.number().and_then(|number| self.executions.get(&number));
+        let Op::Database(fence) = &open.owed.op else {
+            return Due::Now;
+        };
+        // An attempt fences the writers that it reaches. The obligation's newer token would make
+        // that attempt stale.
+        let execution = open
+            .execution
+            .number()
+            .and_then(|number| self.executions.get(&number));
         if let Some(execution) = execution
-            && let Some(stage) = execution.position(&open.stage).map(|at| &execution.stages[at])
+            && let Some(stage) = execution
+                .position(&open.stage)
+                .map(|at| &execution.stages[at])
             && stage.is_promoted
             && stage.is_calling(execution.held() || execution.ending.is_some(), now)
         {
             return Due::Later;
         }
-        let Some(left) = self.left(open, &fence.cluster) else { return Due::Now };
-        // Another region accepts writes, so the old writer must be fenced, regardless of who promoted the new one.
+        let Some(left) = self.left(open, &fence.cluster) else {
+            return Due::Now;
+        };
+        // Another region accepts writes, so the old writer must be fenced, regardless of who
+        // promoted the new one.
         let nodes = self.seen.databases.get(&fence.cluster);
         if nodes.is_some_and(|nodes| nodes.writers().any(|(region, _)| region != fence.region)) {
             return Due::Now;
@@ -104,22 +133,30 @@ impl Engine {
         if !left.over {
             return Due::Later;
         }
-        if !left.may_have_moved || still_writes(&self.seen, &fence.cluster, left.to.as_deref(), now).is_some()
+        if !left.may_have_moved
+            || still_writes(&self.seen, &fence.cluster, left.to.as_deref(), now).is_some()
         {
             return Due::Never(format!("the writer of `{}` was not moved", fence.cluster));
         }
-        if nodes.is_some() { Due::Later } else { Due::Now }
+        if nodes.is_some() {
+            Due::Later
+        } else {
+            Due::Now
+        }
     }
 
-    /// The execution that deferred this fence, if its promotion has not happened. `None` if the promotion has happened,
-    /// none was planned, or the execution is no longer known.
+    /// The execution that deferred this fence, if its promotion has not happened. `None` if the
+    /// promotion has happened, none was planned, or the execution is no longer known.
     fn left(&self, open: &Obligation, cluster: &str) -> Option<Left> {
         let number = open.execution.number()?;
         if let Some(execution) = self.executions.get(&number) {
             let stage = &execution.stages[execution.position(&open.stage)?];
             let (promotion, to) = execution.promotion(cluster)?;
             let moved = promotion.is_promoted
-                || matches!(promotion.phase, Phase::Settled(Settled::Applied | Settled::Vouched));
+                || matches!(
+                    promotion.phase,
+                    Phase::Settled(Settled::Applied | Settled::Vouched)
+                );
             return (stage.phase == Phase::Settled(Settled::Deferred) && !moved).then(|| Left {
                 over: execution.is_over(),
                 may_have_moved: promotion.may_have_changed(),
@@ -127,14 +164,23 @@ impl Engine {
             });
         }
         let view = self.settled.get(&number)?;
-        let deferred =
-            view.stages.iter().any(|stage| stage.name == open.stage && stage.state == StageState::Deferred);
-        let moved = view.moves.iter().find(|each| each.what == Moved::Database(cluster.to_owned()))?;
+        let deferred = view
+            .stages
+            .iter()
+            .any(|stage| stage.name == open.stage && stage.state == StageState::Deferred);
+        let moved = view
+            .moves
+            .iter()
+            .find(|each| each.what == Moved::Database(cluster.to_owned()))?;
         let to = moved.to.first()?;
         if !deferred || moved.done.is_some() || moved.promotion.is_some() {
             return None;
         }
-        Some(Left { over: true, may_have_moved: true, to: Some(to.clone()) })
+        Some(Left {
+            over: true,
+            may_have_moved: true,
+            to: Some(to.clone()),
+        })
     }
 }
 

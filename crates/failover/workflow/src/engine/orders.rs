@@ -30,7 +30,8 @@ impl Engine {
     ) -> Result<Receipt, Refusal> {
         let order = self.check_order(question.as_ref(), order)?;
         let receipt = self.ask(Record::Order(order));
-        self.questions.extend(question.map(|question| (receipt, question)));
+        self.questions
+            .extend(question.map(|question| (receipt, question)));
         Ok(receipt)
     }
 
@@ -47,22 +48,31 @@ impl Engine {
             return Err(Refusal::Closed(fault.to_string()));
         }
         let of = self.asking(&order.of, order.what, question)?;
-        let order = ExecutionOrder { of: self.meant(of, order.what)?, ..order };
+        let order = ExecutionOrder {
+            of: self.meant(of, order.what)?,
+            ..order
+        };
         if question.is_none() || !self.awaits_retry(&order) {
             self.fits(&order)?;
         }
         Ok(order)
     }
 
-    /// Whether an approval must wait for the end of an automatic retry. No release reads a journal that has it earlier.
+    /// Whether an approval must wait for the end of an automatic retry. No release reads a journal
+    /// that has it earlier.
     pub(super) fn awaits_retry(&self, order: &ExecutionOrder) -> bool {
-        let Subject::Stage { execution, stage } = &order.of else { return false };
+        let Subject::Stage { execution, stage } = &order.of else {
+            return false;
+        };
         let execution = if order.what == OrderVerb::Approve && self.held.is_none() {
             self.open_execution(execution)
         } else {
             None
         };
-        execution.is_some_and(|it| it.position(stage).is_some_and(|at| it.is_retrying(&it.stages[at])))
+        execution.is_some_and(|it| {
+            it.position(stage)
+                .is_some_and(|at| it.is_retrying(&it.stages[at]))
+        })
     }
 
     /// Whether a queued request cannot be journaled yet.
@@ -80,25 +90,37 @@ impl Engine {
         what: OrderVerb,
         question: Option<&QuestionId>,
     ) -> Result<Subject, Refusal> {
-        let Some(question) = question else { return Ok(of.clone()) };
+        let Some(question) = question else {
+            return Ok(of.clone());
+        };
         match of {
-            Subject::Execution(id) | Subject::Stage { execution: id, .. } if what.answers_a_question() => {
+            Subject::Execution(id) | Subject::Stage { execution: id, .. }
+                if what.answers_a_question() =>
+            {
                 // `fits` refuses orders to other executions, and says how they have ended.
-                let Some(execution) = self.open_execution(id) else { return Ok(of.clone()) };
+                let Some(execution) = self.open_execution(id) else {
+                    return Ok(of.clone());
+                };
                 execution.asking(of, what, question).map_err(Refusal::Unfit)
             }
-            _ => {
-                Err(Refusal::Unfit("only `approve` and `decline` of a stage can name a question".to_owned()))
-            }
+            _ => Err(Refusal::Unfit(
+                "only `approve` and `decline` of a stage can name a question".to_owned(),
+            )),
         }
     }
 
     /// How many persons must still approve a stage.
     pub fn missing_approvals(&self, of: &Subject) -> usize {
-        let Subject::Stage { execution, stage } = of else { return 1 };
-        let stage = self.open_execution(execution).and_then(|it| Some(&it.stages[it.position(stage)?]));
+        let Subject::Stage { execution, stage } = of else {
+            return 1;
+        };
+        let stage = self
+            .open_execution(execution)
+            .and_then(|it| Some(&it.stages[it.position(stage)?]));
         match stage.map(|stage| (&stage.plan.op, stage.approvers.len())) {
-            Some((Op::Approval(approval), given)) => (approval.persons as usize).saturating_sub(given),
+            Some((Op::Approval(approval), given)) => {
+                (approval.persons as usize).saturating_sub(given)
+            }
             _ => 1,
         }
     }
@@ -117,27 +139,41 @@ impl Engine {
         let found = self.executions.values().filter(move |execution| {
 let ahead = || execution.main().filter(|stage| !stage.is_settled());
 execution.ending.is_none()
-&& ahead().any(|stage| execution.question(stage).is_some() || (matches!(stage.plan.op, Op::Approval(_)) && !stage.approved))
-&& ahead().any(|stage| matches!(&stage.plan.op, Op::Dial(dial) if dial.services().any(|it| it == service)))
+            && ahead().any(|stage| execution.question(stage).is_some() || (matches!(stage.plan.op, Op::Approval(_)) && !stage.approved))
+            && ahead().any(|stage| matches!(&stage.plan.op, Op::Dial(dial) if dial.services().any(|it| it == service)))
 });
         found.map(|execution| (&execution.id, &execution.plan))
     }
 
     /// The starts and orders in the batch that the store is about to write.
     pub fn receipts_in_batch(&self) -> impl Iterator<Item = (Receipt, &Record)> {
-        self.batch.iter().flatten().filter_map(|(receipt, _, record)| Some(((*receipt)?, record)))
+        self.batch
+            .iter()
+            .flatten()
+            .filter_map(|(receipt, _, record)| Some(((*receipt)?, record)))
     }
 
     /// The first execution after the journal index `after` that has this workflow and tag.
     pub fn started_after(&self, after: u64, workflow: &str, tag: &str) -> Option<ExecutionId> {
-        let open = self.executions.range(after..).map(|(number, execution)| (*number, &execution.id));
-        let settled = self.settled.range(after..).map(|(number, view)| (*number, &view.id));
-        let found =
-            open.chain(settled).filter(|(number, id)| **id == ExecutionId::new(workflow, *number, tag));
-        found.min_by_key(|(number, _)| *number).map(|(_, id)| id.clone())
+        let open = self
+            .executions
+            .range(after..)
+            .map(|(number, execution)| (*number, &execution.id));
+        let settled = self
+            .settled
+            .range(after..)
+            .map(|(number, view)| (*number, &view.id));
+        let found = open
+            .chain(settled)
+            .filter(|(number, id)| **id == ExecutionId::new(workflow, *number, tag));
+        found
+            .min_by_key(|(number, _)| *number)
+            .map(|(_, id)| id.clone())
     }
 
     pub(super) fn open_execution(&self, id: &ExecutionId) -> Option<&Execution> {
-        self.executions.get(&id.number()?).filter(|execution| execution.id == *id)
+        self.executions
+            .get(&id.number()?)
+            .filter(|execution| execution.id == *id)
     }
 }

@@ -1,7 +1,9 @@
-//! Ends a triggered execution whose outage is over, for as long as it has neither fenced nor moved anything.
+//! Ends a triggered execution whose outage is over, for as long as it has neither fenced nor moved
+//! anything.
 //!
-//! A call in flight may be taking that first step at any moment. So the execution is only *withdrawn*: the agent is asked
-//! to yield, and the execution is cancelled once the outcome shows that nothing was changed. Otherwise it continues.
+//! A call in flight may be taking that first step at any moment. So the execution is only
+//! *withdrawn*: the agent is asked to yield, and the execution is cancelled once the outcome shows
+//! that nothing was changed. Otherwise it continues.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +21,10 @@ use crate::{Call, Plan, SeenDatabase};
 impl Engine {
     /// The triggered executions that are not known to have fenced or moved anything, by number.
     pub fn provisional(&self) -> impl Iterator<Item = (u64, &Cause, &Plan)> {
-        let all = self.executions.iter().filter(|(_, execution)| execution.is_provisional());
+        let all = self
+            .executions
+            .iter()
+            .filter(|(_, execution)| execution.is_provisional());
         all.map(|(number, execution)| (*number, &execution.cause, &execution.plan))
     }
 
@@ -34,17 +39,20 @@ impl Engine {
         }
     }
 
-    /// Whether a call should yield instead of making its first change, or stop completing a request that an operator
-    /// has resolved.
+    /// Whether a call should yield instead of making its first change, or stop completing a request
+    /// that an operator has resolved.
     pub fn is_withdrawn(&self, call: &Call) -> bool {
         match self.execution_of(call) {
             Some(execution) => execution.withdrawn.is_some(),
-            None => call.op.database().is_some_and(|op| op.sent_request().is_some()),
+            None => call
+                .op
+                .database()
+                .is_some_and(|op| op.sent_request().is_some()),
         }
     }
 
-    /// The value of [`DatabaseOp::lost_writer`](crate::DatabaseOp::lost_writer). An agent sees a writer return before the
-    /// checks of its region do. `lost_at`: when a region was lost.
+    /// The value of [`DatabaseOp::lost_writer`](crate::DatabaseOp::lost_writer). An agent sees a
+    /// writer return before the checks of its region do. `lost_at`: when a region was lost.
     pub fn lost_writer(
         &self,
         call: &Call,
@@ -57,7 +65,8 @@ impl Engine {
         let node = database.nodes.get(source)?;
         // A region that recovers layer by layer flips again after its writer is back.
         let lost_at = lost_at(source)?.min(execution.started);
-        let has_just_returned = node.since > lost_at && now.since(node.seen) < LASTING_IN_A_LOST_REGION;
+        let has_just_returned =
+            node.since > lost_at && now.since(node.seen) < LASTING_IN_A_LOST_REGION;
         // Only once, or a writer that comes and goes would delay the failover for ever.
         let may_yield = !execution.stages.iter().any(|stage| stage.has_yielded);
         (may_yield && (has_just_returned || !node.role.answers())).then(|| source.clone())
@@ -66,13 +75,17 @@ impl Engine {
     /// `None` for the call of an obligation.
     fn execution_of(&self, call: &Call) -> Option<&Execution> {
         let execution = self.executions.get(&call.execution.number()?)?;
-        execution.stages[execution.position(&call.stage)?].awaits(call.token.index).map(|_| execution)
+        execution.stages[execution.position(&call.stage)?]
+            .awaits(call.token.index)
+            .map(|_| execution)
     }
 }
 
 impl Execution {
     fn moving_stages(&self) -> impl Iterator<Item = &Stage> {
-        self.main().filter(|stage| stage.plan.left_out.is_none() && !stage.plan.op.operation().is_harmless())
+        self.main().filter(|stage| {
+            stage.plan.left_out.is_none() && !stage.plan.op.operation().is_harmless()
+        })
     }
 
     /// A workflow that only notifies or scales has nothing to reconsider.
@@ -85,7 +98,9 @@ impl Execution {
     }
 
     fn may_have_acted(&self, stage: &Stage) -> bool {
-        let Some(op) = stage.plan.op.database() else { return stage.attempts > 0 };
+        let Some(op) = stage.plan.op.database() else {
+            return stage.attempts > 0;
+        };
         match stage.phase {
             Phase::Settled(Settled::Vouched) | Phase::Fenced => true,
             // The fence that is owed waits only for a `writer` stage.
@@ -102,7 +117,11 @@ impl Execution {
             return None;
         }
         let by = By::daemon(&self.describe_early_end(why));
-        let order = ExecutionOrder { of: Subject::Execution(self.id.clone()), what: OrderVerb::Cancel, by };
+        let order = ExecutionOrder {
+            of: Subject::Execution(self.id.clone()),
+            what: OrderVerb::Cancel,
+            by,
+        };
         (!self.moving_stages().any(Stage::is_open) && self.may(&order.of, order.what).is_ok())
             .then_some(Record::Order(order))
     }

@@ -9,7 +9,9 @@ use crate::engine::{Claim, Claimed, Engine};
 use crate::execution::Execution;
 use crate::obligation::Obligation;
 use crate::trigger_mark::Mark;
-use crate::{DatabaseUsers, ExecutionId, ExecutionView, Moved, ObligationView, OrderVerb, Plan, StageState};
+use crate::{
+    DatabaseUsers, ExecutionId, ExecutionView, Moved, ObligationView, OrderVerb, Plan, StageState,
+};
 
 impl Engine {
     /// Confines the quarantine for the fences of these databases to their users.
@@ -17,7 +19,8 @@ impl Engine {
         self.users = Arc::clone(users);
     }
 
-    /// The first obligation that quarantines a whole region, or the users of a database for which `concerns` is true.
+    /// The first obligation that quarantines a whole region, or the users of a database for which
+    /// `concerns` is true.
     pub(super) fn quarantine(
         &self,
         region: &str,
@@ -26,7 +29,10 @@ impl Engine {
         self.obligations
             .values()
             .filter(|open| open.owed.quarantines(region))
-            .find(|open| self.confinement(open).is_none_or(|(cluster, users)| concerns(cluster, users)))
+            .find(|open| {
+                self.confinement(open)
+                    .is_none_or(|(cluster, users)| concerns(cluster, users))
+            })
     }
 
     fn confinement(&self, open: &Obligation) -> Option<(&String, &BTreeSet<String>)> {
@@ -59,8 +65,16 @@ impl Engine {
 
     /// The database and the region of each confined quarantine.
     pub fn confined_quarantines(&self) -> impl Iterator<Item = (&str, &str)> {
-        let open = self.obligations.values().filter(|open| open.owed.within().is_none());
-        open.filter_map(|open| Some((self.confinement(open)?.0.as_str(), open.owed.region.as_str())))
+        let open = self
+            .obligations
+            .values()
+            .filter(|open| open.owed.within().is_none());
+        open.filter_map(|open| {
+            Some((
+                self.confinement(open)?.0.as_str(),
+                open.owed.region.as_str(),
+            ))
+        })
     }
 
     /// Whether this mark or a later one is stored.
@@ -69,17 +83,23 @@ impl Engine {
     }
 
     fn claimant(&self, what: &Claimed) -> Option<&Execution> {
-        let Claim::Execution(id) = self.claims.get(what)? else { return None };
+        let Claim::Execution(id) = self.claims.get(what)? else {
+            return None;
+        };
         self.open_execution(id)
     }
 
     /// The open execution of a workflow, and whether it waits for an operator.
     pub fn open_of(&self, workflow: &str) -> Option<(&ExecutionId, bool)> {
         let execution = self.claimant(&Claimed::Workflow(workflow.to_owned()))?;
-        Some((&execution.id, execution.held() || execution.waits_for_operator()))
+        Some((
+            &execution.id,
+            execution.held() || execution.waits_for_operator(),
+        ))
     }
 
-    /// The workflow that holds a cluster and has yet to finish its promotion, and its plan once that is journaled.
+    /// The workflow that holds a cluster and has yet to finish its promotion, and its plan once
+    /// that is journaled.
     pub fn promoter(&self, cluster: &str) -> Option<(&str, Option<&Plan>)> {
         match self.claims.get(&Claimed::Cluster(cluster.to_owned()))? {
             Claim::Starting(workflow) => Some((workflow, None)),
@@ -93,27 +113,37 @@ impl Engine {
 
     /// The last execution of a workflow that has ended.
     pub fn last_ended(&self, workflow: &str) -> Option<&ExecutionView> {
-        self.settled.get(self.last_ended.get(&Claimed::Workflow(workflow.to_owned()))?)
+        self.settled.get(
+            self.last_ended
+                .get(&Claimed::Workflow(workflow.to_owned()))?,
+        )
     }
 
-    /// The last execution on a cluster, if an operator has cancelled it in order to prevent its promotion.
+    /// The last execution on a cluster, if an operator has cancelled it in order to prevent its
+    /// promotion.
     pub fn refused_promotion(&self, cluster: &str) -> Option<&ExecutionView> {
-        let view = self.settled.get(self.last_ended.get(&Claimed::Cluster(cluster.to_owned()))?)?;
+        let view = self
+            .settled
+            .get(self.last_ended.get(&Claimed::Cluster(cluster.to_owned()))?)?;
         let is_cancelled = view
             .turns
             .iter()
             .any(|it| matches!(it.order, Some((OrderVerb::Cancel, _))) && it.person().is_some());
-        let mut unfinished =
-            view.stages.iter().filter(|it| it.attempts > 0 && it.state != StageState::Applied);
+        let mut unfinished = view
+            .stages
+            .iter()
+            .filter(|it| it.attempts > 0 && it.state != StageState::Applied);
         (is_cancelled && unfinished.any(|it| it.agent == "database" || it.agent == "approval"))
             .then_some(view)
     }
 
     pub(super) fn note_end(&mut self, number: u64, view: &ExecutionView) {
-        self.last_ended.insert(Claimed::Workflow(view.workflow.clone()), number);
+        self.last_ended
+            .insert(Claimed::Workflow(view.workflow.clone()), number);
         for each in &view.moves {
             if let Moved::Database(cluster) = &each.what {
-                self.last_ended.insert(Claimed::Cluster(cluster.clone()), number);
+                self.last_ended
+                    .insert(Claimed::Cluster(cluster.clone()), number);
             }
         }
     }

@@ -45,7 +45,9 @@ impl Gate {
             Self::Mode(Mode::Observe) => {
                 Some("the mode is `observe`: workflows run in mode `act`".to_owned())
             }
-            Self::Mode(Mode::Answer) => Some("the mode is `answer`: workflows run in mode `act`".to_owned()),
+            Self::Mode(Mode::Answer) => {
+                Some("the mode is `answer`: workflows run in mode `act`".to_owned())
+            }
             Self::Mode(Mode::Act) => None,
             Self::StoreFailing(why) => Some(format!("the store is failing: {why}")),
             Self::Blind(why) => Some(format!("this site is blind: {why}")),
@@ -58,8 +60,8 @@ impl Gate {
 #[derive(Clone, PartialEq, Debug)]
 pub enum EngineAction {
     /// Write these records atomically, then call [`Engine::stored`](super::Engine::stored) or
-    /// [`Engine::store_failed`](super::Engine::store_failed). An empty list only tests whether a failed store accepts
-    /// writes again.
+    /// [`Engine::store_failed`](super::Engine::store_failed). An empty list only tests whether a
+    /// failed store accepts writes again.
     Append(Vec<Entry>),
     /// Have an agent perform this call (the daemon itself performs `dial`), then call
     /// [`Engine::outcome`](super::Engine::outcome).
@@ -199,10 +201,16 @@ pub(super) fn mark_of(started: &Started) -> Option<Mark> {
         return Some(returned.mark(&started.plan.workflow));
     }
     let (region, generation) = match &started.cause {
-        Cause::Flip { region, generation, .. } => (started.plan.health_key(region), *generation),
+        Cause::Flip {
+            region, generation, ..
+        } => (started.plan.health_key(region), *generation),
         Cause::Person(_) => started.plan.ties.once.clone()?,
     };
-    Some(Mark { workflow: started.plan.workflow.clone(), region, generation })
+    Some(Mark {
+        workflow: started.plan.workflow.clone(),
+        region,
+        generation,
+    })
 }
 
 pub(super) fn entry(at: Timestamp, record: &Record) -> Entry {
@@ -210,20 +218,34 @@ pub(super) fn entry(at: Timestamp, record: &Record) -> Entry {
         Record::Started(started) => mark_of(started),
         _ => None,
     };
-    Entry { at, kind: record.kind(), body: record.body(), threads: record.threads(), mark }
+    Entry {
+        at,
+        kind: record.kind(),
+        body: record.body(),
+        threads: record.threads(),
+        mark,
+    }
 }
 
 /// Truncates an agent's texts and outputs, because they are stored in the journal.
 pub(super) fn clipped(mut outcome: Outcome) -> Outcome {
     let clip = |text: &mut String| {
         if text.len() > TEXT_BYTES_MAX {
-            let cut = (0..=TEXT_BYTES_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or_default();
+            let cut = (0..=TEXT_BYTES_MAX)
+                .rev()
+                .find(|at| text.is_char_boundary(*at))
+                .unwrap_or_default();
             text.truncate(cut);
             text.push('…');
         }
     };
     match &mut outcome {
-        Outcome::Applied { detail, outputs, owed, .. } => {
+        Outcome::Applied {
+            detail,
+            outputs,
+            owed,
+            ..
+        } => {
             clip(detail);
             while outputs.len() > OUTPUTS_MAX {
                 outputs.pop_last();

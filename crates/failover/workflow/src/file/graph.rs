@@ -9,8 +9,9 @@ use super::{Draft, Parser};
 use crate::Stage;
 
 impl Parser<'_> {
-    /// Resolves the names in `needs` to positions. Returns `None` if the stages do not form an acyclic graph. `main`
-    /// has the names of all stages outside `finally`; `last` is set if `drafts` are the stages of `finally`.
+    /// Resolves the names in `needs` to positions. Returns `None` if the stages do not form an
+    /// acyclic graph. `main` has the names of all stages outside `finally`; `last` is set if
+    /// `drafts` are the stages of `finally`.
     pub(super) fn graph(
         &mut self,
         drafts: Vec<Draft>,
@@ -45,7 +46,10 @@ impl Parser<'_> {
                                 let near = nearest(&name.value, positions.keys().copied());
                                 let help = near.map(|near| format!("did you mean `{near}`?"));
                                 self.diagnostics
-                                    .error(&name.place, format!("there is no stage `{}`", name.value))
+                                    .error(
+                                        &name.place,
+                                        format!("there is no stage `{}`", name.value),
+                                    )
                                     .maybe_help(help);
                                 is_valid = false;
                             }
@@ -60,7 +64,14 @@ impl Parser<'_> {
             let at = |name: &str| main.iter().position(|known| known == name);
             // A stage has also failed if its result could not be verified.
             let both = |name: &str| [at(name), at(&format!("{name}.verify"))];
-            failed.push(draft.failed.iter().flat_map(|name| both(&name.value)).flatten().collect());
+            failed.push(
+                draft
+                    .failed
+                    .iter()
+                    .flat_map(|name| both(&name.value))
+                    .flatten()
+                    .collect(),
+            );
             for name in draft.failed.iter().filter(|name| at(&name.value).is_none()) {
                 let near = nearest(&name.value, main.iter().map(String::as_str));
                 let help = near.map(|near| format!("did you mean `{near}`?"));
@@ -75,9 +86,13 @@ impl Parser<'_> {
                     needs[position].push(need);
                 }
             }
-            // A stage must wait for the stages whose failure it tests, and for the verification of the stages that it
-            // needs.
-            let mut after = if last { Vec::new() } else { failed[position].clone() };
+            // A stage must wait for the stages whose failure it tests, and for the verification of
+            // the stages that it needs.
+            let mut after = if last {
+                Vec::new()
+            } else {
+                failed[position].clone()
+            };
             let verified = needs[position].iter().map(|need| need + 1);
             after.extend(verified.filter(|at| drafts.get(*at).is_some_and(|draft| draft.verifies)));
             for need in after {
@@ -87,41 +102,81 @@ impl Parser<'_> {
             }
         }
         if let Some(cycle) = cycle(&needs) {
-            let names: Vec<_> = cycle.iter().map(|at| drafts[*at].name.value.as_str()).collect();
+            let names: Vec<_> = cycle
+                .iter()
+                .map(|at| drafts[*at].name.value.as_str())
+                .collect();
             let first = &drafts[cycle[0]];
-            let place =
-                first.needs.as_ref().and_then(|needs| needs.first()).unwrap_or(&first.name).place.clone();
+            let place = first
+                .needs
+                .as_ref()
+                .and_then(|needs| needs.first())
+                .unwrap_or(&first.name)
+                .place
+                .clone();
             self.diagnostics
-                .error(&place, format!("these stages wait for each other: {}", names.join(" → ")))
-                .help("each stage needs the next one, so none can start: remove one of these `needs`");
+                .error(
+                    &place,
+                    format!("these stages wait for each other: {}", names.join(" → ")),
+                )
+                .help(
+                    "each stage needs the next one, so none can start: remove one of these `needs`",
+                );
             is_valid = false;
         }
         let mut stages = Vec::with_capacity(drafts.len());
         for ((mut draft, needs), failed) in drafts.into_iter().zip(needs).zip(failed) {
             draft.when.only.failed = failed;
-            let hints = Hints { written: draft.written, nodes: draft.nodes };
+            let hints = Hints {
+                written: draft.written,
+                nodes: draft.nodes,
+            };
             let Some(spec) = draft.spec else {
                 is_valid = false;
                 continue;
             };
             let name = draft.name.value;
             let place = draft.name.place;
-            let Draft { description, policy, runs_on, when, rollback, .. } = draft;
-            let stage = Stage { name, description, needs, policy, spec, runs_on, when, rollback, place };
+            let Draft {
+                description,
+                policy,
+                runs_on,
+                when,
+                rollback,
+                ..
+            } = draft;
+            let stage = Stage {
+                name,
+                description,
+                needs,
+                policy,
+                spec,
+                runs_on,
+                when,
+                rollback,
+                place,
+            };
             stages.push((stage, hints));
         }
         is_valid.then_some(stages)
     }
 }
 
-/// The stages of the preceding wave, which a stage waits for. A stage with neither `wave` nor `needs` that directly
-/// follows a stage of a wave waits for the last wave above it.
+/// The stages of the preceding wave, which a stage waits for. A stage with neither `wave` nor
+/// `needs` that directly follows a stage of a wave waits for the last wave above it.
 fn wave_before(drafts: &[Draft], position: usize) -> impl Iterator<Item = usize> {
     let draft = &drafts[position];
     let above = &drafts[..position];
-    let follows_wave = above.iter().rfind(|other| !other.verifies).is_some_and(|other| other.wave.is_some());
+    let follows_wave = above
+        .iter()
+        .rfind(|other| !other.verifies)
+        .is_some_and(|other| other.wave.is_some());
     let wave = match draft.wave {
-        Some(own) => drafts.iter().filter_map(|other| other.wave).filter(|wave| *wave < own).max(),
+        Some(own) => drafts
+            .iter()
+            .filter_map(|other| other.wave)
+            .filter(|wave| *wave < own)
+            .max(),
         None if follows_wave && draft.needs.is_none() && !draft.verifies => {
             above.iter().filter_map(|other| other.wave).max()
         }
@@ -154,7 +209,9 @@ fn cycle(needs: &[Vec<usize>]) -> Option<Vec<usize>> {
         }
         marks[at] = Mark::Open;
         path.push(at);
-        let found = needs[at].iter().find_map(|need| visit(*need, needs, marks, path));
+        let found = needs[at]
+            .iter()
+            .find_map(|need| visit(*need, needs, marks, path));
         path.pop();
         marks[at] = Mark::Done;
         found

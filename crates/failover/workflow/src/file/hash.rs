@@ -1,4 +1,5 @@
-//! The hash that identifies the content of a workflow. Journals store it, so the hashed form must not change.
+//! The hash that identifies the content of a workflow. Journals store it, so the hashed form must
+//! not change.
 
 use std::time::Duration;
 
@@ -44,7 +45,10 @@ pub(super) fn hash<'w>(workflow: &'w Workflow, config: &Config) -> String {
         policy: &stage.policy,
         agent: stage.spec.agent(),
         spec: spec(&stage.spec),
-        runs_on: stage.runs_on.as_deref().or_else(|| config.carrier(stage.spec.agent())),
+        runs_on: stage
+            .runs_on
+            .as_deref()
+            .or_else(|| config.carrier(stage.spec.agent())),
         when: (stage.when != Condition::default()).then(|| format!("{:?}", stage.when)),
         rollback: stage.rollback.as_ref().map(spec),
     };
@@ -58,7 +62,9 @@ pub(super) fn hash<'w>(workflow: &'w Workflow, config: &Config) -> String {
             TargetChoice::FirstFit(order) => order.iter().map(name).collect::<Vec<_>>().join(" "),
             TargetChoice::Asked => "asked".to_owned(),
         },
-        deactivate: workflow.deactivate.map(|region| &**config.regions.name(region)),
+        deactivate: workflow
+            .deactivate
+            .map(|region| &**config.regions.name(region)),
         stages: workflow.stages.iter().map(stage).collect(),
         finally: workflow.finally.iter().map(stage).collect(),
     };

@@ -1,7 +1,7 @@
 //! Checks a workflow as a whole, and against the configuration.
 //!
-//! Errors are contradictions that would send clients to a region that cannot serve them, or stages that could never
-//! run. A file with warnings still loads.
+//! Errors are contradictions that would send clients to a region that cannot serve them, or stages
+//! that could never run. A file with warnings still loads.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +13,12 @@ use super::Written;
 use crate::ends::{Ends, Wish, other};
 use crate::plan::Plan;
 use crate::{
-    Contradiction, DatabaseRole, OnFailure, Op, Recovery, Shares, Side, Spec, Stage, TargetChoice, Workflow,
-    recovery,
+    Contradiction, DatabaseRole, OnFailure, Op, Recovery, Shares, Side, Spec, Stage, TargetChoice,
+    Workflow, recovery,
 };
 
-/// A mapping with at least this many keys in lexicographic order was probably sorted by a formatter.
+/// A mapping with at least this many keys in lexicographic order was probably sorted by a
+/// formatter.
 const SORTED_MIN: usize = 3;
 
 /// What the file itself says about a stage, as opposed to defaults.
@@ -44,51 +45,97 @@ pub(super) fn lint(
         unobservable(stage, diagnostics);
         too_long(stage, hints, diagnostics);
         failures(stage, diagnostics);
-        hints.nodes.iter().for_each(|node| credentials(None, node, diagnostics));
+        hints
+            .nodes
+            .iter()
+            .for_each(|node| credentials(None, node, diagnostics));
     }
 }
 
 /// Warns about a scheduled drill that would always be refused.
 fn drills(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: &mut Diagnostics) {
-    let for_a_share = use_.schedules.iter().filter_map(|scheduled| scheduled.drill).any(|drill| !drill.whole);
-    let services = if for_a_share { workflow.services() } else { Default::default() };
+    let for_a_share = use_
+        .schedules
+        .iter()
+        .filter_map(|scheduled| scheduled.drill)
+        .any(|drill| !drill.whole);
+    let services = if for_a_share {
+        workflow.services()
+    } else {
+        Default::default()
+    };
     let mut services = services.into_iter();
-    if let Some(service) = services.find(|id| config.services[*id].switched_by == SwitchedBy::Workflow) {
+    if let Some(service) =
+        services.find(|id| config.services[*id].switched_by == SwitchedBy::Workflow)
+    {
         let name = config.services.name(service);
         diagnostics
-            .warn(&use_.place, format!("its drill never starts: `{name}` has `switched_by: workflow`"))
+            .warn(
+                &use_.place,
+                format!("its drill never starts: `{name}` has `switched_by: workflow`"),
+            )
             .help("a partial drill needs services with `switched_by: health`; write `whole: true`");
     }
 }
 
 /// Warns about a `rollback` that no failure can trigger.
 fn undone(workflow: &Workflow, diagnostics: &mut Diagnostics) {
-    let taken = workflow.stages.iter().any(|stage| stage.policy.on_failure == OnFailure::Rollback);
-    for stage in workflow.stages.iter().filter(|stage| stage.rollback.is_some() && !taken) {
+    let taken = workflow
+        .stages
+        .iter()
+        .any(|stage| stage.policy.on_failure == OnFailure::Rollback);
+    for stage in workflow
+        .stages
+        .iter()
+        .filter(|stage| stage.rollback.is_some() && !taken)
+    {
         diagnostics
-            .warn(&stage.place, format!("the rollback of `{}` never runs", stage.name))
-            .help("write `on_failure: rollback` at the stages whose failure should roll back the others, or in `defaults`");
+            .warn(
+                &stage.place,
+                format!("the rollback of `{}` never runs", stage.name),
+            )
+            .help(
+                "write `on_failure: rollback` at the stages whose failure should roll back the \
+                 others, or in `defaults`",
+            );
     }
 }
 
-/// If a workflow moves a writer, only that workflow may move the clients of the services it dials, and only one site
-/// may run it.
+/// If a workflow moves a writer, only that workflow may move the clients of the services it dials,
+/// and only one site may run it.
 fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
-    let changes = |stage: &&Stage| stage.spec.cluster().is_some() || matches!(stage.spec, Spec::Bootstrap(_));
-    let Some(changing) = workflow.stages.iter().find(changes) else { return };
+    let changes =
+        |stage: &&Stage| stage.spec.cluster().is_some() || matches!(stage.spec, Spec::Bootstrap(_));
+    let Some(changing) = workflow.stages.iter().find(changes) else {
+        return;
+    };
     if config.sites.len() > 1 && config.store.etcd.is_none() {
         diagnostics
             .error(
                 &changing.place,
-                format!("`{}` changes a role, and {} sites share this configuration", changing.name, config.sites.len()),
+                format!(
+                    "`{}` changes a role, and {} sites share this configuration",
+                    changing.name,
+                    config.sites.len()
+                ),
             )
-            .help("with the embedded store each site would decide alone, and two could promote: give them a store in which they agree (`store: {etcd: …}`), or let one site run the workflow, with a configuration whose `sites` lists it alone");
+            .help(
+                "with the embedded store each site would decide alone, and two could promote: give \
+                 them a store in which they agree (`store: {etcd: …}`), or let one site run the \
+                 workflow, with a configuration whose `sites` lists it alone",
+            );
     }
-    if workflow.stages.iter().all(|stage| stage.spec.cluster().is_none()) {
+    if workflow
+        .stages
+        .iter()
+        .all(|stage| stage.spec.cluster().is_none())
+    {
         return;
     }
-    let dialled =
-        workflow.stages.iter().flat_map(|stage| stage.spec.services().iter().map(move |id| (stage, id)));
+    let dialled = workflow
+        .stages
+        .iter()
+        .flat_map(|stage| stage.spec.services().iter().map(move |id| (stage, id)));
     for (stage, id) in dialled {
         let name = config.services.name(*id);
         let service = &config.services[*id];
@@ -96,17 +143,27 @@ fn roles(workflow: &Workflow, config: &Config, diagnostics: &mut Diagnostics) {
             diagnostics
                 .error(
                     &stage.place,
-                    format!("service `{name}` follows the health of its regions, and this workflow moves its writer"),
+                    format!(
+                        "service `{name}` follows the health of its regions, and this workflow \
+                         moves its writer"
+                    ),
                 )
-                .help("clients would be sent to a standby: write `switched_by: workflow` at the service");
+                .help(
+                    "clients would be sent to a standby: write `switched_by: workflow` at the \
+                     service",
+                );
         } else if let Failback::Auto { .. } = service.failback {
             diagnostics
                 .error(
                     &stage.place,
-                    format!("service `{name}` fails back automatically, but this workflow moves its writer"),
+                    format!(
+                        "service `{name}` fails back automatically, but this workflow moves its \
+                         writer"
+                    ),
                 )
                 .help(
-                    "clients would be sent back to a demoted writer: write `failback: manual` at the service",
+                    "clients would be sent back to a demoted writer: write `failback: manual` at \
+                     the service",
                 );
         }
     }
@@ -117,7 +174,8 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
     if config.regions.len() < 2 {
         diagnostics.error(
             &use_.place,
-            "a workflow moves from one region to another; the configuration has fewer than two regions",
+            "a workflow moves from one region to another; the configuration has fewer than two \
+             regions",
         );
         return;
     }
@@ -134,7 +192,10 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
         for ends in moves {
             if trigger.leaves() && ends.activate == trigger.region {
                 found
-                    .warn(&trigger.place, format!("this moves to {region}, and it starts {starts}"))
+                    .warn(
+                        &trigger.place,
+                        format!("this moves to {region}, and it starts {starts}"),
+                    )
                     .help("no execution would start: `deactivate` must be the source region");
             }
             match workflow.plan(config, ends) {
@@ -142,25 +203,33 @@ fn moves(workflow: &Workflow, use_: &WorkflowUse, config: &Config, diagnostics: 
                     consistent(workflow, &plan, &mut found);
                     for wrong in plan.contradictions(config) {
                         let place = &workflow.stages[wrong.stage].place;
-                        let then = if wrong.harms { "; until then, no execution starts" } else { "" };
+                        let then = if wrong.harms {
+                            "; until then, no execution starts"
+                        } else {
+                            ""
+                        };
                         found
                             .warn(place, format!("{} {starts}", wrong.description))
                             .help(format!("{}{then}", Contradiction::HINT));
                     }
                 }
                 Err(why) => {
-                    let stage = why.stage.map_or(&use_.place, |stage| &workflow.stages[stage].place);
+                    let stage = why
+                        .stage
+                        .map_or(&use_.place, |stage| &workflow.stages[stage].place);
                     found.error(stage, why.message).maybe_help(why.help);
                 }
             }
         }
-        // For a return without `activate`, the first release checked the wrong direction and accepted such files: they
-        // get warnings only.
+        // For a return without `activate`, the first release checked the wrong direction and
+        // accepted such files: they get warnings only.
         if trigger.leaves() || trigger.activate.is_some() {
             diagnostics.extend(found);
         } else {
             found.iter().for_each(|found| {
-                diagnostics.warn(&found.place, found.message.clone()).maybe_help(found.help.clone());
+                diagnostics
+                    .warn(&found.place, found.message.clone())
+                    .maybe_help(found.help.clone());
             });
         }
     }
@@ -184,24 +253,31 @@ fn report_trigger_without_move(
     let region = config.regions.name(trigger.region);
     if workflow.activate == TargetChoice::Asked && Wish::of(trigger).activate.is_none() {
         diagnostics.error(place, "there are more than two regions, and no target region is set").help(
-            "name it with `activate`, or dial a service whose policy is `failover`: its order then decides",
+            "name it with `activate`, or dial a service whose policy is `failover`: its order then \
+             decides",
         );
     } else if trigger.activate == Some(trigger.region) && config.regions.len() > 2 {
         diagnostics
-            .error(place, "the region that flips is the target, and no source region is set")
+            .error(
+                place,
+                "the region that flips is the target, and no source region is set",
+            )
             .help("name it with `deactivate`");
     } else {
         let turns = trigger.describe_turns();
         diagnostics
             .warn(
                 &trigger.place,
-                format!("`activate` moves to {region}, and this starts when {region} turns {turns}"),
+                format!(
+                    "`activate` moves to {region}, and this starts when {region} turns {turns}"
+                ),
             )
             .help("no execution would start: name another region, or none");
     }
 }
 
-/// Checks a workflow without triggers: at least one direction must be possible, and one must be free of contradictions.
+/// Checks a workflow without triggers: at least one direction must be possible, and one must be
+/// free of contradictions.
 fn check_manual_moves(
     workflow: &Workflow,
     use_: &WorkflowUse,
@@ -223,7 +299,9 @@ fn check_manual_moves(
     }
     let fatal = failed.len() == tried;
     for (ends, why) in failed {
-        let stage = why.stage.map_or(&use_.place, |stage| &workflow.stages[stage].place);
+        let stage = why
+            .stage
+            .map_or(&use_.place, |stage| &workflow.stages[stage].place);
         if fatal {
             diagnostics.error(stage, why.message).maybe_help(why.help);
         } else {
@@ -233,7 +311,10 @@ fn check_manual_moves(
             diagnostics.warn(stage, message).maybe_help(why.help);
         }
     }
-    if wrong.iter().all(|wrong| wrong.iter().any(|wrong| wrong.harms)) {
+    if wrong
+        .iter()
+        .all(|wrong| wrong.iter().any(|wrong| wrong.harms))
+    {
         for wrong in wrong.into_iter().next().into_iter().flatten() {
             diagnostics
                 .warn(&workflow.stages[wrong.stage].place, wrong.description)
@@ -244,7 +325,9 @@ fn check_manual_moves(
 
 /// The moves that are possible with the regions that `wish` names.
 fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
-    let named = workflow.deactivate.filter(|region| Some(*region) != wish.activate);
+    let named = workflow
+        .deactivate
+        .filter(|region| Some(*region) != wish.activate);
     let from: Vec<RegionId> = match wish.deactivate.or(named) {
         Some(region) => vec![region],
         None => config.regions.ids().collect(),
@@ -259,12 +342,16 @@ fn possible(workflow: &Workflow, wish: Wish, config: &Config) -> Vec<Ends> {
             (None, TargetChoice::Asked) => Vec::new(),
         };
         let to = to.into_iter().filter(|activate| *activate != deactivate);
-        moves.extend(to.map(|activate| Ends { activate, deactivate }));
+        moves.extend(to.map(|activate| Ends {
+            activate,
+            deactivate,
+        }));
     }
     moves
 }
 
-/// Checks that a database gets only one writer, and that no traffic goes to a region whose database is demoted.
+/// Checks that a database gets only one writer, and that no traffic goes to a region whose database
+/// is demoted.
 fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
     let databases: Vec<_> = plan
         .stages
@@ -284,8 +371,10 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
             let region = &database.region;
             match (earlier.role, database.role) {
                 (DatabaseRole::Writer, DatabaseRole::Writer) => {
-                    let message =
-                        format!("`{}` and `{}` both promote a writer of `{cluster}`", first.name, stage.name);
+                    let message = format!(
+                        "`{}` and `{}` both promote a writer of `{cluster}`",
+                        first.name, stage.name
+                    );
                     diagnostics
                         .error(&stage.place, message)
                         .help("a workflow can promote only one writer for each cluster");
@@ -309,9 +398,13 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
         .map(|(database, _)| database.region.as_str())
         .collect();
     for (position, (planned, stage)) in plan.stages.iter().zip(&workflow.stages).enumerate() {
-        let Op::Dial(dial) = &planned.op else { continue };
+        let Op::Dial(dial) = &planned.op else {
+            continue;
+        };
         let mut later = plan.stages[position + 1..].iter().map(|later| &later.op);
-        if later.any(|later| matches!(later, Op::Dial(later) if later.services().eq(dial.services()))) {
+        if later
+            .any(|later| matches!(later, Op::Dial(later) if later.services().eq(dial.services())))
+        {
             continue;
         }
         for (region, share) in &dial.shares {
@@ -329,7 +422,11 @@ fn consistent(workflow: &Workflow, plan: &Plan, diagnostics: &mut Diagnostics) {
 
 fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mut Diagnostics) {
     let database = |stage: &Stage| match &stage.spec {
-        Spec::Database { cluster, role, region } => Some((*cluster, *role, *region)),
+        Spec::Database {
+            cluster,
+            role,
+            region,
+        } => Some((*cluster, *role, *region)),
         _ => None,
     };
     for (position, stage) in workflow.stages.iter().enumerate() {
@@ -351,11 +448,16 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mu
         {
             diagnostics
                 .warn(&stage.place, format!("`{}` promotes before `{}` demotes", promote.name, stage.name))
-                .help("the old writer is fenced before the promotion whatever the order; confirm this order with `needs`, or demote first");
+                .help("the old writer is fenced before the promotion whatever the order; confirm \
+                       this order with `needs`, or demote first");
         }
-        let Spec::Dial { shares, .. } = &stage.spec else { continue };
+        let Spec::Dial { shares, .. } = &stage.spec else {
+            continue;
+        };
         for (at, promote) in workflow.stages.iter().enumerate() {
-            let Some((_, DatabaseRole::Writer, side)) = database(promote) else { continue };
+            let Some((_, DatabaseRole::Writer, side)) = database(promote) else {
+                continue;
+            };
             let sent = match (shares, side) {
                 (Shares::All(to) | Shares::Part(to, _), side) => *to == side,
                 (Shares::Percent(shares), Side::Region(region)) => {
@@ -365,9 +467,13 @@ fn order(workflow: &Workflow, hints: &[Hints], config: &Config, diagnostics: &mu
             };
             if sent && !ancestors.contains(&at) {
                 diagnostics
-                    .warn(&stage.place, format!("`{}` does not wait for `{}`", stage.name, promote.name))
+                    .warn(
+                        &stage.place,
+                        format!("`{}` does not wait for `{}`", stage.name, promote.name),
+                    )
                     .help(format!(
-                        "clients could arrive before the region has its writer: add `{}` to its `needs`",
+                        "clients could arrive before the region has its writer: add `{}` to its \
+                         `needs`",
                         promote.name
                     ));
             }
@@ -380,8 +486,14 @@ fn sorted(stages: &Node, diagnostics: &mut Diagnostics) {
     let keys: Vec<&str> = stages.keys().map(|key| key.text.as_str()).collect();
     if keys.len() >= SORTED_MIN && keys.is_sorted() {
         diagnostics
-            .warn(&stages.place, "the stages are in lexicographic order: was this file sorted by a formatter?")
-            .help("the order is the order of execution; if this order is intended, write the stages as a list, each with its `name`");
+            .warn(
+                &stages.place,
+                "the stages are in lexicographic order: was this file sorted by a formatter?",
+            )
+            .help(
+                "the order is the order of execution; if this order is intended, write the stages \
+                 as a list, each with its `name`",
+            );
     }
 }
 
@@ -394,10 +506,14 @@ fn unobservable(stage: &Stage, diagnostics: &mut Diagnostics) {
         diagnostics
             .warn(
                 &stage.place,
-                format!("if the outcome of `{}` gets lost, it waits for an operator", stage.name),
+                format!(
+                    "if the outcome of `{}` gets lost, it waits for an operator",
+                    stage.name
+                ),
             )
             .help(
-                "add `observe` to check the outcome, or `idempotent: true` if the stage can safely run twice",
+                "add `observe` to check the outcome, or `idempotent: true` if the stage can safely \
+                 run twice",
             );
     }
 }
@@ -412,13 +528,17 @@ fn too_long(stage: &Stage, hints: &Hints, diagnostics: &mut Diagnostics) {
     let policy = &stage.policy;
     let retry = &stage.policy.retry;
     let pauses: std::time::Duration = (1..retry.max_attempts).map(|n| retry.ceiling(n)).sum();
-    let worst = policy.attempt_timeout.saturating_mul(retry.max_attempts).saturating_add(pauses);
+    let worst = policy
+        .attempt_timeout
+        .saturating_mul(retry.max_attempts)
+        .saturating_add(pauses);
     if worst > policy.timeout {
         diagnostics
             .warn(
                 &stage.place,
                 format!(
-                    "{} attempts of {} with the waits between take up to {}: the timeout of {} cuts them short",
+                    "{} attempts of {} with the waits between take up to {}: the timeout of {} \
+                     cuts them short",
                     retry.max_attempts,
                     show_span(policy.attempt_timeout),
                     show_span(worst),
@@ -431,7 +551,13 @@ fn too_long(stage: &Stage, hints: &Hints, diagnostics: &mut Diagnostics) {
 
 fn failures(stage: &Stage, diagnostics: &mut Diagnostics) {
     match (&stage.spec, stage.policy.on_failure) {
-        (Spec::Database { role: DatabaseRole::Writer, .. }, OnFailure::Continue) => {
+        (
+            Spec::Database {
+                role: DatabaseRole::Writer,
+                ..
+            },
+            OnFailure::Continue,
+        ) => {
             diagnostics
                 .error(
                     &stage.place,
@@ -446,7 +572,10 @@ fn failures(stage: &Stage, diagnostics: &mut Diagnostics) {
             diagnostics
                 .warn(
                     &stage.place,
-                    format!("a notification that fails stops everything that needs `{}`", stage.name),
+                    format!(
+                        "a notification that fails stops everything that needs `{}`",
+                        stage.name
+                    ),
                 )
                 .help("leave `on_failure` out: a notification then never fails a failover");
         }
@@ -459,18 +588,28 @@ fn credentials(key: Option<&Key>, node: &Node, diagnostics: &mut Diagnostics) {
     match &node.value {
         Value::Text(text) if looks_secret(key, text) => {
             diagnostics
-                .error(&node.place, "this looks like a credential, and specs are kept in the journal")
+                .error(
+                    &node.place,
+                    "this looks like a credential, and specs are kept in the journal",
+                )
                 .secret()
-                .help("write a reference instead: `{file: …}`, `{env: …}` or `{credential: …}`, in `headers` or `env`");
+                .help(
+                    "write a reference instead: `{file: …}`, `{env: …}` or `{credential: …}`, in \
+                     `headers` or `env`",
+                );
         }
         // `{file: …}` and its like are references, not secrets.
         Value::Map(entries) => {
             let reference = matches!(entries.as_slice(), [(key, _)] if ["file", "env", "credential"].contains(&key.text.as_str()));
             if !reference {
-                entries.iter().for_each(|(key, value)| credentials(Some(key), value, diagnostics));
+                entries
+                    .iter()
+                    .for_each(|(key, value)| credentials(Some(key), value, diagnostics));
             }
         }
-        Value::List(items) => items.iter().for_each(|item| credentials(key, item, diagnostics)),
+        Value::List(items) => items
+            .iter()
+            .for_each(|item| credentials(key, item, diagnostics)),
         _ => {}
     }
 }
@@ -483,11 +622,13 @@ fn looks_secret(key: Option<&Key>, text: &str) -> bool {
     }
     let by_start = SECRET_STARTS.iter().any(|start| {
         // A message may begin with such a word; a credential has no spaces.
-        text.strip_prefix(start).is_some_and(|rest| rest.len() >= 8 && !rest.contains(char::is_whitespace))
+        text.strip_prefix(start)
+            .is_some_and(|rest| rest.len() >= 8 && !rest.contains(char::is_whitespace))
     });
     // `--password=…`, `token=…`
-    let by_argument =
-        text.split_once('=').is_some_and(|(name, value)| !value.is_empty() && is_secret_key(name));
+    let by_argument = text
+        .split_once('=')
+        .is_some_and(|(name, value)| !value.is_empty() && is_secret_key(name));
     key.is_some_and(|key| is_secret_key(&key.text))
         || by_start
         || by_argument

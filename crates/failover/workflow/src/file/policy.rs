@@ -43,14 +43,22 @@ impl Parser<'_> {
                 if let Some(span) = elapsed.filter(|span| *span > timeout) {
                     self.diagnostics.error(
                         &written.place,
-                        format!("a wait of {} does not fit into {}", show_span(span), show_span(timeout)),
+                        format!(
+                            "a wait of {} does not fit into {}",
+                            show_span(span),
+                            show_span(timeout)
+                        ),
                     );
                 }
                 timeout
             }
             (None, default) => {
-                let timeout = default.as_ref().map_or(TIMEOUT, |default| self.span(default, "timeout"));
-                elapsed.map_or(timeout, |span| timeout.max(span.saturating_add(WAIT_MARGIN)))
+                let timeout = default
+                    .as_ref()
+                    .map_or(TIMEOUT, |default| self.span(default, "timeout"));
+                elapsed.map_or(timeout, |span| {
+                    timeout.max(span.saturating_add(WAIT_MARGIN))
+                })
             }
         };
         let attempt_timeout = match (&stage.attempt_timeout, &defaults.attempt_timeout) {
@@ -61,13 +69,20 @@ impl Parser<'_> {
                     let timeout = show_span(timeout);
                     self.diagnostics.warn(
                         &written.place,
-                        format!("an attempt of {attempt} is cut short by the stage's timeout of {timeout}"),
+                        format!(
+                            "an attempt of {attempt} is cut short by the stage's timeout of \
+                             {timeout}"
+                        ),
                     );
                 }
                 if let Some(span) = elapsed.filter(|span| *span > attempt) {
                     self.diagnostics.error(
                         &written.place,
-                        format!("a wait of {} does not fit into {}", show_span(span), show_span(attempt)),
+                        format!(
+                            "a wait of {} does not fit into {}",
+                            show_span(span),
+                            show_span(attempt)
+                        ),
                     );
                 }
                 attempt
@@ -77,17 +92,24 @@ impl Parser<'_> {
             (None, Some(default)) => self.span(default, "attempt_timeout"),
             (None, None) => ATTEMPT_TIMEOUT,
         };
-        let on_failure = stage.on_failure.unwrap_or(match (agent, defaults.on_failure, form) {
-            // Neither a notification nor a stage under `finally` may fail a failover.
-            (Agent::Notify, ..) => OnFailure::Continue,
-            _ if last => OnFailure::Continue,
-            (_, Some(default), _) => default,
-            (_, None, Form::Article) => OnFailure::Abort,
-            (_, None, Form::Version1) => OnFailure::Pause,
-        });
+        let on_failure = stage
+            .on_failure
+            .unwrap_or(match (agent, defaults.on_failure, form) {
+                // Neither a notification nor a stage under `finally` may fail a failover.
+                (Agent::Notify, ..) => OnFailure::Continue,
+                _ if last => OnFailure::Continue,
+                (_, Some(default), _) => default,
+                (_, None, Form::Article) => OnFailure::Abort,
+                (_, None, Form::Version1) => OnFailure::Pause,
+            });
         let retry = self.retry(RetryPolicy::DEFAULT, defaults.retry.as_ref());
         let retry = self.retry(retry, stage.retry.as_ref());
-        StagePolicy { timeout, attempt_timeout: attempt_timeout.min(timeout), retry, on_failure }
+        StagePolicy {
+            timeout,
+            attempt_timeout: attempt_timeout.min(timeout),
+            retry,
+            on_failure,
+        }
     }
 
     /// Applies the written retry settings on top of `base`.
@@ -98,7 +120,10 @@ impl Parser<'_> {
             policy.max_attempts = attempts.value;
             if !(1..=ATTEMPTS_MAX).contains(&attempts.value) {
                 self.diagnostics
-                    .error(&attempts.place, format!("{} is not between 1 and {ATTEMPTS_MAX}", attempts.value))
+                    .error(
+                        &attempts.place,
+                        format!("{} is not between 1 and {ATTEMPTS_MAX}", attempts.value),
+                    )
                     .help("1 means: no second attempt");
             }
         }
@@ -137,7 +162,10 @@ impl Parser<'_> {
             let max = show_span(SPAN_MAX);
             self.diagnostics.error(
                 &span.place,
-                format!("`{key}` of {} is not between {min} and {max}", show_span(value)),
+                format!(
+                    "`{key}` of {} is not between {min} and {max}",
+                    show_span(value)
+                ),
             );
         }
         value.clamp(SPAN_MIN, SPAN_MAX)

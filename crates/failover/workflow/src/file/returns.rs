@@ -1,7 +1,7 @@
 //! Checks a workflow that the return of a replaced writer starts.
 //!
-//! Such a start ignores the region's health, cooldown and quarantine. That is safe only because the workflow moves
-//! neither a writer nor clients.
+//! Such a start ignores the region's health, cooldown and quarantine. That is safe only because the
+//! workflow moves neither a writer nor clients.
 
 use pointsman_base::Diagnostics;
 use pointsman_config::{Config, ReturnTrigger};
@@ -18,14 +18,25 @@ pub(super) fn lint(
     let region = config.regions.name(trigger.region);
     let writers = trigger.other_regions(config);
     if writers.is_empty() {
-        let message = format!("`returns` needs servers of `{cluster}` in {region} and in another region");
-        diagnostics.error(&trigger.place, message).help("list them under the cluster's `across`");
+        let message =
+            format!("`returns` needs servers of `{cluster}` in {region} and in another region");
+        diagnostics
+            .error(&trigger.place, message)
+            .help("list them under the cluster's `across`");
     }
     for deactivate in writers {
-        let plan = match workflow.plan(config, Ends { activate: trigger.region, deactivate }) {
+        let plan = match workflow.plan(
+            config,
+            Ends {
+                activate: trigger.region,
+                deactivate,
+            },
+        ) {
             Ok(plan) => plan,
             Err(why) => {
-                let place = why.stage.map_or(&trigger.place, |stage| &workflow.stages[stage].place);
+                let place = why
+                    .stage
+                    .map_or(&trigger.place, |stage| &workflow.stages[stage].place);
                 diagnostics.error(place, why.message).maybe_help(why.help);
                 return;
             }
@@ -34,11 +45,12 @@ pub(super) fn lint(
             let name = &stage.name;
             let workflow = &workflow.name;
             let message = format!(
-                "`returns` cannot start `{workflow}`, because its stage `{name}` moves a writer or clients"
+                "`returns` cannot start `{workflow}`, because its stage `{name}` moves a writer or \
+                 clients"
             );
-            diagnostics
-                .error(&trigger.place, message)
-                .help("fail back with a separate workflow, which a `schedule` or an operator starts");
+            diagnostics.error(&trigger.place, message).help(
+                "fail back with a separate workflow, which a `schedule` or an operator starts",
+            );
             return;
         }
     }

@@ -10,10 +10,21 @@ use crate::agents::{Agent, Spec};
 
 impl Reader<'_> {
     /// A missing `spec` counts as an empty one.
-    pub(super) fn spec(&mut self, agent: Agent, spec: Option<&Node>, stage: &SourceSpan) -> Option<Spec> {
-        let empty = Node { place: stage.clone(), value: Value::Map(Vec::new()) };
+    pub(super) fn spec(
+        &mut self,
+        agent: Agent,
+        spec: Option<&Node>,
+        stage: &SourceSpan,
+    ) -> Option<Spec> {
+        let empty = Node {
+            place: stage.clone(),
+            value: Value::Map(Vec::new()),
+        };
         let node = match spec {
-            None | Some(Node { value: Value::Null, .. }) => &empty,
+            None
+            | Some(Node {
+                value: Value::Null, ..
+            }) => &empty,
             Some(node) => node,
         };
         (agent.definition().bind)(self, node)
@@ -34,11 +45,16 @@ impl Reader<'_> {
                     "only a `role: standby` stage for PostgreSQL or MySQL runs on several agents",
                 )
                 .help("name one agent, without `*`");
-        } else if !name.value.contains("${") && named_agents(self.config, &name.value).next().is_none() {
+        } else if !name.value.contains("${")
+            && named_agents(self.config, &name.value).next().is_none()
+        {
             let near = nearest(&name.value, self.config.agents.keys().map(String::as_str));
             let help = near.map(|near| format!("did you mean `{near}`?"));
             self.diagnostics
-                .error(&name.place, format!("`agents` in the configuration has no `{}`", name.value))
+                .error(
+                    &name.place,
+                    format!("`agents` in the configuration has no `{}`", name.value),
+                )
                 .maybe_help(help);
         }
     }

@@ -11,8 +11,8 @@ pub(crate) struct ComponentHistory {
     pub(super) rival: Rival,
     /// Members at which operations that need a quorum hang.
     pub(super) proofs: QuorumProbes,
-    /// Size of the membership that last could commit. It shrinks with every loss that the group survives, so
-    /// that in the end fewer than half of the configured members may continue.
+    /// Size of the membership that last could commit. It shrinks with every loss that the group
+    /// survives, so that in the end fewer than half of the configured members may continue.
     pub(super) size: Option<usize>,
 }
 

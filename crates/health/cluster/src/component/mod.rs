@@ -1,19 +1,20 @@
 //! Judging a group that agrees on its own membership (Galera, MySQL Group Replication).
 //!
-//! Every member reports which membership it is in, and whether that one has a majority of the previous one.
-//! The rules, in order:
+//! Every member reports which membership it is in, and whether that one has a majority of the
+//! previous one. The rules, in order:
 //! 1. Only members of one cluster count, and votes are never summed over memberships.
-//! 2. Two parts that both keep claiming the right to commit are a split brain. For a while the second claim
-//!    may only be a stale one of members that were cut off: Galera's dies after some 6.5 seconds, and a Group
-//!    Replication primary repeats its own for 3 seconds after a partition has healed.
-//! 3. Members that answer while operations that need a quorum hang at every one of them: no quorum, after the
-//!    time to truth, whatever they report about themselves.
-//! 4. A quorum is a majority of the configured voters in one membership that may commit. Arbitrators cannot
-//!    be asked: as many of them count as the membership has room for.
-//! 5. A read that needs a quorum and succeeded in this interval proves one, also in a membership that has
-//!    shrunk in an orderly way below a majority of the configured voters.
-//! 6. If the voters that do not refuse connections are not a majority of the last membership that could
-//!    commit, there is no quorum, provided that the group was ever seen with one.
+//! 2. Two parts that both keep claiming the right to commit are a split brain. For a while the
+//!    second claim may only be a stale one of members that were cut off: Galera's dies after some
+//!    6.5 seconds, and a Group Replication primary repeats its own for 3 seconds after a partition
+//!    has healed.
+//! 3. Members that answer while operations that need a quorum hang at every one of them: no quorum,
+//!    after the time to truth, whatever they report about themselves.
+//! 4. A quorum is a majority of the configured voters in one membership that may commit.
+//!    Arbitrators cannot be asked: as many of them count as the membership has room for.
+//! 5. A read that needs a quorum and succeeded in this interval proves one, also in a membership
+//!    that has shrunk in an orderly way below a majority of the configured voters.
+//! 6. If the voters that do not refuse connections are not a majority of the last membership that
+//!    could commit, there is no quorum, provided that the group was ever seen with one.
 //! 7. Members that answer and are in no membership that may commit: no quorum, after the time to
 //!    truth.
 //! 8. If no member answers, the group is unreachable from here. Anything else is unknown.
@@ -43,7 +44,9 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
     let members = case.group.members.len();
     let voters = members + arbitrators;
     let majority = voters / 2 + 1;
-    notes.proofs.note(case, |member| answered.iter().any(|(position, _)| *position == member));
+    notes.proofs.note(case, |member| {
+        answered.iter().any(|(position, _)| *position == member)
+    });
     let part = Part::biggest(&answered, |member| notes.proofs.fails_at(member));
     let votes = part.as_ref().map_or(0, |part| {
         let unheard = members - answered.len() - absent.refused;
@@ -68,42 +71,57 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
         within && read.result == LinearizableResult::Passed
     });
     let hanging = part.as_ref().and_then(|part| {
-        notes.proofs.fail_throughout(case, part.members.iter().map(|(position, _)| *position))
+        notes
+            .proofs
+            .fail_throughout(case, part.members.iter().map(|(position, _)| *position))
     });
 
-    let last_majority = notes.size.map_or(majority, |size| majority.min(size / 2 + 1));
-    let (verdict, reason) =
-        if let Some(description) = part.as_ref().and_then(|part| part.split(case, notes, &answered)) {
-            (Standing::SplitBrain, description)
-        } else if let Some(span) = hanging {
-            evidence.margin = -1;
-            let description =
-                format!("{votes} members answer, and requests that need others have hung for {span}");
-            (Standing::NoQuorum, description)
-        } else if let Some(part) = part.as_ref()
-            && (votes >= majority || read_passed)
-        {
-            past.leaderless_since = None;
-            notes.size = Some(part.view.size);
-            if votes < majority {
-                // Proven by the read alone: how many more may be lost is not known from here.
-                evidence.margin = 0;
-            }
-            committing(case, past, part, majority, &evidence, &absent)
-        } else if absent.leaves_no(last_majority, voters) && !part.as_ref().is_some_and(Part::has_shrunk) {
-            past.refused(format!("{} of {voters} voters refuse connections", absent.refused))
-        } else if !answered.is_empty() {
-            outside(case, past, &answered, &evidence, &absent)
-        } else {
-            standing_without_answers("voter", &absent, &case.round.views)
-        };
+    let last_majority = notes
+        .size
+        .map_or(majority, |size| majority.min(size / 2 + 1));
+    let (verdict, reason) = if let Some(description) = part
+        .as_ref()
+        .and_then(|part| part.split(case, notes, &answered))
+    {
+        (Standing::SplitBrain, description)
+    } else if let Some(span) = hanging {
+        evidence.margin = -1;
+        let description =
+            format!("{votes} members answer, and requests that need others have hung for {span}");
+        (Standing::NoQuorum, description)
+    } else if let Some(part) = part.as_ref()
+        && (votes >= majority || read_passed)
+    {
+        past.leaderless_since = None;
+        notes.size = Some(part.view.size);
+        if votes < majority {
+            // Proven by the read alone: how many more may be lost is not known from here.
+            evidence.margin = 0;
+        }
+        committing(case, past, part, majority, &evidence, &absent)
+    } else if absent.leaves_no(last_majority, voters)
+        && !part.as_ref().is_some_and(Part::has_shrunk)
+    {
+        past.refused(format!(
+            "{} of {voters} voters refuse connections",
+            absent.refused
+        ))
+    } else if !answered.is_empty() {
+        outside(case, past, &answered, &evidence, &absent)
+    } else {
+        standing_without_answers("voter", &absent, &case.round.views)
+    };
     if !verdict.is_measured() && answered.is_empty() {
         past.leaderless_since = None;
     }
 
     let (verdict, reason, lost) = match verdict {
         Standing::NoQuorum => {
-            let turnout = Turnout { voters, majority: last_majority, answered: answered.len() };
+            let turnout = Turnout {
+                voters,
+                majority: last_majority,
+                answered: answered.len(),
+            };
             without_quorum(case, past, &absent, turnout, reason)
         }
         _ => (verdict, reason, BTreeMap::new()),
@@ -116,10 +134,16 @@ pub(super) fn judge(case: &Case<'_>, past: &mut Past, notes: &mut ComponentHisto
         }
         _ => lost,
     };
-    Judgement { verdict, reason, evidence, regions }
+    Judgement {
+        verdict,
+        reason,
+        evidence,
+        regions,
+    }
 }
 
-/// Members of the cluster that most answers come from. One that belongs to no cluster for now counts, too.
+/// Members of the cluster that most answers come from. One that belongs to no cluster for now
+/// counts, too.
 fn answered<'a>(case: &Case<'a>) -> Vec<Member<'a>> {
     let mut answers = case.answers(|facts| match facts {
         Facts::Component(facts) => Some(facts),
@@ -129,8 +153,8 @@ fn answered<'a>(case: &Case<'a>) -> Vec<Member<'a>> {
     answers
 }
 
-/// Standing of a group with a quorum: how many voters it can spare, whether it takes writes, and whether it
-/// has caught up.
+/// Standing of a group with a quorum: how many voters it can spare, whether it takes writes, and
+/// whether it has caught up.
 fn committing(
     case: &Case<'_>,
     past: &mut Past,
@@ -141,14 +165,27 @@ fn committing(
 ) -> (Standing, String) {
     let Part { view, members } = part;
     if !members.iter().any(|(_, facts)| facts.ready) {
-        return (Standing::Recovering, format!("no member accepts statements yet ({})", states(members)));
+        return (
+            Standing::Recovering,
+            format!("no member accepts statements yet ({})", states(members)),
+        );
     }
     if let Some(catch_up) = past.catching_up {
-        let target = catch_up.target(members.iter().map(|(_, facts)| facts.committed).max().unwrap_or(0));
+        let target = catch_up.target(
+            members
+                .iter()
+                .map(|(_, facts)| facts.committed)
+                .max()
+                .unwrap_or(0),
+        );
         past.catching_up = Some(CatchUp::To(target));
-        let there = members.iter().filter(|(_, facts)| has_caught_up(facts, target)).count();
+        let there = members
+            .iter()
+            .filter(|(_, facts)| has_caught_up(facts, target))
+            .count();
         if there < majority.min(members.len()) {
-            let description = format!("quorum is back; {there} members have all {target} transactions");
+            let description =
+                format!("quorum is back; {there} members have all {target} transactions");
             return (Standing::Recovering, description);
         }
         past.catching_up = None;
@@ -156,20 +193,34 @@ fn committing(
     let mut writers = members
         .iter()
         .map(|(_, facts)| *facts)
-        .filter(|facts| facts.ready && facts.primary.as_ref().is_none_or(|primary| *primary == facts.member))
+        .filter(|facts| {
+            facts.ready
+                && facts
+                    .primary
+                    .as_ref()
+                    .is_none_or(|primary| *primary == facts.member)
+        })
         .peekable();
     if writers.peek().is_some() {
         if writers.all(|facts| facts.read_only) {
             past.losses.cite(Extent::Group, LossProof::ReadOnly);
-            return (Standing::ReadOnly, format!("membership {} takes no writes: read-only", view.number));
+            return (
+                Standing::ReadOnly,
+                format!("membership {} takes no writes: read-only", view.number),
+            );
         }
         past.losses.refute(Extent::Group, LossProof::ReadOnly);
     }
     let stalled = members.iter().filter(|(_, facts)| facts.stalled).count();
-    let mut description =
-        format!("{} of {} voters are in membership {}", evidence.agreeing, evidence.voters, view.number);
+    let mut description = format!(
+        "{} of {} voters are in membership {}",
+        evidence.agreeing, evidence.voters, view.number
+    );
     if evidence.agreeing < majority {
-        description = format!("{description}, of {}, which proved that it commits", view.size);
+        description = format!(
+            "{description}, of {}, which proved that it commits",
+            view.size
+        );
     }
     if stalled > 0 {
         description = format!("{description}; {stalled} held up by flow control");
@@ -179,7 +230,10 @@ fn committing(
 
 /// The states of these members, as the system names them.
 fn states(members: &[Member<'_>]) -> String {
-    let states: BTreeSet<&str> = members.iter().map(|(_, facts)| facts.state.as_str()).collect();
+    let states: BTreeSet<&str> = members
+        .iter()
+        .map(|(_, facts)| facts.state.as_str())
+        .collect();
     states.into_iter().collect::<Vec<_>>().join(", ")
 }
 
@@ -191,23 +245,36 @@ fn outside(
     evidence: &Evidence,
     absent: &Absent,
 ) -> (Standing, String) {
-    let Evidence { voters, reached, agreeing, .. } = *evidence;
+    let Evidence {
+        voters,
+        reached,
+        agreeing,
+        ..
+    } = *evidence;
     let states = states(answered);
     let others = absent.bracketed();
     let (description, then) = match agreeing {
         0 => (
             format!(
-                "{reached} of {voters} voters answer, in no membership that may commit ({states}){others}"
+                "{reached} of {voters} voters answer, in no membership that may commit \
+                 ({states}){others}"
             ),
             Standing::NoQuorum,
         ),
-        // These members report that they commit, and nothing has proved it; others may be out of our sight.
-        n => (format!("only {n} of {voters} voters are in one membership{others}"), Standing::Unknown),
+        // These members report that they commit, and nothing has proved it; others may be out of
+        // our sight.
+        n => (
+            format!("only {n} of {voters} voters are in one membership{others}"),
+            Standing::Unknown,
+        ),
     };
     case.in_time(past.leaderless_for(case.now), description, then)
 }
 
 fn lag_max(answered: &[Member<'_>]) -> Option<u64> {
     let end = answered.iter().map(|(_, facts)| facts.committed).max()?;
-    answered.iter().map(|(_, facts)| end - facts.committed + facts.queue).max()
+    answered
+        .iter()
+        .map(|(_, facts)| end - facts.committed + facts.queue)
+        .max()
 }

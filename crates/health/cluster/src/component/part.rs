@@ -18,16 +18,21 @@ pub(super) struct Part<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// The membership that most members are in; of equally large ones the newest. One where operations that need a
-    /// quorum fail at every member (`fails_at`) ranks below one where they do not.
-    pub(super) fn biggest(answered: &[Member<'a>], fails_at: impl Fn(usize) -> bool) -> Option<Self> {
+    /// The membership that most members are in; of equally large ones the newest. One where
+    /// operations that need a quorum fail at every member (`fails_at`) ranks below one where they
+    /// do not.
+    pub(super) fn biggest(
+        answered: &[Member<'a>],
+        fails_at: impl Fn(usize) -> bool,
+    ) -> Option<Self> {
         let mut parts: BTreeMap<&ComponentView, Vec<Member<'a>>> = BTreeMap::new();
         for (position, facts) in answered {
             if let Some(view) = &facts.view {
                 parts.entry(view).or_default().push((*position, facts));
             }
         }
-        let not_cut_off = |members: &[Member<'_>]| members.iter().any(|(position, _)| !fails_at(*position));
+        let not_cut_off =
+            |members: &[Member<'_>]| members.iter().any(|(position, _)| !fails_at(*position));
         let most = parts
             .into_iter()
             .max_by_key(|(view, members)| (not_cut_off(members), members.len(), view.number));
@@ -38,17 +43,26 @@ impl<'a> Part<'a> {
         self.members.iter().any(|(member, _)| *member == position)
     }
 
-    /// Whether more than half of this membership answers. If so, it has shrunk in an orderly way and is not a stale
-    /// claim of isolated members; a read can prove that.
+    /// Whether more than half of this membership answers. If so, it has shrunk in an orderly way
+    /// and is not a stale claim of isolated members; a read can prove that.
     pub(super) fn has_shrunk(&self) -> bool {
         2 * self.members.len() > self.view.size
     }
 
     /// The member that takes writes, or the membership where all do.
     pub(super) fn leader(&self, case: &Case<'_>) -> String {
-        let primary = self.members.iter().find_map(|(_, facts)| facts.primary.clone());
-        let Some(primary) = primary else { return format!("membership {}", self.view.number) };
-        match self.members.iter().find(|(_, facts)| facts.member == primary) {
+        let primary = self
+            .members
+            .iter()
+            .find_map(|(_, facts)| facts.primary.clone());
+        let Some(primary) = primary else {
+            return format!("membership {}", self.view.number);
+        };
+        match self
+            .members
+            .iter()
+            .find(|(_, facts)| facts.member == primary)
+        {
             Some((position, _)) => case.place(*position).to_string(),
             None => primary,
         }
@@ -62,7 +76,11 @@ impl<'a> Part<'a> {
         answered: &[Member<'_>],
     ) -> Option<String> {
         let ComponentView { number, size, .. } = self.view;
-        let names: BTreeSet<&str> = self.members.iter().map(|(_, facts)| facts.member.as_str()).collect();
+        let names: BTreeSet<&str> = self
+            .members
+            .iter()
+            .map(|(_, facts)| facts.member.as_str())
+            .collect();
         if names.len() > *size {
             let found = names.len();
             return Some(format!(
@@ -71,8 +89,8 @@ impl<'a> Part<'a> {
         }
         let other = answered
             .iter()
-            // A member at which operations that need a quorum fail is no rival: it is cut off, and has not
-            // noticed yet.
+            // A member at which operations that need a quorum fail is no rival: it is cut off, and
+            // has not noticed yet.
             .filter(|(position, _)| !self.holds(*position) && !notes.proofs.fails_at(*position))
             .find_map(|(position, facts)| Some((position, facts.view.as_ref()?)));
         let Some((position, view)) = other else {
@@ -84,7 +102,9 @@ impl<'a> Part<'a> {
             let place = case.place(*position);
             let theirs = view.number;
             let n = self.members.len();
-            format!("{place} continues separately in membership {theirs}, and {n} others in {number}")
+            format!(
+                "{place} continues separately in membership {theirs}, and {n} others in {number}"
+            )
         })
     }
 }

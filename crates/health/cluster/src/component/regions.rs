@@ -20,15 +20,24 @@ pub(super) fn stand(
 ) -> BTreeMap<RegionId, (Standing, String)> {
     let mut regions = BTreeMap::new();
     for (region, local) in case.group.by_region() {
-        let inside = part.members.iter().filter(|(position, _)| local.contains(position));
+        let inside = part
+            .members
+            .iter()
+            .filter(|(position, _)| local.contains(position));
         // The most advanced member represents its region.
-        let best =
-            inside.map(|(_, facts)| *facts).max_by_key(|facts| (facts.ready, facts.synced, facts.committed));
+        let best = inside
+            .map(|(_, facts)| *facts)
+            .max_by_key(|facts| (facts.ready, facts.synced, facts.committed));
         let facts = |position: &usize| match &case.round.views[*position] {
             NodeView::Answered(Facts::Component(facts)) => Some(facts),
             _ => None,
         };
-        let answered = || local.iter().copied().filter(|position| facts(position).is_some());
+        let answered = || {
+            local
+                .iter()
+                .copied()
+                .filter(|position| facts(position).is_some())
+        };
         let heard: Vec<&ComponentFacts> = local.iter().filter_map(facts).collect();
         let standing = if let Some(span) = notes.proofs.fail_among(case, answered()) {
             past.failing_alone(case, (region, &local), &span)
@@ -52,22 +61,28 @@ pub(super) fn stand(
     regions
 }
 
-/// Standing of a region with a member in the membership that counts: whether that member takes statements,
-/// and has caught up.
+/// Standing of a region with a member in the membership that counts: whether that member takes
+/// statements, and has caught up.
 fn within(
     past: &mut Past,
     region: RegionId,
     facts: &ComponentFacts,
     (verdict, reason): (Standing, &str),
 ) -> (Standing, String) {
-    let ComponentFacts { state, committed, .. } = facts;
+    let ComponentFacts {
+        state, committed, ..
+    } = facts;
     if !facts.ready {
-        return (Standing::Recovering, format!("its member accepts no statements yet ({state})"));
+        return (
+            Standing::Recovering,
+            format!("its member accepts no statements yet ({state})"),
+        );
     }
     if let Some(catch_up) = past.rejoining.get(&region) {
         let target = catch_up.target(*committed);
         if !has_caught_up(facts, target) {
-            let description = format!("back in the group ({state}); {committed} of {target} transactions");
+            let description =
+                format!("back in the group ({state}); {committed} of {target} transactions");
             return (Standing::Recovering, description);
         }
         past.rejoining.remove(&region);

@@ -15,11 +15,20 @@ struct Bench {
 
 impl Bench {
     fn new(regions: &[u16], inside: bool, arbitrators: usize) -> Self {
-        let members = regions.iter().enumerate().map(|(n, region)| pointsman_config::Member {
-            region: RegionId(*region),
-            endpoint: Endpoint::Port(HostPort { host: format!("m{n}"), port: 3306 }),
-        });
-        let options = GaleraOptions { arbitrators, ..GaleraOptions::default() };
+        let members = regions
+            .iter()
+            .enumerate()
+            .map(|(n, region)| pointsman_config::Member {
+                region: RegionId(*region),
+                endpoint: Endpoint::Port(HostPort {
+                    host: format!("m{n}"),
+                    port: 3306,
+                }),
+            });
+        let options = GaleraOptions {
+            arbitrators,
+            ..GaleraOptions::default()
+        };
         Self {
             cluster: bench::cluster(ClusterKind::Galera(options)),
             group: bench::group(members, inside),
@@ -31,18 +40,38 @@ impl Bench {
 
     fn views(&mut self, views: Vec<NodeView>) -> Judgement {
         self.now = self.now + SECOND;
-        let linearizable =
-            self.read.clone().map(|(member, result)| Linearizable { at: self.now, member, result });
-        let round = Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views) };
-        judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+        let linearizable = self.read.clone().map(|(member, result)| Linearizable {
+            at: self.now,
+            member,
+            result,
+        });
+        let round = Round {
+            linearizable,
+            took: SECOND,
+            ..Round::of(GroupId(0), views)
+        };
+        judge(
+            &self.cluster,
+            &self.group,
+            &round,
+            &mut self.memory,
+            self.now,
+        )
     }
 
-    /// One round; each letter is a member: a digit is in a membership of that size that may commit, `o` is
-    /// still in the old one with all members, `j`oining, `c`ut off, `x` refused, `-` silent, `?` denied.
+    /// One round; each letter is a member: a digit is in a membership of that size that may commit,
+    /// `o` is still in the old one with all members, `j`oining, `c`ut off, `x` refused, `-` silent,
+    /// `?` denied.
     fn round(&mut self, states: &str) -> Judgement {
         let all = self.group.members.len() + self.cluster.kind.profile().voters.arbitrators();
         let views = states.chars().enumerate().map(|(n, state)| {
-            let view = |number, size| Some(ComponentView { number, name: String::new(), size });
+            let view = |number, size| {
+                Some(ComponentView {
+                    number,
+                    name: String::new(),
+                    size,
+                })
+            };
             let facts = ComponentFacts {
                 cluster: "ours".to_owned(),
                 member: n.to_string(),
@@ -52,7 +81,12 @@ impl Bench {
                 committed: 50,
                 ..ComponentFacts::default()
             };
-            let with = |view| NodeView::Answered(Facts::Component(ComponentFacts { view, ..facts.clone() }));
+            let with = |view| {
+                NodeView::Answered(Facts::Component(ComponentFacts {
+                    view,
+                    ..facts.clone()
+                }))
+            };
             match state {
                 'x' => NodeView::Refused("connection refused".to_owned()),
                 '-' => NodeView::Silent("no answer".to_owned()),
@@ -108,7 +142,8 @@ fn a_membership_that_shrunk_in_good_order_is_proved_by_a_read() {
     let mut bench = well(3);
     bench.read = Some((0, LinearizableResult::Passed));
     assert_eq!(bench.settled("1xx"), Standing::Degraded);
-    // Without the read the group is unknown. If the member were still in the old membership, it would be lost.
+    // Without the read the group is unknown. If the member were still in the old membership, it
+    // would be lost.
     let mut bench = well(3);
     assert_eq!(bench.settled("1xx"), Standing::Unknown);
     let mut bench = well(3);
@@ -155,7 +190,11 @@ fn catches_up_before_it_counts() {
     let facts = |n: u64, committed, synced| {
         NodeView::Answered(Facts::Component(ComponentFacts {
             member: n.to_string(),
-            view: Some(ComponentView { number: 9, name: String::new(), size: 3 }),
+            view: Some(ComponentView {
+                number: 9,
+                name: String::new(),
+                size: 3,
+            }),
             ready: true,
             synced,
             committed,
@@ -163,27 +202,45 @@ fn catches_up_before_it_counts() {
         }))
     };
     let mut round = |second: (u64, bool)| {
-        bench.views(vec![facts(0, 90, true), facts(1, second.0, second.1), facts(2, 50, true)]).verdict
+        bench
+            .views(vec![
+                facts(0, 90, true),
+                facts(1, second.0, second.1),
+                facts(2, 50, true),
+            ])
+            .verdict
     };
     assert_eq!(round((50, true)), Standing::Recovering);
     assert_eq!(round((90, false)), Standing::Recovering);
     assert_eq!(round((90, true)), Standing::Quorum);
-    assert_eq!(round((50, true)), Standing::Quorum, "lag alone is not a recovery");
+    assert_eq!(
+        round((50, true)),
+        Standing::Quorum,
+        "lag alone is not a recovery"
+    );
     assert_eq!(well(3).settled("jjx"), Standing::Recovering);
 }
 
 #[test]
 fn only_the_region_that_is_cut_off_is_lost() {
     let mut bench = Bench::new(&[0, 1, 2], false, 0);
-    let standings =
-        |judgement: &Judgement| judgement.regions.values().map(|(standing, _)| *standing).collect::<Vec<_>>();
+    let standings = |judgement: &Judgement| {
+        judgement
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(standings(&bench.round("333")), [Standing::Quorum; 3]);
     // Still in the old membership: not yet known.
     assert_eq!(standings(&bench.round("o22"))[0], Standing::Unknown);
     assert_eq!(standings(&bench.round("c22"))[0], Standing::Electing);
     bench.settled("c22");
     let cut = bench.round("c22");
-    assert_eq!(standings(&cut), [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]);
+    assert_eq!(
+        standings(&cut),
+        [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]
+    );
     // Back in the group, but still catching up.
     assert_eq!(standings(&bench.round("j33"))[0], Standing::Recovering);
     assert_eq!(standings(&bench.round("333")), [Standing::Quorum; 3]);
@@ -194,7 +251,10 @@ fn only_the_region_that_is_cut_off_is_lost() {
     bench.settled("c--");
     let judgement = bench.round("c--");
     assert_eq!(judgement.verdict, Standing::Unknown);
-    assert_eq!(standings(&judgement), [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]);
+    assert_eq!(
+        standings(&judgement),
+        [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]
+    );
 }
 
 #[test]
@@ -203,7 +263,11 @@ fn a_group_that_refuses_writes_is_read_only() {
     let facts = |n: u64, read_only| {
         NodeView::Answered(Facts::Component(ComponentFacts {
             member: n.to_string(),
-            view: Some(ComponentView { number: 9, name: String::new(), size: 3 }),
+            view: Some(ComponentView {
+                number: 9,
+                name: String::new(),
+                size: 3,
+            }),
             ready: true,
             synced: true,
             primary: Some("0".to_owned()),
@@ -211,7 +275,11 @@ fn a_group_that_refuses_writes_is_read_only() {
             ..ComponentFacts::default()
         }))
     };
-    let mut round = |primary| bench.views(vec![facts(0, primary), facts(1, true), facts(2, true)]).verdict;
+    let mut round = |primary| {
+        bench
+            .views(vec![facts(0, primary), facts(1, true), facts(2, true)])
+            .verdict
+    };
     assert_eq!(round(false), Standing::Quorum);
     assert_eq!(round(true), Standing::ReadOnly);
 }
@@ -219,7 +287,10 @@ fn a_group_that_refuses_writes_is_read_only() {
 #[test]
 fn reasons_describe_the_evidence() {
     let mut bench = well(3);
-    assert_eq!(bench.round("333").reason, "3 of 3 voters are in membership 8");
+    assert_eq!(
+        bench.round("333").reason,
+        "3 of 3 voters are in membership 8"
+    );
     assert_eq!(
         bench.round("22x").reason,
         "2 of 3 voters are in membership 8; none can be spared (1 refused)"
@@ -229,12 +300,16 @@ fn reasons_describe_the_evidence() {
         bench.round("c--").reason,
         "1 of 3 voters answer, in no membership that may commit (Synced) (2 silent)"
     );
-    assert_eq!(bench.round("xx-").reason, "2 of 3 voters refuse connections");
+    assert_eq!(
+        bench.round("xx-").reason,
+        "2 of 3 voters refuse connections"
+    );
     let mut bench = Bench::new(&[0, 0, 0], true, 0);
     assert!(bench.round("xxx").reason.contains("is the address right?"));
 }
 
-/// Three of five members have died one by one, and the rest continued. That the last two fall silent to us is no loss.
+/// Three of five members have died one by one, and the rest continued. That the last two fall
+/// silent to us is no loss.
 #[test]
 fn a_shrunken_membership_may_work_unseen() {
     let mut bench = well(5);
@@ -250,7 +325,8 @@ fn a_shrunken_membership_may_work_unseen() {
     assert_eq!(well(5).settled("--xxx"), Standing::NoQuorum);
     // Half of four members refuse connections.
     assert_eq!(well(4).settled("--xx"), Standing::NoQuorum);
-    // Over several regions, two of the three that are left may continue without the one that is cut off.
+    // Over several regions, two of the three that are left may continue without the one that is cut
+    // off.
     let mut bench = Bench::new(&[0, 1, 2, 3, 4], false, 0);
     for (states, expected) in [
         ("55555", Standing::Quorum),

@@ -1,4 +1,5 @@
-//! Adds up the outages of a writer that keeps crashing. Each of them may be as short as an ordinary restart.
+//! Adds up the outages of a writer that keeps crashing. Each of them may be as short as an ordinary
+//! restart.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,20 +27,33 @@ impl Crashes {
     /// `is_down`: `None` if the round shows neither an outage nor its end.
     pub(super) fn record(&mut self, writer: Option<usize>, is_down: Option<bool>, now: Mono) {
         if writer != self.writer {
-            *self = Self { writer, ..Self::default() };
+            *self = Self {
+                writer,
+                ..Self::default()
+            };
         }
         if let Some(is_down) = is_down {
-            match (std::mem::replace(&mut self.is_down, is_down), self.outages.back_mut()) {
+            match (
+                std::mem::replace(&mut self.is_down, is_down),
+                self.outages.back_mut(),
+            ) {
                 (true, Some((_, last))) => *last = now,
                 _ if is_down => self.outages.push_back((now, now)),
                 _ => {}
             }
         }
         self.outages.retain(|(_, last)| now.since(*last) < WINDOW);
-        let downtime: Duration = self.outages.iter().map(|(first, last)| last.since(*first)).sum();
+        let downtime: Duration = self
+            .outages
+            .iter()
+            .map(|(first, last)| last.since(*first))
+            .sum();
         self.is_looping = self.outages.len() >= OUTAGES_MIN
             && downtime >= DOWNTIME_MIN
-            && self.outages.back().is_some_and(|(_, last)| now.since(*last) < STABLE_AFTER);
+            && self
+                .outages
+                .back()
+                .is_some_and(|(_, last)| now.since(*last) < STABLE_AFTER);
     }
 
     /// The writer, if it is in a crash loop.
@@ -52,12 +66,17 @@ impl Crashes {
 mod tests {
     use super::*;
 
-    /// One round every 5 s: the writer is up (`.`), down (`x`) or unknown (`?`), or another server is the writer (`n`).
+    /// One round every 5 s: the writer is up (`.`), down (`x`) or unknown (`?`), or another server
+    /// is the writer (`n`).
     fn is_looping(rounds: &str) -> bool {
         let mut crashes = Crashes::default();
         for (round, letter) in (0..).zip(rounds.chars()) {
             let is_down = (letter != '?').then_some(letter == 'x');
-            crashes.record(Some(usize::from(letter == 'n')), is_down, Mono(Duration::from_secs(5 * round)));
+            crashes.record(
+                Some(usize::from(letter == 'n')),
+                is_down,
+                Mono(Duration::from_secs(5 * round)),
+            );
         }
         crashes.looping().is_some()
     }

@@ -12,10 +12,12 @@ use super::Branches;
 use crate::facts::accepts_writes;
 use crate::{DatabaseFacts, Facts, GtidSet, NodeView, Round};
 
-/// The size of a page of PostgreSQL's log. Only at the end of a page can a flushed log end within a record.
+/// The size of a page of PostgreSQL's log. Only at the end of a page can a flushed log end within a
+/// record.
 const PAGE: u64 = 8192;
 
-/// What one site knows about the rewinds of a database. Servers are named by their configured addresses.
+/// What one site knows about the rewinds of a database. Servers are named by their configured
+/// addresses.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Rewinds {
     ends: BTreeMap<String, End>,
@@ -31,7 +33,8 @@ pub struct Rewinds {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RewindRecord {
     branches: Branches,
-    /// When a server was last rebuilt or confirmed. A site that was away must not report an earlier rewind again.
+    /// When a server was last rebuilt or confirmed. A site that was away must not report an earlier
+    /// rewind again.
     settled: Timestamp,
     /// Servers that were removed from the configuration while they had other data.
     removed: BTreeSet<String>,
@@ -54,7 +57,8 @@ struct End {
     gtids: Option<GtidSet>,
     /// The servers that have GTIDs which this one would use again, with the number of such GTIDs.
     holders: BTreeMap<String, u64>,
-    /// Set from a rewind until the server writes again: the standbys that have nothing of the part that it has lost.
+    /// Set from a rewind until the server writes again: the standbys that have nothing of the part
+    /// that it has lost.
     unaffected: Option<BTreeSet<String>>,
 }
 
@@ -88,15 +92,22 @@ impl End {
     /// Whether a primary has lost a part of the log that ended here.
     fn is_lost_by(&self, now: &DatabaseFacts) -> bool {
         // A busy server may have passed its old position before the first probe.
-        let resumed_at = if now.started == self.started { None } else { now.resumed_at };
-        let is_shorter = now.received < self.position || resumed_at.is_some_and(|at| at < self.boundary);
-        // MySQL's timeline is also 0 if its record has become unreadable, but that takes a transaction on a writer.
+        let resumed_at = if now.started == self.started {
+            None
+        } else {
+            now.resumed_at
+        };
+        let is_shorter =
+            now.received < self.position || resumed_at.is_some_and(|at| at < self.boundary);
+        // MySQL's timeline is also 0 if its record has become unreadable, but that takes a
+        // transaction on a writer.
         let may_be_older = if has_wal(now) {
             now.started != self.started
         } else {
             now.timeline > 0 || now.fenced || now.received == self.position
         };
-        now.timeline <= self.timeline && (is_shorter || (may_be_older && now.timeline < self.timeline))
+        now.timeline <= self.timeline
+            && (is_shorter || (may_be_older && now.timeline < self.timeline))
     }
 }
 
@@ -112,22 +123,34 @@ impl Rewinds {
 
     /// Records a rewind of which nothing else is known.
     pub fn assume(&mut self, servers: &[String]) {
-        servers.iter().for_each(|server| self.record.branches.split(servers, [server]));
+        servers
+            .iter()
+            .for_each(|server| self.record.branches.split(servers, [server]));
     }
 
-    /// Records that a server has the data of `source`, because it was rebuilt or an operator says so.
+    /// Records that a server has the data of `source`, because it was rebuilt or an operator says
+    /// so.
     pub fn settle(&mut self, servers: &[String], server: &str, source: &str, now: Timestamp) {
-        self.record.removed.extend(self.record.branches.join(servers, server, source));
+        self.record
+            .removed
+            .extend(self.record.branches.join(servers, server, source));
         self.record.settled = self.record.settled.max(now);
         self.ends.remove(server);
-        self.ends.values_mut().for_each(|end| end.holders.retain(|holder, _| holder != server));
+        self.ends
+            .values_mut()
+            .for_each(|end| end.holders.retain(|holder, _| holder != server));
         // This site has been watching the source, so a rewind from now on is a new one.
-        self.ends.entry(source.to_owned()).and_modify(|end| end.at = end.at.max(now));
+        self.ends
+            .entry(source.to_owned())
+            .and_modify(|end| end.at = end.at.max(now));
     }
 
-    /// Adopts the shared record if it has changed. Returns this site's record if the shared one lacks something.
+    /// Adopts the shared record if it has changed. Returns this site's record if the shared one
+    /// lacks something.
     pub fn reconcile(&mut self, shared: Option<&RewindRecord>) -> Option<&RewindRecord> {
-        if let Some(shared) = shared.filter(|it| **it != self.shared && it.settled >= self.record.settled) {
+        if let Some(shared) =
+            shared.filter(|it| **it != self.shared && it.settled >= self.record.settled)
+        {
             self.record = shared.clone();
             self.shared = shared.clone();
         }
@@ -136,19 +159,26 @@ impl Rewinds {
 
     /// Processes a round of probes of these servers.
     pub fn hear(&mut self, servers: &[String], round: &Round, now: Timestamp) {
-        // Two answers in the wrong order would look like a rewind. If all rounds overlap, every second one counts.
+        // Two answers in the wrong order would look like a rewind. If all rounds overlap, every
+        // second one counts.
         self.has_skipped = round.overlaps && !self.has_skipped;
         if self.has_skipped {
             return;
         }
-        let answers = servers.iter().zip(&round.views).filter_map(|(server, view)| match view {
-            NodeView::Answered(Facts::Database(facts)) => Some((server, facts)),
-            _ => None,
-        });
+        let answers = servers
+            .iter()
+            .zip(&round.views)
+            .filter_map(|(server, view)| match view {
+                NodeView::Answered(Facts::Database(facts)) => Some((server, facts)),
+                _ => None,
+            });
         let answers: Vec<(&String, &DatabaseFacts)> = answers.collect();
         let settled = self.record.settled;
         self.ends.retain(|_, end| end.at >= settled);
-        for server in servers.iter().filter(|server| self.record.removed.remove(*server)) {
+        for server in servers
+            .iter()
+            .filter(|server| self.record.removed.remove(*server))
+        {
             self.record.branches.split(servers, [server]);
         }
 
@@ -158,7 +188,8 @@ impl Rewinds {
             end.holders = self.holders(servers, (server, facts));
             if end.is_primary {
                 end.unaffected = self.watch_primary(servers, (server, facts), &answers);
-                // Patroni gives a returning leader the timeline number of its successor. The fence records show that.
+                // Patroni gives a returning leader the timeline number of its successor. The fence
+                // records show that.
                 if !end.was_promoted {
                     self.find_standbys_ahead(servers, (server, facts), &answers);
                 }
@@ -168,8 +199,10 @@ impl Rewinds {
         }
         self.ends.extend(ends);
         self.find_crossings(servers, &answers);
-        let stopped =
-            servers.iter().zip(&round.views).filter(|(_, view)| matches!(view, NodeView::Refused(_)));
+        let stopped = servers
+            .iter()
+            .zip(&round.views)
+            .filter(|(_, view)| matches!(view, NodeView::Refused(_)));
         stopped.for_each(|(server, _)| self.complete_end(server, &answers));
         if answers.iter().any(|(_, facts)| accepts_writes(facts)) {
             self.ends.retain(|server, _| servers.contains(server));
@@ -183,10 +216,20 @@ impl Rewinds {
         (server, facts): (&String, &DatabaseFacts),
         answers: &[(&String, &DatabaseFacts)],
     ) -> Option<BTreeSet<String>> {
-        // With another identity a server reuses no GTID or offset. A snapshot is often restored under a new address.
-        let is_same = |end: &&End| end.is_primary && end.system == facts.system && end.name == facts.name;
-        let mut removed = self.ends.iter().filter(|(other, _)| !servers.contains(other)).map(|(_, end)| end);
-        let before = self.ends.get(server).or_else(|| removed.find(is_same)).filter(is_same)?;
+        // With another identity a server reuses no GTID or offset. A snapshot is often restored
+        // under a new address.
+        let is_same =
+            |end: &&End| end.is_primary && end.system == facts.system && end.name == facts.name;
+        let mut removed = self
+            .ends
+            .iter()
+            .filter(|(other, _)| !servers.contains(other))
+            .map(|(_, end)| end);
+        let before = self
+            .ends
+            .get(server)
+            .or_else(|| removed.find(is_same))
+            .filter(is_same)?;
         let mut unaffected = if before.is_lost_by(facts) {
             BTreeSet::new()
         } else {
@@ -213,13 +256,19 @@ impl Rewinds {
         }
 
         unaffected.insert(server.clone());
-        let affected: Vec<&String> = servers.iter().filter(|other| !unaffected.contains(*other)).collect();
+        let affected: Vec<&String> = servers
+            .iter()
+            .filter(|other| !unaffected.contains(*other))
+            .collect();
         if !affected.is_empty() {
             self.record.branches.split(servers, &unaffected);
         }
         // Each of its standbys continues in the new log at a position of its own.
-        let may_follow =
-            |other: &&String| self.ends.get(*other).is_none_or(|end| end.timeline <= before.timeline);
+        let may_follow = |other: &&String| {
+            self.ends
+                .get(*other)
+                .is_none_or(|end| end.timeline <= before.timeline)
+        };
         affected
             .into_iter()
             .filter(may_follow)
@@ -227,53 +276,81 @@ impl Rewinds {
         None
     }
 
-    /// Separates each standby that streams from a server with other data: it no longer has that of its former peers.
+    /// Separates each standby that streams from a server with other data: it no longer has that of
+    /// its former peers.
     fn find_crossings(&mut self, servers: &[String], answers: &[(&String, &DatabaseFacts)]) {
         for &(server, facts) in answers.iter().filter(|(_, it)| it.standby && it.streaming) {
-            let sender = facts.sender.as_ref().map(|(host, port)| format!("{host}:{port}"));
+            let sender = facts
+                .sender
+                .as_ref()
+                .map(|(host, port)| format!("{host}:{port}"));
             let mut sources = self.ends.iter().filter(|(other, end)| {
                 servers.contains(other)
                     && (sender.as_ref() == Some(other) || facts.source.as_ref() == Some(&end.name))
             });
-            let has_peer =
-                servers.iter().any(|other| other != server && !self.branches().differ(other, server));
+            let has_peer = servers
+                .iter()
+                .any(|other| other != server && !self.branches().differ(other, server));
             if has_peer && sources.any(|(source, _)| self.branches().differ(source, server)) {
                 self.record.branches.split(servers, [server]);
             }
         }
     }
 
-    /// Adds to the end of a stopped PostgreSQL primary what its standbys have got since its last answer.
+    /// Adds to the end of a stopped PostgreSQL primary what its standbys have got since its last
+    /// answer.
     fn complete_end(&mut self, server: &str, answers: &[(&String, &DatabaseFacts)]) {
         let is_last = |end: &End| {
-            self.ends.values().filter(|it| it.is_primary && it.timeline >= end.timeline).count() == 1
+            self.ends
+                .values()
+                .filter(|it| it.is_primary && it.timeline >= end.timeline)
+                .count()
+                == 1
         };
-        let Some(end) = self.ends.get(server).filter(|end| end.is_primary && is_last(end)) else { return };
+        let Some(end) = self
+            .ends
+            .get(server)
+            .filter(|end| end.is_primary && is_last(end))
+        else {
+            return;
+        };
         let standbys = answers.iter().filter(|(other, it)| {
             has_wal(it)
                 && !it.streaming
                 && (it.system, it.timeline) == (end.system, end.timeline)
                 && !self.branches().differ(other, server)
         });
-        let boundary = standbys.map(|(_, it)| it.replayed).fold(end.boundary, u64::max);
-        self.ends.entry(server.to_owned()).and_modify(|end| end.boundary = boundary);
+        let boundary = standbys
+            .map(|(_, it)| it.replayed)
+            .fold(end.boundary, u64::max);
+        self.ends
+            .entry(server.to_owned())
+            .and_modify(|end| end.boundary = boundary);
     }
 
-    /// The value of [`End::holders`]. Only answers of earlier rounds are certainly older than this one.
+    /// The value of [`End::holders`]. Only answers of earlier rounds are certainly older than this
+    /// one.
     fn holders(
         &self,
         servers: &[String],
         (server, facts): (&String, &DatabaseFacts),
     ) -> BTreeMap<String, u64> {
         let count = |other: &String| {
-            Some(facts.gtids.as_ref()?.would_reuse(&facts.name, self.ends.get(other)?.gtids.as_ref()?))
+            Some(
+                facts
+                    .gtids
+                    .as_ref()?
+                    .would_reuse(&facts.name, self.ends.get(other)?.gtids.as_ref()?),
+            )
         };
         let others = servers.iter().filter(|other| *other != server);
-        others.filter_map(|other| Some((other.clone(), count(other).filter(|it| *it > 0)?))).collect()
+        others
+            .filter_map(|other| Some((other.clone(), count(other).filter(|it| *it > 0)?)))
+            .collect()
     }
 
-    /// Finds the servers that will skip transactions of a MySQL primary, because they have others with the same GTIDs. The
-    /// primary may have lost those long ago, or as a replica.
+    /// Finds the servers that will skip transactions of a MySQL primary, because they have others
+    /// with the same GTIDs. The primary may have lost those long ago, or as a replica.
     fn find_reused_gtids(
         &mut self,
         servers: &[String],
@@ -288,32 +365,39 @@ impl Rewinds {
         }
         let earlier = before.map(|it| &it.holders).filter(|it| !it.is_empty());
         let mut groups: BTreeMap<u64, Vec<&String>> = BTreeMap::new();
-        for (other, count) in
-            earlier.unwrap_or(holders).iter().filter(|(it, _)| !self.branches().differ(it, server))
+        for (other, count) in earlier
+            .unwrap_or(holders)
+            .iter()
+            .filter(|(it, _)| !self.branches().differ(it, server))
         {
             groups.entry(*count).or_default().push(other);
         }
-        groups.into_values().for_each(|group| self.record.branches.split(servers, group));
+        groups
+            .into_values()
+            .for_each(|group| self.record.branches.split(servers, group));
     }
 
-    /// Finds PostgreSQL standbys that had more log in an earlier round than their writer has now. That also shows a
-    /// rewind from before this site's first probe.
+    /// Finds PostgreSQL standbys that had more log in an earlier round than their writer has now.
+    /// That also shows a rewind from before this site's first probe.
     fn find_standbys_ahead(
         &mut self,
         servers: &[String],
         (server, facts): (&String, &DatabaseFacts),
         answers: &[(&String, &DatabaseFacts)],
     ) {
-        let has_rival = self
-            .ends
-            .iter()
-            .any(|(other, end)| other != server && end.is_primary && end.timeline >= facts.timeline);
+        let has_rival = self.ends.iter().any(|(other, end)| {
+            other != server && end.is_primary && end.timeline >= facts.timeline
+        });
         if !has_wal(facts) || !accepts_writes(facts) || has_rival {
             return;
         }
-        for (other, now) in answers.iter().filter(|(_, it)| it.standby && it.timeline == facts.timeline) {
+        for (other, now) in answers
+            .iter()
+            .filter(|(_, it)| it.standby && it.timeline == facts.timeline)
+        {
             let was_ahead = self.ends.get(*other).is_some_and(|end| {
-                (end.system, end.timeline) == (facts.system, facts.timeline) && end.position > facts.received
+                (end.system, end.timeline) == (facts.system, facts.timeline)
+                    && end.position > facts.received
             });
             // It may follow a writer that this site has not seen.
             let has_other_source = now.streaming && answers.len() < servers.len();

@@ -1,4 +1,5 @@
-//! Semi-synchronous replication of MySQL and MariaDB. Its settings belong to the writer's role, and are not replicated.
+//! Semi-synchronous replication of MySQL and MariaDB. Its settings belong to the writer's role, and
+//! are not replicated.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,16 +17,29 @@ const CARRIED: [&str; 5] = [
 
 impl FromIterator<(String, String)> for SemiSync {
     fn from_iter<T: IntoIterator<Item = (String, String)>>(variables: T) -> Self {
-        Self(variables.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect())
+        Self(
+            variables
+                .into_iter()
+                .map(|(name, value)| (name.to_ascii_lowercase(), value))
+                .collect(),
+        )
     }
 }
 
 impl SemiSync {
-    /// The server's own name of a variable, and its value. Both become part of statements, so they must be plain words.
+    /// The server's own name of a variable, and its value. Both become part of statements, so they
+    /// must be plain words.
     fn get(&self, variable: &str) -> Option<(&str, &str)> {
-        let is_word =
-            |text: &str| !text.is_empty() && text.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
-        let mut all = self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let is_word = |text: &str| {
+            !text.is_empty()
+                && text
+                    .bytes()
+                    .all(|it| it.is_ascii_alphanumeric() || it == b'_')
+        };
+        let mut all = self
+            .0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         all.find(|(name, value)| {
             let modern = name.replace("master", "source").replace("slave", "replica");
             modern.strip_prefix("rpl_semi_sync_") == Some(variable) && is_word(value)
@@ -53,7 +67,9 @@ impl SemiSync {
 
     /// Whether the server has the plug-ins of both sides.
     pub fn has_both_sides(&self) -> bool {
-        self.get("source_enabled").and(self.get("replica_enabled")).is_some()
+        self.get("source_enabled")
+            .and(self.get("replica_enabled"))
+            .is_some()
     }
 
     /// Whether as many replicas are connected as the commits of `writer` wait for.
@@ -68,16 +84,22 @@ impl SemiSync {
 
     /// The statements that give this server the settings of `writer`.
     pub fn as_writer(&self, writer: &Self) -> Vec<String> {
-        CARRIED.iter().filter_map(|variable| self.change(variable, writer.get(variable)?.1)).collect()
+        CARRIED
+            .iter()
+            .filter_map(|variable| self.change(variable, writer.get(variable)?.1))
+            .collect()
     }
 
-    /// The statements that make a former writer confirm commits. With the source side on, its applier would wait for
-    /// replicas of its own.
+    /// The statements that make a former writer confirm commits. With the source side on, its
+    /// applier would wait for replicas of its own.
     pub fn as_replica(&self) -> Vec<String> {
-        [self.change("source_enabled", "OFF"), self.change("replica_enabled", "ON")]
-            .into_iter()
-            .flatten()
-            .collect()
+        [
+            self.change("source_enabled", "OFF"),
+            self.change("replica_enabled", "ON"),
+        ]
+        .into_iter()
+        .flatten()
+        .collect()
     }
 
     fn settings(&self) -> Self {
@@ -110,12 +132,23 @@ impl Durability {
             _ => None,
         });
         // A setting that a writer loses in a restart is no operator's choice.
-        self.holder.take_if(|(name, _)| !answers.clone().any(|it| it.name == *name && accepts_writes(it)));
+        self.holder.take_if(|(name, _)| {
+            !answers
+                .clone()
+                .any(|it| it.name == *name && accepts_writes(it))
+        });
         let mut writers = answers.filter(|facts| accepts_writes(facts));
-        let (Some(writer), None) = (writers.next(), writers.next()) else { return };
+        let (Some(writer), None) = (writers.next(), writers.next()) else {
+            return;
+        };
         let holder = Some((writer.name.clone(), writer.timeline));
         match &writer.semi_sync {
-            Some(own) if own.is_enabled() => *self = Self { wanted: Some(own.settings()), holder },
+            Some(own) if own.is_enabled() => {
+                *self = Self {
+                    wanted: Some(own.settings()),
+                    holder,
+                }
+            }
             Some(_) if self.holder == holder => *self = Self::default(),
             _ => {}
         }
@@ -131,7 +164,9 @@ mod tests {
 
     fn variables(text: &str) -> SemiSync {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
-        pairs.map(|(name, value)| (format!("Rpl_semi_sync_{name}"), value.to_owned())).collect()
+        pairs
+            .map(|(name, value)| (format!("Rpl_semi_sync_{name}"), value.to_owned()))
+            .collect()
     }
 
     #[test]
@@ -140,7 +175,10 @@ mod tests {
         let new = variables("source_enabled=OFF source_timeout=10000 source_wait_point=AFTER_SYNC");
         assert_eq!(
             new.as_writer(&old),
-            ["SET GLOBAL rpl_semi_sync_source_timeout = 500", "SET GLOBAL rpl_semi_sync_source_enabled = ON"]
+            [
+                "SET GLOBAL rpl_semi_sync_source_timeout = 500",
+                "SET GLOBAL rpl_semi_sync_source_enabled = ON"
+            ]
         );
     }
 
@@ -156,7 +194,10 @@ mod tests {
                     semi_sync,
                     ..Default::default()
                 };
-                durability.hear(&Round::of(GroupId(0), vec![NodeView::Answered(Facts::Database(facts))]));
+                durability.hear(&Round::of(
+                    GroupId(0),
+                    vec![NodeView::Answered(Facts::Database(facts))],
+                ));
             }
             durability.wanted().is_some()
         };

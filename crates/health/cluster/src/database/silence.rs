@@ -1,7 +1,8 @@
 //! Decides whether a writer that does not answer is lost.
 //!
-//! Silence alone proves nothing, because the writer may serve everybody but us. It counts together with a second
-//! witness: a guard whose lease has expired, or standbys that have lost the writer too.
+//! Silence alone proves nothing, because the writer may serve everybody but us. It counts together
+//! with a second witness: a guard whose lease has expired, or standbys that have lost the writer
+//! too.
 
 use pointsman_base::Mono;
 use pointsman_config::{Group, SilentMeans};
@@ -10,7 +11,8 @@ use super::crashes::Crashes;
 use super::{Server, has_local_standby, sender};
 use crate::case::Case;
 
-/// What is known about a database's writer apart from the round that is judged. Servers are given by their position.
+/// What is known about a database's writer apart from the round that is judged. Servers are given
+/// by their position.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct WriterClues {
     /// The last writer, also if only an earlier process has seen it.
@@ -28,11 +30,15 @@ pub struct WriterClues {
 }
 
 impl WriterClues {
-    /// The same with positions in `judged`, which lacks the members of `all` that are another name of one server.
+    /// The same with positions in `judged`, which lacks the members of `all` that are another name
+    /// of one server.
     pub(crate) fn among(&self, all: &Group, judged: &Group) -> Self {
         let find = |position: &usize| {
             let endpoint = &all.members.get(*position)?.endpoint;
-            judged.members.iter().position(|member| member.endpoint == *endpoint)
+            judged
+                .members
+                .iter()
+                .position(|member| member.endpoint == *endpoint)
         };
         Self {
             writer: self.writer.as_ref().and_then(find),
@@ -64,13 +70,19 @@ pub(super) enum Witness {
 
 impl Witness {
     /// `None` if the writer may still work.
-    pub(super) fn find(case: &Case<'_>, clues: &WriterClues, answered: &[Server<'_>]) -> Option<Self> {
+    pub(super) fn find(
+        case: &Case<'_>,
+        clues: &WriterClues,
+        answered: &[Server<'_>],
+    ) -> Option<Self> {
         let standbys = || answered.iter().filter(|(_, facts)| facts.standby);
         // A standby that streams from a server which answers says nothing about the silent one.
-        let is_heard = standbys()
-            .any(|(_, facts)| (facts.streaming || facts.only_receives) && sender(case, facts).is_none());
+        let is_heard = standbys().any(|(_, facts)| {
+            (facts.streaming || facts.only_receives) && sender(case, facts).is_none()
+        });
         let has_followed = standbys().any(|(position, _)| clues.followers.contains(position));
-        let has_local_successor = clues.is_managed && has_local_standby(case, clues.writer, answered);
+        let has_local_successor =
+            clues.is_managed && has_local_standby(case, clues.writer, answered);
         match case.cluster.silent_means {
             Some(SilentMeans::Unknown) => None,
             _ if clues.is_doubtful || has_local_successor => None,

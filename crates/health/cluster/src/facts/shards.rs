@@ -45,8 +45,14 @@ pub enum Part {
 
 impl Shards {
     /// Counts parts by their state, given with their names.
-    pub fn count<N: Into<String>>(scope: ShardScope, parts: impl IntoIterator<Item = (N, Part)>) -> Self {
-        let mut shards = Self { scope, ..Self::default() };
+    pub fn count<N: Into<String>>(
+        scope: ShardScope,
+        parts: impl IntoIterator<Item = (N, Part)>,
+    ) -> Self {
+        let mut shards = Self {
+            scope,
+            ..Self::default()
+        };
         let mut critical = Vec::new();
         for (name, part) in parts {
             shards.total += 1;
@@ -68,14 +74,20 @@ impl Shards {
 
     /// A report that cannot say whether any part accepts writes.
     pub fn unknown(why: &'static str) -> Self {
-        Self { unknown_reason: Some(why), ..Self::default() }
+        Self {
+            unknown_reason: Some(why),
+            ..Self::default()
+        }
     }
 
     /// The whole report, on one line for operators.
     pub fn describe(&self) -> String {
         match self.unknown_reason {
             Some(why) => why.to_owned(),
-            None => format!("{} parts, {} lost, {} critical", self.total, self.lost, self.critical),
+            None => format!(
+                "{} parts, {} lost, {} critical",
+                self.total, self.lost, self.critical
+            ),
         }
     }
 

@@ -1,4 +1,5 @@
-//! Compares what members claim about their connection to the group with the quorum probes that go through them.
+//! Compares what members claim about their connection to the group with the quorum probes that go
+//! through them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,9 +10,10 @@ use crate::{Facts, LinearizableResult, NodeView};
 
 /// Finds the members whose claims a quorum probe has disproved.
 ///
-/// A probe also fails at a member that admits to being cut off. That adds nothing to the member's report, so its later
-/// report of a connection can be believed without a probe. This matters if the probe never passes: with a wrong
-/// password, for example, it hangs while there is no quorum and is denied otherwise.
+/// A probe also fails at a member that admits to being cut off. That adds nothing to the member's
+/// report, so its later report of a connection can be believed without a probe. This matters if the
+/// probe never passes: with a wrong password, for example, it hangs while there is no quorum and is
+/// denied otherwise.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Claims {
     /// When each member last admitted to being cut off, or did not answer.
@@ -22,7 +24,9 @@ pub(super) struct Claims {
 
 impl Claims {
     pub(super) fn note(&mut self, case: &Case<'_>) {
-        let Some(budget) = case.cluster.kind.profile().linearizable_timeout else { return };
+        let Some(budget) = case.cluster.kind.profile().linearizable_timeout else {
+            return;
+        };
         for (position, view) in case.round.views.iter().enumerate() {
             if reports_connection(case, view) {
                 continue;
@@ -33,7 +37,9 @@ impl Claims {
             }
         }
 
-        let Some(probe) = &case.round.linearizable else { return };
+        let Some(probe) = &case.round.linearizable else {
+            return;
+        };
         match probe.result {
             LinearizableResult::Passed => drop(self.disproved.remove(&probe.member)),
             LinearizableResult::Hung | LinearizableResult::NoQuorum(_) => {
@@ -48,7 +54,8 @@ impl Claims {
     }
 }
 
-/// Whether a member reports a connection to the rest of its group. A region can have the group's standing without one.
+/// Whether a member reports a connection to the rest of its group. A region can have the group's
+/// standing without one.
 pub(super) fn reports_connection(case: &Case<'_>, view: &NodeView) -> bool {
     match view {
         NodeView::Answered(Facts::Raft(facts)) => facts.leader.is_some(),

@@ -1,13 +1,13 @@
 //! Keeps a proven loss until a recovery is proven.
 //!
-//! The judges look at one round, and call a group working if nothing in that round says otherwise. That is wrong after a
-//! loss, because the evidence may only have become unavailable: the quorum probe is denied, the list of parts cannot be
-//! read, or the member that reported its isolation has crashed. The region would get its clients back, and a waiting
-//! failover would be cancelled.
+//! The judges look at one round, and call a group working if nothing in that round says otherwise.
+//! That is wrong after a loss, because the evidence may only have become unavailable: the quorum
+//! probe is denied, the list of parts cannot be read, or the member that reported its isolation has
+//! crashed. The region would get its clients back, and a waiting failover would be cancelled.
 //!
-//! So each loss is remembered together with what proved it, and the same source must refute it. Until then a standing
-//! that would serve is `unknown`, and its reason names what is missing. Other sources are not demanded: a quorum probe
-//! that never worked must not keep a recovered region out.
+//! So each loss is remembered together with what proved it, and the same source must refute it.
+//! Until then a standing that would serve is `unknown`, and its reason names what is missing. Other
+//! sources are not demanded: a quorum probe that never worked must not keep a recovered region out.
 
 mod claims;
 mod proof;
@@ -40,7 +40,8 @@ pub(super) struct Losses {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct OpenLoss {
-    /// Empty if the members' own reports proved the loss. The judges require such reports for a recovery anyway.
+    /// Empty if the members' own reports proved the loss. The judges require such reports for a
+    /// recovery anyway.
     proofs: BTreeSet<LossProof>,
     /// The newest quorum probe through the lost members has failed.
     is_probe_failing: bool,
@@ -52,7 +53,8 @@ impl Losses {
         self.cited.push((extent, proof));
     }
 
-    /// Notes that the source of a proof now shows the opposite. For the group, this applies to its regions too.
+    /// Notes that the source of a proof now shows the opposite. For the group, this applies to its
+    /// regions too.
     pub(super) fn refute(&mut self, extent: Extent, proof: LossProof) {
         for (lost, loss) in &mut self.open {
             if extent == Extent::Group || extent == *lost {
@@ -64,7 +66,11 @@ impl Losses {
     /// Continues with a loss that an earlier process or configuration has proven.
     pub(super) fn resume(&mut self, region: RegionId, proofs: &BTreeSet<LossProof>) {
         let is_regional = proofs.contains(&LossProof::Isolation);
-        let extent = if is_regional { Extent::Region(region) } else { Extent::Group };
+        let extent = if is_regional {
+            Extent::Region(region)
+        } else {
+            Extent::Group
+        };
         self.open.entry(extent).or_default().proofs.extend(proofs);
     }
 
@@ -80,7 +86,9 @@ impl Losses {
 
     /// What must be refuted before a region serves again.
     pub(super) fn proofs(&self, region: RegionId) -> BTreeSet<LossProof> {
-        let losses = [Extent::Group, Extent::Region(region)].into_iter().filter_map(|it| self.open.get(&it));
+        let losses = [Extent::Group, Extent::Region(region)]
+            .into_iter()
+            .filter_map(|it| self.open.get(&it));
         losses.flat_map(|loss| &loss.proofs).copied().collect()
     }
 
@@ -90,10 +98,14 @@ impl Losses {
             Extent::Group => Some((Extent::Group, loss.clone())),
             Extent::Region(region) => Some((Extent::Region(id(*region)?), loss.clone())),
         });
-        Self { open: open.collect(), ..self.clone() }
+        Self {
+            open: open.collect(),
+            ..self.clone()
+        }
     }
 
-    /// Records the losses of a round, and withholds each recovery that is not proven. `judgement` must have all regions.
+    /// Records the losses of a round, and withholds each recovery that is not proven. `judgement`
+    /// must have all regions.
     pub(super) fn settle(&mut self, case: &Case<'_>, judgement: &mut Judgement) {
         self.open.retain(|extent, loss| {
             loss.update(case, *extent, judgement);
@@ -116,10 +128,18 @@ impl Losses {
             let loss = self.open.entry(extent).or_default();
             loss.note_probe(case, extent);
 
-            // What the visible members prove is charged to their regions if the others may still have a quorum.
-            let own = cited.iter().filter(|(of, _)| *of == extent || *of == Extent::Group);
+            // What the visible members prove is charged to their regions if the others may still
+            // have a quorum.
+            let own = cited
+                .iter()
+                .filter(|(of, _)| *of == extent || *of == Extent::Group);
             loss.proofs.extend(own.map(|(_, proof)| *proof));
-            if self.claims.disproved.iter().any(|position| includes(case, extent, *position)) {
+            if self
+                .claims
+                .disproved
+                .iter()
+                .any(|position| includes(case, extent, *position))
+            {
                 loss.proofs.insert(LossProof::QuorumProbe);
             }
             if extent != Extent::Group {
@@ -132,25 +152,30 @@ impl Losses {
 impl OpenLoss {
     /// Drops the proofs that this round refutes without the help of a judge.
     fn update(&mut self, case: &Case<'_>, extent: Extent, judgement: &Judgement) {
-        self.proofs.retain(|proof| proof.applies_to(&case.cluster.kind));
+        self.proofs
+            .retain(|proof| proof.applies_to(&case.cluster.kind));
         self.note_probe(case, extent);
         if extent == Extent::Group || !standing_of(judgement, extent).commits() {
             return;
         }
 
-        let passed = case.proof(1).filter(|probe| probe.result == LinearizableResult::Passed);
+        let passed = case
+            .proof(1)
+            .filter(|probe| probe.result == LinearizableResult::Passed);
         let has_passed = passed.is_some_and(|probe| includes(case, extent, probe.member));
         if !has_passed && !answers(case, extent).any(|view| reports_connection(case, view)) {
             return;
         }
 
-        // MongoDB's probe works only at the primary, and a region's former primary returns as a secondary.
+        // MongoDB's probe works only at the primary, and a region's former primary returns as a
+        // secondary.
         if !answers(case, extent).any(NodeView::can_prove_quorum) {
             self.proofs.remove(&LossProof::QuorumProbe);
             self.is_probe_failing = false;
         }
 
-        // This proof ends last, because it tells a later process that the loss is the region's and not the group's.
+        // This proof ends last, because it tells a later process that the loss is the region's and
+        // not the group's.
         if self.proofs.len() == 1 && !self.is_probe_failing {
             self.proofs.remove(&LossProof::Isolation);
         }
@@ -162,7 +187,9 @@ impl OpenLoss {
             self.is_probe_failing = false;
             return;
         }
-        let Some(probe) = &case.round.linearizable else { return };
+        let Some(probe) = &case.round.linearizable else {
+            return;
+        };
         if !includes(case, extent, probe.member) {
             return;
         }
@@ -179,31 +206,41 @@ impl OpenLoss {
         };
     }
 
-    /// The standing that replaces one that serves, with the reason; `None` if the recovery is proven.
+    /// The standing that replaces one that serves, with the reason; `None` if the recovery is
+    /// proven.
     fn doubt(&self, case: &Case<'_>) -> Option<(Standing, String)> {
         // Failures prove a loss only after the time to truth, which starts again with each process.
         if self.is_probe_failing {
-            return Some((Standing::Recovering, "the quorum probe still fails".to_owned()));
+            return Some((
+                Standing::Recovering,
+                "the quorum probe still fails".to_owned(),
+            ));
         }
 
         let proof = *self.proofs.first()?;
         let mut doubt = proof.describe_missing_refutation().to_owned();
         let newest = case.round.linearizable.as_ref().map(|probe| &probe.result);
-        if let (LossProof::QuorumProbe, Some(LinearizableResult::Unmeasured(why))) = (proof, newest) {
+        if let (LossProof::QuorumProbe, Some(LinearizableResult::Unmeasured(why))) = (proof, newest)
+        {
             doubt = format!("{doubt} ({why})");
         }
         Some((Standing::Unknown, doubt))
     }
 }
 
-/// The whole group if it is lost, and otherwise the regions whose members have shown their own loss.
+/// The whole group if it is lost, and otherwise the regions whose members have shown their own
+/// loss.
 fn lost_extents(case: &Case<'_>, judgement: &Judgement) -> Vec<Extent> {
     if judgement.verdict.is_lost() {
         return vec![Extent::Group];
     }
-    let lost = judgement.regions.iter().filter(|(_, (standing, _))| standing.is_lost());
+    let lost = judgement
+        .regions
+        .iter()
+        .filter(|(_, (standing, _))| standing.is_lost());
     let lost = lost.map(|(region, _)| Extent::Region(*region));
-    lost.filter(|extent| answers(case, *extent).next().is_some()).collect()
+    lost.filter(|extent| answers(case, *extent).next().is_some())
+        .collect()
 }
 
 /// Lowers the standings that claim a recovery.
@@ -227,7 +264,10 @@ fn withhold(judgement: &mut Judgement, extent: Extent, lowered: Standing, doubt:
 fn standing_of(judgement: &Judgement, extent: Extent) -> Standing {
     match extent {
         Extent::Group => judgement.verdict,
-        Extent::Region(region) => judgement.regions.get(&region).map_or(judgement.verdict, |it| it.0),
+        Extent::Region(region) => judgement
+            .regions
+            .get(&region)
+            .map_or(judgement.verdict, |it| it.0),
     }
 }
 
@@ -240,5 +280,6 @@ fn includes(case: &Case<'_>, extent: Extent, position: usize) -> bool {
 fn answers<'a>(case: &'a Case<'_>, extent: Extent) -> impl Iterator<Item = &'a NodeView> {
     let views = case.round.views.iter().enumerate();
     let own = views.filter(move |(position, _)| includes(case, extent, *position));
-    own.map(|(_, view)| view).filter(|view| matches!(view, NodeView::Answered(_)))
+    own.map(|(_, view)| view)
+        .filter(|view| matches!(view, NodeView::Answered(_)))
 }

@@ -3,7 +3,9 @@
 use pointsman_config::{ClusterKind, SystemFamily};
 
 /// Evidence of a loss that can become unavailable while the members still appear to work.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, serde::Serialize, serde::Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum LossProof {
     /// Requests that need a quorum failed.
@@ -16,7 +18,8 @@ pub enum LossProof {
     WaitingCommits,
     /// A region's members were missing from the list of Patroni's writer.
     MemberList,
-    /// A region's members were cut off from the others. Every loss of a single region has this proof.
+    /// A region's members were cut off from the others. Every loss of a single region has this
+    /// proof.
     Isolation,
 }
 
@@ -27,8 +30,12 @@ impl LossProof {
         match self {
             Self::QuorumProbe => profile.linearizable_timeout.is_some(),
             Self::LostParts => kind.parts().is_some(),
-            Self::ReadOnly => matches!(profile.family, SystemFamily::Raft | SystemFamily::Component),
-            Self::WaitingCommits => matches!(profile.family, SystemFamily::Raft | SystemFamily::Patroni),
+            Self::ReadOnly => {
+                matches!(profile.family, SystemFamily::Raft | SystemFamily::Component)
+            }
+            Self::WaitingCommits => {
+                matches!(profile.family, SystemFamily::Raft | SystemFamily::Patroni)
+            }
             Self::Isolation => true,
             Self::MemberList => matches!(profile.family, SystemFamily::Patroni),
         }
@@ -37,13 +44,21 @@ impl LossProof {
     pub(super) fn describe_missing_refutation(self) -> &'static str {
         match self {
             Self::QuorumProbe => "the quorum probe failed, and has not passed since",
-            Self::LostParts => "too many parts were lost, and not all of them have been reported since",
-            Self::ReadOnly => "it refused writes, and no member has reported since that it accepts them",
+            Self::LostParts => {
+                "too many parts were lost, and not all of them have been reported since"
+            }
+            Self::ReadOnly => {
+                "it refused writes, and no member has reported since that it accepts them"
+            }
             Self::WaitingCommits => {
                 "its commits waited, and the leader has not reported since that they pass"
             }
-            Self::Isolation => "its members were cut off, and none has been seen in the group since",
-            Self::MemberList => "its members were missing from the writer's list, which cannot be read now",
+            Self::Isolation => {
+                "its members were cut off, and none has been seen in the group since"
+            }
+            Self::MemberList => {
+                "its members were missing from the writer's list, which cannot be read now"
+            }
         }
     }
 }

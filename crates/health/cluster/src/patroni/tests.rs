@@ -26,18 +26,20 @@ impl Bench {
         }
     }
 
-    /// One round; each letter is a member: `W`riter, to which every `r` streams, `F`ailsafe, `P`aused,
-    /// `C`annot commit for lack of a standby, `M`ay be unable to,
-    /// `r`eplica, `R`eplica that the store does not list, `o`ne that
-    /// only knows of the first member's lease, `u`nlocked replica, `s`topping primary, `x` refused, `-`
-    /// silent, `?` denied.
+    /// One round; each letter is a member: `W`riter, to which every `r` streams, `F`ailsafe,
+    /// `P`aused, `C`annot commit for lack of a standby, `M`ay be unable to, `r`eplica, `R`eplica
+    /// that the store does not list, `o`ne that only knows of the first member's lease, `u`nlocked
+    /// replica, `s`topping primary, `x` refused, `-` silent, `?` denied.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         let streaming = states.matches('r').count();
         let listed: Vec<PatroniMember> = states
             .char_indices()
             .filter(|(_, state)| "WFPCMr".contains(*state))
-            .map(|(n, _)| PatroniMember { place: format!("m{n}:8008"), running: true })
+            .map(|(n, _)| PatroniMember {
+                place: format!("m{n}:8008"),
+                running: true,
+            })
             .collect();
         let views = states.chars().map(|state| {
             let primary = "WFPCMs".contains(state);
@@ -65,8 +67,17 @@ impl Bench {
                 _ => NodeView::Answered(Facts::Patroni(facts)),
             }
         });
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-        judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        judge(
+            &self.cluster,
+            &self.group,
+            &round,
+            &mut self.memory,
+            self.now,
+        )
     }
 
     fn settled(&mut self, states: &str) -> Standing {
@@ -87,7 +98,11 @@ fn well(inside: bool) -> Bench {
 fn one_writer_with_a_lease_and_a_replica_is_well() {
     assert_eq!(well(true).settled("Wrx"), Standing::Quorum);
     assert_eq!(well(true).settled("Wxx"), Standing::Degraded);
-    assert_eq!(well(true).settled("Frr"), Standing::Degraded, "failsafe: it keeps taking writes");
+    assert_eq!(
+        well(true).settled("Frr"),
+        Standing::Degraded,
+        "failsafe: it keeps taking writes"
+    );
     assert_eq!(well(true).settled("Prr"), Standing::Degraded);
     assert_eq!(well(true).settled("WWr"), Standing::SplitBrain);
 }
@@ -112,19 +127,34 @@ fn replicas_that_answer_200_are_no_writer() {
 #[test]
 fn only_the_region_that_is_cut_off_is_lost() {
     let mut bench = well(false);
-    let standings =
-        |judgement: &Judgement| judgement.regions.values().map(|(standing, _)| *standing).collect::<Vec<_>>();
+    let standings = |judgement: &Judgement| {
+        judgement
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(standings(&bench.round("Wrr")), [Standing::Quorum; 3]);
     // A replica that answers 200 to everything, and has no key in the store.
     assert_eq!(standings(&bench.round("WRr"))[1], Standing::Electing);
     bench.settled("WRr");
-    assert_eq!(standings(&bench.round("WRr")), [Standing::Quorum, Standing::NoQuorum, Standing::Quorum]);
+    assert_eq!(
+        standings(&bench.round("WRr")),
+        [Standing::Quorum, Standing::NoQuorum, Standing::Quorum]
+    );
     assert_eq!(standings(&bench.round("Wrr")), [Standing::Quorum; 3]);
     // The old writer is stopping, and another has taken over.
     bench.settled("sWr");
-    assert_eq!(standings(&bench.round("sWr")), [Standing::NoQuorum, Standing::Quorum, Standing::Quorum]);
+    assert_eq!(
+        standings(&bench.round("sWr")),
+        [Standing::NoQuorum, Standing::Quorum, Standing::Quorum]
+    );
     assert_eq!(standings(&bench.round("-Wr"))[0], Standing::Unknown);
-    assert_eq!(standings(&bench.round("xWr"))[0], Standing::Unknown, "it may still be cut off");
+    assert_eq!(
+        standings(&bench.round("xWr"))[0],
+        Standing::Unknown,
+        "it may still be cut off"
+    );
     assert_eq!(standings(&well(false).round("xWr"))[0], Standing::Degraded);
 }
 
@@ -147,11 +177,22 @@ fn whoever_is_out_of_sight_may_be_the_writer_by_a_store_elsewhere() {
         ("so-", [NoQuorum, NoQuorum, Unknown]),
         ("oo-", [NoQuorum, NoQuorum, Unknown]),
     ] {
-        assert_eq!(well(true).settled(states), NoQuorum, "{states}: looked for by the others, too");
+        assert_eq!(
+            well(true).settled(states),
+            NoQuorum,
+            "{states}: looked for by the others, too"
+        );
         let mut bench = well(false);
         assert_eq!(bench.settled(states), Unknown, "{states}");
         let regions = bench.round(states).regions;
-        assert_eq!(regions.values().map(|(standing, _)| *standing).collect::<Vec<_>>(), expected, "{states}");
+        assert_eq!(
+            regions
+                .values()
+                .map(|(standing, _)| *standing)
+                .collect::<Vec<_>>(),
+            expected,
+            "{states}"
+        );
     }
     // The lease may be a new one, of a writer that is out of sight.
     for states in ["-oo", "sr-"] {
@@ -163,12 +204,25 @@ fn whoever_is_out_of_sight_may_be_the_writer_by_a_store_elsewhere() {
 fn a_writer_whose_commits_wait_is_lost_in_time() {
     for inside in [true, false] {
         let mut bench = well(inside);
-        assert_eq!(bench.round("Crr").verdict, Standing::Electing, "another standby may take its place");
+        assert_eq!(
+            bench.round("Crr").verdict,
+            Standing::Electing,
+            "another standby may take its place"
+        );
         assert_eq!(bench.round("Wrr").verdict, Standing::Quorum);
-        assert_eq!(bench.settled("C--"), Standing::NoQuorum, "it has the lease: no other commits");
+        assert_eq!(
+            bench.settled("C--"),
+            Standing::NoQuorum,
+            "it has the lease: no other commits"
+        );
         let judged = bench.round("C--");
         assert_eq!(judged.evidence.margin, -1);
-        assert!(judged.regions.values().all(|(standing, _)| *standing == Standing::NoQuorum));
+        assert!(
+            judged
+                .regions
+                .values()
+                .all(|(standing, _)| *standing == Standing::NoQuorum)
+        );
         assert_eq!(bench.settled("Wrr"), Standing::Quorum);
     }
 }

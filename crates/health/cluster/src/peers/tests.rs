@@ -31,8 +31,8 @@ impl Bench {
         }
     }
 
-    /// One round; each letter is a member. Members with the same letter, `A` or `B`, see each other; `a` sees
-    /// all and is seen by none; `x` refused, `-` silent, `?` denied.
+    /// One round; each letter is a member. Members with the same letter, `A` or `B`, see each
+    /// other; `a` sees all and is seen by none; `x` refused, `-` silent, `?` denied.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         let views = states.chars().map(|state| match state {
@@ -42,11 +42,18 @@ impl Bench {
             _ => NodeView::Unmeasured("replaced below".into()),
         });
         let mut views: Vec<NodeView> = views.collect();
-        for (n, state) in states.chars().enumerate().filter(|(_, state)| "ABa".contains(*state)) {
-            let sees = states.chars().enumerate().filter(|(other, letter)| match state {
-                'a' => true,
-                _ => *other == n || *letter == state,
-            });
+        for (n, state) in states
+            .chars()
+            .enumerate()
+            .filter(|(_, state)| "ABa".contains(*state))
+        {
+            let sees = states
+                .chars()
+                .enumerate()
+                .filter(|(other, letter)| match state {
+                    'a' => true,
+                    _ => *other == n || *letter == state,
+                });
             views[n] = NodeView::Answered(Facts::Peer(PeerFacts {
                 member: n.to_string(),
                 sees: sees.map(|(other, _)| other.to_string()).collect(),
@@ -57,10 +64,24 @@ impl Bench {
         self.turn += 1;
         let linearizable = write.map(|(members, result)| {
             let member = members[self.turn % members.len()];
-            Linearizable { at: self.now, member, result }
+            Linearizable {
+                at: self.now,
+                member,
+                result,
+            }
         });
-        let round = Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views) };
-        judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+        let round = Round {
+            linearizable,
+            took: SECOND,
+            ..Round::of(GroupId(0), views)
+        };
+        judge(
+            &self.cluster,
+            &self.group,
+            &round,
+            &mut self.memory,
+            self.now,
+        )
     }
 
     fn settled(&mut self, states: &str) -> Judgement {
@@ -76,9 +97,16 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
     for states in ["A--", "AB-", "A?-", "Axx"] {
         let mut bench = Bench::new(3, true);
         bench.write = Some((&[0], LinearizableResult::Passed));
-        assert_eq!(bench.settled(states).verdict, Standing::Degraded, "{states}");
+        assert_eq!(
+            bench.settled(states).verdict,
+            Standing::Degraded,
+            "{states}"
+        );
     }
-    for result in [LinearizableResult::Hung, LinearizableResult::NoQuorum("refused".into())] {
+    for result in [
+        LinearizableResult::Hung,
+        LinearizableResult::NoQuorum("refused".into()),
+    ] {
         // A write that is denied at one member clears the failures there.
         let mut bench = Bench::new(3, true);
         bench.write = Some((&[0, 1, 2], result.clone()));
@@ -88,7 +116,8 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
         bench.write = Some((&[1, 2], result.clone()));
         assert_ne!(bench.settled("AAA").verdict, Standing::NoQuorum);
         let mut bench = Bench::new(3, true);
-        // At one of three members it may fail for reasons of its own; that member cannot make up for another.
+        // At one of three members it may fail for reasons of its own; that member cannot make up
+        // for another.
         bench.write = Some((&[0], result.clone()));
         assert_eq!(bench.settled("AAA").verdict, Standing::Degraded);
         let mut bench = Bench::new(3, true);
@@ -104,7 +133,10 @@ fn a_confirmed_write_proves_a_quorum_and_one_that_goes_on_failing_disproves_it()
             assert_ne!(bench.round("AAA").verdict, Standing::NoQuorum);
         }
         let lost = bench.round("AAA");
-        assert_eq!((lost.verdict, lost.evidence.margin), (Standing::NoQuorum, -1));
+        assert_eq!(
+            (lost.verdict, lost.evidence.margin),
+            (Standing::NoQuorum, -1)
+        );
         // A member that claims to see a majority, while writes fail there.
         assert_eq!(bench.settled("a--").verdict, Standing::NoQuorum);
         // The write hangs at a member that does not even answer local queries: that proves nothing.
@@ -129,7 +161,12 @@ fn what_hung_before_a_silence_counts_no_more() {
     bench.write = Some((&[0, 1, 2], LinearizableResult::Hung));
     for _ in 0..3 {
         let judgement = bench.round("AAA");
-        assert_ne!(judgement.verdict, Standing::NoQuorum, "{}", judgement.reason);
+        assert_ne!(
+            judgement.verdict,
+            Standing::NoQuorum,
+            "{}",
+            judgement.reason
+        );
     }
     assert_eq!(bench.settled("AAA").verdict, Standing::NoQuorum);
 }
@@ -153,7 +190,11 @@ fn only_the_region_that_is_cut_off_is_lost() {
         assert_eq!(standings, expected, "{states}");
     }
     let mut bench = Bench::new(3, false);
-    assert_eq!(bench.round("AAB").regions[&RegionId(2)].0, Electing, "for as long as it may take");
+    assert_eq!(
+        bench.round("AAB").regions[&RegionId(2)].0,
+        Electing,
+        "for as long as it may take"
+    );
 }
 
 #[test]

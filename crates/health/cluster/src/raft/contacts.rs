@@ -1,13 +1,13 @@
 //! Followers that keep naming a leader from which nothing reaches them any more.
 //!
-//! If two NATS servers are cut off from three, one may name the old leader for minutes (2.9): whenever the
-//! other asks for its vote, its election timeout restarts. A live leader sends something every second. So
-//! if a follower reports how many messages have come from each other server, and the count for its leader
-//! stands still, it counts as following no leader.
+//! If two NATS servers are cut off from three, one may name the old leader for minutes (2.9):
+//! whenever the other asks for its vote, its election timeout restarts. A live leader sends
+//! something every second. So if a follower reports how many messages have come from each other
+//! server, and the count for its leader stands still, it counts as following no leader.
 //!
-//! The follower is believed if messages from its leader were never counted, or if a server has connected that
-//! was not there when the leader was last heard: that may be the leader itself, restarted where we do not see
-//! it.
+//! The follower is believed if messages from its leader were never counted, or if a server has
+//! connected that was not there when the leader was last heard: that may be the leader itself,
+//! restarted where we do not see it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,8 +38,8 @@ struct LastContact {
 }
 
 impl ContactHistory {
-    /// The round in which followers that hear nothing of their leader name none; `None` if there are no such
-    /// followers.
+    /// The round in which followers that hear nothing of their leader name none; `None` if there
+    /// are no such followers.
     pub(super) fn correct(&mut self, round: &Round, now: Mono) -> Option<Round> {
         let answered = || {
             round.views.iter().filter_map(|view| match view {
@@ -47,7 +47,8 @@ impl ContactHistory {
                 _ => None,
             })
         };
-        self.servers.extend(answered().map(|facts| (facts.member.clone(), facts.server.clone())));
+        self.servers
+            .extend(answered().map(|facts| (facts.member.clone(), facts.server.clone())));
         let mut before = std::mem::take(&mut self.heard);
         let heard = answered().filter_map(|facts| {
             let last = self.last_heard(facts, before.remove(&facts.member), now)?;
@@ -57,7 +58,10 @@ impl ContactHistory {
 
         let is_deaf = |facts: &RaftFacts| {
             self.heard.get(&facts.member).is_some_and(|last| {
-                let newcomer = facts.heard.keys().any(|server| !last.connected.contains(server));
+                let newcomer = facts
+                    .heard
+                    .keys()
+                    .any(|server| !last.connected.contains(server));
                 now.since(last.at) > QUIET_MAX && !newcomer
             })
         };
@@ -75,12 +79,22 @@ impl ContactHistory {
         Some(round)
     }
 
-    /// The last contact of a follower with the leader that it names; `None` if messages from it were never counted.
-    fn last_heard(&self, facts: &RaftFacts, before: Option<LastContact>, now: Mono) -> Option<LastContact> {
+    /// The last contact of a follower with the leader that it names; `None` if messages from it
+    /// were never counted.
+    fn last_heard(
+        &self,
+        facts: &RaftFacts,
+        before: Option<LastContact>,
+        now: Mono,
+    ) -> Option<LastContact> {
         let server = self.servers.get(facts.leader.as_ref()?)?;
         let before = before.filter(|last| last.server == *server);
         match facts.heard.get(server) {
-            Some(messages) if before.as_ref().is_none_or(|last| last.messages != *messages) => {
+            Some(messages)
+                if before
+                    .as_ref()
+                    .is_none_or(|last| last.messages != *messages) =>
+            {
                 Some(LastContact {
                     server: server.clone(),
                     messages: *messages,

@@ -18,7 +18,8 @@ pub(crate) struct RaftHistory {
     pub(super) electorate: Electorate,
     /// When each follower last heard its leader.
     pub(super) hearing: ContactHistory,
-    /// Term and name of a leader that a majority names but that does not answer itself, once it was believed.
+    /// Term and name of a leader that a majority names but that does not answer itself, once it was
+    /// believed.
     pub(super) accepted_leader: Option<(u64, String)>,
     /// Whether what the leader writes reaches a majority.
     pub(super) stall: Stall,

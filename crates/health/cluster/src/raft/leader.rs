@@ -28,10 +28,15 @@ impl Leader {
         let (term, name) = answered
             .iter()
             .filter_map(|(_, facts)| facts.leader.as_deref().map(|leader| (facts.term, leader)))
-            // Of equal terms, or without terms: the leader that the proven voter names, or else most voters.
+            // Of equal terms, or without terms: the leader that the proven voter names, or else
+            // most voters.
             .max_by_key(|named| {
                 let naming = || answered.iter().filter(|voter| names(voter, *named));
-                (named.0, naming().any(|(position, _)| Some(*position) == proven), naming().count())
+                (
+                    named.0,
+                    naming().any(|(position, _)| Some(*position) == proven),
+                    naming().count(),
+                )
             })?;
         let naming = || answered.iter().filter(|voter| names(voter, (term, name)));
         let confirmed_index = naming().find(|(_, facts)| facts.relayed || facts.leads());
@@ -41,18 +46,23 @@ impl Leader {
             followers: naming().map(|(position, _)| *position).collect(),
             relayed: naming().any(|(_, facts)| facts.relayed),
             confirmed_index: confirmed_index.map(|(_, facts)| facts.index),
-            electorate: confirmed_index.map(|(_, facts)| facts.electorate.clone()).unwrap_or_default(),
+            electorate: confirmed_index
+                .map(|(_, facts)| facts.electorate.clone())
+                .unwrap_or_default(),
         })
     }
 
     /// The leader's own report, if it answers.
     pub(super) fn itself<'a>(&self, answered: &[Voter<'a>]) -> Option<&'a RaftFacts> {
         let named = (self.term, self.name.as_str());
-        answered.iter().find(|voter| names(voter, named) && voter.1.leads()).map(|(_, facts)| *facts)
+        answered
+            .iter()
+            .find(|voter| names(voter, named) && voter.1.leads())
+            .map(|(_, facts)| *facts)
     }
 
-    /// Whether a member without a vote follows this leader, too. Where leaders are not named, it follows the
-    /// same one as the others.
+    /// Whether a member without a vote follows this leader, too. Where leaders are not named, it
+    /// follows the same one as the others.
     pub(super) fn leads(&self, learner: &RaftFacts) -> bool {
         let nameless = self.name.is_empty() && learner.leader.as_deref() == Some("");
         nameless || names(&(0, learner), (self.term, &self.name))
@@ -84,10 +94,16 @@ fn names((_, facts): &Voter<'_>, (term, leader): (u64, &str)) -> bool {
 pub(super) fn split(answered: &[Voter<'_>]) -> Option<String> {
     let mut claims: BTreeMap<u64, &str> = BTreeMap::new();
     // Without terms there is no telling whether both mean the same one.
-    for (_, facts) in answered.iter().filter(|(_, facts)| facts.term > 0 && facts.leads()) {
+    for (_, facts) in answered
+        .iter()
+        .filter(|(_, facts)| facts.term > 0 && facts.leads())
+    {
         if let Some(other) = claims.insert(facts.term, &facts.member) {
             let term = facts.term;
-            return Some(format!("{other} and {} both lead in term {term}", facts.member));
+            return Some(format!(
+                "{other} and {} both lead in term {term}",
+                facts.member
+            ));
         }
     }
     None

@@ -33,10 +33,11 @@ impl Bench {
         }
     }
 
-    /// One round; each letter is a voter: `L`eads, `f`ollows, knows of `n`o leader, follows an `o`ld leader
-    /// of a lower term, is such an `O`ld leader, `x` refused, `-` silent, `?` denied, `!` rubbish, `l`earner,
-    /// learner that is `c`ut off, `r`efuses writes and follows, follows without reporting a `t`erm, follows a
-    /// `T`hird leader without reporting a term, knows of no leader and leaves its vote `u`nknown.
+    /// One round; each letter is a voter: `L`eads, `f`ollows, knows of `n`o leader, follows an
+    /// `o`ld leader of a lower term, is such an `O`ld leader, `x` refused, `-` silent, `?` denied,
+    /// `!` rubbish, `l`earner, learner that is `c`ut off, `r`efuses writes and follows, follows
+    /// without reporting a `t`erm, follows a `T`hird leader without reporting a term, knows of no
+    /// leader and leaves its vote `u`nknown.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         let leads = (states.find('L').unwrap_or(9) + 1).to_string();
@@ -53,7 +54,11 @@ impl Bench {
                     learner: "lc".contains(state),
                     vote_unknown: state == 'u',
                     refuses_writes: state == 'r',
-                    errors: if state == 'r' { vec!["alarm:NOSPACE".to_owned()] } else { Vec::new() },
+                    errors: if state == 'r' {
+                        vec!["alarm:NOSPACE".to_owned()]
+                    } else {
+                        Vec::new()
+                    },
                     electorate: self.electorate.clone(),
                     ..RaftFacts::default()
                 }))
@@ -71,9 +76,22 @@ impl Bench {
                 _ => NodeView::Silent("silent".into()),
             }
         });
-        let linearizable = self.read.clone().map(|result| Linearizable { at: self.now, member: 0, result });
-        let round = Round { linearizable, ..Round::of(GroupId(0), views.collect()) };
-        judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+        let linearizable = self.read.clone().map(|result| Linearizable {
+            at: self.now,
+            member: 0,
+            result,
+        });
+        let round = Round {
+            linearizable,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        judge(
+            &self.cluster,
+            &self.group,
+            &round,
+            &mut self.memory,
+            self.now,
+        )
     }
 
     /// The verdict after the time to truth.
@@ -87,7 +105,10 @@ impl Bench {
 
 fn well(n: usize) -> Bench {
     let mut bench = Bench::new(&vec![0; n], true);
-    assert_eq!(bench.settled(&("L".to_owned() + &"f".repeat(n - 1))), Standing::Quorum);
+    assert_eq!(
+        bench.settled(&("L".to_owned() + &"f".repeat(n - 1))),
+        Standing::Quorum
+    );
     bench
 }
 
@@ -97,11 +118,18 @@ fn a_member_without_a_term_gets_that_of_its_leader() {
     let east = |judged: &Judgement| judged.regions[&RegionId(1)].0;
     for _ in 0..20 {
         let judged = bench.round("Lft");
-        assert_eq!((judged.verdict, east(&judged)), (Standing::Quorum, Standing::Quorum), "{judged:?}");
-        assert_eq!((judged.evidence.term, judged.evidence.lag_max), (Some(5), Some(0)));
+        assert_eq!(
+            (judged.verdict, east(&judged)),
+            (Standing::Quorum, Standing::Quorum),
+            "{judged:?}"
+        );
+        assert_eq!(
+            (judged.evidence.term, judged.evidence.lag_max),
+            (Some(5), Some(0))
+        );
     }
-    // Cut off with a leader that no other member names, the region is found out; once back, its member has no
-    // log position to report.
+    // Cut off with a leader that no other member names, the region is found out; once back, its
+    // member has no log position to report.
     assert_eq!(bench.settled("LfT"), Standing::Degraded);
     assert_eq!(east(&bench.round("LfT")), Standing::NoQuorum);
     assert_eq!(east(&bench.round("Lft")), Standing::Quorum);
@@ -115,8 +143,9 @@ fn a_list_of_voters_counts_once_a_majority_of_it_confirms_it() {
     let mut number = 0;
     for voters in [vec![1], vec![0, 1, 2], vec![1, 3, 4], vec![0, 1, 2, 3, 4]] {
         for code in 0..letters.len().pow(5) {
-            let states: String =
-                (0..5u32).map(|place| letters[code / letters.len().pow(place) % letters.len()]).collect();
+            let states: String = (0..5u32)
+                .map(|place| letters[code / letters.len().pow(place) % letters.len()])
+                .collect();
             let count = |wanted: char| states.matches(wanted).count();
             if count('L') > 1 || (count('f') > 0 && count('L') == 0) {
                 continue;
@@ -129,7 +158,10 @@ fn a_list_of_voters_counts_once_a_majority_of_it_confirms_it() {
             bench.electorate = voters.iter().map(|n| (n + 1).to_string()).collect();
             bench.round("Lffff");
             let among = |wanted: &str| {
-                voters.iter().filter(|n| wanted.contains(states.as_bytes()[**n] as char)).count()
+                voters
+                    .iter()
+                    .filter(|n| wanted.contains(states.as_bytes()[**n] as char))
+                    .count()
             };
             let majority = voters.len() / 2 + 1;
             let expected = if among("Lf") > majority {
@@ -165,14 +197,26 @@ fn a_list_that_nobody_confirms_changes_nothing() {
     bench.electorate = listed(&["1", "2", "7", "8", "9"]);
     assert_eq!(bench.settled("Lff"), Standing::Quorum, "as configured");
     bench.electorate = listed(&["1", "2", "3", "8", "9"]);
-    assert_eq!(bench.settled("Lff"), Standing::Degraded, "three of five, and none to spare");
+    assert_eq!(
+        bench.settled("Lff"),
+        Standing::Degraded,
+        "three of five, and none to spare"
+    );
     // The confirmed list holds while there is no leader, and members that left do not count again.
     let mut bench = well(5);
     bench.electorate = listed(&["1", "2", "3"]);
     assert_eq!(bench.settled("Lffxx"), Standing::Quorum);
-    assert_eq!(bench.round("nnxxx").verdict, Standing::Electing, "three refuse, one of them a voter");
+    assert_eq!(
+        bench.round("nnxxx").verdict,
+        Standing::Electing,
+        "three refuse, one of them a voter"
+    );
     assert_eq!(bench.settled("Lfxxx"), Standing::Degraded);
-    assert_eq!(bench.round("nxxnn").verdict, Standing::NoQuorum, "two of three voters refuse");
+    assert_eq!(
+        bench.round("nxxnn").verdict,
+        Standing::NoQuorum,
+        "two of three voters refuse"
+    );
     // Until a longer list is reported and confirmed.
     bench.electorate = listed(&["1", "2", "3", "4", "5"]);
     assert_eq!(bench.settled("Lffff"), Standing::Quorum);
@@ -186,21 +230,39 @@ fn a_voter_that_never_showed_up_may_be_any_of_the_listed() {
     bench.electorate = (1..=3).map(|n: u8| n.to_string()).collect();
     // The third voter was never seen, so that any of the absent members may be it.
     let judged = bench.round("Lf--x");
-    assert_eq!((judged.verdict, judged.evidence.voters), (Standing::Degraded, 3));
+    assert_eq!(
+        (judged.verdict, judged.evidence.voters),
+        (Standing::Degraded, 3)
+    );
     assert_eq!(bench.settled("nx--x"), Standing::NoQuorum);
     let judged = bench.round("Lffx-");
-    assert_eq!((judged.verdict, judged.evidence.margin, judged.evidence.reached), (Standing::Quorum, 1, 3));
+    assert_eq!(
+        (
+            judged.verdict,
+            judged.evidence.margin,
+            judged.evidence.reached
+        ),
+        (Standing::Quorum, 1, 3)
+    );
     let mut bench = Bench::new(&[0; 5], true);
     bench.electorate = (1..=3).map(|n: u8| n.to_string()).collect();
     assert_eq!(bench.settled("Lfxxx"), Standing::Degraded);
-    assert_eq!(bench.round("nnxxx").verdict, Standing::Electing, "one of those that refuse is a voter");
+    assert_eq!(
+        bench.round("nnxxx").verdict,
+        Standing::Electing,
+        "one of those that refuse is a voter"
+    );
 }
 
 #[test]
 fn electing_has_its_time_and_no_more() {
     let mut bench = well(3);
     for second in 1..=6 {
-        assert_eq!(bench.round("xnn").verdict, Standing::Electing, "after {second}s");
+        assert_eq!(
+            bench.round("xnn").verdict,
+            Standing::Electing,
+            "after {second}s"
+        );
     }
     assert_eq!(bench.round("xnn").verdict, Standing::NoQuorum);
     // A new leader within the time: nothing happened.
@@ -243,7 +305,10 @@ fn never_sums_votes_over_terms_and_sees_two_leaders_of_one_term() {
     assert_eq!(well(5).settled("LffOo"), Standing::Degraded);
     // An old term does not win by numbers either.
     let judged = well(5).round("LfOoo");
-    assert_eq!((judged.verdict, judged.evidence.term), (Standing::Electing, Some(5)));
+    assert_eq!(
+        (judged.verdict, judged.evidence.term),
+        (Standing::Electing, Some(5))
+    );
     let mut bench = well(3);
     let mut round = |leaders: [u64; 3]| {
         bench.now = bench.now + SECOND;
@@ -255,8 +320,18 @@ fn never_sums_votes_over_terms_and_sees_two_leaders_of_one_term() {
                 ..RaftFacts::default()
             }))
         });
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-        judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now).verdict
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        judge(
+            &bench.cluster,
+            &bench.group,
+            &round,
+            &mut bench.memory,
+            bench.now,
+        )
+        .verdict
     };
     assert_eq!(round([1, 2, 2]), Standing::SplitBrain);
 }
@@ -266,91 +341,182 @@ fn nameless(bench: &mut Bench, leaders: [&str; 3]) -> Judgement {
     bench.now = bench.now + SECOND;
     let views = leaders.map(|leader| {
         let leader = Some(leader.to_owned()).filter(|leader| !leader.is_empty());
-        NodeView::Answered(Facts::Raft(RaftFacts { leader, ..RaftFacts::default() }))
+        NodeView::Answered(Facts::Raft(RaftFacts {
+            leader,
+            ..RaftFacts::default()
+        }))
     });
-    let round = Round { took: SECOND, ..Round::of(GroupId(0), views.to_vec()) };
-    judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now)
+    let round = Round {
+        took: SECOND,
+        ..Round::of(GroupId(0), views.to_vec())
+    };
+    judge(
+        &bench.cluster,
+        &bench.group,
+        &round,
+        &mut bench.memory,
+        bench.now,
+    )
 }
 
 #[test]
 fn a_leader_that_does_not_tell_its_name_is_believed_in_time() {
     let mut bench = Bench::new(&[0, 0, 0], true);
     for _ in 0..6 {
-        assert_eq!(nameless(&mut bench, ["a", "a", "a"]).verdict, Standing::Electing);
+        assert_eq!(
+            nameless(&mut bench, ["a", "a", "a"]).verdict,
+            Standing::Electing
+        );
     }
     for _ in 0..9 {
-        assert_eq!(nameless(&mut bench, ["a", "a", "a"]).verdict, Standing::Quorum);
+        assert_eq!(
+            nameless(&mut bench, ["a", "a", "a"]).verdict,
+            Standing::Quorum
+        );
     }
     // An election is an election, however long the group was well before.
     for _ in 0..5 {
-        assert_eq!(nameless(&mut bench, ["", "", ""]).verdict, Standing::Electing);
+        assert_eq!(
+            nameless(&mut bench, ["", "", ""]).verdict,
+            Standing::Electing
+        );
     }
     // The next leader has to be confirmed again, but the group is not called lost meanwhile.
     for _ in 0..3 {
-        assert_ne!(nameless(&mut bench, ["b", "b", "b"]).verdict, Standing::NoQuorum);
+        assert_ne!(
+            nameless(&mut bench, ["b", "b", "b"]).verdict,
+            Standing::NoQuorum
+        );
     }
-    assert_eq!(nameless(&mut bench, ["b", "b", "b"]).verdict, Standing::Quorum);
+    assert_eq!(
+        nameless(&mut bench, ["b", "b", "b"]).verdict,
+        Standing::Quorum
+    );
     for _ in 0..6 {
-        assert_eq!(nameless(&mut bench, ["", "", ""]).verdict, Standing::Electing);
+        assert_eq!(
+            nameless(&mut bench, ["", "", ""]).verdict,
+            Standing::Electing
+        );
     }
-    assert_eq!(nameless(&mut bench, ["", "", ""]).verdict, Standing::NoQuorum);
+    assert_eq!(
+        nameless(&mut bench, ["", "", ""]).verdict,
+        Standing::NoQuorum
+    );
 }
 
 #[test]
 fn followers_that_do_not_say_whom_they_follow() {
     let mut bench = Bench::new(&[0, 0, 0], true);
-    // A letter and a term for each voter: `L`eads, `f`ollows a leader without naming it, `n`o leader, `-` silent.
+    // A letter and a term for each voter: `L`eads, `f`ollows a leader without naming it, `n`o
+    // leader, `-` silent.
     let mut round = |states: [(char, u64); 3]| {
         bench.now = bench.now + SECOND;
-        let views = states.iter().zip(["a", "b", "c"]).map(|((state, term), member)| {
-            let leader = match state {
-                'L' => Some(member.to_owned()),
-                'f' => Some(String::new()),
-                '-' => return NodeView::Silent(String::new()),
-                _ => None,
-            };
-            let member = member.to_owned();
-            NodeView::Answered(Facts::Raft(RaftFacts { member, leader, term: *term, ..RaftFacts::default() }))
-        });
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-        let judgement = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
+        let views = states
+            .iter()
+            .zip(["a", "b", "c"])
+            .map(|((state, term), member)| {
+                let leader = match state {
+                    'L' => Some(member.to_owned()),
+                    'f' => Some(String::new()),
+                    '-' => return NodeView::Silent(String::new()),
+                    _ => None,
+                };
+                let member = member.to_owned();
+                NodeView::Answered(Facts::Raft(RaftFacts {
+                    member,
+                    leader,
+                    term: *term,
+                    ..RaftFacts::default()
+                }))
+            });
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        let judgement = judge(
+            &bench.cluster,
+            &bench.group,
+            &round,
+            &mut bench.memory,
+            bench.now,
+        );
         (judgement.verdict, judgement.evidence.agreeing)
     };
     // Nothing has been written in the new epoch yet: the followers still report the previous one.
     assert_eq!(round([('L', 1), ('f', 0), ('f', 0)]), (Standing::Quorum, 3));
-    assert_eq!(round([('L', 1), ('f', 1), ('n', 0)]), (Standing::Degraded, 2));
+    assert_eq!(
+        round([('L', 1), ('f', 1), ('n', 0)]),
+        (Standing::Degraded, 2)
+    );
     // The old leader has not noticed that its followers have moved to another.
-    assert_eq!(round([('L', 1), ('L', 2), ('f', 1)]), (Standing::Degraded, 2));
+    assert_eq!(
+        round([('L', 1), ('L', 2), ('f', 1)]),
+        (Standing::Degraded, 2)
+    );
     // It follows a leader that is newer than the only one that claims to lead.
-    assert_eq!(round([('L', 1), ('-', 0), ('f', 2)]), (Standing::Electing, 1));
-    // Two follow a leader that we cannot reach: believed after the time to truth, but only in one epoch.
+    assert_eq!(
+        round([('L', 1), ('-', 0), ('f', 2)]),
+        (Standing::Electing, 1)
+    );
+    // Two follow a leader that we cannot reach: believed after the time to truth, but only in one
+    // epoch.
     for _ in 0..6 {
         round([('-', 0), ('f', 2), ('f', 2)]);
     }
-    assert_eq!(round([('-', 0), ('f', 2), ('f', 2)]), (Standing::Degraded, 2));
+    assert_eq!(
+        round([('-', 0), ('f', 2), ('f', 2)]),
+        (Standing::Degraded, 2)
+    );
     for _ in 0..8 {
         round([('-', 0), ('f', 2), ('f', 1)]);
     }
-    assert_eq!(round([('-', 0), ('f', 2), ('f', 1)]), (Standing::Unknown, 1));
+    assert_eq!(
+        round([('-', 0), ('f', 2), ('f', 1)]),
+        (Standing::Unknown, 1)
+    );
     for _ in 0..8 {
         round([('n', 0), ('n', 0), ('-', 0)]);
     }
     assert_eq!(round([('n', 0), ('n', 0), ('-', 0)]).0, Standing::NoQuorum);
 }
 
-/// Two NATS servers are cut off from three: one asks for votes, which restarts the other's election timeout.
+/// Two NATS servers are cut off from three: one asks for votes, which restarts the other's election
+/// timeout.
 #[test]
 fn a_follower_without_messages_from_its_leader_has_none() {
-    // Messages received from each sender at a given second; three servers are silent to us from second 5 on.
+    // Messages received from each sender at a given second; three servers are silent to us from
+    // second 5 on.
     type Heard = fn(u64) -> Vec<(&'static str, u64)>;
     let cases: [(Heard, Standing); 4] = [
         // Only we are cut off: messages of the leader still arrive.
-        (|second| vec![("N0", second), ("N2", second)], Standing::Unknown),
-        (|second| vec![("N0", second.min(4)), ("N2", second)], Standing::NoQuorum),
-        // The connection is dropped; or another server connects, which may be the leader, restarted.
-        (|second| if second < 12 { vec![("N0", second.min(4))] } else { vec![] }, Standing::NoQuorum),
         (
-            |second| if second < 8 { vec![("N0", second.min(4))] } else { vec![("new", second)] },
+            |second| vec![("N0", second), ("N2", second)],
+            Standing::Unknown,
+        ),
+        (
+            |second| vec![("N0", second.min(4)), ("N2", second)],
+            Standing::NoQuorum,
+        ),
+        // The connection is dropped; or another server connects, which may be the leader,
+        // restarted.
+        (
+            |second| {
+                if second < 12 {
+                    vec![("N0", second.min(4))]
+                } else {
+                    vec![]
+                }
+            },
+            Standing::NoQuorum,
+        ),
+        (
+            |second| {
+                if second < 8 {
+                    vec![("N0", second.min(4))]
+                } else {
+                    vec![("new", second)]
+                }
+            },
             Standing::Unknown,
         ),
     ];
@@ -364,17 +530,36 @@ fn a_follower_without_messages_from_its_leader_has_none() {
                 0 | 3 | 4 if cut => NodeView::Silent("silent".into()),
                 _ => NodeView::Answered(Facts::Raft(RaftFacts {
                     member: n.to_string(),
-                    leader: if n != 2 || !cut { Some("0".to_owned()) } else { None },
+                    leader: if n != 2 || !cut {
+                        Some("0".to_owned())
+                    } else {
+                        None
+                    },
                     server: format!("N{n}"),
-                    heard: heard(second).into_iter().map(|(from, count)| (from.to_owned(), count)).collect(),
+                    heard: heard(second)
+                        .into_iter()
+                        .map(|(from, count)| (from.to_owned(), count))
+                        .collect(),
                     ..RaftFacts::default()
                 })),
             });
-            let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-            let judged = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
+            let round = Round {
+                took: SECOND,
+                ..Round::of(GroupId(0), views.collect())
+            };
+            let judged = judge(
+                &bench.cluster,
+                &bench.group,
+                &round,
+                &mut bench.memory,
+                bench.now,
+            );
             verdicts.push(judged.verdict);
         }
-        assert_eq!((verdicts[4], verdicts[5]), (Standing::Quorum, Standing::Electing));
+        assert_eq!(
+            (verdicts[4], verdicts[5]),
+            (Standing::Quorum, Standing::Electing)
+        );
         assert_eq!(verdicts[19], expected, "{verdicts:?}");
     }
 }
@@ -387,14 +572,30 @@ fn an_old_leader_without_a_term_is_no_split() {
         let views = leaders.iter().zip(["a", "b", "c"]).map(|(leader, member)| {
             let leader = Some((*leader).to_owned());
             let member = member.to_owned();
-            NodeView::Answered(Facts::Raft(RaftFacts { member, leader, ..RaftFacts::default() }))
+            NodeView::Answered(Facts::Raft(RaftFacts {
+                member,
+                leader,
+                ..RaftFacts::default()
+            }))
         });
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-        let judgement = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        let judgement = judge(
+            &bench.cluster,
+            &bench.group,
+            &round,
+            &mut bench.memory,
+            bench.now,
+        );
         (judgement.verdict, judgement.evidence.leader)
     };
     assert_eq!(round(["a", "a", "a"]).0, Standing::Quorum);
-    assert_eq!(round(["a", "b", "b"]), (Standing::Degraded, Some("http://m1:2379".to_owned())));
+    assert_eq!(
+        round(["a", "b", "b"]),
+        (Standing::Degraded, Some("http://m1:2379".to_owned()))
+    );
     assert_eq!(round(["a", "b", "c"]).0, Standing::Electing);
 }
 
@@ -403,7 +604,11 @@ fn a_group_never_seen_well_is_not_lost_when_it_refuses() {
     let mut bench = Bench::new(&[0, 0, 0], true);
     let judgement = bench.round("xxx");
     assert_eq!(judgement.verdict, Standing::Unknown);
-    assert!(judgement.reason.contains("is the address right?"), "{}", judgement.reason);
+    assert!(
+        judgement.reason.contains("is the address right?"),
+        "{}",
+        judgement.reason
+    );
 }
 
 #[test]
@@ -445,28 +650,57 @@ fn catches_up_before_it_counts() {
         }))
     };
     let mut round = |applied: [u64; 3]| {
-        let views = applied.iter().zip(1..).map(|(applied, member)| facts(member, *applied)).collect();
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
-        judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now).verdict
+        let views = applied
+            .iter()
+            .zip(1..)
+            .map(|(applied, member)| facts(member, *applied))
+            .collect();
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views)
+        };
+        judge(
+            &bench.cluster,
+            &bench.group,
+            &round,
+            &mut bench.memory,
+            bench.now,
+        )
+        .verdict
     };
     assert_eq!(round([90, 50, 50]), Standing::Recovering);
     assert_eq!(round([90, 90, 50]), Standing::Quorum);
-    assert_eq!(round([90, 50, 50]), Standing::Quorum, "lag alone is not a recovery");
+    assert_eq!(
+        round([90, 50, 50]),
+        Standing::Quorum,
+        "lag alone is not a recovery"
+    );
 }
 
 #[test]
 fn only_the_region_that_is_cut_off_is_lost() {
     let mut bench = Bench::new(&[0, 1, 2], false);
-    let standings =
-        |judgement: &Judgement| judgement.regions.values().map(|(standing, _)| *standing).collect::<Vec<_>>();
+    let standings = |judgement: &Judgement| {
+        judgement
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect::<Vec<_>>()
+    };
     let healthy = bench.round("Lff");
     assert_eq!(standings(&healthy), [Standing::Quorum; 3]);
     let cut = bench.round("nLf");
     assert_eq!(cut.verdict, Standing::Degraded);
-    assert_eq!(standings(&cut), [Standing::Electing, Standing::Degraded, Standing::Degraded]);
+    assert_eq!(
+        standings(&cut),
+        [Standing::Electing, Standing::Degraded, Standing::Degraded]
+    );
     bench.settled("nLf");
     let cut = bench.round("nLf");
-    assert_eq!(standings(&cut), [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]);
+    assert_eq!(
+        standings(&cut),
+        [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]
+    );
     // Neither a dead process nor silence shows that the partition is over.
     assert_eq!(standings(&bench.round("xLf"))[0], Standing::Unknown);
     assert_eq!(standings(&bench.round("-Lf"))[0], Standing::Unknown);
@@ -477,7 +711,10 @@ fn only_the_region_that_is_cut_off_is_lost() {
     assert_eq!(standings(&bench.round("xLf"))[0], Standing::Degraded);
     // A minority that knows of no leader says nothing about the others, which are silent.
     bench.settled("n--");
-    assert_eq!(standings(&bench.round("n--")), [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]);
+    assert_eq!(
+        standings(&bench.round("n--")),
+        [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]
+    );
     bench.settled("Lff");
     // The group is lost as a whole, and every region with it.
     bench.settled("nxx");
@@ -487,24 +724,41 @@ fn only_the_region_that_is_cut_off_is_lost() {
 /// A Vault node that was cut off was seen to continue as the active one for 90 s.
 #[test]
 fn a_member_where_quorum_probes_hang_is_cut_off() {
-    let standings =
-        |judgement: &Judgement| judgement.regions.values().map(|(standing, _)| *standing).collect::<Vec<_>>();
+    let standings = |judgement: &Judgement| {
+        judgement
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect::<Vec<_>>()
+    };
     let mut bench = well(3);
-    assert_eq!(bench.settled("L--"), Standing::Unknown, "without a proof there is only its word");
+    assert_eq!(
+        bench.settled("L--"),
+        Standing::Unknown,
+        "without a proof there is only its word"
+    );
     bench.read = Some(LinearizableResult::Hung);
     assert_eq!(bench.settled("L--"), Standing::NoQuorum);
-    // Across regions the others may have elected another leader: the member speaks for its own region alone.
+    // Across regions the others may have elected another leader: the member speaks for its own
+    // region alone.
     let mut bench = Bench::new(&[0, 1, 2], false);
     bench.settled("Lff");
     bench.read = Some(LinearizableResult::Hung);
     bench.settled("L--");
     let judged = bench.round("L--");
     assert_eq!(judged.verdict, Standing::Unknown, "{}", judged.reason);
-    assert_eq!(standings(&judged), [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]);
-    // It hangs at one voter of three: the region of that voter is cut off until a read passes there.
+    assert_eq!(
+        standings(&judged),
+        [Standing::NoQuorum, Standing::Unknown, Standing::Unknown]
+    );
+    // It hangs at one voter of three: the region of that voter is cut off until a read passes
+    // there.
     bench.settled("fLf");
     let judged = bench.round("fLf");
-    assert_eq!(standings(&judged), [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]);
+    assert_eq!(
+        standings(&judged),
+        [Standing::NoQuorum, Standing::Degraded, Standing::Degraded]
+    );
     bench.read = Some(LinearizableResult::Unmeasured("denied".into()));
     let denied = standings(&bench.round("fLf"));
     assert_eq!(
@@ -531,10 +785,25 @@ fn what_answers_for_another_cluster_is_no_partition() {
     };
     for _ in 0..8 {
         bench.now = bench.now + SECOND;
-        let answers = [facts("theirs", "1", "1", 5), facts("ours", "2", "2", 6), facts("ours", "3", "2", 6)];
-        let views = answers.map(|facts| NodeView::Answered(Facts::Raft(facts))).to_vec();
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views) };
-        let judgement = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
+        let answers = [
+            facts("theirs", "1", "1", 5),
+            facts("ours", "2", "2", 6),
+            facts("ours", "3", "2", 6),
+        ];
+        let views = answers
+            .map(|facts| NodeView::Answered(Facts::Raft(facts)))
+            .to_vec();
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views)
+        };
+        let judgement = judge(
+            &bench.cluster,
+            &bench.group,
+            &round,
+            &mut bench.memory,
+            bench.now,
+        );
         assert_eq!(judgement.verdict, Standing::Degraded);
         assert_eq!(judgement.regions[&RegionId(0)].0, Standing::Unknown);
         assert_eq!(judgement.regions[&RegionId(1)].0, Standing::Degraded);
@@ -546,34 +815,75 @@ fn what_answers_for_another_cluster_is_no_partition() {
 fn names_do_nothing_to_a_terminal() {
     let mut bench = well(3);
     let name = "\x1b]0;mine\x07\u{202e}";
-    let facts = RaftFacts { leader: Some(name.to_owned()), term: 9, ..RaftFacts::default() };
+    let facts = RaftFacts {
+        leader: Some(name.to_owned()),
+        term: 9,
+        ..RaftFacts::default()
+    };
     let views = vec![NodeView::Answered(Facts::Raft(facts)); 3];
     bench.now = bench.now + 100 * SECOND;
     let round = Round::of(GroupId(0), views);
     for _ in 0..7 {
         bench.now = bench.now + SECOND;
-        judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
+        judge(
+            &bench.cluster,
+            &bench.group,
+            &round,
+            &mut bench.memory,
+            bench.now,
+        );
     }
-    let judged = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
-    assert_eq!(judged.evidence.leader.as_deref(), Some("\\x1b]0;mine\\x07\\u{202e}"));
+    let judged = judge(
+        &bench.cluster,
+        &bench.group,
+        &round,
+        &mut bench.memory,
+        bench.now,
+    );
+    assert_eq!(
+        judged.evidence.leader.as_deref(),
+        Some("\\x1b]0;mine\\x07\\u{202e}")
+    );
     let names = NodeView::Rubbish(format!("it is {name}"));
-    let round = Round { views: vec![names; 3], ..round };
-    let judged = judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now);
-    assert!(judged.reason.ends_with("it is \\x1b]0;mine\\x07\\u{202e}"), "{}", judged.reason);
+    let round = Round {
+        views: vec![names; 3],
+        ..round
+    };
+    let judged = judge(
+        &bench.cluster,
+        &bench.group,
+        &round,
+        &mut bench.memory,
+        bench.now,
+    );
+    assert!(
+        judged.reason.ends_with("it is \\x1b]0;mine\\x07\\u{202e}"),
+        "{}",
+        judged.reason
+    );
 }
 
 #[test]
 fn reasons_describe_the_evidence() {
     let mut bench = well(3);
     let reason = |judgement: Judgement| judgement.reason;
-    assert_eq!(reason(bench.round("Lff")), "3 of 3 voters follow http://m0:2379 in term 5");
+    assert_eq!(
+        reason(bench.round("Lff")),
+        "3 of 3 voters follow http://m0:2379 in term 5"
+    );
     assert_eq!(
         reason(bench.round("Lfx")),
         "2 of 3 voters follow http://m0:2379 in term 5; none can be spared (1 refused)"
     );
     bench.settled("n--");
-    assert_eq!(reason(bench.round("n--")), "1 of 3 voters answer and know of no leader (2 silent)");
-    assert_eq!(reason(bench.round("xx-")), "2 of 3 voters refuse connections");
+    assert_eq!(
+        reason(bench.round("n--")),
+        "1 of 3 voters answer and know of no leader (2 silent)"
+    );
+    assert_eq!(
+        reason(bench.round("xx-")),
+        "2 of 3 voters refuse connections"
+    );
 }
 
 #[test]
@@ -585,15 +895,22 @@ fn members_that_deny_access_may_be_the_majority() {
     for states in ["nn?", "nx?", "xx?"] {
         assert_eq!(well(3).settled(states), Standing::NoQuorum, "{states}");
     }
-    // The members that answer have tried to reach the silent ones as well, and nothing that we see contradicts them.
+    // The members that answer have tried to reach the silent ones as well, and nothing that we see
+    // contradicts them.
     assert_eq!(well(3).settled("n--"), Standing::NoQuorum);
     // The same goes for one region: its other members may be in the group.
     let mut bench = Bench::new(&[0, 0, 1, 1, 1], false);
     bench.settled("fffLf");
     bench.settled("n?fLf");
-    assert_eq!(bench.round("n?fLf").regions[&RegionId(0)].0, Standing::Unknown);
+    assert_eq!(
+        bench.round("n?fLf").regions[&RegionId(0)].0,
+        Standing::Unknown
+    );
     bench.settled("n-fLf");
-    assert_eq!(bench.round("n-fLf").regions[&RegionId(0)].0, Standing::NoQuorum);
+    assert_eq!(
+        bench.round("n-fLf").regions[&RegionId(0)].0,
+        Standing::NoQuorum
+    );
 }
 
 #[test]
@@ -626,11 +943,15 @@ fn a_region_without_a_vote_stands_as_its_learners_hear_the_leader() {
 #[test]
 fn a_leader_that_takes_no_writes_is_read_only() {
     assert_eq!(well(3).settled("Lfr"), Standing::ReadOnly);
-    assert_eq!(well(3).round("Lfr").reason, "there is a leader, and it takes no writes: alarm:NOSPACE");
+    assert_eq!(
+        well(3).round("Lfr").reason,
+        "there is a leader, and it takes no writes: alarm:NOSPACE"
+    );
 }
 
-/// Judges Kafka brokers whose controllers are machines of their own (`elsewhere`) or among the brokers:
-/// `r`elays the leader's answer, `n` hears nothing of the leader, `x` refuses, `-` silent, `?` denied.
+/// Judges Kafka brokers whose controllers are machines of their own (`elsewhere`) or among the
+/// brokers: `r`elays the leader's answer, `n` hears nothing of the leader, `x` refuses, `-` silent,
+/// `?` denied.
 fn brokers(regions: &[u16], elsewhere: bool, rounds: &[&str]) -> Judgement {
     let mut bench = Bench::new(regions, false);
     bench.cluster.kind = ClusterKind::Kafka(KafkaOptions::default());
@@ -655,31 +976,62 @@ fn brokers(regions: &[u16], elsewhere: bool, rounds: &[&str]) -> Judgement {
                 _ => NodeView::Answered(Facts::Raft(facts)),
             }
         });
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-        judged = Some(judge(&bench.cluster, &bench.group, &round, &mut bench.memory, bench.now));
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        judged = Some(judge(
+            &bench.cluster,
+            &bench.group,
+            &round,
+            &mut bench.memory,
+            bench.now,
+        ));
     }
     judged.unwrap()
 }
 
 #[test]
 fn brokers_have_no_vote_on_the_controllers_leader() {
-    let standings = |judged: &Judgement| judged.regions.values().map(|(it, _)| *it).collect::<Vec<_>>();
-    for (regions, well, dead) in [(&[0, 0, 0, 1, 1][..], "rrrrr", "xxxrr"), (&[0, 0, 1, 1], "rrrr", "xxrr")] {
+    let standings = |judged: &Judgement| {
+        judged
+            .regions
+            .values()
+            .map(|(it, _)| *it)
+            .collect::<Vec<_>>()
+    };
+    for (regions, well, dead) in [
+        (&[0, 0, 0, 1, 1][..], "rrrrr", "xxxrr"),
+        (&[0, 0, 1, 1], "rrrr", "xxrr"),
+    ] {
         for elsewhere in [true, false] {
             let judged = brokers(regions, elsewhere, &[well, dead]);
             assert_eq!(judged.verdict, Standing::Quorum, "{}", judged.reason);
-            assert_eq!(standings(&judged), [Standing::NoQuorum, Standing::Quorum], "{dead}");
+            assert_eq!(
+                standings(&judged),
+                [Standing::NoQuorum, Standing::Quorum],
+                "{dead}"
+            );
         }
     }
     // A broker that is silent, or denies us, may still reach the leader.
     for left in ["xxxn-", "xxx--", "xxx??"] {
         let judged = brokers(&[0, 0, 0, 1, 1], true, &["rrrrr", left]);
-        let expected = if left == "xxx--" { Standing::Unreachable } else { Standing::Unknown };
+        let expected = if left == "xxx--" {
+            Standing::Unreachable
+        } else {
+            Standing::Unknown
+        };
         assert_eq!(judged.verdict, expected, "{left}: {}", judged.reason);
     }
     for lost in ["xxxnn", "xxxxx", "nnnnn"] {
         let judged = brokers(&[0, 0, 0, 1, 1], true, &["rrrrr", lost]);
-        assert_eq!(judged.verdict, Standing::NoQuorum, "{lost}: {}", judged.reason);
+        assert_eq!(
+            judged.verdict,
+            Standing::NoQuorum,
+            "{lost}: {}",
+            judged.reason
+        );
     }
     // Where the brokers are the controllers, three of five cannot be spared.
     let judged = brokers(&[0, 0, 0, 1, 1], false, &["rrrrr", "xxxn-"]);

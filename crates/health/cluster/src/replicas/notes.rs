@@ -1,4 +1,5 @@
-//! What is learned about a cluster from round to round: its ring, which member is which host, and who hears whom.
+//! What is learned about a cluster from round to round: its ring, which member is which host, and
+//! who hears whom.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,8 @@ pub(crate) struct Notes {
     pub(super) hosts: BTreeMap<usize, (HostId, String)>,
     /// Address of each host, as the others report it.
     pub(super) places: BTreeMap<HostId, String>,
-    /// By member and host: the newest heartbeat of the host that the member has, and when it last changed.
+    /// By member and host: the newest heartbeat of the host that the member has, and when it last
+    /// changed.
     pub(super) beats: BTreeMap<(usize, HostId), ((i64, i64), Mono)>,
     /// The keys of `beats` whose heartbeat was never seen to change.
     pub(super) unchanged: BTreeSet<(usize, HostId)>,
@@ -53,7 +55,8 @@ impl Notes {
                 None => drop(self.locked_out.remove(member)),
             }
         }
-        self.locked_out.retain(|member, _| answered.contains_key(member));
+        self.locked_out
+            .retain(|member, _| answered.contains_key(member));
         self.learn_ring(case.group.majority(), answered);
         self.learn_keyspaces(options);
         self.learn_read(case, answered);
@@ -74,14 +77,17 @@ impl Notes {
                 }
             }
         }
-        self.beats.retain(|(of, host), _| *of != member || beats.contains_key(host));
+        self.beats
+            .retain(|(of, host), _| *of != member || beats.contains_key(host));
         self.unchanged.retain(|key| self.beats.contains_key(key));
     }
 
     /// Adopts the ring that a majority reports alike; it stays until a majority reports another.
     fn learn_ring(&mut self, majority: usize, answered: &BTreeMap<usize, &ReplicaFacts>) {
         let mut reported: BTreeMap<&Ring, (usize, usize)> = BTreeMap::new();
-        let rings = answered.iter().filter_map(|(member, facts)| Some((*member, facts.ring.as_ref()?)));
+        let rings = answered
+            .iter()
+            .filter_map(|(member, facts)| Some((*member, facts.ring.as_ref()?)));
         for (member, ring) in rings {
             reported.entry(ring).or_insert((0, member)).0 += 1;
         }
@@ -103,10 +109,17 @@ impl Notes {
             Some(given) => Some(Replication::ByDatacenter(given.clone())),
             None => ring.keyspaces.get(name).cloned(),
         };
-        self.keyspaces.retain(|name, _| options.keyspaces.contains_key(name));
+        self.keyspaces
+            .retain(|name, _| options.keyspaces.contains_key(name));
         for (name, keyspace) in &options.keyspaces {
-            let Some(replication) = replication(name, keyspace.replication.as_ref()) else { continue };
-            if self.keyspaces.get(name).is_none_or(|(known, _)| *known != replication) {
+            let Some(replication) = replication(name, keyspace.replication.as_ref()) else {
+                continue;
+            };
+            if self
+                .keyspaces
+                .get(name)
+                .is_none_or(|(known, _)| *known != replication)
+            {
                 let ranges = ring.ranges(&replication);
                 self.keyspaces.insert(name.clone(), (replication, ranges));
             }
@@ -114,8 +127,11 @@ impl Notes {
     }
 
     fn learn_read(&mut self, case: &Case<'_>, answered: &BTreeMap<usize, &ReplicaFacts>) {
-        self.proofs.note(case, |member| answered.contains_key(&member));
-        let Some(read) = &case.round.linearizable else { return };
+        self.proofs
+            .note(case, |member| answered.contains_key(&member));
+        let Some(read) = &case.round.linearizable else {
+            return;
+        };
         let failed = match &read.result {
             LinearizableResult::Passed => {
                 self.passed.insert(read.member, read.at);

@@ -27,24 +27,42 @@ impl Tally {
 }
 
 impl ReplicaView<'_> {
-    /// Counts the ranges of all configured keyspaces, as seen by `from`. `None`: the ring is not known.
+    /// Counts the ranges of all configured keyspaces, as seen by `from`. `None`: the ring is not
+    /// known.
     pub(super) fn tally(&self, from: Option<usize>, local: &[usize]) -> Option<Tally> {
         let ring = self.notes.ring.as_ref()?;
         let seen = self.seen(from, ring);
-        let own = local.iter().copied().filter(|member| from.is_none_or(|from| from == *member));
-        let own = own.filter_map(|member| self.notes.hosts.get(&member)).map(|(_, own)| own).next();
-        let mut tally = Tally { shards: Shards::default(), worst_case: Shards::default(), margin: i64::MAX };
+        let own = local
+            .iter()
+            .copied()
+            .filter(|member| from.is_none_or(|from| from == *member));
+        let own = own
+            .filter_map(|member| self.notes.hosts.get(&member))
+            .map(|(_, own)| own)
+            .next();
+        let mut tally = Tally {
+            shards: Shards::default(),
+            worst_case: Shards::default(),
+            margin: i64::MAX,
+        };
         let mut critical = Vec::new();
         for (name, keyspace) in &self.options.keyspaces {
             let (replication, ranges) = self.notes.keyspaces.get(name)?;
             let datacenter = keyspace.datacenter.as_ref().or(own);
             for range in ranges {
-                let sets = needed(keyspace.level, replication, ring, range, datacenter.map(String::as_str));
+                let sets = needed(
+                    keyspace.level,
+                    replication,
+                    ring,
+                    range,
+                    datacenter.map(String::as_str),
+                );
                 let mut up_margin = i64::MAX;
                 let mut doubt_margin = i64::MAX;
                 for (required, hosts) in sets {
-                    let count =
-                        |state: ReplicaState| hosts.iter().filter(|host| seen[*host] == state).count() as i64;
+                    let count = |state: ReplicaState| {
+                        hosts.iter().filter(|host| seen[*host] == state).count() as i64
+                    };
                     let up = count(ReplicaState::Up) - i64::from(required);
                     up_margin = up_margin.min(up);
                     doubt_margin = doubt_margin.min(up + count(ReplicaState::Doubt));
@@ -77,8 +95,8 @@ impl ReplicaView<'_> {
     }
 }
 
-/// The replicas that a consistency level takes: how many, and out of which hosts (`ConsistencyLevel.blockFor`
-/// and `InOurDc` of Cassandra).
+/// The replicas that a consistency level takes: how many, and out of which hosts
+/// (`ConsistencyLevel.blockFor` and `InOurDc` of Cassandra).
 fn needed(
     level: Level,
     replication: &Replication,
@@ -88,15 +106,21 @@ fn needed(
 ) -> Vec<(u32, Vec<HostId>)> {
     let majority = |n: u32| n / 2 + 1;
     let within = |name: &str| -> Vec<HostId> {
-        let inside = |host: &&HostId| ring.hosts.get(host).is_some_and(|host| host.datacenter == name);
+        let inside = |host: &&HostId| {
+            ring.hosts
+                .get(host)
+                .is_some_and(|host| host.datacenter == name)
+        };
         range.hosts.iter().filter(inside).copied().collect()
     };
     let all = || range.hosts.iter().copied().collect::<Vec<_>>();
     let local = || within(datacenter.unwrap_or_default());
     let local_majority = || match replication {
-        Replication::ByDatacenter(each) => {
-            majority(each.get(datacenter.unwrap_or_default()).copied().unwrap_or(0))
-        }
+        Replication::ByDatacenter(each) => majority(
+            each.get(datacenter.unwrap_or_default())
+                .copied()
+                .unwrap_or(0),
+        ),
         other => majority(other.total()),
     };
     match (level, replication) {

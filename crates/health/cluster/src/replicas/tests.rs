@@ -1,12 +1,15 @@
 use pointsman_base::{GroupId, Mono};
-use pointsman_config::{Cluster, ClusterKind, Endpoint, Group, HostPort, Keyspace, Level, LostMax, Member};
+use pointsman_config::{
+    Cluster, ClusterKind, Endpoint, Group, HostPort, Keyspace, Level, LostMax, Member,
+};
 
 use super::region::ROLES;
 use super::*;
 use crate::bench::{self, SECOND};
 use crate::ring::Ranges;
 use crate::{
-    HostId, Linearizable, LinearizableResult, Memory, NodeView, Replication, Ring, RingHost, Round, judge,
+    HostId, Linearizable, LinearizableResult, Memory, NodeView, Replication, Ring, RingHost, Round,
+    judge,
 };
 
 /// Nodes of a cluster. Each is a member, and has one token.
@@ -24,15 +27,24 @@ struct Bench {
 }
 
 impl Bench {
-    /// `sizes` is the number of nodes in each datacenter. Each datacenter is a region, with three replicas.
+    /// `sizes` is the number of nodes in each datacenter. Each datacenter is a region, with three
+    /// replicas.
     fn new(sizes: &[u16], level: Level) -> Self {
-        let place = |n: u128| Endpoint::Port(HostPort { host: format!("c{n}"), port: 9042 });
+        let place = |n: u128| {
+            Endpoint::Port(HostPort {
+                host: format!("c{n}"),
+                port: 9042,
+            })
+        };
         let mut members = Vec::new();
         let mut hosts = BTreeMap::new();
         let mut n = 0u128;
         for (region, size) in (0u16..).zip(sizes) {
             for _ in 0..*size {
-                members.push(Member { region: RegionId(region), endpoint: place(n) });
+                members.push(Member {
+                    region: RegionId(region),
+                    endpoint: place(n),
+                });
                 // Neighbours on the ring are in different datacenters.
                 let host = RingHost {
                     datacenter: format!("dc{region}"),
@@ -45,8 +57,14 @@ impl Bench {
         }
         let each: BTreeMap<String, u32> = (0..sizes.len()).map(|n| (format!("dc{n}"), 3)).collect();
         let replication = Replication::ByDatacenter(each);
-        let keyspaces = [("orders".to_owned(), replication.clone()), (ROLES.to_owned(), replication)];
-        let keyspace = Keyspace { level, ..Keyspace::default() };
+        let keyspaces = [
+            ("orders".to_owned(), replication.clone()),
+            (ROLES.to_owned(), replication),
+        ];
+        let keyspace = Keyspace {
+            level,
+            ..Keyspace::default()
+        };
         let options = CassandraOptions {
             keyspaces: BTreeMap::from([("orders".to_owned(), keyspace)]),
             parts_lost_max: LostMax::Count(0),
@@ -57,7 +75,10 @@ impl Bench {
             group: bench::group(members, false),
             memory: Memory::default(),
             now: Mono(100 * SECOND),
-            ring: Ring { hosts, keyspaces: keyspaces.into() },
+            ring: Ring {
+                hosts,
+                keyspaces: keyspaces.into(),
+            },
             read: None,
             beat: 0,
             silent_on_beats: false,
@@ -76,9 +97,10 @@ impl Bench {
         }
     }
 
-    /// One round; each letter is a node. Those with the same letter (`A`, `B`, …) hear each other; `l` is
-    /// heard by `A` and locked out, `x` refuses and is dead, `-` is silent and dead, `s` is silent to us and
-    /// heard by `A`, `r` refuses us and is heard by `A`, `?` denies us and is heard by `A`.
+    /// One round; each letter is a node. Those with the same letter (`A`, `B`, …) hear each other;
+    /// `l` is heard by `A` and locked out, `x` refuses and is dead, `-` is silent and dead, `s` is
+    /// silent to us and heard by `A`, `r` refuses us and is heard by `A`, `?` denies us and is
+    /// heard by `A`.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         self.beat += 1;
@@ -113,9 +135,23 @@ impl Bench {
         });
         let views = views.collect();
         let read = self.read.clone();
-        let linearizable = read.map(|(member, result)| Linearizable { at: self.now, member, result });
-        let round = Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views) };
-        judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+        let linearizable = read.map(|(member, result)| Linearizable {
+            at: self.now,
+            member,
+            result,
+        });
+        let round = Round {
+            linearizable,
+            took: SECOND,
+            ..Round::of(GroupId(0), views)
+        };
+        judge(
+            &self.cluster,
+            &self.group,
+            &round,
+            &mut self.memory,
+            self.now,
+        )
     }
 
     /// The judgement once heartbeats have grown old and the time to truth has passed.
@@ -127,14 +163,18 @@ impl Bench {
     }
 
     fn regions(&mut self, states: &str) -> Vec<Standing> {
-        self.settled(states).regions.values().map(|(standing, _)| *standing).collect()
+        self.settled(states)
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect()
     }
 }
 
 use Standing::{Degraded, Electing, NoQuorum, Quorum, Recovering, Unknown, Unreachable};
 
-/// One datacenter with three nodes and three replicas, in every combination of states. Every range is on
-/// every node, so that only the number of nodes matters.
+/// One datacenter with three nodes and three replicas, in every combination of states. Every range
+/// is on every node, so that only the number of nodes matters.
 #[test]
 fn every_combination_of_three() {
     let letters = ['A', 'B', 'x', '-', 's', 'r', '?'];
@@ -145,21 +185,32 @@ fn every_combination_of_three() {
             _ => 2,
         };
         for code in 0..letters.len().pow(3) {
-            let states: String =
-                (0..3u32).map(|place| letters[code / letters.len().pow(place) % letters.len()]).collect();
-            let count = |wanted: &str| states.chars().filter(|state| wanted.contains(*state)).count();
+            let states: String = (0..3u32)
+                .map(|place| letters[code / letters.len().pow(place) % letters.len()])
+                .collect();
+            let count = |wanted: &str| {
+                states
+                    .chars()
+                    .filter(|state| wanted.contains(*state))
+                    .count()
+            };
             let judged = Bench::new(&[3], level).settled(&states);
-            // Whether the best member that answers reaches enough replicas, for certain and at most.
+            // Whether the best member that answers reaches enough replicas, for certain and at
+            // most.
             let views = [('A', count("A?"), count("sr")), ('B', count("B"), 0)];
-            let views = views.into_iter().filter(|(letter, ..)| states.contains(*letter));
+            let views = views
+                .into_iter()
+                .filter(|(letter, ..)| states.contains(*letter));
             // Members on the side of `B` neither hear nor reach those on the side of `A`.
             let best = views
-                .map(|(_, up, doubt)| match (up >= required, up + doubt >= required) {
-                    (true, _) if up == required => Degraded,
-                    (true, _) => Quorum,
-                    (false, true) => Unknown,
-                    (false, false) => NoQuorum,
-                })
+                .map(
+                    |(_, up, doubt)| match (up >= required, up + doubt >= required) {
+                        (true, _) if up == required => Degraded,
+                        (true, _) => Quorum,
+                        (false, true) => Unknown,
+                        (false, false) => NoQuorum,
+                    },
+                )
                 .min_by_key(|standing| match standing {
                     Quorum => 0,
                     Degraded => 1,
@@ -171,19 +222,27 @@ fn every_combination_of_three() {
             let silent = count("-s");
             let expected = match best {
                 Some(best) => best,
-                // No member reports anything: those that refuse are gone, those that deny us are not.
+                // No member reports anything: those that refuse are gone, those that deny us are
+                // not.
                 None if denied + silent < required => NoQuorum,
                 None if silent == 3 => Unreachable,
                 None if refused == 0 && denied == 0 => Unreachable,
                 None => Unknown,
             };
             if best.is_none() && expected != NoQuorum {
-                assert!(!judged.verdict.is_measured(), "{level:?} {states}: {judged:?}");
+                assert!(
+                    !judged.verdict.is_measured(),
+                    "{level:?} {states}: {judged:?}"
+                );
                 continue;
             }
             let seen = judged.regions[&RegionId(0)].0;
             assert_eq!(seen, expected, "{level:?} {states}: {}", judged.reason);
-            assert_eq!(judged.evidence.margin < 0, matches!(seen, NoQuorum | Unknown), "{states}");
+            assert_eq!(
+                judged.evidence.margin < 0,
+                matches!(seen, NoQuorum | Unknown),
+                "{states}"
+            );
         }
     }
 }
@@ -194,11 +253,16 @@ fn which_nodes_are_lost_decides_which_ranges_are() {
     for one in 0..5usize {
         for other in 0..one {
             let mut bench = Bench::new(&[5], Level::LocalQuorum);
-            let states: String = (0..5).map(|n| if n == one || n == other { 'x' } else { 'A' }).collect();
+            let states: String = (0..5)
+                .map(|n| if n == one || n == other { 'x' } else { 'A' })
+                .collect();
             let judged = bench.settled(&states);
             let ranges = bench.ring.ranges(&bench.ring.keyspaces["orders"]);
             let has = |range: &Ranges, n: usize| range.hosts.contains(&(n as HostId));
-            let lost = ranges.iter().filter(|range| has(range, one) && has(range, other)).count();
+            let lost = ranges
+                .iter()
+                .filter(|range| has(range, one) && has(range, other))
+                .count();
             assert!(lost > 0, "of three neighbours among five two always meet");
             assert_eq!(judged.evidence.parts_total, Some(5));
             assert_eq!(judged.evidence.parts_lost, Some(lost as u64), "{states}");
@@ -208,7 +272,8 @@ fn which_nodes_are_lost_decides_which_ranges_are() {
             assert_eq!(bench.settled(&states).verdict, Degraded, "{states}");
         }
     }
-    // Without 4 of 5 nodes some ranges still have the one replica that level ONE takes, and others have none.
+    // Without 4 of 5 nodes some ranges still have the one replica that level ONE takes, and others
+    // have none.
     let mut bench = Bench::new(&[5], Level::One);
     let judged = bench.settled("Axxxx");
     assert_eq!(judged.evidence.parts_lost, Some(2));
@@ -231,16 +296,31 @@ fn parted_datacenters() {
         let mut bench = Bench::new(&[3, 3], level);
         assert_eq!(bench.settled("AAAAAA").evidence.sides, Some(1));
         let judged = bench.settled("AAABBB");
-        let regions: Vec<Standing> = judged.regions.values().map(|(standing, _)| *standing).collect();
+        let regions: Vec<Standing> = judged
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect();
         assert_eq!(regions, both, "{level:?}");
         assert_eq!(judged.evidence.sides, Some(2));
         if both == [Quorum, Quorum] {
             assert_eq!(judged.verdict, Degraded);
-            assert!(judged.reason.contains("do not hear each other"), "{}", judged.reason);
+            assert!(
+                judged.reason.contains("do not hear each other"),
+                "{}",
+                judged.reason
+            );
         } else {
             assert_eq!(judged.verdict, NoQuorum);
         }
-        assert_eq!(bench.settled("AAAAAA").verdict, if level == Level::All { Degraded } else { Quorum });
+        assert_eq!(
+            bench.settled("AAAAAA").verdict,
+            if level == Level::All {
+                Degraded
+            } else {
+                Quorum
+            }
+        );
     }
     // One of three datacenters has no majority of all replicas.
     let mut bench = Bench::new(&[3, 3, 3], Level::Quorum);
@@ -253,7 +333,8 @@ fn regions_by_level() {
         (Level::LocalQuorum, "AAAAAx", [Quorum, Degraded]),
         (Level::LocalQuorum, "AAAAxx", [Quorum, NoQuorum]),
         (Level::LocalQuorum, "AAAxxx", [Quorum, NoQuorum]),
-        // No member there answers us: they may be well, and parted from us and from the first region.
+        // No member there answers us: they may be well, and parted from us and from the first
+        // region.
         (Level::LocalQuorum, "AAA---", [Quorum, Unknown]),
         (Level::LocalQuorum, "AAAsss", [Quorum, Unknown]),
         // The member that answers there knows that the silent ones are gone.
@@ -267,11 +348,20 @@ fn regions_by_level() {
         (Level::One, "AAAxxx", [Quorum, Degraded]),
         (Level::All, "AAAAAx", [NoQuorum, NoQuorum]),
     ] {
-        assert_eq!(Bench::new(&[3, 3], level).regions(states), expected, "{level:?} {states}");
+        assert_eq!(
+            Bench::new(&[3, 3], level).regions(states),
+            expected,
+            "{level:?} {states}"
+        );
     }
     // Clients of every region use the second datacenter.
     let mut bench = Bench::new(&[3, 3], Level::LocalQuorum);
-    bench.options().keyspaces.get_mut("orders").unwrap().datacenter = Some("dc1".into());
+    bench
+        .options()
+        .keyspaces
+        .get_mut("orders")
+        .unwrap()
+        .datacenter = Some("dc1".into());
     assert_eq!(bench.regions("AAAAxx"), [NoQuorum, NoQuorum]);
     assert_eq!(bench.regions("AAABBB"), [NoQuorum, Quorum]);
 }
@@ -287,7 +377,11 @@ fn a_loss_counts_once_it_has_lasted() {
             seen.push(judged);
         }
     }
-    assert_eq!(seen, [Unknown, NoQuorum], "the doubt has outlasted the time to truth");
+    assert_eq!(
+        seen,
+        [Unknown, NoQuorum],
+        "the doubt has outlasted the time to truth"
+    );
     assert_eq!(bench.round("AAx").verdict, Degraded, "and is over at once");
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     bench.silent_on_beats = true;
@@ -303,9 +397,13 @@ fn a_loss_counts_once_it_has_lasted() {
 fn a_login_that_fails_for_lack_of_replicas_is_no_denial() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     assert_eq!(bench.settled("lxx").verdict, NoQuorum);
-    // If the roles have a single replica, its loss locks us out everywhere, and breaks nothing else.
+    // If the roles have a single replica, its loss locks us out everywhere, and breaks nothing
+    // else.
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
-    bench.ring.keyspaces.insert(ROLES.into(), Replication::Simple(1));
+    bench
+        .ring
+        .keyspaces
+        .insert(ROLES.into(), Replication::Simple(1));
     bench.settled("AAA");
     assert_eq!(bench.settled("llx").verdict, Unknown);
     assert_eq!(bench.settled("lll").verdict, Unknown);
@@ -324,11 +422,15 @@ fn what_the_read_proves() {
     assert_eq!(bench.settled("Ass").verdict, Unknown);
     bench.read = Some((0, LinearizableResult::Passed));
     assert_eq!(bench.settled("Ass").verdict, Degraded);
-    for failed in [LinearizableResult::Hung, LinearizableResult::NoQuorum("Unavailable".into())] {
+    for failed in [
+        LinearizableResult::Hung,
+        LinearizableResult::NoQuorum("Unavailable".into()),
+    ] {
         let mut bench = Bench::new(&[3], Level::LocalQuorum);
         bench.read = Some((0, failed.clone()));
         assert_eq!(bench.regions("Ass"), [NoQuorum]);
-        // Three members answer and hear each other, and the read fails at one: that may be its own trouble.
+        // Three members answer and hear each other, and the read fails at one: that may be its own
+        // trouble.
         assert_eq!(bench.settled("AAA").verdict, Quorum);
         for member in [1, 2] {
             bench.read = Some((member, failed.clone()));
@@ -379,22 +481,38 @@ fn before_there_were_beats_only_the_read_finds_a_partition() {
 #[test]
 fn a_stale_member_does_not_define_the_ring() {
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
-    // A single node reports another replication: it has missed a change, or has one that the others lack.
-    bench.ring.keyspaces.insert("orders".into(), Replication::Simple(1));
-    assert_eq!(bench.settled("Axx").verdict, NoQuorum, "one of three does not say that one is enough");
+    // A single node reports another replication: it has missed a change, or has one that the others
+    // lack.
+    bench
+        .ring
+        .keyspaces
+        .insert("orders".into(), Replication::Simple(1));
+    assert_eq!(
+        bench.settled("Axx").verdict,
+        NoQuorum,
+        "one of three does not say that one is enough"
+    );
     // Without an earlier majority there is no ring to rely on.
     bench.memory = Memory::default();
     let judged = bench.settled("Axx");
     assert_eq!(judged.verdict, Unknown, "{}", judged.reason);
     // If all refuse, and an earlier process has seen the group with a quorum, no ring is needed.
-    assert!(!bench.settled("xxx").verdict.is_measured(), "never seen otherwise");
+    assert!(
+        !bench.settled("xxx").verdict.is_measured(),
+        "never seen otherwise"
+    );
     bench.memory = Memory::well();
     assert_eq!(bench.settled("xxx").verdict, NoQuorum);
     assert_eq!(bench.settled("xx-").verdict, Unreachable);
     // The configuration overrides what the members report.
     let mut bench = Bench::new(&[3], Level::LocalQuorum);
     let replication = Some(BTreeMap::from([("dc0".to_owned(), 1)]));
-    bench.options().keyspaces.get_mut("orders").unwrap().replication = replication;
+    bench
+        .options()
+        .keyspaces
+        .get_mut("orders")
+        .unwrap()
+        .replication = replication;
     assert_eq!(bench.settled("Axx").evidence.parts_lost, Some(2));
 }
 

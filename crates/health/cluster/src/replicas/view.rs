@@ -10,7 +10,8 @@ use super::Notes;
 use crate::case::Case;
 use crate::{HostId, NodeView, ReplicaFacts, Ring};
 
-/// A node makes a heartbeat every second. One whose newest heartbeat has not changed for this long is not heard.
+/// A node makes a heartbeat every second. One whose newest heartbeat has not changed for this long
+/// is not heard.
 const HEARD_WITHIN: Duration = Duration::from_secs(10);
 
 /// How a replica is seen by a member that would ask it.
@@ -46,14 +47,21 @@ impl ReplicaView<'_> {
         self.case.now.since(change) <= HEARD_WITHIN.max(schedule.interval * 2 + schedule.timeout)
     }
 
-    /// Whether a heartbeat counts as recent only because we have just seen it for the first time, as after a restart.
+    /// Whether a heartbeat counts as recent only because we have just seen it for the first time,
+    /// as after a restart.
     pub(super) fn has_untested_heartbeat(&self) -> bool {
-        let mut unchanged = self.notes.unchanged.iter().filter_map(|key| self.notes.beats.get(key));
+        let mut unchanged = self
+            .notes
+            .unchanged
+            .iter()
+            .filter_map(|key| self.notes.beats.get(key));
         unchanged.any(|(_, first_seen)| self.is_recent(*first_seen))
     }
 
     fn anybody_hears(&self, host: HostId) -> bool {
-        self.answered.keys().any(|member| self.hears(*member, host) == Some(true))
+        self.answered
+            .keys()
+            .any(|member| self.hears(*member, host) == Some(true))
     }
 
     /// How one member that answers sees another.
@@ -64,10 +72,15 @@ impl ReplicaView<'_> {
         let hears = |one: usize, other: usize| self.hears(one, self.host(other)?);
         match (hears(one, other), hears(other, one)) {
             (Some(false), _) | (_, Some(false)) => ReplicaState::Down,
-            (None, None) if [one, other].iter().any(|it| self.answered[it].locked_out.is_some()) => {
+            (None, None)
+                if [one, other]
+                    .iter()
+                    .any(|it| self.answered[it].locked_out.is_some()) =>
+            {
                 ReplicaState::Doubt
             }
-            // Where no node reports heartbeats (before Cassandra 4.1) only the read finds a partition.
+            // Where no node reports heartbeats (before Cassandra 4.1) only the read finds a
+            // partition.
             _ => ReplicaState::Up,
         }
     }
@@ -77,7 +90,8 @@ impl ReplicaView<'_> {
         let mut sides: Vec<BTreeSet<usize>> = Vec::new();
         for member in self.answered.keys() {
             let touches = |side: &BTreeSet<usize>| {
-                side.iter().any(|other| self.between(*member, *other) != ReplicaState::Down)
+                side.iter()
+                    .any(|other| self.between(*member, *other) != ReplicaState::Down)
             };
             let (joined, apart): (Vec<_>, Vec<_>) = sides.into_iter().partition(touches);
             sides = apart;
@@ -87,9 +101,14 @@ impl ReplicaView<'_> {
         sides
     }
 
-    /// The member that a host of the ring is: as it reported itself, or by the address that others report.
+    /// The member that a host of the ring is: as it reported itself, or by the address that others
+    /// report.
     fn member_of(&self, host: HostId) -> Option<usize> {
-        let message = self.notes.hosts.iter().find(|(_, (known, _))| *known == host);
+        let message = self
+            .notes
+            .hosts
+            .iter()
+            .find(|(_, (known, _))| *known == host);
         message.map(|(member, _)| *member).or_else(|| {
             let place = self.notes.places.get(&host)?;
             let unknown = |member: &usize| !self.notes.hosts.contains_key(member);
@@ -99,10 +118,14 @@ impl ReplicaView<'_> {
         })
     }
 
-    /// How every host of the ring is seen by the member `from`; `None` if no member of the region answers.
+    /// How every host of the ring is seen by the member `from`; `None` if no member of the region
+    /// answers.
     pub(super) fn seen(&self, from: Option<usize>, ring: &Ring) -> BTreeMap<HostId, ReplicaState> {
-        let of: BTreeMap<HostId, Option<usize>> =
-            ring.hosts.keys().map(|host| (*host, self.member_of(*host))).collect();
+        let of: BTreeMap<HostId, Option<usize>> = ring
+            .hosts
+            .keys()
+            .map(|host| (*host, self.member_of(*host)))
+            .collect();
         // Members that are not matched to a host yet: a host without a member may be any of them.
         let nameless: Vec<usize> = (0..self.case.group.members.len())
             .filter(|member| !of.values().any(|of| *of == Some(*member)))
@@ -117,7 +140,9 @@ impl ReplicaView<'_> {
                 }
                 _ if hears == Some(false) => ReplicaState::Down,
                 // Its heartbeats prove that it is alive, and it is none of the configured members.
-                None if unlisted && (hears == Some(true) || self.anybody_hears(host)) => ReplicaState::Up,
+                None if unlisted && (hears == Some(true) || self.anybody_hears(host)) => {
+                    ReplicaState::Up
+                }
                 None if unlisted => ReplicaState::Doubt,
                 Some(member) => self.absent(&[member], host),
                 None => self.absent(&nameless, host),
@@ -129,8 +154,11 @@ impl ReplicaView<'_> {
 
     /// State of a host that reported no facts, and may be any of `members`.
     fn absent(&self, members: &[usize], host: HostId) -> ReplicaState {
-        let all =
-            |so: fn(&NodeView) -> bool| members.iter().all(|member| so(&self.case.round.views[*member]));
+        let all = |so: fn(&NodeView) -> bool| {
+            members
+                .iter()
+                .all(|member| so(&self.case.round.views[*member]))
+        };
         if all(|view| matches!(view, NodeView::Denied(_))) {
             // It must be alive to deny us.
             ReplicaState::Up
@@ -144,5 +172,8 @@ impl ReplicaView<'_> {
 
 /// The address in `address:port`.
 fn host_part(place: &str) -> &str {
-    place.rsplit_once(':').map_or(place, |(host, _)| host).trim_matches(['[', ']'])
+    place
+        .rsplit_once(':')
+        .map_or(place, |(host, _)| host)
+        .trim_matches(['[', ']'])
 }

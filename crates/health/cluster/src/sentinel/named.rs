@@ -33,12 +33,20 @@ pub(crate) fn master_named(round: &Round) -> Option<&str> {
 }
 
 impl<'a> Named<'a> {
-    /// The master that most Sentinels name; of equally many the one of the newest epoch. Sentinels that reach
-    /// no majority, or consider the master down, do not count.
+    /// The master that most Sentinels name; of equally many the one of the newest epoch. Sentinels
+    /// that reach no majority, or consider the master down, do not count.
     pub(super) fn by_most(sentinels: &[Sentinel<'a>]) -> Option<Self> {
         let mut choices: BTreeMap<(u64, &str), Self> = BTreeMap::new();
-        for (position, facts) in sentinels.iter().filter(|(_, facts)| facts.reaches && !facts.down) {
-            let SentinelFacts { run_id, master, epoch, .. } = *facts;
+        for (position, facts) in sentinels
+            .iter()
+            .filter(|(_, facts)| facts.reaches && !facts.down)
+        {
+            let SentinelFacts {
+                run_id,
+                master,
+                epoch,
+                ..
+            } = *facts;
             let choice = choices.entry((*epoch, master)).or_insert(Self {
                 run_id,
                 address: master,
@@ -47,27 +55,45 @@ impl<'a> Named<'a> {
             });
             choice.by.push(*position);
         }
-        choices.into_values().max_by_key(|named| (named.by.len(), named.epoch))
+        choices
+            .into_values()
+            .max_by_key(|named| (named.by.len(), named.epoch))
     }
 
     /// The server that is meant: by its run id, or else by its address.
     pub(super) fn server<'s>(&self, case: &Case<'_>, servers: &[Server<'s>]) -> Option<Server<'s>> {
-        let by_id = servers.iter().find(|(_, facts)| facts.run_id == self.run_id);
+        let by_id = servers
+            .iter()
+            .find(|(_, facts)| facts.run_id == self.run_id);
         let by_address = || {
             let position = self.position(case)?;
             let answered = matches!(case.round.views[position], NodeView::Answered(_));
-            servers.iter().find(|(server, _)| answered && *server == position)
+            servers
+                .iter()
+                .find(|(server, _)| answered && *server == position)
         };
         by_id.or_else(by_address).copied()
     }
 
     /// The master that this Sentinel still hears, though the Sentinel may reach no majority.
     pub(super) fn heard_by((position, facts): &Sentinel<'a>) -> Option<Self> {
-        let SentinelFacts { run_id, master, epoch, down, .. } = *facts;
-        (!down).then(|| Self { run_id, address: master, epoch: *epoch, by: vec![*position] })
+        let SentinelFacts {
+            run_id,
+            master,
+            epoch,
+            down,
+            ..
+        } = *facts;
+        (!down).then(|| Self {
+            run_id,
+            address: master,
+            epoch: *epoch,
+            by: vec![*position],
+        })
     }
 
-    /// Whether the master neither answers us nor refuses connections: it may be writing where we cannot see it.
+    /// Whether the master neither answers us nor refuses connections: it may be writing where we
+    /// cannot see it.
     pub(super) fn is_out_of_sight(&self, case: &Case<'_>, servers: &[Server<'_>]) -> bool {
         let refuses = |position: usize| matches!(case.round.views[position], NodeView::Refused(_));
         self.server(case, servers).is_none() && !self.position(case).is_some_and(refuses)
@@ -75,9 +101,14 @@ impl<'a> Named<'a> {
 
     /// Position of the member that has the named address.
     pub(super) fn position(&self, case: &Case<'_>) -> Option<usize> {
-        case.group.members.iter().position(|member| match &member.endpoint {
-            Endpoint::Redis(target) => !target.sentinel && target.address.to_string() == self.address,
-            _ => false,
-        })
+        case.group
+            .members
+            .iter()
+            .position(|member| match &member.endpoint {
+                Endpoint::Redis(target) => {
+                    !target.sentinel && target.address.to_string() == self.address
+                }
+                _ => false,
+            })
     }
 }

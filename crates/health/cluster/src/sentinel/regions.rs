@@ -18,7 +18,11 @@ pub(super) fn stand(
 ) -> BTreeMap<RegionId, (Standing, String)> {
     let mut regions = BTreeMap::new();
     for (region, local) in case.group.by_region() {
-        let views = || local.iter().map(|position| (*position, &case.round.views[*position]));
+        let views = || {
+            local
+                .iter()
+                .map(|position| (*position, &case.round.views[*position]))
+        };
         let servers = || {
             views().filter_map(|(position, view)| match view {
                 NodeView::Answered(Facts::Redis(facts)) => Some((position, facts)),
@@ -27,7 +31,8 @@ pub(super) fn stand(
         };
         let heard = views().any(|(_, view)| matches!(view, NodeView::Answered(_)));
         let (Some(named), true) = (agreed, verdict.is_measured()) else {
-            // The group is lost as a whole, or unknown: nothing is known of a region where no member answers.
+            // The group is lost as a whole, or unknown: nothing is known of a region where no
+            // member answers.
             let absent = Absent::count(case.views_of(&local));
             if !heard && absent.refused < local.len() && verdict != Standing::Unreachable {
                 let description = format!("its members: {}", absent.describe());
@@ -51,9 +56,16 @@ pub(super) fn stand(
         let standing = if let Some((position, _)) = left_behind {
             past.cut_off.entry(region).or_insert(case.now);
             let description = format!("{} still takes writes as a master", case.place(position));
-            (Standing::SplitBrain, format!("{description}, but the master is {}", named.address))
+            (
+                Standing::SplitBrain,
+                format!("{description}, but the master is {}", named.address),
+            )
         } else if apart && !inside {
-            past.out_of_group(case, (region, &sentinels), "its Sentinels are cut off from the majority")
+            past.out_of_group(
+                case,
+                (region, &sentinels),
+                "its Sentinels are cut off from the majority",
+            )
         } else if heard {
             if past.cut_off.remove(&region).is_some() {
                 past.rejoining.insert(region, CatchUp::ToBeSeen);
@@ -62,7 +74,10 @@ pub(super) fn stand(
             match behind {
                 Some((position, _)) if past.rejoining.contains_key(&region) => {
                     let place = case.place(position);
-                    (Standing::Recovering, format!("back; {place} does not follow the master yet"))
+                    (
+                        Standing::Recovering,
+                        format!("back; {place} does not follow the master yet"),
+                    )
                 }
                 _ => {
                     past.rejoining.remove(&region);

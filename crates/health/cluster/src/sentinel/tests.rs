@@ -1,5 +1,7 @@
 use pointsman_base::{GroupId, RegionId};
-use pointsman_config::{Cluster, ClusterKind, Group, HostPort, Member, RedisSentinelOptions, RedisTarget};
+use pointsman_config::{
+    Cluster, ClusterKind, Group, HostPort, Member, RedisSentinelOptions, RedisTarget,
+};
 
 use super::*;
 use crate::bench::{self, SECOND};
@@ -16,9 +18,15 @@ struct Bench {
 impl Bench {
     fn new(hosts: u16, inside: bool) -> Self {
         let member = |host: u16, sentinel| {
-            let address = HostPort { host: format!("h{host}"), port: 1 };
+            let address = HostPort {
+                host: format!("h{host}"),
+                port: 1,
+            };
             let region = RegionId(if inside { 0 } else { host });
-            Member { region, endpoint: Endpoint::Redis(RedisTarget { address, sentinel }) }
+            Member {
+                region,
+                endpoint: Endpoint::Redis(RedisTarget { address, sentinel }),
+            }
         };
         let members = (0..hosts).map(|host| member(host, true));
         let members = members.chain((0..hosts).map(|host| member(host, false)));
@@ -30,10 +38,10 @@ impl Bench {
         }
     }
 
-    /// One round. Sentinels: a digit names the server with this number, `a` names the first one in an older
-    /// epoch, `d` considers it down, `c`ut off, `h` is cut off and still hears it, `x` refused, `-` silent.
-    /// Servers: `M`aster with replicas, `m`aster without, `w` is one without that refuses writes, `r`eplica,
-    /// `u`nlinked replica.
+    /// One round. Sentinels: a digit names the server with this number, `a` names the first one in
+    /// an older epoch, `d` considers it down, `c`ut off, `h` is cut off and still hears it, `x`
+    /// refused, `-` silent. Servers: `M`aster with replicas, `m`aster without, `w` is one without
+    /// that refuses writes, `r`eplica, `u`nlinked replica.
     fn round(&mut self, sentinels: &str, servers: &str) -> Judgement {
         self.now = self.now + SECOND;
         let sentinel = |state: char| {
@@ -68,9 +76,21 @@ impl Bench {
                 _ => NodeView::Answered(Facts::Redis(facts)),
             }
         };
-        let views = sentinels.chars().map(sentinel).chain(servers.chars().enumerate().map(server));
-        let round = Round { took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-        judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+        let views = sentinels
+            .chars()
+            .map(sentinel)
+            .chain(servers.chars().enumerate().map(server));
+        let round = Round {
+            took: SECOND,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        judge(
+            &self.cluster,
+            &self.group,
+            &round,
+            &mut self.memory,
+            self.now,
+        )
     }
 
     fn settled(&mut self, sentinels: &str, servers: &str) -> Standing {
@@ -116,14 +136,23 @@ fn a_master_that_is_down_is_lost_and_one_that_others_hear_is_not() {
         ("xxc", "-rr", Standing::NoQuorum),
     ] {
         let mut bench = well(true);
-        assert_eq!(bench.round(sentinels, servers).verdict, Standing::Electing, "{sentinels} {servers}");
-        assert_eq!(bench.settled(sentinels, servers), expected, "{sentinels} {servers}");
+        assert_eq!(
+            bench.round(sentinels, servers).verdict,
+            Standing::Electing,
+            "{sentinels} {servers}"
+        );
+        assert_eq!(
+            bench.settled(sentinels, servers),
+            expected,
+            "{sentinels} {servers}"
+        );
     }
 }
 
 #[test]
 fn an_isolated_master_that_says_ok_to_every_write_has_no_quorum() {
-    // What such a master was recorded to answer: role:master, SET OK, get-master-addr naming itself.
+    // What such a master was recorded to answer: role:master, SET OK, get-master-addr naming
+    // itself.
     assert_eq!(well(true).round("c--", "m--").verdict, Standing::Electing);
     assert_eq!(well(true).settled("c--", "m--"), Standing::NoQuorum);
     assert_eq!(well(true).settled("cxx", "mxx"), Standing::NoQuorum);
@@ -140,24 +169,45 @@ fn an_isolated_master_that_says_ok_to_every_write_has_no_quorum() {
 #[test]
 fn a_master_left_behind_is_the_split_brain_of_its_own_region() {
     let mut bench = well(false);
-    let standings =
-        |judgement: &Judgement| judgement.regions.values().map(|(standing, _)| *standing).collect::<Vec<_>>();
+    let standings = |judgement: &Judgement| {
+        judgement
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect::<Vec<_>>()
+    };
     // The old master is cut off, and the others have elected a new one.
     let judgement = bench.round("c11", "mMr");
     assert_eq!(judgement.verdict, Standing::Degraded);
-    assert_eq!(standings(&judgement), [Standing::SplitBrain, Standing::Degraded, Standing::Degraded]);
+    assert_eq!(
+        standings(&judgement),
+        [Standing::SplitBrain, Standing::Degraded, Standing::Degraded]
+    );
     // Healed: every Sentinel agrees at once, and the old master takes writes for ten seconds more.
     let judgement = bench.round("111", "mMr");
     assert_eq!(judgement.verdict, Standing::Quorum);
-    assert_eq!(standings(&judgement), [Standing::SplitBrain, Standing::Quorum, Standing::Quorum]);
-    assert_eq!(standings(&bench.round("111", "uMr"))[0], Standing::Recovering);
+    assert_eq!(
+        standings(&judgement),
+        [Standing::SplitBrain, Standing::Quorum, Standing::Quorum]
+    );
+    assert_eq!(
+        standings(&bench.round("111", "uMr"))[0],
+        Standing::Recovering
+    );
     assert_eq!(standings(&bench.round("111", "rMr")), [Standing::Quorum; 3]);
     // With `min-replicas-to-write` the old master is no split brain, but cut off all the same.
     bench.settled("c11", "wMr");
     assert_eq!(standings(&bench.round("c11", "wMr"))[0], Standing::NoQuorum);
     assert_eq!(standings(&bench.round("-11", "-Mr"))[0], Standing::Unknown);
-    assert_eq!(standings(&bench.round("x11", "xMr"))[0], Standing::Unknown, "it may still be cut off");
-    assert_eq!(standings(&well(false).round("x11", "xMr"))[0], Standing::Degraded);
+    assert_eq!(
+        standings(&bench.round("x11", "xMr"))[0],
+        Standing::Unknown,
+        "it may still be cut off"
+    );
+    assert_eq!(
+        standings(&well(false).round("x11", "xMr"))[0],
+        Standing::Degraded
+    );
 }
 
 #[test]
@@ -173,7 +223,11 @@ fn votes_of_two_epochs_are_not_summed() {
     let mut bench = well(true);
     assert_eq!(bench.settled("aa1", "mMr"), Standing::SplitBrain);
     let mut bench = well(true);
-    assert_eq!(bench.round("a1-", "mMr").verdict, Standing::Electing, "two masters, one vote each");
+    assert_eq!(
+        bench.round("a1-", "mMr").verdict,
+        Standing::Electing,
+        "two masters, one vote each"
+    );
     assert_eq!(bench.settled("a1-", "mmr"), Standing::Unknown);
 }
 

@@ -13,21 +13,27 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
     let refused = world.count(Voter::Refused);
     let silent = world.unheard();
     let answering = (0..all).filter(|n| world.answers(*n)).count();
-    // Inside one region other voters have tried to reach the silent ones, too; one that denies us they have missed.
+    // Inside one region other voters have tried to reach the silent ones, too; one that denies us
+    // they have missed.
     let may_have_hidden_quorum = (across || world.count(Voter::Denied) > 0) && silent >= majority;
-    let standing_without_reports = matches!(world.voters[world.leader().0], Voter::Silent | Voter::Denied);
+    let standing_without_reports = matches!(
+        world.voters[world.leader().0],
+        Voter::Silent | Voter::Denied
+    );
     let commits_here = world.commits() && world.unheard != Unheard::Elsewhere;
     let writer = system.notion == Notion::Writer;
     match system.notion {
         Notion::WayIn => return ways_in(world, commits_here),
         Notion::Replicas => {
-            let everywhere = world
-                .regions
-                .iter()
-                .all(|region| world.in_region(*region).any(|n| world.voters[n] == Voter::Up));
+            let everywhere = world.regions.iter().all(|region| {
+                world
+                    .in_region(*region)
+                    .any(|n| world.voters[n] == Voter::Up)
+            });
             if commits_here {
                 if up > majority && everywhere && answering == up {
-                    // A voter that answers and hears no other continues at lower levels, and the others miss its writes.
+                    // A voter that answers and hears no other continues at lower levels, and the
+                    // others miss its writes.
                     return &[Quorum];
                 } else if up >= majority && silent == 0 {
                     return &[Degraded];
@@ -41,7 +47,8 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
                 // Which replicas there are, and that they are gone, is known.
                 return &[NoQuorum];
             } else if across && silent > 0 {
-                // One voter that answers beside a silent one is enough to know that the silent one is gone.
+                // One voter that answers beside a silent one is enough to know that the silent one
+                // is gone.
                 return &[NoQuorum, Unknown, Unreachable];
             }
         }
@@ -88,7 +95,11 @@ pub(super) fn of_group(system: &System, world: &World, across: bool) -> &'static
 fn ways_in(world: &World, commits_here: bool) -> &'static [Standing] {
     let up = world.count(Voter::Up);
     if commits_here && up > 0 {
-        if up == world.voters.len() { &[Quorum] } else { &[Degraded] }
+        if up == world.voters.len() {
+            &[Quorum]
+        } else {
+            &[Degraded]
+        }
     } else if world.unheard() > 0 {
         &[Unknown, Unreachable]
     } else {
@@ -97,7 +108,12 @@ fn ways_in(world: &World, commits_here: bool) -> &'static [Standing] {
 }
 
 /// The verdicts that are allowed for a region, given the verdict on its group.
-pub(super) fn of_region(system: &System, world: &World, region: u16, group: Standing) -> Vec<Standing> {
+pub(super) fn of_region(
+    system: &System,
+    world: &World,
+    region: u16,
+    group: Standing,
+) -> Vec<Standing> {
     let all = |so: &dyn Fn(usize) -> bool| world.in_region(region).all(so);
     let cut_off = !all(&|n| !world.answers(n));
     let takes_part = !all(&|n| !(world.voters[n] == Voter::Up && world.takes_part(n)));
@@ -119,7 +135,9 @@ pub(super) fn of_region(system: &System, world: &World, region: u16, group: Stan
         (Notion::Replicas, _) if cut_off => return vec![NoQuorum],
         // No member there reports what reaches it.
         (Notion::Replicas, Quorum | Degraded) => return vec![Degraded, Unknown],
-        (Notion::Replicas, Unknown | Unreachable | NoQuorum) => return vec![NoQuorum, Unknown, Unreachable],
+        (Notion::Replicas, Unknown | Unreachable | NoQuorum) => {
+            return vec![NoQuorum, Unknown, Unreachable];
+        }
         _ => {}
     }
     match group {
@@ -145,14 +163,16 @@ pub(super) fn of_region(system: &System, world: &World, region: u16, group: Stan
     }
 }
 
-/// The verdicts that are allowed for a region with no other members than those without a vote, given the
-/// verdict on its group.
+/// The verdicts that are allowed for a region with no other members than those without a vote,
+/// given the verdict on its group.
 pub(super) fn of_learners(world: &World, group: Standing) -> Vec<Standing> {
     let all = |so: fn(Voter) -> bool| world.learners.iter().all(|learner| so(*learner));
     let voters = world.voters.len();
     let leader = Some((Some(world.leader().0), world.leader().1));
     match group {
-        Quorum | Degraded if (0..world.learners.len()).any(|n| world.names(voters + n) == leader) => {
+        Quorum | Degraded
+            if (0..world.learners.len()).any(|n| world.names(voters + n) == leader) =>
+        {
             vec![group]
         }
         Quorum | Degraded if all(|learner| learner == Voter::Refused) => vec![Degraded],

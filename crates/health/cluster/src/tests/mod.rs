@@ -1,17 +1,19 @@
-//! One truth table for all families: every voter in every state, over one, two and three regions, with the
-//! voters that are out of sight doing one thing or another.
+//! One truth table for all families: every voter in every state, over one, two and three regions,
+//! with the voters that are out of sight doing one thing or another.
 //!
-//! A model of the world knows whether a majority can commit (`world.rs`). Each system reports what it would
-//! in that world, lies included (`systems.rs`), and the judge is given these reports for long enough. Then:
-//! * a group that can commit was never called lost, not even for a moment, nor was a region whose voters take part,
+//! A model of the world knows whether a majority can commit (`world.rs`). Each system reports what
+//! it would in that world, lies included (`systems.rs`), and the judge is given these reports for
+//! long enough. Then:
+//! * a group that can commit was never called lost, not even for a moment, nor was a region whose
+//!   voters take part,
 //! * a group that cannot commit is called lost, unless all that is seen leaves open that it can,
 //! * a group that is seen to have a quorum can spare as many voters as is true.
 //!
-//! Worlds that differ only in what is out of sight may lead to the same reports. These are judged once, and
-//! the verdict is held against the truth of each such world.
+//! Worlds that differ only in what is out of sight may lead to the same reports. These are judged
+//! once, and the verdict is held against the truth of each such world.
 //!
-//! Databases with one writer have a table of their own (`database/tests.rs`): their servers have no votes, so
-//! that an old writer that is cut off keeps committing, whichever server a majority sees.
+//! Databases with one writer have a table of their own (`database/tests.rs`): their servers have no
+//! votes, so that an old writer that is cut off keeps committing, whichever server a majority sees.
 
 mod allowed;
 mod recovery;
@@ -27,10 +29,12 @@ use self::allowed::{of_group, of_learners, of_region};
 use self::systems::System;
 use self::world::{LEARNERS, Unheard, Voter, World};
 use super::bench::{self, SECOND};
-use super::{Judgement, Linearizable, LinearizableResult, Memory, NodeView, Round, Standing, judge};
+use super::{
+    Judgement, Linearizable, LinearizableResult, Memory, NodeView, Round, Standing, judge,
+};
 
-/// How many voters each region has; the order of the regions does not matter. Of an even number of voters a
-/// majority is one more than half.
+/// How many voters each region has; the order of the regions does not matter. Of an even number of
+/// voters a majority is one more than half.
 const SIZES: [&[usize]; 14] = [
     &[2],
     &[1, 1],
@@ -48,8 +52,8 @@ const SIZES: [&[usize]; 14] = [
     &[2, 2, 1],
 ];
 
-/// There are tens of thousands of worlds with five voters. A run tries one in this many of them, and the runs
-/// of all systems together cover most.
+/// There are tens of thousands of worlds with five voters. A run tries one in this many of them,
+/// and the runs of all systems together cover most.
 const LARGE_WORLDS: u32 = 288;
 
 /// Time between rounds; the time to truth is five seconds.
@@ -91,9 +95,20 @@ impl Watch<'_> {
                 Voter::Up | Voter::Electing => LinearizableResult::NoQuorum("no leader".to_owned()),
                 _ => LinearizableResult::Hung,
             };
-            Linearizable { at: self.now, member, result }
+            Linearizable {
+                at: self.now,
+                member,
+                result,
+            }
         });
-        (self.now, Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views) })
+        (
+            self.now,
+            Round {
+                linearizable,
+                took: SECOND,
+                ..Round::of(GroupId(0), views)
+            },
+        )
     }
 
     fn hear(&mut self, (now, round): &(Mono, Round)) -> Judgement {
@@ -108,17 +123,28 @@ fn holds(system: &System, name: &str) -> usize {
     let learners: &[&[Voter]] = if system.learners { &LEARNERS } else { &[&[]] };
     let mut worlds = 0;
     let learners = || learners.iter().enumerate();
-    for (sizes, (turn, learners)) in SIZES.iter().flat_map(|sizes| learners().map(move |them| (*sizes, them)))
+    for (sizes, (turn, learners)) in SIZES
+        .iter()
+        .flat_map(|sizes| learners().map(move |them| (*sizes, them)))
     {
         let n: usize = sizes.iter().sum();
         let across = sizes.len() > 1;
         // Members without a vote are in the first region, or in one that has no other members.
-        let apart = (across && !learners.is_empty() && turn.is_multiple_of(2)).then_some(sizes.len() as u16);
-        let regions = (0u16..).zip(sizes).flat_map(|(region, size)| vec![region; *size]);
-        let with_learners = regions.clone().chain(learners.iter().map(|_| apart.unwrap_or(0)));
-        let all = (0..system.members).flat_map(|_| with_learners.clone()).enumerate();
-        let members =
-            all.map(|(at, region)| Member { region: RegionId(region), endpoint: (system.endpoint)(at, n) });
+        let apart = (across && !learners.is_empty() && turn.is_multiple_of(2))
+            .then_some(sizes.len() as u16);
+        let regions = (0u16..)
+            .zip(sizes)
+            .flat_map(|(region, size)| vec![region; *size]);
+        let with_learners = regions
+            .clone()
+            .chain(learners.iter().map(|_| apart.unwrap_or(0)));
+        let all = (0..system.members)
+            .flat_map(|_| with_learners.clone())
+            .enumerate();
+        let members = all.map(|(at, region)| Member {
+            region: RegionId(region),
+            endpoint: (system.endpoint)(at, n),
+        });
         let group = bench::group(members, !across);
         let mut well = Watch {
             system,
@@ -139,7 +165,10 @@ fn holds(system: &System, name: &str) -> usize {
             healthy.round += 1;
             let asked = well.ask(&healthy);
             let judged = well.hear(&asked);
-            assert!(judged.verdict <= Standing::Degraded || healthy.round == 1, "{judged:#?}");
+            assert!(
+                judged.verdict <= Standing::Degraded || healthy.round == 1,
+                "{judged:#?}"
+            );
         }
         let mut told = Vec::new();
         let mut judgements = Vec::new();
@@ -149,8 +178,12 @@ fn holds(system: &System, name: &str) -> usize {
             }
             worlds += 1;
             world.learners = learners.to_vec();
-            let mut watch = Watch { memory: well.memory.clone(), ..well };
-            // Long enough to ask every voter twice for what takes a quorum, and to outlast the time to truth.
+            let mut watch = Watch {
+                memory: well.memory.clone(),
+                ..well
+            };
+            // Long enough to ask every voter twice for what takes a quorum, and to outlast the time
+            // to truth.
             let rounds = 1..=(2 * n).max(8) + system.patience + 1;
             let asked: Vec<_> = rounds
                 .map(|round| {
@@ -166,10 +199,19 @@ fn holds(system: &System, name: &str) -> usize {
             for judged in on_the_way {
                 let story = || format!("{world:?}: {judged:#?}");
                 let lost = |standing: Standing| matches!(standing, NoQuorum | Standing::SplitBrain);
-                assert!(!(world.commits() && lost(judged.verdict)), "a lie on the way: {}", story());
+                assert!(
+                    !(world.commits() && lost(judged.verdict)),
+                    "a lie on the way: {}",
+                    story()
+                );
                 for n in (0..n).filter(|n| world.voters[*n] == Voter::Up && world.takes_part(*n)) {
                     let standing = judged.regions[&RegionId(world.regions[n])].0;
-                    assert!(!lost(standing), "a lie of region {} on the way: {}", world.regions[n], story());
+                    assert!(
+                        !lost(standing),
+                        "a lie of region {} on the way: {}",
+                        world.regions[n],
+                        story()
+                    );
                 }
                 if let Some(region) = apart
                     && learners.contains(&Voter::Up)
@@ -177,15 +219,25 @@ fn holds(system: &System, name: &str) -> usize {
                     && world.unheard != Unheard::Elsewhere
                 {
                     let standing = judged.regions[&RegionId(region)].0;
-                    assert!(!lost(standing), "a lie of those without a vote on the way: {}", story());
+                    assert!(
+                        !lost(standing),
+                        "a lie of those without a vote on the way: {}",
+                        story()
+                    );
                 }
             }
             let allowed = of_group(system, &world, across);
-            assert!(allowed.contains(&judged.verdict), "not {allowed:?}: {world:?}: {judged:#?}");
+            assert!(
+                allowed.contains(&judged.verdict),
+                "not {allowed:?}: {world:?}: {judged:#?}"
+            );
             if let Some(region) = apart {
                 let allowed = of_learners(&world, judged.verdict);
                 let standing = judged.regions[&RegionId(region)].0;
-                assert!(allowed.contains(&standing), "learners not {allowed:?}: {world:?}: {judged:#?}");
+                assert!(
+                    allowed.contains(&standing),
+                    "learners not {allowed:?}: {world:?}: {judged:#?}"
+                );
             }
             if across {
                 for region in 0..sizes.len() as u16 {

@@ -1,8 +1,9 @@
 //! A proven loss lasts while our view of it decays, and ends when the system really recovers.
 //!
-//! Each seed takes a system and a world in which a group or a region is lost. The world then stays as it is, while
-//! members stop answering us, probes become inconclusive, reports lose their details, and the daemon restarts. Nothing
-//! that was lost may serve meanwhile. Once the world is healthy, everything must serve again.
+//! Each seed takes a system and a world in which a group or a region is lost. The world then stays
+//! as it is, while members stop answering us, probes become inconclusive, reports lose their
+//! details, and the daemon restarts. Nothing that was lost may serve meanwhile. Once the world is
+//! healthy, everything must serve again.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,9 @@ use super::Watch;
 use super::systems::{self, Notion, System};
 use super::world::{Unheard, Voter, World};
 use crate::bench::{self, SECOND};
-use crate::{Facts, Judgement, LinearizableResult, LossProof, Memory, NodeView, Round, ShardScope, Shards};
+use crate::{
+    Facts, Judgement, LinearizableResult, LossProof, Memory, NodeView, Round, ShardScope, Shards,
+};
 
 const SYSTEMS: [fn() -> System; 11] = [
     systems::etcd,
@@ -64,19 +67,25 @@ impl Trial<'_> {
         let views: Vec<&str> = round.views.iter().map(NodeView::as_str).collect();
         let seen = format!("{views:?} {:?}", round.linearizable);
         let judgement = self.watch.hear(&(now, round));
-        self.story.push(format!("{seen} => {:?}", judgement.regions));
+        self.story
+            .push(format!("{seen} => {:?}", judgement.regions));
         judgement
     }
 
     fn settle(&mut self, obscure: impl Fn(&mut Round)) -> Judgement {
-        (0..SETTLING_ROUNDS).map(|_| self.round(&obscure)).last().expect("there are rounds")
+        (0..SETTLING_ROUNDS)
+            .map(|_| self.round(&obscure))
+            .last()
+            .expect("there are rounds")
     }
 
     /// Keeps only what the store keeps.
     fn restart(&mut self, lost: &[RegionId]) {
         let before = std::mem::replace(&mut self.watch.memory, Memory::well());
         for region in lost {
-            self.watch.memory.resume_loss(*region, &before.loss_proofs(*region));
+            self.watch
+                .memory
+                .resume_loss(*region, &before.loss_proofs(*region));
         }
         self.story.push("restart".to_owned());
     }
@@ -85,11 +94,24 @@ impl Trial<'_> {
 fn report_fault(view: &mut NodeView, position: usize, fault: ReportedFault) {
     match view {
         NodeView::Answered(Facts::Peer(facts)) => {
-            let lost = if fault == ReportedFault::LostParts && position == 0 { 90 } else { 0 };
-            facts.shards = Some(Shards { scope: ShardScope::Own, total: 100, lost, ..Shards::default() });
+            let lost = if fault == ReportedFault::LostParts && position == 0 {
+                90
+            } else {
+                0
+            };
+            facts.shards = Some(Shards {
+                scope: ShardScope::Own,
+                total: 100,
+                lost,
+                ..Shards::default()
+            });
         }
-        NodeView::Answered(Facts::Raft(facts)) => facts.refuses_writes = fault == ReportedFault::ReadOnly,
-        NodeView::Answered(Facts::Component(facts)) => facts.read_only = fault == ReportedFault::ReadOnly,
+        NodeView::Answered(Facts::Raft(facts)) => {
+            facts.refuses_writes = fault == ReportedFault::ReadOnly
+        }
+        NodeView::Answered(Facts::Component(facts)) => {
+            facts.read_only = fault == ReportedFault::ReadOnly
+        }
         _ => {}
     }
 }
@@ -129,8 +151,14 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
     let regions = LAYOUTS[rng.usize(..LAYOUTS.len())];
     let (cluster, group) = configure(&system, regions);
     let memory = Memory::default();
-    let watch =
-        Watch { system: &system, cluster: &cluster, group: &group, memory, now: Mono(SECOND), turn: 0 };
+    let watch = Watch {
+        system: &system,
+        cluster: &cluster,
+        group: &group,
+        memory,
+        now: Mono(SECOND),
+        turn: 0,
+    };
     let healthy = vec![Voter::Up; regions.len()];
     let world = World {
         voters: healthy.clone(),
@@ -139,7 +167,12 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
         unheard: Unheard::Down,
         round: 0,
     };
-    let mut trial = Trial { watch, world, fault: ReportedFault::None, story: Vec::new() };
+    let mut trial = Trial {
+        watch,
+        world,
+        fault: ReportedFault::None,
+        story: Vec::new(),
+    };
     trial.settle(|_| {});
     trial.story.clear();
 
@@ -147,7 +180,10 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
         0 => trial.fault = ReportedFault::LostParts,
         1 => trial.fault = ReportedFault::ReadOnly,
         _ => {
-            let states = system.states.iter().filter(|state| !matches!(state, Voter::Old | Voter::Lagging));
+            let states = system
+                .states
+                .iter()
+                .filter(|state| !matches!(state, Voter::Old | Voter::Lagging));
             let states: Vec<Voter> = states.copied().collect();
             for voter in &mut trial.world.voters {
                 if rng.bool() {
@@ -157,11 +193,20 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
         }
     }
     let broken = trial.settle(|_| {});
-    let lost: Vec<RegionId> =
-        broken.regions.iter().filter(|(_, it)| it.0.is_lost()).map(|it| *it.0).collect();
-    let proofs: BTreeSet<_> =
-        lost.iter().flat_map(|region| trial.watch.memory.loss_proofs(*region)).collect();
-    let context = format!("seed {seed}, system {number}, {:?}, {:?}", trial.world, trial.fault);
+    let lost: Vec<RegionId> = broken
+        .regions
+        .iter()
+        .filter(|(_, it)| it.0.is_lost())
+        .map(|it| *it.0)
+        .collect();
+    let proofs: BTreeSet<_> = lost
+        .iter()
+        .flat_map(|region| trial.watch.memory.loss_proofs(*region))
+        .collect();
+    let context = format!(
+        "seed {seed}, system {number}, {:?}, {:?}",
+        trial.world, trial.fault
+    );
 
     for _ in 0..40 {
         if rng.u8(0..20) == 0 {
@@ -173,7 +218,11 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
         let judgement = trial.round(|round| obscure(rng, round, may_crash));
         for region in &lost {
             let serves = judgement.regions[region].0.serves();
-            assert!(!serves, "{region:?} has not recovered: {context}\n{}", trial.story.join("\n"));
+            assert!(
+                !serves,
+                "{region:?} has not recovered: {context}\n{}",
+                trial.story.join("\n")
+            );
         }
     }
 
@@ -181,9 +230,20 @@ fn play(seed: u64) -> BTreeSet<LossProof> {
     let needs_probe = trial.world.count(Voter::Hung) > 0 || system.notion == Notion::Replicas;
     trial.world.voters = healthy;
     trial.fault = ReportedFault::None;
-    let recovered = if needs_probe { trial.settle(|_| {}) } else { trial.settle(make_probe_inconclusive) };
-    let all_serve = recovered.regions.values().all(|(standing, _)| standing.serves());
-    assert!(all_serve && recovered.verdict.serves(), "no recovery: {context}\n{}", trial.story.join("\n"));
+    let recovered = if needs_probe {
+        trial.settle(|_| {})
+    } else {
+        trial.settle(make_probe_inconclusive)
+    };
+    let all_serve = recovered
+        .regions
+        .values()
+        .all(|(standing, _)| standing.serves());
+    assert!(
+        all_serve && recovered.verdict.serves(),
+        "no recovery: {context}\n{}",
+        trial.story.join("\n")
+    );
     proofs
 }
 
@@ -194,7 +254,10 @@ fn configure(system: &System, regions: &[u16]) -> (Cluster, Group) {
         endpoint: (system.endpoint)(at, regions.len()),
     });
     let is_inside = regions.iter().all(|region| *region == 0);
-    (bench::cluster(system.kind.clone()), bench::group(members, is_inside))
+    (
+        bench::cluster(system.kind.clone()),
+        bench::group(members, is_inside),
+    )
 }
 
 #[test]
@@ -208,5 +271,8 @@ fn only_a_real_recovery_ends_a_proven_loss() {
 fn the_seeds_reach_the_proofs_that_can_become_unavailable() {
     use LossProof::{Isolation, LostParts, MemberList, QuorumProbe, ReadOnly};
     let reached: BTreeSet<LossProof> = (0..300).flat_map(play).collect();
-    assert_eq!(reached, BTreeSet::from([QuorumProbe, LostParts, ReadOnly, Isolation, MemberList]));
+    assert_eq!(
+        reached,
+        BTreeSet::from([QuorumProbe, LostParts, ReadOnly, Isolation, MemberList])
+    );
 }

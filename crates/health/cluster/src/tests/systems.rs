@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use pointsman_config::{
     Canary, CanaryOptions, CassandraCanary, CassandraOptions, ClusterKind, Endpoint, EtcdOptions,
-    GaleraOptions, HostPort, Keyspace, Level, LostMax, MongodbOptions, PatroniOptions, RabbitmqOptions,
-    RabbitmqPublish, RedisSentinelOptions, RedisTarget,
+    GaleraOptions, HostPort, Keyspace, Level, LostMax, MongodbOptions, PatroniOptions,
+    RabbitmqOptions, RabbitmqPublish, RedisSentinelOptions, RedisTarget,
 };
 
 use super::world::{STATES, TERM, Unheard, Voter, World};
 use crate::bench::SECOND;
 use crate::{
-    CanaryFacts, ComponentFacts, ComponentView, Facts, HostId, PatroniFacts, PatroniMember, PeerFacts,
-    RaftFacts, RedisFacts, ReplicaFacts, Replication, Ring, RingHost, SentinelFacts,
+    CanaryFacts, ComponentFacts, ComponentView, Facts, HostId, PatroniFacts, PatroniMember,
+    PeerFacts, RaftFacts, RedisFacts, ReplicaFacts, Replication, Ring, RingHost, SentinelFacts,
 };
 
 /// One family as the probes see it.
@@ -58,33 +58,66 @@ pub enum Notion {
 }
 
 /// For systems where the only stale claim that lasts is that of an old leader beside the new one.
-const LEASED: [Voter; 6] =
-    [Voter::Up, Voter::Refused, Voter::Silent, Voter::Denied, Voter::Old, Voter::Electing];
+const LEASED: [Voter; 6] = [
+    Voter::Up,
+    Voter::Refused,
+    Voter::Silent,
+    Voter::Denied,
+    Voter::Old,
+    Voter::Electing,
+];
 
-/// Without the states that differ from others only in the term or the leader that they report, for systems
-/// that report neither. Also for groups with members without a vote, whose own states multiply these.
-const TERMLESS: [Voter; 6] =
-    [Voter::Up, Voter::Refused, Voter::Silent, Voter::Denied, Voter::Hung, Voter::Electing];
+/// Without the states that differ from others only in the term or the leader that they report, for
+/// systems that report neither. Also for groups with members without a vote, whose own states
+/// multiply these.
+const TERMLESS: [Voter; 6] = [
+    Voter::Up,
+    Voter::Refused,
+    Voter::Silent,
+    Voter::Denied,
+    Voter::Hung,
+    Voter::Electing,
+];
 
 /// Without `Lagging`: where there is no leader it reports the same as `Old`.
-const LEADERLESS: [Voter; 7] =
-    [Voter::Up, Voter::Refused, Voter::Silent, Voter::Denied, Voter::Hung, Voter::Old, Voter::Electing];
+const LEADERLESS: [Voter; 7] = [
+    Voter::Up,
+    Voter::Refused,
+    Voter::Silent,
+    Voter::Denied,
+    Voter::Hung,
+    Voter::Old,
+    Voter::Electing,
+];
 
 fn http(n: usize, _: usize) -> Endpoint {
     Endpoint::Http(format!("http://m{n}:1").parse().unwrap())
 }
 
 fn port(n: usize, _: usize) -> Endpoint {
-    Endpoint::Port(HostPort { host: format!("m{n}"), port: 1 })
+    Endpoint::Port(HostPort {
+        host: format!("m{n}"),
+        port: 1,
+    })
 }
 
 /// What etcd reports: names and terms. A leader that is none of the members has a name, too.
 fn reported(world: &World, n: usize) -> RaftFacts {
     let (leader, term) = match world.names(n) {
-        Some((leader, term)) => (Some(leader.map_or("gone".to_owned(), |n| n.to_string())), term),
+        Some((leader, term)) => (
+            Some(leader.map_or("gone".to_owned(), |n| n.to_string())),
+            term,
+        ),
         None => (None, TERM),
     };
-    RaftFacts { member: n.to_string(), leader, term, index: 50, applied: 50, ..RaftFacts::default() }
+    RaftFacts {
+        member: n.to_string(),
+        leader,
+        term,
+        index: 50,
+        applied: 50,
+        ..RaftFacts::default()
+    }
 }
 
 /// etcd, TiKV, and Consul if it lets us read everything.
@@ -104,18 +137,34 @@ pub fn etcd() -> System {
 
 /// NATS before 2.11, Vault: no terms.
 pub fn without_terms() -> System {
-    System { facts: |world, n| Facts::Raft(RaftFacts { term: 0, ..reported(world, n) }), ..etcd() }
+    System {
+        facts: |world, n| {
+            Facts::Raft(RaftFacts {
+                term: 0,
+                ..reported(world, n)
+            })
+        },
+        ..etcd()
+    }
 }
 
-/// Consul if some servers do not let us read everything, NATS while it is upgraded: every other voter reports
-/// neither its term nor how far its log goes. The first leader is one of them over two regions, and not over
-/// one or three.
+/// Consul if some servers do not let us read everything, NATS while it is upgraded: every other
+/// voter reports neither its term nor how far its log goes. The first leader is one of them over
+/// two regions, and not over one or three.
 pub fn some_terms() -> System {
     fn facts(world: &World, n: usize) -> Facts {
-        let regions = world.regions.last().map_or(0, |last| usize::from(*last) + 1);
+        let regions = world
+            .regions
+            .last()
+            .map_or(0, |last| usize::from(*last) + 1);
         let facts = reported(world, n);
         Facts::Raft(if (world.first_leader() - n + regions).is_multiple_of(2) {
-            RaftFacts { term: 0, index: 0, applied: 0, ..facts }
+            RaftFacts {
+                term: 0,
+                index: 0,
+                applied: 0,
+                ..facts
+            }
         } else {
             facts
         })
@@ -139,7 +188,10 @@ pub fn anonymous() -> System {
 pub fn listed() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let electorate = (0..world.voters.len()).map(|n| n.to_string()).collect();
-        Facts::Raft(RaftFacts { electorate, ..reported(world, n) })
+        Facts::Raft(RaftFacts {
+            electorate,
+            ..reported(world, n)
+        })
     }
     System { facts, ..etcd() }
 }
@@ -147,25 +199,45 @@ pub fn listed() -> System {
 /// etcd, Consul, Elasticsearch: members without a vote report that they have none.
 pub fn learners() -> System {
     fn facts(world: &World, n: usize) -> Facts {
-        Facts::Raft(RaftFacts { learner: n >= world.voters.len(), ..reported(world, n) })
+        Facts::Raft(RaftFacts {
+            learner: n >= world.voters.len(),
+            ..reported(world, n)
+        })
     }
-    System { facts, learners: true, states: &TERMLESS, ..etcd() }
+    System {
+        facts,
+        learners: true,
+        states: &TERMLESS,
+        ..etcd()
+    }
 }
 
 /// ZooKeeper: observers, which do not name their leader either.
 pub fn observers() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         match (anonymous().facts)(world, n) {
-            Facts::Raft(facts) => Facts::Raft(RaftFacts { learner: n >= world.voters.len(), ..facts }),
+            Facts::Raft(facts) => Facts::Raft(RaftFacts {
+                learner: n >= world.voters.len(),
+                ..facts
+            }),
             other => other,
         }
     }
-    System { facts, learners: true, states: &TERMLESS, ..etcd() }
+    System {
+        facts,
+        learners: true,
+        states: &TERMLESS,
+        ..etcd()
+    }
 }
 
 /// YugabyteDB, Kafka: the leader proves its majority in every round.
 pub fn leased() -> System {
-    System { proofs: false, states: &LEASED, ..without_terms() }
+    System {
+        proofs: false,
+        states: &LEASED,
+        ..without_terms()
+    }
 }
 
 /// MongoDB without a login: followers report the term of their last write.
@@ -174,7 +246,12 @@ pub fn mongodb() -> System {
         let facts = reported(world, n);
         let leads = facts.leads();
         let term = if leads { facts.term } else { TERM - 1 };
-        Facts::Raft(RaftFacts { term, term_of_log: !leads, committed: leads.then_some(50), ..facts })
+        Facts::Raft(RaftFacts {
+            term,
+            term_of_log: !leads,
+            committed: leads.then_some(50),
+            ..facts
+        })
     }
     let options = MongodbOptions {
         set: None,
@@ -185,13 +262,26 @@ pub fn mongodb() -> System {
         linearizable_timeout: std::time::Duration::from_secs(5),
     };
     let kind = ClusterKind::Mongodb(options);
-    System { kind, endpoint: port, facts, proofs: false, states: &LEASED, ..etcd() }
+    System {
+        kind,
+        endpoint: port,
+        facts,
+        proofs: false,
+        states: &LEASED,
+        ..etcd()
+    }
 }
 
 /// Galera, MySQL Group Replication: members that are cut off continue in the previous membership.
 pub fn component() -> System {
     fn facts(world: &World, n: usize) -> Facts {
-        let view = |number, size| Some(ComponentView { number, name: String::new(), size });
+        let view = |number, size| {
+            Some(ComponentView {
+                number,
+                name: String::new(),
+                size,
+            })
+        };
         let all = world.voters.len();
         let view = match world.voters[n] {
             Voter::Up if world.takes_part(n) => {
@@ -212,7 +302,13 @@ pub fn component() -> System {
         })
     }
     let kind = ClusterKind::Galera(GaleraOptions::default());
-    System { kind, endpoint: port, facts, states: &LEADERLESS, ..etcd() }
+    System {
+        kind,
+        endpoint: port,
+        facts,
+        states: &LEADERLESS,
+        ..etcd()
+    }
 }
 
 /// RabbitMQ: members that are cut off keep seeing all others.
@@ -224,8 +320,15 @@ pub fn peers() -> System {
             Voter::Up => world.takes_part(n) && world.takes_part(*other),
             _ => false,
         };
-        let sees = (0..world.voters.len()).filter(sees).map(|n| n.to_string()).collect();
-        Facts::Peer(PeerFacts { member: n.to_string(), sees, ..PeerFacts::default() })
+        let sees = (0..world.voters.len())
+            .filter(sees)
+            .map(|n| n.to_string())
+            .collect();
+        Facts::Peer(PeerFacts {
+            member: n.to_string(),
+            sees,
+            ..PeerFacts::default()
+        })
     }
     let publish = RabbitmqPublish {
         queue: "pointsman".to_owned(),
@@ -234,12 +337,22 @@ pub fn peers() -> System {
         tls: false,
         timeout: SECOND,
     };
-    let kind =
-        ClusterKind::Rabbitmq(RabbitmqOptions { publish: Some(publish), ..RabbitmqOptions::default() });
-    System { kind, endpoint: http, facts, states: &TERMLESS, notion: Notion::Parts, ..etcd() }
+    let kind = ClusterKind::Rabbitmq(RabbitmqOptions {
+        publish: Some(publish),
+        ..RabbitmqOptions::default()
+    });
+    System {
+        kind,
+        endpoint: http,
+        facts,
+        states: &TERMLESS,
+        notion: Notion::Parts,
+        ..etcd()
+    }
 }
 
-/// CockroachDB: members that are cut off keep calling themselves live for as long as a record is valid.
+/// CockroachDB: members that are cut off keep calling themselves live for as long as a record is
+/// valid.
 pub fn live() -> System {
     fn facts(world: &World, n: usize) -> Facts {
         let live = match world.voters[n] {
@@ -247,7 +360,11 @@ pub fn live() -> System {
             Voter::Hung | Voter::Lagging | Voter::Old => world.voters.len() as u64,
             _ => 0,
         };
-        Facts::Peer(PeerFacts { member: n.to_string(), live: Some(live), ..PeerFacts::default() })
+        Facts::Peer(PeerFacts {
+            member: n.to_string(),
+            live: Some(live),
+            ..PeerFacts::default()
+        })
     }
     System { facts, ..peers() }
 }
@@ -255,14 +372,19 @@ pub fn live() -> System {
 /// Patroni: replicas that are cut off keep following, and an old primary stays in `stopping`.
 pub fn patroni() -> System {
     fn facts(world: &World, n: usize) -> Facts {
-        let part: Vec<usize> = (0..world.voters.len()).filter(|n| world.takes_part(*n)).collect();
+        let part: Vec<usize> = (0..world.voters.len())
+            .filter(|n| world.takes_part(*n))
+            .collect();
         let writes = part.contains(&n) && world.leader().0 == n;
         let stopping = match world.voters[n] {
             Voter::Old => true,
             Voter::Hung => n == world.first_leader(),
             _ => false,
         };
-        let member = |n: &usize| PatroniMember { place: format!("m{n}:1"), running: true };
+        let member = |n: &usize| PatroniMember {
+            place: format!("m{n}:1"),
+            running: true,
+        };
         let knows_of_a_lease = match world.voters[n] {
             Voter::Up => part.contains(&n),
             voter => voter != Voter::Electing,
@@ -281,19 +403,31 @@ pub fn patroni() -> System {
                 }
             }),
             streaming: if writes { part.len() - 1 } else { 0 },
-            members: if writes { part.iter().map(member).collect() } else { Vec::new() },
+            members: if writes {
+                part.iter().map(member).collect()
+            } else {
+                Vec::new()
+            },
             ..PatroniFacts::default()
         })
     }
     let kind = ClusterKind::Patroni(PatroniOptions::default());
-    System { kind, facts, proofs: false, notion: Notion::Writer, ..etcd() }
+    System {
+        kind,
+        facts,
+        proofs: false,
+        notion: Notion::Writer,
+        ..etcd()
+    }
 }
 
 /// Redis: a Sentinel and a server on each machine. A master that is cut off stays one for ever.
 pub fn sentinel() -> System {
     fn facts(world: &World, member: usize) -> Facts {
         let n = member % world.voters.len();
-        let part = (0..world.voters.len()).filter(|n| world.takes_part(*n)).count();
+        let part = (0..world.voters.len())
+            .filter(|n| world.takes_part(*n))
+            .count();
         let inside = world.takes_part(n);
         let (leader, epoch) = world.leader();
         let both_up = [n, leader].iter().all(|n| world.voters[*n] == Voter::Up);
@@ -319,8 +453,14 @@ pub fn sentinel() -> System {
         })
     }
     fn endpoint(member: usize, voters: usize) -> Endpoint {
-        let address = HostPort { host: format!("h{}", member % voters), port: 1 };
-        Endpoint::Redis(RedisTarget { address, sentinel: member < voters })
+        let address = HostPort {
+            host: format!("h{}", member % voters),
+            port: 1,
+        };
+        Endpoint::Redis(RedisTarget {
+            address,
+            sentinel: member < voters,
+        })
     }
     let kind = ClusterKind::RedisSentinel(RedisSentinelOptions::default());
     System {
@@ -335,18 +475,27 @@ pub fn sentinel() -> System {
     }
 }
 
-/// Cassandra: every range on every node, at a level that needs a majority of them. Nodes that are cut off
-/// hear no other.
+/// Cassandra: every range on every node, at a level that needs a majority of them. Nodes that are
+/// cut off hear no other.
 pub fn cassandra() -> System {
     const KEYSPACE: &str = "orders";
     fn facts(world: &World, n: usize) -> Facts {
         let datacenter = |n: usize| format!("dc{}", world.regions[n]);
         let voters = 0..world.voters.len();
         let mut sizes: BTreeMap<String, u32> = BTreeMap::new();
-        voters.clone().for_each(|n| *sizes.entry(datacenter(n)).or_default() += 1);
+        voters
+            .clone()
+            .for_each(|n| *sizes.entry(datacenter(n)).or_default() += 1);
         let host = |n: usize| {
             let tokens = vec![n as i128 * 100];
-            (n as HostId, RingHost { datacenter: datacenter(n), rack: "r".to_owned(), tokens })
+            (
+                n as HostId,
+                RingHost {
+                    datacenter: datacenter(n),
+                    rack: "r".to_owned(),
+                    tokens,
+                },
+            )
         };
         let along = matches!(world.unheard, Unheard::Along | Unheard::Ahead);
         let heard = |other: usize| {
@@ -358,7 +507,12 @@ pub fn cassandra() -> System {
                         _ => false,
                     }
         };
-        let beat = |other: usize| (other as HostId, (1, if heard(other) { world.round as i64 } else { 0 }));
+        let beat = |other: usize| {
+            (
+                other as HostId,
+                (1, if heard(other) { world.round as i64 } else { 0 }),
+            )
+        };
         let replication = Replication::ByDatacenter(sizes);
         Facts::Replica(Box::new(ReplicaFacts {
             cluster: "orders".to_owned(),
@@ -372,7 +526,10 @@ pub fn cassandra() -> System {
             ..ReplicaFacts::default()
         }))
     }
-    let keyspace = Keyspace { level: Level::Quorum, ..Keyspace::default() };
+    let keyspace = Keyspace {
+        level: Level::Quorum,
+        ..Keyspace::default()
+    };
     let canary = CassandraCanary {
         keyspace: KEYSPACE.to_owned(),
         table: "canary".to_owned(),
@@ -387,7 +544,15 @@ pub fn cassandra() -> System {
     };
     let kind = ClusterKind::Cassandra(options);
     // A heartbeat is old after ten seconds.
-    System { kind, endpoint: port, facts, states: &TERMLESS, notion: Notion::Replicas, patience: 8, ..etcd() }
+    System {
+        kind,
+        endpoint: port,
+        facts,
+        states: &TERMLESS,
+        notion: Notion::Replicas,
+        patience: 8,
+        ..etcd()
+    }
 }
 
 /// A write canary through each member: it only tells whether the write came back.
@@ -400,5 +565,12 @@ pub fn canary() -> System {
         })
     }
     let kind = ClusterKind::Canary(Box::new(Canary::Http(CanaryOptions::default())));
-    System { kind, facts, proofs: false, states: &TERMLESS, notion: Notion::WayIn, ..etcd() }
+    System {
+        kind,
+        facts,
+        proofs: false,
+        states: &TERMLESS,
+        notion: Notion::WayIn,
+        ..etcd()
+    }
 }

@@ -15,9 +15,11 @@ pub enum Voter {
     Refused,
     /// It does not answer.
     Silent,
-    /// It is alive, but denies us, sends an invalid response, or cannot be asked. It may continue, or be cut off.
+    /// It is alive, but denies us, sends an invalid response, or cannot be asked. It may continue,
+    /// or be cut off.
     Denied,
-    /// It is cut off and has not noticed: it repeats what was last true, and operations that need a quorum hang.
+    /// It is cut off and has not noticed: it repeats what was last true, and operations that need a
+    /// quorum hang.
     Hung,
     /// Like `Hung`, but from an earlier term: it follows an old leader.
     Lagging,
@@ -85,7 +87,11 @@ impl World {
     /// State of a voter, or of a member without a vote: those are numbered after all voters.
     pub fn state(&self, n: usize) -> Voter {
         let voters = self.voters.len();
-        if n < voters { self.voters[n] } else { self.learners[n - voters] }
+        if n < voters {
+            self.voters[n]
+        } else {
+            self.learners[n - voters]
+        }
     }
 
     pub fn majority(&self) -> usize {
@@ -115,7 +121,10 @@ impl World {
     }
 
     pub fn answers(&self, n: usize) -> bool {
-        !matches!(self.voters[n], Voter::Refused | Voter::Silent | Voter::Denied)
+        !matches!(
+            self.voters[n],
+            Voter::Refused | Voter::Silent | Voter::Denied
+        )
     }
 
     /// The voter that led before anything happened, in `TERM`.
@@ -125,9 +134,12 @@ impl World {
 
     /// The current leader and its term; the last one if no voter can lead.
     pub fn leader(&self) -> (usize, u64) {
-        let able = |n: &usize| self.takes_part(*n) && (self.unheard != Unheard::Ahead || !self.answers(*n));
+        let able = |n: &usize| {
+            self.takes_part(*n) && (self.unheard != Unheard::Ahead || !self.answers(*n))
+        };
         let seen = (0..self.voters.len()).filter(able).min_by_key(|n| {
-            // No other is elected while the first leader is alive; then voters that are up come before others.
+            // No other is elected while the first leader is alive; then voters that are up come
+            // before others.
             (*n != self.first_leader(), self.voters[*n], *n)
         });
         match seen {
@@ -136,26 +148,36 @@ impl World {
         }
     }
 
-    /// The leader that an answering member names, and its term. `None`: it knows of no leader. The leader is
-    /// `None` if it is none of the voters.
+    /// The leader that an answering member names, and its term. `None`: it knows of no leader. The
+    /// leader is `None` if it is none of the voters.
     pub fn names(&self, n: usize) -> Option<(Option<usize>, u64)> {
         match self.state(n) {
             // A member without a vote.
             Voter::Up if n >= self.voters.len() => {
                 let heard = self.commits() && self.unheard != Unheard::Elsewhere;
-                heard.then(|| self.leader()).map(|(leader, term)| (Some(leader), term))
+                heard
+                    .then(|| self.leader())
+                    .map(|(leader, term)| (Some(leader), term))
             }
             Voter::Hung if n >= self.voters.len() => Some((Some(self.first_leader()), TERM)),
-            Voter::Up if self.takes_part(n) => Some(self.leader()).map(|(leader, term)| (Some(leader), term)),
+            Voter::Up if self.takes_part(n) => {
+                Some(self.leader()).map(|(leader, term)| (Some(leader), term))
+            }
             Voter::Hung if n == self.first_leader() => Some((Some(n), TERM)),
             Voter::Hung => Some(self.leader()).map(|(leader, term)| (Some(leader), term)),
             // Each in a term of its own: no term has two leaders.
             Voter::Old => {
-                let older = self.voters[..n].iter().filter(|voter| **voter == Voter::Old).count() as u64;
+                let older = self.voters[..n]
+                    .iter()
+                    .filter(|voter| **voter == Voter::Old)
+                    .count() as u64;
                 Some((Some(n), TERM - 1 - older))
             }
             // It follows an old leader, or one that is gone.
-            Voter::Lagging => Some((self.voters.iter().position(|voter| *voter == Voter::Old), TERM - 1)),
+            Voter::Lagging => Some((
+                self.voters.iter().position(|voter| *voter == Voter::Old),
+                TERM - 1,
+            )),
             Voter::Up | Voter::Electing | Voter::Refused | Voter::Silent | Voter::Denied => None,
         }
     }
@@ -164,11 +186,15 @@ impl World {
         (0..self.voters.len()).filter(move |n| self.regions[*n] == region)
     }
 
-    /// All worlds with these numbers of voters in the regions and these states. Of worlds that differ only in
-    /// the order of voters within a region, or of regions of one kind, one is kept. They are numbered; one
-    /// that `wanted` leaves out is left out whatever the unheard voters may do.
+    /// All worlds with these numbers of voters in the regions and these states. Of worlds that
+    /// differ only in the order of voters within a region, or of regions of one kind, one is kept.
+    /// They are numbered; one that `wanted` leaves out is left out whatever the unheard voters may
+    /// do.
     pub fn all(sizes: &[usize], states: &[Voter], wanted: impl Fn(usize) -> bool) -> Vec<Self> {
-        let regions: Vec<u16> = (0u16..).zip(sizes).flat_map(|(region, size)| vec![region; *size]).collect();
+        let regions: Vec<u16> = (0u16..)
+            .zip(sizes)
+            .flat_map(|(region, size)| vec![region; *size])
+            .collect();
         let mut worlds = Vec::new();
         let mut known = BTreeSet::new();
         for code in 0..states.len().pow(regions.len() as u32) {
@@ -193,16 +219,24 @@ impl World {
                 unheard,
                 round: 0,
             };
-            let unheard = [Unheard::Down, Unheard::Along, Unheard::Ahead, Unheard::Elsewhere];
+            let unheard = [
+                Unheard::Down,
+                Unheard::Along,
+                Unheard::Ahead,
+                Unheard::Elsewhere,
+            ];
             let possible = |world: &Self| {
                 let up = world.count(Voter::Up);
                 let silent = world.unheard();
                 match world.unheard {
                     Unheard::Down => true,
-                    Unheard::Along => silent > 0 && up > 0 && up < world.majority() && world.commits(),
+                    Unheard::Along => {
+                        silent > 0 && up > 0 && up < world.majority() && world.commits()
+                    }
                     Unheard::Ahead => silent > 0 && up > 0 && world.commits(),
-                    // Inside one region a voter that reports that it is cut off has tried to reach the silent ones,
-                    // too, and found none; but it is wrong about one that is alive and denies us.
+                    // Inside one region a voter that reports that it is cut off has tried to reach
+                    // the silent ones, too, and found none; but it is wrong about one that is alive
+                    // and denies us.
                     Unheard::Elsewhere => {
                         (sizes.len() > 1 || world.count(Voter::Denied) > 0) && world.commits()
                     }

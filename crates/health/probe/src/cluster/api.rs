@@ -1,4 +1,5 @@
-//! Shared access to systems with an HTTP API: base URL, trusted certificates, credential, and a size limit for answers.
+//! Shared access to systems with an HTTP API: base URL, trusted certificates, credential, and a
+//! size limit for answers.
 
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, StatusCode};
@@ -31,12 +32,22 @@ impl Api<'_> {
     }
 
     /// Sends JSON with POST.
-    pub async fn post(&self, contact: &mut Contact, path: &str, body: &str) -> Result<Answer, Failure> {
+    pub async fn post(
+        &self,
+        contact: &mut Contact,
+        path: &str,
+        body: &str,
+    ) -> Result<Answer, Failure> {
         self.ask(contact, Method::POST, path, body.to_owned()).await
     }
 
     /// Sends JSON with PUT.
-    pub async fn put(&self, contact: &mut Contact, path: &str, body: &str) -> Result<Answer, Failure> {
+    pub async fn put(
+        &self,
+        contact: &mut Contact,
+        path: &str,
+        body: &str,
+    ) -> Result<Answer, Failure> {
         self.ask(contact, Method::PUT, path, body.to_owned()).await
     }
 
@@ -53,7 +64,8 @@ impl Api<'_> {
     /// Resolves a path to a URL on the same server.
     pub fn at(&self, path: &str) -> Result<Url, Failure> {
         let base = self.base;
-        base.join(path).map_err(|why| Failure::unmeasured(format!("{base} is not a base URL: {why}")))
+        base.join(path)
+            .map_err(|why| Failure::unmeasured(format!("{base} is not a base URL: {why}")))
     }
 
     /// Sends a request to a URL on the same server. A body that is not empty is sent as JSON.
@@ -86,7 +98,10 @@ impl Api<'_> {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         headers.extend(header);
-        let trust = TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() };
+        let trust = TrustFiles {
+            ca: access.ca.clone(),
+            identity: access.identity.clone(),
+        };
         let request = Request {
             headers,
             body: body.into(),
@@ -128,11 +143,15 @@ impl Api<'_> {
     /// The error for a response that this system would not send.
     pub fn invalid_response(&self, answer: &Answer) -> Failure {
         let Self { system, .. } = self;
-        Failure::rubbish(format!("{} does not answer like {system}: {}", self.place(), excerpt(answer)))
+        Failure::rubbish(format!(
+            "{} does not answer like {system}: {}",
+            self.place(),
+            excerpt(answer)
+        ))
     }
 
-    /// The error for a response other than 200, with the server's explanation. Denied or throttled requests say
-    /// nothing about health, and neither does a missing page.
+    /// The error for a response other than 200, with the server's explanation. Denied or throttled
+    /// requests say nothing about health, and neither does a missing page.
     pub fn complaint(&self, answer: &Answer, explanation: &str) -> Failure {
         let status = answer.status.as_u16();
         let description = format!("{} answers {status}: {explanation}", self.place());
@@ -149,12 +168,16 @@ pub(crate) async fn credential_header(
 ) -> Result<(HeaderName, HeaderValue), Failure> {
     let read = async |place: &SecretRef| read_secret(place, contact.deadline()).await;
     let (name, text, place) = match credential {
-        Credential::Bearer(place) => {
-            (AUTHORIZATION, format!("Bearer {}", read(place).await?.reveal()), place)
-        }
-        Credential::ApiKey(place) => {
-            (AUTHORIZATION, format!("ApiKey {}", read(place).await?.reveal()), place)
-        }
+        Credential::Bearer(place) => (
+            AUTHORIZATION,
+            format!("Bearer {}", read(place).await?.reveal()),
+            place,
+        ),
+        Credential::ApiKey(place) => (
+            AUTHORIZATION,
+            format!("ApiKey {}", read(place).await?.reveal()),
+            place,
+        ),
         Credential::Header(name, place) => {
             let name = HeaderName::from_static(name);
             (name, read(place).await?.reveal().to_owned(), place)
@@ -163,8 +186,9 @@ pub(crate) async fn credential_header(
             (AUTHORIZATION, basic(user, &read(password).await?), password)
         }
     };
-    let mut value = HeaderValue::from_str(&text)
-        .map_err(|_| Failure::unmeasured(format!("the secret in {place} cannot be sent in a header")))?;
+    let mut value = HeaderValue::from_str(&text).map_err(|_| {
+        Failure::unmeasured(format!("the secret in {place} cannot be sent in a header"))
+    })?;
     value.set_sensitive(true);
     Ok((name, value))
 }
@@ -177,17 +201,33 @@ fn basic(user: &str, password: &Secret) -> String {
 /// The beginning of a body, for messages.
 pub(super) fn excerpt(answer: &Answer) -> String {
     let text = String::from_utf8_lossy(&answer.body);
-    let text: String =
-        text.trim().chars().map(|c| if c.is_control() { ' ' } else { c }).take(EXCERPT_CHARS_MAX).collect();
-    if text.is_empty() { "(nothing)".to_owned() } else { text }
+    let text: String = text
+        .trim()
+        .chars()
+        .map(|c| if c.is_control() { ' ' } else { c })
+        .take(EXCERPT_CHARS_MAX)
+        .collect();
+    if text.is_empty() {
+        "(nothing)".to_owned()
+    } else {
+        text
+    }
 }
 
 /// Builds an answer for tests.
 #[cfg(test)]
 pub(super) fn answer(status: u16, headers: &[(&'static str, &'static str)], body: &str) -> Answer {
     let header = |(name, text): &(&'static str, &'static str)| {
-        (HeaderName::from_static(name), HeaderValue::from_static(text))
+        (
+            HeaderName::from_static(name),
+            HeaderValue::from_static(text),
+        )
     };
     let status = StatusCode::from_u16(status).expect("a test knows the codes");
-    Answer { status, headers: headers.iter().map(header).collect(), body: body.to_owned().into(), cut: false }
+    Answer {
+        status,
+        headers: headers.iter().map(header).collect(),
+        body: body.to_owned().into(),
+        cut: false,
+    }
 }

@@ -1,25 +1,29 @@
 //! Cassandra: each node is asked over CQL for what it knows of itself and of the ring.
 //!
-//! A node answers all these queries from its own memory and tables, even when it is isolated, so none of them
-//! is taken as proof that other nodes are alive. `system.peers` and `system_schema` tell which node stores
-//! what; `system_views.gossip_info` (4.1 and later) has the newest heartbeat of each host that has reached
-//! the node. Not used, because they are misleading: `nodetool status`, the node's own view of which peers are
-//! up, `OPTIONS`, a TCP connection, and reads and writes at `ONE` or `ANY` (hints let writes at `ANY` succeed
-//! with every replica gone).
+//! A node answers all these queries from its own memory and tables, even when it is isolated, so
+//! none of them is taken as proof that other nodes are alive. `system.peers` and `system_schema`
+//! tell which node stores what; `system_views.gossip_info` (4.1 and later) has the newest heartbeat
+//! of each host that has reached the node. Not used, because they are misleading:
+//! `nodetool status`, the node's own view of which peers are up, `OPTIONS`, a TCP connection, and
+//! reads and writes at `ONE` or `ANY` (hints let writes at `ANY` succeed with every replica gone).
 //!
-//! A login is itself a read of `system_auth` at `LOCAL_QUORUM`. If its replicas are missing, nodes answer
-//! "Bad credentials"; this is distinguished from wrong credentials.
+//! A login is itself a read of `system_auth` at `LOCAL_QUORUM`. If its replicas are missing, nodes
+//! answer "Bad credentials"; this is distinguished from wrong credentials.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pointsman_cluster::{Facts, HostId, LinearizableResult, ReplicaFacts, Replication, Ring, RingHost};
+use pointsman_cluster::{
+    Facts, HostId, LinearizableResult, ReplicaFacts, Replication, Ring, RingHost,
+};
 use pointsman_config::{CassandraOptions, Credential, HostPort, Level};
 use pointsman_io::cql::{self, Answer, Login, Row, ServerError, Session, Target, elements};
 use pointsman_io::{Contact, Failure, FailureClass, Net, TrustFiles, read_secret};
 
-const LOCAL: &str = "SELECT cluster_name, host_id, data_center, rack, tokens, rpc_address FROM system.local";
-const PEERS: &str = "SELECT host_id, data_center, rack, tokens, native_address FROM system.peers_v2";
+const LOCAL: &str =
+    "SELECT cluster_name, host_id, data_center, rack, tokens, rpc_address FROM system.local";
+const PEERS: &str =
+    "SELECT host_id, data_center, rack, tokens, native_address FROM system.peers_v2";
 /// For versions before 4.0.
 const OLD_PEERS: &str = "SELECT host_id, data_center, rack, tokens, rpc_address FROM system.peers";
 const KEYSPACES: &str = "SELECT keyspace_name, replication FROM system_schema.keyspaces";
@@ -29,7 +33,8 @@ const BEATS: &str = "SELECT host_id, generation, heartbeat FROM system_views.gos
 const HINTS: &str = "SELECT host_id, files FROM system_views.pending_hints";
 /// The keyspace that holds the roles.
 const ROLES: &str = "system_auth";
-/// Number of keys that the canary reads from, which spreads its reads over many token ranges. The rows need not exist.
+/// Number of keys that the canary reads from, which spreads its reads over many token ranges. The
+/// rows need not exist.
 const ROWS: i32 = 1024;
 
 /// Reads what a node knows of itself and the ring.
@@ -41,7 +46,10 @@ pub(super) async fn status(
 ) -> Result<Facts, Failure> {
     let contact = &mut Contact::new(timeout);
     let password = password(options, contact).await?;
-    let trust = TrustFiles { ca: options.access.ca.clone(), identity: options.access.identity.clone() };
+    let trust = TrustFiles {
+        ca: options.access.ca.clone(),
+        identity: options.access.identity.clone(),
+    };
     let target = Target {
         address,
         tls: options.tls.then_some(&trust),
@@ -63,7 +71,10 @@ pub(super) async fn status(
     }
     facts(options, answers)
         .map(|facts| Facts::Replica(Box::new(facts)))
-        .map_err(|(class, detail)| Failure { class, description: format!("{address} {detail}") })
+        .map_err(|(class, detail)| Failure {
+            class,
+            description: format!("{address} {detail}"),
+        })
 }
 
 async fn ask(
@@ -71,7 +82,10 @@ async fn ask(
     contact: &mut Contact,
     questions: &[&str],
 ) -> Result<Vec<Answer>, Failure> {
-    let questions: Vec<_> = questions.iter().map(|question| (*question, Level::One)).collect();
+    let questions: Vec<_> = questions
+        .iter()
+        .map(|question| (*question, Level::One))
+        .collect();
     session.ask(contact, &questions).await
 }
 
@@ -87,7 +101,10 @@ async fn password<'a>(
     })
 }
 
-fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFacts, (FailureClass, String)> {
+fn facts(
+    options: &CassandraOptions,
+    answers: Vec<Answer>,
+) -> Result<ReplicaFacts, (FailureClass, String)> {
     let mut errors = Vec::new();
     let mut rows = answers.into_iter().map(|answer| match answer {
         Answer::Rows(rows) => Ok(rows),
@@ -95,8 +112,12 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
     });
     let mut next = || rows.next().expect("an answer to each question");
     let [local, peers, keyspaces, beats, hints] = [next(), next(), next(), next(), next()];
-    let invalid_response =
-        |what: &str| (FailureClass::Rubbish, format!("sends rows of {what} that cannot be read"));
+    let invalid_response = |what: &str| {
+        (
+            FailureClass::Rubbish,
+            format!("sends rows of {what} that cannot be read"),
+        )
+    };
     let refused = |complaint: ServerError| {
         let class = match complaint.code {
             ServerError::INVALID => FailureClass::Rubbish,
@@ -106,28 +127,38 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
         (class, format!("does not answer: {}", complaint.line()))
     };
     let local = local.map_err(refused)?;
-    let own = local.first().ok_or_else(|| invalid_response("system.local"))?;
-    let (host, itself, place) = member(&own[1..]).ok_or_else(|| invalid_response("system.local"))?;
+    let own = local
+        .first()
+        .ok_or_else(|| invalid_response("system.local"))?;
+    let (host, itself, place) =
+        member(&own[1..]).ok_or_else(|| invalid_response("system.local"))?;
 
     let mut hosts = BTreeMap::from([(host, itself)]);
     let mut places = BTreeMap::from([(host, place)]);
     let peers = peers.map_err(refused)?;
     for peer in &peers {
         // A peer that has never announced its id is not a member yet.
-        let Some((host, peer, place)) = member(peer) else { continue };
+        let Some((host, peer, place)) = member(peer) else {
+            continue;
+        };
         hosts.insert(host, peer);
         places.insert(host, place);
     }
     let matters = |name: &String| name == ROLES || options.keyspaces.contains_key(name);
     let keyspaces = keyspaces.map_err(refused)?;
-    let keyspaces: BTreeMap<String, Replication> =
-        keyspaces.iter().filter_map(replication).filter(|(name, _)| matters(name)).collect();
+    let keyspaces: BTreeMap<String, Replication> = keyspaces
+        .iter()
+        .filter_map(replication)
+        .filter(|(name, _)| matters(name))
+        .collect();
     for (name, keyspace) in &options.keyspaces {
         match keyspaces.get(name) {
             _ if keyspace.replication.is_some() => {}
             None => errors.push(format!("there is no keyspace `{name}`")),
             Some(Replication::Unknown(class)) => {
-                errors.push(format!("`{name}` is replicated by `{class}`, which is not supported"));
+                errors.push(format!(
+                    "`{name}` is replicated by `{class}`, which is not supported"
+                ));
             }
             Some(_) => {}
         }
@@ -161,20 +192,36 @@ fn facts(options: &CassandraOptions, answers: Vec<Answer>) -> Result<ReplicaFact
 /// Parses a row of host id, datacenter, rack, tokens and address.
 fn member(row: &[Option<Vec<u8>>]) -> Option<(HostId, RingHost, String)> {
     let tokens = row.get(3)?.as_deref()?;
-    let tokens = elements(tokens, 1)?.into_iter().map(|token| std::str::from_utf8(token).ok()?.parse().ok());
+    let tokens = elements(tokens, 1)?
+        .into_iter()
+        .map(|token| std::str::from_utf8(token).ok()?.parse().ok());
     // The tokens of ByteOrderedPartitioner are not numbers.
     let mut tokens = tokens.collect::<Option<Vec<i128>>>()?;
     tokens.sort_unstable();
     let datacenter = text(row.get(1))?;
     let rack = text(row.get(2))?;
-    let place = row.get(4).and_then(|cell| address(cell.as_deref()?)).unwrap_or_default();
-    Some((id(row.first()?.as_deref()?)?, RingHost { datacenter, rack, tokens }, place))
+    let place = row
+        .get(4)
+        .and_then(|cell| address(cell.as_deref()?))
+        .unwrap_or_default();
+    Some((
+        id(row.first()?.as_deref()?)?,
+        RingHost {
+            datacenter,
+            rack,
+            tokens,
+        },
+        place,
+    ))
 }
 
 fn replication(row: &Row) -> Option<(String, Replication)> {
     let pairs = elements(row.get(1)?.as_deref()?, 2)?;
     let options = pairs.chunks_exact(2).map(|pair| {
-        (String::from_utf8_lossy(pair[0]).into_owned(), String::from_utf8_lossy(pair[1]).into_owned())
+        (
+            String::from_utf8_lossy(pair[0]).into_owned(),
+            String::from_utf8_lossy(pair[1]).into_owned(),
+        )
     });
     Some((text(row.first())?, Replication::read(&options.collect())))
 }
@@ -187,7 +234,10 @@ fn beat(row: &Row) -> Option<(HostId, (i64, i64))> {
 }
 
 fn hint(row: &Row) -> Option<(HostId, u64)> {
-    Some((id(row.first()?.as_deref()?)?, u64::try_from(number(row.get(1))?).ok()?))
+    Some((
+        id(row.first()?.as_deref()?)?,
+        u64::try_from(number(row.get(1))?).ok()?,
+    ))
 }
 
 fn text(cell: Option<&Option<Vec<u8>>>) -> Option<String> {
@@ -215,8 +265,8 @@ fn address(cell: &[u8]) -> Option<String> {
     }
 }
 
-/// Reads a random row of the canary's table through this node, at the configured consistency level, so that
-/// over time every token range is covered.
+/// Reads a random row of the canary's table through this node, at the configured consistency level,
+/// so that over time every token range is covered.
 pub(super) async fn linearizable(
     net: &Net,
     options: &CassandraOptions,
@@ -239,7 +289,10 @@ async fn read(
         return Err(Failure::unmeasured("no table is configured to read"));
     };
     let password = password(options, contact).await?;
-    let trust = TrustFiles { ca: options.access.ca.clone(), identity: options.access.identity.clone() };
+    let trust = TrustFiles {
+        ca: options.access.ca.clone(),
+        identity: options.access.identity.clone(),
+    };
     let target = Target {
         address,
         tls: options.tls.then_some(&trust),
@@ -249,7 +302,9 @@ async fn read(
         Login::In(session) => session,
         // The login failed before the read was attempted.
         Login::Lost(why) => {
-            return Ok(LinearizableResult::Unmeasured(format!("{address} accepts no logins: {why}")));
+            return Ok(LinearizableResult::Unmeasured(format!(
+                "{address} accepts no logins: {why}"
+            )));
         }
     };
     let keyspace = &canary.keyspace;
@@ -259,7 +314,9 @@ async fn read(
         "SELECT \"{column}\" FROM \"{keyspace}\".\"{table}\" WHERE \"{column}\" = {}",
         fastrand::i32(0..ROWS)
     );
-    let answers = session.ask(contact, &[(question.as_str(), canary.level)]).await?;
+    let answers = session
+        .ask(contact, &[(question.as_str(), canary.level)])
+        .await?;
     Ok(match answers.into_iter().next() {
         Some(Answer::Rows(_)) => LinearizableResult::Passed,
         Some(Answer::Error(complaint)) => refusal(address, canary.level, &complaint),
@@ -267,10 +324,14 @@ async fn read(
     })
 }
 
-/// Only missing replicas mean that there is no quorum. An overloaded node, a missing table or a missing
-/// permission do not.
+/// Only missing replicas mean that there is no quorum. An overloaded node, a missing table or a
+/// missing permission do not.
 fn refusal(address: &HostPort, level: Level, complaint: &ServerError) -> LinearizableResult {
-    let description = format!("{address} fails a read at {}: {}", level.as_str(), complaint.line());
+    let description = format!(
+        "{address} fails a read at {}: {}",
+        level.as_str(),
+        complaint.line()
+    );
     match complaint.code {
         ServerError::UNAVAILABLE | ServerError::READ_TIMEOUT | ServerError::READ_FAILURE => {
             LinearizableResult::NoQuorum(description)
@@ -308,7 +369,11 @@ mod tests {
     const TWO: HostId = 0xe312_129c_b492_4943_b0a4_7f80_2de6_816c;
 
     fn complaint(code: u32, detail: &str) -> ServerError {
-        ServerError { code, description: detail.to_owned(), replicas: None }
+        ServerError {
+            code,
+            description: detail.to_owned(),
+            replicas: None,
+        }
     }
 
     /// Captured from two nodes of 5.0.4.
@@ -352,7 +417,10 @@ mod tests {
 
     fn options() -> CassandraOptions {
         let keyspaces = BTreeMap::from([("orders".to_owned(), Keyspace::default())]);
-        CassandraOptions { keyspaces, ..CassandraOptions::default() }
+        CassandraOptions {
+            keyspaces,
+            ..CassandraOptions::default()
+        }
     }
 
     #[test]
@@ -360,7 +428,11 @@ mod tests {
         let facts = facts(&options(), reported()).unwrap();
         let ring = facts.ring.unwrap();
         assert_eq!(
-            (facts.cluster.as_str(), facts.host, facts.datacenter.as_str()),
+            (
+                facts.cluster.as_str(),
+                facts.host,
+                facts.datacenter.as_str()
+            ),
             ("orders", Some(ONE), "dc1")
         );
         assert_eq!(ring.hosts[&ONE].tokens, [-9_223_372_036_854_775_708]);
@@ -369,9 +441,15 @@ mod tests {
         let three = Replication::ByDatacenter(BTreeMap::from([("dc1".to_owned(), 3)]));
         assert_eq!(
             ring.keyspaces,
-            BTreeMap::from([("orders".into(), three.clone()), ("system_auth".into(), three)])
+            BTreeMap::from([
+                ("orders".into(), three.clone()),
+                ("system_auth".into(), three)
+            ])
         );
-        assert_eq!(facts.beats, Some(BTreeMap::from([(TWO, (1_795_297_560, 88))])));
+        assert_eq!(
+            facts.beats,
+            Some(BTreeMap::from([(TWO, (1_795_297_560, 88))]))
+        );
         assert_eq!(facts.hints, BTreeMap::from([(TWO, 3)]));
         assert_eq!(facts.errors, [""; 0]);
     }
@@ -379,7 +457,10 @@ mod tests {
     #[test]
     fn handles_missing_tables_and_permissions() {
         let mut old = reported();
-        old[3] = Answer::Error(complaint(ServerError::INVALID, "keyspace system_views does not exist"));
+        old[3] = Answer::Error(complaint(
+            ServerError::INVALID,
+            "keyspace system_views does not exist",
+        ));
         old[4] = old[3].clone();
         let told_by_old = facts(&options(), old).unwrap();
         assert_eq!((told_by_old.beats, told_by_old.errors.len()), (None, 0));
@@ -394,22 +475,39 @@ mod tests {
         assert_eq!(facts(&options(), busy).unwrap_err().0, FailureClass::Denied);
         let mut strange = reported();
         strange[0] = Answer::Rows(Vec::new());
-        assert_eq!(facts(&options(), strange).unwrap_err().0, FailureClass::Rubbish);
+        assert_eq!(
+            facts(&options(), strange).unwrap_err().0,
+            FailureClass::Rubbish
+        );
         let mut without = options();
-        without.keyspaces.insert("gone".to_owned(), Keyspace::default());
-        assert_eq!(facts(&without, reported()).unwrap().errors, ["there is no keyspace `gone`"]);
+        without
+            .keyspaces
+            .insert("gone".to_owned(), Keyspace::default());
+        assert_eq!(
+            facts(&without, reported()).unwrap().errors,
+            ["there is no keyspace `gone`"]
+        );
     }
 
     #[test]
     fn only_missing_replicas_fail_a_read() {
-        let at = HostPort { host: "c1".to_owned(), port: 9042 };
+        let at = HostPort {
+            host: "c1".to_owned(),
+            port: 9042,
+        };
         let of = |code| refusal(&at, Level::LocalQuorum, &complaint(code, "words"));
         for code in [0x1000, 0x1200, 0x1300] {
-            assert!(matches!(of(code), LinearizableResult::NoQuorum(_)), "{code:x}");
+            assert!(
+                matches!(of(code), LinearizableResult::NoQuorum(_)),
+                "{code:x}"
+            );
         }
         // Server error, overloaded, bootstrapping, unauthorized, invalid.
         for code in [0x0000, 0x1001, 0x1002, 0x2100, 0x2200] {
-            assert!(matches!(of(code), LinearizableResult::Unmeasured(_)), "{code:x}");
+            assert!(
+                matches!(of(code), LinearizableResult::Unmeasured(_)),
+                "{code:x}"
+            );
         }
     }
 }

@@ -1,22 +1,23 @@
-//! CockroachDB: thousands of ranges, each a raft group of its own, including the system ranges on which the
-//! cluster itself depends.
+//! CockroachDB: thousands of ranges, each a raft group of its own, including the system ranges on
+//! which the cluster itself depends.
 //!
 //! Each node is asked for its metrics at `/_status/vars`, which needs no login. These matter:
-//! - `liveness_livenodes`. Every few seconds a node renews its own liveness record, in a range that needs a
-//!   majority, and counts the nodes whose record is valid; it reports 0 when its own record is not ("will be
-//!   0 if this node is not itself live"). Any value above 0 proves that this node reached a quorum of the
-//!   system ranges within the last seconds.
-//! - `ranges`, `ranges_unavailable`, `ranges_underreplicated`, by store. Each range is counted by one node
-//!   only: the one with its lease, or else the one with its first live replica (`calcRangeCounter` in
-//!   replica_metrics.go). So the values are added up. **A node that is not live counts no ranges**: if
-//!   everything is lost, `ranges_unavailable` is 0 everywhere. The range counts of such a node are ignored.
+//! - `liveness_livenodes`. Every few seconds a node renews its own liveness record, in a range that
+//!   needs a majority, and counts the nodes whose record is valid; it reports 0 when its own record
+//!   is not ("will be 0 if this node is not itself live"). Any value above 0 proves that this node
+//!   reached a quorum of the system ranges within the last seconds.
+//! - `ranges`, `ranges_unavailable`, `ranges_underreplicated`, by store. Each range is counted by
+//!   one node only: the one with its lease, or else the one with its first live replica
+//!   (`calcRangeCounter` in replica_metrics.go). So the values are added up. **A node that is not
+//!   live counts no ranges**: if everything is lost, `ranges_unavailable` is 0 everywhere. The
+//!   range counts of such a node are ignored.
 //!
-//! Not used, because they keep reporting success: `/health`, `/health?ready=1` (200 from a node that is cut
-//! off from all others, cockroachdb/cockroach#116194), `SELECT 1`, and `AS OF SYSTEM TIME` reads, which any
-//! replica may answer.
+//! Not used, because they keep reporting success: `/health`, `/health?ready=1` (200 from a node
+//! that is cut off from all others, cockroachdb/cockroach#116194), `SELECT 1`, and
+//! `AS OF SYSTEM TIME` reads, which any replica may answer.
 //!
-//! The quorum probe is a read over SQL that the operator configures. The table's leaseholder answers it, in a
-//! transaction that cannot write.
+//! The quorum probe is a read over SQL that the operator configures. The table's leaseholder
+//! answers it, in a transaction that cannot write.
 
 use std::time::Duration;
 
@@ -32,14 +33,16 @@ use super::unanswered::unanswered;
 
 /// A node has some thousands of metrics: 1 to 2 MB with their histograms.
 const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// RangeUnavailable, "some data from the cluster cannot be accessed (e.g. because all replicas awol)".
+/// RangeUnavailable, "some data from the cluster cannot be accessed (e.g. because all replicas
+/// awol)".
 const RANGE_UNAVAILABLE: &str = "58C00";
 /// The code of every error that has none of its own.
 const UNCATEGORIZED: &str = "XXUUU";
-/// After a range has been without a quorum for 60 s, its circuit breaker rejects requests at once. Only this text tells
-/// its error from other uncategorized ones.
+/// After a range has been without a quorum for 60 s, its circuit breaker rejects requests at once.
+/// Only this text tells its error from other uncategorized ones.
 const REPLICA_UNAVAILABLE: &str = "replica unavailable";
-/// The server's statement timeout as a share of our own: shorter, so that the server ends the query before we give up.
+/// The server's statement timeout as a share of our own: shorter, so that the server ends the query
+/// before we give up.
 const SERVER_SHARE: f64 = 0.8;
 
 /// Reads the metrics of a node.
@@ -59,15 +62,23 @@ pub(super) async fn status(
     let contact = &mut Contact::new(timeout);
     let answer = api.get(contact, "/_status/vars").await?;
     if answer.status.as_u16() != 200 {
-        let description = String::from_utf8_lossy(&answer.body).chars().take(80).collect::<String>();
+        let description = String::from_utf8_lossy(&answer.body)
+            .chars()
+            .take(80)
+            .collect::<String>();
         return Err(api.complaint(&answer, &description));
     }
     if answer.cut {
-        let description = format!("{} answers with more than {BODY_BYTES_MAX} bytes", api.place());
+        let description = format!(
+            "{} answers with more than {BODY_BYTES_MAX} bytes",
+            api.place()
+        );
         return Err(Failure::rubbish(description));
     }
     let facts = facts(&api.place(), &String::from_utf8_lossy(&answer.body));
-    facts.map(Facts::Peer).ok_or_else(|| api.invalid_response(&answer))
+    facts
+        .map(Facts::Peer)
+        .ok_or_else(|| api.invalid_response(&answer))
 }
 
 /// The relevant metrics, summed over the stores of a node.
@@ -103,7 +114,12 @@ fn metrics(text: &str) -> Metrics {
 
 /// Turns metrics into facts; `None` if they are not those of a CockroachDB node.
 fn facts(place: &str, text: &str) -> Option<PeerFacts> {
-    let Metrics { live, ranges, unavailable, underreplicated } = metrics(text);
+    let Metrics {
+        live,
+        ranges,
+        unavailable,
+        underreplicated,
+    } = metrics(text);
     let live = live?;
     let total = ranges?;
     let shards = Shards {
@@ -123,11 +139,18 @@ fn facts(place: &str, text: &str) -> Option<PeerFacts> {
 }
 
 /// Runs the configured read through a node.
-pub(super) async fn linearizable(net: &Net, options: &CockroachdbOptions, url: &Url) -> LinearizableResult {
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &CockroachdbOptions,
+    url: &Url,
+) -> LinearizableResult {
     let (Some(sql), Some(place)) = (&options.sql, authority(url)) else {
         return LinearizableResult::Unmeasured("no read is configured".to_owned());
     };
-    let address = HostPort { host: place.host, port: sql.port };
+    let address = HostPort {
+        host: place.host,
+        port: sql.port,
+    };
     let contact = &mut Contact::new(sql.timeout);
     match read(net, options, sql, &address, contact).await {
         Ok(()) => LinearizableResult::Passed,
@@ -147,7 +170,11 @@ async fn read(
         pinned: None,
         user: &sql.user,
         database: &sql.database,
-        tls: if sql.tls { PostgresTls::VerifyFull } else { PostgresTls::Disable },
+        tls: if sql.tls {
+            PostgresTls::VerifyFull
+        } else {
+            PostgresTls::Disable
+        },
         ca: options.access.ca.as_deref(),
         identity: options.access.identity.as_ref(),
         password: sql.password.as_ref(),
@@ -157,7 +184,8 @@ async fn read(
     let deadline = contact.deadline();
     let limit = deadline.left().mul_f64(SERVER_SHARE).as_millis().max(1);
     // A write that was configured accidentally must fail.
-    let bounds = format!("SET statement_timeout = '{limit}ms'; SET default_transaction_read_only = on");
+    let bounds =
+        format!("SET statement_timeout = '{limit}ms'; SET default_transaction_read_only = on");
     session.simple(&bounds, deadline).await?;
     session.simple(&sql.read, deadline).await.map(drop)
 }
@@ -185,11 +213,16 @@ mod tests {
             "# HELP node_id node ID with labels for advertised RPC and HTTP addresses\n\
              # TYPE node_id gauge\n\
              node_id{advertise_addr=\"n1:26257\",http_addr=\"n1:8080\",sql_addr=\"n1:26257\"} 1\n\
-             # HELP liveness_livenodes Number of live nodes in the cluster (will be 0 if this node is not itself live)\n\
+             # HELP liveness_livenodes Number of live nodes in the cluster (will be 0 if this node \
+             is not itself live)\n\
              # TYPE liveness_livenodes gauge\n",
         );
         text += &format!("liveness_livenodes {live}\nliveness_heartbeatsuccesses 4711\n");
-        for (name, n) in [("ranges", 0), ("ranges_unavailable", 1), ("ranges_underreplicated", 2)] {
+        for (name, n) in [
+            ("ranges", 0),
+            ("ranges_unavailable", 1),
+            ("ranges_underreplicated", 2),
+        ] {
             text += &format!("# HELP {name} Number of ranges\n# TYPE {name} gauge\n");
             for (store, counts) in stores.iter().enumerate() {
                 text += &format!("{name}{{store=\"{}\"}} {}\n", store + 1, counts[n]);
@@ -200,15 +233,29 @@ mod tests {
 
     fn reported(live: &str, stores: [[u64; 3]; 2]) -> (Option<u64>, Option<(u64, u64, u64)>) {
         let facts = facts("http://n1:8080", &vars(live, stores)).unwrap();
-        (facts.live, facts.shards.map(|shards| (shards.total, shards.lost, shards.critical)))
+        (
+            facts.live,
+            facts
+                .shards
+                .map(|shards| (shards.total, shards.lost, shards.critical)),
+        )
     }
 
     #[test]
     fn ranges_are_added_up_over_the_stores() {
-        assert_eq!(reported("3", [[40, 0, 0], [24, 0, 0]]), (Some(3), Some((64, 0, 0))));
+        assert_eq!(
+            reported("3", [[40, 0, 0], [24, 0, 0]]),
+            (Some(3), Some((64, 0, 0)))
+        );
         // `underreplicated` includes the unavailable ranges.
-        assert_eq!(reported("2", [[40, 1, 30], [24, 2, 20]]), (Some(2), Some((64, 3, 47))));
-        assert_eq!(reported("3.0", [[1, 0, 0], [0, 9, 9]]), (Some(3), Some((1, 1, 0))));
+        assert_eq!(
+            reported("2", [[40, 1, 30], [24, 2, 20]]),
+            (Some(2), Some((64, 3, 47)))
+        );
+        assert_eq!(
+            reported("3.0", [[1, 0, 0], [0, 9, 9]]),
+            (Some(3), Some((1, 1, 0)))
+        );
     }
 
     #[test]
@@ -239,21 +286,43 @@ mod tests {
             routine: None,
         };
         let says = |error: SqlFailure, contact: &Contact| failed(error, contact);
-        let breaker = "n1 says: replica unavailable: (n1,s1):1 unable to serve request to r71: lost quorum";
-        for (code, message) in [("58C00", "n1 says: key range id:71 is unavailable"), ("XXUUU", breaker)] {
+        let breaker =
+            "n1 says: replica unavailable: (n1,s1):1 unable to serve request to r71: lost quorum";
+        for (code, message) in [
+            ("58C00", "n1 says: key range id:71 is unavailable"),
+            ("XXUUU", breaker),
+        ] {
             let lost = says(of(Some(code), Failure::rubbish(message)), &connected);
             assert!(matches!(lost, LinearizableResult::NoQuorum(_)), "{code}");
         }
-        assert_eq!(says(of(Some("57014"), Failure::silent("t")), &connected), LinearizableResult::Hung);
-        assert_eq!(says(of(None, Failure::silent("t")), &connected), LinearizableResult::Hung);
+        assert_eq!(
+            says(of(Some("57014"), Failure::silent("t")), &connected),
+            LinearizableResult::Hung
+        );
+        assert_eq!(
+            says(of(None, Failure::silent("t")), &connected),
+            LinearizableResult::Hung
+        );
         for (error, contact) in [
             (of(None, Failure::silent("t")), &contact),
             (of(Some("28P01"), Failure::denied("who?")), &connected),
-            (of(Some("42P01"), Failure::rubbish("no such table")), &connected),
-            (of(Some("XXUUU"), Failure::rubbish("descriptor is being dropped")), &connected),
+            (
+                of(Some("42P01"), Failure::rubbish("no such table")),
+                &connected,
+            ),
+            (
+                of(
+                    Some("XXUUU"),
+                    Failure::rubbish("descriptor is being dropped"),
+                ),
+                &connected,
+            ),
             (of(None, Failure::refused("gone")), &connected),
         ] {
-            assert!(matches!(says(error, contact), LinearizableResult::Unmeasured(_)));
+            assert!(matches!(
+                says(error, contact),
+                LinearizableResult::Unmeasured(_)
+            ));
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Consul servers, over their HTTP API.
 //!
-//! `/v1/agent/self` is answered from the server's own memory, never blocks, and has all of raft's state at
-//! one moment: the known leader, the term and the log. It requires `agent:read`; without that permission
-//! `/v1/status/leader`, which requires none, tells only the leader.
+//! `/v1/agent/self` is answered from the server's own memory, never blocks, and has all of raft's
+//! state at one moment: the known leader, the term and the log. It requires `agent:read`; without
+//! that permission `/v1/status/leader`, which requires none, tells only the leader.
 //!
-//! Not used, because they keep describing a cluster that is lost: `/v1/status/peers`, `/v1/agent/members`,
-//! `?stale` reads, `/v1/health` and DNS (stale by default). Neither is autopilot: it forgets servers that are
-//! gone, so that two of three look complete again.
+//! Not used, because they keep describing a cluster that is lost: `/v1/status/peers`,
+//! `/v1/agent/members`, `?stale` reads, `/v1/health` and DNS (stale by default). Neither is
+//! autopilot: it forgets servers that are gone, so that two of three look complete again.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use super::api::{Api, excerpt};
 use super::hashicorp::RaftStats;
 use super::unanswered::unanswered;
 
-/// `/v1/agent/self` contains the whole running configuration: some 20 kB, more with many listeners and addresses.
+/// `/v1/agent/self` contains the whole running configuration: some 20 kB, more with many listeners
+/// and addresses.
 const BODY_BYTES_MAX: usize = 512 * 1024;
 /// Reads a key that need not exist.
 const CONSISTENT_READ: &str = "/v1/kv/pointsman?consistent";
@@ -45,17 +46,25 @@ pub(super) async fn status(
     own.facts(&api, &answer).map(Facts::Raft)
 }
 
-/// Reads the leader from `/v1/status/leader`. An empty string means that the server knows of no leader.
+/// Reads the leader from `/v1/status/leader`. An empty string means that the server knows of no
+/// leader.
 fn leader_only(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
     let leader: String = api.json(answer)?;
     if !(leader.is_empty() || leader.contains(':')) {
         return Err(api.invalid_response(answer));
     }
-    Ok(RaftFacts { leader: Some(leader).filter(|leader| !leader.is_empty()), ..RaftFacts::default() })
+    Ok(RaftFacts {
+        leader: Some(leader).filter(|leader| !leader.is_empty()),
+        ..RaftFacts::default()
+    })
 }
 
 /// Reads a key through the leader, which first confirms its leadership with a majority.
-pub(super) async fn linearizable(net: &Net, options: &ConsulOptions, url: &Url) -> LinearizableResult {
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &ConsulOptions,
+    url: &Url,
+) -> LinearizableResult {
     let mut contact = Contact::new(options.linearizable_timeout);
     let api = api(net, options, url);
     match api.get(&mut contact, CONSISTENT_READ).await {
@@ -64,10 +73,13 @@ pub(super) async fn linearizable(net: &Net, options: &ConsulOptions, url: &Url) 
     }
 }
 
-/// Judges the answer to a consistent read. Consul adds a header to its own answers, whether or not the key
-/// exists, so a 404 of another server is not mistaken for one.
+/// Judges the answer to a consistent read. Consul adds a header to its own answers, whether or not
+/// the key exists, so a 404 of another server is not mistaken for one.
 fn consistent(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
-    let known = answer.headers.get("x-consul-knownleader").is_some_and(|known| known == "true");
+    let known = answer
+        .headers
+        .get("x-consul-knownleader")
+        .is_some_and(|known| known == "true");
     match answer.status {
         StatusCode::OK | StatusCode::NOT_FOUND if known => LinearizableResult::Passed,
         StatusCode::INTERNAL_SERVER_ERROR if excerpt(answer).contains("No cluster leader") => {
@@ -79,7 +91,13 @@ fn consistent(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
 }
 
 fn api<'a>(net: &'a Net, options: &'a ConsulOptions, base: &'a Url) -> Api<'a> {
-    Api { net, access: &options.access, base, system: "Consul", body_bytes_max: BODY_BYTES_MAX }
+    Api {
+        net,
+        access: &options.access,
+        base,
+        system: "Consul",
+        body_bytes_max: BODY_BYTES_MAX,
+    }
 }
 
 /// The fields of `/v1/agent/self` that are used here.
@@ -118,7 +136,10 @@ impl AgentSelf {
                 api.place()
             )));
         };
-        let OwnConfig { datacenter, node_id } = self.config;
+        let OwnConfig {
+            datacenter,
+            node_id,
+        } = self.config;
         let member = raft.address_of(&node_id).unwrap_or(&node_id).to_owned();
         raft.facts(datacenter, member, &node_id, self.stats.consul.leader_addr)
             .ok_or_else(|| api.invalid_response(answer))
@@ -141,7 +162,10 @@ mod tests {
 
     fn facts(body: &str) -> Result<RaftFacts, Failure> {
         let answer = answer(200, &[], body);
-        with_api(|api| api.json::<AgentSelf>(&answer).and_then(|own| own.facts(api, &answer)))
+        with_api(|api| {
+            api.json::<AgentSelf>(&answer)
+                .and_then(|own| own.facts(api, &answer))
+        })
     }
 
     /// Captured from 1.8.7; fields that are not read are left out.
@@ -155,16 +179,46 @@ mod tests {
 
     #[test]
     fn reads_what_a_server_knows_of_itself() {
-        let follows = facts(&agent_self("Follower", 2, "10.77.20.2:8300", "37.690769ms", "Voter")).unwrap();
-        let RaftFacts { cluster, member, leader, term, index, applied, learner, errors, .. } = follows;
-        assert_eq!((cluster.as_str(), member.as_str()), ("dc1", "10.77.20.1:8300"));
-        assert_eq!((leader.as_deref(), term, learner), (Some("10.77.20.2:8300"), 2, false));
+        let follows = facts(&agent_self(
+            "Follower",
+            2,
+            "10.77.20.2:8300",
+            "37.690769ms",
+            "Voter",
+        ))
+        .unwrap();
+        let RaftFacts {
+            cluster,
+            member,
+            leader,
+            term,
+            index,
+            applied,
+            learner,
+            errors,
+            ..
+        } = follows;
+        assert_eq!(
+            (cluster.as_str(), member.as_str()),
+            ("dc1", "10.77.20.1:8300")
+        );
+        assert_eq!(
+            (leader.as_deref(), term, learner),
+            (Some("10.77.20.2:8300"), 2, false)
+        );
         // Not `last_log_index`: entries that a lost leader could not commit are discarded later.
         assert_eq!((index, applied, errors.len()), (71, 71, 0));
         let leads = facts(&agent_self("Leader", 2, "10.77.20.1:8300", "0", "Voter")).unwrap();
         assert_eq!(leads.leader.as_deref(), Some(leads.member.as_str()));
         assert!(leads.electorate.len() == 3 && leads.electorate.contains(&leads.member));
-        let learns = facts(&agent_self("Follower", 2, "10.77.20.2:8300", "1ms", "Nonvoter")).unwrap();
+        let learns = facts(&agent_self(
+            "Follower",
+            2,
+            "10.77.20.2:8300",
+            "1ms",
+            "Nonvoter",
+        ))
+        .unwrap();
         assert!(learns.learner && learns.electorate.len() == 2);
     }
 
@@ -173,11 +227,17 @@ mod tests {
         // The isolated old leader, which still answers `?stale` reads and DNS.
         let lost = facts(&agent_self("Candidate", 11, "", "57.639304622s", "Voter")).unwrap();
         assert_eq!((lost.leader, lost.term), (None, 11));
-        assert_eq!(lost.errors, ["Candidate; last heard of a leader 57.639304622s ago"]);
+        assert_eq!(
+            lost.errors,
+            ["Candidate; last heard of a leader 57.639304622s ago"]
+        );
         // Without the permission `agent:read` only the leader is known.
         let alone = |body| with_api(|api| leader_only(api, &answer(200, &[], body)));
         assert_eq!(alone("\"\"").unwrap().leader, None);
-        assert_eq!(alone("\"10.77.20.1:8300\"").unwrap().leader.as_deref(), Some("10.77.20.1:8300"));
+        assert_eq!(
+            alone("\"10.77.20.1:8300\"").unwrap().leader.as_deref(),
+            Some("10.77.20.1:8300")
+        );
         assert_eq!(alone("\"hello\"").unwrap_err().class, FailureClass::Rubbish);
         assert_eq!(alone("{}").unwrap_err().class, FailureClass::Rubbish);
     }
@@ -192,22 +252,41 @@ mod tests {
 
     #[test]
     fn only_a_read_through_the_leader_proves_a_quorum() {
-        let read =
-            |status, headers: &[_], body| with_api(|api| consistent(api, &answer(status, headers, body)));
+        let read = |status, headers: &[_], body| {
+            with_api(|api| consistent(api, &answer(status, headers, body)))
+        };
         let known = ("x-consul-knownleader", "true");
         let index = ("x-consul-index", "12");
         assert_eq!(read(404, &[index, known], ""), LinearizableResult::Passed);
         assert_eq!(read(200, &[index, known], "[]"), LinearizableResult::Passed);
         // Captured from the isolated old leader: a stale read, and below the consistent one.
-        let stale = [("x-consul-knownleader", "false"), ("x-consul-lastcontact", "28961"), index];
-        let found =
-            r#"[{"LockIndex":0,"Key":"health","Flags":0,"Value":"MQ==","CreateIndex":12,"ModifyIndex":12}]"#;
-        assert!(matches!(read(200, &stale, found), LinearizableResult::Unmeasured(_)));
-        assert!(matches!(read(500, &[], "No cluster leader"), LinearizableResult::NoQuorum(_)));
+        let stale = [
+            ("x-consul-knownleader", "false"),
+            ("x-consul-lastcontact", "28961"),
+            index,
+        ];
+        let found = r#"[{"LockIndex":0,"Key":"health","Flags":0,"Value":"MQ==","CreateIndex":12,"ModifyIndex":12}]"#;
+        assert!(matches!(
+            read(200, &stale, found),
+            LinearizableResult::Unmeasured(_)
+        ));
+        assert!(matches!(
+            read(500, &[], "No cluster leader"),
+            LinearizableResult::NoQuorum(_)
+        ));
         // A 404 of another server, an election, a missing permission.
-        assert!(matches!(read(404, &[], "404 page not found"), LinearizableResult::Unmeasured(_)));
+        assert!(matches!(
+            read(404, &[], "404 page not found"),
+            LinearizableResult::Unmeasured(_)
+        ));
         let moved = "rpc error making call: node is not the leader";
-        assert!(matches!(read(500, &[], moved), LinearizableResult::Unmeasured(_)));
-        assert!(matches!(read(403, &[], "Permission denied"), LinearizableResult::Unmeasured(_)));
+        assert!(matches!(
+            read(500, &[], moved),
+            LinearizableResult::Unmeasured(_)
+        ));
+        assert!(matches!(
+            read(403, &[], "Permission denied"),
+            LinearizableResult::Unmeasured(_)
+        ));
     }
 }

@@ -1,5 +1,5 @@
-//! Probes every voter of a group, with one file per system. A probe returns facts, never a verdict; the crate
-//! `pointsman_cluster` judges them.
+//! Probes every voter of a group, with one file per system. A probe returns facts, never a verdict;
+//! the crate `pointsman_cluster` judges them.
 
 mod api;
 
@@ -18,9 +18,9 @@ mod mongodb;
 mod mysql;
 mod mysql_gr;
 mod mysql_session;
-mod patroni;
 mod nats;
 mod nomad;
+mod patroni;
 mod postgres;
 mod rabbitmq;
 mod raft_http;
@@ -43,15 +43,26 @@ use pointsman_io::{Failure, FailureClass, Net};
 
 use crate::holding::StreamEnd;
 
-/// Probes all voters of a group concurrently, and returns one view per member, in order. Each member is probed once
-/// and for at most `timeout`, so that a member that hangs never has two open requests.
-pub async fn views(net: &Net, cluster: &Cluster, group: &Group, timeout: Duration) -> Vec<NodeView> {
+/// Probes all voters of a group concurrently, and returns one view per member, in order. Each
+/// member is probed once and for at most `timeout`, so that a member that hangs never has two open
+/// requests.
+pub async fn views(
+    net: &Net,
+    cluster: &Cluster,
+    group: &Group,
+    timeout: Duration,
+) -> Vec<NodeView> {
     let mut asking = tokio::task::JoinSet::new();
     for position in 0..group.members.len() {
         let net = net.clone();
         let kind = cluster.kind.clone();
         let members = group.members.clone();
-        asking.spawn(async move { (position, view(&net, &kind, &members, position, timeout).await) });
+        asking.spawn(async move {
+            (
+                position,
+                view(&net, &kind, &members, position, timeout).await,
+            )
+        });
     }
     let mut views = vec![crashed(); group.members.len()];
     while let Some(asked) = asking.join_next().await {
@@ -72,7 +83,8 @@ pub(super) fn log_crash(why: &tokio::task::JoinError) {
     pointsman_log::error!(%why, "a probe of a voter crashed: this is a bug in Pointsman");
 }
 
-/// A stream that ends when a member loses the leader that it has just named; `None` if the system offers none.
+/// A stream that ends when a member loses the leader that it has just named; `None` if the system
+/// offers none.
 pub(super) fn leader_stream(
     net: Net,
     kind: &ClusterKind,
@@ -86,7 +98,11 @@ pub(super) fn leader_stream(
     if facts.leader.is_none() || facts.learner {
         return None;
     }
-    Some(Box::pin(etcd::watch::until_leader_lost(net, options.access.clone(), url.clone())))
+    Some(Box::pin(etcd::watch::until_leader_lost(
+        net,
+        options.access.clone(),
+        url.clone(),
+    )))
 }
 
 pub(super) async fn view(
@@ -99,11 +115,18 @@ pub(super) async fn view(
     let member = &group[position];
     let asked = match probes(net, kind, group, member, timeout) {
         Some(probes) => probes.status.await,
-        None => Err(Failure::unmeasured(format!("{} is not a {} server", member.endpoint, kind.as_str()))),
+        None => Err(Failure::unmeasured(format!(
+            "{} is not a {} server",
+            member.endpoint,
+            kind.as_str()
+        ))),
     };
     match asked {
         Ok(facts) => NodeView::Answered(facts),
-        Err(Failure { class, description: detail }) => match class {
+        Err(Failure {
+            class,
+            description: detail,
+        }) => match class {
             FailureClass::Refused => NodeView::Refused(detail),
             FailureClass::Silent => NodeView::Silent(detail),
             FailureClass::Denied => NodeView::Denied(detail),
@@ -113,8 +136,8 @@ pub(super) async fn view(
     }
 }
 
-/// Time allowed for the linearizable probe, which only a member with a quorum can answer; `None` for systems that have
-/// no such probe.
+/// Time allowed for the linearizable probe, which only a member with a quorum can answer; `None`
+/// for systems that have no such probe.
 pub fn linearizable_budget(kind: &ClusterKind) -> Option<Duration> {
     kind.profile().linearizable_timeout
 }
@@ -138,16 +161,22 @@ struct Probes<'a> {
 
 impl<'a> Probes<'a> {
     fn status(status: impl Future<Output = Result<Facts, Failure>> + Send + 'a) -> Self {
-        Self { status: Box::pin(status), linearizable: None }
+        Self {
+            status: Box::pin(status),
+            linearizable: None,
+        }
     }
 
     fn and_linearizable(self, probe: impl Future<Output = LinearizableResult> + Send + 'a) -> Self {
-        Self { linearizable: Some(Box::pin(probe)), ..self }
+        Self {
+            linearizable: Some(Box::pin(probe)),
+            ..self
+        }
     }
 }
 
-/// The probes that a system has for a member; `None` if the member's endpoint is not of the system's type.
-/// `timeout` is that of the status probe: the linearizable one has its own.
+/// The probes that a system has for a member; `None` if the member's endpoint is not of the
+/// system's type. `timeout` is that of the status probe: the linearizable one has its own.
 fn probes<'a>(
     net: &'a Net,
     kind: &'a ClusterKind,
@@ -163,13 +192,17 @@ fn probes<'a>(
             .and_linearizable(consul::linearizable(net, of, at.url()?)),
         ClusterKind::Nomad(of) => Probes::status(nomad::status(net, of, at.url()?, timeout))
             .and_linearizable(nomad::linearizable(net, of, at.url()?)),
-        ClusterKind::ZooKeeper(of) => Probes::status(zookeeper::status(net, of, at.port()?, timeout))
-            .and_linearizable(zookeeper::linearizable(net, of, at.port()?)),
+        ClusterKind::ZooKeeper(of) => {
+            Probes::status(zookeeper::status(net, of, at.port()?, timeout))
+                .and_linearizable(zookeeper::linearizable(net, of, at.port()?))
+        }
         ClusterKind::Nats(of) => Probes::status(nats::status(net, of, at.url()?, timeout))
             .and_linearizable(nats::linearizable(net, of, at.url()?)),
         ClusterKind::RaftHttp(of) => Probes::status(raft_http::status(net, of, at.url()?, timeout))
             .and_linearizable(raft_http::linearizable(net, of, at.url()?)),
-        ClusterKind::Postgres(of) => Probes::status(postgres::status(net, of, at.postgres()?, timeout)),
+        ClusterKind::Postgres(of) => {
+            Probes::status(postgres::status(net, of, at.postgres()?, timeout))
+        }
         ClusterKind::Rabbitmq(of) => Probes::status(rabbitmq::status(net, of, at.url()?, timeout))
             .and_linearizable(rabbitmq::linearizable(net, of, at.url()?)),
         ClusterKind::Kafka(of) => Probes::status(kafka::status(net, of, at.port()?, timeout)),
@@ -179,21 +212,33 @@ fn probes<'a>(
         ClusterKind::MysqlGr(of) => Probes::status(mysql_gr::status(net, of, at.port()?, timeout))
             .and_linearizable(mysql_gr::linearizable(net, of, at.port()?)),
         ClusterKind::Mysql(of) => Probes::status(mysql::status(net, of, at.port()?, timeout)),
-        ClusterKind::Redis(of) => Probes::status(redis_replication::status(net, of, at.port()?, timeout)),
-        ClusterKind::RedisSentinel(of) => Probes::status(redis::status(net, of, at.redis()?, timeout)),
-        ClusterKind::RedisCluster(of) => Probes::status(redis_cluster::status(net, of, at.port()?, timeout)),
+        ClusterKind::Redis(of) => {
+            Probes::status(redis_replication::status(net, of, at.port()?, timeout))
+        }
+        ClusterKind::RedisSentinel(of) => {
+            Probes::status(redis::status(net, of, at.redis()?, timeout))
+        }
+        ClusterKind::RedisCluster(of) => {
+            Probes::status(redis_cluster::status(net, of, at.port()?, timeout))
+        }
         ClusterKind::Patroni(of) => Probes::status(patroni::status(net, of, at.url()?, timeout)),
-        ClusterKind::Cassandra(of) => Probes::status(cassandra::status(net, of, at.port()?, timeout))
-            .and_linearizable(cassandra::linearizable(net, of, at.port()?)),
+        ClusterKind::Cassandra(of) => {
+            Probes::status(cassandra::status(net, of, at.port()?, timeout))
+                .and_linearizable(cassandra::linearizable(net, of, at.port()?))
+        }
         ClusterKind::Search(of) => Probes::status(search::status(net, of, at.url()?, timeout))
             .and_linearizable(search::linearizable(net, of, at.url()?)),
         ClusterKind::Vault(of) => Probes::status(vault::status(net, of, at.url()?, timeout))
             .and_linearizable(vault::linearizable(net, of, at.url()?)),
         ClusterKind::Mongodb(of) => Probes::status(mongodb::status(net, of, at.port()?, timeout))
             .and_linearizable(mongodb::linearizable(net, of, at.port()?)),
-        ClusterKind::Cockroachdb(of) => Probes::status(cockroachdb::status(net, of, at.url()?, timeout))
-            .and_linearizable(cockroachdb::linearizable(net, of, at.url()?)),
-        ClusterKind::Yugabytedb(of) => Probes::status(yugabytedb::status(net, of, at.url()?, timeout)),
+        ClusterKind::Cockroachdb(of) => {
+            Probes::status(cockroachdb::status(net, of, at.url()?, timeout))
+                .and_linearizable(cockroachdb::linearizable(net, of, at.url()?))
+        }
+        ClusterKind::Yugabytedb(of) => {
+            Probes::status(yugabytedb::status(net, of, at.url()?, timeout))
+        }
         ClusterKind::Tikv(of) => Probes::status(tikv::status(net, of, at.url()?, timeout))
             .and_linearizable(etcd::linearizable(net, &of.pd, at.url()?)),
     })
@@ -210,8 +255,13 @@ mod tests {
     #[test]
     fn every_system_has_the_probes_that_its_profile_promises() {
         let text = include_str!("../../../../../config/reference.yaml");
-        let around =
-            Environment { directory: "/etc".into(), state: None, runtime: None, processors: 2, site: None };
+        let around = Environment {
+            directory: "/etc".into(),
+            state: None,
+            runtime: None,
+            processors: 2,
+            site: None,
+        };
         let (config, _) = parse(&SourceText::new("reference.yaml", text), &around)
             .unwrap_or_else(|diagnostics| panic!("{}", diagnostics.render(false)));
         let net = Net::new();
@@ -219,9 +269,14 @@ mod tests {
             let kind = &config.clusters[group.cluster].kind;
             for member in &group.members {
                 let probes = probes(&net, kind, &group.members, member, Duration::ZERO);
-                let probes = probes.unwrap_or_else(|| panic!("{}: {}", kind.as_str(), member.endpoint));
+                let probes =
+                    probes.unwrap_or_else(|| panic!("{}: {}", kind.as_str(), member.endpoint));
                 let promised = linearizable_budget(kind).is_some();
-                assert!(!promised || probes.linearizable.is_some(), "{}", kind.as_str());
+                assert!(
+                    !promised || probes.linearizable.is_some(),
+                    "{}",
+                    kind.as_str()
+                );
             }
         }
     }

@@ -1,29 +1,32 @@
 //! MongoDB replica sets: one short session per member and round.
 //!
-//! Every member answers `hello` without a login: whether it is the writable primary, and which member it takes for the
-//! primary. A primary that is cut off still calls itself writable, and acknowledges writes of `w: 1`, for
-//! `electionTimeoutMillis` (10 s by default). Its election id contains the term of its election, so of two primaries
-//! the older one is known (as in drivers: "Server Discovery and Monitoring", "Using electionId and setVersion to detect
-//! stale primaries"). A secondary does not report its term without a login; then the term of its last write is used
+//! Every member answers `hello` without a login: whether it is the writable primary, and which
+//! member it takes for the primary. A primary that is cut off still calls itself writable, and
+//! acknowledges writes of `w: 1`, for `electionTimeoutMillis` (10 s by default). Its election id
+//! contains the term of its election, so of two primaries the older one is known (as in drivers:
+//! "Server Discovery and Monitoring", "Using electionId and setVersion to detect stale primaries").
+//! A secondary does not report its term without a login; then the term of its last write is used
 //! instead.
 //!
-//! A primary needs votes, and arbiters have votes but no data: when a secondary is gone, the primary may stay in office
-//! while nothing that it writes reaches a majority of the members with data. So its commit point is compared with its
-//! log, which always grows: an idle primary writes an entry every 10 s.
+//! A primary needs votes, and arbiters have votes but no data: when a secondary is gone, the
+//! primary may stay in office while nothing that it writes reaches a majority of the members with
+//! data. So its commit point is compared with its log, which always grows: an idle primary writes
+//! an entry every 10 s.
 //!
-//! With a login `replSetGetStatus` is read too, for the term, and for members with priority 0 `replSetGetConfig`, for
-//! whether they vote. An arbiter has no users, and a member that is still syncing may lack some, so the probe
-//! does not log in to these.
+//! With a login `replSetGetStatus` is read too, for the term, and for members with priority 0
+//! `replSetGetConfig`, for whether they vote. An arbiter has no users, and a member that is still
+//! syncing may lack some, so the probe does not log in to these.
 //!
-//! A member that was removed from its set has no vote. It reports that it has no configuration, like a member that was
-//! never added to a set; some versions still report the set's name.
+//! A member that was removed from its set has no vote. It reports that it has no configuration,
+//! like a member that was never added to a set; some versions still report the set's name.
 //!
-//! Not used: `ping`; reads from secondaries; the `health` and `stateStr` of other members in `replSetGetStatus`, which
-//! come from heartbeats that may be 10 s old; `hello.ok`.
+//! Not used: `ping`; reads from secondaries; the `health` and `stateStr` of other members in
+//! `replSetGetStatus`, which come from heartbeats that may be 10 s old; `hello.ok`.
 //!
-//! The quorum probe is a `find` with `readConcern: linearizable`, on a collection that need not exist. The primary
-//! writes a no-op to its log and answers when a majority has it: nothing is written to any collection, and the role
-//! `clusterMonitor` is sufficient. A secondary refuses the read, which says nothing about the quorum.
+//! The quorum probe is a `find` with `readConcern: linearizable`, on a collection that need not
+//! exist. The primary writes a no-op to its log and answers when a majority has it: nothing is
+//! written to any collection, and the role `clusterMonitor` is sufficient. A secondary refuses the
+//! read, which says nothing about the quorum.
 
 use std::time::Duration;
 
@@ -37,11 +40,14 @@ use super::unanswered::unanswered;
 
 /// MaxTimeMSExpired: no majority answered in time, because the read waits for nothing else.
 const NO_MAJORITY_CODE: i64 = 50;
-/// PrimarySteppedDown, InterruptedDueToReplStateChange: the primary stepped down while it waited for a majority.
+/// PrimarySteppedDown, InterruptedDueToReplStateChange: the primary stepped down while it waited
+/// for a majority.
 const STEPPED_DOWN: [i64; 2] = [189, 11602];
-/// The server's time limit as a share of our own: shorter, so that the server can report why it gave up.
+/// The server's time limit as a share of our own: shorter, so that the server can report why it
+/// gave up.
 const SERVER_SHARE: f64 = 0.8;
-/// Log positions are counted in millionths of a second, which tells apart this many writes within one second.
+/// Log positions are counted in millionths of a second, which tells apart this many writes within
+/// one second.
 const PER_SECOND: u64 = 1_000_000;
 
 /// Reads a member's own state and which member it considers the primary.
@@ -67,10 +73,14 @@ async fn ask(
     let has_users = hello.is("isWritablePrimary") || hello.is("secondary");
     if has_users && let Some(login) = options.login.as_ref() {
         log_in(contact, &mut session, login, &hello).await?;
-        let status = session.command(contact, "admin", command("replSetGetStatus")).await?;
+        let status = session
+            .command(contact, "admin", command("replSetGetStatus"))
+            .await?;
         with_status(&mut facts, &status);
         if hello.is("passive") && !facts.learner {
-            let config = session.command(contact, "admin", command("replSetGetConfig")).await?;
+            let config = session
+                .command(contact, "admin", command("replSetGetConfig"))
+                .await?;
             facts.learner = !votes(&config, &facts.member);
         }
     }
@@ -101,24 +111,34 @@ pub(super) async fn linearizable(
     let share = contact.deadline().left().mul_f64(SERVER_SHARE);
     let read = Document::default()
         .with("find", Value::Text("pointsman".to_owned()))
-        .with("filter", Value::Document(Document::default().with("_id", Value::Number(0))))
+        .with(
+            "filter",
+            Value::Document(Document::default().with("_id", Value::Number(0))),
+        )
         .with("limit", Value::Number(1))
         .with("singleBatch", Value::Bool(true))
-        .with("maxTimeMS", Value::Number(i64::try_from(share.as_millis()).unwrap_or(1).max(1)))
+        .with(
+            "maxTimeMS",
+            Value::Number(i64::try_from(share.as_millis()).unwrap_or(1).max(1)),
+        )
         .with(
             "readConcern",
-            Value::Document(Document::default().with("level", Value::Text("linearizable".to_owned()))),
+            Value::Document(
+                Document::default().with("level", Value::Text("linearizable".to_owned())),
+            ),
         );
     match session.command(contact, "config", read).await {
         Ok(_) => LinearizableResult::Passed,
-        Err(MongoFailure { code: Some(code), failure })
-            if code == NO_MAJORITY_CODE || STEPPED_DOWN.contains(&code) =>
-        {
+        Err(MongoFailure {
+            code: Some(code),
+            failure,
+        }) if code == NO_MAJORITY_CODE || STEPPED_DOWN.contains(&code) => {
             LinearizableResult::NoQuorum(failure.description)
         }
-        Err(MongoFailure { code: None, failure }) if failure.class == FailureClass::Silent => {
-            unanswered(failure, contact)
-        }
+        Err(MongoFailure {
+            code: None,
+            failure,
+        }) if failure.class == FailureClass::Silent => unanswered(failure, contact),
         Err(error) => LinearizableResult::Unmeasured(error.failure.description),
     }
 }
@@ -134,14 +154,23 @@ async fn greet<'a>(
     options: &MongodbOptions,
     address: &'a HostPort,
 ) -> Result<(Session<'a>, Document), MongoFailure> {
-    let tls = options
-        .tls
-        .as_ref()
-        .map(|access| TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() });
+    let tls = options.tls.as_ref().map(|access| TrustFiles {
+        ca: access.ca.clone(),
+        identity: access.identity.clone(),
+    });
     let mut session = Session::open(contact, net, address, tls.as_ref()).await?;
     let mut hello = command("hello");
-    if let Some(MongodbLogin { user: Some(user), password: Some(_), database, .. }) = &options.login {
-        hello = hello.with("saslSupportedMechs", Value::Text(format!("{database}.{user}")));
+    if let Some(MongodbLogin {
+        user: Some(user),
+        password: Some(_),
+        database,
+        ..
+    }) = &options.login
+    {
+        hello = hello.with(
+            "saslSupportedMechs",
+            Value::Text(format!("{database}.{user}")),
+        );
     }
     let hello = session.command(contact, "admin", hello).await?;
     Ok((session, hello))
@@ -163,19 +192,29 @@ async fn log_in(
         database: &login.database,
         mechanism: login.mechanism,
     };
-    session.log_in(contact, &who, hello.array("saslSupportedMechs")).await
+    session
+        .log_in(contact, &who, hello.array("saslSupportedMechs"))
+        .await
 }
 
 /// The facts in the answer to `hello`; the error says why the server is not a member of the set.
-fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Result<RaftFacts, String> {
+fn facts(
+    address: &HostPort,
+    options: &MongodbOptions,
+    hello: &Document,
+) -> Result<RaftFacts, String> {
     if hello.text("msg") == Some("isdbgrid") {
-        return Err(format!("{address} is a mongos: list the members of each shard instead"));
+        return Err(format!(
+            "{address} is a mongos: list the members of each shard instead"
+        ));
     }
     let set = hello.text("setName");
     if let (Some(set), Some(wanted)) = (set, &options.set)
         && set != wanted
     {
-        return Err(format!("{address} belongs to the replica set `{set}`, not to `{wanted}`"));
+        return Err(format!(
+            "{address} belongs to the replica set `{set}`, not to `{wanted}`"
+        ));
     }
     // Present only if the member has no configuration, or is not in the one that it has.
     if hello.is("isreplicaset") {
@@ -184,12 +223,16 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
             learner: true,
             outside: true,
             cannot_prove: true,
-            errors: vec!["was removed from its replica set, or has not been added to one yet".to_owned()],
+            errors: vec![
+                "was removed from its replica set, or has not been added to one yet".to_owned(),
+            ],
             ..RaftFacts::default()
         });
     }
     let set = set.ok_or_else(|| format!("{address} is not a member of a replica set"))?;
-    let member = hello.text("me").map_or_else(|| address.to_string(), str::to_owned);
+    let member = hello
+        .text("me")
+        .map_or_else(|| address.to_string(), str::to_owned);
     let primary = hello.is("isWritablePrimary");
     let arbiter = hello.is("arbiterOnly");
     let last = hello.document("lastWrite");
@@ -214,11 +257,18 @@ fn facts(address: &HostPort, options: &MongodbOptions, hello: &Document) -> Resu
         term_of_log: !primary,
         index,
         applied: index,
-        committed: if primary && options.majority_writes { majority.map(position) } else { None },
+        committed: if primary && options.majority_writes {
+            majority.map(position)
+        } else {
+            None
+        },
         learner: options.without_vote.contains(address),
         electable: names(hello.array("hosts")).map(str::to_owned).collect(),
         cannot_prove: !primary,
-        listed: ["hosts", "passives", "arbiters"].iter().map(|list| hello.array(list).len()).sum(),
+        listed: ["hosts", "passives", "arbiters"]
+            .iter()
+            .map(|list| hello.array(list).len())
+            .sum(),
         hidden: hello.is("hidden"),
         arbiter: arbiter && options.majority_writes,
         syncing: !primary && !arbiter && !hello.is("secondary") && options.majority_writes,
@@ -244,25 +294,36 @@ fn position(time: &Document) -> u64 {
     }
 }
 
-/// Adds a follower's own term. A primary keeps the term of its election: if it has just stepped down, the term in the
-/// status would be its successor's.
+/// Adds a follower's own term. A primary keeps the term of its election: if it has just stepped
+/// down, the term in the status would be its successor's.
 fn with_status(facts: &mut RaftFacts, status: &Document) {
     if facts.term_of_log
-        && let Some(term) = status.number("term").and_then(|term| u64::try_from(term).ok())
+        && let Some(term) = status
+            .number("term")
+            .and_then(|term| u64::try_from(term).ok())
     {
         facts.term = term;
         facts.term_of_log = false;
     }
-    if let Some(description) = status.text("infoMessage").filter(|description| !description.is_empty()) {
+    if let Some(description) = status
+        .text("infoMessage")
+        .filter(|description| !description.is_empty())
+    {
         facts.errors.push(description.to_owned());
     }
 }
 
-/// Whether the set's configuration gives a member a vote. `name` may be one of the member's horizon names.
+/// Whether the set's configuration gives a member a vote. `name` may be one of the member's horizon
+/// names.
 fn votes(config: &Document, name: &str) -> bool {
-    let members = config.document("config").map_or(&[][..], |config| config.array("members"));
+    let members = config
+        .document("config")
+        .map_or(&[][..], |config| config.array("members"));
     let is_called = |member: &Document| {
-        let horizons = member.document("horizons").into_iter().flat_map(Document::values);
+        let horizons = member
+            .document("horizons")
+            .into_iter()
+            .flat_map(Document::values);
         names(member.get("host").into_iter().chain(horizons)).any(|known| known == name)
     };
     !members.iter().any(|member| {
@@ -282,7 +343,10 @@ mod tests {
     use super::*;
 
     fn address() -> HostPort {
-        HostPort { host: "db1".to_owned(), port: 27017 }
+        HostPort {
+            host: "db1".to_owned(),
+            port: 27017,
+        }
     }
 
     fn options() -> MongodbOptions {
@@ -302,7 +366,9 @@ mod tests {
 
     fn op_time(seconds: u32, counter: u32, term: i64) -> Value {
         Value::Document(
-            Document::default().with("ts", Value::Timestamp(seconds, counter)).with("t", Value::Number(term)),
+            Document::default()
+                .with("ts", Value::Timestamp(seconds, counter))
+                .with("t", Value::Number(term)),
         )
     }
 
@@ -347,9 +413,18 @@ mod tests {
                 ("electionId", election(6)),
             ],
         );
-        assert_eq!((facts.cluster.as_str(), facts.member.as_str()), ("rs0", "db1:27017"));
-        assert_eq!((facts.leader.as_deref(), facts.term, facts.term_of_log), (Some("db1:27017"), 6, false));
-        assert_eq!((facts.index, facts.committed), (1_700_000_010_000_002, Some(1_700_000_010_000_001)));
+        assert_eq!(
+            (facts.cluster.as_str(), facts.member.as_str()),
+            ("rs0", "db1:27017")
+        );
+        assert_eq!(
+            (facts.leader.as_deref(), facts.term, facts.term_of_log),
+            (Some("db1:27017"), 6, false)
+        );
+        assert_eq!(
+            (facts.index, facts.committed),
+            (1_700_000_010_000_002, Some(1_700_000_010_000_001))
+        );
         assert!(facts.has_data() && !facts.learner);
     }
 
@@ -361,20 +436,40 @@ mod tests {
             ("primary", text("db1:27017")),
         ];
         let mut facts = reported("db2:27017", &secondary);
-        assert_eq!((facts.leader.as_deref(), facts.term, facts.term_of_log), (Some("db1:27017"), 5, true));
-        assert_eq!((facts.applied, facts.committed), (1_700_000_010_000_002, None));
-        with_status(&mut facts, &Document::default().with("term", Value::Number(6)));
+        assert_eq!(
+            (facts.leader.as_deref(), facts.term, facts.term_of_log),
+            (Some("db1:27017"), 5, true)
+        );
+        assert_eq!(
+            (facts.applied, facts.committed),
+            (1_700_000_010_000_002, None)
+        );
+        with_status(
+            &mut facts,
+            &Document::default().with("term", Value::Number(6)),
+        );
         assert_eq!((facts.term, facts.term_of_log), (6, false));
         // A primary that has stepped down since keeps its own term, not its successor's.
-        let mut facts =
-            reported("db1:27017", &[("isWritablePrimary", Value::Bool(true)), ("electionId", election(6))]);
-        with_status(&mut facts, &Document::default().with("term", Value::Number(7)));
+        let mut facts = reported(
+            "db1:27017",
+            &[
+                ("isWritablePrimary", Value::Bool(true)),
+                ("electionId", election(6)),
+            ],
+        );
+        with_status(
+            &mut facts,
+            &Document::default().with("term", Value::Number(7)),
+        );
         assert_eq!(facts.term, 6);
     }
 
     #[test]
     fn without_a_primary() {
-        let secondary = [("isWritablePrimary", Value::Bool(false)), ("secondary", Value::Bool(true))];
+        let secondary = [
+            ("isWritablePrimary", Value::Bool(false)),
+            ("secondary", Value::Bool(true)),
+        ];
         assert_eq!(reported("db2:27017", &secondary).leader, None);
         // Elected, but still catching up.
         let mut elected = secondary.to_vec();
@@ -384,28 +479,47 @@ mod tests {
 
     #[test]
     fn who_votes_and_who_has_data() {
-        let arbiter = [("arbiterOnly", Value::Bool(true)), ("secondary", Value::Bool(false))];
+        let arbiter = [
+            ("arbiterOnly", Value::Bool(true)),
+            ("secondary", Value::Bool(false)),
+        ];
         let facts = reported("db3:27017", &arbiter);
         assert!(facts.arbiter && !facts.has_data() && !facts.learner);
         // Members in RECOVERING, STARTUP2 or ROLLBACK are neither primary nor secondary.
-        let facts =
-            reported("db3:27017", &[("secondary", Value::Bool(false)), ("primary", text("db1:27017"))]);
+        let facts = reported(
+            "db3:27017",
+            &[
+                ("secondary", Value::Bool(false)),
+                ("primary", text("db1:27017")),
+            ],
+        );
         assert!(facts.syncing && !facts.arbiter && facts.leader.is_some());
         let one = options();
-        let one = MongodbOptions { majority_writes: false, without_vote: vec![address()], ..one };
+        let one = MongodbOptions {
+            majority_writes: false,
+            without_vote: vec![address()],
+            ..one
+        };
         let facts = super::facts(&address(), &one, &hello("db1:27017", &arbiter)).unwrap();
         assert!(facts.has_data() && facts.learner);
-        let primary = [("isWritablePrimary", Value::Bool(true)), ("electionId", election(6))];
+        let primary = [
+            ("isWritablePrimary", Value::Bool(true)),
+            ("electionId", election(6)),
+        ];
         let facts = super::facts(&address(), &one, &hello("db1:27017", &primary)).unwrap();
         assert_eq!(facts.committed, None);
 
         let member = |host: &str, votes: i64| {
-            let member = Document::default().with("host", text(host)).with("votes", Value::Number(votes));
+            let member = Document::default()
+                .with("host", text(host))
+                .with("votes", Value::Number(votes));
             Value::Document(member)
         };
         let members = Value::Array(vec![member("db1:27017", 1), member("db4:27017", 0)]);
-        let config =
-            Document::default().with("config", Value::Document(Document::default().with("members", members)));
+        let config = Document::default().with(
+            "config",
+            Value::Document(Document::default().with("members", members)),
+        );
         assert!(votes(&config, "db1:27017") && !votes(&config, "db4:27017"));
         assert!(votes(&config, "db9:27017") && votes(&Document::default(), "db1:27017"));
     }
@@ -417,13 +531,15 @@ mod tests {
             .with("host", text("db4:27017"))
             .with("votes", Value::Number(0))
             .with("horizons", Value::Document(horizons));
-        let members = Document::default().with("members", Value::Array(vec![Value::Document(member)]));
+        let members =
+            Document::default().with("members", Value::Array(vec![Value::Document(member)]));
         let config = Document::default().with("config", Value::Document(members));
         assert!(!votes(&config, "db4:27017") && !votes(&config, "db4.example.com:27017"));
         assert!(votes(&config, "db1.example.com:27017"));
     }
 
-    /// In the form of MongoDB's source (`TopologyCoordinator::fillHelloForReplSet`, `HelloResponse::appendToBuilder`).
+    /// In the form of MongoDB's source (`TopologyCoordinator::fillHelloForReplSet`,
+    /// `HelloResponse::appendToBuilder`).
     #[test]
     fn a_removed_member_has_no_vote() {
         let removed = Document::default()
@@ -431,9 +547,15 @@ mod tests {
             .with("secondary", Value::Bool(false))
             .with("info", text("Does not have a valid replica set config"))
             .with("isreplicaset", Value::Bool(true));
-        for (hello, cluster) in [(removed.clone(), ""), (removed.with("setName", text("rs0")), "rs0")] {
+        for (hello, cluster) in [
+            (removed.clone(), ""),
+            (removed.with("setName", text("rs0")), "rs0"),
+        ] {
             let facts = facts(&address(), &options(), &hello).unwrap();
-            assert!(facts.learner && facts.outside && facts.leader.is_none(), "{facts:?}");
+            assert!(
+                facts.learner && facts.outside && facts.leader.is_none(),
+                "{facts:?}"
+            );
             assert_eq!(facts.cluster, cluster);
         }
     }
@@ -442,7 +564,11 @@ mod tests {
     fn what_is_no_member_of_the_set() {
         let refused = |hello: &Document| facts(&address(), &options(), hello).unwrap_err();
         let of = |elements: &[(&str, Value)]| {
-            elements.iter().fold(Document::default(), |hello, (name, value)| hello.with(name, value.clone()))
+            elements
+                .iter()
+                .fold(Document::default(), |hello, (name, value)| {
+                    hello.with(name, value.clone())
+                })
         };
         let alone = of(&[("isWritablePrimary", Value::Bool(true))]);
         assert!(refused(&alone).contains("is not a member of a replica set"));

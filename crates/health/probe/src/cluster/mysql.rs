@@ -1,11 +1,12 @@
-//! MySQL and MariaDB with one writer and its replicas: one short session per member and round, with a few queries.
+//! MySQL and MariaDB with one writer and its replicas: one short session per member and round, with
+//! a few queries.
 //!
-//! `read_only` is decisive: only a server without it accepts writes from applications. A read-only server without a
-//! replication source was fenced or has restarted. A correctly configured server starts read-only, so that an old
-//! writer that returns cannot write alongside the new one.
+//! `read_only` is decisive: only a server without it accepts writes from applications. A read-only
+//! server without a replication source was fenced or has restarted. A correctly configured server
+//! starts read-only, so that an old writer that returns cannot write alongside the new one.
 //!
-//! The fence record of workflows (`pointsman.fence`) counts the promotions. The count is zero if the user may not
-//! read the record, or if no workflow has moved the writer yet.
+//! The fence record of workflows (`pointsman.fence`) counts the promotions. The count is zero if
+//! the user may not read the record, or if no workflow has moved the writer yet.
 
 use std::time::Duration;
 
@@ -49,21 +50,37 @@ pub(super) async fn status(
             ..facts(state, last_move.as_ref())
         })
     };
-    asked.await.map(Facts::Database).map_err(|error| error.failure)
+    asked
+        .await
+        .map(Facts::Database)
+        .map_err(|error| error.failure)
 }
 
 /// Whether a server has written no transaction to its binary log since it started.
-async fn has_logged_nothing(session: &mut Session, contact: &Contact) -> Result<bool, MysqlFailure> {
-    match session.query(contact, "SHOW GLOBAL STATUS LIKE 'Binlog%cache_use'").await {
+async fn has_logged_nothing(
+    session: &mut Session,
+    contact: &Contact,
+) -> Result<bool, MysqlFailure> {
+    match session
+        .query(contact, "SHOW GLOBAL STATUS LIKE 'Binlog%cache_use'")
+        .await
+    {
         Err(MysqlFailure { code: Some(_), .. }) => Ok(false),
-        rows => Ok(rows?.iter().all(|row| matches!(row.get(1), Some(Some(count)) if count == "0"))),
+        rows => Ok(rows?
+            .iter()
+            .all(|row| matches!(row.get(1), Some(Some(count)) if count == "0"))),
     }
 }
 
 /// The number of the last promotion, and the stage that the promotion or a later fence has reached.
-async fn last_move(session: &mut Session, contact: &Contact) -> Result<Option<(u32, String)>, MysqlFailure> {
+async fn last_move(
+    session: &mut Session,
+    contact: &Contact,
+) -> Result<Option<(u32, String)>, MysqlFailure> {
     let rows = match session.query(contact, FENCE).await {
-        Err(MysqlFailure { code: Some(code), .. }) if NO_RECORD.contains(&code) => return Ok(None),
+        Err(MysqlFailure {
+            code: Some(code), ..
+        }) if NO_RECORD.contains(&code) => return Ok(None),
         rows => rows?,
     };
     let row = rows.into_iter().next();
@@ -93,12 +110,19 @@ fn facts(state: ServerState, last_move: Option<&(u32, String)>) -> DatabaseFacts
         received: state.received.count(),
         replayed: state.executed.count(),
         streaming: state.source.as_ref().is_some_and(Source::runs),
-        only_receives: state.source.as_ref().is_some_and(|source| source.connected && !source.applies),
+        only_receives: state
+            .source
+            .as_ref()
+            .is_some_and(|source| source.connected && !source.applies),
         replays_late: state
             .source
             .as_ref()
             .is_some_and(|source| source.delay > 0 || !source.filters.is_empty()),
-        source: if role == ServerRole::Writer { None } else { state.source.map(|source| source.id) },
+        source: if role == ServerRole::Writer {
+            None
+        } else {
+            state.source.map(|source| source.id)
+        },
         trouble,
         gtids: Some(state.received),
         ..DatabaseFacts::default()

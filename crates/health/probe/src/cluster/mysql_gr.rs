@@ -1,14 +1,16 @@
 //! MySQL Group Replication: one short session per member and round.
 //!
-//! Every member lists the group as it sees it. A member that is cut off still lists itself as `ONLINE`
-//! and `PRIMARY`, is not read-only and answers reads; what reveals it is that it lists half of the members or
-//! more as `UNREACHABLE`. A member's row about itself is believed only if it reports a problem. Not used: a
-//! ping, `SELECT 1`, `@@super_read_only` as a sign of health, reads of tables.
+//! Every member lists the group as it sees it. A member that is cut off still lists itself as
+//! `ONLINE` and `PRIMARY`, is not read-only and answers reads; what reveals it is that it lists
+//! half of the members or more as `UNREACHABLE`. A member's row about itself is believed only if it
+//! reports a problem. Not used: a ping, `SELECT 1`, `@@super_read_only` as a sign of health, reads
+//! of tables.
 //!
-//! The quorum probe is `START TRANSACTION` with the consistency level `BEFORE`: it sends a message through the
-//! group and waits until it returns. Without a majority it waits until there is one again, and neither a timeout
-//! nor `KILL` ends it (seen with 9.7: the session stays, `Killed`, in the hook). So the probe first checks for an
-//! earlier one that still hangs; if there is one, that is the result, and no second one is started.
+//! The quorum probe is `START TRANSACTION` with the consistency level `BEFORE`: it sends a message
+//! through the group and waits until it returns. Without a majority it waits until there is one
+//! again, and neither a timeout nor `KILL` ends it (seen with 9.7: the session stays, `Killed`, in
+//! the hook). So the probe first checks for an earlier one that still hangs; if there is one, that
+//! is the result, and no second one is started.
 
 use std::time::Duration;
 
@@ -21,21 +23,21 @@ use super::mysql_session::{failed, open};
 
 /// One row for each member that this one knows, combined with this member's own state.
 const STATUS_QUERY: &str = "SELECT m.member_id, m.member_state, m.member_role, \
-        IFNULL(s.view_id, ''), IFNULL(s.count_transactions_remote_in_applier_queue, 0), \
-        @@global.server_uuid, @@global.super_read_only, @@global.gtid_executed, \
-        IFNULL((SELECT variable_value FROM performance_schema.global_variables \
-                WHERE variable_name = 'group_replication_group_name'), '') \
-    FROM performance_schema.replication_group_members m \
-    LEFT JOIN performance_schema.replication_group_member_stats s USING (member_id)";
-/// Counts earlier probes that still hang, of this or another site; they are recognized by their text. Every
-/// user may see their own sessions.
+     IFNULL(s.view_id, ''), IFNULL(s.count_transactions_remote_in_applier_queue, 0), \
+     @@global.server_uuid, @@global.super_read_only, @@global.gtid_executed, \
+     IFNULL((SELECT variable_value FROM performance_schema.global_variables \
+     WHERE variable_name = 'group_replication_group_name'), '') \
+     FROM performance_schema.replication_group_members m \
+     LEFT JOIN performance_schema.replication_group_member_stats s USING (member_id)";
+/// Counts earlier probes that still hang, of this or another site; they are recognized by their
+/// text. Every user may see their own sessions.
 const HANGING: &str = "SELECT COUNT(*) FROM information_schema.processlist \
-    WHERE info = 'START TRANSACTION /* pointsman */' AND time >= 2";
+                       WHERE info = 'START TRANSACTION /* pointsman */' AND time >= 2";
 const BEFORE: &str = "SET SESSION group_replication_consistency = 'BEFORE'";
 const BEGIN: &str = "START TRANSACTION /* pointsman */";
 
-/// ER_RUN_HOOK_ERROR, and "The server is not configured properly to be an active member": the member left the
-/// group, or lost it while the transaction was waiting.
+/// ER_RUN_HOOK_ERROR, and "The server is not configured properly to be an active member": the
+/// member left the group, or lost it while the transaction was waiting.
 const NO_QUORUM_CODES: [u16; 2] = [3100, 3092];
 /// ER_SERVER_OFFLINE_MODE: a member that has left the group goes offline (9.x by default).
 const OFFLINE_MODE: u16 = 3032;
@@ -56,14 +58,22 @@ pub(super) async fn status(
     };
     let rows = match asked.await {
         Ok(rows) => rows,
-        Err(MysqlFailure { code: Some(OFFLINE_MODE), .. }) => {
+        Err(MysqlFailure {
+            code: Some(OFFLINE_MODE),
+            ..
+        }) => {
             let state = "offline mode".to_owned();
-            return Ok(Facts::Component(ComponentFacts { state, ..ComponentFacts::default() }));
+            return Ok(Facts::Component(ComponentFacts {
+                state,
+                ..ComponentFacts::default()
+            }));
         }
         Err(error) => return Err(error.failure),
     };
     facts(&rows).map(Facts::Component).ok_or_else(|| {
-        Failure::rubbish(format!("{address} is not a member of Group Replication: it lists no members"))
+        Failure::rubbish(format!(
+            "{address} is not a member of Group Replication: it lists no members"
+        ))
     })
 }
 
@@ -84,7 +94,11 @@ pub(super) async fn linearizable(
         Ok(ready) => ready,
         Err(error) => return LinearizableResult::Unmeasured(error.failure.description),
     };
-    if hanging.first().and_then(|row| row.first()?.as_deref()).is_none_or(|count| count != "0") {
+    if hanging
+        .first()
+        .and_then(|row| row.first()?.as_deref())
+        .is_none_or(|count| count != "0")
+    {
         return LinearizableResult::Hung;
     }
     match session.query(&contact, BEGIN).await {
@@ -124,7 +138,10 @@ fn facts(rows: &[Row]) -> Option<ComponentFacts> {
         .collect::<Option<_>>()?;
 
     let me = listed.iter().find(|member| member.id == own);
-    let unreachable = listed.iter().filter(|member| member.state == "UNREACHABLE").count();
+    let unreachable = listed
+        .iter()
+        .filter(|member| member.state == "UNREACHABLE")
+        .count();
     let (state, view) = match me {
         None => ("not in the group", None),
         // Outside the group a member lists only itself, as OFFLINE or ERROR.
@@ -133,7 +150,10 @@ fn facts(rows: &[Row]) -> Option<ComponentFacts> {
         Some(me) => (me.state, view(me.view, listed.len())),
     };
     let online = me.is_some_and(|me| me.state == "ONLINE");
-    let primaries: Vec<&Listed<'_>> = listed.iter().filter(|member| member.role == "PRIMARY").collect();
+    let primaries: Vec<&Listed<'_>> = listed
+        .iter()
+        .filter(|member| member.role == "PRIMARY")
+        .collect();
     Some(ComponentFacts {
         cluster,
         ready: view.is_some() && online,
@@ -153,11 +173,15 @@ fn facts(rows: &[Row]) -> Option<ComponentFacts> {
     })
 }
 
-/// Parses a view id such as `17952474363871255:5`: the incarnation of the group, and how many membership
-/// changes it has seen.
+/// Parses a view id such as `17952474363871255:5`: the incarnation of the group, and how many
+/// membership changes it has seen.
 fn view(id: &str, size: usize) -> Option<ComponentView> {
     let (name, number) = id.rsplit_once(':')?;
-    Some(ComponentView { number: number.parse().ok()?, name: name.to_owned(), size })
+    Some(ComponentView {
+        number: number.parse().ok()?,
+        name: name.to_owned(),
+        size,
+    })
 }
 
 /// Counts the transactions in a GTID set such as `uuid:1-5:7,uuid:tag:1-2`.
@@ -170,7 +194,9 @@ fn transactions(set: &str) -> u64 {
         }
         None => interval.parse::<u64>().ok().map(|_| 1),
     };
-    let parts = set.split(',').flat_map(|source| source.trim().split(':').skip(1));
+    let parts = set
+        .split(',')
+        .flat_map(|source| source.trim().split(':').skip(1));
     parts.filter_map(of_interval).fold(0, u64::saturating_add)
 }
 
@@ -216,8 +242,12 @@ mod tests {
             ],
         );
         assert_eq!((facts.view, facts.ready), (None, false));
-        assert_eq!((facts.state.as_str(), facts.read_only), ("most members UNREACHABLE", false));
-        // One unreachable member of three is acceptable; two of four are not, because half is no majority.
+        assert_eq!(
+            (facts.state.as_str(), facts.read_only),
+            ("most members UNREACHABLE", false)
+        );
+        // One unreachable member of three is acceptable; two of four are not, because half is no
+        // majority.
         let facts = says(
             "17952474363871255:5",
             &[
@@ -227,8 +257,14 @@ mod tests {
             ],
         );
         let view = facts.view.unwrap();
-        assert_eq!((view.number, view.name.as_str(), view.size), (5, "17952474363871255", 3));
-        assert_eq!((facts.primary.as_deref(), facts.ready, facts.committed), (Some(OWN), true, 13));
+        assert_eq!(
+            (view.number, view.name.as_str(), view.size),
+            (5, "17952474363871255", 3)
+        );
+        assert_eq!(
+            (facts.primary.as_deref(), facts.ready, facts.committed),
+            (Some(OWN), true, 13)
+        );
         let facts = says(
             "1:5",
             &[
@@ -244,7 +280,10 @@ mod tests {
     #[test]
     fn after_a_partition_has_healed_it_goes_through_error_and_recovering() {
         let facts = says("", &[(OWN, "ERROR", "")]);
-        assert_eq!((facts.view, facts.ready, facts.state.as_str()), (None, false, "ERROR"));
+        assert_eq!(
+            (facts.view, facts.ready, facts.state.as_str()),
+            (None, false, "ERROR")
+        );
         let facts = says(
             "17952474363871255:7",
             &[

@@ -14,25 +14,34 @@ pub(super) async fn open(
     login: &MysqlLogin,
     address: &HostPort,
 ) -> Result<Session, MysqlFailure> {
-    let tls = login
-        .tls
-        .as_ref()
-        .map(|access| TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() });
-    let login = Login { address, user: &login.user, password: login.password.as_ref(), tls: tls.as_ref() };
+    let tls = login.tls.as_ref().map(|access| TrustFiles {
+        ca: access.ca.clone(),
+        identity: access.identity.clone(),
+    });
+    let login = Login {
+        address,
+        user: &login.user,
+        password: login.password.as_ref(),
+        tls: tls.as_ref(),
+    };
     Session::open(contact, net, &login).await
 }
 
-/// Maps rows of two columns, name and value. Names become lower case, because MySQL's spelling of them varies.
+/// Maps rows of two columns, name and value. Names become lower case, because MySQL's spelling of
+/// them varies.
 pub(super) fn named(rows: Vec<Row>) -> BTreeMap<String, String> {
     let pair = |row: Row| {
         let mut columns = row.into_iter();
-        Some((columns.next()??.to_ascii_lowercase(), columns.next()?.unwrap_or_default()))
+        Some((
+            columns.next()??.to_ascii_lowercase(),
+            columns.next()?.unwrap_or_default(),
+        ))
     };
     rows.into_iter().filter_map(pair).collect()
 }
 
-/// Judges a failed query, after the login, that needs the other members to answer. `no_quorum_codes`
-/// lists the error codes that mean a missing quorum.
+/// Judges a failed query, after the login, that needs the other members to answer.
+/// `no_quorum_codes` lists the error codes that mean a missing quorum.
 pub(super) fn failed(error: &MysqlFailure, no_quorum_codes: &[u16]) -> LinearizableResult {
     match error.code {
         Some(code) if no_quorum_codes.contains(&code) => {

@@ -1,13 +1,13 @@
 //! NATS JetStream, over the monitoring port of each server.
 //!
-//! The meta group places streams and answers the JetStream API. `/varz` tells which leader a server knows and, on the
-//! leader, the state of its replicas; `/raftz` (2.11 and later) tells the term and how far the log is applied. Each
-//! stream has a raft group of its own, described by `/jsz`.
+//! The meta group places streams and answers the JetStream API. `/varz` tells which leader a server
+//! knows and, on the leader, the state of its replicas; `/raftz` (2.11 and later) tells the term
+//! and how far the log is applied. Each stream has a raft group of its own, described by `/jsz`.
 //!
-//! Not used: `/healthz`, which stays ok for 11 to 14 s on a leader that is cut off, and fails on the two healthy
-//! servers after one of three was killed; its variants and PING, which stay ok forever; and `$JS.API.INFO`, which a
-//! leader that is cut off answers locally. A message to a replicated stream is acknowledged once a majority has it,
-//! which proves a quorum of that stream.
+//! Not used: `/healthz`, which stays ok for 11 to 14 s on a leader that is cut off, and fails on
+//! the two healthy servers after one of three was killed; its variants and PING, which stay ok
+//! forever; and `$JS.API.INFO`, which a leader that is cut off answers locally. A message to a
+//! replicated stream is acknowledged once a majority has it, which proves a quorum of that stream.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,11 +26,13 @@ use super::unanswered::unanswered;
 
 /// `/jsz` has a kilobyte for each stream on the server; the other answers are small.
 const BODY_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Bytes that a client port may send before it acknowledges a message; `INFO` may list many servers.
+/// Bytes that a client port may send before it acknowledges a message; `INFO` may list many
+/// servers.
 const SESSION_BYTES_MAX: usize = 64 * 1024;
 /// Lines that it may send before that.
 const LINES_MAX: usize = 64;
-/// A replica that the leader has not heard from for this long counts as gone. Replicas send something every second.
+/// A replica that the leader has not heard from for this long counts as gone. Replicas send
+/// something every second.
 const REPLICA_QUIET_MAX: Duration = Duration::from_secs(5);
 
 /// Reads a server's view of the meta group, and the streams that it stores.
@@ -40,27 +42,41 @@ pub(super) async fn status(
     url: &Url,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let api = Api { net, access: &options.access, base: url, system: "NATS", body_bytes_max: BODY_BYTES_MAX };
+    let api = Api {
+        net,
+        access: &options.access,
+        base: url,
+        system: "NATS",
+        body_bytes_max: BODY_BYTES_MAX,
+    };
     let mut contact = Contact::new(timeout);
     let server: Varz = api.json(&api.get(&mut contact, "/varz").await?)?;
     let Some(meta) = server.jetstream.meta else {
-        return Err(Failure::unmeasured(format!("{} is not in a JetStream cluster", api.place())));
+        return Err(Failure::unmeasured(format!(
+            "{} is not in a JetStream cluster",
+            api.place()
+        )));
     };
     let mut facts = meta.facts(server.server_name);
     facts.server = server.server_id;
-    let raft = api.get(&mut contact, "/raftz?acc=%24SYS&group=_meta_").await?;
+    let raft = api
+        .get(&mut contact, "/raftz?acc=%24SYS&group=_meta_")
+        .await?;
     if raft.status == StatusCode::OK {
         api.parse::<Raftz>(&raft)?.add_to(&mut facts);
     } else if facts.leader.is_some() && !facts.leads() {
-        // Before 2.11 there is no `/raftz` and no term, and a follower may keep naming a leader that it has lost.
-        // Whether messages still arrive from that leader is seen in `/routez`.
+        // Before 2.11 there is no `/raftz` and no term, and a follower may keep naming a leader
+        // that it has lost. Whether messages still arrive from that leader is seen in `/routez`.
         let routes = api.get(&mut contact, "/routez").await?;
         if routes.status == StatusCode::OK {
             facts.heard = api.parse::<Routez>(&routes)?.heard();
         }
     }
     if options.streams_lost_max.is_some() {
-        let jsz: Jsz = api.json(&api.get(&mut contact, "/jsz?streams=true&config=true").await?)?;
+        let jsz: Jsz = api.json(
+            &api.get(&mut contact, "/jsz?streams=true&config=true")
+                .await?,
+        )?;
         facts.shards = Some(jsz.shards(&facts.member));
     }
     Ok(Facts::Raft(facts))
@@ -119,15 +135,21 @@ impl Meta {
     fn facts(self, member: String) -> RaftFacts {
         let mut leader = Some(self.leader).filter(|leader| !leader.is_empty());
         let mut errors = Vec::new();
-        // Only the leader knows the state of its replicas. It still calls itself the leader for a while after losing
-        // them.
+        // Only the leader knows the state of its replicas. It still calls itself the leader for a
+        // while after losing them.
         if leader.as_ref() == Some(&member) && !is_majority(&self.replicas) {
             let gone = self.replicas.iter().filter(|replica| !replica.is_there());
             let gone: Vec<&str> = gone.map(|replica| replica.name.as_str()).collect();
             errors.push(format!("it is the leader but has lost {}", gone.join(", ")));
             leader = None;
         }
-        RaftFacts { cluster: self.name, member, leader, errors, ..RaftFacts::default() }
+        RaftFacts {
+            cluster: self.name,
+            member,
+            leader,
+            errors,
+            ..RaftFacts::default()
+        }
     }
 }
 
@@ -222,13 +244,21 @@ impl Jsz {
                 Some((format!("{of}/{}", stream.name), group))
             })
         });
-        Shards::count(ShardScope::Whole, streams.map(|(name, group)| (name, group.part(member))))
+        Shards::count(
+            ShardScope::Whole,
+            streams.map(|(name, group)| (name, group.part(member))),
+        )
     }
 }
 
 impl StreamGroup {
     fn part(&self, member: &str) -> Part {
-        let there = self.replicas.iter().filter(|replica| replica.is_there()).count() + 1;
+        let there = self
+            .replicas
+            .iter()
+            .filter(|replica| replica.is_there())
+            .count()
+            + 1;
         let majority = self.replicas.len().div_ceil(2) + 1;
         match self.leader.as_str() {
             "" => Part::Lost,
@@ -241,14 +271,21 @@ impl StreamGroup {
 }
 
 /// Publishes a message to a replicated stream and waits until a majority has it.
-pub(super) async fn linearizable(net: &Net, options: &NatsOptions, url: &Url) -> LinearizableResult {
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &NatsOptions,
+    url: &Url,
+) -> LinearizableResult {
     let Some(publish) = &options.publish else {
         return LinearizableResult::Unmeasured("no subject to publish to is configured".to_owned());
     };
     let Some(place) = authority(url) else {
         return LinearizableResult::Unmeasured(format!("{url} has no host"));
     };
-    let to = HostPort { host: place.host, port: publish.port };
+    let to = HostPort {
+        host: place.host,
+        port: publish.port,
+    };
     let mut contact = Contact::new(options.linearizable_timeout);
     let wire = match log_in(&mut contact, net, options, publish, &to).await {
         Ok(wire) => wire,
@@ -261,7 +298,8 @@ pub(super) async fn linearizable(net: &Net, options: &NatsOptions, url: &Url) ->
     }
 }
 
-/// Logs in with the client protocol, which consists of a few lines of text (NATS, "Client Protocol").
+/// Logs in with the client protocol, which consists of a few lines of text (NATS, "Client
+/// Protocol").
 async fn log_in<'a>(
     contact: &mut Contact,
     net: &Net,
@@ -270,27 +308,37 @@ async fn log_in<'a>(
     to: &'a HostPort,
 ) -> Result<Wire<'a>, Failure> {
     let login = login(publish, contact).await?;
-    let trust = TrustFiles { ca: options.access.ca.clone(), identity: options.access.identity.clone() };
+    let trust = TrustFiles {
+        ca: options.access.ca.clone(),
+        identity: options.access.identity.clone(),
+    };
     let first = (publish.tls == NatsTls::First).then_some(&trust);
     let mut wire = Wire::open(contact, net, to, first, SESSION_BYTES_MAX).await?;
     let info = wire.line(contact).await?;
     let Some(info) = info.strip_prefix("INFO ") else {
-        return Err(Failure::rubbish(format!("{to} does not speak the NATS protocol")));
+        return Err(Failure::rubbish(format!(
+            "{to} does not speak the NATS protocol"
+        )));
     };
     let info: Info = serde_json::from_str(info)
         .map_err(|why| Failure::rubbish(format!("{to} sends an INFO that is not JSON: {why}")))?;
     match publish.tls {
         NatsTls::None if info.tls_required => {
-            return Err(Failure::denied(format!("{to} requires TLS: add `tls: after_info` to `publish`")));
+            return Err(Failure::denied(format!(
+                "{to} requires TLS: add `tls: after_info` to `publish`"
+            )));
         }
         // Without this check, an attacker could obtain the password by leaving TLS out of `INFO`.
         NatsTls::AfterInfo if !info.tls_required && !info.tls_available => {
-            return Err(Failure::denied(format!("{to} offers no TLS, but `publish` requires it")));
+            return Err(Failure::denied(format!(
+                "{to} offers no TLS, but `publish` requires it"
+            )));
         }
         NatsTls::AfterInfo => wire = wire.secure(contact, net, &trust).await?,
         NatsTls::None | NatsTls::First => {}
     }
-    wire.send(contact, format!("CONNECT {login}\r\nPING\r\n").as_bytes()).await?;
+    wire.send(contact, format!("CONNECT {login}\r\nPING\r\n").as_bytes())
+        .await?;
     for _ in 0..LINES_MAX {
         let line = wire.line(contact).await?;
         match line.split_whitespace().next() {
@@ -316,7 +364,10 @@ async fn acknowledged(
     const PAYLOAD: &str = "pointsman";
     let subject = &publish.subject;
     let inbox = format!("_INBOX.pointsman.{:016x}", fastrand::u64(..));
-    let talk = format!("SUB {inbox} 1\r\nPUB {subject} {inbox} {}\r\n{PAYLOAD}\r\nPING\r\n", PAYLOAD.len());
+    let talk = format!(
+        "SUB {inbox} 1\r\nPUB {subject} {inbox} {}\r\n{PAYLOAD}\r\nPING\r\n",
+        PAYLOAD.len()
+    );
     wire.send(contact, talk.as_bytes()).await?;
     for _ in 0..LINES_MAX {
         let line = wire.line(contact).await?;
@@ -363,16 +414,28 @@ fn ack(to: &HostPort, body: &str) -> LinearizableResult {
         description: String,
     }
     match serde_json::from_str(body) {
-        Ok(Ack { error: Some(ErrorBody { code: 503, description }), .. }) => {
-            LinearizableResult::NoQuorum(format!("{to} says: {description}"))
-        }
-        Ok(Ack { error: Some(ErrorBody { code, description }), .. }) => {
-            LinearizableResult::Unmeasured(format!("{to} says {code}: {description}"))
-        }
-        Ok(Ack { stream: Some(_), seq: Some(_), error: None }) => LinearizableResult::Passed,
+        Ok(Ack {
+            error:
+                Some(ErrorBody {
+                    code: 503,
+                    description,
+                }),
+            ..
+        }) => LinearizableResult::NoQuorum(format!("{to} says: {description}")),
+        Ok(Ack {
+            error: Some(ErrorBody { code, description }),
+            ..
+        }) => LinearizableResult::Unmeasured(format!("{to} says {code}: {description}")),
+        Ok(Ack {
+            stream: Some(_),
+            seq: Some(_),
+            error: None,
+        }) => LinearizableResult::Passed,
         _ => {
             let excerpt: String = body.chars().filter(|c| !c.is_control()).take(80).collect();
-            LinearizableResult::Unmeasured(format!("{to} acknowledges with {excerpt}: is there a stream?"))
+            LinearizableResult::Unmeasured(format!(
+                "{to} acknowledges with {excerpt}: is there a stream?"
+            ))
         }
     }
 }
@@ -389,7 +452,10 @@ async fn login(publish: &NatsPublish, contact: &Contact) -> Result<serde_json::V
     let secrets = [("pass", &publish.password), ("auth_token", &publish.token)];
     for (key, place) in secrets {
         if let Some(place) = place {
-            login[key] = read_secret(place, contact.deadline()).await?.reveal().into();
+            login[key] = read_secret(place, contact.deadline())
+                .await?
+                .reveal()
+                .into();
         }
     }
     Ok(login)
@@ -412,7 +478,10 @@ mod tests {
         let leads = meta(
             r#"{"name":"q","leader":"n1","peer":"fjFyEjc1","replicas":[{"name":"n2","current":true,"active":714198812,"peer":"a"},{"name":"n3","current":false,"active":0,"peer":"b"}],"cluster_size":3}"#,
         );
-        assert_eq!((leads.member.as_str(), leads.leader.as_deref()), ("n1", Some("n1")));
+        assert_eq!(
+            (leads.member.as_str(), leads.leader.as_deref()),
+            ("n1", Some("n1"))
+        );
         // Since 2.15 a follower lists replicas too, but does not know their state.
         let follows = meta(
             r#"{"name":"q","leader":"n2","peer":"x","replicas":[{"name":"n2","current":false,"active":9775201507,"peer":"a"},{"name":"n3","current":false,"active":0,"peer":"b"}],"cluster_size":3}"#,
@@ -428,7 +497,10 @@ mod tests {
         );
         assert_eq!(
             (alone.leader, alone.errors),
-            (None, vec!["it is the leader but has lost n2, n3".to_owned()])
+            (
+                None,
+                vec!["it is the leader but has lost n2, n3".to_owned()]
+            )
         );
         // Captured later from 2.15.1: the server's own row is among the replicas.
         let lost = meta(
@@ -444,7 +516,10 @@ mod tests {
             r#"{"server_id":"NAOW","num_routes":3,"routes":[{"rid":6,"remote_id":"NDNN","did_solicit":true,"in_msgs":28,"out_msgs":28},{"rid":7,"remote_id":"NBQD","in_msgs":26},{"rid":8,"remote_id":"NDNN","in_msgs":3}]}"#,
         )
         .unwrap();
-        assert_eq!(routez.heard(), [("NBQD".to_owned(), 26), ("NDNN".to_owned(), 31)].into());
+        assert_eq!(
+            routez.heard(),
+            [("NBQD".to_owned(), 26), ("NDNN".to_owned(), 31)].into()
+        );
     }
 
     #[test]
@@ -456,13 +531,17 @@ mod tests {
         .unwrap();
         let mut facts = RaftFacts::default();
         raftz.add_to(&mut facts);
-        assert_eq!((facts.term, facts.index, facts.applied, facts.leader), (7, 5, 5, None));
+        assert_eq!(
+            (facts.term, facts.index, facts.applied, facts.leader),
+            (7, 5, 5, None)
+        );
     }
 
     #[test]
     fn counts_lost_and_critical_streams() {
         let jsz = |streams: &str| -> Shards {
-            let text = format!(r#"{{"account_details":[{{"name":"$G","stream_detail":[{streams}]}}]}}"#);
+            let text =
+                format!(r#"{{"account_details":[{{"name":"$G","stream_detail":[{streams}]}}]}}"#);
             serde_json::from_str::<Jsz>(&text).unwrap().shards("n1")
         };
         let stream = |leader: &str, replicas: u8, others: [(bool, u64); 2]| {
@@ -487,12 +566,23 @@ mod tests {
 
     #[test]
     fn only_an_acknowledged_message_proves_a_quorum() {
-        let at = HostPort { host: "n1".to_owned(), port: 4222 };
-        assert_eq!(ack(&at, r#"{"stream":"Q","seq":1}"#), LinearizableResult::Passed);
-        // The API's answers about itself are not requested; if one arrives anyway, it proves nothing.
+        let at = HostPort {
+            host: "n1".to_owned(),
+            port: 4222,
+        };
+        assert_eq!(
+            ack(&at, r#"{"stream":"Q","seq":1}"#),
+            LinearizableResult::Passed
+        );
+        // The API's answers about itself are not requested; if one arrives anyway, it proves
+        // nothing.
         let unavailable = r#"{"type":"io.nats.jetstream.api.v1.account_info_response","error":{"code":503,"err_code":10008,"description":"JetStream system temporarily unavailable"}}"#;
-        assert!(matches!(ack(&at, unavailable), LinearizableResult::NoQuorum(_)));
-        let info = r#"{"type":"io.nats.jetstream.api.v1.account_info_response","memory":0,"storage":0}"#;
+        assert!(matches!(
+            ack(&at, unavailable),
+            LinearizableResult::NoQuorum(_)
+        ));
+        let info =
+            r#"{"type":"io.nats.jetstream.api.v1.account_info_response","memory":0,"storage":0}"#;
         assert!(matches!(ack(&at, info), LinearizableResult::Unmeasured(_)));
         let full = r#"{"error":{"code":400,"err_code":10077,"description":"maximum messages exceeded"},"stream":"Q","seq":0}"#;
         assert!(matches!(ack(&at, full), LinearizableResult::Unmeasured(_)));

@@ -1,11 +1,11 @@
 //! Nomad servers, over their HTTP API.
 //!
-//! `/v1/agent/self` is answered from the server's own memory, never blocks, and has all of raft's state at
-//! one moment. It requires `agent:read`.
+//! `/v1/agent/self` is answered from the server's own memory, never blocks, and has all of raft's
+//! state at one moment. It requires `agent:read`.
 //!
-//! Not used: `/v1/status/leader`, which unlike Consul's is forwarded to the leader and hangs without one;
-//! `/v1/agent/health`; `?stale` reads; `/v1/operator/autopilot/health`, which forgets servers that are gone.
-//! A plain read is no proof of a quorum either: the leader answers it alone.
+//! Not used: `/v1/status/leader`, which unlike Consul's is forwarded to the leader and hangs
+//! without one; `/v1/agent/health`; `?stale` reads; `/v1/operator/autopilot/health`, which forgets
+//! servers that are gone. A plain read is no proof of a quorum either: the leader answers it alone.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -35,7 +35,9 @@ pub(super) async fn status(
     timeout: Duration,
 ) -> Result<Facts, Failure> {
     let api = api(net, options, url);
-    let answer = api.get(&mut Contact::new(timeout), "/v1/agent/self").await?;
+    let answer = api
+        .get(&mut Contact::new(timeout), "/v1/agent/self")
+        .await?;
     facts(&api, &answer).map(Facts::Raft)
 }
 
@@ -47,33 +49,50 @@ fn facts(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {
             api.place()
         )));
     };
-    let Tags { id, region, rpc_addr, port } = member.tags;
+    let Tags {
+        id,
+        region,
+        rpc_addr,
+        port,
+    } = member.tags;
     // The name that raft uses for this server when it is the leader.
     let address = match rpc_addr.parse::<IpAddr>() {
         Ok(IpAddr::V6(address)) => format!("[{address}]:{port}"),
         _ => format!("{rpc_addr}:{port}"),
     };
-    raft.facts(region, address, &id, nomad.leader_addr).ok_or_else(|| api.invalid_response(answer))
+    raft.facts(region, address, &id, nomad.leader_addr)
+        .ok_or_else(|| api.invalid_response(answer))
 }
 
 /// Writes a variable through the leader and a majority.
-pub(super) async fn linearizable(net: &Net, options: &NomadOptions, url: &Url) -> LinearizableResult {
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &NomadOptions,
+    url: &Url,
+) -> LinearizableResult {
     let Some(variable) = &options.variable else {
-        return LinearizableResult::Unmeasured("no variable is configured for the proof".to_owned());
+        return LinearizableResult::Unmeasured(
+            "no variable is configured for the proof".to_owned(),
+        );
     };
     let api = api(net, options, url);
     let mut contact = Contact::new(options.linearizable_timeout);
-    match api.put(&mut contact, &format!("/v1/var/{variable}"), ITEMS).await {
+    match api
+        .put(&mut contact, &format!("/v1/var/{variable}"), ITEMS)
+        .await
+    {
         Ok(answer) => proof(&api, &answer),
         Err(failure) => unanswered(failure, &contact),
     }
 }
 
-/// Judges the answer to the write. Nomad reports an accepted write with its raft index, so a 200 of another
-/// server is not mistaken for one.
+/// Judges the answer to the write. Nomad reports an accepted write with its raft index, so a 200 of
+/// another server is not mistaken for one.
 fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
-    let index =
-        answer.headers.get("x-nomad-index").and_then(|index| index.to_str().ok()?.parse::<u64>().ok());
+    let index = answer
+        .headers
+        .get("x-nomad-index")
+        .and_then(|index| index.to_str().ok()?.parse::<u64>().ok());
     match answer.status {
         StatusCode::OK if index.is_some_and(|index| index > 0) => LinearizableResult::Passed,
         StatusCode::OK => LinearizableResult::Unmeasured(api.invalid_response(answer).description),
@@ -85,7 +104,13 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
 }
 
 fn api<'a>(net: &'a Net, options: &'a NomadOptions, base: &'a Url) -> Api<'a> {
-    Api { net, access: &options.access, base, system: "Nomad", body_bytes_max: BODY_BYTES_MAX }
+    Api {
+        net,
+        access: &options.access,
+        base,
+        system: "Nomad",
+        body_bytes_max: BODY_BYTES_MAX,
+    }
 }
 
 /// The fields of `/v1/agent/self` that are used here.
@@ -153,8 +178,17 @@ mod tests {
     #[test]
     fn reads_what_a_server_knows_of_itself() {
         let facts = |body: &str| with_api(|api| facts(api, &answer(200, &[], body)));
-        let follows = facts(&agent_self("10.0.0.2", "10.0.0.1:4647", "Follower", "Voter")).unwrap();
-        assert_eq!((follows.cluster.as_str(), follows.member.as_str()), ("global", "10.0.0.2:4647"));
+        let follows = facts(&agent_self(
+            "10.0.0.2",
+            "10.0.0.1:4647",
+            "Follower",
+            "Voter",
+        ))
+        .unwrap();
+        assert_eq!(
+            (follows.cluster.as_str(), follows.member.as_str()),
+            ("global", "10.0.0.2:4647")
+        );
         assert_eq!(
             (follows.leader.as_deref(), follows.term, follows.learner),
             (Some("10.0.0.1:4647"), 3, false)
@@ -162,15 +196,28 @@ mod tests {
         assert_eq!((follows.index, follows.applied), (385, 384));
         let leads = facts(&agent_self("fd00::2", "[fd00::2]:4647", "Leader", "Voter")).unwrap();
         assert_eq!(leads.leader.as_deref(), Some(leads.member.as_str()));
-        assert!(facts(&agent_self("10.0.0.2", "10.0.0.1:4647", "Follower", "Nonvoter")).unwrap().learner);
+        assert!(
+            facts(&agent_self(
+                "10.0.0.2",
+                "10.0.0.1:4647",
+                "Follower",
+                "Nonvoter"
+            ))
+            .unwrap()
+            .learner
+        );
         let lost = facts(&agent_self("10.0.0.2", "", "Candidate", "Voter")).unwrap();
         assert_eq!(
             (lost.leader, lost.errors),
-            (None, vec!["Candidate; last heard of a leader 7.2s ago".to_owned()])
+            (
+                None,
+                vec!["Candidate; last heard of a leader 7.2s ago".to_owned()]
+            )
         );
         // A client agent, a missing permission, and another service.
-        let client =
-            facts(r#"{"config":{},"stats":{"client":{"known_servers":"10.0.0.1:4647"},"runtime":{}}}"#);
+        let client = facts(
+            r#"{"config":{},"stats":{"client":{"known_servers":"10.0.0.1:4647"},"runtime":{}}}"#,
+        );
         assert!(client.unwrap_err().description.contains("list the servers"));
         let denied = with_api(|api| super::facts(api, &answer(403, &[], "Permission denied")));
         assert_eq!(denied.unwrap_err().class, FailureClass::Denied);
@@ -179,20 +226,31 @@ mod tests {
 
     #[test]
     fn only_a_write_that_was_taken_proves_a_quorum() {
-        let proof =
-            |status, headers: &[_], body| with_api(|api| super::proof(api, &answer(status, headers, body)));
+        let proof = |status, headers: &[_], body| {
+            with_api(|api| super::proof(api, &answer(status, headers, body)))
+        };
         let index = ("x-nomad-index", "391");
         assert_eq!(proof(200, &[index], "null"), LinearizableResult::Passed);
-        assert!(matches!(proof(500, &[], "No cluster leader"), LinearizableResult::NoQuorum(_)));
+        assert!(matches!(
+            proof(500, &[], "No cluster leader"),
+            LinearizableResult::NoQuorum(_)
+        ));
         // A 200 of another server, a missing permission, an election.
         for (status, headers, body) in [
             (200, [("x-nomad-index", "0")], "null"),
             (200, [("x-other", "391")], "{}"),
             (403, [("x-nomad-index", "0")], "Permission denied"),
-            (500, [("x-nomad-index", "0")], "rpc error: leadership lost while committing log"),
+            (
+                500,
+                [("x-nomad-index", "0")],
+                "rpc error: leadership lost while committing log",
+            ),
         ] {
             assert!(
-                matches!(proof(status, &headers, body), LinearizableResult::Unmeasured(_)),
+                matches!(
+                    proof(status, &headers, body),
+                    LinearizableResult::Unmeasured(_)
+                ),
                 "{status} {body}"
             );
         }

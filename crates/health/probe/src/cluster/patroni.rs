@@ -1,13 +1,14 @@
-//! Patroni, over its REST API: each member reports its own state, and those of the others as recorded in the
-//! store that holds the leader's lease.
+//! Patroni, over its REST API: each member reports its own state, and those of the others as
+//! recorded in the store that holds the leader's lease.
 //!
-//! `GET /patroni` is answered from memory and always with 200. `GET /cluster` tells which members have a key
-//! in the store, and which one holds the lease. `GET /config` tells whether commits must wait for a
-//! synchronous standby; it is requested only while there is none. Not used, because they keep reporting
-//! success: `/replica`, `/read-only`, `/health`, `/liveness` and `/readiness` of a replica that is cut off or
-//! whose primary is dead; `/primary` and `/leader` of a primary that is shutting down because it lost its
-//! lease (200 for nine seconds longer than PostgreSQL accepts connections). `dcs_last_seen` advances although
-//! the store has no leader (3.0.2 with etcd's v3 API).
+//! `GET /patroni` is answered from memory and always with 200. `GET /cluster` tells which members
+//! have a key in the store, and which one holds the lease. `GET /config` tells whether commits must
+//! wait for a synchronous standby; it is requested only while there is none. Not used, because they
+//! keep reporting success: `/replica`, `/read-only`, `/health`, `/liveness` and `/readiness` of a
+//! replica that is cut off or whose primary is dead; `/primary` and `/leader` of a primary that is
+//! shutting down because it lost its lease (200 for nine seconds longer than PostgreSQL accepts
+//! connections). `dcs_last_seen` advances although the store has no leader (3.0.2 with etcd's v3
+//! API).
 
 use std::time::Duration;
 
@@ -36,26 +37,40 @@ pub(super) async fn status(
     url: &Url,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let api =
-        Api { net, access: &options.access, base: url, system: "Patroni", body_bytes_max: BODY_BYTES_MAX };
+    let api = Api {
+        net,
+        access: &options.access,
+        base: url,
+        system: "Patroni",
+        body_bytes_max: BODY_BYTES_MAX,
+    };
     let mut contact = Contact::new(timeout);
     let answer = api.get(&mut contact, "/patroni").await?;
     let own: Own = api.json(&answer)?;
     let leads = own.is_primary() && own.is_running();
-    // `/config` is answered from memory, unlike `/cluster`: request it first, so that a slow store does not hide it.
+    // `/config` is answered from memory, unlike `/cluster`: request it first, so that a slow store
+    // does not hide it.
     let config = if own.lacks_synchronous_standby() {
-        api.get(&mut contact, "/config").await.ok().and_then(|answer| api.json(&answer).ok())
+        api.get(&mut contact, "/config")
+            .await
+            .ok()
+            .and_then(|answer| api.json(&answer).ok())
     } else {
         None
     };
     let cluster = if leads || !own.cluster_unlocked {
-        // Only from members that can reach the store: without it the answer is an error, comes too late, or
-        // is outdated.
-        api.get(&mut contact, "/cluster").await.ok().and_then(|answer| api.json(&answer).ok())
+        // Only from members that can reach the store: without it the answer is an error, comes too
+        // late, or is outdated.
+        api.get(&mut contact, "/cluster")
+            .await
+            .ok()
+            .and_then(|answer| api.json(&answer).ok())
     } else {
         None
     };
-    facts(own, cluster, config).map(Facts::Patroni).ok_or_else(|| api.invalid_response(&answer))
+    facts(own, cluster, config)
+        .map(Facts::Patroni)
+        .ok_or_else(|| api.invalid_response(&answer))
 }
 
 /// Combines the answers. `config` is present only for a primary without a synchronous standby.
@@ -63,13 +78,24 @@ fn facts(own: Own, cluster: Option<Cluster>, config: Option<Config>) -> Option<P
     let primary = own.is_primary();
     let running = own.is_running();
     let commits_may_wait = own.lacks_synchronous_standby() && config.is_none();
-    let Own { state, timeline, xlog, replication, pause, .. } = own;
+    let Own {
+        state,
+        timeline,
+        xlog,
+        replication,
+        pause,
+        ..
+    } = own;
     // Without the `patroni` block this is some other JSON API.
     own.patroni?;
     let listed = cluster.map_or_else(Vec::new, |cluster| cluster.members);
-    // While a replica is being created, its base backup streams as well, but it cannot take over yet and may
-    // never be able to.
-    let copied = |name: &str| listed.iter().any(|member| member.name == name && !member.is_running());
+    // While a replica is being created, its base backup streams as well, but it cannot take over
+    // yet and may never be able to.
+    let copied = |name: &str| {
+        listed
+            .iter()
+            .any(|member| member.name == name && !member.is_running())
+    };
     let streaming = replication.iter().filter(|standby| {
         standby.state == "streaming"
             && standby.application_name != COPYING
@@ -80,7 +106,10 @@ fn facts(own: Own, cluster: Option<Cluster>, config: Option<Config>) -> Option<P
         running,
         state,
         unlocked: own.cluster_unlocked,
-        holder: listed.iter().find(|member| member.role.ends_with("leader")).and_then(Listed::place),
+        holder: listed
+            .iter()
+            .find(|member| member.role.ends_with("leader"))
+            .and_then(Listed::place),
         failsafe: own.failsafe_mode_is_active,
         paused: pause,
         system: own.database_system_identifier.unwrap_or_default(),
@@ -90,8 +119,14 @@ fn facts(own: Own, cluster: Option<Cluster>, config: Option<Config>) -> Option<P
         // A standby cluster commits nothing, and Patroni does not manage its synchronous mode.
         commits_wait: own.role != STANDBY_LEADER && config.is_some_and(|config| config.must_wait()),
         commits_may_wait,
-        position: xlog.map_or(0, |xlog| xlog.location.or(xlog.replayed_location).unwrap_or(0)),
-        members: listed.iter().take(MEMBERS_MAX).filter_map(Listed::member).collect(),
+        position: xlog.map_or(0, |xlog| {
+            xlog.location.or(xlog.replayed_location).unwrap_or(0)
+        }),
+        members: listed
+            .iter()
+            .take(MEMBERS_MAX)
+            .filter_map(Listed::member)
+            .collect(),
     })
 }
 
@@ -117,7 +152,10 @@ struct Own {
 
 impl Own {
     fn is_primary(&self) -> bool {
-        matches!(self.role.as_str(), "master" | "primary" | "leader" | STANDBY_LEADER)
+        matches!(
+            self.role.as_str(),
+            "master" | "primary" | "leader" | STANDBY_LEADER
+        )
     }
 
     fn is_running(&self) -> bool {
@@ -125,7 +163,9 @@ impl Own {
     }
 
     fn lacks_synchronous_standby(&self) -> bool {
-        self.is_primary() && self.is_running() && !self.replication.iter().any(Standby::is_synchronous)
+        self.is_primary()
+            && self.is_running()
+            && !self.replication.iter().any(Standby::is_synchronous)
     }
 }
 
@@ -152,7 +192,8 @@ impl Standby {
     }
 }
 
-/// The answer of `GET /config`. Values are interpreted as Patroni does, including `on` and `quorum`.
+/// The answer of `GET /config`. Values are interpreted as Patroni does, including `on` and
+/// `quorum`.
 #[derive(Deserialize, Debug)]
 struct Config {
     #[serde(default)]
@@ -162,12 +203,16 @@ struct Config {
 }
 
 impl Config {
-    /// Whether commits must wait. Without `synchronous_mode_strict` Patroni commits without a standby if there is none.
+    /// Whether commits must wait. Without `synchronous_mode_strict` Patroni commits without a
+    /// standby if there is none.
     fn must_wait(&self) -> bool {
         let on = |value: &serde_json::Value| match value {
             serde_json::Value::Bool(on) => *on,
             serde_json::Value::String(word) => {
-                matches!(word.to_ascii_lowercase().as_str(), "on" | "true" | "yes" | "1" | "quorum")
+                matches!(
+                    word.to_ascii_lowercase().as_str(),
+                    "on" | "true" | "yes" | "1" | "quorum"
+                )
             }
             serde_json::Value::Number(number) => number.as_i64() == Some(1),
             _ => false,
@@ -195,9 +240,13 @@ struct Listed {
 }
 
 impl Listed {
-    /// Since 3.0.4 the state of a running replica tells where its log comes from: its primary, or the archive.
+    /// Since 3.0.4 the state of a running replica tells where its log comes from: its primary, or
+    /// the archive.
     fn is_running(&self) -> bool {
-        matches!(self.state.as_str(), "running" | "streaming" | "in archive recovery")
+        matches!(
+            self.state.as_str(),
+            "running" | "streaming" | "in archive recovery"
+        )
     }
 
     fn place(&self) -> Option<String> {
@@ -205,7 +254,10 @@ impl Listed {
     }
 
     fn member(&self) -> Option<PatroniMember> {
-        Some(PatroniMember { place: self.place()?, running: self.is_running() })
+        Some(PatroniMember {
+            place: self.place()?,
+            running: self.is_running(),
+        })
     }
 }
 
@@ -219,8 +271,9 @@ mod tests {
 
     #[test]
     fn a_replica_without_a_primary_says_all_is_well() {
-        // Captured from Patroni 3.0.2, 40 s after its primary and the majority of etcd were killed: `/replica`,
-        // `/health`, `/liveness` and `/readiness` returned 200, and this answer did not mention it either.
+        // Captured from Patroni 3.0.2, 40 s after its primary and the majority of etcd were killed:
+        // `/replica`, `/health`, `/liveness` and `/readiness` returned 200, and this answer did not
+        // mention it either.
         let facts = parse(
             r#"{"state": "running", "postmaster_start_time": "2026-11-21 07:49:10.256907+00:00",
                 "role": "replica", "server_version": 150018, "xlog": {"received_location": 67249800,
@@ -229,7 +282,10 @@ mod tests {
                 "database_system_identifier": "7710528514042048283",
                 "patroni": {"version": "3.0.2", "scope": "q"}}"#,
         );
-        assert_eq!((facts.primary, facts.running, facts.unlocked), (false, true, false));
+        assert_eq!(
+            (facts.primary, facts.running, facts.unlocked),
+            (false, true, false)
+        );
         assert_eq!((facts.position, facts.timeline), (67_249_800, 1));
         assert_eq!(facts.started, "2026-11-21 07:49:10.256907+00:00");
     }
@@ -268,7 +324,10 @@ mod tests {
             {"name": "n3", "role": "leader", "state": "running", "api_url": "http://10.77.0.4:8008/patroni", "host": "10.77.0.4", "port": 5432, "timeline": 4}]}"#;
         let cluster = serde_json::from_str(cluster).unwrap();
         let facts = facts(serde_json::from_str(own).unwrap(), Some(cluster), None).unwrap();
-        assert_eq!((facts.unlocked, facts.holder.as_deref()), (false, Some("10.77.0.4:8008")));
+        assert_eq!(
+            (facts.unlocked, facts.holder.as_deref()),
+            (false, Some("10.77.0.4:8008"))
+        );
     }
 
     #[test]
@@ -285,11 +344,22 @@ mod tests {
             );
             serde_json::from_str(&text).unwrap()
         };
-        let facts = |state| facts(serde_json::from_str(text).unwrap(), Some(cluster(state)), None).unwrap();
+        let facts = |state| {
+            facts(
+                serde_json::from_str(text).unwrap(),
+                Some(cluster(state)),
+                None,
+            )
+            .unwrap()
+        };
         let copying = facts("creating replica");
         assert_eq!((copying.streaming, copying.members[0].running), (1, false));
         for runs in ["running", "streaming", "in archive recovery"] {
-            assert_eq!((facts(runs).streaming, facts(runs).members[0].running), (2, true), "{runs}");
+            assert_eq!(
+                (facts(runs).streaming, facts(runs).members[0].running),
+                (2, true),
+                "{runs}"
+            );
         }
         // Without the member list of the store, only the name reveals a base backup.
         assert_eq!(parse(text).streaming, 2);
@@ -298,14 +368,20 @@ mod tests {
     #[test]
     fn commits_wait_where_they_must_and_nobody_is_synchronous() {
         let waits_as = |role: &str, config: &str| {
-            let own = format!(r#"{{"state": "running", "role": "{role}", "timeline": 1, "patroni": {{}}}}"#);
+            let own = format!(
+                r#"{{"state": "running", "role": "{role}", "timeline": 1, "patroni": {{}}}}"#
+            );
             let config = serde_json::from_str(config).unwrap();
-            facts(serde_json::from_str(&own).unwrap(), None, Some(config)).unwrap().commits_wait
+            facts(serde_json::from_str(&own).unwrap(), None, Some(config))
+                .unwrap()
+                .commits_wait
         };
         let waits = |config: &str| waits_as("master", config);
         let strict = r#"{"ttl": 30, "synchronous_mode": true, "synchronous_mode_strict": true}"#;
         assert!(waits(strict) && !waits_as("standby_leader", strict));
-        assert!(waits(r#"{"synchronous_mode": "quorum", "synchronous_mode_strict": "on"}"#));
+        assert!(waits(
+            r#"{"synchronous_mode": "quorum", "synchronous_mode_strict": "on"}"#
+        ));
         for goes_on in [
             r#"{"ttl": 30}"#,
             r#"{"synchronous_mode": true}"#,
@@ -314,11 +390,16 @@ mod tests {
         ] {
             assert!(!waits(goes_on), "{goes_on}");
         }
-        let standby =
-            |state: &str| serde_json::from_str::<Standby>(&format!(r#"{{"sync_state": "{state}"}}"#));
-        assert!(standby("sync").unwrap().is_synchronous() && standby("quorum").unwrap().is_synchronous());
+        let standby = |state: &str| {
+            serde_json::from_str::<Standby>(&format!(r#"{{"sync_state": "{state}"}}"#))
+        };
         assert!(
-            !standby("async").unwrap().is_synchronous() && !standby("potential").unwrap().is_synchronous()
+            standby("sync").unwrap().is_synchronous()
+                && standby("quorum").unwrap().is_synchronous()
+        );
+        assert!(
+            !standby("async").unwrap().is_synchronous()
+                && !standby("potential").unwrap().is_synchronous()
         );
     }
 }

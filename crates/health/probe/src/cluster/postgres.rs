@@ -1,7 +1,7 @@
 //! PostgreSQL: one new session per member and round, with a single query.
 //!
-//! The monitoring role needs no permissions beyond logging in. With `pg_monitor` it also sees the state of
-//! replication connections; without it, only that they exist.
+//! The monitoring role needs no permissions beyond logging in. With `pg_monitor` it also sees the
+//! state of replication connections; without it, only that they exist.
 
 use std::time::Duration;
 
@@ -13,18 +13,18 @@ use tokio_postgres::Row;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::FromSql;
 
-/// The timeline of a primary is the one that it writes (the first eight digits of the segment's name);
-/// `pg_control_checkpoint` lags behind it until the first checkpoint after a promotion. The timeline of a
-/// standby is the newest one that it knows of.
+/// The timeline of a primary is the one that it writes (the first eight digits of the segment's
+/// name); `pg_control_checkpoint` lags behind it until the first checkpoint after a promotion. The
+/// timeline of a standby is the newest one that it knows of.
 ///
-/// Commits wait for as many synchronous standbys as `synchronous_standby_names` demands, or one if it gives
-/// no number. Connections whose state we may not see count as synchronous standbys.
+/// Commits wait for as many synchronous standbys as `synchronous_standby_names` demands, or one if
+/// it gives no number. Connections whose state we may not see count as synchronous standbys.
 ///
-/// A primary resumes its log where recovery ended. After a clean start that is the end of the shutdown checkpoint, which
-/// has at most 160 bytes.
+/// A primary resumes its log where recovery ended. After a clean start that is the end of the
+/// shutdown checkpoint, which has at most 160 bytes.
 ///
-/// PostgreSQL 10 has no columns for the sender, and 11 no setting for the delay: they are read so that they may be
-/// missing.
+/// PostgreSQL 10 has no columns for the sender, and 11 no setting for the delay: they are read so
+/// that they may be missing.
 const STATUS_QUERY: &str = "
 SELECT (SELECT system_identifier FROM pg_control_system()) AS system,
        (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint AS started,
@@ -112,10 +112,15 @@ async fn ask(
 ) -> Result<DatabaseFacts, SqlFailure> {
     let session = Session::open(contact, net, &login(options, target)).await?;
     let roles = &options.application.roles;
-    let row = match session.row(STATUS_QUERY, &[roles], contact.deadline()).await {
+    let row = match session
+        .row(STATUS_QUERY, &[roles], contact.deadline())
+        .await
+    {
         // The server was promoted while the query ran, so repeat it.
         Err(error) if error.is(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) => {
-            session.row(STATUS_QUERY, &[roles], contact.deadline()).await?
+            session
+                .row(STATUS_QUERY, &[roles], contact.deadline())
+                .await?
         }
         asked => asked?,
     };
@@ -126,11 +131,14 @@ async fn ask(
 
 /// The failure for a server that speaks the protocol but is not PostgreSQL.
 fn invalid_response(target: &DatabaseTarget) -> Failure {
-    Failure::rubbish(format!("{} does not answer like PostgreSQL", target.address))
+    Failure::rubbish(format!(
+        "{} does not answer like PostgreSQL",
+        target.address
+    ))
 }
 
-/// Whether no application role may log in. These are the configured roles; if there are none, all ordinary roles
-/// count, and `pointsman.fenced_role` must show that a fence has shut some out.
+/// Whether no application role may log in. These are the configured roles; if there are none, all
+/// ordinary roles count, and `pointsman.fenced_role` must show that a fence has shut some out.
 async fn fenced(
     session: &Session,
     row: &Row,
@@ -152,7 +160,11 @@ async fn fenced(
         return Ok(Some(listed && found > 0));
     }
     let asked = session
-        .row("SELECT EXISTS (SELECT FROM pointsman.fenced_role) AS any", &[], contact.deadline())
+        .row(
+            "SELECT EXISTS (SELECT FROM pointsman.fenced_role) AS any",
+            &[],
+            contact.deadline(),
+        )
         .await;
     match asked {
         Ok(row) => Ok(get(&row, "any")),
@@ -183,9 +195,12 @@ fn facts(row: &Row, fenced: Option<bool>) -> Option<DatabaseFacts> {
         sender: get(row, "sender_host")
             .zip(get::<i32>(row, "sender_port").and_then(|port| port.try_into().ok())),
         replays_late: get(row, "replays_late").unwrap_or_default(),
-        writer_end: position("writer_end").zip(get::<f64>(row, "writer_end_ago")).map(|(position, ago)| {
-            LogEnd { position, ago: Duration::try_from_secs_f64(ago).unwrap_or_default() }
-        }),
+        writer_end: position("writer_end")
+            .zip(get::<f64>(row, "writer_end_ago"))
+            .map(|(position, ago)| LogEnd {
+                position,
+                ago: Duration::try_from_secs_f64(ago).unwrap_or_default(),
+            }),
         ..DatabaseFacts::default()
     })
 }

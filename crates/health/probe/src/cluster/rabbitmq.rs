@@ -1,14 +1,16 @@
-//! RabbitMQ 3.10 and later: quorum queues, each a raft group of its own, over the management API; and a publish with
-//! confirmation over AMQP.
+//! RabbitMQ 3.10 and later: quorum queues, each a raft group of its own, over the management API;
+//! and a publish with confirmation over AMQP.
 //!
-//! Each node is asked which nodes it considers running and for the state of the quorum queues, without statistics
-//! (`disable_stats`): those are collected from all nodes, and if one hangs that takes until it is given up (60 s and
-//! more). Without statistics an answer then takes up to 5 s (3.10.8) or 10 s (4.0.5). If it takes longer, the node
-//! counts as silent. Not used, because they are misleading: `aliveness-test` (a classic queue on the node itself), the
-//! health checks (`alarms`, `local-alarms`, `virtual-hosts` and `port-listener` pass without a quorum;
-//! `node-is-quorum-critical` fails although the quorum still holds), and a connection with a passive declare. A
-//! queue's `state: running` and `leader: itself` on an isolated leader are not believed either: what counts is how
-//! many of its members are `online`, and whether the leader is among them, because a dead leader is still named.
+//! Each node is asked which nodes it considers running and for the state of the quorum queues,
+//! without statistics (`disable_stats`): those are collected from all nodes, and if one hangs that
+//! takes until it is given up (60 s and more). Without statistics an answer then takes up to 5 s
+//! (3.10.8) or 10 s (4.0.5). If it takes longer, the node counts as silent. Not used, because they
+//! are misleading: `aliveness-test` (a classic queue on the node itself), the health checks
+//! (`alarms`, `local-alarms`, `virtual-hosts` and `port-listener` pass without a quorum;
+//! `node-is-quorum-critical` fails although the quorum still holds), and a connection with a
+//! passive declare. A queue's `state: running` and `leader: itself` on an isolated leader are not
+//! believed either: what counts is how many of its members are `online`, and whether the leader is
+//! among them, because a dead leader is still named.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,9 +30,11 @@ use super::api::Api;
 const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Errors of a member that are kept.
 const ERRORS_MAX: usize = 16;
-/// How long a node waits for the other nodes to confirm that they run (`rabbit_nodes:list_running`).
+/// How long a node waits for the other nodes to confirm that they run
+/// (`rabbit_nodes:list_running`).
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for the list of nodes with partitions. It needs the statistics, which can take long, so it is optional.
+/// Time limit for the list of nodes with partitions. It needs the statistics, which can take long,
+/// so it is optional.
 const PARTITIONS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Reads a node's view of the nodes and the queues.
@@ -40,21 +44,37 @@ pub(super) async fn status(
     url: &Url,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let api =
-        Api { net, access: &options.access, base: url, system: "RabbitMQ", body_bytes_max: BODY_BYTES_MAX };
-    // This is answered at once, and with wrong credentials there is only one failed login instead of several.
+    let api = Api {
+        net,
+        access: &options.access,
+        base: url,
+        system: "RabbitMQ",
+        body_bytes_max: BODY_BYTES_MAX,
+    };
+    // This is answered at once, and with wrong credentials there is only one failed login instead
+    // of several.
     let contact = &mut Contact::new(timeout);
     api.json::<IgnoredAny>(&api.get(contact, "/api/whoami").await?)?;
-    // These requests run in parallel, because each may take as long as the node waits for another one.
+    // These requests run in parallel, because each may take as long as the node waits for another
+    // one.
     let left = contact.deadline().left();
     let partitions = async {
         let within = left.min(PARTITIONS_WITHIN);
-        let reported = get::<Vec<Partitioned>>(&api, within, "/api/nodes?columns=name,partitions").await;
+        let reported =
+            get::<Vec<Partitioned>>(&api, within, "/api/nodes?columns=name,partitions").await;
         Ok(reported.unwrap_or_default())
     };
     let (overview, nodes, queues, partitions) = tokio::try_join!(
-        get::<Overview>(&api, left, "/api/overview?disable_stats=true&columns=node,cluster_name"),
-        get::<Vec<Node>>(&api, left, "/api/nodes?disable_stats=true&columns=name,running"),
+        get::<Overview>(
+            &api,
+            left,
+            "/api/overview?disable_stats=true&columns=node,cluster_name"
+        ),
+        get::<Vec<Node>>(
+            &api,
+            left,
+            "/api/nodes?disable_stats=true&columns=name,running"
+        ),
         get::<Vec<Queue>>(
             &api,
             left,
@@ -62,7 +82,13 @@ pub(super) async fn status(
         ),
         partitions,
     )?;
-    Ok(Facts::Peer(facts(options, overview, &nodes, &partitions, &queues)))
+    Ok(Facts::Peer(facts(
+        options,
+        overview,
+        &nodes,
+        &partitions,
+        &queues,
+    )))
 }
 
 async fn get<T: serde::de::DeserializeOwned>(
@@ -74,10 +100,12 @@ async fn get<T: serde::de::DeserializeOwned>(
     match api.get(contact, path).await {
         Ok(answer) => api.json(&answer),
         Err(mut failure) => {
-            let took_it = failure.class == FailureClass::Silent && contact.phases.connected.is_some();
+            let took_it =
+                failure.class == FailureClass::Silent && contact.phases.connected.is_some();
             if took_it && timeout <= PEER_TIMEOUT {
                 failure.description.push_str(
-                    "; it may be waiting 10s for another node: set `interval: 15s` to allow for that",
+                    "; it may be waiting 10s for another node: set `interval: 15s` to allow for \
+                     that",
                 );
             }
             Err(failure)
@@ -92,13 +120,19 @@ fn facts(
     partitions: &[Partitioned],
     queues: &[Queue],
 ) -> PeerFacts {
-    let quorum_queues: Vec<&Queue> = queues.iter().filter(|queue| queue.kind == "quorum").collect();
-    // Whether a node is alive is derived from the queues, whose members are queried again each time. `running` is
-    // unreliable: it stays true for a node that has just gone, for up to the net tick time and a quarter (75 s by
-    // default), and stays false for a node that came back after a partition (`ignore`), while its queues work. It is
-    // used only for nodes without a queue.
+    let quorum_queues: Vec<&Queue> = queues
+        .iter()
+        .filter(|queue| queue.kind == "quorum")
+        .collect();
+    // Whether a node is alive is derived from the queues, whose members are queried again each
+    // time. `running` is unreliable: it stays true for a node that has just gone, for up to the net
+    // tick time and a quarter (75 s by default), and stays false for a node that came back after a
+    // partition (`ignore`), while its queues work. It is used only for nodes without a queue.
     let sees = nodes.iter().filter(|node| {
-        let mut its = quorum_queues.iter().filter(|queue| queue.members.contains(&node.name)).peekable();
+        let mut its = quorum_queues
+            .iter()
+            .filter(|queue| queue.members.contains(&node.name))
+            .peekable();
         match its.peek() {
             None => node.running,
             Some(_) => its.any(|queue| queue.online.contains(&node.name)),
@@ -109,7 +143,13 @@ fn facts(
     let errors = partitions
         .iter()
         .filter(|node| !node.partitions.is_empty())
-        .map(|node| format!("{} has seen a partition from {}", node.name, node.partitions.join(", ")));
+        .map(|node| {
+            format!(
+                "{} has seen a partition from {}",
+                node.name,
+                node.partitions.join(", ")
+            )
+        });
     let watched = quorum_queues.iter().filter(|queue| watched(options, queue));
     let parts = watched.map(|queue| (queue.place(), queue.part()));
     PeerFacts {
@@ -127,12 +167,19 @@ fn watched(options: &RabbitmqOptions, queue: &Queue) -> bool {
         Some(beginning) => queue.name.starts_with(beginning),
         None => queue.name == *pattern,
     };
-    options.vhost.as_ref().is_none_or(|vhost| *vhost == queue.vhost)
+    options
+        .vhost
+        .as_ref()
+        .is_none_or(|vhost| *vhost == queue.vhost)
         && (options.queues.is_empty() || options.queues.iter().any(named))
 }
 
 /// Publishes a message to the queue configured for this purpose, through this node.
-pub(super) async fn linearizable(net: &Net, options: &RabbitmqOptions, url: &Url) -> LinearizableResult {
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &RabbitmqOptions,
+    url: &Url,
+) -> LinearizableResult {
     let (Some(publish), Some(place)) = (&options.publish, authority(url)) else {
         return LinearizableResult::Unmeasured("no queue is configured to publish to".to_owned());
     };
@@ -155,8 +202,14 @@ async fn confirmed(
         return Err(Failure::unmeasured("no user is configured"));
     };
     let password = read_secret(password, contact.deadline()).await?;
-    let trust = TrustFiles { ca: options.access.ca.clone(), identity: options.access.identity.clone() };
-    let address = HostPort { host: place.host, port: publish.port };
+    let trust = TrustFiles {
+        ca: options.access.ca.clone(),
+        identity: options.access.identity.clone(),
+    };
+    let address = HostPort {
+        host: place.host,
+        port: publish.port,
+    };
     let target = Target {
         address: &address,
         tls: publish.tls.then_some(&trust),
@@ -204,8 +257,9 @@ fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Er
     Ok(Option::<Vec<String>>::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// A queue of any type. It is deserialized by hand, because an isolated node (3.10.8, captured) writes `online` twice,
-/// first its present view and then the previous one, and most parsers keep the last of two equal keys.
+/// A queue of any type. It is deserialized by hand, because an isolated node (3.10.8, captured)
+/// writes `online` twice, first its present view and then the previous one, and most parsers keep
+/// the last of two equal keys.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Queue {
     name: String,
@@ -227,9 +281,19 @@ impl Queue {
 
     fn part(&self) -> Part {
         let majority = self.members.len() / 2 + 1;
-        let online = self.members.iter().filter(|member| self.online.contains(member)).count();
+        let online = self
+            .members
+            .iter()
+            .filter(|member| self.online.contains(member))
+            .count();
         match online {
-            _ if !self.leader.as_ref().is_some_and(|leader| self.online.contains(leader)) => Part::Lost,
+            _ if !self
+                .leader
+                .as_ref()
+                .is_some_and(|leader| self.online.contains(leader)) =>
+            {
+                Part::Lost
+            }
             n if n < majority => Part::Lost,
             n if n == majority => Part::Critical,
             _ => Part::Safe,
@@ -249,13 +313,19 @@ impl<'de> Deserialize<'de> for Queue {
                 let mut queue = Queue::default();
                 let mut online: Option<Vec<String>> = None;
                 while let Some(key) = map.next_key::<String>()? {
-                    let mut names = || map.next_value::<Option<Vec<String>>>().map(Option::unwrap_or_default);
+                    let mut names = || {
+                        map.next_value::<Option<Vec<String>>>()
+                            .map(Option::unwrap_or_default)
+                    };
                     match key.as_str() {
                         "members" => queue.members = names()?,
                         // Of two lists the shorter one is the present view.
                         "online" => {
                             let reported = names()?;
-                            if online.as_ref().is_none_or(|known| reported.len() < known.len()) {
+                            if online
+                                .as_ref()
+                                .is_none_or(|known| reported.len() < known.len())
+                            {
                                 online = Some(reported);
                             }
                         }
@@ -298,7 +368,8 @@ mod tests {
         (shards.total, shards.lost, shards.critical)
     }
 
-    /// Captured from 3.10.8, like the answers below unless noted otherwise: three nodes and one queue.
+    /// Captured from 3.10.8, like the answers below unless noted otherwise: three nodes and one
+    /// queue.
     const ALL_RUN: &str = r#"[{"partitions":[],"name":"rabbit@qn1","running":true},{"partitions":[],"name":"rabbit@qn2","running":true},{"partitions":[],"name":"rabbit@qn3","running":true}]"#;
 
     #[test]
@@ -307,20 +378,25 @@ mod tests {
             {"name":"amq.gen-x","type":"classic","vhost":"/"}]"#;
         let facts = reported("rabbit@qn2", ALL_RUN, queues);
         assert_eq!((facts.sees.len(), facts.member.as_str()), (3, "rabbit@qn2"));
-        assert_eq!(counts(&facts), (1, 0, 0), "a classic queue has no quorum to lose");
+        assert_eq!(
+            counts(&facts),
+            (1, 0, 0),
+            "a classic queue has no quorum to lose"
+        );
         assert!(facts.errors.is_empty());
     }
 
     #[test]
     fn an_isolated_leader_that_calls_all_nodes_running_sees_none_of_them() {
-        // 9 s after the node was cut off: it lists all nodes as running and its queue has a leader; `online` appears
-        // twice, the second time with the previous state.
+        // 9 s after the node was cut off: it lists all nodes as running and its queue has a leader;
+        // `online` appears twice, the second time with the previous state.
         let nodes = r#"[{"partitions":[],"name":"rabbit@qn1","running":true},{"name":"rabbit@qn2","running":true},{"name":"rabbit@qn3","running":true}]"#;
         let queues = r#"[{"leader":"rabbit@qn1","members":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"name":"qq","online":["rabbit@qn1"],"online":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"type":"quorum","vhost":"/"}]"#;
         let facts = reported("rabbit@qn1", nodes, queues);
         assert_eq!(facts.sees, BTreeSet::from(["rabbit@qn1".to_owned()]));
         assert_eq!(counts(&facts), (1, 1, 0));
-        // The other two at the same time: they still list the isolated node as running, and are electing a leader.
+        // The other two at the same time: they still list the isolated node as running, and are
+        // electing a leader.
         let queues = r#"[{"leader":null,"members":["rabbit@qn1","rabbit@qn3","rabbit@qn2"],"name":"qq","online":["rabbit@qn3","rabbit@qn2"],"type":"quorum","vhost":"/"}]"#;
         let facts = reported("rabbit@qn2", nodes, queues);
         assert_eq!(facts.sees.len(), 2);
@@ -341,7 +417,10 @@ mod tests {
         let queues = r#"[{"name":"qq","type":"quorum","vhost":"/","state":null,"leader":null,"members":["rabbit@qn1","rabbit@qn2","rabbit@qn3"],"online":["rabbit@qn2"],"messages":null}]"#;
         let facts = reported(
             "rabbit@qn2",
-            &nodes.replace("qn1", "qnx").replace("qn2", "qn1").replace("qnx", "qn2"),
+            &nodes
+                .replace("qn1", "qnx")
+                .replace("qn2", "qn1")
+                .replace("qnx", "qn2"),
             queues,
         );
         assert_eq!((facts.sees.len(), counts(&facts)), (1, (1, 1, 0)));
@@ -365,10 +444,12 @@ mod tests {
             )
         };
         let nodes = r#"[{"name":"rabbit1@qn1","running":true},{"name":"rabbit2@qn2","running":true},{"name":"rabbit3@qn3","running":false}]"#;
-        let reported = |leader: &str, online: &str| reported("rabbit1@qn1", nodes, &queue(leader, online));
+        let reported =
+            |leader: &str, online: &str| reported("rabbit1@qn1", nodes, &queue(leader, online));
         let alone = reported("rabbit1@qn1", r#"["rabbit1@qn1"]"#);
         assert_eq!((alone.sees.len(), counts(&alone)), (1, (1, 1, 0)));
-        // One node of three hangs, which was the leader: the queue is lost until the others have elected a new one.
+        // One node of three hangs, which was the leader: the queue is lost until the others have
+        // elected a new one.
         let two = r#"["rabbit1@qn1","rabbit2@qn2"]"#;
         assert_eq!(counts(&reported("rabbit3@qn3", two)), (1, 1, 0));
         assert_eq!(counts(&reported("rabbit2@qn2", two)), (1, 0, 1));
@@ -380,7 +461,9 @@ mod tests {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         const WAIT: Duration = Duration::from_millis(700);
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url: Url = format!("http://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let url: Url = format!("http://{}", listener.local_addr().unwrap())
+            .parse()
+            .unwrap();
         let mut node = tokio::task::JoinSet::new();
         node.spawn(async move {
             let mut answering = tokio::task::JoinSet::new();
@@ -394,23 +477,35 @@ mod tests {
                         // Statistics are delayed until the node that hangs is given up.
                         _ if !request.contains("disable_stats=true") => (90 * WAIT, "[]"),
                         "/api/overview" => (WAIT, r#"{"node":"a","cluster_name":"c"}"#),
-                        "/api/nodes" => {
-                            (WAIT, r#"[{"name":"a","running":true},{"name":"b","running":false}]"#)
-                        }
+                        "/api/nodes" => (
+                            WAIT,
+                            r#"[{"name":"a","running":true},{"name":"b","running":false}]"#,
+                        ),
                         _ => (WAIT, "[]"),
                     };
                     tokio::time::sleep(wait).await;
-                    let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+                    let answer = format!(
+                        "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
+                        body.len()
+                    );
                     let _ = stream.write_all(answer.as_bytes()).await;
                 });
             }
         });
-        let asked = async |timeout| status(&Net::new(), &RabbitmqOptions::default(), &url, timeout).await;
+        let asked =
+            async |timeout| status(&Net::new(), &RabbitmqOptions::default(), &url, timeout).await;
         // One after the other the requests would take three waits.
-        let Ok(Facts::Peer(facts)) = asked(WAIT * 5 / 2).await else { panic!("no answer") };
+        let Ok(Facts::Peer(facts)) = asked(WAIT * 5 / 2).await else {
+            panic!("no answer")
+        };
         assert_eq!((facts.member.as_str(), facts.sees.len()), ("a", 1));
         let failure = asked(WAIT / 2).await.unwrap_err();
-        assert!(failure.description.ends_with("set `interval: 15s` to allow for that"), "{failure}");
+        assert!(
+            failure
+                .description
+                .ends_with("set `interval: 15s` to allow for that"),
+            "{failure}"
+        );
     }
 
     #[test]
@@ -429,20 +524,36 @@ mod tests {
                 r#"{{"leader":null,"members":["a"],"name":"{name}","online":[],"type":"quorum","vhost":"{vhost}"}}"#
             )
         };
-        let queues =
-            format!("[{},{},{}]", queue("/", "orders.eu"), queue("shop", "orders.us"), queue("shop", "mail"));
+        let queues = format!(
+            "[{},{},{}]",
+            queue("/", "orders.eu"),
+            queue("shop", "orders.us"),
+            queue("shop", "mail")
+        );
         let lost = |vhost: Option<&str>, patterns: &[&str]| {
             let options = RabbitmqOptions {
                 vhost: vhost.map(str::to_owned),
-                queues: patterns.iter().map(|pattern| (*pattern).to_owned()).collect(),
+                queues: patterns
+                    .iter()
+                    .map(|pattern| (*pattern).to_owned())
+                    .collect(),
                 parts_lost_max: LostMax::Count(0),
                 ..RabbitmqOptions::default()
             };
-            reported_of(&options, "a", "[]", &queues).shards.unwrap().names
+            reported_of(&options, "a", "[]", &queues)
+                .shards
+                .unwrap()
+                .names
         };
-        assert_eq!(lost(None, &[]), ["orders.eu", "shop/orders.us", "shop/mail"]);
+        assert_eq!(
+            lost(None, &[]),
+            ["orders.eu", "shop/orders.us", "shop/mail"]
+        );
         assert_eq!(lost(Some("shop"), &[]), ["shop/orders.us", "shop/mail"]);
-        assert_eq!(lost(None, &["orders.*", "nothing"]), ["orders.eu", "shop/orders.us"]);
+        assert_eq!(
+            lost(None, &["orders.*", "nothing"]),
+            ["orders.eu", "shop/orders.us"]
+        );
         assert_eq!(lost(Some("shop"), &["mail"]), ["shop/mail"]);
     }
 }

@@ -1,7 +1,7 @@
 //! Redis and Valkey with one primary and its replicas: one new session per member and round.
 //!
-//! A primary is named by its replication ID, which its replicas share. That shows whom a replica follows, whatever
-//! address it uses, and tells a restarted primary from the one before it.
+//! A primary is named by its replication ID, which its replicas share. That shows whom a replica
+//! follows, whatever address it uses, and tells a restarted primary from the one before it.
 
 use std::time::Duration;
 
@@ -17,13 +17,24 @@ pub(super) async fn status(
     address: &HostPort,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let tls = (options.tls.as_ref())
-        .map(|access| TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() });
+    let tls = (options.tls.as_ref()).map(|access| TrustFiles {
+        ca: access.ca.clone(),
+        identity: access.identity.clone(),
+    });
     let user = options.login.user.as_deref();
     let password = options.login.password.as_ref();
     let mut contact = Contact::new(timeout);
-    let mut session =
-        Session::open(&mut contact, net, &Login { address, user, password, tls: tls.as_ref() }).await?;
+    let mut session = Session::open(
+        &mut contact,
+        net,
+        &Login {
+            address,
+            user,
+            password,
+            tls: tls.as_ref(),
+        },
+    )
+    .await?;
     let state = session.state(&contact).await?;
     session.finish(&contact, net);
     Ok(Facts::Database(facts(state)))
@@ -32,9 +43,17 @@ pub(super) async fn status(
 fn facts(state: ServerState) -> DatabaseFacts {
     let standby = state.role == ServerRole::Replica;
     let end = &state.offsets.current;
-    let trouble = if standby { state.source.as_ref().and_then(Source::trouble) } else { None };
+    let trouble = if standby {
+        state.source.as_ref().and_then(Source::trouble)
+    } else {
+        None
+    };
     DatabaseFacts {
-        name: if state.source.is_some() { state.run_id.clone() } else { end.id.clone() },
+        name: if state.source.is_some() {
+            state.run_id.clone()
+        } else {
+            end.id.clone()
+        },
         standby,
         fenced: state.role == ServerRole::Fenced,
         read_only: state.lacks_replicas,

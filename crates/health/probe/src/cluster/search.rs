@@ -1,15 +1,15 @@
 //! Elasticsearch 7 and later, and OpenSearch, over their REST API.
 //!
-//! A node is asked for its own copy of the cluster state (`local=true`), which never blocks. It has the
-//! elected leader, the term, the version of the state, and the nodes with a vote. A node applies a state only
-//! after a majority of the voters has accepted it, so no node can name a leader that was never elected. The
-//! health of the shards is taken from the same copy.
+//! A node is asked for its own copy of the cluster state (`local=true`), which never blocks. It has
+//! the elected leader, the term, the version of the state, and the nodes with a vote. A node
+//! applies a state only after a majority of the voters has accepted it, so no node can name a
+//! leader that was never elected. The health of the shards is taken from the same copy.
 //!
-//! Not used, because they keep describing a cluster that is lost: `GET /`, `_cat/nodes?local`, searches, and
-//! the counts in `_cluster/health` (an isolated leader reports green for half a minute; `status: red` means
-//! no leader as well as a single lost shard). Writing a document proves no quorum either: without a leader
-//! OpenSearch still accepts documents wherever a shard has its copies
-//! (`cluster.no_cluster_manager_block: metadata_write`).
+//! Not used, because they keep describing a cluster that is lost: `GET /`, `_cat/nodes?local`,
+//! searches, and the counts in `_cluster/health` (an isolated leader reports green for half a
+//! minute; `status: red` means no leader as well as a single lost shard). Writing a document proves
+//! no quorum either: without a leader OpenSearch still accepts documents wherever a shard has its
+//! copies (`cluster.no_cluster_manager_block: metadata_write`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,8 +36,8 @@ const NO_CLUSTER: &str = "_na_";
 const OWN: &str = "/_nodes/_local/os?filter_path=nodes.*.roles";
 /// Without the metadata of any index, which may amount to megabytes and is not needed.
 const STATE: &str = "metadata,version,blocks/pointsman?local=true&ignore_unavailable=true&allow_no_indices=true\
-                     &expand_wildcards=none&filter_path=cluster_uuid,version,master_node,cluster_manager_node,\
-                     blocks.global,metadata.cluster_coordination";
+     &expand_wildcards=none&filter_path=cluster_uuid,version,master_node,cluster_manager_node,\
+     blocks.global,metadata.cluster_coordination";
 const HEALTH: &str = "/_cluster/health?local=true&level=shards&filter_path=cluster_name,\
                       indices.*.number_of_replicas,indices.*.shards.*.primary_active,\
                       indices.*.shards.*.active_shards";
@@ -58,16 +58,22 @@ pub(super) async fn status(
     };
     let state: State = get(&api, contact, &format!("/_cluster/state/{elected},{STATE}")).await?;
     let health: Health = get(&api, contact, HEALTH).await?;
-    facts(options, own, state, health).map(Facts::Raft).ok_or_else(|| {
-        Failure::rubbish(format!(
-            "{} does not answer like {}: it should describe one node, itself",
-            api.place(),
-            api.system
-        ))
-    })
+    facts(options, own, state, health)
+        .map(Facts::Raft)
+        .ok_or_else(|| {
+            Failure::rubbish(format!(
+                "{} does not answer like {}: it should describe one node, itself",
+                api.place(),
+                api.system
+            ))
+        })
 }
 
-async fn get<T: DeserializeOwned>(api: &Api<'_>, contact: &mut Contact, path: &str) -> Result<T, Failure> {
+async fn get<T: DeserializeOwned>(
+    api: &Api<'_>,
+    contact: &mut Contact,
+    path: &str,
+) -> Result<T, Failure> {
     api.json(&api.get(contact, path).await?)
 }
 
@@ -76,19 +82,35 @@ fn api<'a>(net: &'a Net, options: &'a SearchOptions, base: &'a Url) -> Api<'a> {
         SearchDialect::Elasticsearch => "Elasticsearch",
         SearchDialect::Opensearch => "OpenSearch",
     };
-    Api { net, access: &options.access, base, system, body_bytes_max: BODY_BYTES_MAX }
+    Api {
+        net,
+        access: &options.access,
+        base,
+        system,
+        body_bytes_max: BODY_BYTES_MAX,
+    }
 }
 
-/// Combines the answers; `None` if `own` does not describe exactly one node, the one that was asked.
+/// Combines the answers; `None` if `own` does not describe exactly one node, the one that was
+/// asked.
 fn facts(options: &SearchOptions, own: Own, state: State, health: Health) -> Option<RaftFacts> {
     let mut nodes = own.nodes.into_iter();
-    let (Some((member, node)), None) = (nodes.next(), nodes.next()) else { return None };
+    let (Some((member, node)), None) = (nodes.next(), nodes.next()) else {
+        return None;
+    };
     let coordination = state.metadata.cluster_coordination;
     let blocks = state.blocks.global;
-    let blocked = blocks.values().any(|block| block.levels.iter().any(|level| level == "write"));
+    let blocked = blocks
+        .values()
+        .any(|block| block.levels.iter().any(|level| level == "write"));
     Some(RaftFacts {
-        cluster: Some(state.cluster_uuid).filter(|id| id != NO_CLUSTER).unwrap_or_default(),
-        learner: !node.roles.iter().any(|role| matches!(role.as_str(), "master" | "cluster_manager")),
+        cluster: Some(state.cluster_uuid)
+            .filter(|id| id != NO_CLUSTER)
+            .unwrap_or_default(),
+        learner: !node
+            .roles
+            .iter()
+            .any(|role| matches!(role.as_str(), "master" | "cluster_manager")),
         member,
         // Without a leader writes are blocked for that reason alone.
         refuses_writes: blocked && state.elected.is_some(),
@@ -97,14 +119,21 @@ fn facts(options: &SearchOptions, own: Own, state: State, health: Health) -> Opt
         index: state.version,
         applied: state.version,
         electorate: coordination.last_committed_config,
-        errors: blocks.into_values().map(|block| block.description).take(ERRORS_MAX).collect(),
+        errors: blocks
+            .into_values()
+            .map(|block| block.description)
+            .take(ERRORS_MAX)
+            .collect(),
         shards: Some(shards(options, health)),
         ..RaftFacts::default()
     })
 }
 
 fn shards(options: &SearchOptions, health: Health) -> Shards {
-    let parts = health.indices.into_iter().filter(|(name, _)| watched(options, name));
+    let parts = health
+        .indices
+        .into_iter()
+        .filter(|(name, _)| watched(options, name));
     let parts = parts.flat_map(|(name, index)| {
         let replicas = index.number_of_replicas;
         index
@@ -123,21 +152,30 @@ fn watched(options: &SearchOptions, index: &str) -> bool {
     options.indices.is_empty() || options.indices.iter().any(named)
 }
 
-/// Changes a field in the mapping of an index that exists for this purpose, through this node. The leader may
-/// confirm the change only after a majority has accepted the new cluster state.
-pub(super) async fn linearizable(net: &Net, options: &SearchOptions, url: &Url) -> LinearizableResult {
+/// Changes a field in the mapping of an index that exists for this purpose, through this node. The
+/// leader may confirm the change only after a majority has accepted the new cluster state.
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &SearchOptions,
+    url: &Url,
+) -> LinearizableResult {
     let Some(index) = &options.proof_index else {
         return LinearizableResult::Unmeasured("no index is configured for the proof".to_owned());
     };
-    // The value must differ each time: a change without effect is acknowledged even by a leader without a majority.
-    let body = format!(r#"{{"_meta":{{"pointsman":"{:016x}"}}}}"#, fastrand::u64(..));
+    // The value must differ each time: a change without effect is acknowledged even by a leader
+    // without a majority.
+    let body = format!(
+        r#"{{"_meta":{{"pointsman":"{:016x}"}}}}"#,
+        fastrand::u64(..)
+    );
     let leader = match options.dialect {
         SearchDialect::Elasticsearch => "master",
         SearchDialect::Opensearch => "cluster_manager",
     };
     // Shorter than our own timeout, so that the node can report why it gave up.
     let server_timeout = options.linearizable_timeout.as_millis() * 3 / 4;
-    let path = format!("/{index}/_mapping?{leader}_timeout={server_timeout}ms&timeout={server_timeout}ms");
+    let path =
+        format!("/{index}/_mapping?{leader}_timeout={server_timeout}ms&timeout={server_timeout}ms");
     let mut contact = Contact::new(options.linearizable_timeout);
     let api = api(net, options, url);
     match api.put(&mut contact, &path, &body).await {
@@ -196,9 +234,13 @@ struct Node {
 struct State {
     cluster_uuid: String,
     version: u64,
-    /// The id of the elected node; `null` while the node knows of none. The field is mandatory: a state
-    /// without it does not mean that there is no leader.
-    #[serde(alias = "master_node", alias = "cluster_manager_node", deserialize_with = "required_option")]
+    /// The id of the elected node; `null` while the node knows of none. The field is mandatory: a
+    /// state without it does not mean that there is no leader.
+    #[serde(
+        alias = "master_node",
+        alias = "cluster_manager_node",
+        deserialize_with = "required_option"
+    )]
     elected: Option<String>,
     #[serde(default)]
     blocks: Blocks,
@@ -303,7 +345,11 @@ mod tests {
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
         let net = Net::new();
         let options = SearchOptions::default();
-        of(&api(&net, &options, &"http://search.example:9200".parse().unwrap()))
+        of(&api(
+            &net,
+            &options,
+            &"http://search.example:9200".parse().unwrap(),
+        ))
     }
 
     fn read<T: DeserializeOwned>(body: &str) -> Result<T, Failure> {
@@ -325,13 +371,22 @@ mod tests {
     fn reads_what_a_node_says() {
         // Captured from OpenSearch 2.19.1: three nodes, one index with a replica and one without.
         let facts = reported(&SearchOptions::default(), FOLLOWS, GREEN);
-        assert_eq!((facts.member.as_str(), facts.term, facts.index), ("QoSU93pVSmabTc-PdHWubA", 1, 16));
+        assert_eq!(
+            (facts.member.as_str(), facts.term, facts.index),
+            ("QoSU93pVSmabTc-PdHWubA", 1, 16)
+        );
         assert_eq!(facts.leader.as_deref(), Some("sMbbqa3ESry64raMrIE5DQ"));
-        assert_eq!((facts.electorate.len(), facts.learner, counts(&facts)), (3, false, (4, 0, 0)));
+        assert_eq!(
+            (facts.electorate.len(), facts.learner, counts(&facts)),
+            (3, false, (4, 0, 0))
+        );
         // From Elasticsearch 7.17.28, before the node has found the others.
         let fresh = r#"{"cluster_name":"t","cluster_uuid":"_na_","version":0,"master_node":null,"blocks":{"global":{"1":{"description":"state not recovered / initialized","retryable":true,"disable_state_persistence":true,"levels":["read","write","metadata_read","metadata_write"]},"2":{"description":"no master","retryable":true,"levels":["write","metadata_write"]}}},"metadata":{"cluster_coordination":{"term":0,"last_committed_config":[],"last_accepted_config":[],"voting_config_exclusions":[]}}}"#;
         let facts = reported(&SearchOptions::default(), fresh, r#"{"cluster_name":"t"}"#);
-        assert_eq!((facts.cluster.as_str(), facts.leader, facts.errors.len()), ("", None, 2));
+        assert_eq!(
+            (facts.cluster.as_str(), facts.leader, facts.errors.len()),
+            ("", None, 2)
+        );
     }
 
     #[test]
@@ -340,18 +395,25 @@ mod tests {
             let block = format!(
                 r#""version":16,"blocks":{{"global":{{"6":{{"description":"cluster read-only (api)","retryable":false,"levels":[{levels}]}}}}}}"#
             );
-            reported(&SearchOptions::default(), &FOLLOWS.replace(r#""version":16"#, &block), GREEN)
+            reported(
+                &SearchOptions::default(),
+                &FOLLOWS.replace(r#""version":16"#, &block),
+                GREEN,
+            )
         };
         let facts = blocked(r#""write","metadata_write""#);
-        assert!(facts.refuses_writes && facts.errors == ["cluster read-only (api)"], "{facts:?}");
+        assert!(
+            facts.refuses_writes && facts.errors == ["cluster read-only (api)"],
+            "{facts:?}"
+        );
         assert!(!blocked(r#""metadata_write""#).refuses_writes);
         assert!(!reported(&SearchOptions::default(), FOLLOWS, GREEN).refuses_writes);
     }
 
     #[test]
     fn a_node_without_a_leader_has_none_whatever_its_shards_say() {
-        // The survivor after two nodes were killed: it reports every primary as active and accepts documents,
-        // but there is no leader.
+        // The survivor after two nodes were killed: it reports every primary as active and accepts
+        // documents, but there is no leader.
         let health = r#"{"status":"red","timed_out":false,"discovered_master":false,"discovered_cluster_manager":false,"indices":{"pointsman":{"number_of_replicas":0,"shards":{"0":{"primary_active":true,"active_shards":1}}},"orders":{"number_of_replicas":1,"shards":{"0":{"primary_active":true,"active_shards":1},"1":{"primary_active":true,"active_shards":1},"2":{"primary_active":true,"active_shards":2}}}}}"#;
         let facts = reported(&SearchOptions::default(), ALONE, health);
         assert_eq!(
@@ -370,7 +432,11 @@ mod tests {
             counts(&reported(&SearchOptions::default(), FOLLOWS, &text))
         };
         assert_eq!(of(1, false, 0), (1, 1, 0));
-        assert_eq!(of(2, false, 1), (1, 1, 0), "a copy that is no primary takes no writes");
+        assert_eq!(
+            of(2, false, 1),
+            (1, 1, 0),
+            "a copy that is no primary takes no writes"
+        );
         assert_eq!(of(1, true, 1), (1, 0, 1));
         assert_eq!(of(2, true, 2), (1, 0, 0), "yellow, and can lose another");
         assert_eq!(of(0, true, 1), (1, 0, 0), "nobody asked for a copy");
@@ -379,10 +445,29 @@ mod tests {
     #[test]
     fn only_the_indices_that_are_asked_for() {
         let of = |patterns: &[&str]| {
-            let indices = patterns.iter().map(|pattern| (*pattern).to_owned()).collect();
-            counts(&reported(&SearchOptions { indices, ..SearchOptions::default() }, FOLLOWS, GREEN)).0
+            let indices = patterns
+                .iter()
+                .map(|pattern| (*pattern).to_owned())
+                .collect();
+            counts(&reported(
+                &SearchOptions {
+                    indices,
+                    ..SearchOptions::default()
+                },
+                FOLLOWS,
+                GREEN,
+            ))
+            .0
         };
-        assert_eq!((of(&["orders"]), of(&["o*"]), of(&["order"]), of(&["x", "p*"])), (3, 3, 0, 1));
+        assert_eq!(
+            (
+                of(&["orders"]),
+                of(&["o*"]),
+                of(&["order"]),
+                of(&["x", "p*"])
+            ),
+            (3, 3, 0, 1)
+        );
     }
 
     #[test]
@@ -394,22 +479,50 @@ mod tests {
             r#"{"cluster_uuid":"x","version":3,"metadata":{"cluster_coordination":{"term":1,"last_committed_config":[]}}}"#,
             r#"{"cluster_uuid":"x","version":3,"master_node":null}"#,
         ] {
-            assert_eq!(read::<State>(state).unwrap_err().class, FailureClass::Rubbish, "{state}");
+            assert_eq!(
+                read::<State>(state).unwrap_err().class,
+                FailureClass::Rubbish,
+                "{state}"
+            );
         }
         assert!(read::<Own>(r#"{"cluster_name":"t"}"#).is_err());
         let two = r#"{"nodes":{"a":{"roles":[]},"b":{"roles":[]}}}"#;
         let state = read(FOLLOWS).unwrap();
-        assert!(facts(&SearchOptions::default(), read(two).unwrap(), state, read("{}").unwrap()).is_none());
+        assert!(
+            facts(
+                &SearchOptions::default(),
+                read(two).unwrap(),
+                state,
+                read("{}").unwrap()
+            )
+            .is_none()
+        );
         let data = r#"{"nodes":{"a":{"roles":["data","ingest"]}}}"#;
         let state = read(FOLLOWS).unwrap();
-        let facts = facts(&SearchOptions::default(), read(data).unwrap(), state, read("{}").unwrap());
-        assert!(facts.unwrap().learner, "a node that cannot be elected has no vote");
-        let class = |status| with_api(|api| api.json::<State>(&answer(status, "{}")).unwrap_err().class);
+        let facts = facts(
+            &SearchOptions::default(),
+            read(data).unwrap(),
+            state,
+            read("{}").unwrap(),
+        );
+        assert!(
+            facts.unwrap().learner,
+            "a node that cannot be elected has no vote"
+        );
+        let class =
+            |status| with_api(|api| api.json::<State>(&answer(status, "{}")).unwrap_err().class);
         assert_eq!(
             (class(401), class(403), class(429)),
-            (FailureClass::Denied, FailureClass::Denied, FailureClass::Denied)
+            (
+                FailureClass::Denied,
+                FailureClass::Denied,
+                FailureClass::Denied
+            )
         );
-        assert_eq!((class(503), class(404)), (FailureClass::Rubbish, FailureClass::Rubbish));
+        assert_eq!(
+            (class(503), class(404)),
+            (FailureClass::Rubbish, FailureClass::Rubbish)
+        );
     }
 
     #[test]
@@ -422,24 +535,44 @@ mod tests {
                 &reason[1..reason.len() - 1]
             )
         };
-        assert_eq!(result(200, r#"{"acknowledged":true}"#), LinearizableResult::Passed);
+        assert_eq!(
+            result(200, r#"{"acknowledged":true}"#),
+            LinearizableResult::Passed
+        );
         for required_option in [r#"{"acknowledged":false}"#, "{}", "ok"] {
             assert!(
-                matches!(result(200, required_option), LinearizableResult::Unmeasured(_)),
+                matches!(
+                    result(200, required_option),
+                    LinearizableResult::Unmeasured(_)
+                ),
                 "{required_option}"
             );
         }
-        for kind in ["master_not_discovered_exception", "cluster_manager_not_discovered_exception"] {
-            assert!(matches!(result(503, &error(kind, "null")), LinearizableResult::NoQuorum(_)));
+        for kind in [
+            "master_not_discovered_exception",
+            "cluster_manager_not_discovered_exception",
+        ] {
+            assert!(matches!(
+                result(503, &error(kind, "null")),
+                LinearizableResult::NoQuorum(_)
+            ));
         }
         // Captured from an isolated leader.
-        let stuck =
-            r#""failed to process cluster event (put-mapping [pointsman/Htt-MyYrSNWBqCfzynztRg]) within 2s""#;
+        let stuck = r#""failed to process cluster event (put-mapping [pointsman/Htt-MyYrSNWBqCfzynztRg]) within 2s""#;
         let stuck = error("process_cluster_event_timeout_exception", stuck);
         assert_eq!(result(503, &stuck), LinearizableResult::Hung);
-        let missing = error("index_not_found_exception", r#""no such index [pointsman]""#);
-        assert!(matches!(result(404, &missing), LinearizableResult::Unmeasured(_)));
+        let missing = error(
+            "index_not_found_exception",
+            r#""no such index [pointsman]""#,
+        );
+        assert!(matches!(
+            result(404, &missing),
+            LinearizableResult::Unmeasured(_)
+        ));
         let denied = error("security_exception", r#""no permissions""#);
-        assert!(matches!(result(403, &denied), LinearizableResult::Unmeasured(_)));
+        assert!(matches!(
+            result(403, &denied),
+            LinearizableResult::Unmeasured(_)
+        ));
     }
 }

@@ -1,19 +1,22 @@
 //! TiKV, monitored through its placement drivers (PD).
 //!
-//! A PD is a member of an embedded etcd, with an API of its own on the same port. So it is queried like etcd: its
-//! status, and separately a read through the leader and a majority. Without PD's quorum there are no timestamps, so no
-//! transaction can begin.
+//! A PD is a member of an embedded etcd, with an API of its own on the same port. So it is queried
+//! like etcd: its status, and separately a read through the leader and a majority. Without PD's
+//! quorum there are no timestamps, so no transaction can begin.
 //!
-//! The leader is also asked for the state of the stores and, because PD knows where each replica is, of their data.
-//! While its etcd has a leader but PD has none, it answers 503; since 8.2 only after waiting 3 s for one, so a missing
-//! answer may also mean that there are no timestamps. A store is `Disconnected` after 20 s without a heartbeat and
-//! `Down` after 30 minutes. If no more stores are gone than the replication can spare, no region is lost. If more are,
-//! their regions are listed, and those without a majority of voters on other stores are lost. A region that has lost
-//! its majority no longer reports to PD, whereas `down-peer` and `pending-peer` in PD's counts are reported by leaders;
-//! so the lost regions are those without a report. TiFlash stores hold only learners.
+//! The leader is also asked for the state of the stores and, because PD knows where each replica
+//! is, of their data. While its etcd has a leader but PD has none, it answers 503; since 8.2 only
+//! after waiting 3 s for one, so a missing answer may also mean that there are no timestamps. A
+//! store is `Disconnected` after 20 s without a heartbeat and `Down` after 30 minutes. If no more
+//! stores are gone than the replication can spare, no region is lost. If more are, their regions
+//! are listed, and those without a majority of voters on other stores are lost. A region that has
+//! lost its majority no longer reports to PD, whereas `down-peer` and `pending-peer` in PD's counts
+//! are reported by leaders; so the lost regions are those without a report. TiFlash stores hold
+//! only learners.
 //!
-//! Not used, because they keep reporting success: PD's `/pd/api/v1/ping` (an empty handler), its `/pd/api/v1/health`
-//! (one member's view of the others), and TiKV's own `/status` (only shows that the process is alive).
+//! Not used, because they keep reporting success: PD's `/pd/api/v1/ping` (an empty handler), its
+//! `/pd/api/v1/health` (one member's view of the others), and TiKV's own `/status` (only shows that
+//! the process is alive).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,7 +32,8 @@ use serde::Deserialize;
 use super::api::{Api, excerpt};
 use super::etcd;
 
-/// A region takes some 500 bytes of the longest answer, so this is enough for 60 000 regions of one store.
+/// A region takes some 500 bytes of the longest answer, so this is enough for 60 000 regions of one
+/// store.
 const BODY_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Stores without a heartbeat whose regions are listed.
 const STORES_MAX: usize = 16;
@@ -43,8 +47,13 @@ pub(super) async fn status(
     url: &Url,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let api =
-        Api { net, access: &options.pd.access, base: url, system: "PD", body_bytes_max: BODY_BYTES_MAX };
+    let api = Api {
+        net,
+        access: &options.pd.access,
+        base: url,
+        system: "PD",
+        body_bytes_max: BODY_BYTES_MAX,
+    };
     let contact = &mut Contact::new(timeout);
     let mut facts = etcd::facts(&api, None, &[], contact).await?;
     if facts.leader.as_ref() == Some(&facts.member) {
@@ -58,9 +67,16 @@ pub(super) async fn status(
 }
 
 /// Reads the state of the stores from the leader.
-async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) -> Result<Shards, Failure> {
+async fn data(
+    api: &Api<'_>,
+    contact: &mut Contact,
+    errors: &mut Vec<String>,
+) -> Result<Shards, Failure> {
     let answer = match api.get(contact, "/pd/api/v1/stores").await {
-        Err(Failure { class: FailureClass::Silent, description: detail }) => {
+        Err(Failure {
+            class: FailureClass::Silent,
+            description: detail,
+        }) => {
             errors.push(detail);
             return Ok(Shards::unknown("it is unknown whether PD has a leader"));
         }
@@ -69,12 +85,16 @@ async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) ->
     if answer.status == StatusCode::SERVICE_UNAVAILABLE {
         // Its etcd has a leader, but PD has none or has just lost it: there are no timestamps.
         errors.push(api.complaint(&answer, &excerpt(&answer)).description);
-        return Ok(Shards::count(ShardScope::Whole, [("all, because PD has no leader", Part::Lost)]));
+        return Ok(Shards::count(
+            ShardScope::Whole,
+            [("all, because PD has no leader", Part::Lost)],
+        ));
     }
     let stores: Stores = api.json(&answer)?;
     // Without `count` the request examines every region, as older versions always do.
     let total: Count = api.json(&api.get(contact, "/pd/api/v1/stats/region?count").await?)?;
-    let replication: Replication = api.json(&api.get(contact, "/pd/api/v1/config/replicate").await?)?;
+    let replication: Replication =
+        api.json(&api.get(contact, "/pd/api/v1/config/replicate").await?)?;
     let down = DownStores::of(&stores);
     if !down.ids.is_empty() {
         errors.push(format!("{} stores send no heartbeat", down.ids.len()));
@@ -84,7 +104,9 @@ async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) ->
     if down.ids.len() > replication.tolerated_losses() {
         if down.ids.len() > STORES_MAX {
             is_complete = false;
-            errors.push(format!("lost regions are counted on {STORES_MAX} of them only"));
+            errors.push(format!(
+                "lost regions are counted on {STORES_MAX} of them only"
+            ));
         }
         for id in down.ids.iter().take(STORES_MAX) {
             let path = format!("/pd/api/v1/regions/store/{id}");
@@ -97,7 +119,12 @@ async fn data(api: &Api<'_>, contact: &mut Contact, errors: &mut Vec<String>) ->
                 break;
             }
             let regions: Regions = api.json(&answer)?;
-            listed.extend(regions.regions.into_iter().map(|region| (region.id, region)));
+            listed.extend(
+                regions
+                    .regions
+                    .into_iter()
+                    .map(|region| (region.id, region)),
+            );
         }
     }
 
@@ -137,7 +164,9 @@ struct Label {
 impl Meta {
     /// Whether this is a TiFlash store, whose replicas have no vote.
     fn has_only_learners(&self) -> bool {
-        self.labels.iter().any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
+        self.labels
+            .iter()
+            .any(|label| label.key == "engine" && label.value.starts_with("tiflash"))
     }
 }
 
@@ -160,7 +189,9 @@ impl Store {
             // A store that is being removed keeps this state, whether it runs or not.
             "Offline" if self.status.region_count > 0 => newest
                 .zip(self.last_heartbeat())
-                .is_some_and(|(newest, own)| newest.duration_since(own).unsigned_abs() > DISCONNECTED_AFTER),
+                .is_some_and(|(newest, own)| {
+                    newest.duration_since(own).unsigned_abs() > DISCONNECTED_AFTER
+                }),
             _ => false,
         }
     }
@@ -212,7 +243,12 @@ struct DownStores {
 
 impl DownStores {
     fn of(stores: &Stores) -> Self {
-        let voting = || stores.stores.iter().filter(|store| !store.store.has_only_learners());
+        let voting = || {
+            stores
+                .stores
+                .iter()
+                .filter(|store| !store.store.has_only_learners())
+        };
         let newest = stores.stores.iter().filter_map(Store::last_heartbeat).max();
         let down = || voting().filter(|store| store.is_down(newest));
         Self {
@@ -222,8 +258,8 @@ impl DownStores {
     }
 }
 
-/// Counts lost and critical regions. `listed`: the regions of the stores that are gone, if these are more than the
-/// replication can spare.
+/// Counts lost and critical regions. `listed`: the regions of the stores that are gone, if these
+/// are more than the replication can spare.
 fn shards(
     total: u64,
     replication: &Replication,
@@ -237,12 +273,24 @@ fn shards(
         } else {
             0
         };
-        return Shards { scope: ShardScope::Whole, total, critical, ..Shards::default() };
+        return Shards {
+            scope: ShardScope::Whole,
+            total,
+            critical,
+            ..Shards::default()
+        };
     }
     let parts = listed.values().map(|region| {
-        let voters: Vec<_> = region.peers.iter().filter(|peer| !peer.is_learner).collect();
+        let voters: Vec<_> = region
+            .peers
+            .iter()
+            .filter(|peer| !peer.is_learner)
+            .collect();
         let majority = voters.len() / 2 + 1;
-        let left = voters.iter().filter(|peer| !down.ids.contains(&peer.store_id)).count();
+        let left = voters
+            .iter()
+            .filter(|peer| !down.ids.contains(&peer.store_id))
+            .count();
         let part = match left {
             left if left < majority => Part::Lost,
             left if left == majority => Part::Critical,
@@ -251,15 +299,19 @@ fn shards(
         (format!("region {}", region.id), part)
     });
     let counted = Shards::count(ShardScope::Whole, parts);
-    Shards { total: counted.total.max(total), ..counted }
+    Shards {
+        total: counted.total.max(total),
+        ..counted
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// In the format of PD's `server/api` (`StoresInfo`, `RegionsInfo`): stores by state and number of regions, and
-    /// regions by the stores of their replicas, where a negative number is a learner.
+    /// In the format of PD's `server/api` (`StoresInfo`, `RegionsInfo`): stores by state and number
+    /// of regions, and regions by the stores of their replicas, where a negative number is a
+    /// learner.
     fn stores(states: &[(&str, u64)]) -> Stores {
         let entry = |(n, (state, regions)): (usize, &(&str, u64))| {
             serde_json::json!({
@@ -269,7 +321,8 @@ mod tests {
                            "last_heartbeat_ts": "2024-01-01T00:00:00Z", "uptime": "1h0m0s"}})
         };
         let entries: Vec<_> = states.iter().enumerate().map(entry).collect();
-        serde_json::from_value(serde_json::json!({"count": entries.len(), "stores": entries})).unwrap()
+        serde_json::from_value(serde_json::json!({"count": entries.len(), "stores": entries}))
+            .unwrap()
     }
 
     fn listed(regions: &[&[i64]]) -> BTreeMap<u64, Region> {
@@ -285,7 +338,11 @@ mod tests {
         let regions: Vec<_> = regions.iter().enumerate().map(region).collect();
         let body = serde_json::json!({"count": regions.len(), "regions": regions});
         let regions: Regions = serde_json::from_value(body).unwrap();
-        regions.regions.into_iter().map(|region| (region.id, region)).collect()
+        regions
+            .regions
+            .into_iter()
+            .map(|region| (region.id, region))
+            .collect()
     }
 
     fn counted(replicas: usize, states: &[(&str, u64)], regions: &[&[i64]]) -> (u64, u64, u64) {
@@ -299,29 +356,59 @@ mod tests {
 
     #[test]
     fn fewer_stores_than_replicas_can_be_spared_end_nothing() {
-        assert_eq!(counted(3, &[("Up", 90), ("Up", 90), ("Up", 90)], &[]), (90, 0, 0));
-        assert_eq!(counted(3, &[("Up", 90), ("Disconnected", 70), ("Up", 90)], &[]), (90, 0, 70));
-        assert_eq!(counted(5, &[("Up", 90), ("Down", 90), ("Up", 90), ("Up", 90), ("Up", 90)], &[]).2, 0);
+        assert_eq!(
+            counted(3, &[("Up", 90), ("Up", 90), ("Up", 90)], &[]),
+            (90, 0, 0)
+        );
+        assert_eq!(
+            counted(3, &[("Up", 90), ("Disconnected", 70), ("Up", 90)], &[]),
+            (90, 0, 70)
+        );
+        assert_eq!(
+            counted(
+                5,
+                &[("Up", 90), ("Down", 90), ("Up", 90), ("Up", 90), ("Up", 90)],
+                &[]
+            )
+            .2,
+            0
+        );
         // A store that is being removed, or was removed, is not a loss.
-        assert_eq!(counted(3, &[("Up", 90), ("Offline", 70), ("Tombstone", 0)], &[]), (90, 0, 0));
+        assert_eq!(
+            counted(3, &[("Up", 90), ("Offline", 70), ("Tombstone", 0)], &[]),
+            (90, 0, 0)
+        );
         // With a single replica, all regions of a lost store are lost.
-        assert_eq!(counted(1, &[("Up", 45), ("Down", 45)], &[&[2], &[2]]), (90, 2, 0));
+        assert_eq!(
+            counted(1, &[("Up", 45), ("Down", 45)], &[&[2], &[2]]),
+            (90, 2, 0)
+        );
     }
 
     #[test]
     fn a_store_that_is_being_removed_is_down_if_it_is_silent_and_has_replicas() {
         let mut stores = stores(&[("Up", 90), ("Offline", 70), ("Offline", 70), ("Offline", 0)]);
         for (store, second) in stores.stores[1..].iter_mut().zip([50, 30, 30]) {
-            store.status.last_heartbeat_ts = Some(format!("2024-01-01T07:59:{second}.123456789+08:00"));
+            store.status.last_heartbeat_ts =
+                Some(format!("2024-01-01T07:59:{second}.123456789+08:00"));
         }
         assert_eq!(DownStores::of(&stores).ids, BTreeSet::from([3]));
     }
 
     #[test]
     fn stores_of_tiflash_are_no_voters() {
-        let mut stores = stores(&[("Up", 90), ("Up", 90), ("Disconnected", 70), ("Down", 90), ("Down", 90)]);
+        let mut stores = stores(&[
+            ("Up", 90),
+            ("Up", 90),
+            ("Disconnected", 70),
+            ("Down", 90),
+            ("Down", 90),
+        ]);
         for store in &mut stores.stores[3..] {
-            store.store.labels.push(Label { key: "engine".to_owned(), value: "tiflash".to_owned() });
+            store.store.labels.push(Label {
+                key: "engine".to_owned(),
+                value: "tiflash".to_owned(),
+            });
         }
         let down = DownStores::of(&stores);
         assert_eq!((down.ids, down.replicas), (BTreeSet::from([3]), 70));
@@ -329,13 +416,22 @@ mod tests {
 
     #[test]
     fn a_region_is_lost_without_a_majority_of_its_voters() {
-        let states = [("Up", 60), ("Down", 60), ("Disconnected", 60), ("Up", 60), ("Up", 60)];
-        // In turn: two of three voters are gone; one is; only a learner is; two of five voters are, and in another
-        // region both voters.
+        let states = [
+            ("Up", 60),
+            ("Down", 60),
+            ("Disconnected", 60),
+            ("Up", 60),
+            ("Up", 60),
+        ];
+        // In turn: two of three voters are gone; one is; only a learner is; two of five voters are,
+        // and in another region both voters.
         assert_eq!(counted(3, &states, &[&[1, 2, 3]]).1, 1);
         assert_eq!(counted(3, &states, &[&[1, 2, 4]]), (90, 0, 1));
         assert_eq!(counted(3, &states, &[&[1, 4, 5, -2]]), (90, 0, 0));
-        assert_eq!(counted(3, &states, &[&[1, 2, 3, 4, 5], &[2, 3, -1]]), (90, 1, 1));
+        assert_eq!(
+            counted(3, &states, &[&[1, 2, 3, 4, 5], &[2, 3, -1]]),
+            (90, 1, 1)
+        );
         // While members are being exchanged a region may have four voters: two are no majority.
         assert_eq!(counted(3, &states, &[&[1, 2, 3, 4]]).1, 1);
     }

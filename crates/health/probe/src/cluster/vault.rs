@@ -1,16 +1,17 @@
 //! Vault with integrated storage (raft), over its HTTP API.
 //!
-//! A node is asked for its own health and for the active node that it knows; both are answered from memory,
-//! need no token, and never block. Neither answer is reliable alone (captured from 1.21). An active node that
-//! is cut off usually steps down within the raft leader's lease of 2.5 s, but not always: one went on
-//! answering 200 and `is_self` for 90 s after the partition had healed. A standby's `/v1/sys/leader` repeats
-//! the last known holder of the lock, and may name a dead active node indefinitely. Since 1.19
-//! `/v1/sys/health` reports whether the standby's heartbeats reach the active node; if they do not, the
-//! active node that it names is ignored.
+//! A node is asked for its own health and for the active node that it knows; both are answered from
+//! memory, need no token, and never block. Neither answer is reliable alone (captured from 1.21).
+//! An active node that is cut off usually steps down within the raft leader's lease of 2.5 s, but
+//! not always: one went on answering 200 and `is_self` for 90 s after the partition had healed. A
+//! standby's `/v1/sys/leader` repeats the last known holder of the lock, and may name a dead active
+//! node indefinitely. Since 1.19 `/v1/sys/health` reports whether the standby's heartbeats reach
+//! the active node; if they do not, the active node that it names is ignored.
 //!
-//! Not used: `/v1/sys/health?standbyok=true`, which only describes the process; `/v1/sys/seal-status`;
-//! `/v1/auth/token/lookup-self` and other reads, which the active node answers from its own copy;
-//! `/v1/sys/storage/raft/…` and `/v1/sys/ha-status`, which are forwarded to the active node.
+//! Not used: `/v1/sys/health?standbyok=true`, which only describes the process;
+//! `/v1/sys/seal-status`; `/v1/auth/token/lookup-self` and other reads, which the active node
+//! answers from its own copy; `/v1/sys/storage/raft/…` and `/v1/sys/ha-status`, which are forwarded
+//! to the active node.
 
 use std::time::Duration;
 
@@ -27,11 +28,11 @@ use super::unanswered::unanswered;
 
 /// Both answers have some 500 bytes.
 const BODY_BYTES_MAX: usize = 64 * 1024;
-/// Path that the quorum probe writes to. Only the token itself can see it, so it needs no mount and no
-/// permission beyond the policy `default`.
+/// Path that the quorum probe writes to. Only the token itself can see it, so it needs no mount and
+/// no permission beyond the policy `default`.
 const CUBBYHOLE: &str = "/v1/cubbyhole/pointsman";
-/// Status codes of `/v1/sys/health`: active; standby; DR secondary; performance standby; standby without
-/// heartbeats; not initialized; sealed; removed from the cluster.
+/// Status codes of `/v1/sys/health`: active; standby; DR secondary; performance standby; standby
+/// without heartbeats; not initialized; sealed; removed from the cluster.
 const HEALTH_CODES: [u16; 8] = [200, 429, 472, 473, 474, 501, 503, 530];
 
 /// Reads a node's own state.
@@ -50,16 +51,26 @@ pub(super) async fn status(
     let answer = api.get(contact, "/v1/sys/leader").await?;
     let leader: Leader = api.json(&answer)?;
     if !leader.ha_enabled {
-        return Err(Failure::unmeasured(format!("{} has no standbys: `ha_enabled` is false", api.place())));
+        return Err(Failure::unmeasured(format!(
+            "{} has no standbys: `ha_enabled` is false",
+            api.place()
+        )));
     }
     Ok(Facts::Raft(facts(health, leader)))
 }
 
 fn api<'a>(net: &'a Net, access: &'a Access, base: &'a Url) -> Api<'a> {
-    Api { net, access, base, system: "Vault", body_bytes_max: BODY_BYTES_MAX }
+    Api {
+        net,
+        access,
+        base,
+        system: "Vault",
+        body_bytes_max: BODY_BYTES_MAX,
+    }
 }
 
-/// Reads a node's health. Most of Vault's status codes are errors in HTTP, so an answer is recognized by its content.
+/// Reads a node's health. Most of Vault's status codes are errors in HTTP, so an answer is
+/// recognized by its content.
 fn health(api: &Api<'_>, answer: &Answer) -> Result<Health, Failure> {
     match api.parse(answer) {
         Ok(health) if HEALTH_CODES.contains(&answer.status.as_u16()) => Ok(health),
@@ -93,7 +104,11 @@ fn facts(health: Health, reported: Leader) -> RaftFacts {
     RaftFacts {
         cluster: health.cluster_id,
         // A standby does not report its own name.
-        member: if active { leader.clone().unwrap_or_default() } else { String::new() },
+        member: if active {
+            leader.clone().unwrap_or_default()
+        } else {
+            String::new()
+        },
         leader,
         index: reported.raft_committed_index,
         applied: reported.raft_applied_index,
@@ -103,15 +118,25 @@ fn facts(health: Health, reported: Leader) -> RaftFacts {
 }
 
 /// Writes a fixed key through the active node and a majority.
-pub(super) async fn linearizable(net: &Net, options: &VaultOptions, url: &Url) -> LinearizableResult {
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &VaultOptions,
+    url: &Url,
+) -> LinearizableResult {
     let Some(token) = &options.token else {
         return LinearizableResult::Unmeasured("no token is configured for the proof".to_owned());
     };
     let credential = Some(Credential::Header("x-vault-token", token.clone()));
-    let access = Access { credential, ..options.access.clone() };
+    let access = Access {
+        credential,
+        ..options.access.clone()
+    };
     let api = api(net, &access, url);
     let mut contact = Contact::new(options.linearizable_timeout);
-    match api.put(&mut contact, CUBBYHOLE, r#"{"pointsman":"was here"}"#).await {
+    match api
+        .put(&mut contact, CUBBYHOLE, r#"{"pointsman":"was here"}"#)
+        .await
+    {
         Ok(answer) => proof(&api, &answer),
         Err(failure) => unanswered(failure, &contact),
     }
@@ -125,7 +150,8 @@ fn proof(api: &Api<'_>, answer: &Answer) -> LinearizableResult {
         return LinearizableResult::Unmeasured(api.complaint(answer, &excerpt(answer)).description);
     };
     let description = errors.join("; ");
-    // The last two come from a node that has lost its Raft majority and still reports itself as active.
+    // The last two come from a node that has lost its Raft majority and still reports itself as
+    // active.
     let nobody = [
         "active cluster node not found",
         "no active Vault instance found",
@@ -174,10 +200,11 @@ impl Health {
         })
     }
 
-    /// Whether the standby's heartbeats reach the active node. Versions before 1.19 do not report it; for
-    /// them it is assumed.
+    /// Whether the standby's heartbeats reach the active node. Versions before 1.19 do not report
+    /// it; for them it is assumed.
     fn hears_the_active_node(&self) -> bool {
-        self.ha_connection_healthy.unwrap_or(self.removed_from_cluster.is_none())
+        self.ha_connection_healthy
+            .unwrap_or(self.removed_from_cluster.is_none())
     }
 }
 
@@ -211,7 +238,8 @@ mod tests {
     const LEADS: &str = r#"{"ha_enabled":true,"is_self":true,"active_time":"2026-11-21T22:23:58.714740461Z","leader_address":"http://10.77.9.1:8200","leader_cluster_address":"https://10.77.9.1:8201","performance_standby":false,"performance_standby_last_remote_wal":0,"raft_committed_index":41,"raft_applied_index":41}"#;
     const FOLLOWS: &str = r#"{"ha_enabled":true,"is_self":false,"active_time":"0001-01-01T00:00:00Z","leader_address":"http://10.77.9.1:8200","leader_cluster_address":"https://10.77.9.1:8201","performance_standby":false,"performance_standby_last_remote_wal":0,"raft_committed_index":41,"raft_applied_index":41}"#;
     const NOBODY: &str = r#"{"ha_enabled":true,"is_self":false,"active_time":"0001-01-01T00:00:00Z","leader_address":"","leader_cluster_address":"","performance_standby":false,"performance_standby_last_remote_wal":0,"raft_committed_index":43,"raft_applied_index":43}"#;
-    const HEALTHY: &str = r#","ha_connection_healthy":true,"last_request_forwarding_heartbeat_ms":3621"#;
+    const HEALTHY: &str =
+        r#","ha_connection_healthy":true,"last_request_forwarding_heartbeat_ms":3621"#;
 
     fn answer(status: u16, body: &str) -> Answer {
         api::answer(status, &[], body)
@@ -220,67 +248,117 @@ mod tests {
     fn with_api<T>(of: impl FnOnce(&Api<'_>) -> T) -> T {
         let net = Net::new();
         let options = VaultOptions::default();
-        of(&api(&net, &options.access, &"http://vault.example:8200".parse().unwrap()))
+        of(&api(
+            &net,
+            &options.access,
+            &"http://vault.example:8200".parse().unwrap(),
+        ))
     }
 
     fn reported(code: u16, body: &str, leader: &str) -> RaftFacts {
         let health = with_api(|api| health(api, &answer(code, body))).unwrap();
-        health.out_of_the_group().unwrap_or_else(|| facts(health, serde_json::from_str(leader).unwrap()))
+        health
+            .out_of_the_group()
+            .unwrap_or_else(|| facts(health, serde_json::from_str(leader).unwrap()))
     }
 
     #[test]
     fn the_active_node_and_its_standbys() {
         let active = reported(200, ACTIVE, LEADS);
         let name = Some("http://10.77.9.1:8200".to_owned());
-        assert_eq!((&active.leader, Some(&active.member), active.index), (&name, name.as_ref(), 41));
+        assert_eq!(
+            (&active.leader, Some(&active.member), active.index),
+            (&name, name.as_ref(), 41)
+        );
         let standby = reported(429, STANDBY, FOLLOWS);
-        assert_eq!((&standby.leader, standby.member.as_str(), standby.errors.len()), (&name, "", 0));
+        assert_eq!(
+            (
+                &standby.leader,
+                standby.member.as_str(),
+                standby.errors.len()
+            ),
+            (&name, "", 0)
+        );
         assert_eq!(standby.cluster, "193f5f80-0349-26cb-994d-f673c2373fd8");
     }
 
     #[test]
     fn a_standby_that_names_a_dead_active_node_names_nobody() {
         // Both other nodes were killed 11 s ago; `/v1/sys/leader` still names the active one.
-        let alone = STANDBY.replace("\"ha_connection_healthy\":true", "\"ha_connection_healthy\":false");
+        let alone = STANDBY.replace(
+            "\"ha_connection_healthy\":true",
+            "\"ha_connection_healthy\":false",
+        );
         let facts = reported(474, &alone, FOLLOWS);
         assert_eq!((facts.leader, facts.errors.len()), (None, 1));
         // A standby that was started since has never had a heartbeat, so the field is absent.
-        assert_eq!(reported(429, &STANDBY.replace(HEALTHY, ""), FOLLOWS).leader, None);
-        // It is also absent after the active node has stepped down, and then no active node is named.
-        assert_eq!(reported(429, &STANDBY.replace(HEALTHY, ""), NOBODY).leader, None);
+        assert_eq!(
+            reported(429, &STANDBY.replace(HEALTHY, ""), FOLLOWS).leader,
+            None
+        );
+        // It is also absent after the active node has stepped down, and then no active node is
+        // named.
+        assert_eq!(
+            reported(429, &STANDBY.replace(HEALTHY, ""), NOBODY).leader,
+            None
+        );
         // Before 1.19 there is no better information.
-        let old = STANDBY.replace(HEALTHY, "").replace(",\"removed_from_cluster\":false", "");
+        let old = STANDBY
+            .replace(HEALTHY, "")
+            .replace(",\"removed_from_cluster\":false", "");
         assert!(reported(429, &old, FOLLOWS).leader.is_some());
     }
 
     #[test]
     fn one_that_is_between_two_states_names_nobody() {
         assert_eq!(reported(429, STANDBY, LEADS).leader, None, "not yet active");
-        assert_eq!(reported(200, ACTIVE, FOLLOWS).leader, None, "not active any more");
+        assert_eq!(
+            reported(200, ACTIVE, FOLLOWS).leader,
+            None,
+            "not active any more"
+        );
     }
 
     #[test]
     fn sealed_is_no_vote_and_removed_is_none_to_lose() {
         let sealed = r#"{"initialized":true,"sealed":true,"standby":true,"performance_standby":false,"replication_performance_mode":"unknown","replication_dr_mode":"unknown","server_time_utc":1795299954,"version":"1.21.0","enterprise":false,"echo_duration_ms":0,"clock_skew_ms":0,"replication_primary_canary_age_ms":0,"removed_from_cluster":false}"#;
         let facts = reported(503, sealed, "");
-        assert_eq!((facts.leader, facts.learner, facts.errors[0].as_str()), (None, false, "sealed"));
+        assert_eq!(
+            (facts.leader, facts.learner, facts.errors[0].as_str()),
+            (None, false, "sealed")
+        );
         let new = sealed.replace("\"initialized\":true", "\"initialized\":false");
         assert_eq!(reported(501, &new, "").errors, ["not initialized"]);
-        let removed = sealed.replace("\"removed_from_cluster\":false", "\"removed_from_cluster\":true");
+        let removed = sealed.replace(
+            "\"removed_from_cluster\":false",
+            "\"removed_from_cluster\":true",
+        );
         assert!(reported(530, &removed, "").learner);
-        let dr =
-            STANDBY.replace("\"replication_dr_mode\":\"disabled\"", "\"replication_dr_mode\":\"secondary\"");
-        assert_eq!(reported(472, &dr, FOLLOWS).errors, ["a DR secondary, which serves no clients"]);
+        let dr = STANDBY.replace(
+            "\"replication_dr_mode\":\"disabled\"",
+            "\"replication_dr_mode\":\"secondary\"",
+        );
+        assert_eq!(
+            reported(472, &dr, FOLLOWS).errors,
+            ["a DR secondary, which serves no clients"]
+        );
     }
 
     #[test]
     fn what_is_not_vaults_is_no_fact() {
-        let class = |code, body| with_api(|api| health(api, &answer(code, body))).unwrap_err().class;
+        let class = |code, body| {
+            with_api(|api| health(api, &answer(code, body)))
+                .unwrap_err()
+                .class
+        };
         assert_eq!(class(200, "{}"), FailureClass::Rubbish);
         assert_eq!(class(200, r#"{"status":"ok"}"#), FailureClass::Rubbish);
         assert_eq!(class(503, "no healthy upstream"), FailureClass::Rubbish);
         assert_eq!(class(429, "slow down"), FailureClass::Denied);
-        assert_eq!(class(403, r#"{"errors":["permission denied"]}"#), FailureClass::Denied);
+        assert_eq!(
+            class(403, r#"{"errors":["permission denied"]}"#),
+            FailureClass::Denied
+        );
         assert_eq!(class(404, ACTIVE), FailureClass::Rubbish);
     }
 
@@ -289,11 +367,20 @@ mod tests {
         let result = |status, body: &str| with_api(|api| proof(api, &answer(status, body)));
         assert_eq!(result(204, ""), LinearizableResult::Passed);
         for (status, body) in [
-            (500, r#"{"errors":["local node not active but active cluster node not found"]}"#),
-            (500, r#"{"errors":["1 error occurred:\n\t* failed to write: node is not the leader\n\n"]}"#),
+            (
+                500,
+                r#"{"errors":["local node not active but active cluster node not found"]}"#,
+            ),
+            (
+                500,
+                r#"{"errors":["1 error occurred:\n\t* failed to write: node is not the leader\n\n"]}"#,
+            ),
             (503, r#"{"errors":["no active Vault instance found"]}"#),
         ] {
-            assert!(matches!(result(status, body), LinearizableResult::NoQuorum(_)), "{body}");
+            assert!(
+                matches!(result(status, body), LinearizableResult::NoQuorum(_)),
+                "{body}"
+            );
         }
         for (status, body) in [
             (200, "{}"),
@@ -302,7 +389,10 @@ mod tests {
             (503, r#"{"errors":["Vault is sealed"]}"#),
             (500, "oops"),
         ] {
-            assert!(matches!(result(status, body), LinearizableResult::Unmeasured(_)), "{body}");
+            assert!(
+                matches!(result(status, body), LinearizableResult::Unmeasured(_)),
+                "{body}"
+            );
         }
     }
 }

@@ -1,26 +1,30 @@
 //! YugabyteDB: the masters are one raft group, and each tablet is another.
 //!
 //! Each master is asked two things at its web port:
-//! - `/api/v1/is-leader`: 200 from the leader that holds its lease, which a majority grants for 2 s, and 503 from all
-//!   others. Answered from memory.
-//! - `/api/v1/masters`: all masters with their roles. The master asks each of the others for its role, so a leader
-//!   that it cannot reach is missing from the answer; and the answer is delayed while one of them hangs.
+//! - `/api/v1/is-leader`: 200 from the leader that holds its lease, which a majority grants for
+//!   2 s, and 503 from all others. Answered from memory.
+//! - `/api/v1/masters`: all masters with their roles. The master asks each of the others for its
+//!   role, so a leader that it cannot reach is missing from the answer; and the answer is delayed
+//!   while one of them hangs.
 //!
-//! A leader that is cut off still calls itself `LEADER` in the second answer (nothing ends the role until it
-//! learns of a later term); without its lease it does not count as the leader. Neither answer contains a term.
+//! A leader that is cut off still calls itself `LEADER` in the second answer (nothing ends the role
+//! until it learns of a later term); without its lease it does not count as the leader. Neither
+//! answer contains a term.
 //!
-//! The leader is also asked for its tablets: `/api/v1/tablet-replication` lists those without a leader (after
-//! `leaderless_tablet_alert_delay_secs`), `/api/v1/tablet-under-replication` those with fewer replicas than their
-//! table demands, and `/api/v1/tablet-servers` the number of leaders. Other masters forward these requests to the
-//! leader, or answer with an HTML page.
+//! The leader is also asked for its tablets: `/api/v1/tablet-replication` lists those without a
+//! leader (after `leaderless_tablet_alert_delay_secs`), `/api/v1/tablet-under-replication` those
+//! with fewer replicas than their table demands, and `/api/v1/tablet-servers` the number of
+//! leaders. Other masters forward these requests to the leader, or answer with an HTML page.
 //!
-//! Replicas on a dead server are still counted until their group has replaced them (after 15 minutes by default).
-//! Only `/api/v1/health-check` reports them as missing, but it measures every table by the replication factor of the
-//! cluster. So its list is used only while a server is dead; otherwise it has only tablets of tables that demand
-//! fewer replicas, or that are on the other list, too.
+//! Replicas on a dead server are still counted until their group has replaced them (after 15
+//! minutes by default). Only `/api/v1/health-check` reports them as missing, but it measures every
+//! table by the replication factor of the cluster. So its list is used only while a server is dead;
+//! otherwise it has only tablets of tables that demand fewer replicas, or that are on the other
+//! list, too.
 //!
-//! Not used, because they keep reporting success: the pages `/` of masters and tablet servers, `SELECT 1`, reads from
-//! followers (`yb_read_from_followers`), and the state `RUNNING` of a replica.
+//! Not used, because they keep reporting success: the pages `/` of masters and tablet servers,
+//! `SELECT 1`, reads from followers (`yb_read_from_followers`), and the state `RUNNING` of a
+//! replica.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +39,8 @@ use serde::Deserialize;
 
 use super::api::Api;
 
-/// A tablet takes some 120 bytes of the longest answer, so this is enough for 30 000 tablets in trouble.
+/// A tablet takes some 120 bytes of the longest answer, so this is enough for 30 000 tablets in
+/// trouble.
 const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Reads a master's state and, from the leader, that of the tablets.
@@ -45,8 +50,13 @@ pub(super) async fn status(
     url: &Url,
     timeout: Duration,
 ) -> Result<Facts, Failure> {
-    let api =
-        Api { net, access: &options.access, base: url, system: "YugabyteDB", body_bytes_max: BODY_BYTES_MAX };
+    let api = Api {
+        net,
+        access: &options.access,
+        base: url,
+        system: "YugabyteDB",
+        body_bytes_max: BODY_BYTES_MAX,
+    };
     let contact = &mut Contact::new(timeout);
     let answer = api.get(contact, "/api/v1/is-leader").await?;
     let leads = match answer.status {
@@ -55,9 +65,14 @@ pub(super) async fn status(
         _ => return Err(api.complaint(&answer, "is this a YugabyteDB master?")),
     };
     let masters: Masters = api.json(&api.get(contact, "/api/v1/masters").await?)?;
-    let itself = authority(url).map(|place| place.to_string()).unwrap_or_default();
+    let itself = authority(url)
+        .map(|place| place.to_string())
+        .unwrap_or_default();
     let mut facts = facts(&itself, leads, &masters).ok_or_else(|| {
-        Failure::rubbish(format!("{} lists no masters: is it a YugabyteDB master?", api.place()))
+        Failure::rubbish(format!(
+            "{} lists no masters: is it a YugabyteDB master?",
+            api.place()
+        ))
     })?;
     if facts.leader.is_some() && leads {
         let lost: Replication = api.json(&api.get(contact, "/api/v1/tablet-replication").await?)?;
@@ -70,12 +85,16 @@ pub(super) async fn status(
             .as_mut()
             .filter(|under_replicated| servers.len() > 1 && !under_replicated.is_empty())
         {
-            let config: ClusterConfig = api.json(&api.get(contact, "/api/v1/cluster-config").await?)?;
+            let config: ClusterConfig =
+                api.json(&api.get(contact, "/api/v1/cluster-config").await?)?;
             under_replicated.retain_voters(&config);
         }
         facts.shards = Some(shards(&lost, &health, under_replicated.as_ref(), &servers));
         if !health.dead_nodes.is_empty() {
-            facts.errors.push(format!("{} tablet servers are dead", health.dead_nodes.len()));
+            facts.errors.push(format!(
+                "{} tablet servers are dead",
+                health.dead_nodes.len()
+            ));
         }
     }
     Ok(Facts::Raft(facts))
@@ -110,7 +129,10 @@ struct Place {
 impl Master {
     /// Host and port of its web server: the name that all masters use for it.
     fn name(&self) -> Option<String> {
-        self.registration.http_addresses.first().map(|place| format!("{}:{}", place.host, place.port))
+        self.registration
+            .http_addresses
+            .first()
+            .map(|place| format!("{}:{}", place.host, place.port))
     }
 }
 
@@ -125,10 +147,14 @@ fn facts(itself: &str, leads: bool, masters: &Masters) -> Option<RaftFacts> {
         .filter(|master| master.role.as_deref() == Some("LEADER"))
         .filter_map(Master::name)
         .collect();
-    let own = masters.masters.iter().find(|master| master.name().as_deref() == Some(itself));
+    let own = masters
+        .masters
+        .iter()
+        .find(|master| master.name().as_deref() == Some(itself));
     let mut errors = Vec::new();
     let (member, leader) = match (leads, leaders.as_slice()) {
-        // The configured address is not one that the masters use: take the name by which the others know this leader.
+        // The configured address is not one that the masters use: take the name by which the others
+        // know this leader.
         (true, [one]) if own.is_none() => (one.clone(), Some(one.clone())),
         (true, _) => (itself.to_owned(), Some(itself.to_owned())),
         (false, [one]) if one == itself => {
@@ -138,14 +164,23 @@ fn facts(itself: &str, leads: bool, masters: &Masters) -> Option<RaftFacts> {
         (false, [one]) => (itself.to_owned(), Some(one.clone())),
         (false, []) => (itself.to_owned(), None),
         (false, several) => {
-            errors.push(format!("{} call themselves the leader", several.join(" and ")));
+            errors.push(format!(
+                "{} call themselves the leader",
+                several.join(" and ")
+            ));
             (itself.to_owned(), None)
         }
     };
     let learner = own
         .and_then(|own| own.role.as_deref())
         .is_some_and(|role| matches!(role, "LEARNER" | "NON_PARTICIPANT" | "READ_REPLICA"));
-    Some(RaftFacts { member, leader, learner, errors, ..RaftFacts::default() })
+    Some(RaftFacts {
+        member,
+        leader,
+        learner,
+        errors,
+        ..RaftFacts::default()
+    })
 }
 
 /// Tablets without a leader.
@@ -159,7 +194,8 @@ struct Leaderless {
     tablet_uuid: String,
 }
 
-/// Tablets with fewer replicas on live servers than the replication factor of the cluster, and the dead servers.
+/// Tablets with fewer replicas on live servers than the replication factor of the cluster, and the
+/// dead servers.
 #[derive(Deserialize)]
 struct Health {
     dead_nodes: Vec<String>,
@@ -188,7 +224,8 @@ impl UnderReplicated {
     /// Ignores tablets that lack only read replicas, which have no vote.
     fn retain_voters(&mut self, config: &ClusterConfig) {
         let voters = &config.replication_info.live_replicas.placement_uuid;
-        self.underreplicated_tablets.retain(|tablet| tablet.underreplicated_placements.contains(voters));
+        self.underreplicated_tablets
+            .retain(|tablet| tablet.underreplicated_placements.contains(voters));
     }
 }
 
@@ -230,10 +267,16 @@ fn shards(
 ) -> Shards {
     let mut parts: BTreeMap<&str, Part> = BTreeMap::new();
     if under_replicated.is_none() || !health.dead_nodes.is_empty() {
-        parts.extend(health.under_replicated_tablets.iter().map(|tablet| (tablet.as_str(), Part::Critical)));
+        parts.extend(
+            health
+                .under_replicated_tablets
+                .iter()
+                .map(|tablet| (tablet.as_str(), Part::Critical)),
+        );
     }
-    for tablet in
-        under_replicated.into_iter().flat_map(|under_replicated| &under_replicated.underreplicated_tablets)
+    for tablet in under_replicated
+        .into_iter()
+        .flat_map(|under_replicated| &under_replicated.underreplicated_tablets)
     {
         parts.insert(&tablet.tablet_uuid, Part::Critical);
     }
@@ -242,8 +285,13 @@ fn shards(
     }
     let leaderless = lost.leaderless_tablets.len() as u64;
     // A dead server is still listed with the leaders that it last had.
-    let alive = servers.values().flat_map(BTreeMap::values).filter(|server| server.status == "ALIVE");
-    let led: u64 = alive.map(|server| server.user_tablets_leaders + server.system_tablets_leaders).sum();
+    let alive = servers
+        .values()
+        .flat_map(BTreeMap::values)
+        .filter(|server| server.status == "ALIVE");
+    let led: u64 = alive
+        .map(|server| server.user_tablets_leaders + server.system_tablets_leaders)
+        .sum();
     let mut shards = Shards::count(ShardScope::Whole, parts);
     shards.total = shards.total.max(led + leaderless);
     shards
@@ -273,40 +321,80 @@ mod tests {
         serde_json::from_value(serde_json::json!({"masters": entries})).unwrap()
     }
 
-    fn reported(itself: &str, leads: bool, roles: &[(u8, Option<&str>)]) -> (String, Option<String>, usize) {
+    fn reported(
+        itself: &str,
+        leads: bool,
+        roles: &[(u8, Option<&str>)],
+    ) -> (String, Option<String>, usize) {
         let facts = facts(itself, leads, &masters(roles)).unwrap();
         (facts.member, facts.leader, facts.errors.len())
     }
 
-    const WELL: [(u8, Option<&str>); 3] = [(1, Some("LEADER")), (2, Some("FOLLOWER")), (3, Some("FOLLOWER"))];
+    const WELL: [(u8, Option<&str>); 3] = [
+        (1, Some("LEADER")),
+        (2, Some("FOLLOWER")),
+        (3, Some("FOLLOWER")),
+    ];
 
     #[test]
     fn a_leader_and_its_followers_name_it_alike() {
         let leader = Some("yb-1.local:7000".to_owned());
-        assert_eq!(reported("yb-1.local:7000", true, &WELL), ("yb-1.local:7000".into(), leader.clone(), 0));
-        assert_eq!(reported("yb-2.local:7000", false, &WELL), ("yb-2.local:7000".into(), leader.clone(), 0));
+        assert_eq!(
+            reported("yb-1.local:7000", true, &WELL),
+            ("yb-1.local:7000".into(), leader.clone(), 0)
+        );
+        assert_eq!(
+            reported("yb-2.local:7000", false, &WELL),
+            ("yb-2.local:7000".into(), leader.clone(), 0)
+        );
         // The configuration has an address that the masters do not use.
-        assert_eq!(reported("10.0.0.1:7000", true, &WELL), ("yb-1.local:7000".into(), leader.clone(), 0));
-        assert_eq!(reported("10.0.0.2:7000", false, &WELL), ("10.0.0.2:7000".into(), leader, 0));
+        assert_eq!(
+            reported("10.0.0.1:7000", true, &WELL),
+            ("yb-1.local:7000".into(), leader.clone(), 0)
+        );
+        assert_eq!(
+            reported("10.0.0.2:7000", false, &WELL),
+            ("10.0.0.2:7000".into(), leader, 0)
+        );
     }
 
     #[test]
     fn a_leader_without_a_lease_leads_nobody() {
         // A leader that is cut off still calls itself the leader, and cannot reach the others.
         let alone = [(1, Some("LEADER")), (2, None), (3, None)];
-        assert_eq!(reported("yb-1.local:7000", false, &alone), ("yb-1.local:7000".into(), None, 1));
+        assert_eq!(
+            reported("yb-1.local:7000", false, &alone),
+            ("yb-1.local:7000".into(), None, 1)
+        );
         // The others have elected a new leader, and the old one is back and has not noticed yet.
-        let both = [(1, Some("LEADER")), (2, Some("LEADER")), (3, Some("FOLLOWER"))];
-        assert_eq!(reported("yb-3.local:7000", false, &both), ("yb-3.local:7000".into(), None, 1));
-        assert_eq!(reported("yb-2.local:7000", true, &both).1.as_deref(), Some("yb-2.local:7000"));
+        let both = [
+            (1, Some("LEADER")),
+            (2, Some("LEADER")),
+            (3, Some("FOLLOWER")),
+        ];
+        assert_eq!(
+            reported("yb-3.local:7000", false, &both),
+            ("yb-3.local:7000".into(), None, 1)
+        );
+        assert_eq!(
+            reported("yb-2.local:7000", true, &both).1.as_deref(),
+            Some("yb-2.local:7000")
+        );
     }
 
     #[test]
     fn without_a_leader() {
         let alone = [(1, None), (2, Some("FOLLOWER")), (3, None)];
-        assert_eq!(reported("yb-2.local:7000", false, &alone), ("yb-2.local:7000".into(), None, 0));
+        assert_eq!(
+            reported("yb-2.local:7000", false, &alone),
+            ("yb-2.local:7000".into(), None, 0)
+        );
         assert!(facts("x", false, &masters(&[])).is_none());
-        let learner = facts("yb-3.local:7000", false, &masters(&[(1, Some("LEADER")), (3, Some("LEARNER"))]));
+        let learner = facts(
+            "yb-3.local:7000",
+            false,
+            &masters(&[(1, Some("LEADER")), (3, Some("LEARNER"))]),
+        );
         assert!(learner.unwrap().learner);
     }
 
@@ -328,15 +416,21 @@ mod tests {
         )
         .unwrap();
         let counts = |shards: Shards| (shards.total, shards.lost, shards.critical, shards.names);
-        assert_eq!(counts(shards(&none, &health(&[]), None, &servers)), (10, 0, 0, vec![]));
+        assert_eq!(
+            counts(shards(&none, &health(&[]), None, &servers)),
+            (10, 0, 0, vec![])
+        );
         let some = shards(&none, &health(&["a", "b"]), None, &servers);
-        assert_eq!(counts(some), (10, 0, 2, vec!["a".to_owned(), "b".to_owned()]));
+        assert_eq!(
+            counts(some),
+            (10, 0, 2, vec!["a".to_owned(), "b".to_owned()])
+        );
         // A tablet without a leader also has too few replicas, but is counted once.
         let some = shards(&lost, &health(&["a", "b"]), None, &servers);
         assert_eq!(counts(some), (11, 1, 1, vec!["b".to_owned()]));
 
-        // `a` and `b` belong to a table that demands fewer replicas than the cluster's factor, `c` to one that
-        // demands more.
+        // `a` and `b` belong to a table that demands fewer replicas than the cluster's factor, `c`
+        // to one that demands more.
         let mut under_replicated: UnderReplicated = serde_json::from_str(
             r#"{"underreplicated_tablets":[{"table_uuid":"t","tablet_uuid":"c","underreplicated_placements":["live"]},
                                            {"table_uuid":"t","tablet_uuid":"d","underreplicated_placements":["reads"]}]}"#,
@@ -346,7 +440,8 @@ mod tests {
                          "read_replicas":[{"num_replicas":1,"placement_uuid":"reads"}]},"cluster_uuid":"u"}"#;
         under_replicated.retain_voters(&serde_json::from_str(config).unwrap());
         let mut health = health(&["a", "b"]);
-        let critical = |health: &Health| shards(&none, health, Some(&under_replicated), &servers).names;
+        let critical =
+            |health: &Health| shards(&none, health, Some(&under_replicated), &servers).names;
         assert_eq!(critical(&health), ["c"]);
         // Then a server dies, which only `health-check` reports.
         health.dead_nodes.push("yb-2".to_owned());

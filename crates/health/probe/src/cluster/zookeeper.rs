@@ -1,14 +1,16 @@
 //! ZooKeeper 3.5.3 and later, over its client port.
 //!
-//! `srvr` is the only four-letter word that is allowed by default, and the only reliable one: a server
-//! without a quorum answers that it is not serving, a follower at once and the leader after `syncLimit`
-//! ticks. The answer has the epoch and counter of the last transaction (zxid) and whether the server follows
-//! a leader, but not which one; the judgement of the group works that out.
+//! `srvr` is the only four-letter word that is allowed by default, and the only reliable one: a
+//! server without a quorum answers that it is not serving, a follower at once and the leader after
+//! `syncLimit` ticks. The answer has the epoch and counter of the last transaction (zxid) and
+//! whether the server follows a leader, but not which one; the judgement of the group works that
+//! out.
 //!
-//! Not used: `ruok`, which answers `imok` forever, and AdminServer, which answers everything with 200.
+//! Not used: `ruok`, which answers `imok` forever, and AdminServer, which answers everything with
+//! 200.
 //!
-//! Opening a session is a transaction that a majority must accept, so it proves a quorum. An additional
-//! `sync` or read would prove no more: the leader answers them alone.
+//! Opening a session is a transaction that a majority must accept, so it proves a quorum. An
+//! additional `sync` or read would prove no more: the leader answers them alone.
 
 use std::time::Duration;
 
@@ -35,8 +37,8 @@ pub(super) async fn status(
 ) -> Result<Facts, Failure> {
     let mut contact = Contact::new(timeout);
     let mut wire = open(&mut contact, net, options, to, ANSWER_BYTES_MAX).await?;
-    // No newline: the server would leave it unread when it closes the connection, and the resulting reset
-    // could discard its answer.
+    // No newline: the server would leave it unread when it closes the connection, and the resulting
+    // reset could discard its answer.
     wire.send(&contact, b"srvr").await?;
     let answer = wire.rest(&mut contact).await?;
     facts(&to.to_string(), &String::from_utf8_lossy(answer)).map(Facts::Raft)
@@ -50,20 +52,32 @@ async fn open<'a>(
     bytes_max: usize,
 ) -> Result<Wire<'a>, Failure> {
     let access = &options.access;
-    let trust = TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() };
+    let trust = TrustFiles {
+        ca: access.ca.clone(),
+        identity: access.identity.clone(),
+    };
     Wire::open(contact, net, to, options.tls.then_some(&trust), bytes_max).await
 }
 
 /// The facts in the answer to `srvr` of the server at `place`.
 fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
     let invalid_response = || {
-        let excerpt: String = answer.chars().filter(|c| !c.is_control()).take(80).collect();
+        let excerpt: String = answer
+            .chars()
+            .filter(|c| !c.is_control())
+            .take(80)
+            .collect();
         Failure::rubbish(format!("{place} does not answer like ZooKeeper: {excerpt}"))
     };
     let member = place.to_owned();
     if answer.starts_with("This ZooKeeper instance is not currently serving requests") {
         let errors = vec!["not currently serving requests".to_owned()];
-        return Ok(RaftFacts { member, errors, vote_unknown: true, ..RaftFacts::default() });
+        return Ok(RaftFacts {
+            member,
+            errors,
+            vote_unknown: true,
+            ..RaftFacts::default()
+        });
     }
     if answer.starts_with("srvr is not executed") {
         return Err(Failure::denied(format!(
@@ -73,9 +87,15 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
     if !answer.starts_with("Zookeeper version:") {
         return Err(invalid_response());
     }
-    let value = |key: &str| answer.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
-    let zxid =
-        value("Zxid: 0x").and_then(|zxid| u64::from_str_radix(zxid, 16).ok()).ok_or_else(invalid_response)?;
+    let value = |key: &str| {
+        answer
+            .lines()
+            .find_map(|line| line.strip_prefix(key))
+            .map(str::trim)
+    };
+    let zxid = value("Zxid: 0x")
+        .and_then(|zxid| u64::from_str_radix(zxid, 16).ok())
+        .ok_or_else(invalid_response)?;
     let mode = value("Mode:").ok_or_else(invalid_response)?;
     // Followers and observers do not report which server they follow.
     let leader = match mode {
@@ -97,7 +117,11 @@ fn facts(place: &str, answer: &str) -> Result<RaftFacts, Failure> {
 }
 
 /// Opens a session and closes it.
-pub(super) async fn linearizable(net: &Net, options: &ZooKeeperOptions, to: &HostPort) -> LinearizableResult {
+pub(super) async fn linearizable(
+    net: &Net,
+    options: &ZooKeeperOptions,
+    to: &HostPort,
+) -> LinearizableResult {
     let mut contact = Contact::new(options.linearizable_timeout);
     match session(&mut contact, net, options, to).await {
         Ok(true) => LinearizableResult::Passed,
@@ -121,12 +145,17 @@ async fn session(
     if !(36..=64).contains(&length) {
         return Ok(false);
     }
-    let response = wire.take(contact, usize::try_from(length).unwrap_or_default()).await?;
-    // protocol version (4), timeout (4), session (8), password: a timeout of zero means that no session was opened.
+    let response = wire
+        .take(contact, usize::try_from(length).unwrap_or_default())
+        .await?;
+    // protocol version (4), timeout (4), session (8), password: a timeout of zero means that no
+    // session was opened.
     let opened = response[4..8].iter().any(|byte| *byte != 0);
     if opened {
-        // closeSession: length, xid, type -11. If it gets no answer, the session expires by its timeout.
-        wire.send(contact, &[0, 0, 0, 8, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xf5]).await?;
+        // closeSession: length, xid, type -11. If it gets no answer, the session expires by its
+        // timeout.
+        wire.send(contact, &[0, 0, 0, 8, 0, 0, 0, 1, 0xff, 0xff, 0xff, 0xf5])
+            .await?;
         let _ = wire.take(contact, 4).await;
     }
     Ok(opened)
@@ -169,7 +198,10 @@ mod tests {
     #[test]
     fn reads_what_a_server_says() {
         let leads = read(&srvr("0x10000000a", "leader")).unwrap();
-        assert_eq!((leads.term, leads.index, leads.applied, leads.learner), (1, 10, 10, false));
+        assert_eq!(
+            (leads.term, leads.index, leads.applied, leads.learner),
+            (1, 10, 10, false)
+        );
         assert_eq!(leads.leader.as_deref(), Some("zk1.example:2181"));
         assert_eq!(leads.member, "zk1.example:2181");
         // It follows a leader, but has no transaction of the new epoch yet.
@@ -181,26 +213,45 @@ mod tests {
     #[test]
     fn only_srvr_reveals_a_server_without_a_quorum() {
         let lost = read("This ZooKeeper instance is not currently serving requests\n").unwrap();
-        assert_eq!((lost.leader, lost.errors.len(), lost.vote_unknown), (None, 1, true));
-        // With read-only mode enabled an isolated server keeps serving, and its `ruok` reports no error.
-        let read_only = "Zookeeper version: 3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 UTC\n\
+        assert_eq!(
+            (lost.leader, lost.errors.len(), lost.vote_unknown),
+            (None, 1, true)
+        );
+        // With read-only mode enabled an isolated server keeps serving, and its `ruok` reports no
+        // error.
+        let read_only = "Zookeeper version: 3.8.0-${mvngit.commit.id}, built on 2024-12-29 17:54 \
+             UTC\n\
              READ-ONLY mode; serving only read-only clients\nLatency min/avg/max: 0/0.0/0\n\
              Received: 276\nSent: 206\nConnections: 1\nOutstanding: 0\nZxid: 0x100000028\n\
              Mode: read-only\nNode count: 5\n";
         let isolated = read(read_only).unwrap();
         assert_eq!((isolated.leader, isolated.vote_unknown), (None, true));
         // These answers show that a process is there, and nothing more.
-        for no_answer in ["imok", "rw", "null", "", "HTTP/1.1 200 OK", "Zookeeper version: 3\nMode: leader\n"]
-        {
-            assert_eq!(read(no_answer).unwrap_err().class, FailureClass::Rubbish, "{no_answer}");
+        for no_answer in [
+            "imok",
+            "rw",
+            "null",
+            "",
+            "HTTP/1.1 200 OK",
+            "Zookeeper version: 3\nMode: leader\n",
+        ] {
+            assert_eq!(
+                read(no_answer).unwrap_err().class,
+                FailureClass::Rubbish,
+                "{no_answer}"
+            );
         }
-        let denied = read("srvr is not executed because it is not in the whitelist.\n").unwrap_err();
+        let denied =
+            read("srvr is not executed because it is not in the whitelist.\n").unwrap_err();
         assert_eq!(denied.class, FailureClass::Denied);
     }
 
     #[test]
     fn asks_for_a_session_as_clients_do() {
-        let hex: String = connect_request().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex: String = connect_request()
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
         // Captured from a client to which a server gave a session.
         let captured = "0000002d000000000000000000000000000027100000000000000000000000100000000000000000000000000000000000";
         assert_eq!(hex, captured);

@@ -1,8 +1,9 @@
 //! The state of one Alertmanager: which alerts fire, and whether it is alive at all.
 //!
-//! Alertmanager sends a notification when alerts begin, when they end, and again every `repeat_interval` while they
-//! fire. While nothing fires it is silent, so silence alone says nothing. What shows that it is alive is an alert that
-//! always fires (a watchdog) and is routed here like the others.
+//! Alertmanager sends a notification when alerts begin, when they end, and again every
+//! `repeat_interval` while they fire. While nothing fires it is silent, so silence alone says
+//! nothing. What shows that it is alive is an alert that always fires (a watchdog) and is routed
+//! here like the others.
 //!
 //! ```text
 //!   a matching alert fires, sent within `alert_ttl` ───────────────► fail
@@ -12,12 +13,12 @@
 //!   notifications arrive, but not yet for a `round` without a gap ─► unknown: until all firing alerts are repeated
 //!   else ──────────────────────────────────────────────────────────► pass
 //! ```
-//! Alertmanager checks only once per `group_interval` whether a repetition is due, so a firing alert is repeated within
-//! `repeat_interval` plus `group_interval`. A `round` also allows for one delivery that is late, and `alert_ttl` for
-//! one more that is lost.
+//! Alertmanager checks only once per `group_interval` whether a repetition is due, so a firing
+//! alert is repeated within `repeat_interval` plus `group_interval`. A `round` also allows for one
+//! delivery that is late, and `alert_ttl` for one more that is lost.
 //!
-//! The latest status of an alert counts. A resend changes nothing, and an outdated status from a late delivery is
-//! corrected by the next notification.
+//! The latest status of an alert counts. A resend changes nothing, and an outdated status from a
+//! late delivery is corrected by the next notification.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -78,9 +79,10 @@ impl Notification {
             .map_err(|why| format!("not a notification of Alertmanager's webhook: {why}"))?;
         match read.version.as_str() {
             VERSION => Ok(read),
-            other => {
-                Err(format!("version {} of Alertmanager's webhook, wanted {VERSION}", single_line(other)))
-            }
+            other => Err(format!(
+                "version {} of Alertmanager's webhook, wanted {VERSION}",
+                single_line(other)
+            )),
         }
     }
 }
@@ -129,7 +131,8 @@ fn alert_ttl(rule: &Alertmanager) -> Duration {
 }
 
 impl Alerts {
-    /// Records a notification. Of the firing alerts only those are kept that a check uses (`wanted`).
+    /// Records a notification. Of the firing alerts only those are kept that a check uses
+    /// (`wanted`).
     pub(super) fn take(
         &mut self,
         rule: &Alertmanager,
@@ -140,17 +143,29 @@ impl Alerts {
         let alert_ttl = alert_ttl(rule);
         let heard = self.heard.filter(|heard| now.since(heard.at) <= alert_ttl);
         self.refused.forget();
-        self.heard = Some(Heard { at: now, steady: heard.map_or(now, |heard| heard.steady) });
-        for Alert { status, labels, annotations } in notification.alerts {
+        self.heard = Some(Heard {
+            at: now,
+            steady: heard.map_or(now, |heard| heard.steady),
+        });
+        for Alert {
+            status,
+            labels,
+            annotations,
+        } in notification.alerts
+        {
             match status {
                 Status::Resolved => drop(self.firing.remove(&labels)),
                 Status::Firing if !wanted(&labels) => {}
-                Status::Firing if self.firing.len() >= FIRING_MAX && !self.firing.contains_key(&labels) => {
+                Status::Firing
+                    if self.firing.len() >= FIRING_MAX && !self.firing.contains_key(&labels) =>
+                {
                     self.miss(format!("more than {FIRING_MAX} matching alerts fire"), now);
                 }
                 Status::Firing => {
-                    let summary =
-                        annotations.get("summary").map(|text| single_line(text)).unwrap_or_default();
+                    let summary = annotations
+                        .get("summary")
+                        .map(|text| single_line(text))
+                        .unwrap_or_default();
                     self.firing.insert(labels, Firing { at: now, summary });
                 }
             }
@@ -161,10 +176,17 @@ impl Alerts {
             count if self.cut.len() < CUT_MAX || self.cut.contains_key(&notification.group_key) => {
                 self.cut.insert(
                     notification.group_key,
-                    Cut { at: now, count, labels: notification.group_labels },
+                    Cut {
+                        at: now,
+                        count,
+                        labels: notification.group_labels,
+                    },
                 );
             }
-            _ => self.miss("alerts of many groups were cut off (`max_alerts`)".to_owned(), now),
+            _ => self.miss(
+                "alerts of many groups were cut off (`max_alerts`)".to_owned(),
+                now,
+            ),
         }
     }
 
@@ -197,44 +219,65 @@ impl Alerts {
         let stands = |at: Mono| now.since(at) <= alert_ttl;
         let is_recent = |at: Mono| now.since(at) <= round;
         let matches = |labels: &Labels| matchers.iter().all(|matcher| matcher.holds(labels));
-        let mut firing: Vec<_> = self.firing.iter().filter(|(labels, _)| matches(labels)).collect();
+        let mut firing: Vec<_> = self
+            .firing
+            .iter()
+            .filter(|(labels, _)| matches(labels))
+            .collect();
         // Latest first: an alert that was not repeated in time is weaker evidence.
         firing.sort_by_key(|(_, firing)| std::cmp::Reverse(firing.at));
-        let fresh = firing.iter().filter(|(_, firing)| stands(firing.at)).count();
+        let fresh = firing
+            .iter()
+            .filter(|(_, firing)| stands(firing.at))
+            .count();
         if let Some((labels, first)) = firing.first()
             && fresh > 0
         {
-            let more = if fresh > 1 { format!(" (and {} more)", fresh - 1) } else { String::new() };
+            let more = if fresh > 1 {
+                format!(" (and {} more)", fresh - 1)
+            } else {
+                String::new()
+            };
             return Finding::Fail(format!("{} fires{}{more}", shown(labels), first.describe()));
         }
         let Some(heard) = self.heard else {
             let waited = show_age(now.since(since));
             return Finding::Unknown(format!(
-                "Alertmanager `{name}` has sent nothing yet, for {waited}; route an always-firing alert (a watchdog) here to show that it is alive{}",
+                "Alertmanager `{name}` has sent nothing yet, for {waited}; route an always-firing \
+                 alert (a watchdog) here to show that it is alive{}",
                 self.refused.describe(now)
             ));
         };
         if !stands(heard.at) {
             let silent = show_age(now.since(heard.at));
             let alert_ttl = show_span(alert_ttl);
-            let fired =
-                firing.first().map_or(String::new(), |(labels, _)| format!("; {} fired then", shown(labels)));
+            let fired = firing.first().map_or(String::new(), |(labels, _)| {
+                format!("; {} fired then", shown(labels))
+            });
             return Finding::Unknown(format!(
-                "Alertmanager `{name}` has sent nothing for {silent} (wanted within {alert_ttl}){fired}{}",
+                "Alertmanager `{name}` has sent nothing for {silent} (wanted within \
+                 {alert_ttl}){fired}{}",
                 self.refused.describe(now)
             ));
         }
         if let Some((labels, lapsed)) = firing.first() {
             let silent = show_age(now.since(lapsed.at));
             return Finding::Unknown(format!(
-                "{} fired, and was neither repeated nor resolved for {silent}: it is silenced, or its end was lost",
+                "{} fired, and was neither repeated nor resolved for {silent}: it is silenced, or \
+                 its end was lost",
                 shown(labels)
             ));
         }
         let may_match = |group: &Labels| {
-            matchers.iter().all(|matcher| !group.contains_key(&matcher.label) || matcher.holds(group))
+            matchers
+                .iter()
+                .all(|matcher| !group.contains_key(&matcher.label) || matcher.holds(group))
         };
-        if let Some(cut) = self.cut.values().find(|cut| is_recent(cut.at) && may_match(&cut.labels)) {
+        if let Some(cut) = self
+            .cut
+            .values()
+            .find(|cut| is_recent(cut.at) && may_match(&cut.labels))
+        {
             return Finding::Unknown(format!(
                 "{} alerts of a group {} were cut off: raise `max_alerts` of the webhook",
                 cut.count,
@@ -243,7 +286,8 @@ impl Alerts {
         }
         if let Some((_, description)) = self.missed.as_ref().filter(|(at, _)| is_recent(*at)) {
             return Finding::Unknown(format!(
-                "Alertmanager `{name}` sent a notification that could not be processed: {description}"
+                "Alertmanager `{name}` sent a notification that could not be processed: \
+                 {description}"
             ));
         }
         let listened = now.since(since.max(heard.steady));
@@ -251,17 +295,24 @@ impl Alerts {
             let listened = show_age(listened);
             let round = show_span(round);
             return Finding::Unknown(format!(
-                "Alertmanager `{name}` has reported no such alert in {listened}; one that fired before is repeated within {round}"
+                "Alertmanager `{name}` has reported no such alert in {listened}; one that fired \
+                 before is repeated within {round}"
             ));
         }
         let ago = show_age(now.since(heard.at));
-        Finding::Pass(format!("no such alert fires (Alertmanager `{name}` was heard {ago} ago)"))
+        Finding::Pass(format!(
+            "no such alert fires (Alertmanager `{name}` was heard {ago} ago)"
+        ))
     }
 }
 
 impl Firing {
     fn describe(&self) -> String {
-        if self.summary.is_empty() { String::new() } else { format!(": {}", self.summary) }
+        if self.summary.is_empty() {
+            String::new()
+        } else {
+            format!(": {}", self.summary)
+        }
     }
 }
 
@@ -273,8 +324,9 @@ fn shown(labels: &Labels) -> String {
         Some(name) => format!("`{}`", single_line(name)),
         None => {
             let labels = labels.iter().take(LABELS_MAX);
-            let labels: Vec<_> =
-                labels.map(|(name, value)| format!("{name}={}", single_line(value))).collect();
+            let labels: Vec<_> = labels
+                .map(|(name, value)| format!("{name}={}", single_line(value)))
+                .collect();
             format!("{{{}}}", labels.join(", "))
         }
     }
@@ -304,7 +356,11 @@ mod tests {
         let alerts: Vec<_> = alerts
             .iter()
             .map(|alert| {
-                let status = if alert.ends_with('!') { "firing" } else { "resolved" };
+                let status = if alert.ends_with('!') {
+                    "firing"
+                } else {
+                    "resolved"
+                };
                 let name = alert.trim_end_matches('!');
                 serde_json::json!({
                     "status": status,
@@ -335,52 +391,86 @@ mod tests {
         fn notify_truncated(&mut self, second: u64, alerts: &[&str], truncated: u64, group: &str) {
             let matchers = [down()];
             let wanted = |labels: &Labels| matchers.iter().all(|matcher| matcher.holds(labels));
-            self.alerts.take(&rule(), message(alerts, truncated, group), wanted, at(second));
+            self.alerts.take(
+                &rule(),
+                message(alerts, truncated, group),
+                wanted,
+                at(second),
+            );
         }
 
         fn level(&self, second: u64) -> String {
-            let finding = self.alerts.level(&rule(), "prod", &[down()], at(0), at(second));
+            let finding = self
+                .alerts
+                .level(&rule(), "prod", &[down()], at(0), at(second));
             format!("{}: {}", finding.as_str(), finding.describe())
         }
     }
 
     fn down() -> LabelMatcher {
-        LabelMatcher { label: "alertname".to_owned(), test: LabelTest::Is("Down".to_owned()), wanted: true }
+        LabelMatcher {
+            label: "alertname".to_owned(),
+            test: LabelTest::Is("Down".to_owned()),
+            wanted: true,
+        }
     }
 
     #[test]
     fn firing_fails_and_resolved_passes() {
-        let mut fixture = Told { alerts: Alerts::default() };
-        assert!(fixture.level(5).starts_with("unknown: Alertmanager `prod` has sent nothing yet, for 5s"));
+        let mut fixture = Told {
+            alerts: Alerts::default(),
+        };
+        assert!(
+            fixture
+                .level(5)
+                .starts_with("unknown: Alertmanager `prod` has sent nothing yet, for 5s")
+        );
         // The alert may have fired before we started; it would be repeated within 80 s.
         fixture.notify(10, &["Watchdog!"]);
         assert!(
-            fixture.level(30).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
+            fixture
+                .level(30)
+                .starts_with("unknown: Alertmanager `prod` has reported no such alert"),
             "{}",
             fixture.level(30)
         );
         fixture.notify(70, &["Watchdog!"]);
-        assert!(fixture.level(89).starts_with("unknown: Alertmanager `prod` has reported no such alert"));
-        assert_eq!(fixture.level(91), "pass: no such alert fires (Alertmanager `prod` was heard 21s ago)");
+        assert!(
+            fixture
+                .level(89)
+                .starts_with("unknown: Alertmanager `prod` has reported no such alert")
+        );
+        assert_eq!(
+            fixture.level(91),
+            "pass: no such alert fires (Alertmanager `prod` was heard 21s ago)"
+        );
         fixture.notify(92, &["Down!"]);
         assert_eq!(fixture.level(92), "fail: `Down` fires: it is so");
         // A resend changes nothing.
         fixture.notify(95, &["Down!"]);
         assert_eq!(fixture.level(96), "fail: `Down` fires: it is so");
         fixture.notify(100, &["Down", "Other!"]);
-        assert!(fixture.level(101).starts_with("pass: "), "{}", fixture.level(101));
+        assert!(
+            fixture.level(101).starts_with("pass: "),
+            "{}",
+            fixture.level(101)
+        );
         fixture.notify(102, &["Down"]);
         assert!(fixture.level(103).starts_with("pass: "));
     }
 
     #[test]
     fn at_the_start_a_firing_alert_counts_at_once_and_a_resolved_one_does_not() {
-        let mut fixture = Told { alerts: Alerts::default() };
+        let mut fixture = Told {
+            alerts: Alerts::default(),
+        };
         fixture.notify(1, &["Down!"]);
         assert!(fixture.level(1).starts_with("fail: "));
         fixture.notify(2, &["Down"]);
         assert!(
-            fixture.level(3).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
+            fixture
+                .level(3)
+                .starts_with("unknown: Alertmanager `prod` has reported no such alert"),
             "another one may: {}",
             fixture.level(3)
         );
@@ -388,75 +478,121 @@ mod tests {
 
     #[test]
     fn silence_is_unknown_and_so_is_what_is_neither_repeated_nor_resolved() {
-        let mut fixture = Told { alerts: Alerts::default() };
+        let mut fixture = Told {
+            alerts: Alerts::default(),
+        };
         fixture.notify(0, &["Watchdog!", "Down!"]);
         assert!(fixture.level(150).starts_with("fail: "));
         assert!(
-            fixture.level(151).contains("sent nothing for 2m31s (wanted within 2m30s); `Down` fired then"),
+            fixture
+                .level(151)
+                .contains("sent nothing for 2m31s (wanted within 2m30s); `Down` fired then"),
             "{}",
             fixture.level(151)
         );
         fixture.notify(152, &["Watchdog!"]);
         assert!(
-            fixture.level(153).contains("neither repeated nor resolved for 2m33s"),
+            fixture
+                .level(153)
+                .contains("neither repeated nor resolved for 2m33s"),
             "{}",
             fixture.level(153)
         );
         for second in [200, 260, 320] {
             fixture.notify(second, &["Watchdog!"]);
         }
-        assert!(fixture.level(330).starts_with("unknown: `Down` fired"), "time heals nothing here");
+        assert!(
+            fixture.level(330).starts_with("unknown: `Down` fired"),
+            "time heals nothing here"
+        );
         fixture.notify(331, &["Down"]);
-        assert!(fixture.level(332).starts_with("pass: "), "{}", fixture.level(332));
+        assert!(
+            fixture.level(332).starts_with("pass: "),
+            "{}",
+            fixture.level(332)
+        );
         // After a gap, alerts that began during it are not known yet.
         fixture.notify(500, &["Watchdog!"]);
         assert!(
-            fixture.level(501).starts_with("unknown: Alertmanager `prod` has reported no such alert"),
+            fixture
+                .level(501)
+                .starts_with("unknown: Alertmanager `prod` has reported no such alert"),
             "{}",
             fixture.level(501)
         );
     }
 
-    /// Alerts are repeated every 70 s: Alertmanager checks every 10 s, and at the sixth check 60 s are not quite over.
+    /// Alerts are repeated every 70 s: Alertmanager checks every 10 s, and at the sixth check 60 s
+    /// are not quite over.
     #[test]
     fn one_delivery_may_be_lost_and_the_next_one_late() {
-        for (alerts, level) in [(&["Watchdog!"][..], "pass: "), (&["Watchdog!", "Down!"], "fail: ")] {
-            let mut fixture = Told { alerts: Alerts::default() };
-            [0, 70, 140].into_iter().for_each(|second| fixture.notify(second, alerts));
+        for (alerts, level) in [
+            (&["Watchdog!"][..], "pass: "),
+            (&["Watchdog!", "Down!"], "fail: "),
+        ] {
+            let mut fixture = Told {
+                alerts: Alerts::default(),
+            };
+            [0, 70, 140]
+                .into_iter()
+                .for_each(|second| fixture.notify(second, alerts));
             // The delivery at second 210 is lost, and that of second 280 comes ten seconds late.
             assert!((140..=290).all(|second| fixture.level(second).starts_with(level)));
             fixture.notify(290, alerts);
             assert!((290..=440).all(|second| fixture.level(second).starts_with(level)));
-            assert!(fixture.level(441).starts_with("unknown: "), "{}", fixture.level(441));
+            assert!(
+                fixture.level(441).starts_with("unknown: "),
+                "{}",
+                fixture.level(441)
+            );
         }
     }
 
     #[test]
     fn what_was_cut_off_or_missed_may_have_matched() {
-        let mut fixture = Told { alerts: Alerts::default() };
+        let mut fixture = Told {
+            alerts: Alerts::default(),
+        };
         for second in [0, 60, 120] {
             fixture.notify(second, &["Watchdog!"]);
         }
         assert!(fixture.level(121).starts_with("pass: "));
         fixture.notify_truncated(122, &["Other!"], 3, "Other");
-        assert!(fixture.level(122).starts_with("pass: "), "none of that group can be ours");
+        assert!(
+            fixture.level(122).starts_with("pass: "),
+            "none of that group can be ours"
+        );
         fixture.notify_truncated(123, &["Down"], 3, "Down");
         assert!(
-            fixture.level(123).contains("3 alerts of a group `Down` were cut off"),
+            fixture
+                .level(123)
+                .contains("3 alerts of a group `Down` were cut off"),
             "{}",
             fixture.level(123)
         );
         fixture.notify_truncated(124, &["Down"], 0, "Down");
         assert!(fixture.level(124).starts_with("pass: "));
-        fixture.alerts.miss("the body is too large".to_owned(), at(125));
-        assert!(fixture.level(126).contains("could not be processed: the body is too large"));
+        fixture
+            .alerts
+            .miss("the body is too large".to_owned(), at(125));
+        assert!(
+            fixture
+                .level(126)
+                .contains("could not be processed: the body is too large")
+        );
         fixture.notify(180, &["Watchdog!"]);
-        assert!(fixture.level(206).starts_with("pass: "), "{}", fixture.level(206));
+        assert!(
+            fixture.level(206).starts_with("pass: "),
+            "{}",
+            fixture.level(206)
+        );
     }
 
     #[test]
     fn the_number_of_alerts_is_limited() {
-        let mut fixture = Told { alerts: Alerts::default() };
+        let mut fixture = Told {
+            alerts: Alerts::default(),
+        };
         let mut message = message(&[], 0, "g");
         let alert = |n: usize, status| Alert {
             status,
@@ -466,15 +602,25 @@ mod tests {
             annotations: Labels::new(),
         };
         message.alerts = (0..=FIRING_MAX).map(|n| alert(n, Status::Firing)).collect();
-        fixture.alerts.take(&rule(), message.clone(), |_| true, at(0));
+        fixture
+            .alerts
+            .take(&rule(), message.clone(), |_| true, at(0));
         assert!(
-            fixture.level(1).ends_with(&format!("(and {} more)", FIRING_MAX - 1)),
+            fixture
+                .level(1)
+                .ends_with(&format!("(and {} more)", FIRING_MAX - 1)),
             "{}",
             fixture.level(1)
         );
-        message.alerts = (0..=FIRING_MAX).map(|n| alert(n, Status::Resolved)).collect();
+        message.alerts = (0..=FIRING_MAX)
+            .map(|n| alert(n, Status::Resolved))
+            .collect();
         fixture.alerts.take(&rule(), message, |_| true, at(60));
-        assert!(fixture.level(80).contains("more than 2000 matching alerts"), "{}", fixture.level(80));
+        assert!(
+            fixture.level(80).contains("more than 2000 matching alerts"),
+            "{}",
+            fixture.level(80)
+        );
         assert!(fixture.alerts.firing.is_empty());
     }
 

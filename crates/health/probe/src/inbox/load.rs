@@ -11,8 +11,8 @@ use serde::Deserialize;
 use super::push::single_line;
 use super::reporter::{GAP_MIN, InboxRefusal};
 
-/// The shortest time between two refusals of one region that reach the controller. Anyone can cause refusals, and they
-/// share a queue with the results of checks.
+/// The shortest time between two refusals of one region that reach the controller. Anyone can cause
+/// refusals, and they share a queue with the results of checks.
 const REFUSAL_GAP_MIN: Duration = Duration::from_secs(1);
 
 /// A valid report.
@@ -39,8 +39,9 @@ impl LoadReport {
                 single_line(&why.to_string())
             )
         })?;
-        let age = Duration::try_from_secs_f64(age_seconds)
-            .map_err(|_| "`age_seconds` must be the age of the measurement, 0 or more".to_owned())?;
+        let age = Duration::try_from_secs_f64(age_seconds).map_err(|_| {
+            "`age_seconds` must be the age of the measurement, 0 or more".to_owned()
+        })?;
         Reading { value: load, age }.checked().map(Self)
     }
 }
@@ -60,8 +61,15 @@ struct LoadReporter {
 impl LoadReporters {
     pub(super) fn of(config: &Config) -> Self {
         let reporters = config.regions.iter().filter_map(|(region, spec)| {
-            let LoadSource::Push { token } = &spec.load.as_ref()?.source else { return None };
-            let reporter = LoadReporter { region, token: token.clone(), accepted: None, refused: None };
+            let LoadSource::Push { token } = &spec.load.as_ref()?.source else {
+                return None;
+            };
+            let reporter = LoadReporter {
+                region,
+                token: token.clone(),
+                accepted: None,
+                refused: None,
+            };
             Some((config.regions.name(region).to_string(), reporter))
         });
         Self(reporters.collect())
@@ -79,22 +87,35 @@ impl LoadReporters {
         LoadReport(reading): LoadReport,
         now: Mono,
     ) -> Result<LoadSample, InboxRefusal> {
-        let reporter = self.0.get_mut(region).filter(|reporter| reporter.token == *token);
+        let reporter = self
+            .0
+            .get_mut(region)
+            .filter(|reporter| reporter.token == *token);
         let reporter = reporter.ok_or(InboxRefusal::Unexpected)?;
         if reporter.accepted.is_some_and(|at| now.since(at) < GAP_MIN) {
             return Err(InboxRefusal::TooSoon);
         }
         reporter.accepted = Some(now);
-        Ok(LoadSample { region: reporter.region, result: Ok(reading) })
+        Ok(LoadSample {
+            region: reporter.region,
+            result: Ok(reading),
+        })
     }
 
-    /// The sample for a refused report; `None` if the region expects none, or another one was refused just now.
+    /// The sample for a refused report; `None` if the region expects none, or another one was
+    /// refused just now.
     pub(super) fn refuse(&mut self, region: &str, why: &str, now: Mono) -> Option<LoadSample> {
         let reporter = self.0.get_mut(region)?;
-        if reporter.refused.is_some_and(|at| now.since(at) < REFUSAL_GAP_MIN) {
+        if reporter
+            .refused
+            .is_some_and(|at| now.since(at) < REFUSAL_GAP_MIN)
+        {
             return None;
         }
         reporter.refused = Some(now);
-        Some(LoadSample { region: reporter.region, result: Err(format!("a report was refused: {why}")) })
+        Some(LoadSample {
+            region: reporter.region,
+            result: Err(format!("a report was refused: {why}")),
+        })
     }
 }

@@ -60,17 +60,25 @@ impl PushReport {
     /// The body is not a valid report; the message says why.
     pub fn read(body: &[u8]) -> Result<Self, String> {
         let message: Self = serde_json::from_slice(body).map_err(|why| {
-            format!("not a report: {why}; a report looks like {{\"status\": \"pass\", \"reason\": \"…\", \"facts\": {{\"lag_seconds\": 0.4}}}}")
+            format!(
+                "not a report: {why}; a report looks like {{\"status\": \"pass\", \"reason\": \
+                 \"…\", \"facts\": {{\"lag_seconds\": 0.4}}}}"
+            )
         })?;
         if message.facts.len() > FACTS_MAX {
-            return Err(format!("{} facts: at most {FACTS_MAX} are allowed", message.facts.len()));
+            return Err(format!(
+                "{} facts: at most {FACTS_MAX} are allowed",
+                message.facts.len()
+            ));
         }
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-        let is_name = |name: &str| !name.is_empty() && name.len() <= FACT_NAME_MAX && name.bytes().all(fine);
+        let is_name =
+            |name: &str| !name.is_empty() && name.len() <= FACT_NAME_MAX && name.bytes().all(fine);
         match message.facts.keys().find(|name| !is_name(name)) {
             None => Ok(message),
             Some(_) => Err(format!(
-                "a fact's name has up to {FACT_NAME_MAX} letters, digits and `_`, such as lag_seconds"
+                "a fact's name has up to {FACT_NAME_MAX} letters, digits and `_`, such as \
+                 lag_seconds"
             )),
         }
     }
@@ -83,7 +91,11 @@ impl PushReport {
             reason => format!("says {verdict}: {reason}"),
         };
         if !self.facts.is_empty() {
-            let facts: Vec<_> = self.facts.iter().map(|(name, value)| format!("{name} {value}")).collect();
+            let facts: Vec<_> = self
+                .facts
+                .iter()
+                .map(|(name, value)| format!("{name} {value}"))
+                .collect();
             description.push_str(&format!(" ({})", facts.join(", ")));
         }
         match self.says {
@@ -96,7 +108,10 @@ impl PushReport {
 
 /// Puts a text on one line and shortens it, because it goes into logs and terminals.
 pub(super) fn single_line(text: &str) -> String {
-    let mut chars = text.trim().chars().map(|char| if char.is_control() { ' ' } else { char });
+    let mut chars = text
+        .trim()
+        .chars()
+        .map(|char| if char.is_control() { ' ' } else { char });
     let mut out: String = chars.by_ref().take(REASON_CHARS_MAX).collect();
     if chars.next().is_some() {
         out.push('…');
@@ -122,9 +137,19 @@ mod tests {
             read(r#"{"status":"fail","reason":"disk\nfull\u001b[2J","facts":{"free_bytes":0,"lag_seconds":1.5}}"#).unwrap(),
             "fail: says fail: disk full [2J (free_bytes 0, lag_seconds 1.5)"
         );
-        assert_eq!(read(r#"{"status":"unknown","sequence":7}"#).unwrap(), "unknown: says unknown");
-        let long = read(&format!(r#"{{"status":"pass","reason":"{}"}}"#, "x".repeat(5000))).unwrap();
-        assert!(long.ends_with("xx…") && long.chars().count() < 300, "{long}");
+        assert_eq!(
+            read(r#"{"status":"unknown","sequence":7}"#).unwrap(),
+            "unknown: says unknown"
+        );
+        let long = read(&format!(
+            r#"{{"status":"pass","reason":"{}"}}"#,
+            "x".repeat(5000)
+        ))
+        .unwrap();
+        assert!(
+            long.ends_with("xx…") && long.chars().count() < 300,
+            "{long}"
+        );
     }
 
     #[test]

@@ -18,8 +18,16 @@ struct Refused {
 impl Refusals {
     /// Adds a refusal.
     pub(super) fn note(&mut self, description: &str, now: Mono) {
-        let times = self.0.as_ref().map_or(0, |refused| refused.times).saturating_add(1);
-        self.0 = Some(Refused { times, at: now, description: description.to_owned() });
+        let times = self
+            .0
+            .as_ref()
+            .map_or(0, |refused| refused.times)
+            .saturating_add(1);
+        self.0 = Some(Refused {
+            times,
+            at: now,
+            description: description.to_owned(),
+        });
     }
 
     /// Whether there were none.
@@ -35,8 +43,15 @@ impl Refusals {
     /// Formats them as "; 3 refused since, the last 2s ago: …"; empty if there were none.
     pub(super) fn describe(&self, now: Mono) -> String {
         match &self.0 {
-            Some(Refused { times, at, description }) => {
-                format!("; {times} refused since, the last {} ago: {description}", show_age(now.since(*at)))
+            Some(Refused {
+                times,
+                at,
+                description,
+            }) => {
+                format!(
+                    "; {times} refused since, the last {} ago: {description}",
+                    show_age(now.since(*at))
+                )
             }
             None => String::new(),
         }

@@ -37,7 +37,13 @@ pub(super) struct Memory {
 
 impl Memory {
     pub(super) fn new(now: Mono) -> Self {
-        Self { since: now, newest: None, sequence: None, outdated_run: None, refused: Refusals::default() }
+        Self {
+            since: now,
+            newest: None,
+            sequence: None,
+            outdated_run: None,
+            refused: Refusals::default(),
+        }
     }
 
     /// When the newest report arrived.
@@ -53,11 +59,12 @@ struct Newest {
     description: String,
 }
 
-/// A run of reports that were refused as outdated since the last accepted one, each with a greater sequence number
-/// than the one before.
+/// A run of reports that were refused as outdated since the last accepted one, each with a greater
+/// sequence number than the one before.
 ///
-/// Late or repeated deliveries do not form a long run. If a run lasts for a whole ttl while nothing newer arrives,
-/// the reporter has restarted its sequence: its clock was ahead and has been corrected, or its counter was lost.
+/// Late or repeated deliveries do not form a long run. If a run lasts for a whole ttl while nothing
+/// newer arrives, the reporter has restarted its sequence: its clock was ahead and has been
+/// corrected, or its counter was lost.
 #[derive(Clone, Copy, Debug)]
 struct OutdatedRun {
     since: Mono,
@@ -81,17 +88,27 @@ pub(super) enum Validity {
 impl Reporter {
     /// Age of the newest report; `None` if there is none.
     pub(super) fn age(&self, now: Mono) -> Option<Duration> {
-        self.known.newest.as_ref().map(|newest| now.since(newest.at))
+        self.known
+            .newest
+            .as_ref()
+            .map(|newest| now.since(newest.at))
     }
 
     /// Checks whether a report may be accepted.
-    pub(super) fn may_report(&mut self, message: &PushReport, now: Mono) -> Result<(), InboxRefusal> {
+    pub(super) fn may_report(
+        &mut self,
+        message: &PushReport,
+        now: Mono,
+    ) -> Result<(), InboxRefusal> {
         // Once a reporter has sent sequence numbers, a report without one may be an old one.
         if let Some(newest) = self.known.sequence
             && message.sequence.is_none_or(|sequence| sequence <= newest)
             && !self.has_restarted_sequence(message.sequence, now)
         {
-            return Err(InboxRefusal::Replayed { newest, ttl: self.rule.ttl });
+            return Err(InboxRefusal::Replayed {
+                newest,
+                ttl: self.rule.ttl,
+            });
         }
         match self.age(now) {
             Some(age) if age < GAP_MIN => Err(InboxRefusal::TooSoon),
@@ -102,27 +119,45 @@ impl Reporter {
     /// Whether a report that looks old comes from a reporter that has restarted its count (see
     /// [`OutdatedRun`]).
     fn has_restarted_sequence(&mut self, sequence: Option<u64>, now: Mono) -> bool {
-        let continues = |row: &OutdatedRun| sequence > row.sequence && now.since(row.at) <= self.rule.ttl;
-        let since = self.known.outdated_run.filter(continues).map_or(now, |row| row.since);
-        self.known.outdated_run = Some(OutdatedRun { since, at: now, sequence });
+        let continues =
+            |row: &OutdatedRun| sequence > row.sequence && now.since(row.at) <= self.rule.ttl;
+        let since = self
+            .known
+            .outdated_run
+            .filter(continues)
+            .map_or(now, |row| row.since);
+        self.known.outdated_run = Some(OutdatedRun {
+            since,
+            at: now,
+            sequence,
+        });
         now.since(since) > self.rule.ttl
     }
 
     /// Accepts a report and returns its finding.
     pub(super) fn take(&mut self, message: &PushReport, now: Mono) -> Finding {
         let finding = message.finding();
-        self.known.newest = Some(Newest { at: now, description: finding.describe().to_owned() });
+        self.known.newest = Some(Newest {
+            at: now,
+            description: finding.describe().to_owned(),
+        });
         self.known.sequence = message.sequence.or(self.known.sequence);
         self.known.outdated_run = None;
         self.known.refused.forget();
         finding
     }
 
-    /// Whether the reporter has a valid report. `awake`: since when this process has run without a break.
+    /// Whether the reporter has a valid report. `awake`: since when this process has run without a
+    /// break.
     pub(super) fn validity(&self, awake: Mono, now: Mono) -> Validity {
-        let heard = self.known.newest.as_ref().map_or(self.known.since, |newest| newest.at);
+        let heard = self
+            .known
+            .newest
+            .as_ref()
+            .map_or(self.known.since, |newest| newest.at);
         let silent = now.since(heard);
-        // After the start the first report may still come, unless reports have already been refused.
+        // After the start the first report may still come, unless reports have already been
+        // refused.
         let is_refused = self.known.newest.is_none() && !self.known.refused.is_empty();
         let is_over = now.since(heard.max(awake)) > self.rule.ttl;
         if !is_over && !is_refused {
@@ -137,11 +172,16 @@ impl Reporter {
                     newest.description
                 )
             }
-            None => format!("no report yet, {silent} after the start (a report is valid for {ttl})"),
+            None => {
+                format!("no report yet, {silent} after the start (a report is valid for {ttl})")
+            }
         };
         description.push_str(&self.known.refused.describe(now));
         // The reporter is alive and presents the right token: whatever is wrong, it is not silent.
-        let is_reporting = self.known.outdated_run.is_some_and(|row| now.since(row.at) <= self.rule.ttl);
+        let is_reporting = self
+            .known
+            .outdated_run
+            .is_some_and(|row| now.since(row.at) <= self.rule.ttl);
         Validity::Silent {
             description,
             fails: is_over && !is_reporting && self.rule.silence == Silence::Fail,
@@ -162,12 +202,16 @@ pub enum InboxRefusal {
     #[error("the daemon is too busy; send it again")]
     Busy,
     /// The previous report arrived less than `GAP_MIN` ago.
-    #[error("the previous report came less than {}ms ago; send it again in a moment", GAP_MIN.as_millis())]
+    #[error(
+        "the previous report came less than {}ms ago; send it again in a moment",
+        GAP_MIN.as_millis()
+    )]
     TooSoon,
     /// The report is older than one that was accepted, or the same again.
     #[error(
-        "a report of sequence {newest} was accepted already: each must have a greater one. If your sequence has started \
-         again from a smaller number, keep sending: it is accepted once it has grown for {}", show_span(*ttl)
+        "a report of sequence {newest} was accepted already: each must have a greater one. If your \
+         sequence has started again from a smaller number, keep sending: it is accepted once it \
+         has grown for {}", show_span(*ttl)
     )]
     Replayed {
         /// The greatest sequence number that was accepted.

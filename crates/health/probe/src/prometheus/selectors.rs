@@ -1,7 +1,7 @@
 //! Finds the series selectors in a PromQL expression, as they are written there.
 //!
-//! This is not a full parser: Prometheus has already accepted the expression, so it is enough to recognize
-//! what is not a selector.
+//! This is not a full parser: Prometheus has already accepted the expression, so it is enough to
+//! recognize what is not a selector.
 
 /// One selector of an expression.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,10 +44,18 @@ impl Token<'_> {
 }
 
 /// Keywords that are followed by a list of labels.
-const GROUPING: [&str; 6] = ["by", "without", "on", "ignoring", "group_left", "group_right"];
+const GROUPING: [&str; 6] = [
+    "by",
+    "without",
+    "on",
+    "ignoring",
+    "group_left",
+    "group_right",
+];
 /// Other words that do not name a series.
-const KEYWORDS: [&str; 10] =
-    ["and", "or", "unless", "atan2", "bool", "offset", "inf", "nan", "anchored", "smoothed"];
+const KEYWORDS: [&str; 10] = [
+    "and", "or", "unless", "atan2", "bool", "offset", "inf", "nan", "anchored", "smoothed",
+];
 
 /// All selectors of an expression, in order.
 pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
@@ -62,7 +70,10 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
         match token.kind {
             Kind::Word if is_any(&GROUPING) => {
                 if is_call {
-                    at += tokens[at..].iter().take_while(|token| token.text != ")").count();
+                    at += tokens[at..]
+                        .iter()
+                        .take_while(|token| token.text != ")")
+                        .count();
                 }
             }
             // Calls and aggregations: `sum(…)` and `sum by (…) (…)`.
@@ -78,10 +89,15 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
                 }
                 let series = &query[token.at..end];
                 let brackets = tokens.get(at).filter(|next| next.kind == Kind::Brackets);
-                let range = brackets.map(|brackets| &brackets.text[1..brackets.text.len().max(2) - 1]);
+                let range =
+                    brackets.map(|brackets| &brackets.text[1..brackets.text.len().max(2) - 1]);
                 if range.is_some_and(|range| range.contains(':')) {
                     // A subquery: the modifiers that follow belong to it, not to the selector.
-                    found.push(Selector { series, range: None, shift: "" });
+                    found.push(Selector {
+                        series,
+                        range: None,
+                        shift: "",
+                    });
                     continue;
                 }
                 at += usize::from(range.is_some());
@@ -91,7 +107,11 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
                     _ => "",
                 };
                 at += shifts;
-                found.push(Selector { series, range, shift });
+                found.push(Selector {
+                    series,
+                    range,
+                    shift,
+                });
             }
             Kind::Number | Kind::Brackets | Kind::Text | Kind::Sign => {}
         }
@@ -102,11 +122,21 @@ pub(super) fn selectors(query: &str) -> Vec<Selector<'_>> {
 /// How many of the leading tokens are time modifiers (`offset` and `@`).
 fn shifts(tokens: &[Token<'_>]) -> usize {
     let mut at = 0;
-    while tokens.get(at).is_some_and(|token| token.is("offset") || token.text == "@") {
+    while tokens
+        .get(at)
+        .is_some_and(|token| token.is("offset") || token.text == "@")
+    {
         at += 1;
-        at += tokens[at..].iter().take_while(|token| matches!(token.text, "-" | "+")).count();
+        at += tokens[at..]
+            .iter()
+            .take_while(|token| matches!(token.text, "-" | "+"))
+            .count();
         // `start()` and `end()` consist of three tokens.
-        at += if tokens.get(at).is_some_and(|token| token.kind == Kind::Word) { 3 } else { 1 };
+        at += if tokens.get(at).is_some_and(|token| token.kind == Kind::Word) {
+            3
+        } else {
+            1
+        };
     }
     at.min(tokens.len())
 }
@@ -116,7 +146,8 @@ fn tokens(query: &str) -> Vec<Token<'_>> {
     let mut at = 0;
     while let Some(first) = query[at..].chars().next() {
         let rest = &query[at..];
-        let while_any = |is: fn(char) -> bool| rest.find(|letter| !is(letter)).unwrap_or(rest.len());
+        let while_any =
+            |is: fn(char) -> bool| rest.find(|letter| !is(letter)).unwrap_or(rest.len());
         let (kind, len) = match first {
             '#' => {
                 at += rest.find('\n').unwrap_or(rest.len());
@@ -139,7 +170,11 @@ fn tokens(query: &str) -> Vec<Token<'_>> {
             ),
             other => (Kind::Sign, other.len_utf8()),
         };
-        tokens.push(Token { kind, at, text: &rest[..len] });
+        tokens.push(Token {
+            kind,
+            at,
+            text: &rest[..len],
+        });
         at += len;
     }
     tokens
@@ -148,7 +183,9 @@ fn tokens(query: &str) -> Vec<Token<'_>> {
 /// Length of the quoted string at the start of `text`.
 fn text_len(text: &str) -> usize {
     let mut letters = text.char_indices();
-    let Some((_, quote)) = letters.next() else { return 0 };
+    let Some((_, quote)) = letters.next() else {
+        return 0;
+    };
     while let Some((at, letter)) = letters.next() {
         match letter {
             '\\' if quote != '`' => drop(letters.next()),
@@ -182,7 +219,10 @@ mod tests {
             ("up", "up||"),
             ("up == 0", "up||"),
             ("{job=\"a}b\"}", "{job=\"a}b\"}||"),
-            ("max by (shard) (queue_seconds{region=\"eu\"})", "queue_seconds{region=\"eu\"}||"),
+            (
+                "max by (shard) (queue_seconds{region=\"eu\"})",
+                "queue_seconds{region=\"eu\"}||",
+            ),
             ("max (queue_seconds) by (shard)", "queue_seconds||"),
             (
                 "sum(rate(errors{code=~\"5..\"}[5m])) / sum(rate(all[5m]))",
@@ -190,20 +230,35 @@ mod tests {
             ),
             ("a / on (x, y) group_left (z) b", "a|| b||"),
             ("a * ignoring(x) group_right b or vector(1e3)", "a|| b||"),
-            ("x offset 5m - x{a='1'}[1h] @ end() offset -1d", "x||offset 5m x{a='1'}|1h|@ end() offset -1d"),
+            (
+                "x offset 5m - x{a='1'}[1h] @ end() offset -1d",
+                "x||offset 5m x{a='1'}|1h|@ end() offset -1d",
+            ),
             ("x @ 1609746000 > bool -Inf", "x||@ 1609746000"),
-            ("max_over_time(job:rate5m[1h:1m] offset 1d) # not this", "job:rate5m||"),
+            (
+                "max_over_time(job:rate5m[1h:1m] offset 1d) # not this",
+                "job:rate5m||",
+            ),
             ("max_over_time(sum(x)[1h:])", "x||"),
             ("label_replace(up, \"sum\", '$1', `in`, \"(.*)\")", "up||"),
             ("time() - 0x1f", ""),
-            ("histogram_quantile(0.99, sum by (le) (rate(b_bucket[5m])))", "b_bucket|5m|"),
+            (
+                "histogram_quantile(0.99, sum by (le) (rate(b_bucket[5m])))",
+                "b_bucket|5m|",
+            ),
         ] {
             let found = selectors(query);
             let found: Vec<_> = found
                 .iter()
-                .map(|Selector { series, range, shift }| {
-                    format!("{series}|{}|{shift}", range.unwrap_or_default())
-                })
+                .map(
+                    |Selector {
+                         series,
+                         range,
+                         shift,
+                     }| {
+                        format!("{series}|{}|{shift}", range.unwrap_or_default())
+                    },
+                )
                 .collect();
             assert_eq!(found.join(" "), expected, "{query}");
         }
@@ -211,7 +266,9 @@ mod tests {
 
     #[test]
     fn what_makes_no_sense_does_no_harm() {
-        for query in ["{", "[", "\"", "x[", "x{", "x offset", "x @ end", "by(", "x[]", "é{ü}", "x['"] {
+        for query in [
+            "{", "[", "\"", "x[", "x{", "x offset", "x @ end", "by(", "x[]", "é{ü}", "x['",
+        ] {
             let _ = selectors(query);
         }
     }

@@ -17,14 +17,24 @@ pub struct LastContact {
 impl SelfCheckState {
     /// The contact with all targets of a region; `None` if none is probed directly.
     pub fn contact_with(&self, region: RegionId) -> Option<LastContact> {
-        let id = self.targets.asked.iter().find(|id| self.targets.domains[**id].contains(&region))?;
+        let id = self
+            .targets
+            .asked
+            .iter()
+            .find(|id| self.targets.domains[**id].contains(&region))?;
         let domain = &self.domains[*id];
-        Some(LastContact { is_silent: domain.dark.is_some(), last_response: domain.heard })
+        Some(LastContact {
+            is_silent: domain.dark.is_some(),
+            last_response: domain.heard,
+        })
     }
 
     /// The contact with the members of a group in a region; `None` if it has none there.
     pub fn contact_with_members(&self, group: GroupId, region: RegionId) -> Option<LastContact> {
         let state = self.states.get(&ProbeSource::Voters(group, region))?;
-        Some(LastContact { is_silent: state.silent_voters.is_some(), last_response: state.answered })
+        Some(LastContact {
+            is_silent: state.silent_voters.is_some(),
+            last_response: state.answered,
+        })
     }
 }

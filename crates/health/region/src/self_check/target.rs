@@ -6,7 +6,8 @@ use pointsman_base::{CheckId, GroupId, Mono, RegionId};
 
 use crate::probe_targets::Target;
 
-/// A target that was silent for this long while others of its failure domain answered is broken itself.
+/// A target that was silent for this long while others of its failure domain answered is broken
+/// itself.
 const CHRONIC: Duration = Duration::from_secs(600);
 
 /// A target, identified by what probes it.
@@ -35,8 +36,8 @@ pub(super) struct Failing {
     /// When the probe started that brought the first of them.
     pub since: Mono,
     pub count: u32,
-    /// A quorum of the anchors passed from before the first failure until after it, so the failures do not come from
-    /// a middlebox.
+    /// A quorum of the anchors passed from before the first failure until after it, so the failures
+    /// do not come from a middlebox.
     pub own: bool,
 }
 
@@ -82,19 +83,24 @@ impl TargetState {
         }
     }
 
-    /// Since when this target alone shows its failure domain to be dark; `None` if it does not. `heard`: when the
-    /// domain last answered.
+    /// Since when this target alone shows its failure domain to be dark; `None` if it does not.
+    /// `heard`: when the domain last answered.
     pub fn dark(&self, heard: Option<Mono>) -> Option<Mono> {
         let is_credible = match (heard, self.answered) {
             (None, _) => true,
             (Some(heard), Some(answered)) => heard.since(answered) <= CHRONIC,
             (Some(_), None) => false,
         };
-        if is_credible && self.silences >= self.target.fall { self.since } else { None }
+        if is_credible && self.silences >= self.target.fall {
+            self.since
+        } else {
+            None
+        }
     }
 
     /// Failures that are enough for a verdict, but may come from a middlebox.
     pub fn disputed_failure(&self) -> Option<Failing> {
-        self.failing.filter(|failing| failing.count >= self.target.fall && !failing.own)
+        self.failing
+            .filter(|failing| failing.count >= self.target.fall && !failing.own)
     }
 }

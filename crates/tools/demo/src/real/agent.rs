@@ -18,7 +18,8 @@ const OWN_PROGRAM: &str = "/proc/self/exe";
 pub struct Agent(Program);
 
 impl Agent {
-    /// Starts the agent as the server's user. `home` has its file `database.yaml`, and gets its state.
+    /// Starts the agent as the server's user. `home` has its file `database.yaml`, and gets its
+    /// state.
     ///
     /// # Errors
     /// The agent does not start.
@@ -29,7 +30,9 @@ impl Agent {
         (port, token): (u16, &Path),
     ) -> Result<Self, String> {
         let mut program = Path::new(OWN_PROGRAM).to_owned();
-        let is_private = program.metadata().is_ok_and(|file| file.permissions().mode() & 0o001 == 0);
+        let is_private = program
+            .metadata()
+            .is_ok_and(|file| file.permissions().mode() & 0o001 == 0);
         if is_private && tools.run_as.is_some() {
             program = home.join("pointsman");
             std::fs::copy(OWN_PROGRAM, &program)
@@ -37,10 +40,29 @@ impl Agent {
                 .map_err(|why| format!("{}: {why}", program.display()))?;
         }
         let mut agent = command(&program, tools.run_as);
-        agent.args(["agent", "run", "--listen", &format!("127.0.0.1:{port}"), "--token"]).arg(token);
-        agent.arg("--state").arg(home.join("state")).arg("--database").arg(home.join("database.yaml"));
-        let mut agent = Self(Program::start(&mut agent, &format!("agent-{}", region.name()), directory)?);
-        agent.0.until_ready(async || TcpStream::connect(("127.0.0.1", port)).await.is_ok()).await?;
+        agent
+            .args([
+                "agent",
+                "run",
+                "--listen",
+                &format!("127.0.0.1:{port}"),
+                "--token",
+            ])
+            .arg(token);
+        agent
+            .arg("--state")
+            .arg(home.join("state"))
+            .arg("--database")
+            .arg(home.join("database.yaml"));
+        let mut agent = Self(Program::start(
+            &mut agent,
+            &format!("agent-{}", region.name()),
+            directory,
+        )?);
+        agent
+            .0
+            .until_ready(async || TcpStream::connect(("127.0.0.1", port)).await.is_ok())
+            .await?;
         Ok(agent)
     }
 }

@@ -40,10 +40,24 @@ impl Etcd {
     ///
     /// # Errors
     /// A member does not start.
-    pub async fn start(tools: &Tools, directory: &Directory, region: &'static str) -> Result<Self, String> {
-        let member = |_| Ok(Member { client: ports::free()?, peer: ports::free()?, program: None });
+    pub async fn start(
+        tools: &Tools,
+        directory: &Directory,
+        region: &'static str,
+    ) -> Result<Self, String> {
+        let member = |_| {
+            Ok(Member {
+                client: ports::free()?,
+                peer: ports::free()?,
+                program: None,
+            })
+        };
         let members = (0..MEMBERS).map(member).collect::<Result<_, String>>()?;
-        let mut etcd = Self { region, binary: tools.etcd.clone(), members };
+        let mut etcd = Self {
+            region,
+            binary: tools.etcd.clone(),
+            members,
+        };
         for member in 0..MEMBERS {
             etcd.start_member(member, directory)?;
         }
@@ -51,7 +65,9 @@ impl Etcd {
         let urls = etcd.endpoints();
         for (member, url) in etcd.members.iter_mut().zip(urls) {
             if let Some(program) = &mut member.program {
-                program.until_ready(async || has_leader(&net, &url).await).await?;
+                program
+                    .until_ready(async || has_leader(&net, &url).await)
+                    .await?;
             }
         }
         Ok(etcd)
@@ -59,7 +75,10 @@ impl Etcd {
 
     /// Base URLs of the members.
     pub fn endpoints(&self) -> Vec<String> {
-        self.members.iter().map(|member| format!("http://127.0.0.1:{}", member.client)).collect()
+        self.members
+            .iter()
+            .map(|member| format!("http://127.0.0.1:{}", member.client))
+            .collect()
     }
 
     /// Kills a member with SIGKILL.
@@ -88,10 +107,25 @@ impl Etcd {
         let mut etcd = command(&self.binary, None);
         etcd.args(["--name", &name(number), "--data-dir"])
             .arg(directory.path().join(name(number)))
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+            .args([
+                "--listen-client-urls",
+                &client,
+                "--advertise-client-urls",
+                &client,
+            ])
+            .args([
+                "--listen-peer-urls",
+                &peer,
+                "--initial-advertise-peer-urls",
+                &peer,
+            ])
             // A token for each cluster prevents members of two demos from joining each other.
-            .args(["--initial-cluster", &cluster.join(","), "--initial-cluster-token", &cluster[0]])
+            .args([
+                "--initial-cluster",
+                &cluster.join(","),
+                "--initial-cluster-token",
+                &cluster[0],
+            ])
             .args(["--heartbeat-interval", "100", "--election-timeout", "1000"])
             .args(["--logger", "zap", "--log-level", "warn"])
             // The data does not have to survive a power cut.
@@ -104,7 +138,9 @@ impl Etcd {
 
 /// Whether a member knows a leader. etcd omits fields that are zero.
 async fn has_leader(net: &Net, url: &str) -> bool {
-    let Ok(url) = Url::parse(&format!("{url}/v3/maintenance/status")) else { return false };
+    let Ok(url) = Url::parse(&format!("{url}/v3/maintenance/status")) else {
+        return false;
+    };
     let trust = TrustFiles::default();
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
@@ -115,6 +151,8 @@ async fn has_leader(net: &Net, url: &str) -> bool {
         ..Request::new(Method::POST, &url, &trust)
     };
     let mut contact = Contact::new(STATUS_MAX);
-    let Ok(answer) = exchange(&mut contact, net, request).await else { return false };
+    let Ok(answer) = exchange(&mut contact, net, request).await else {
+        return false;
+    };
     serde_json::from_slice::<Value>(&answer.body).is_ok_and(|status| status.get("leader").is_some())
 }

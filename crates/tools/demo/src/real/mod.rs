@@ -1,5 +1,5 @@
-//! The programs that `demo --real` uses instead of simulated ones: etcd, PostgreSQL and its agents, on loopback,
-//! with small settings. They end with the demo.
+//! The programs that `demo --real` uses instead of simulated ones: etcd, PostgreSQL and its agents,
+//! on loopback, with small settings. They end with the demo.
 
 mod agent;
 mod etcd;

@@ -1,7 +1,8 @@
-//! A PostgreSQL primary in eu-west and a standby in us-east that streams from it, each with an agent.
+//! A PostgreSQL primary in eu-west and a standby in us-east that streams from it, each with an
+//! agent.
 //!
-//! All roles have the same random password: other users of this machine must not become superusers of a
-//! server that runs as the user `postgres`. The password is the agents' token too.
+//! All roles have the same random password: other users of this machine must not become superusers
+//! of a server that runs as the user `postgres`. The password is the agents' token too.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write as _;
@@ -31,9 +32,9 @@ const WRITE_MAX: Duration = Duration::from_secs(2);
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Settings for small servers that start fast; their data does not have to survive a power cut.
-/// `wal_log_hints` and `wal_keep_size` let an old primary be rewound (PostgreSQL, pg_rewind): it needs the
-/// log from before the promotion, and the checkpoint after it. Automatic `ANALYZE` between a server's return and
-/// its fence would count as a commit, for which a rejoin asks.
+/// `wal_log_hints` and `wal_keep_size` let an old primary be rewound (PostgreSQL, pg_rewind): it
+/// needs the log from before the promotion, and the checkpoint after it. Automatic `ANALYZE`
+/// between a server's return and its fence would count as a commit, for which a rejoin asks.
 const SETTINGS: [&str; 10] = [
     "autovacuum=off",
     "checkpoint_completion_target=0",
@@ -74,8 +75,8 @@ pub struct Servers {
     programs: Mutex<[Option<Program>; 2]>,
     /// After the programs, so that they end before it is removed.
     directory: Arc<Directory>,
-    /// The client's sessions. They are kept open as long as possible, as an application's connection pool
-    /// does.
+    /// The client's sessions. They are kept open as long as possible, as an application's
+    /// connection pool does.
     sessions: Mutex<[Option<Session>; 2]>,
     net: Net,
 }
@@ -96,23 +97,61 @@ impl Servers {
             sessions: Mutex::default(),
             net: Net::new(),
         };
-        let password = servers.prepare().map_err(|why| format!("cannot prepare for PostgreSQL: {why}"))?;
+        let password = servers
+            .prepare()
+            .map_err(|why| format!("cannot prepare for PostgreSQL: {why}"))?;
         let [west, east] = REGIONS;
 
         let mut initdb = servers.command("initdb");
-        initdb.arg("-D").arg(servers.data(west)).arg("--pwfile").arg(servers.password_file());
-        initdb.args(["-U", "postgres", "-A", "scram-sha-256", "-N", "--locale=C", "-E", "UTF8"]);
+        initdb
+            .arg("-D")
+            .arg(servers.data(west))
+            .arg("--pwfile")
+            .arg(servers.password_file());
+        initdb.args([
+            "-U",
+            "postgres",
+            "-A",
+            "scram-sha-256",
+            "-N",
+            "--locale=C",
+            "-E",
+            "UTF8",
+        ]);
         Program::run(&mut initdb, "initdb", directory).await?;
         servers.launch(west, "postgres", "SELECT 1").await?;
-        servers.superuser(west, "postgres", &format!("CREATE DATABASE {DATABASE}")).await?;
-        servers.superuser(west, DATABASE, &ROLES.replace("{password}", &password)).await?;
-        servers.superuser(west, "postgres", REJOIN_PRIVILEGES).await?;
+        servers
+            .superuser(west, "postgres", &format!("CREATE DATABASE {DATABASE}"))
+            .await?;
+        servers
+            .superuser(west, DATABASE, &ROLES.replace("{password}", &password))
+            .await?;
+        servers
+            .superuser(west, "postgres", REJOIN_PRIVILEGES)
+            .await?;
 
         let mut copy = servers.command("pg_basebackup");
-        copy.arg("-D").arg(servers.data(east)).args(["-R", "-X", "stream", "-c", "fast", "--no-sync", "-d"]);
-        copy.arg(format!("host=127.0.0.1 port={} user=repl", servers.port(west)));
+        copy.arg("-D").arg(servers.data(east)).args([
+            "-R",
+            "-X",
+            "stream",
+            "-c",
+            "fast",
+            "--no-sync",
+            "-d",
+        ]);
+        copy.arg(format!(
+            "host=127.0.0.1 port={} user=repl",
+            servers.port(west)
+        ));
         Program::run(&mut copy, "pg_basebackup", directory).await?;
-        servers.launch(east, DATABASE, "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'").await?;
+        servers
+            .launch(
+                east,
+                DATABASE,
+                "SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming'",
+            )
+            .await?;
         let agents = tokio::try_join!(servers.start_agent(west), servers.start_agent(east))?;
         servers.agents = Mutex::new(<[Agent; 2]>::from(agents).into());
         Ok(servers)
@@ -131,10 +170,13 @@ impl Servers {
             *session = self.log_in(region, DATABASE, "app").await.ok();
         }
         let Some(open) = session else { return false };
-        let written = open.query(WRITE, &[&number, &region.name()], Clock.deadline(WRITE_MAX)).await;
+        let written = open
+            .query(WRITE, &[&number, &region.name()], Clock.deadline(WRITE_MAX))
+            .await;
         match written {
             Ok(_) => true,
-            // This is a standby. The session is kept, and can write as soon as the server takes writes.
+            // This is a standby. The session is kept, and can write as soon as the server takes
+            // writes.
             Err(why) if why.is(&SqlState::READ_ONLY_SQL_TRANSACTION) => false,
             Err(_) => {
                 *session = None;
@@ -153,8 +195,8 @@ impl Servers {
         self.agents.lock().await.clear();
     }
 
-    /// Ends the primary as a crash would. The client's last write reaches the standby first, so that every run of the demo
-    /// has the same course.
+    /// Ends the primary as a crash would. The client's last write reaches the standby first, so
+    /// that every run of the demo has the same course.
     ///
     /// # Errors
     /// The standby does not catch up.
@@ -164,7 +206,10 @@ impl Servers {
         let orders = self.count(region, ORDERS, &[]).await?;
         let until = Clock.deadline(START_MAX);
         while self.count(region.other(), ORDERS, &[]).await? < orders {
-            until.sleep(POLL_EVERY).await.map_err(|_| "the standby does not catch up")?;
+            until
+                .sleep(POLL_EVERY)
+                .await
+                .map_err(|_| "the standby does not catch up")?;
         }
         self.programs.lock().await[region as usize] = None;
         Ok(())
@@ -178,8 +223,8 @@ impl Servers {
         self.launch(region, DATABASE, "SELECT 1").await
     }
 
-    /// Starts a server whenever its agent requests that, as systemd would. The servers thus stay children of the demo, and
-    /// end with it. Returns why a server did not start.
+    /// Starts a server whenever its agent requests that, as systemd would. The servers thus stay
+    /// children of the demo, and end with it. Returns why a server did not start.
     pub async fn serve_start_requests(&self) -> String {
         loop {
             for region in REGIONS {
@@ -198,8 +243,8 @@ impl Servers {
     /// # Errors
     /// The server cannot be queried.
     pub async fn promotions(&self, writer: Region) -> Result<u64, String> {
-        const TIMELINE: &str =
-            "SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::bigint - 1";
+        const TIMELINE: &str = "SELECT ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, \
+                                8))::bit(32)::bigint - 1";
         self.count(writer, TIMELINE, &[]).await
     }
 
@@ -208,7 +253,12 @@ impl Servers {
     /// # Errors
     /// The server cannot be queried.
     pub async fn holds(&self, region: Region, numbers: &[i64]) -> Result<u64, String> {
-        self.count(region, "SELECT count(*) FROM orders WHERE number = ANY ($1)", &[&numbers]).await
+        self.count(
+            region,
+            "SELECT count(*) FROM orders WHERE number = ANY ($1)",
+            &[&numbers],
+        )
+        .await
     }
 
     async fn count(
@@ -218,8 +268,14 @@ impl Servers {
         params: &[&(dyn tokio_postgres::types::ToSql + Sync)],
     ) -> Result<u64, String> {
         let fail = |why: SqlFailure| format!("PostgreSQL in {}: {why}", region.name());
-        let session = self.log_in(region, DATABASE, "postgres").await.map_err(fail)?;
-        let row = session.row(sql, params, Clock.deadline(START_MAX)).await.map_err(fail)?;
+        let session = self
+            .log_in(region, DATABASE, "postgres")
+            .await
+            .map_err(fail)?;
+        let row = session
+            .row(sql, params, Clock.deadline(START_MAX))
+            .await
+            .map_err(fail)?;
         let count: i64 = row.try_get(0).map_err(|why| why.to_string())?;
         u64::try_from(count).map_err(|why| why.to_string())
     }
@@ -234,10 +290,15 @@ impl Servers {
         self.chown_to_server(&root)?;
         for (path, text) in [
             (self.password_file(), password.clone()),
-            // Format of the password file (libpq, "The Password File"): host, port, database, user, password.
+            // Format of the password file (libpq, "The Password File"): host, port, database, user,
+            // password.
             (root.join("pgpass"), format!("*:*:*:*:{password}")),
         ] {
-            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+            let mut file = OpenOptions::new()
+                .write(true)
+                .create_new(true)
+                .mode(0o600)
+                .open(&path)?;
             writeln!(file, "{text}")?;
             self.chown_to_server(&path)?;
         }
@@ -287,8 +348,12 @@ impl Servers {
         let home = self.home(region);
         let data = self.data(region);
         let programs = &self.tools.postgres;
-        let passfile =
-            self.root().join("pgpass").to_string_lossy().replace('\\', "\\\\").replace('\'', "\\'");
+        let passfile = self
+            .root()
+            .join("pgpass")
+            .to_string_lossy()
+            .replace('\\', "\\\\")
+            .replace('\'', "\\'");
         let control = programs.join("pg_ctl");
         let login = format!("user=repl passfile='{passfile}'");
         let file = format!(
@@ -305,25 +370,38 @@ start: [touch, {:?}]
         let prepare = || {
             fs::create_dir_all(home.join("work"))?;
             fs::write(home.join("database.yaml"), file)?;
-            ["", "work", "database.yaml"].iter().try_for_each(|name| self.chown_to_server(&home.join(name)))
+            ["", "work", "database.yaml"]
+                .iter()
+                .try_for_each(|name| self.chown_to_server(&home.join(name)))
         };
         prepare().map_err(|why| format!("{}: {why}", home.display()))?;
         let port = self.agent_ports[region as usize];
-        Agent::start((&self.tools, &self.directory), region, &home, (port, &self.password_file())).await
+        Agent::start(
+            (&self.tools, &self.directory),
+            region,
+            &home,
+            (port, &self.password_file()),
+        )
+        .await
     }
 
     /// Starts a server, and waits until the query `question` returns a row.
     async fn launch(&self, region: Region, database: &str, question: &str) -> Result<(), String> {
         let mut postgres = self.command("postgres");
         postgres.arg("-D").arg(self.data(region));
-        for setting in SETTINGS.into_iter().chain([&*format!("port={}", self.port(region))]) {
+        for setting in SETTINGS
+            .into_iter()
+            .chain([&*format!("port={}", self.port(region))])
+        {
             postgres.args(["-c", setting]);
         }
         let name = format!("postgres-{}", region.name());
         let mut program = Program::start(&mut postgres, &name, &self.directory)?;
         let answers = async || match self.log_in(region, database, "postgres").await {
             Ok(session) => {
-                let rows = session.query(question, &[], Clock.deadline(WRITE_MAX)).await;
+                let rows = session
+                    .query(question, &[], Clock.deadline(WRITE_MAX))
+                    .await;
                 rows.is_ok_and(|rows| !rows.is_empty())
             }
             Err(_) => false,
@@ -335,12 +413,27 @@ start: [touch, {:?}]
 
     async fn superuser(&self, region: Region, database: &str, sql: &str) -> Result<(), String> {
         let fail = |why: SqlFailure| format!("PostgreSQL in {}: {why}", region.name());
-        let session = self.log_in(region, database, "postgres").await.map_err(fail)?;
-        session.simple(sql, Clock.deadline(START_MAX)).await.map(drop).map_err(fail)
+        let session = self
+            .log_in(region, database, "postgres")
+            .await
+            .map_err(fail)?;
+        session
+            .simple(sql, Clock.deadline(START_MAX))
+            .await
+            .map(drop)
+            .map_err(fail)
     }
 
-    async fn log_in(&self, region: Region, database: &str, user: &str) -> Result<Session, SqlFailure> {
-        let address = HostPort { host: "127.0.0.1".to_owned(), port: self.port(region) };
+    async fn log_in(
+        &self,
+        region: Region,
+        database: &str,
+        user: &str,
+    ) -> Result<Session, SqlFailure> {
+        let address = HostPort {
+            host: "127.0.0.1".to_owned(),
+            port: self.port(region),
+        };
         let login = Login {
             address: &address,
             pinned: None,

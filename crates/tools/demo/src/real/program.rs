@@ -1,5 +1,5 @@
-//! A program started by the demo. It has a process group of its own, so that Ctrl-C reaches only the demo,
-//! and it ends with the demo.
+//! A program started by the demo. It has a process group of its own, so that Ctrl-C reaches only
+//! the demo, and it ends with the demo.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::process::CommandExt as _;
@@ -31,11 +31,15 @@ pub struct Program {
     running: PathBuf,
 }
 
-/// A command without the environment of this process, which may name other servers. `run_as`: user and group
-/// to run it as.
+/// A command without the environment of this process, which may name other servers. `run_as`: user
+/// and group to run it as.
 pub fn command(program: &Path, run_as: Option<(u32, u32)>) -> Command {
     let mut command = Command::new(program);
-    command.env_clear().env("LC_ALL", "C").env("PATH", "/usr/local/bin:/usr/bin:/bin").current_dir("/");
+    command
+        .env_clear()
+        .env("LC_ALL", "C")
+        .env("PATH", "/usr/local/bin:/usr/bin:/bin")
+        .current_dir("/");
     if let Some((user, group)) = run_as {
         command.uid(user).gid(group);
     }
@@ -51,13 +55,23 @@ impl Program {
         let log = directory.log(name);
         let mut start = || {
             let file = OpenOptions::new().create(true).append(true).open(&log)?;
-            command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).process_group(0);
+            command
+                .stdin(Stdio::null())
+                .stdout(file.try_clone()?)
+                .stderr(file)
+                .process_group(0);
             command.spawn()
         };
         let child = start().map_err(|why| format!("cannot start {name}: {why}"))?;
         let running = directory.running(child.id());
-        let program = Self { name: name.to_owned(), child, log, running };
-        File::create(&program.running).map_err(|why| format!("{}: {why}", program.running.display()))?;
+        let program = Self {
+            name: name.to_owned(),
+            child,
+            log,
+            running,
+        };
+        File::create(&program.running)
+            .map_err(|why| format!("{}: {why}", program.running.display()))?;
         Ok(program)
     }
 
@@ -65,7 +79,11 @@ impl Program {
     ///
     /// # Errors
     /// The program cannot be started, does not end in time, or fails.
-    pub async fn run(command: &mut Command, name: &str, directory: &Directory) -> Result<(), String> {
+    pub async fn run(
+        command: &mut Command,
+        name: &str,
+        directory: &Directory,
+    ) -> Result<(), String> {
         let mut program = Self::start(command, name, directory)?;
         match program.wait(START_MAX).await {
             Some(status) if status.success() => Ok(()),
@@ -110,7 +128,10 @@ impl Program {
     ///
     /// # Errors
     /// The program ends before that, or does not get ready in time.
-    pub async fn until_ready(&mut self, mut ready: impl AsyncFnMut() -> bool) -> Result<(), String> {
+    pub async fn until_ready(
+        &mut self,
+        mut ready: impl AsyncFnMut() -> bool,
+    ) -> Result<(), String> {
         let wait = async {
             while !ready().await {
                 if self.ended().is_some() {

@@ -1,9 +1,11 @@
-//! A simulated three-member etcd cluster in this process, with the part of etcd's API that the daemon's
-//! checks use. It is only used by the demo; the tests run the same checks against real etcd.
+//! A simulated three-member etcd cluster in this process, with the part of etcd's API that the
+//! daemon's checks use. It is only used by the demo; the tests run the same checks against real
+//! etcd.
 //!
-//! All members share one model of which of them are alive and which one leads. A follower continues to report
-//! a dead leader for an election timeout, and the survivors elect a new one only with a majority, as in etcd.
-//! A read that needs a quorum hangs without one until the member's own timeout, as in etcd.
+//! All members share one model of which of them are alive and which one leads. A follower continues
+//! to report a dead leader for an election timeout, and the survivors elect a new one only with a
+//! majority, as in etcd. A read that needs a quorum hangs without one until the member's own
+//! timeout, as in etcd.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -100,11 +102,22 @@ impl Etcd {
     /// # Errors
     /// No port is free.
     pub async fn start() -> Result<Self, String> {
-        let model = Model { alive: [true; MEMBERS], leader: Some(0), orphaned: None, term: 2, index: 8 };
-        let mut etcd = Self { model: Arc::new(Mutex::new(model)), members: Vec::new() };
+        let model = Model {
+            alive: [true; MEMBERS],
+            leader: Some(0),
+            orphaned: None,
+            term: 2,
+            index: 8,
+        };
+        let mut etcd = Self {
+            model: Arc::new(Mutex::new(model)),
+            members: Vec::new(),
+        };
         for member in 0..MEMBERS {
             let address = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?));
-            let listener = TcpListener::bind(address).await.map_err(|why| format!("{address}: {why}"))?;
+            let listener = TcpListener::bind(address)
+                .await
+                .map_err(|why| format!("{address}: {why}"))?;
             let server = Some(etcd.serve(member, listener));
             etcd.members.push(Member { address, server });
         }
@@ -113,7 +126,10 @@ impl Etcd {
 
     /// Base URLs of the members.
     pub fn endpoints(&self) -> Vec<String> {
-        self.members.iter().map(|member| format!("http://{}", member.address)).collect()
+        self.members
+            .iter()
+            .map(|member| format!("http://{}", member.address))
+            .collect()
     }
 
     /// Kills a member: its port refuses connections from now on.
@@ -175,7 +191,10 @@ async fn status(State((model, member)): Shared) -> Json<Value> {
 }
 
 /// `KV/Range`: linearizable unless the request says otherwise.
-async fn range(State((model, member)): Shared, Json(request): Json<Value>) -> (StatusCode, Json<Value>) {
+async fn range(
+    State((model, member)): Shared,
+    Json(request): Json<Value>,
+) -> (StatusCode, Json<Value>) {
     if request["serializable"] != json!(true) {
         let deadline = Instant::now() + READ_TIMEOUT;
         loop {

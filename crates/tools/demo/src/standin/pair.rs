@@ -1,6 +1,6 @@
-//! A simulated database primary and its standby. Each node has a role, and accepts writes only as the writer.
-//! The pair is only used by the demo; with `--real`, and in the tests, the `database` agent drives real
-//! PostgreSQL.
+//! A simulated database primary and its standby. Each node has a role, and accepts writes only as
+//! the writer. The pair is only used by the demo; with `--real`, and in the tests, the `database`
+//! agent drives real PostgreSQL.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -38,9 +38,14 @@ impl Pair {
     pub async fn start(writer: &str) -> std::io::Result<Self> {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
-        let first = Nodes { writers: BTreeSet::from([writer.to_owned()]), promotions: 0 };
+        let first = Nodes {
+            writers: BTreeSet::from([writer.to_owned()]),
+            promotions: 0,
+        };
         let nodes = Arc::new(Mutex::new(first));
-        let router = Router::new().route("/{region}/role", put(role)).with_state(Arc::clone(&nodes));
+        let router = Router::new()
+            .route("/{region}/role", put(role))
+            .with_state(Arc::clone(&nodes));
         tokio::spawn(async move {
             // Runs until the demo ends.
             let _ = axum::serve(listener, router).await;
@@ -83,7 +88,15 @@ async fn role(
         Some("reader") => {
             nodes.writers.remove(&region);
         }
-        _ => return (StatusCode::BAD_REQUEST, Json(json!({ "error": "a role is writer or reader" }))),
+        _ => {
+            return (
+                StatusCode::BAD_REQUEST,
+                Json(json!({ "error": "a role is writer or reader" })),
+            );
+        }
     }
-    (StatusCode::OK, Json(json!({ "region": region, "role": body["role"] })))
+    (
+        StatusCode::OK,
+        Json(json!({ "region": region, "role": body["role"] })),
+    )
 }

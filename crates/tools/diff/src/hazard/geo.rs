@@ -13,11 +13,14 @@ pub(super) fn hazards(
     old: &GeoWorld,
     new: &GeoWorld,
 ) -> Vec<ChangeHazard> {
-    emptied_lists(config, old, new).into_iter().chain(upset_latency_map(config, limits, old, new)).collect()
+    emptied_lists(config, old, new)
+        .into_iter()
+        .chain(upset_latency_map(config, limits, old, new))
+        .collect()
 }
 
-/// The hazard of a latency map that removes or moves too many groups of clients, as it does if logs are missing or
-/// regions are mixed up.
+/// The hazard of a latency map that removes or moves too many groups of clients, as it does if logs
+/// are missing or regions are mixed up.
 fn upset_latency_map(
     config: &Config,
     limits: ReloadGuard,
@@ -37,18 +40,31 @@ fn upset_latency_map(
         file.path.display()
     );
     let identity = format!("latency {} {before} {removed} {moved}", new.built());
-    Some(ChangeHazard::new(HazardKind::LatencyMap, description, identity.as_bytes(), &file.place))
+    Some(ChangeHazard::new(
+        HazardKind::LatencyMap,
+        description,
+        identity.as_bytes(),
+        &file.place,
+    ))
 }
 
-/// The lists of networks that become empty. If none does: the labels that lose all their networks although a rule or a
-/// view uses them.
+/// The lists of networks that become empty. If none does: the labels that lose all their networks
+/// although a rule or a view uses them.
 fn emptied_lists(config: &Config, old: &GeoWorld, new: &GeoWorld) -> Vec<ChangeHazard> {
     let size = |world: &GeoWorld, file: &str| {
         // The two configurations may be in different directories.
         let same = |path: &str| path.rsplit('/').next() == file.rsplit('/').next();
-        let exact = world.databases().iter().find(|database| database.file == file);
+        let exact = world
+            .databases()
+            .iter()
+            .find(|database| database.file == file);
         exact
-            .or_else(|| world.databases().iter().find(|database| same(&database.file)))
+            .or_else(|| {
+                world
+                    .databases()
+                    .iter()
+                    .find(|database| same(&database.file))
+            })
             .map_or(0, |it| it.networks)
     };
     let emptied = config.geo.networks.iter().filter_map(|list| {
@@ -57,7 +73,12 @@ fn emptied_lists(config: &Config, old: &GeoWorld, new: &GeoWorld) -> Vec<ChangeH
         let identity = format!("list {:?}", list.path.file_name());
         let description = format!("{path} removes all of the list's {before} networks");
         (before > 0 && size(new, &path) == 0).then(|| {
-            ChangeHazard::new(HazardKind::EmptiedNetworks, description, identity.as_bytes(), &list.place)
+            ChangeHazard::new(
+                HazardKind::EmptiedNetworks,
+                description,
+                identity.as_bytes(),
+                &list.place,
+            )
         })
     });
     let emptied: Vec<_> = emptied.collect();
@@ -65,17 +86,37 @@ fn emptied_lists(config: &Config, old: &GeoWorld, new: &GeoWorld) -> Vec<ChangeH
         return emptied;
     }
     let labels = |world: &GeoWorld| -> HashSet<String> {
-        world.facts().iter().flat_map(|facts| &facts.networks).map(ToString::to_string).collect()
+        world
+            .facts()
+            .iter()
+            .flat_map(|facts| &facts.networks)
+            .map(ToString::to_string)
+            .collect()
     };
     let mut gone = &labels(old) - &labels(new);
-    let of_views = config.zones.iter().flat_map(|zone| &zone.views).map(|view| (&view.label, &view.place));
-    let of_rules = config.services.values().flat_map(|service| &service.rules).flat_map(|(who, place)| {
-        let labels = if let Who::Networks(labels) = who { labels.as_slice() } else { &[] };
-        labels.iter().map(move |label| (label, place))
-    });
-    let used = of_views.chain(of_rules).filter(|(label, _)| gone.remove(*label));
+    let of_views = config
+        .zones
+        .iter()
+        .flat_map(|zone| &zone.views)
+        .map(|view| (&view.label, &view.place));
+    let of_rules = config
+        .services
+        .values()
+        .flat_map(|service| &service.rules)
+        .flat_map(|(who, place)| {
+            let labels = if let Who::Networks(labels) = who {
+                labels.as_slice()
+            } else {
+                &[]
+            };
+            labels.iter().map(move |label| (label, place))
+        });
+    let used = of_views
+        .chain(of_rules)
+        .filter(|(label, _)| gone.remove(*label));
     used.map(|(label, place)| {
-        let description = format!("the lists of networks remove all networks of `{label}`, which is in use");
+        let description =
+            format!("the lists of networks remove all networks of `{label}`, which is in use");
         ChangeHazard::new(
             HazardKind::EmptiedNetworks,
             description,

@@ -24,8 +24,8 @@ pub struct ChangeHazard {
     pub kind: HazardKind,
     /// What the change does.
     pub description: String,
-    /// Identifies exactly this change, equally at all sites and after a restart. It protects against errors, not
-    /// against attackers, who could edit the files.
+    /// Identifies exactly this change, equally at all sites and after a restart. It protects
+    /// against errors, not against attackers, who could edit the files.
     pub hash: String,
     /// It is only a warning, because the guard is not strict.
     #[serde(skip)]
@@ -101,7 +101,8 @@ pub struct ConfigChange<'a> {
     pub new: &'a Setup,
     /// The effects of the change.
     pub diff: &'a Diff,
-    /// The daemon starts or is upgraded. Clients wait for that, so it rehearses later, and then only warns.
+    /// The daemon starts or is upgraded. Clients wait for that, so it rehearses later, and then
+    /// only warns.
     pub is_start: bool,
     /// Health and orders.
     pub conditions: &'a TrafficConditions,
@@ -122,7 +123,11 @@ pub fn hazards(change: ProposedChange<'_>, limits: ReloadGuard) -> Vec<ChangeHaz
             if change.is_start {
                 Vec::new()
             } else {
-                Vec::from_iter(recovery::hazard(old, new).into_iter().chain(recovery::lost_votes(old, new)))
+                Vec::from_iter(
+                    recovery::hazard(old, new)
+                        .into_iter()
+                        .chain(recovery::lost_votes(old, new)),
+                )
             },
         ]
         .concat(),
@@ -130,7 +135,8 @@ pub fn hazards(change: ProposedChange<'_>, limits: ReloadGuard) -> Vec<ChangeHaz
     let is_cut_off = matches!(change, ProposedChange::Config(change) if change.cuts_off_guard());
     for hazard in &mut found {
         // An enforced guard promises to stop a cut-off file, also without `strict`.
-        let is_promised = hazard.kind.is_basic() || (is_cut_off && hazard.kind != HazardKind::WeakerGuard);
+        let is_promised =
+            hazard.kind.is_basic() || (is_cut_off && hazard.kind != HazardKind::WeakerGuard);
         hazard.is_advisory = !limits.strict && !is_promised;
     }
     found
@@ -147,7 +153,8 @@ impl ConfigChange<'_> {
 }
 
 impl HazardKind {
-    /// Whether it counts without `strict`. Adding a kind here would refuse changes that released versions apply.
+    /// Whether it counts without `strict`. Adding a kind here would refuse changes that released
+    /// versions apply.
     fn is_basic(self) -> bool {
         matches!(
             self,
@@ -164,8 +171,9 @@ impl HazardKind {
 impl ChangeHazard {
     /// A setup cannot be compared with the earlier one.
     pub fn incomparable(new: &Setup, why: &str) -> Self {
-        let description =
-            format!("the files have changed, and cannot be compared with those that were served ({why})");
+        let description = format!(
+            "the files have changed, and cannot be compared with those that were served ({why})"
+        );
         Self::new(
             HazardKind::Incomparable,
             description,
@@ -176,8 +184,21 @@ impl ChangeHazard {
 
     fn new(kind: HazardKind, description: String, identity: &[u8], place: &SourceSpan) -> Self {
         // The basic kinds keep the hashes that released versions print.
-        let salt = if kind.is_basic() { String::new() } else { format!("{kind:?}") };
-        let hash = format!("{:012x}", stable_hash(&[salt.as_bytes(), identity].concat()) >> 16);
-        Self { kind, description, hash, is_advisory: false, place: place.clone() }
+        let salt = if kind.is_basic() {
+            String::new()
+        } else {
+            format!("{kind:?}")
+        };
+        let hash = format!(
+            "{:012x}",
+            stable_hash(&[salt.as_bytes(), identity].concat()) >> 16
+        );
+        Self {
+            kind,
+            description,
+            hash,
+            is_advisory: false,
+            place: place.clone(),
+        }
     }
 }

@@ -11,36 +11,80 @@ pub(super) fn hazards(change: ConfigChange<'_>) -> Vec<ChangeHazard> {
     let [old, new] = [&*change.old.config, &*change.new.config];
     let place = change.new.sources.main_file();
     let rules = [
-        (HazardKind::WithdrawnSigning, "stops signing", unsigned_zones(old, new)),
-        (HazardKind::LostTriggers, "removes all triggers for the loss of", untriggered_regions(old, new)),
-        (HazardKind::LostChecks, "removes all deciding checks of", unchecked_layers(old, new)),
-        (HazardKind::FollowsHealth, "removes `switched_by: workflow` from", unswitched_services(change)),
-        (HazardKind::Unpublished, "fails all external health checks of", unpublished(change)),
-        (HazardKind::LowerMode, "lowers `mode`", Vec::from_iter(lower_mode(old, new))),
-        (HazardKind::WeakerGuard, "weakens `reload_guard`:", weaker_settings(old, new)),
+        (
+            HazardKind::WithdrawnSigning,
+            "stops signing",
+            unsigned_zones(old, new),
+        ),
+        (
+            HazardKind::LostTriggers,
+            "removes all triggers for the loss of",
+            untriggered_regions(old, new),
+        ),
+        (
+            HazardKind::LostChecks,
+            "removes all deciding checks of",
+            unchecked_layers(old, new),
+        ),
+        (
+            HazardKind::FollowsHealth,
+            "removes `switched_by: workflow` from",
+            unswitched_services(change),
+        ),
+        (
+            HazardKind::Unpublished,
+            "fails all external health checks of",
+            unpublished(change),
+        ),
+        (
+            HazardKind::LowerMode,
+            "lowers `mode`",
+            Vec::from_iter(lower_mode(old, new)),
+        ),
+        (
+            HazardKind::WeakerGuard,
+            "weakens `reload_guard`:",
+            weaker_settings(old, new),
+        ),
     ];
-    let found = rules.into_iter().filter(|(_, _, things)| !things.is_empty()).map(|(kind, verb, things)| {
-        ChangeHazard::new(
-            kind,
-            format!("the configuration {verb} {}", listed(&things)),
-            things.join(" ").as_bytes(),
-            &place,
-        )
-    });
+    let found = rules
+        .into_iter()
+        .filter(|(_, _, things)| !things.is_empty())
+        .map(|(kind, verb, things)| {
+            ChangeHazard::new(
+                kind,
+                format!("the configuration {verb} {}", listed(&things)),
+                things.join(" ").as_bytes(),
+                &place,
+            )
+        });
     found.chain(blanked_keys(change)).collect()
 }
 
 fn unsigned_zones(old: &Config, new: &Config) -> Vec<String> {
-    let signed: BTreeSet<_> =
-        old.zones.iter().filter(|zone| zone.dnssec.is_some()).map(|zone| &zone.name).collect();
-    let unsigned = new.zones.iter().filter(|zone| zone.dnssec.is_none() && signed.contains(&zone.name));
+    let signed: BTreeSet<_> = old
+        .zones
+        .iter()
+        .filter(|zone| zone.dnssec.is_some())
+        .map(|zone| &zone.name)
+        .collect();
+    let unsigned = new
+        .zones
+        .iter()
+        .filter(|zone| zone.dnssec.is_none() && signed.contains(&zone.name));
     unsigned.map(|zone| zone.name.to_string()).collect()
 }
 
 fn untriggered_regions(old: &Config, new: &Config) -> Vec<String> {
     let triggered = |config: &Config| -> BTreeSet<String> {
-        let triggers = config.workflows.iter().flat_map(|it| &it.when).filter(|trigger| trigger.leaves());
-        triggers.map(|trigger| config.regions.name(trigger.region).to_string()).collect()
+        let triggers = config
+            .workflows
+            .iter()
+            .flat_map(|it| &it.when)
+            .filter(|trigger| trigger.leaves());
+        triggers
+            .map(|trigger| config.regions.name(trigger.region).to_string())
+            .collect()
     };
     (&triggered(old) - &triggered(new))
         .into_iter()
@@ -53,7 +97,10 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
     let mut lost = Vec::new();
     let mut compare = |owner: &str, before: &Layers, after: Option<&Layers>| {
         for (layer, _) in before.iter().filter(|(_, checks)| !checks.votes.is_empty()) {
-            if after.and_then(|layers| layers.get(layer)).is_none_or(|checks| checks.votes.is_empty()) {
+            if after
+                .and_then(|layers| layers.get(layer))
+                .is_none_or(|checks| checks.votes.is_empty())
+            {
                 lost.push(format!("{owner}/{}", layer.as_str()));
             }
         }
@@ -77,7 +124,9 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
         }
     }
     for (name, service) in old.services.names().zip(old.services.values()) {
-        let Some(now) = new.services.get(name) else { continue };
+        let Some(now) = new.services.get(name) else {
+            continue;
+        };
         for (region, layers) in &service.layers {
             let region = old.regions.name(*region);
             if let Some(id) = new.regions.id(region).filter(|id| now.regions.contains(id)) {
@@ -86,7 +135,9 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
         }
     }
     for (name, service) in old.services.names().zip(old.services.values()) {
-        let Some(now) = new.services.get(name) else { continue };
+        let Some(now) = new.services.get(name) else {
+            continue;
+        };
         let is_unchecked = |id| now.regions.contains(&id) && !now.pools.contains_key(&id);
         let regions = service.pools.keys().map(|region| old.regions.name(*region));
         lost.extend(
@@ -95,34 +146,67 @@ fn unchecked_layers(old: &Config, new: &Config) -> Vec<String> {
                 .map(|it| format!("the addresses of {name}/{it}")),
         );
     }
-    lost.extend((old.self_check.is_some() && new.self_check.is_none()).then(|| "self_check".to_owned()));
+    lost.extend(
+        (old.self_check.is_some() && new.self_check.is_none()).then(|| "self_check".to_owned()),
+    );
     lost
 }
 
 /// The next failure would send their clients to a standby that nobody has promoted.
 fn unswitched_services(ConfigChange { old, new, .. }: ConfigChange<'_>) -> Vec<String> {
-    let switched = old.config.services.values().filter(|service| service.switched_by == SwitchedBy::Workflow);
-    let now: BTreeSet<_> =
-        switched.flat_map(|it| &it.names).filter_map(|(name, _)| new.service_of(name)).collect();
-    let following = now.into_iter().filter(|id| new.config.services[*id].switched_by == SwitchedBy::Health);
-    following.map(|id| new.config.services.name(id).to_string()).collect()
+    let switched = old
+        .config
+        .services
+        .values()
+        .filter(|service| service.switched_by == SwitchedBy::Workflow);
+    let now: BTreeSet<_> = switched
+        .flat_map(|it| &it.names)
+        .filter_map(|(name, _)| new.service_of(name))
+        .collect();
+    let following = now
+        .into_iter()
+        .filter(|id| new.config.services[*id].switched_by == SwitchedBy::Health);
+    following
+        .map(|id| new.config.services.name(id).to_string())
+        .collect()
 }
 
-/// Pollers ask by the names of the service and the region, so a rename counts too. The checks of a drained region fail
-/// already.
+/// Pollers ask by the names of the service and the region, so a rename counts too. The checks of a
+/// drained region fail already.
 fn unpublished(change: ConfigChange<'_>) -> Vec<String> {
     let [old, new] = [&*change.old.config, &*change.new.config];
     let mut lost = Vec::new();
-    for (id, before) in old.services.iter().filter(|(_, it)| it.publish.has_serving()) {
+    for (id, before) in old
+        .services
+        .iter()
+        .filter(|(_, it)| it.publish.has_serving())
+    {
         let name = old.services.name(id);
         let Some(after) = new.services.get(name).filter(|it| it.publish.has_serving()) else {
             lost.push(name.to_string());
             continue;
         };
-        let stays = |region: &str| new.regions.id(region).is_some_and(|id| after.regions.contains(&id));
-        let is_drained = |region: &str| change.conditions.regions.get(region).is_some_and(|it| it.drained);
-        let regions = before.regions.iter().map(|region| &**old.regions.name(*region));
-        lost.extend(regions.filter(|it| !stays(it) && !is_drained(it)).map(|it| format!("{name}/{it}")));
+        let stays = |region: &str| {
+            new.regions
+                .id(region)
+                .is_some_and(|id| after.regions.contains(&id))
+        };
+        let is_drained = |region: &str| {
+            change
+                .conditions
+                .regions
+                .get(region)
+                .is_some_and(|it| it.drained)
+        };
+        let regions = before
+            .regions
+            .iter()
+            .map(|region| &**old.regions.name(*region));
+        lost.extend(
+            regions
+                .filter(|it| !stays(it) && !is_drained(it))
+                .map(|it| format!("{name}/{it}")),
+        );
     }
     lost
 }
@@ -149,21 +233,42 @@ fn blanked_keys(ConfigChange { old, new, diff, .. }: ConfigChange<'_>) -> Option
         return None;
     }
     let changed = new.sources.texts.iter().filter_map(|(path, now)| {
-        Some((now.name(), old.sources.texts.get(path).filter(|before| before.text() != now.text())?))
+        Some((
+            now.name(),
+            old.sources
+                .texts
+                .get(path)
+                .filter(|before| before.text() != now.text())?,
+        ))
     });
     let changed: BTreeMap<_, _> = changed.collect();
-    let workflows =
-        new.workflows.iter().map(|it| it.place.source()).filter(|it| changed.contains_key(it.name()));
-    let of_workflows =
-        workflows.filter_map(|source| yaml::parse(source).ok()).flat_map(|tree| BlankKey::all(&tree));
+    let workflows = new
+        .workflows
+        .iter()
+        .map(|it| it.place.source())
+        .filter(|it| changed.contains_key(it.name()));
+    let of_workflows = workflows
+        .filter_map(|source| yaml::parse(source).ok())
+        .flat_map(|tree| BlankKey::all(&tree));
     let mut earlier = BTreeMap::new();
-    let blanked = new.config.blank_keys.iter().cloned().chain(of_workflows).filter(|key| {
-        let Some((name, before)) = changed.get_key_value(key.place.source().name()) else { return false };
-        let tree = earlier.entry(name).or_insert_with(|| yaml::parse(before));
-        tree.as_ref().is_ok_and(|tree| key.replaces_value_in(tree))
-    });
+    let blanked = new
+        .config
+        .blank_keys
+        .iter()
+        .cloned()
+        .chain(of_workflows)
+        .filter(|key| {
+            let Some((name, before)) = changed.get_key_value(key.place.source().name()) else {
+                return false;
+            };
+            let tree = earlier.entry(name).or_insert_with(|| yaml::parse(before));
+            tree.as_ref().is_ok_and(|tree| key.replaces_value_in(tree))
+        });
     let blanked: Vec<_> = blanked.collect();
-    let keys: Vec<_> = blanked.iter().map(|key| format!("`{}`", key.path.join("."))).collect();
+    let keys: Vec<_> = blanked
+        .iter()
+        .map(|key| format!("`{}`", key.path.join(".")))
+        .collect();
     let description = format!("the configuration leaves {} without a value", listed(&keys));
     Some(ChangeHazard::new(
         HazardKind::BlankKey,

@@ -1,6 +1,7 @@
 //! Lists the things in a setup with their settings, in a form that does not depend on IDs.
 //!
-//! The model's structs are destructured without `..`, so that a new setting does not compile until it is compared.
+//! The model's structs are destructured without `..`, so that a new setting does not compile until
+//! it is compared.
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
@@ -8,9 +9,9 @@ use std::fmt::{Debug, Display};
 use pointsman_base::{ClusterId, RegionId, show_span};
 use pointsman_config::Pool;
 use pointsman_config::{
-    AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback, HostPort,
-    Layers, Load, Oidc, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope, Service, Steering,
-    SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
+    AllDown, Api, ApiCredential, ApiRole, Check, CheckKind, Cluster, Config, DnsCheck, Failback,
+    HostPort, Layers, Load, Oidc, Policy, Region, ReturnTrigger, Schedule, Scheduled, Scope,
+    Service, Steering, SwitchedBy, TcpCheck, TlsCheck, Trigger, WorkflowUse, ZoneFile,
 };
 use pointsman_decide::Setup;
 use pointsman_workflow::Workflow;
@@ -64,7 +65,8 @@ pub(super) struct Field {
     pub(super) label: String,
     pub(super) value: String,
     pub(super) shown: Shown,
-    /// What the value is made from, if the value depends on more than the setting. Equal origins count as no change.
+    /// What the value is made from, if the value depends on more than the setting. Equal origins
+    /// count as no change.
     pub(super) origin: Option<String>,
 }
 
@@ -81,16 +83,29 @@ pub(super) enum Shown {
 }
 
 fn shown(label: &str, value: impl Display) -> Field {
-    Field { label: label.to_owned(), value: value.to_string(), shown: Shown::Value, origin: None }
+    Field {
+        label: label.to_owned(),
+        value: value.to_string(),
+        shown: Shown::Value,
+        origin: None,
+    }
 }
 
 /// Compares by `Debug`, because many settings hold patterns, which have no equality.
 fn hidden(label: &str, value: impl Debug) -> Field {
-    Field { label: label.to_owned(), value: format!("{value:?}"), shown: Shown::Label, origin: None }
+    Field {
+        label: label.to_owned(),
+        value: format!("{value:?}"),
+        shown: Shown::Label,
+        origin: None,
+    }
 }
 
 fn optional(label: &str, value: Option<impl Display>) -> Field {
-    shown(label, value.map_or_else(|| "none".to_owned(), |value| value.to_string()))
+    shown(
+        label,
+        value.map_or_else(|| "none".to_owned(), |value| value.to_string()),
+    )
 }
 
 pub(super) struct Inventory<'a> {
@@ -102,15 +117,30 @@ impl<'a> Inventory<'a> {
     /// Leaves out the services that are unchanged in the `other` setup.
     pub(super) fn of(setup: &'a Setup, other: &Setup) -> Self {
         let config = &*setup.config;
-        let mut all = Self { config, items: BTreeMap::new() };
+        let mut all = Self {
+            config,
+            items: BTreeMap::new(),
+        };
         all.top_level();
         config.zones.iter().for_each(|zone| all.zone(zone));
-        config.regions.iter().for_each(|(id, region)| all.region(config.regions.name(id), region));
-        config.clusters.iter().for_each(|(id, cluster)| all.cluster(config.clusters.name(id), cluster));
+        config
+            .regions
+            .iter()
+            .for_each(|(id, region)| all.region(config.regions.name(id), region));
+        config
+            .clusters
+            .iter()
+            .for_each(|(id, cluster)| all.cluster(config.clusters.name(id), cluster));
         config.pools.values().for_each(|pool| all.pool(pool));
-        let changed = config.services.iter().filter(|(id, _)| !setup.has_service_like(*id, other));
+        let changed = config
+            .services
+            .iter()
+            .filter(|(id, _)| !setup.has_service_like(*id, other));
         changed.for_each(|(id, service)| all.service(config.services.name(id), service));
-        config.checks.iter().for_each(|(id, check)| all.check(config.checks.name(id), check));
+        config
+            .checks
+            .iter()
+            .for_each(|(id, check)| all.check(config.checks.name(id), check));
         setup
             .workflows
             .iter()
@@ -120,9 +150,11 @@ impl<'a> Inventory<'a> {
     }
 
     fn add(&mut self, section: Section, name: &str, fields: Vec<Field>) {
-        let mut names = std::iter::once(name.to_owned()).chain((2..).map(|nth| format!("{name} ({nth})")));
+        let mut names =
+            std::iter::once(name.to_owned()).chain((2..).map(|nth| format!("{name} ({nth})")));
         let name = names.find(|name| !self.items.contains_key(&(section, name.clone())));
-        self.items.insert((section, name.expect("the numbers do not end")), fields);
+        self.items
+            .insert((section, name.expect("the numbers do not end")), fields);
     }
 
     fn name(&self, region: RegionId) -> &'a str {
@@ -178,11 +210,21 @@ impl<'a> Inventory<'a> {
             general_channels: _,
         } = self.config;
         let config = self.config;
-        let located: Vec<_> = site_regions.iter().map(|(site, region)| (site, self.name(*region))).collect();
-        let keys: Vec<_> = keys.iter().map(|key| (&key.name, key.algorithm, &key.secret)).collect();
+        let located: Vec<_> = site_regions
+            .iter()
+            .map(|(site, region)| (site, self.name(*region)))
+            .collect();
+        let keys: Vec<_> = keys
+            .iter()
+            .map(|key| (&key.name, key.algorithm, &key.secret))
+            .collect();
         let mut dns_options = dns_options.clone();
-        let cookie_secrets: Vec<_> =
-            dns_options.cookies.secrets.drain(..).map(|(secret, _)| secret).collect();
+        let cookie_secrets: Vec<_> = dns_options
+            .cookies
+            .secrets
+            .drain(..)
+            .map(|(secret, _)| secret)
+            .collect();
         let geo_files: Vec<_> = geo.files().map(|file| &file.path).collect();
         let aliases = aliases.iter().map(|(name, alias)| {
             let cluster = alias.cluster.map(|id| config.clusters.name(id));
@@ -195,16 +237,40 @@ impl<'a> Inventory<'a> {
         });
         let watched = global_services.as_ref().map(|it| {
             let regions: Vec<_> = it.regions.iter().map(|id| self.name(*id)).collect();
-            (regions, &it.claims, it.per_namespace_max, &it.gateways, &it.public_addresses)
+            (
+                regions,
+                &it.claims,
+                it.per_namespace_max,
+                &it.gateways,
+                &it.public_addresses,
+            )
         });
         let settings = [
             ("global_services", vec![hidden("rules", watched)]),
-            ("mode", vec![shown("from", format!("{mode:?}").to_lowercase())]),
-            ("site", vec![shown("name", &site.name), hidden("options", (site.location, site.probes_max))]),
-            ("sites", vec![shown("names", sites.join(" ")), hidden("regions", located)]),
+            (
+                "mode",
+                vec![shown("from", format!("{mode:?}").to_lowercase())],
+            ),
+            (
+                "site",
+                vec![
+                    shown("name", &site.name),
+                    hidden("options", (site.location, site.probes_max)),
+                ],
+            ),
+            (
+                "sites",
+                vec![shown("names", sites.join(" ")), hidden("regions", located)],
+            ),
             ("evidence", vec![shown("sites", evidence)]),
             ("listen", vec![hidden("addresses", listen)]),
-            ("tls", vec![hidden("files", tls.as_ref().map(|tls| (&tls.certificate, &tls.key)))]),
+            (
+                "tls",
+                vec![hidden(
+                    "files",
+                    tls.as_ref().map(|tls| (&tls.certificate, &tls.key)),
+                )],
+            ),
             (
                 "dns",
                 vec![
@@ -214,8 +280,20 @@ impl<'a> Inventory<'a> {
                 ],
             ),
             ("keys", vec![hidden("TSIG keys", keys)]),
-            ("geo", vec![hidden("files", geo_files), shown("check_every", show_span(geo.check_every))]),
-            ("self_check", vec![optional("at_least", self_check.as_ref().map(|it| it.at_least))]),
+            (
+                "geo",
+                vec![
+                    hidden("files", geo_files),
+                    shown("check_every", show_span(geo.check_every)),
+                ],
+            ),
+            (
+                "self_check",
+                vec![optional(
+                    "at_least",
+                    self_check.as_ref().map(|it| it.at_least),
+                )],
+            ),
             ("follow", vec![shown("enabled", follow)]),
             (
                 "reload_guard",
@@ -226,14 +304,19 @@ impl<'a> Inventory<'a> {
                     shown("min_names", reload_guard.min_names),
                 ],
             ),
-            ("aliases", vec![hidden("targets", aliases.collect::<Vec<_>>())]),
+            (
+                "aliases",
+                vec![hidden("targets", aliases.collect::<Vec<_>>())],
+            ),
             ("console_url", vec![hidden("url", console_url)]),
             ("outbound_proxy", vec![hidden("options", outbound_proxy)]),
             ("suspended access", vec![shown("grants", suspended.len())]),
             ("traces", vec![hidden("endpoint", traces)]),
             ("store", vec![hidden("options", store)]),
         ];
-        settings.into_iter().for_each(|(name, fields)| self.add(Section::Setting, name, fields));
+        settings
+            .into_iter()
+            .for_each(|(name, fields)| self.add(Section::Setting, name, fields));
         self.entries("alertmanagers", alertmanagers);
         self.entries("agents", agents);
         self.entries("channels", channels);
@@ -262,8 +345,16 @@ impl<'a> Inventory<'a> {
             shown("trusted_proxies", format!("{trusted_proxies:?}")),
         ];
         self.add(Section::Setting, "api", fields);
-        if let Some(Oidc { issuer, client_id, client_secret, ca, scopes, groups_claim, groups, persons }) =
-            oidc
+        if let Some(Oidc {
+            issuer,
+            client_id,
+            client_secret,
+            ca,
+            scopes,
+            groups_claim,
+            groups,
+            persons,
+        }) = oidc
         {
             let fields = vec![
                 shown("issuer", issuer),
@@ -281,18 +372,50 @@ impl<'a> Inventory<'a> {
             Scope::All => "all".to_owned(),
             Scope::Only(names) => format!("[{}]", Vec::from_iter(names.iter().cloned()).join(", ")),
         };
-        for (name, ApiRole { allow, services, regions, workflows }) in roles {
+        for (
+            name,
+            ApiRole {
+                allow,
+                services,
+                regions,
+                workflows,
+            },
+        ) in roles
+        {
             let fields = vec![
-                shown("allow", allow.iter().map(|action| action.as_str()).collect::<Vec<_>>().join(" ")),
+                shown(
+                    "allow",
+                    allow
+                        .iter()
+                        .map(|action| action.as_str())
+                        .collect::<Vec<_>>()
+                        .join(" "),
+                ),
                 shown("services", names(services)),
                 shown("regions", names(regions)),
                 shown("workflows", names(workflows)),
             ];
             self.add(Section::Setting, &format!("api.roles.{name}"), fields);
         }
-        for (name, ApiCredential { holder, is_program, proof, expires, roles }) in credentials {
+        for (
+            name,
+            ApiCredential {
+                holder,
+                is_program,
+                proof,
+                expires,
+                roles,
+            },
+        ) in credentials
+        {
             let fields = vec![
-                shown("holder", format!("{} {holder}", if *is_program { "program" } else { "person" })),
+                shown(
+                    "holder",
+                    format!(
+                        "{} {holder}",
+                        if *is_program { "program" } else { "person" }
+                    ),
+                ),
                 hidden("token or certificate name", proof),
                 optional("expires", *expires),
                 shown("roles", Vec::from_iter(roles.iter().cloned()).join(" ")),
@@ -303,7 +426,11 @@ impl<'a> Inventory<'a> {
 
     fn entries(&mut self, key: &str, entries: &BTreeMap<String, impl Debug>) {
         for (name, entry) in entries {
-            self.add(Section::Setting, &format!("{key}.{name}"), vec![hidden("options", entry)]);
+            self.add(
+                Section::Setting,
+                &format!("{key}.{name}"),
+                vec![hidden("options", entry)],
+            );
         }
     }
 
@@ -321,7 +448,9 @@ impl<'a> Inventory<'a> {
             dnssec,
             place: _,
         } = zone;
-        let signing = dnssec.as_ref().map(|it| (&it.policy, &it.directory, &it.parent, it.ask_every));
+        let signing = dnssec
+            .as_ref()
+            .map(|it| (&it.policy, &it.directory, &it.parent, it.ask_every));
         let fields = vec![
             shown("follow", follow),
             shown("serial", format!("{serial:?}").to_lowercase()),
@@ -335,13 +464,40 @@ impl<'a> Inventory<'a> {
     }
 
     fn region(&mut self, name: &str, region: &Region) {
-        let Region { location, capacity, load, capacity_hook, kubernetes, layers, place: _ } = region;
+        let Region {
+            location,
+            capacity,
+            load,
+            capacity_hook,
+            kubernetes,
+            layers,
+            place: _,
+        } = region;
         let fields = vec![
-            optional("location", location.map(|at| format!("{},{}", at.latitude, at.longitude))),
+            optional(
+                "location",
+                location.map(|at| format!("{},{}", at.latitude, at.longitude)),
+            ),
             optional("capacity", *capacity),
-            hidden("load source", load.as_ref().map(|Load { source, target: _, stale_after: _ }| source)),
-            optional("load target", load.as_ref().map(|load| format!("{:.1}%", load.target * 100.0))),
-            optional("load stale_after", load.as_ref().map(|load| show_span(load.stale_after))),
+            hidden(
+                "load source",
+                load.as_ref().map(
+                    |Load {
+                         source,
+                         target: _,
+                         stale_after: _,
+                     }| source,
+                ),
+            ),
+            optional(
+                "load target",
+                load.as_ref()
+                    .map(|load| format!("{:.1}%", load.target * 100.0)),
+            ),
+            optional(
+                "load stale_after",
+                load.as_ref().map(|load| show_span(load.stale_after)),
+            ),
             hidden("capacity_hook", capacity_hook),
             hidden("kubernetes", kubernetes),
             hidden("checks that must pass", self.votes(layers)),
@@ -353,17 +509,30 @@ impl<'a> Inventory<'a> {
     fn votes(&self, layers: &Layers) -> Vec<(u64, Vec<(&str, u32)>)> {
         let partial = layers.values().filter(|layer| !layer.needs_all());
         let named = |(check, weight): &(_, u32)| (&**self.config.checks.name(*check), *weight);
-        partial.map(|layer| (layer.needed, layer.votes.iter().map(named).collect())).collect()
+        partial
+            .map(|layer| (layer.needed, layer.votes.iter().map(named).collect()))
+            .collect()
     }
 
     fn cluster(&mut self, name: &str, cluster: &Cluster) {
-        let Cluster { kind, groups, schedule, time_to_truth, silent_means, lag, place: _ } = cluster;
+        let Cluster {
+            kind,
+            groups,
+            schedule,
+            time_to_truth,
+            silent_means,
+            lag,
+            place: _,
+        } = cluster;
         let groups = groups.iter().map(|group| &self.config.groups[*group]);
         let members = groups.flat_map(|group| {
-            group
-                .members
-                .iter()
-                .map(|member| (group.inside.is_some(), self.name(member.region), &member.endpoint))
+            group.members.iter().map(|member| {
+                (
+                    group.inside.is_some(),
+                    self.name(member.region),
+                    &member.endpoint,
+                )
+            })
         });
         let mut fields = vec![
             hidden("system or its options", kind),
@@ -387,7 +556,14 @@ impl<'a> Inventory<'a> {
             ttl,
             all_down,
             failback,
-            steering: Steering { ramp, wait_max, forgive, floor, spill },
+            steering:
+                Steering {
+                    ramp,
+                    wait_max,
+                    forgive,
+                    floor,
+                    spill,
+                },
             objectives,
             // Changed answers show these.
             names: _,
@@ -404,10 +580,20 @@ impl<'a> Inventory<'a> {
         } = service;
         let votes = layers.values().flat_map(|layers| self.votes(layers));
         let mut fields = vec![
-            Field { shown: Shown::Policy, ..shown("policy", self.policy(policy)) },
+            Field {
+                shown: Shown::Policy,
+                ..shown("policy", self.policy(policy))
+            },
             shown("ecs", ecs),
             shown("publish", format!("{publish:?}").to_lowercase()),
-            shown("switched_by", if *switched_by == SwitchedBy::Health { "health" } else { "workflow" }),
+            shown(
+                "switched_by",
+                if *switched_by == SwitchedBy::Health {
+                    "health"
+                } else {
+                    "workflow"
+                },
+            ),
             hidden("checks that must pass", votes.collect::<Vec<_>>()),
             optional("ttl.min", (!ttl.counts_down()).then(|| show_span(ttl.min))),
             shown("ttl.max", show_span(ttl.max)),
@@ -421,7 +607,9 @@ impl<'a> Inventory<'a> {
                 },
             ),
             match failback {
-                Failback::Auto { after } => shown("failback", format!("after {}", show_span(*after))),
+                Failback::Auto { after } => {
+                    shown("failback", format!("after {}", show_span(*after)))
+                }
                 Failback::Manual => shown("failback", "manual"),
             },
             optional("failback over", ramp.map(show_span)),
@@ -433,7 +621,8 @@ impl<'a> Inventory<'a> {
                 "pools",
                 format!(
                     "[{}]",
-                    Vec::from_iter(pools.values().map(|it| &**self.config.pools.name(it.id))).join(", ")
+                    Vec::from_iter(pools.values().map(|it| &**self.config.pools.name(it.id)))
+                        .join(", ")
                 ),
             ),
             optional("rto", objectives.rto.map(show_span)),
@@ -447,13 +636,26 @@ impl<'a> Inventory<'a> {
         self.add(Section::Service, name, fields);
     }
 
-    fn pool(&mut self, Pool { id, region, members, at_least, answer_at_most }: &Pool) {
+    fn pool(
+        &mut self,
+        Pool {
+            id,
+            region,
+            members,
+            at_least,
+            answer_at_most,
+        }: &Pool,
+    ) {
         let mut fields = vec![
             shown("region", self.name(*region)),
             shown("at_least", at_least),
             shown("answer_at_most", answer_at_most),
         ];
-        fields.extend(members.iter().map(|it| shown(&format!("weight of {}", it.address), it.weight)));
+        fields.extend(
+            members
+                .iter()
+                .map(|it| shown(&format!("weight of {}", it.address), it.weight)),
+        );
         self.add(Section::Pool, self.config.pools.name(*id), fields);
     }
 
@@ -464,29 +666,56 @@ impl<'a> Inventory<'a> {
             Policy::All(_) => "all".to_owned(),
             Policy::Several { count, .. } => format!("several {count}"),
             Policy::Weighted(parts) => {
-                format!("weighted {:?}", parts.iter().map(|it| it.0).collect::<Vec<_>>())
+                format!(
+                    "weighted {:?}",
+                    parts.iter().map(|it| it.0).collect::<Vec<_>>()
+                )
             }
             Policy::Geo(geo) => {
-                format!("geo {:?}", geo.rules.iter().map(|rule| &rule.who).collect::<Vec<_>>())
+                format!(
+                    "geo {:?}",
+                    geo.rules.iter().map(|rule| &rule.who).collect::<Vec<_>>()
+                )
             }
-            Policy::Nearest(regions) | Policy::Fastest(pointsman_config::Fastest { regions, .. }) => {
+            Policy::Nearest(regions)
+            | Policy::Fastest(pointsman_config::Fastest { regions, .. }) => {
                 format!(
                     "{} {:?}",
                     policy.as_str(),
-                    regions.iter().map(|(id, at)| (self.name(*id), at)).collect::<Vec<_>>()
+                    regions
+                        .iter()
+                        .map(|(id, at)| (self.name(*id), at))
+                        .collect::<Vec<_>>()
                 )
             }
             Policy::Sticky(sticky) => {
-                let among: Vec<_> = sticky.among.iter().map(|(weight, label, _)| (weight, label)).collect();
+                let among: Vec<_> = sticky
+                    .among
+                    .iter()
+                    .map(|(weight, label, _)| (weight, label))
+                    .collect();
                 format!("sticky {among:?} {:?} {:?}", sticky.prefix, sticky.salt)
             }
         };
-        format!("{own} {:?}", policy.parts().map(|part| self.policy(part)).collect::<Vec<_>>())
+        format!(
+            "{own} {:?}",
+            policy
+                .parts()
+                .map(|part| self.policy(part))
+                .collect::<Vec<_>>()
+        )
     }
 
     fn check(&mut self, name: &str, check: &Check) {
         // The name says which region and layer it belongs to.
-        let Check { region: _, pool: _, layer: _, monitoring_only, kind, schedule } = check;
+        let Check {
+            region: _,
+            pool: _,
+            layer: _,
+            monitoring_only,
+            kind,
+            schedule,
+        } = check;
         let mut options = kind.clone();
         let target = take_target(&mut options, self.config);
         let mut fields = vec![
@@ -516,8 +745,9 @@ impl<'a> Inventory<'a> {
         } = use_;
         let config = self.config;
         let name = &workflow.name;
-        let region =
-            |label, region: Option<RegionId>| optional(label, region.map(|id| config.regions.name(id)));
+        let region = |label, region: Option<RegionId>| {
+            optional(label, region.map(|id| config.regions.name(id)))
+        };
         let fields = vec![
             // The hash includes absolute paths.
             Field {
@@ -528,7 +758,10 @@ impl<'a> Inventory<'a> {
             region("deactivate", *deactivate),
             hidden("parameters", parameters),
             hidden("webhook", token),
-            optional("scope", (*scope == pointsman_config::ScopeKind::Own).then_some("own")),
+            optional(
+                "scope",
+                (*scope == pointsman_config::ScopeKind::Own).then_some("own"),
+            ),
             optional(
                 "after",
                 Some(Vec::from_iter(after.iter().map(|(name, _)| &**name)).join(", "))
@@ -536,7 +769,8 @@ impl<'a> Inventory<'a> {
             ),
             optional(
                 "channels",
-                (*channels != config.general_channels).then(|| Vec::from_iter(channels.clone()).join(", ")),
+                (*channels != config.general_channels)
+                    .then(|| Vec::from_iter(channels.clone()).join(", ")),
             ),
         ];
         self.add(Section::Workflow, name, fields);
@@ -551,7 +785,11 @@ impl<'a> Inventory<'a> {
                 deactivate,
                 place: _,
             } = trigger;
-            let default = if *has_own_cooldown { "" } else { " (default; not after planned moves)" };
+            let default = if *has_own_cooldown {
+                ""
+            } else {
+                " (default; not after planned moves)"
+            };
             let fields = vec![
                 shown("turns", trigger.describe_turns()),
                 shown("for", show_span(*hold)),
@@ -559,32 +797,75 @@ impl<'a> Inventory<'a> {
                 region("activate", *activate),
                 region("deactivate", *deactivate),
             ];
-            let turns = if trigger.leaves() { "fails" } else { "recovers" };
-            self.add(Section::Trigger, &format!("{name} when {} {turns}", self.name(*flips)), fields);
+            let turns = if trigger.leaves() {
+                "fails"
+            } else {
+                "recovers"
+            };
+            self.add(
+                Section::Trigger,
+                &format!("{name} when {} {turns}", self.name(*flips)),
+                fields,
+            );
         }
-        for ReturnTrigger { region, cluster, hold, even_if_stopped, place: _ } in returns {
+        for ReturnTrigger {
+            region,
+            cluster,
+            hold,
+            even_if_stopped,
+            place: _,
+        } in returns
+        {
             let fields = vec![
                 shown("cluster", config.clusters.name(*cluster)),
                 shown("for", show_span(*hold)),
                 shown("even_if_stopped", even_if_stopped),
             ];
-            self.add(Section::Trigger, &format!("{name} when {} returns", self.name(*region)), fields);
+            self.add(
+                Section::Trigger,
+                &format!("{name} when {} returns", self.name(*region)),
+                fields,
+            );
         }
-        for Scheduled { when, from, to, if_writer_of, drill, place: _ } in schedules {
+        for Scheduled {
+            when,
+            from,
+            to,
+            if_writer_of,
+            drill,
+            place: _,
+        } in schedules
+        {
             let fields = vec![
                 shown("at", when),
                 hidden("days", (&when.weekdays, &when.days, &when.except)),
                 region("to", *to),
-                optional("if_writer_of", if_writer_of.map(|id| config.clusters.name(id))),
+                optional(
+                    "if_writer_of",
+                    if_writer_of.map(|id| config.clusters.name(id)),
+                ),
                 hidden("drill", drill),
             ];
-            self.add(Section::Trigger, &format!("{name} on schedule from {}", self.name(*from)), fields);
+            self.add(
+                Section::Trigger,
+                &format!("{name} on schedule from {}", self.name(*from)),
+                fields,
+            );
         }
     }
 }
 
 fn schedule_fields(schedule: &Schedule) -> [Field; 6] {
-    let Schedule { interval, timeout, rise, fall, retry, hold, jitter, source } = schedule;
+    let Schedule {
+        interval,
+        timeout,
+        rise,
+        fall,
+        retry,
+        hold,
+        jitter,
+        source,
+    } = schedule;
     [
         shown("interval", show_span(*interval)),
         shown("timeout", show_span(*timeout)),
@@ -600,15 +881,23 @@ fn take_target(kind: &mut CheckKind, config: &Config) -> String {
     match kind {
         CheckKind::Tcp(TcpCheck { address, .. })
         | CheckKind::Tls(TlsCheck { address, .. })
-        | CheckKind::Dns(DnsCheck { server: address, .. }) => {
-            std::mem::replace(address, HostPort { host: String::new(), port: 0 }).to_string()
-        }
+        | CheckKind::Dns(DnsCheck {
+            server: address, ..
+        }) => std::mem::replace(
+            address,
+            HostPort {
+                host: String::new(),
+                port: 0,
+            },
+        )
+        .to_string(),
         CheckKind::Icmp(icmp) => std::mem::take(&mut icmp.host),
         CheckKind::Http(http) => take_url(&mut http.url),
         CheckKind::Grpc(grpc) => take_url(&mut grpc.url),
-        CheckKind::Cluster(cluster) => {
-            config.clusters.name(std::mem::replace(cluster, ClusterId(0))).to_string()
-        }
+        CheckKind::Cluster(cluster) => config
+            .clusters
+            .name(std::mem::replace(cluster, ClusterId(0)))
+            .to_string(),
         CheckKind::Exec(_)
         | CheckKind::Prometheus(_)
         | CheckKind::Kubernetes(_)
@@ -620,6 +909,10 @@ fn take_target(kind: &mut CheckKind, config: &Config) -> String {
 /// The login and the query may be secret, so they count as options.
 fn take_url(url: &mut Url) -> String {
     let target = url.origin().ascii_serialization() + url.path();
-    let _ = (url.set_host(Some("target")), url.set_port(None), url.set_path(""));
+    let _ = (
+        url.set_host(Some("target")),
+        url.set_port(None),
+        url.set_path(""),
+    );
     target
 }

@@ -60,8 +60,14 @@ pub(crate) fn changes(
     let after = Inventory::of(new, old).items;
     let mut visible: HashMap<&str, BTreeSet<&str>> = HashMap::new();
     for change in answers {
-        let variants = change.before.variants().iter().chain(change.after.variants());
-        let regions = variants.flat_map(|variant| &variant.regions).map(String::as_str);
+        let variants = change
+            .before
+            .variants()
+            .iter()
+            .chain(change.after.variants());
+        let regions = variants
+            .flat_map(|variant| &variant.regions)
+            .map(String::as_str);
         visible.entry(&change.service).or_default().extend(regions);
     }
     let files = [old, new].map(|setup| setup.sources.path.as_path());
@@ -70,14 +76,23 @@ pub(crate) fn changes(
         let (section, name) = key;
         let (edit, details) = match (before.get(key), after.get(key)) {
             (Some(before), Some(after)) => {
-                let visible = if *section == Section::Service { visible.get(name.as_str()) } else { None };
+                let visible = if *section == Section::Service {
+                    visible.get(name.as_str())
+                } else {
+                    None
+                };
                 (Edit::Changed, details(before, after, visible, files))
             }
             (Some(_), None) => (Edit::Removed, Vec::new()),
             (None, _) => (Edit::Added, Vec::new()),
         };
         if edit != Edit::Changed || !details.is_empty() {
-            changes.push(SettingChange { section: *section, name: name.clone(), edit, details });
+            changes.push(SettingChange {
+                section: *section,
+                name: name.clone(),
+                edit,
+                details,
+            });
         }
     }
     changes.extend(viewers(old, new, groups));
@@ -85,7 +100,8 @@ pub(crate) fn changes(
     changes
 }
 
-/// `visible`: the regions that the changed answers of this service show. What the answers show is not repeated.
+/// `visible`: the regions that the changed answers of this service show. What the answers show is
+/// not repeated.
 fn details(
     before: &[Field],
     after: &[Field],
@@ -93,8 +109,9 @@ fn details(
     files: [&Path; 2],
 ) -> Vec<String> {
     let changed = after.iter().filter_map(|new| {
-        let old =
-            before.iter().find(|old| old.label == new.label && !is_same([&old.value, &new.value], files))?;
+        let old = before
+            .iter()
+            .find(|old| old.label == new.label && !is_same([&old.value, &new.value], files))?;
         if new.origin.is_some() && new.origin == old.origin {
             return None;
         }
@@ -102,47 +119,71 @@ fn details(
         match &new.shown {
             Shown::Value => Some(format!("{label} {} → {}", old.value, new.value)),
             Shown::Label => Some(label.clone()),
-            Shown::Policy => visible.is_none().then(|| format!("{label} (no answer changes yet)")),
-            Shown::Records(region) => (!visible.is_some_and(|regions| regions.contains(region.as_str())))
-                .then(|| format!("{label} {} → {} (not answered yet)", old.value, new.value)),
+            Shown::Policy => visible
+                .is_none()
+                .then(|| format!("{label} (no answer changes yet)")),
+            Shown::Records(region) => (!visible
+                .is_some_and(|regions| regions.contains(region.as_str())))
+            .then(|| format!("{label} {} → {} (not answered yet)", old.value, new.value)),
         }
     });
     changed.collect()
 }
 
-/// Whether two values are equal, apart from quoted paths that lead to the same place from each configuration file.
+/// Whether two values are equal, apart from quoted paths that lead to the same place from each
+/// configuration file.
 pub(crate) fn is_same([old, new]: [&str; 2], files: [&Path; 2]) -> bool {
     let same = |(old, new): (&str, &str)| {
         old == new || (old.starts_with('/') && relative(old, files[0]) == relative(new, files[1]))
     };
     old == new
-        || (old.split('"').count() == new.split('"').count() && old.split('"').zip(new.split('"')).all(same))
+        || (old.split('"').count() == new.split('"').count()
+            && old.split('"').zip(new.split('"')).all(same))
 }
 
 /// How many levels above a file a path branches off, and its rest.
 fn relative(path: &str, file: &Path) -> Option<(usize, PathBuf)> {
-    file.ancestors()
-        .enumerate()
-        .find_map(|(levels, above)| Some((levels, Path::new(path).strip_prefix(above).ok()?.to_owned())))
+    file.ancestors().enumerate().find_map(|(levels, above)| {
+        Some((levels, Path::new(path).strip_prefix(above).ok()?.to_owned()))
+    })
 }
 
 /// The clients that see another view of a zone.
 fn viewers(old: &Setup, new: &Setup, groups: &Groups<'_>) -> Vec<SettingChange> {
     let zones = new.config.zones.iter().filter_map(|zone| {
-        let before = old.config.zones.iter().find(|before| before.name == zone.name)?;
+        let before = old
+            .config
+            .zones
+            .iter()
+            .find(|before| before.name == zone.name)?;
         (!before.views.is_empty() || !zone.views.is_empty()).then_some([before, zone])
     });
     let changes = zones.map(|zones| {
         let view = |side: usize, facts: &NetworkFacts| {
-            let view = zones[side].views.iter().find(|view| facts.has_label(&view.label));
-            view.map_or_else(|| "no view".to_owned(), |view| format!("the view {}", view.label))
+            let view = zones[side]
+                .views
+                .iter()
+                .find(|view| facts.has_label(&view.label));
+            view.map_or_else(
+                || "no view".to_owned(),
+                |view| format!("the view {}", view.label),
+            )
         };
-        let groups = groups.by(|_, [old, new]| (view(0, old), view(1, new))).into_iter();
+        let groups = groups
+            .by(|_, [old, new]| (view(0, old), view(1, new)))
+            .into_iter();
         let moved = groups.filter(|((before, after), _)| before != after);
-        let details =
-            moved.map(|((before, after), clients)| format!("{clients} see {after} instead of {before}"));
+        let details = moved
+            .map(|((before, after), clients)| format!("{clients} see {after} instead of {before}"));
         let name = zones[1].name.to_string();
-        SettingChange { section: Section::Zone, name, edit: Edit::Changed, details: details.collect() }
+        SettingChange {
+            section: Section::Zone,
+            name,
+            edit: Edit::Changed,
+            details: details.collect(),
+        }
     });
-    changes.filter(|change| !change.details.is_empty()).collect()
+    changes
+        .filter(|change| !change.details.is_empty())
+        .collect()
 }

@@ -51,9 +51,16 @@ impl Expected {
             Name::from_wire(set.name_at(at, zone.as_wire(), &mut [0; NAME_OCTETS_MAX])?).ok()
         });
         let name_servers = hosts.map(|host| {
-            let is_static = setup.image.is_authoritative(&host) && setup.image.service(&host).is_none();
-            let addresses = is_static
-                .then(|| setup.image.addresses(&host).into_iter().flat_map(|(all, _)| all).collect());
+            let is_static =
+                setup.image.is_authoritative(&host) && setup.image.service(&host).is_none();
+            let addresses = is_static.then(|| {
+                setup
+                    .image
+                    .addresses(&host)
+                    .into_iter()
+                    .flat_map(|(all, _)| all)
+                    .collect()
+            });
             (host, addresses)
         });
         let mut questions = questions(setup, zone, status);
@@ -63,7 +70,11 @@ impl Expected {
         Some(Self {
             zone: zone.clone(),
             name_servers: name_servers.collect(),
-            parents: file.dnssec.as_ref().and_then(|it| it.parent.clone()).unwrap_or_default(),
+            parents: file
+                .dnssec
+                .as_ref()
+                .and_then(|it| it.parent.clone())
+                .unwrap_or_default(),
             questions,
             questions_left_out,
             serial: status.and_then(|status| served_serial(status, zone)),
@@ -72,17 +83,28 @@ impl Expected {
 }
 
 fn questions(setup: &Setup, zone: &Name, status: Option<&Status>) -> Vec<Question> {
-    let views: BTreeMap<_, _> =
-        status.iter().flat_map(|it| &it.services).map(|it| (it.name.as_str(), it)).collect();
+    let views: BTreeMap<_, _> = status
+        .iter()
+        .flat_map(|it| &it.services)
+        .map(|it| (it.name.as_str(), it))
+        .collect();
 
     let number = setup.image.zone(zone.as_wire());
     let is_here = |name: &Name| matches!(setup.image.locate(name.as_wire(), false), Found::Node(it) if Some(it.zone()) == number);
     let mut questions = Vec::new();
     for (id, service) in setup.config.services.iter() {
-        let Some((name, _)) = service.names.iter().find(|(name, _)| is_here(name)) else { continue };
-        let varies = views.get(&**setup.config.services.name(id)).is_none_or(|view| varies(service, view));
-        let mut types: BTreeSet<_> =
-            service.answers.values().flat_map(|it| it.sets()).map(|(rtype, _)| rtype).collect();
+        let Some((name, _)) = service.names.iter().find(|(name, _)| is_here(name)) else {
+            continue;
+        };
+        let varies = views
+            .get(&**setup.config.services.name(id))
+            .is_none_or(|view| varies(service, view));
+        let mut types: BTreeSet<_> = service
+            .answers
+            .values()
+            .flat_map(|it| it.sets())
+            .map(|(rtype, _)| rtype)
+            .collect();
         if types.is_empty() {
             types.insert(RecordType::A);
         }
@@ -105,7 +127,9 @@ fn varies(service: &Service, view: &ServiceView) -> bool {
 }
 
 fn apex_set<'a>(setup: &'a Setup, zone: &Name, rtype: RecordType) -> Option<Set<'a>> {
-    let Found::Node(apex) = setup.image.locate(zone.as_wire(), false) else { return None };
+    let Found::Node(apex) = setup.image.locate(zone.as_wire(), false) else {
+        return None;
+    };
     apex.set(rtype)
 }
 
@@ -115,5 +139,9 @@ pub(crate) fn file_serial(setup: &Setup, zone: &Name) -> Option<u32> {
 
 pub(crate) fn served_serial(status: &Status, zone: &Name) -> Option<u32> {
     let name = zone.to_string();
-    status.zones.iter().find(|it| it.name == name && !it.vacant).map(|it| it.serial)
+    status
+        .zones
+        .iter()
+        .find(|it| it.name == name && !it.vacant)
+        .map(|it| it.serial)
 }

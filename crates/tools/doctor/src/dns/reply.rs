@@ -61,10 +61,14 @@ impl Response {
 
     /// The targets of a zone's NS records.
     pub fn name_servers(&self, zone: &Name) -> BTreeSet<Name> {
-        self.data(zone, RecordType::NS).into_iter().filter_map(|wire| Name::from_wire(wire).ok()).collect()
+        self.data(zone, RecordType::NS)
+            .into_iter()
+            .filter_map(|wire| Name::from_wire(wire).ok())
+            .collect()
     }
 
-    /// The addresses of a host. A CNAME record is not followed, because a name server must not have one.
+    /// The addresses of a host. A CNAME record is not followed, because a name server must not have
+    /// one.
     pub fn addresses(&self, host: &Name) -> BTreeSet<IpAddr> {
         [RecordType::A, RecordType::AAAA]
             .into_iter()
@@ -83,15 +87,29 @@ impl Response {
 
     /// The answer for a name, as text.
     pub(super) fn answer(&self, name: &Name) -> String {
-        let own = self.0.sections[0].iter().filter(|it| it.owner.eq_ignore_ascii_case(name.as_wire()));
+        let own = self.0.sections[0]
+            .iter()
+            .filter(|it| it.owner.eq_ignore_ascii_case(name.as_wire()));
         let texts: BTreeSet<_> = own
-            .map(|MessageRecord { rtype, rdata, .. }| ShowRdata { rtype: *rtype, rdata }.to_string())
+            .map(|MessageRecord { rtype, rdata, .. }| {
+                ShowRdata {
+                    rtype: *rtype,
+                    rdata,
+                }
+                .to_string()
+            })
             .collect();
-        if texts.is_empty() { "no records".to_owned() } else { Vec::from_iter(texts).join(" ") }
+        if texts.is_empty() {
+            "no records".to_owned()
+        } else {
+            Vec::from_iter(texts).join(" ")
+        }
     }
 }
 
 /// The serial is the first of the five numbers that end an SOA record.
 pub(super) fn soa_serial(rdata: &[u8]) -> Option<u32> {
-    Some(u32::from_be_bytes(*rdata.last_chunk::<20>()?.first_chunk()?))
+    Some(u32::from_be_bytes(
+        *rdata.last_chunk::<20>()?.first_chunk()?,
+    ))
 }

@@ -7,7 +7,11 @@ use crate::{Diagnosis, Kind};
 /// Whether every address of every name server answers over UDP and TCP.
 pub fn servers(survey: &Survey) -> Vec<Diagnosis> {
     let zone = &survey.expected.zone;
-    let mut found: Vec<_> = survey.servers.iter().filter_map(|it| server(survey, it)).collect();
+    let mut found: Vec<_> = survey
+        .servers
+        .iter()
+        .filter_map(|it| server(survey, it))
+        .collect();
     for (host, addresses) in &survey.hosts {
         match addresses {
             Ok(all) if all.is_empty() => found.push(Diagnosis::new(
@@ -36,8 +40,16 @@ pub fn servers(survey: &Survey) -> Vec<Diagnosis> {
 
 fn server(survey: &Survey, server: &NameServer) -> Option<Diagnosis> {
     let zone = &survey.expected.zone;
-    if let Some(response) = server.udp.iter().chain(&server.tcp).find(|it| it.serial(zone).is_none()) {
-        let message = format!("{server} responds with {}, but does not serve {zone}", response.rcode());
+    if let Some(response) = server
+        .udp
+        .iter()
+        .chain(&server.tcp)
+        .find(|it| it.serial(zone).is_none())
+    {
+        let message = format!(
+            "{server} responds with {}, but does not serve {zone}",
+            response.rcode()
+        );
         return Some(Diagnosis::new(
             Error,
             Kind::NotAuthoritative,
@@ -58,7 +70,10 @@ fn server(survey: &Survey, server: &NameServer) -> Option<Diagnosis> {
         (Ok(_), Err(why)) => blocked(Kind::NoTcp, "TCP", why),
         (Err(why), Ok(_)) => blocked(Kind::NoUdp, "UDP", why),
         (Err(NoReply::NotSent(why)), Err(_)) => {
-            let answers_elsewhere = survey.servers.iter().any(|it| it.host == server.host && it.udp.is_ok());
+            let answers_elsewhere = survey
+                .servers
+                .iter()
+                .any(|it| it.host == server.host && it.udp.is_ok());
             Diagnosis::new(
                 if answers_elsewhere { Note } else { Unchecked },
                 Kind::NotChecked,
@@ -70,7 +85,8 @@ fn server(survey: &Survey, server: &NameServer) -> Option<Diagnosis> {
             Error,
             Kind::ServerUnreachable,
             format!("{server} answers over neither UDP nor TCP: {why}"),
-            "start the daemon there with port 53 in `listen.dns`, and open that port in the firewall",
+            "start the daemon there with port 53 in `listen.dns`, and open that port in the \
+             firewall",
         ),
     })
 }

@@ -16,7 +16,8 @@ pub struct Survey {
     pub expected: Expected,
     /// The servers of the parent, or why none was found.
     pub parents: Result<Vec<ParentServer>, String>,
-    /// The addresses of the name servers that the zone or the parent lists, or why they could not be looked up.
+    /// The addresses of the name servers that the zone or the parent lists, or why they could not
+    /// be looked up.
     pub hosts: BTreeMap<Name, Result<BTreeSet<IpAddr>, String>>,
     /// One entry for each of those addresses.
     pub servers: Vec<NameServer>,
@@ -55,11 +56,19 @@ pub struct NameServer {
 impl NameServer {
     /// `None`: it serves the zone over neither transport.
     pub fn serial(&self, zone: &Name) -> Option<u32> {
-        self.udp.iter().chain(&self.tcp).find_map(|it| it.serial(zone))
+        self.udp
+            .iter()
+            .chain(&self.tcp)
+            .find_map(|it| it.serial(zone))
     }
 
     pub(super) fn dnskeys(&self, zone: &Name) -> Option<BTreeSet<&[u8]>> {
-        let response = self.keys.as_ref()?.as_ref().ok().filter(|it| it.is_authoritative())?;
+        let response = self
+            .keys
+            .as_ref()?
+            .as_ref()
+            .ok()
+            .filter(|it| it.is_authoritative())?;
         Some(response.data(zone, pointsman_wire::RecordType::DNSKEY))
     }
 }
@@ -71,8 +80,9 @@ impl fmt::Display for NameServer {
 }
 
 impl Survey {
-    /// Applies a rule to the reply of each server of the parent. The rule returns `None` for a response that does not
-    /// come from the parent zone. A finding names its servers unless all have it.
+    /// Applies a rule to the reply of each server of the parent. The rule returns `None` for a
+    /// response that does not come from the parent zone. A finding names its servers unless all
+    /// have it.
     pub(super) fn at_each_parent(
         &self,
         reply: fn(&ParentServer) -> &Reply,
@@ -84,13 +94,16 @@ impl Survey {
         for parent in self.parents.iter().flatten() {
             match reply(parent).as_ref().map(&rule) {
                 Ok(Some(findings)) => judged.push((parent.address, findings)),
-                Ok(None) => failures.push(format!("{} does not serve the parent zone", parent.address)),
+                Ok(None) => {
+                    failures.push(format!("{} does not serve the parent zone", parent.address))
+                }
                 Err(why) => failures.push(why.to_string()),
             }
         }
         let failures = pointsman_base::listed(&failures);
         if judged.is_empty() {
-            let fix = "check `dns.resolvers`, and allow outgoing DNS; for a private zone, add `--skip delegation,dnssec`";
+            let fix = "check `dns.resolvers`, and allow outgoing DNS; for a private zone, add \
+                       `--skip delegation,dnssec`";
             return vec![Diagnosis::unchecked(
                 format!("the parent of {zone} cannot be asked: {failures}"),
                 fix,
@@ -102,7 +115,10 @@ impl Survey {
                 if judged.iter().all(|(_, other)| other.contains(finding)) {
                     finding.clone()
                 } else {
-                    Diagnosis { message: format!("at {address}, {}", finding.message), ..finding.clone() }
+                    Diagnosis {
+                        message: format!("at {address}, {}", finding.message),
+                        ..finding.clone()
+                    }
                 }
             }));
         }

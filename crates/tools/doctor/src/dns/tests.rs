@@ -10,8 +10,12 @@ use crate::{Diagnosis, Kind, Urgency};
 
 const AUTHORITATIVE: u16 = 1 << 10;
 const REFUSED: u16 = 5;
-const COMPLETE: [&str; 4] =
-    ["z.test ns.z.test", "z.test ns.other", "ns.z.test 192.0.2.1", "ns.z.test 2001:db8::1"];
+const COMPLETE: [&str; 4] = [
+    "z.test ns.z.test",
+    "z.test ns.other",
+    "ns.z.test 192.0.2.1",
+    "ns.z.test 2001:db8::1",
+];
 
 fn name(text: &str) -> Name {
     Name::parse(text).unwrap()
@@ -28,7 +32,13 @@ fn reply(flags: u16, records: &[&str]) -> Reply {
             Err(_) if data == "SOA" => (RecordType::SOA, vec![0; 22]),
             Err(_) => (RecordType::NS, wire(data)),
         };
-        MessageRecord { owner: wire(owner), rtype, class: Class::IN, ttl: 1, rdata }
+        MessageRecord {
+            owner: wire(owner),
+            rtype,
+            class: Class::IN,
+            ttl: 1,
+            rdata,
+        }
     });
     Ok(Message {
         id: 0,
@@ -44,7 +54,11 @@ fn survey(referrals: &[Reply]) -> Survey {
     let addresses = ["192.0.2.1", "2001:db8::1"].map(|it| it.parse().unwrap());
     let expected = Expected {
         zone: name("z.test"),
-        name_servers: [(name("ns.z.test"), Some(addresses.into())), (name("ns.other"), None)].into(),
+        name_servers: [
+            (name("ns.z.test"), Some(addresses.into())),
+            (name("ns.other"), None),
+        ]
+        .into(),
         parents: Vec::new(),
         questions: Vec::new(),
         questions_left_out: 0,
@@ -55,7 +69,13 @@ fn survey(referrals: &[Reply]) -> Survey {
         referral: it.clone(),
         ds: it.clone(),
     });
-    Survey { expected, parents: Ok(parents.collect()), hosts: [].into(), servers: Vec::new(), resolved: None }
+    Survey {
+        expected,
+        parents: Ok(parents.collect()),
+        hosts: [].into(),
+        servers: Vec::new(),
+        resolved: None,
+    }
 }
 
 fn kinds(findings: &[Diagnosis]) -> Vec<(Urgency, Kind)> {
@@ -73,9 +93,15 @@ fn case_does_not_matter_and_a_server_outside_the_zone_needs_no_glue() {
 
 #[test]
 fn missing_and_stale_ipv6_glue_is_found() {
-    assert_eq!(judged(&[reply(0, &COMPLETE[..3])]), [(Warning, Kind::GlueMissing)]);
     assert_eq!(
-        judged(&[reply(0, &[&COMPLETE[..], &["ns.z.test 2001:db8::2"]].concat())]),
+        judged(&[reply(0, &COMPLETE[..3])]),
+        [(Warning, Kind::GlueMissing)]
+    );
+    assert_eq!(
+        judged(&[reply(
+            0,
+            &[&COMPLETE[..], &["ns.z.test 2001:db8::2"]].concat()
+        )]),
         [(Error, Kind::GlueDiffers)]
     );
 }
@@ -89,9 +115,18 @@ fn a_parent_server_that_lags_is_named() {
 
 #[test]
 fn a_parent_that_shows_no_delegation_neither_passes_nor_fails() {
-    assert_eq!(judged(&[reply(REFUSED, &[])]), [(Unchecked, Kind::NotChecked)]);
-    assert_eq!(judged(&[reply(AUTHORITATIVE, &COMPLETE[..2])]), [(Note, Kind::NotChecked)]);
-    assert_eq!(kinds(&ds_records(&survey(&[reply(REFUSED, &[])]))), [(Unchecked, Kind::NotChecked)]);
+    assert_eq!(
+        judged(&[reply(REFUSED, &[])]),
+        [(Unchecked, Kind::NotChecked)]
+    );
+    assert_eq!(
+        judged(&[reply(AUTHORITATIVE, &COMPLETE[..2])]),
+        [(Note, Kind::NotChecked)]
+    );
+    assert_eq!(
+        kinds(&ds_records(&survey(&[reply(REFUSED, &[])]))),
+        [(Unchecked, Kind::NotChecked)]
+    );
 }
 
 #[test]
@@ -105,10 +140,19 @@ fn a_missing_route_is_not_blamed_on_the_server_but_a_cached_answer_is() {
             keys: None,
             answers: Vec::new(),
         });
-        kinds(&servers(&Survey { servers: each.collect(), ..survey(&[]) }))
+        kinds(&servers(&Survey {
+            servers: each.collect(),
+            ..survey(&[])
+        }))
     };
     let no_route = || Err(NoReply::NotSent(String::new()));
-    assert_eq!(judged(&[no_route(), reply(AUTHORITATIVE, &["z.test SOA"])]), [(Note, Kind::NotChecked)]);
+    assert_eq!(
+        judged(&[no_route(), reply(AUTHORITATIVE, &["z.test SOA"])]),
+        [(Note, Kind::NotChecked)]
+    );
     assert_eq!(judged(&[no_route()]), [(Unchecked, Kind::NotChecked)]);
-    assert_eq!(judged(&[reply(0, &["z.test SOA"])]), [(Error, Kind::NotAuthoritative)]);
+    assert_eq!(
+        judged(&[reply(0, &["z.test SOA"])]),
+        [(Error, Kind::NotAuthoritative)]
+    );
 }

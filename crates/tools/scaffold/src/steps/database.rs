@@ -25,7 +25,8 @@ postgresql:
   parameters: {wal_receiver_timeout: 10s, wal_retrieve_retry_interval: 1s, wal_keep_size: 2GB}
 ";
 
-const PATRONI_REWIND: &str = "  use_pg_rewind: true   # otherwise a rejoin copies all data; Patroni's own rewinds save no lost commits\n";
+const PATRONI_REWIND: &str = "  use_pg_rewind: true   # otherwise a rejoin copies all data; \
+                              Patroni's own rewinds save no lost commits\n";
 
 const PATRONI_KEEP: &str =
     "  # Otherwise Patroni discards the commits of a former leader before the rejoin can save them.
@@ -33,7 +34,8 @@ const PATRONI_KEEP: &str =
   remove_data_directory_on_diverged_timelines: false
 ";
 
-const MYSQL: &str = "# In the option file of every server:\nread_only = ON\nlog_slave_updates = ON\n";
+const MYSQL: &str =
+    "# In the option file of every server:\nread_only = ON\nlog_slave_updates = ON\n";
 
 const MYSQL_DATA: &str = "\
 # A rejoin renames the data directory, so `mysql` must be able to write its parent. If it cannot, move the data to:
@@ -61,18 +63,21 @@ impl Blueprint {
         let mut content = grants::statements(database.system, None);
         match database.system {
             System::Postgres => {
-                text += " On every server, pg_hba.conf must admit pointsman and pointsman_heartbeat from all sites.";
+                text += " On every server, pg_hba.conf must admit pointsman and \
+                         pointsman_heartbeat from all sites.";
             }
             System::Mysql | System::Mariadb => {}
             System::Redis => {
-                text += " Set REDISCLI_AUTH if the servers need a password, and run ACL SAVE afterwards if they have an ACL file.";
+                text += " Set REDISCLI_AUTH if the servers need a password, and run ACL SAVE \
+                         afterwards if they have an ACL file.";
             }
         }
         if self.has_agents() {
             content += &grants::rejoin(database.system, None);
             if database.system == System::Postgres {
                 text += &format!(
-                    " From all database hosts it must admit pointsman and {REJOIN_USER}, the latter also for `replication`."
+                    " From all database hosts it must admit pointsman and {REJOIN_USER}, the \
+                     latter also for `replication`."
                 );
             }
         }
@@ -81,33 +86,50 @@ impl Blueprint {
             settings: Some(self.server_settings(database)),
             ..UserStep::run(text, grants::command(database))
         };
-        [users].into_iter().chain(prepare_sentinels(database)).collect()
+        [users]
+            .into_iter()
+            .chain(prepare_sentinels(database))
+            .collect()
     }
 
     fn server_settings(&self, database: &DatabaseServers) -> String {
         let (always, for_rejoin): (_, &[_]) = match (database.system, &database.patroni) {
             (System::Postgres, None) => (POSTGRES, &[]),
-            (System::Postgres, Some(patroni)) if patroni.spans_regions => (PATRONI, &[PATRONI_KEEP]),
+            (System::Postgres, Some(patroni)) if patroni.spans_regions => {
+                (PATRONI, &[PATRONI_KEEP])
+            }
             (System::Postgres, Some(_)) => (PATRONI, &[PATRONI_REWIND]),
             (System::Mysql, _) => (MYSQL, &["plugin_load_add = mysql_clone.so\n", MYSQL_DATA]),
             (System::Mariadb, _) => (MYSQL, &[MYSQL_DATA, MARIADB_BACKUP]),
             (System::Redis, _) => (REDIS, &[REDIS_REJOIN]),
         };
-        if self.rejoins() { always.to_owned() + &for_rejoin.concat() } else { always.to_owned() }
+        if self.rejoins() {
+            always.to_owned() + &for_rejoin.concat()
+        } else {
+            always.to_owned()
+        }
     }
 
     /// The agents come before the sites, which would otherwise report them as missing.
-    pub(super) fn prepare_hosts(&self, database: &DatabaseServers, files: &[File]) -> Vec<UserStep> {
+    pub(super) fn prepare_hosts(
+        &self,
+        database: &DatabaseServers,
+        files: &[File],
+    ) -> Vec<UserStep> {
         let agents = self.agents();
         let mut steps = Vec::new();
-        let user = if database.system == System::Postgres { "postgres" } else { "mysql" };
+        let user = if database.system == System::Postgres {
+            "postgres"
+        } else {
+            "mysql"
+        };
         for server in &database.servers {
             let agent = agents.iter().find(|it| it.server.address == server.address);
             if agent.is_none() && !self.has_guards() {
                 continue;
             }
             let mut text = "install the package, and copy this directory to the same path. \
-                Unless the host is a site, run `systemctl disable --now pointsman`."
+                            Unless the host is a site, run `systemctl disable --now pointsman`."
                 .to_owned();
             let mut command = format!("chown {user} {}", secrets_of(files, Reader::DatabaseHost));
             if let Some(Agent { name, address, .. }) = agent {
@@ -115,31 +137,63 @@ impl Blueprint {
                 if database.patroni.is_none() {
                     text += " The agent needs polkit to restart the server.";
                 }
-                command += &format!(" &&\n  {} agent install {name}{}", self.program(), self.site_option());
-                if database.servers.iter().filter(|it| it.address.host == address.host).count() > 1 {
+                command += &format!(
+                    " &&\n  {} agent install {name}{}",
+                    self.program(),
+                    self.site_option()
+                );
+                if database
+                    .servers
+                    .iter()
+                    .filter(|it| it.address.host == address.host)
+                    .count()
+                    > 1
+                {
                     command += &format!(" --member '{}'", server.address);
                 }
             }
-            steps.push(UserStep::on(server, &(text + " Then run this as root."), command));
+            steps.push(UserStep::on(
+                server,
+                &(text + " Then run this as root."),
+                command,
+            ));
         }
         steps
     }
 
-    pub(super) fn install_guard(&self, database: &DatabaseServers, server: &DatabaseServer) -> UserStep {
+    pub(super) fn install_guard(
+        &self,
+        database: &DatabaseServers,
+        server: &DatabaseServer,
+    ) -> UserStep {
         let DatabaseServer { region, address } = server;
-        let mut command = format!("pointsman guard {CLUSTER} {region} --install{}", self.site_option());
-        if database.servers.iter().filter(|it| it.region == *region).count() > 1 {
+        let mut command = format!(
+            "pointsman guard {CLUSTER} {region} --install{}",
+            self.site_option()
+        );
+        if database
+            .servers
+            .iter()
+            .filter(|it| it.region == *region)
+            .count()
+            > 1
+        {
             command += &format!(" --name '{address}'");
         }
         if database.patroni.is_some() {
             command += " --unit patroni";
         }
         command += &format!(" --ask-ca {API_CERTIFICATE} \\\n ");
-        let sites = self.answers.site_hosts().map(|host| HostPort { host, port: API_PORT });
+        let sites = self.answers.site_hosts().map(|host| HostPort {
+            host,
+            port: API_PORT,
+        });
         command.extend(sites.map(|site| format!(" --ask 'https://{site}'")));
-        let mut text = "install the guard as root, so that a failover needs no approval.".to_owned();
+        let mut text =
+            "install the guard as root, so that a failover needs no approval.".to_owned();
         if !self.answers.has_several_sites() {
-            text += " The guard stops a working writer if it reaches neither etcd nor the site; three sites avoid that.";
+            text += " The guard stops a working writer if it reaches neither etcd nor the site; \
+                     three sites avoid that.";
         }
         if self.answers.etcd.identity.is_some() {
             text += " The server's user must be able to read etcd's client certificate and key.";
@@ -150,15 +204,23 @@ impl Blueprint {
     /// A host that is no site reads the configuration as the first site does.
     fn site_option(&self) -> String {
         let first = &self.answers.name_servers[0].site;
-        if self.answers.has_several_sites() { format!(" --site {first}") } else { String::new() }
+        if self.answers.has_several_sites() {
+            format!(" --site {first}")
+        } else {
+            String::new()
+        }
     }
 }
 
 fn prepare_sentinels(database: &DatabaseServers) -> Vec<UserStep> {
-    let Some(sentinels) = &database.sentinels else { return Vec::new() };
+    let Some(sentinels) = &database.sentinels else {
+        return Vec::new();
+    };
     let scripts = sentinels.scripts(&database.servers, &database.writer.region, "", "");
     let command = |is_for_sentinels| {
-        let scripts = scripts.iter().filter(|it| it.is_for_sentinels == is_for_sentinels);
+        let scripts = scripts
+            .iter()
+            .filter(|it| it.is_for_sentinels == is_for_sentinels);
         grants::redis_command(
             database,
             scripts.flat_map(|it| it.targets.iter().map(|target| (*target, &*it.file))),
@@ -166,13 +228,14 @@ fn prepare_sentinels(database: &DatabaseServers) -> Vec<UserStep> {
     };
     vec![
         UserStep::run(
-            "Give each region's Sentinels a user on that region's servers only, so that they cannot undo a failover. \
-             For the same reason, the servers' default user needs a password.",
+            "Give each region's Sentinels a user on that region's servers only, so that they \
+             cannot undo a failover. For the same reason, the servers' default user needs a \
+             password.",
             command(false),
         ),
         UserStep::run(
-            "Once every server has answered OK, make the Sentinels use that user, and create Pointsman's user on them. \
-             Set REDISCLI_AUTH to the Sentinels' password.",
+            "Once every server has answered OK, make the Sentinels use that user, and create \
+             Pointsman's user on them. Set REDISCLI_AUTH to the Sentinels' password.",
             command(true),
         ),
     ]

@@ -28,20 +28,36 @@ pub struct UserStep {
 
 impl UserStep {
     fn manual(text: impl Into<String>) -> Self {
-        Self { text: text.into(), site: None, host: None, command: None, content: None, settings: None }
+        Self {
+            text: text.into(),
+            site: None,
+            host: None,
+            command: None,
+            content: None,
+            settings: None,
+        }
     }
 
     fn run(text: impl Into<String>, command: String) -> Self {
-        Self { command: Some(command), ..Self::manual(text) }
+        Self {
+            command: Some(command),
+            ..Self::manual(text)
+        }
     }
 
     fn on(server: &DatabaseServer, text: &str, command: String) -> Self {
         let host = &server.address.host;
-        Self { host: Some(host.clone()), ..Self::run(format!("On {host}, {text}"), command) }
+        Self {
+            host: Some(host.clone()),
+            ..Self::run(format!("On {host}, {text}"), command)
+        }
     }
 
     fn at(site: &Label, text: &str, command: String) -> Self {
-        Self { site: Some(site.clone()), ..Self::run(format!("At {site}, {text}"), command) }
+        Self {
+            site: Some(site.clone()),
+            ..Self::run(format!("At {site}, {text}"), command)
+        }
     }
 }
 
@@ -55,7 +71,12 @@ impl Blueprint {
         }
         if self.is_in_pods() {
             steps.push(self.prepare_clusters());
-            steps.extend(self.answers.name_servers.iter().map(|server| self.install_chart(server)));
+            steps.extend(
+                self.answers
+                    .name_servers
+                    .iter()
+                    .map(|server| self.install_chart(server)),
+            );
         } else {
             steps.extend((!self.answers.etcd.endpoints.is_empty()).then(|| self.prepare_sites()));
             steps.extend(self.answers.sites().map(|site| self.start(site, files)));
@@ -63,14 +84,22 @@ impl Blueprint {
         if let Some(database) = self.database()
             && self.has_guards()
         {
-            steps.extend(database.servers.iter().map(|server| self.install_guard(database, server)));
+            steps.extend(
+                database
+                    .servers
+                    .iter()
+                    .map(|server| self.install_guard(database, server)),
+            );
         }
         let delegate = format!(
-            "Add the records in {DELEGATION} to the parent zone of {zone}. They hide every existing record at or \
-             below {zone}, so first copy those into the new zone file.",
+            "Add the records in {DELEGATION} to the parent zone of {zone}. They hide every \
+             existing record at or below {zone}, so first copy those into the new zone file.",
             zone = self.zone
         );
-        steps.push(UserStep { content: Some(zone::name_servers(self)), ..UserStep::manual(delegate) });
+        steps.push(UserStep {
+            content: Some(zone::name_servers(self)),
+            ..UserStep::manual(delegate)
+        });
 
         if self.answers.channel.is_some() {
             steps.push(self.order("send a test notification.", "channel test on-call"));
@@ -83,7 +112,9 @@ impl Blueprint {
 
     fn program(&self) -> String {
         match self.runner {
-            _ if self.is_in_pods() => "kubectl exec -n dns pointsman-0 -- /usr/bin/pointsman".to_owned(),
+            _ if self.is_in_pods() => {
+                "kubectl exec -n dns pointsman-0 -- /usr/bin/pointsman".to_owned()
+            }
             DaemonRunner::Systemd => "pointsman".to_owned(),
             DaemonRunner::Shell => format!("pointsman -c {CONFIGURATION}"),
         }
@@ -91,16 +122,24 @@ impl Blueprint {
 
     /// A command for the daemon of the first site.
     fn order(&self, text: &str, arguments: &str) -> UserStep {
-        UserStep::at(&self.answers.name_servers[0].site, text, format!("{} {arguments}", self.program()))
+        UserStep::at(
+            &self.answers.name_servers[0].site,
+            text,
+            format!("{} {arguments}", self.program()),
+        )
     }
 
     fn first_test(&self) -> Vec<UserStep> {
         let [from, to] = self.answers.regions.each_ref().map(|it| &it.name);
-        let order =
-            |text: String, action: String| self.order(&text, &format!("{action} --reason 'first test'"));
+        let order = |text: String, action: String| {
+            self.order(&text, &format!("{action} --reason 'first test'"))
+        };
         if self.database().is_none() {
             let drill = format!("workflow drill failover --whole --expires 5m --from {from}");
-            return vec![order(format!("send all clients to {to} for five minutes."), drill)];
+            return vec![order(
+                format!("send all clients to {to} for five minutes."),
+                drill,
+            )];
         }
         let leave = |region| format!("workflow run failover --from {region}");
         let moves = format!("fail over. This really moves the writer to {to}");
@@ -115,9 +154,14 @@ impl Blueprint {
             .map(|time| format!(" Otherwise that happens at {time} UTC, as after every failover."));
         let otherwise = otherwise.unwrap_or_default();
         vec![
-            order(format!("{moves}, and {from} then rejoins as a standby."), leave(from)),
             order(
-                format!("fail back once `pointsman status` shows the database as protected.{otherwise}"),
+                format!("{moves}, and {from} then rejoins as a standby."),
+                leave(from),
+            ),
+            order(
+                format!(
+                    "fail back once `pointsman status` shows the database as protected.{otherwise}"
+                ),
                 leave(to),
             ),
         ]
@@ -135,9 +179,13 @@ impl Blueprint {
             text += " Guards need etcd 3.4.31, 3.5.13 or later.";
         }
         if settings.is_some() {
-            text += " For a new cluster, put these lines into /etc/default/etcd, and restart all members together.";
+            text += " For a new cluster, put these lines into /etc/default/etcd, and restart all \
+                     members together.";
         }
-        UserStep { settings, ..UserStep::manual(text) }
+        UserStep {
+            settings,
+            ..UserStep::manual(text)
+        }
     }
 
     /// This moves real clients, so it follows the check of the installation.
@@ -146,13 +194,20 @@ impl Blueprint {
         let service = &self.service;
         let text = format!("Once that check passes, replace the records of {name} with this one.");
         let content = Some(format!("{name}. 300 IN CNAME {service}.\n"));
-        (name != service).then(|| UserStep { content, ..UserStep::manual(text) })
+        (name != service).then(|| UserStep {
+            content,
+            ..UserStep::manual(text)
+        })
     }
 
     fn start(&self, site: &Label, files: &[File]) -> UserStep {
         let needs_name = self.answers.has_several_sites();
         if self.runner == DaemonRunner::Shell {
-            let name = if needs_name { format!(" --site {site}") } else { String::new() };
+            let name = if needs_name {
+                format!(" --site {site}")
+            } else {
+                String::new()
+            };
             return UserStep::at(
                 site,
                 "start the daemon as root, and leave it running.",
@@ -162,13 +217,17 @@ impl Blueprint {
         let mut commands = Vec::new();
         let secrets = secrets_of(files, Reader::Daemon);
         if !secrets.is_empty() {
-            commands.extend([format!("chgrp pointsman {secrets}"), format!("chmod 640 {secrets}")]);
+            commands.extend([
+                format!("chgrp pointsman {secrets}"),
+                format!("chmod 640 {secrets}"),
+            ]);
         }
         if needs_name {
             let directory = "/etc/systemd/system/pointsman.service.d";
             commands.push(format!("mkdir -p {directory}"));
             commands.push(format!(
-                "printf '[Service]\\nEnvironment=POINTSMAN_SITE={site}\\n' >> {directory}/site.conf"
+                "printf '[Service]\\nEnvironment=POINTSMAN_SITE={site}\\n' >> \
+                 {directory}/site.conf"
             ));
             commands.push("systemctl daemon-reload".to_owned());
         }
@@ -180,19 +239,32 @@ impl Blueprint {
         let [first, second] = self.answers.regions.each_ref().map(|it| &it.name);
         UserStep::run(
             format!(
-                "Set DEPLOY to the directory `deploy` of Pointsman's source, and IMAGE to the repository of your image. \
-                 Run this in the cluster of each region. Then save kubeconfigs for the new service accounts as \
-                 {first}.kubeconfig and {second}.kubeconfig."
+                "Set DEPLOY to the directory `deploy` of Pointsman's source, and IMAGE to the \
+                 repository of your image. Run this in the cluster of each region. Then save \
+                 kubeconfigs for the new service accounts as {first}.kubeconfig and \
+                 {second}.kubeconfig."
             ),
-            "kubectl create namespace pointsman && kubectl create serviceaccount -n pointsman pointsman &&\n  \
-             kubectl apply -f \"$DEPLOY/helm/pointsman/crds\" -f \"$DEPLOY/kubernetes-watch-rbac.yaml\"".to_owned(),
+            "kubectl create namespace pointsman && kubectl create serviceaccount -n pointsman \
+             pointsman &&\n  \
+             kubectl apply -f \"$DEPLOY/helm/pointsman/crds\" -f \
+             \"$DEPLOY/kubernetes-watch-rbac.yaml\""
+                .to_owned(),
         )
     }
 
     fn install_chart(&self, NameServer { site, address, .. }: &NameServer) -> UserStep {
-        let mut secrets =
-            self.answers.regions.each_ref().map(|it| format!(" --from-file {}.kubeconfig", it.name)).concat();
-        secrets.extend(self.answers.channel.as_ref().map(|_| format!(" --from-file {CHANNEL_SECRET}")));
+        let mut secrets = self
+            .answers
+            .regions
+            .each_ref()
+            .map(|it| format!(" --from-file {}.kubeconfig", it.name))
+            .concat();
+        secrets.extend(
+            self.answers
+                .channel
+                .as_ref()
+                .map(|_| format!(" --from-file {CHANNEL_SECRET}")),
+        );
         let mut options = vec![
             format!("--set image.repository=\"$IMAGE\" --set 'secrets={{{KUBECONFIGS}}}'"),
             format!("--set 'service.sites[0].loadBalancerIP={address}'"),
@@ -202,10 +274,19 @@ impl Blueprint {
             [&self.zone_file(), WORKFLOW]
                 .map(|file| format!("--set-file 'files.{}={file}'", file.replace('.', "\\."))),
         );
-        options.extend(address.is_ipv6().then(|| "--set 'service.ipFamilies={IPv6}'".to_owned()));
-        options.extend(self.answers.has_several_sites().then(|| format!("--set-string siteName={site}")));
+        options.extend(
+            address
+                .is_ipv6()
+                .then(|| "--set 'service.ipFamilies={IPv6}'".to_owned()),
+        );
+        options.extend(
+            self.answers
+                .has_several_sites()
+                .then(|| format!("--set-string siteName={site}")),
+        );
         let command = format!(
-            "kubectl create namespace dns\nkubectl create secret generic -n dns {KUBECONFIGS}{secrets}\n\
+            "kubectl create namespace dns\n\
+             kubectl create secret generic -n dns {KUBECONFIGS}{secrets}\n\
              helm install pointsman \"$DEPLOY/helm/pointsman\" -n dns \\\n  {}",
             options.join(" \\\n  ")
         );

@@ -1,5 +1,6 @@
-//! The connection of one site to the store, as `store/etcd/session.rs` implements it: the same `Feed`, with messages on
-//! virtual time in place of gRPC. A request that gets no answer may have been carried out.
+//! The connection of one site to the store, as `store/etcd/session.rs` implements it: the same
+//! `Feed`, with messages on virtual time in place of gRPC. A request that gets no answer may have
+//! been carried out.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +76,10 @@ impl Session {
     /// A session that connects at its first poll.
     pub fn new(site: &str, lease_lasts: Duration, now: Mono) -> Self {
         Self {
-            feed: Feed::new(Leader { site: site.to_owned(), instance: format!("state of {site}") }),
+            feed: Feed::new(Leader {
+                site: site.to_owned(),
+                instance: format!("state of {site}"),
+            }),
             lease: None,
             lease_lasts,
             stands: false,
@@ -88,11 +92,15 @@ impl Session {
             asked: 0,
             began: now,
             connection: 0,
-            out: Out { polls: vec![now], ..Out::default() },
+            out: Out {
+                polls: vec![now],
+                ..Out::default()
+            },
         }
     }
 
-    /// The number of the connection, and the revision up to which it has reported changes; `None` if there is none.
+    /// The number of the connection, and the revision up to which it has reported changes; `None`
+    /// if there is none.
     pub fn watches_from(&self) -> Option<(u64, u64)> {
         if !matches!(self.link, Link::Up(_)) {
             return None;
@@ -134,7 +142,12 @@ impl Session {
 
     /// Performs the work that is due.
     pub fn poll(&mut self, now: Mono) {
-        let late: Vec<u64> = self.waits.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
+        let late: Vec<u64> = self
+            .waits
+            .iter()
+            .filter(|(_, end)| **end <= now)
+            .map(|(id, _)| *id)
+            .collect();
         for id in late {
             self.answer(id, Err("no answer in time".to_owned()), now);
         }
@@ -143,13 +156,23 @@ impl Session {
         {
             self.read_inbox();
             self.began = now;
-            let keys = self.feed.witnesses().into_iter().map(|(key, then)| (key.to_owned(), then.cloned()));
+            let keys = self
+                .feed
+                .witnesses()
+                .into_iter()
+                .map(|(key, then)| (key.to_owned(), then.cloned()));
             let witnesses = self.feed.position().zip(Some(keys.collect()));
             let Leader { site, instance } = self.feed.own().clone();
             let replaces = self.feed.may_replace_namesake();
             self.link = Link::Begins(self.asked + 1);
             self.ask(
-                Ask::Begin { witnesses, lease: self.lease.map(|(id, _)| id), site, instance, replaces },
+                Ask::Begin {
+                    witnesses,
+                    lease: self.lease.map(|(id, _)| id),
+                    site,
+                    instance,
+                    replaces,
+                },
                 now,
             );
         }
@@ -160,7 +183,9 @@ impl Session {
 
     fn beat(&mut self, now: Mono) {
         let beat = self.lease_lasts / BEATS_PER_LEASE;
-        let Link::Up(streams) = &mut self.link else { return };
+        let Link::Up(streams) = &mut self.link else {
+            return;
+        };
         if now < streams.beat {
             return;
         }
@@ -177,7 +202,9 @@ impl Session {
 
     /// Sends the requests that may be sent now.
     fn send(&mut self, now: Mono) {
-        let (Link::Up(streams), Some((lease, _))) = (&self.link, self.lease) else { return };
+        let (Link::Up(streams), Some((lease, _))) = (&self.link, self.lease) else {
+            return;
+        };
         if now < self.again {
             return self.out.polls.push(self.again);
         }
@@ -186,11 +213,23 @@ impl Session {
         let campaigns = streams.campaign.is_some();
         if !owns && !self.own.is_empty() {
             let changes: Changes = self.own.clone().into_iter().take(OWN_MAX).collect();
-            let id = self.ask(Ask::Own { lease, changes: changes.clone() }, now);
+            let id = self.ask(
+                Ask::Own {
+                    lease,
+                    changes: changes.clone(),
+                },
+                now,
+            );
             self.streams(|streams| streams.own = Some((id, changes)));
         }
         if !writes && let Some(attempt) = self.feed.unsent().cloned() {
-            let id = self.ask(Ask::Write { attempt: attempt.clone(), decided: self.decided }, now);
+            let id = self.ask(
+                Ask::Write {
+                    attempt: attempt.clone(),
+                    decided: self.decided,
+                },
+                now,
+            );
             self.streams(|streams| streams.write = Some((id, attempt)));
         }
         if !campaigns && let Some(campaign) = self.feed.campaign(self.stands) {
@@ -278,7 +317,11 @@ impl Session {
         }
         if let Link::Begins(begins) = self.link {
             match answer {
-                Ok(Answer::Begun { lease, content, claimed }) if begins == id => {
+                Ok(Answer::Begun {
+                    lease,
+                    content,
+                    claimed,
+                }) if begins == id => {
                     self.begun(lease, content, claimed, now);
                 }
                 Ok(_) => {}
@@ -287,17 +330,23 @@ impl Session {
             return;
         }
         let again = now + RETRY_EVERY;
-        let Link::Up(streams) = &mut self.link else { return };
+        let Link::Up(streams) = &mut self.link else {
+            return;
+        };
         if streams.own.as_ref().is_some_and(|(own, _)| *own == id) {
             let (_, sent) = streams.own.take().expect("it was just seen");
             match answer {
-                Ok(_) => self.own.retain(|key, text| !sent.contains(&(key.clone(), text.clone()))),
+                Ok(_) => self
+                    .own
+                    .retain(|key, text| !sent.contains(&(key.clone(), text.clone()))),
                 Err(_) => self.again = again,
             }
         } else if let Some((_, attempt)) = streams.write.take_if(|(write, _)| *write == id) {
             match answer {
                 Ok(Answer::Written(head)) => {
-                    self.out.events.extend(self.feed.answered(&attempt, head.as_deref()));
+                    self.out
+                        .events
+                        .extend(self.feed.answered(&attempt, head.as_deref()));
                 }
                 Err(why) if self.feed.unsent() == Some(&attempt) => {
                     self.tell(SharedEvent::Trouble(Some(why)));
@@ -305,7 +354,11 @@ impl Session {
                 }
                 _ => {}
             }
-        } else if streams.campaign.take_if(|campaign| *campaign == id).is_some() {
+        } else if streams
+            .campaign
+            .take_if(|campaign| *campaign == id)
+            .is_some()
+        {
             if answer.is_err() {
                 self.again = again;
             }
@@ -324,7 +377,13 @@ impl Session {
         self.look_at_lease(now);
     }
 
-    fn begun(&mut self, lease: i64, content: Option<(u64, Vec<KeyChange>)>, claimed: u64, now: Mono) {
+    fn begun(
+        &mut self,
+        lease: i64,
+        content: Option<(u64, Vec<KeyChange>)>,
+        claimed: u64,
+        now: Mono,
+    ) {
         self.lease = self.lease.or(Some((lease, self.began + self.lease_lasts)));
         if let Some((revision, content)) = content {
             self.forget("it has to read the store again");
@@ -333,15 +392,24 @@ impl Session {
         }
         self.feed.claimed(claimed, lease);
         self.connection += 1;
-        self.link =
-            Link::Up(Streams { sent: now, heard: now, beat: now, own: None, write: None, campaign: None });
+        self.link = Link::Up(Streams {
+            sent: now,
+            heard: now,
+            beat: now,
+            own: None,
+            write: None,
+            campaign: None,
+        });
         self.read_inbox();
         self.poll(now);
     }
 
     /// Handles changes that the store reports over a connection, in order.
     pub fn changed(&mut self, connection: u64, changes: &[KeyChange], now: Mono) {
-        if self.watches_from().is_none_or(|(present, _)| present != connection) {
+        if self
+            .watches_from()
+            .is_none_or(|(present, _)| present != connection)
+        {
             return;
         }
         match self.feed.advance(changes, &mut self.out.events) {

@@ -1,5 +1,5 @@
-//! A model of the sites' shared etcd cluster: it serves requests one at a time, and has leases and a history of all
-//! changes.
+//! A model of the sites' shared etcd cluster: it serves requests one at a time, and has leases and
+//! a history of all changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,8 +22,9 @@ type Witness = (String, Option<KeyChange>);
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are those of the real session")]
 pub enum Ask {
-    /// Reads the content unless the store had these keys at this revision, uses this lease or gets a new one, and
-    /// claims the site's name. `replaces`: also from another lease of the same instance.
+    /// Reads the content unless the store had these keys at this revision, uses this lease or gets
+    /// a new one, and claims the site's name. `replaces`: also from another lease of the same
+    /// instance.
     Begin {
         witnesses: Option<(u64, Vec<Witness>)>,
         lease: Option<i64>,
@@ -54,7 +55,8 @@ pub enum Ask {
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the names are those of the real session")]
 pub enum Answer {
-    /// `content`: everything, with its revision, if it was read. `claimed`: the revision of the site's name.
+    /// `content`: everything, with its revision, if it was read. `claimed`: the revision of the
+    /// site's name.
     Begun {
         lease: i64,
         content: Option<(u64, Vec<KeyChange>)>,
@@ -92,7 +94,10 @@ pub struct Store {
 impl Store {
     /// An empty store whose leases last this long.
     pub fn new(lease: Duration) -> Self {
-        Self { lease: Some(lease), ..Self::default() }
+        Self {
+            lease: Some(lease),
+            ..Self::default()
+        }
     }
 
     fn lease(&self) -> Duration {
@@ -106,22 +111,41 @@ impl Store {
 
     /// Orders and answers that have not been consumed yet.
     pub fn orders(&self) -> Vec<&String> {
-        self.keys.keys().filter(|key| key.starts_with("orders/") || key.starts_with("answers/")).collect()
+        self.keys
+            .keys()
+            .filter(|key| key.starts_with("orders/") || key.starts_with("answers/"))
+            .collect()
     }
 
     fn revision_of(&self, key: &str) -> u64 {
         self.keys.get(key).map_or(0, |value| value.revision)
     }
 
-    /// Replaces the store by a snapshot. As in etcd, its leases begin again, and its revisions are used a second time.
+    /// Replaces the store by a snapshot. As in etcd, its leases begin again, and its revisions are
+    /// used a second time.
     pub fn restore(&mut self, snapshot: &Self, now: Mono) {
-        let leases = snapshot.leases.keys().map(|lease| (*lease, now + self.lease())).collect();
-        *self = Self { granted: self.granted, leases, ..snapshot.clone() };
+        let leases = snapshot
+            .leases
+            .keys()
+            .map(|lease| (*lease, now + self.lease()))
+            .collect();
+        *self = Self {
+            granted: self.granted,
+            leases,
+            ..snapshot.clone()
+        };
     }
 
     /// Deletes all keys in one revision. The leases stay.
     pub fn delete_prefix(&mut self) {
-        self.commit(&self.keys.keys().map(|key| (key.clone(), None)).collect::<Changes>(), 0);
+        self.commit(
+            &self
+                .keys
+                .keys()
+                .map(|key| (key.clone(), None))
+                .collect::<Changes>(),
+            0,
+        );
     }
 
     /// Writes or deletes a key as another program would, such as a guard.
@@ -146,14 +170,23 @@ impl Store {
 
     /// Whether a key had this value at a revision.
     fn had(&self, revision: u64, key: &str, expected: Option<&KeyChange>) -> bool {
-        let then = self.log.iter().rev().find(|change| change.key == key && change.revision <= revision);
+        let then = self
+            .log
+            .iter()
+            .rev()
+            .find(|change| change.key == key && change.revision <= revision);
         (self.compacted..=self.revision).contains(&revision)
             && then.filter(|then| then.text.is_some()) == expected
     }
 
     /// Removes the keys of expired leases. Returns when the next lease expires.
     pub fn expire(&mut self, now: Mono) -> Option<Mono> {
-        let over: Vec<i64> = self.leases.iter().filter(|(_, end)| **end <= now).map(|(id, _)| *id).collect();
+        let over: Vec<i64> = self
+            .leases
+            .iter()
+            .filter(|(_, end)| **end <= now)
+            .map(|(id, _)| *id)
+            .collect();
         for lease in over {
             self.leases.remove(&lease);
             let bound = self.keys.iter().filter(|(_, value)| value.lease == lease);
@@ -173,24 +206,45 @@ impl Store {
             {
                 Err(NO_SPACE.to_owned())
             }
-            Ask::Begin { witnesses, lease, site, instance, replaces } => {
+            Ask::Begin {
+                witnesses,
+                lease,
+                site,
+                instance,
+                replaces,
+            } => {
                 let continues = witnesses.is_some_and(|(revision, keys)| {
-                    keys.iter().all(|(key, expected)| self.had(revision, key, expected.as_ref()))
+                    keys.iter()
+                        .all(|(key, expected)| self.had(revision, key, expected.as_ref()))
                 });
-                let content = (!continues).then(|| (self.revision, self.keys.values().cloned().collect()));
+                let content =
+                    (!continues).then(|| (self.revision, self.keys.values().cloned().collect()));
                 let key = format!("names/{site}");
                 let is_free = |holder: &KeyChange| Some(holder.lease) == lease || replaces;
-                self.keys.get(&key).is_none_or(is_free).then_some(()).ok_or("another daemon has the name")?;
+                self.keys
+                    .get(&key)
+                    .is_none_or(is_free)
+                    .then_some(())
+                    .ok_or("another daemon has the name")?;
                 let lease = match lease {
                     Some(lease) => self.leases.get(&lease).map(|_| lease).ok_or_else(lost)?,
                     None => self.grant(now),
                 };
                 self.commit(&[(key, Some(instance))], lease);
-                Ok(Answer::Begun { lease, content, claimed: self.revision })
+                Ok(Answer::Begun {
+                    lease,
+                    content,
+                    claimed: self.revision,
+                })
             }
             Ask::Keep { lease } => {
                 let renewed = now + self.lease();
-                Ok(Answer::Kept(self.leases.get_mut(&lease).map(|end| *end = renewed).is_some()))
+                Ok(Answer::Kept(
+                    self.leases
+                        .get_mut(&lease)
+                        .map(|end| *end = renewed)
+                        .is_some(),
+                ))
             }
             Ask::Own { lease, changes } => {
                 self.leases.get(&lease).ok_or_else(lost)?;
@@ -208,7 +262,15 @@ impl Store {
                 }
                 Ok(Answer::Done)
             }
-            Ask::Write { attempt: Attempt { term, head, changes }, decided } => {
+            Ask::Write {
+                attempt:
+                    Attempt {
+                        term,
+                        head,
+                        changes,
+                    },
+                decided,
+            } => {
                 if self.revision_of("leader") == term && self.revision_of("head") == head {
                     self.check(&changes);
                     self.commit(&changes, 0);
@@ -221,14 +283,24 @@ impl Store {
 
     /// A transaction must not be too large, nor touch a key twice.
     fn check(&mut self, changes: &Changes) {
-        let octets: usize =
-            changes.iter().map(|(key, text)| key.len() + text.as_ref().map_or(0, String::len)).sum();
+        let octets: usize = changes
+            .iter()
+            .map(|(key, text)| key.len() + text.as_ref().map_or(0, String::len))
+            .sum();
         if changes.len() > OPERATIONS_MAX || octets > REQUEST_OCTETS_MAX {
-            self.wrong = Some(format!("a write has {} operations and {octets} octets", changes.len()));
+            self.wrong = Some(format!(
+                "a write has {} operations and {octets} octets",
+                changes.len()
+            ));
         }
         for (nth, (key, text)) in changes.iter().enumerate() {
-            let below = |other: &str| text.is_none() && key.ends_with('/') && other.starts_with(key.as_str());
-            let mut others = changes.iter().enumerate().filter(|(other, _)| *other != nth);
+            let below = |other: &str| {
+                text.is_none() && key.ends_with('/') && other.starts_with(key.as_str())
+            };
+            let mut others = changes
+                .iter()
+                .enumerate()
+                .filter(|(other, _)| *other != nth);
             if others.any(|(_, (other, _))| other == key || below(other)) {
                 self.wrong = Some(format!("a write touches {key} twice"));
             }
@@ -240,21 +312,36 @@ impl Store {
         for (key, text) in changes {
             let mut log = |key: &str, text: Option<String>| {
                 self.revision = revision;
-                self.log.push(KeyChange { revision, key: key.to_owned(), text, lease });
+                self.log.push(KeyChange {
+                    revision,
+                    key: key.to_owned(),
+                    text,
+                    lease,
+                });
             };
             match text {
                 Some(text) => {
                     log(key, Some(text.clone()));
                     self.keys.insert(
                         key.clone(),
-                        KeyChange { key: key.clone(), text: Some(text.clone()), revision, lease },
+                        KeyChange {
+                            key: key.clone(),
+                            text: Some(text.clone()),
+                            revision,
+                            lease,
+                        },
                     );
                 }
                 None => {
-                    let is_gone =
-                        |known: &str| known == key || (key.ends_with('/') && known.starts_with(key));
-                    let gone: Vec<String> =
-                        self.keys.keys().filter(|known| is_gone(known)).cloned().collect();
+                    let is_gone = |known: &str| {
+                        known == key || (key.ends_with('/') && known.starts_with(key))
+                    };
+                    let gone: Vec<String> = self
+                        .keys
+                        .keys()
+                        .filter(|known| is_gone(known))
+                        .cloned()
+                        .collect();
                     for key in gone {
                         self.keys.remove(&key);
                         log(&key, None);

@@ -1,11 +1,14 @@
-//! Reads a scenario file, and resolves its names. The format is a public interface: see docs/reference/scenarios.md.
+//! Reads a scenario file, and resolves its names. The format is a public interface: see
+//! docs/reference/scenarios.md.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pointsman_base::{Diagnostics, Health, Prefix, ServiceId, SourceSpan, SourceText, no_such, show_span};
+use pointsman_base::{
+    Diagnostics, Health, Prefix, ServiceId, SourceSpan, SourceText, no_such, show_span,
+};
 use pointsman_config::read::{self, Placed};
 use pointsman_config::{AllDown, Span, yaml};
 use pointsman_decide::Setup;
@@ -67,13 +70,17 @@ pub(super) fn read(source: &Arc<SourceText>, setup: &Setup) -> Result<Vec<Scenar
     let tree = yaml::parse(source)?;
     let mut diagnostics = Diagnostics::default();
     let file = read::read::<FileSpec>(&tree, &mut diagnostics);
-    // Values with errors were cut out, and what is left of their assertions would cause misleading errors.
+    // Values with errors were cut out, and what is left of their assertions would cause misleading
+    // errors.
     let (file, mut diagnostics) = diagnostics.unless_fatal(file)?;
     if file.version.value != 1 {
         diagnostics.error(&file.version.place, "this release reads only `version: 1`");
     }
     if file.scenarios.is_empty() {
-        diagnostics.error(&file.scenarios.place, "the file has no scenario, so it tests nothing");
+        diagnostics.error(
+            &file.scenarios.place,
+            "the file has no scenario, so it tests nothing",
+        );
     }
     let mut scenarios = Vec::new();
     let mut names = BTreeSet::new();
@@ -82,45 +89,85 @@ pub(super) fn read(source: &Arc<SourceText>, setup: &Setup) -> Result<Vec<Scenar
             diagnostics.error(&name.place, "another scenario has this name");
         }
         if lose.is_empty() {
-            diagnostics.error(&lose.place, "the scenario loses nothing").help("name a region, for example");
+            diagnostics
+                .error(&lose.place, "the scenario loses nothing")
+                .help("name a region, for example");
         }
         if expect.is_empty() {
-            diagnostics.error(&expect.place, "the scenario has no assertion, so it cannot fail");
+            diagnostics.error(
+                &expect.place,
+                "the scenario has no assertion, so it cannot fail",
+            );
         }
-        let losses =
-            lose.iter().map(|it| Loss::parse(&setup.config, it).map_err(|why| (it.place.clone(), why)));
-        let losses = losses.filter_map(|loss| reported(loss, &mut diagnostics)).collect();
-        let assertions = expect.iter().filter_map(|spec| reported(assertion(setup, spec), &mut diagnostics));
-        scenarios.push(Scenario { name, losses, assertions: assertions.collect() });
+        let losses = lose
+            .iter()
+            .map(|it| Loss::parse(&setup.config, it).map_err(|why| (it.place.clone(), why)));
+        let losses = losses
+            .filter_map(|loss| reported(loss, &mut diagnostics))
+            .collect();
+        let assertions = expect
+            .iter()
+            .filter_map(|spec| reported(assertion(setup, spec), &mut diagnostics));
+        scenarios.push(Scenario {
+            name,
+            losses,
+            assertions: assertions.collect(),
+        });
     }
-    diagnostics.sorted().unless_fatal(Some(scenarios)).map(|(scenarios, _)| scenarios)
+    diagnostics
+        .sorted()
+        .unless_fatal(Some(scenarios))
+        .map(|(scenarios, _)| scenarios)
 }
 
 fn assertion(setup: &Setup, spec: &Placed<AssertionSpec>) -> Bound<Assertion> {
-    let AssertionSpec { service, client, answers, region, workflow, is, within, until } = &spec.value;
+    let AssertionSpec {
+        service,
+        client,
+        answers,
+        region,
+        workflow,
+        is,
+        within,
+        until,
+    } = &spec.value;
     let fact = match (service, answers, region, workflow, is) {
         (Some(service), Some(answers), None, None, None) => {
             answers_fact(setup, service, client.as_ref(), answers)?
         }
-        (None, None, Some(region), None, Some(is)) if client.is_none() => region_fact(setup, region, is)?,
+        (None, None, Some(region), None, Some(is)) if client.is_none() => {
+            region_fact(setup, region, is)?
+        }
         (None, None, None, Some(workflow), Some(is)) if client.is_none() => {
             workflow_fact(setup, workflow, is)?
         }
         _ => {
-            let forms =
-                "`service` with `answers` and perhaps `client`, `region` with `is`, or `workflow` with `is`";
+            let forms = "`service` with `answers` and perhaps `client`, `region` with `is`, or \
+                         `workflow` with `is`";
             return wrong(&spec.place, format!("an assertion has {forms}"));
         }
     };
-    if let Some(late) = within.iter().chain(until).find(|time| time.value.0 > HORIZON) {
-        return wrong(&late.place, format!("a simulation lasts at most {}", show_span(HORIZON)));
+    if let Some(late) = within
+        .iter()
+        .chain(until)
+        .find(|time| time.value.0 > HORIZON)
+    {
+        return wrong(
+            &late.place,
+            format!("a simulation lasts at most {}", show_span(HORIZON)),
+        );
     }
-    let from = within.as_ref().map_or(Duration::ZERO, |within| within.value.0);
+    let from = within
+        .as_ref()
+        .map_or(Duration::ZERO, |within| within.value.0);
     match (within, until) {
         (None, None) => wrong(&spec.place, "an assertion needs `within`, `until` or both"),
         (_, Some(until)) if until.value.0 <= from => wrong(
             &until.place,
-            format!("`until` must be later than {}, or nothing is checked", show_span(from)),
+            format!(
+                "`until` must be later than {}, or nothing is checked",
+                show_span(from)
+            ),
         ),
         _ => Ok(Assertion {
             fact,
@@ -138,19 +185,35 @@ fn answers_fact(
     answers: &Placed<Vec<Placed<String>>>,
 ) -> Bound<Fact> {
     let services = &setup.config.services;
-    let Some(id) = services.id(name).or_else(|| setup.service_of(&Name::parse(name).ok()?)) else {
-        return wrong(&name.place, no_such("service", name, &services.names().collect::<Vec<_>>()));
+    let Some(id) = services
+        .id(name)
+        .or_else(|| setup.service_of(&Name::parse(name).ok()?))
+    else {
+        return wrong(
+            &name.place,
+            no_such("service", name, &services.names().collect::<Vec<_>>()),
+        );
     };
-    let client = client.map(|it| it.parse::<Prefix>().map_err(|why| (it.place.clone(), why.to_string())));
+    let client = client.map(|it| {
+        it.parse::<Prefix>()
+            .map_err(|why| (it.place.clone(), why.to_string()))
+    });
     let service = &services[id];
     let expected = expected_answers(setup, id, answers)?;
     let is_never_empty = matches!(service.all_down, AllDown::ServeAll | AllDown::ServeFirst);
     let can_shrink = !service.pools.is_empty() && matches!(expected, Answers::Addresses(_));
     let is_expected = |region| expected.like(service, &[region], &Default::default()) == expected;
     if is_never_empty && !can_shrink && service.regions.iter().copied().all(is_expected) {
-        return wrong(&answers.place, format!("{} has no other answer, so this cannot fail", name.value));
+        return wrong(
+            &answers.place,
+            format!("{} has no other answer, so this cannot fail", name.value),
+        );
     }
-    Ok(Fact::Answers { service: id, client: client.transpose()?, expected })
+    Ok(Fact::Answers {
+        service: id,
+        client: client.transpose()?,
+        expected,
+    })
 }
 
 fn expected_answers(setup: &Setup, id: ServiceId, answers: &[Placed<String>]) -> Bound<Answers> {
@@ -160,8 +223,13 @@ fn expected_answers(setup: &Setup, id: ServiceId, answers: &[Placed<String>]) ->
     let mut regions = BTreeSet::new();
     let mut expected = BTreeSet::new();
     for answer in answers {
-        match (answer.parse::<IpAddr>(), config.regions.id(answer).filter(|it| service.regions.contains(it)))
-        {
+        match (
+            answer.parse::<IpAddr>(),
+            config
+                .regions
+                .id(answer)
+                .filter(|it| service.regions.contains(it)),
+        ) {
             (Ok(_), _) if !service.aliases.is_empty() => {
                 return wrong(
                     &answer.place,
@@ -172,16 +240,26 @@ fn expected_answers(setup: &Setup, id: ServiceId, answers: &[Placed<String>]) ->
                 expected.insert(address);
             }
             (Ok(address), _) => {
-                return wrong(&answer.place, format!("no region of {name} has the address {address}"));
+                return wrong(
+                    &answer.place,
+                    format!("no region of {name} has the address {address}"),
+                );
             }
             (Err(_), Some(region)) => {
                 regions.insert(region);
             }
             (Err(_), None) => {
-                let names: Vec<_> = service.regions.iter().map(|it| &**config.regions.name(*it)).collect();
+                let names: Vec<_> = service
+                    .regions
+                    .iter()
+                    .map(|it| &**config.regions.name(*it))
+                    .collect();
                 return wrong(
                     &answer.place,
-                    format!("in the policy of {name} {}", no_such("region", answer, &names)),
+                    format!(
+                        "in the policy of {name} {}",
+                        no_such("region", answer, &names)
+                    ),
                 );
             }
         }
@@ -189,37 +267,60 @@ fn expected_answers(setup: &Setup, id: ServiceId, answers: &[Placed<String>]) ->
             return wrong(&answer.place, "list either regions or addresses");
         }
     }
-    Ok(if expected.is_empty() { Answers::Regions(regions) } else { Answers::Addresses(expected) })
+    Ok(if expected.is_empty() {
+        Answers::Regions(regions)
+    } else {
+        Answers::Addresses(expected)
+    })
 }
 
 fn region_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> Bound<Fact> {
     let regions = &setup.config.regions;
     let Some(id) = regions.id(name) else {
-        return wrong(&name.place, no_such("region", name, &regions.names().collect::<Vec<_>>()));
+        return wrong(
+            &name.place,
+            no_such("region", name, &regions.names().collect::<Vec<_>>()),
+        );
     };
     let health = one_of(is, &Health::ALL, Health::as_str)?;
     if health == Health::Unknown && regions[id].layers.is_empty() {
-        return wrong(&name.place, format!("{} has no checks, so this cannot fail", name.value));
+        return wrong(
+            &name.place,
+            format!("{} has no checks, so this cannot fail", name.value),
+        );
     }
     Ok(Fact::Region(id, health))
 }
 
 fn workflow_fact(setup: &Setup, name: &Placed<String>, is: &Placed<String>) -> Bound<Fact> {
-    let names: Vec<_> = setup.workflows.iter().map(|workflow| workflow.name.as_str()).collect();
+    let names: Vec<_> = setup
+        .workflows
+        .iter()
+        .map(|workflow| workflow.name.as_str())
+        .collect();
     let Some(position) = names.iter().position(|known| *known == name.value) else {
         return wrong(&name.place, no_such("workflow", name, &names));
     };
     let progress = one_of(is, &Progress::ALL, Progress::as_str)?;
     let use_ = &setup.config.workflows[position];
     if progress == Progress::NotStarted && use_.when.is_empty() && use_.returns.is_empty() {
-        return wrong(&name.place, format!("{} has no `when`, so this cannot fail", name.value));
+        return wrong(
+            &name.place,
+            format!("{} has no `when`, so this cannot fail", name.value),
+        );
     }
     Ok(Fact::Workflow(position, progress))
 }
 
 fn one_of<T: Copy>(text: &Placed<String>, all: &[T], name: fn(T) -> &'static str) -> Bound<T> {
-    all.iter().copied().find(|it| name(*it) == text.value).ok_or_else(|| {
-        let names: Vec<_> = all.iter().copied().map(name).collect();
-        (text.place.clone(), format!("`{}` is not one of {}", text.value, names.join(", ")))
-    })
+    all.iter()
+        .copied()
+        .find(|it| name(*it) == text.value)
+        .ok_or_else(|| {
+            let names: Vec<_> = all.iter().copied().map(name).collect();
+            (
+                text.place.clone(),
+                format!("`{}` is not one of {}", text.value, names.join(", ")),
+            )
+        })
 }

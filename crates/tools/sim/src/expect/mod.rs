@@ -1,4 +1,5 @@
-//! An operator's scenarios, for `pointsman test`: `file` reads them, and `assertion` checks them against a simulation.
+//! An operator's scenarios, for `pointsman test`: `file` reads them, and `assertion` checks them
+//! against a simulation.
 
 mod assertion;
 mod file;
@@ -37,8 +38,18 @@ pub fn test(
     let mut tested = Vec::new();
     let mut errors = Diagnostics::default();
     for scenario in file::read(source, setup)? {
-        let last = scenario.assertions.iter().map(|it| it.until.unwrap_or(it.from)).max().unwrap_or_default();
-        let played = match play(setup, Start::Healthy(now), (&scenario.losses, &Default::default()), last) {
+        let last = scenario
+            .assertions
+            .iter()
+            .map(|it| it.until.unwrap_or(it.from))
+            .max()
+            .unwrap_or_default();
+        let played = match play(
+            setup,
+            Start::Healthy(now),
+            (&scenario.losses, &Default::default()),
+            last,
+        ) {
             Ok(played) => played,
             Err(why) => {
                 errors.error(&scenario.name.place, why);

@@ -8,7 +8,9 @@ use pointsman_check::{Finding, Sample, Verdict};
 use pointsman_cluster::{Facts, NodeView, Round};
 use pointsman_config::{Check, CheckKind, Config, Silence};
 use pointsman_decide::{LiveState, MemberState, Setup};
-use pointsman_workflow::{Act, Call, DatabaseOp, DatabaseRole, Op, Outcome, RetryAdvice, Until, WaitOp};
+use pointsman_workflow::{
+    Act, Call, DatabaseOp, DatabaseRole, Op, Outcome, RetryAdvice, Until, WaitOp,
+};
 
 use super::loss::Loss;
 use super::members::Members;
@@ -16,7 +18,8 @@ use crate::promotion;
 use crate::simulation::Surroundings;
 use crate::world::{CALL_TAKES, World, applied, not_applied};
 
-/// How long a standby keeps its connection to a silent writer, by default. Nobody is promoted before it is closed.
+/// How long a standby keeps its connection to a silent writer, by default. Nobody is promoted
+/// before it is closed.
 pub(super) const STANDBY_WAITS: Duration = Duration::from_secs(60);
 
 /// The time after a loss for which a check still passes.
@@ -55,7 +58,11 @@ impl Damaged {
         let mut world = World::default();
         for (check, (verdict, reason)) in present.iter().flat_map(|present| &present.checks) {
             let kind = match verdict {
-                Verdict::Fail if present.is_some_and(|present| present.replying.contains(check)) => "error",
+                Verdict::Fail
+                    if present.is_some_and(|present| present.replying.contains(check)) =>
+                {
+                    "error"
+                }
                 Verdict::Fail => "fail",
                 _ => "unknown",
             };
@@ -93,7 +100,8 @@ impl Damaged {
                     let how = match loss {
                         Loss::Region(region) if *region == member.region => MemberState::Silent,
                         Loss::Members(cluster, region)
-                            if *cluster == group.cluster && region.is_none_or(|it| it == member.region) =>
+                            if *cluster == group.cluster
+                                && region.is_none_or(|it| it == member.region) =>
                         {
                             MemberState::Refused
                         }
@@ -155,7 +163,9 @@ impl Damaged {
         let views = self.views(config, id, now.mono).views;
         let members = &self.groups[id];
         let own = || (0..op.nodes.len()).filter(|node| op.nodes[*node].region == op.region);
-        let writer = members.leader().filter(|leader| own().any(|node| node == *leader));
+        let writer = members
+            .leader()
+            .filter(|leader| own().any(|node| node == *leader));
         let candidate = writer.or_else(|| own().find(|node| members.works(*node)));
         let waits = members.promotion_waits(now.mono);
         let (mut takes, outcome) = match (op.spanning_patroni(), candidate) {
@@ -168,7 +178,10 @@ impl Damaged {
             (None, _) => (CALL_TAKES, promotion::outcome(call, op, &views, now.wall)),
         };
         if op.sentinels.is_some() {
-            let why = format!("The Sentinels of {} are not simulated; they may fail over first.", op.cluster);
+            let why = format!(
+                "The Sentinels of {} are not simulated; they may fail over first.",
+                op.cluster
+            );
             self.not_modelled.insert(why);
         }
         if !matches!(outcome, Outcome::Applied { .. }) || call.act == Act::Observe {
@@ -177,33 +190,50 @@ impl Damaged {
         let change = match op.role {
             DatabaseRole::Writer => {
                 takes = takes.max(waits);
-                if writer.is_none() { candidate.map(|node| (node, MemberState::Leads)) } else { None }
+                if writer.is_none() {
+                    candidate.map(|node| (node, MemberState::Leads))
+                } else {
+                    None
+                }
             }
             _ => writer.map(|node| (node, MemberState::Fenced)),
         };
         if takes > call.timeout {
-            return (call.timeout, not_applied("a standby is still connected to the old writer"));
+            return (
+                call.timeout,
+                not_applied("a standby is still connected to the old writer"),
+            );
         }
-        self.changes.extend(change.map(|(node, state)| (now.mono + takes, id, node, state)));
+        self.changes
+            .extend(change.map(|(node, state)| (now.mono + takes, id, node, state)));
         (takes, outcome)
     }
 
     /// Success for a stage whose result and effect the model cannot derive.
     fn assumed(&mut self, call: &Call, why: &str) -> (Duration, Outcome) {
-        self.not_modelled.insert(format!("The stage {} is treated as successful: {why}.", call.stage));
+        self.not_modelled.insert(format!(
+            "The stage {} is treated as successful: {why}.",
+            call.stage
+        ));
         (CALL_TAKES, applied("done"))
     }
 }
 
 fn unreachable(region: &str) -> Outcome {
-    Outcome::Unreachable { reason: format!("{region} does not answer"), shut: None }
+    Outcome::Unreachable {
+        reason: format!("{region} does not answer"),
+        shut: None,
+    }
 }
 
 impl Surroundings for Damaged {
     fn sample(&mut self, config: &Config, id: CheckId, now: Mono) -> (Duration, Sample) {
         let check = &config.checks[id];
         let sample = self.world.sample(config, id);
-        let lost = check.region.and_then(|region| self.regions.get(&region)).or(self.addresses.get(&id));
+        let lost = check
+            .region
+            .and_then(|region| self.regions.get(&region))
+            .or(self.addresses.get(&id));
         if lost.is_none_or(|at| now.since(*at) < notices_after(check)) {
             return (Duration::ZERO, sample);
         }
@@ -212,9 +242,21 @@ impl Surroundings for Damaged {
                 (Duration::ZERO, Finding::Unknown("no report".to_owned()))
             }
             CheckKind::Push(_) => (Duration::ZERO, Finding::Fail("no report".to_owned())),
-            _ => (check.schedule.timeout, Finding::Fail("no answer".to_owned())),
+            _ => (
+                check.schedule.timeout,
+                Finding::Fail("no answer".to_owned()),
+            ),
         };
-        (took, Sample { finding, heard: false, replied: false, took, ..sample })
+        (
+            took,
+            Sample {
+                finding,
+                heard: false,
+                replied: false,
+                took,
+                ..sample
+            },
+        )
     }
 
     fn round(&mut self, config: &Config, id: GroupId, at: Mono) -> (Duration, Round) {
@@ -223,26 +265,47 @@ impl Surroundings for Damaged {
             return (Duration::ZERO, round);
         }
         let took = config.clusters[config.groups[id].cluster].schedule.timeout;
-        let all_silent = self.groups[id].states.iter().all(|state| *state == MemberState::Silent);
-        (took, Round { took, waited: if all_silent { Duration::ZERO } else { took }, ..round })
+        let all_silent = self.groups[id]
+            .states
+            .iter()
+            .all(|state| *state == MemberState::Silent);
+        (
+            took,
+            Round {
+                took,
+                waited: if all_silent { Duration::ZERO } else { took },
+                ..round
+            },
+        )
     }
 
     fn call(&mut self, config: &Config, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
-        let is_lost =
-            |region: &str| config.regions.id(region).is_some_and(|id| self.regions.contains_key(&id));
+        let is_lost = |region: &str| {
+            config
+                .regions
+                .id(region)
+                .is_some_and(|id| self.regions.contains_key(&id))
+        };
         Some(match call.op.inner() {
             Op::Database(op) => self.database(config, call, op, false, now),
             Op::Bootstrap(_) => self.assumed(call, "the cluster's recovery is not simulated"),
             Op::Rejoin(_) => self.assumed(call, "the server's return is not simulated"),
             Op::Approval(op) => (CALL_TAKES, op.outcome(call.approved)),
             Op::Capacity(op) if is_lost(&op.region) => (call.timeout, unreachable(&op.region)),
-            Op::Wait(WaitOp { until: Until::Elapsed(span), .. }) => {
-                let passed =
-                    call.began.and_then(|began| Duration::try_from(now.wall.duration_since(began)).ok());
+            Op::Wait(WaitOp {
+                until: Until::Elapsed(span),
+                ..
+            }) => {
+                let passed = call
+                    .began
+                    .and_then(|began| Duration::try_from(now.wall.duration_since(began)).ok());
                 match span.saturating_sub(passed.unwrap_or_default()) {
                     left if left > call.timeout => (
                         CALL_TAKES,
-                        Outcome::not_applied("the wait exceeds attempt_timeout", RetryAdvice::Never),
+                        Outcome::not_applied(
+                            "the wait exceeds attempt_timeout",
+                            RetryAdvice::Never,
+                        ),
                     ),
                     left => (left, applied("waited")),
                 }

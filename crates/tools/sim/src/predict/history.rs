@@ -1,4 +1,5 @@
-//! Records what the daemons decide after the loss: as facts over time, and as a timeline for people.
+//! Records what the daemons decide after the loss: as facts over time, and as a timeline for
+//! people.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,7 +13,8 @@ use serde::{Serialize, Serializer};
 
 use crate::simulation::{Happening, Simulation};
 
-/// The values of something, each with the time from which it applies. The first applies from the start.
+/// The values of something, each with the time from which it applies. The first applies from the
+/// start.
 #[derive(Debug)]
 pub(crate) struct Track<T>(pub Vec<(Duration, T)>);
 
@@ -39,7 +41,10 @@ impl<T: PartialEq> Track<T> {
     /// Each value with its start and its end; the last one has no end.
     pub fn spans(&self) -> impl Iterator<Item = (Duration, Option<Duration>, &T)> {
         let ends = self.0.iter().skip(1).map(|(at, _)| Some(*at)).chain([None]);
-        self.0.iter().zip(ends).map(|((at, value), end)| (*at, end, value))
+        self.0
+            .iter()
+            .zip(ends)
+            .map(|((at, value), end)| (*at, end, value))
     }
 }
 
@@ -86,12 +91,21 @@ impl WorkflowState {
     }
 
     fn of(view: &ExecutionView) -> (Self, String) {
-        let question = view.decisions.iter().find(|decision| decision.choices.contains(&OrderVerb::Approve));
-        let why = view.decisions.first().map(|decision| &decision.what).or(view.why.as_ref());
+        let question = view
+            .decisions
+            .iter()
+            .find(|decision| decision.choices.contains(&OrderVerb::Approve));
+        let why = view
+            .decisions
+            .first()
+            .map(|decision| &decision.what)
+            .or(view.why.as_ref());
         let state = match (view.state, question) {
             (State::Succeeded | State::SucceededWithExceptions, _) => Self::Succeeded,
             (State::Failed | State::Cancelled, _) => Self::Failed,
-            (State::Paused, Some(question)) => return (Self::WaitingForApproval, question.what.clone()),
+            (State::Paused, Some(question)) => {
+                return (Self::WaitingForApproval, question.what.clone());
+            }
             (State::Paused, None) => Self::Paused,
             (State::Running | State::Failing | State::Cancelling, _) => Self::Running,
         };
@@ -142,11 +156,20 @@ pub(super) fn seconds<S: Serializer>(span: &Duration, to: S) -> Result<S::Ok, S:
 /// Whether all clients get the same regions, shares and addresses from both choices.
 pub(super) fn same_picks(service: &Service, one: &Choice, other: &Choice) -> bool {
     one.classes == other.classes
-        && one.outcomes.iter().map(|it| &it.pick).eq(other.outcomes.iter().map(|it| &it.pick))
-        && service.pools.values().filter(|pool| one.has(pool.region)).all(|pool| {
-            let addresses = |choice: &Choice| choice.addresses.members(pool).map(|member| member.address);
-            addresses(one).eq(addresses(other))
-        })
+        && one
+            .outcomes
+            .iter()
+            .map(|it| &it.pick)
+            .eq(other.outcomes.iter().map(|it| &it.pick))
+        && service
+            .pools
+            .values()
+            .filter(|pool| one.has(pool.region))
+            .all(|pool| {
+                let addresses =
+                    |choice: &Choice| choice.addresses.members(pool).map(|member| member.address);
+                addresses(one).eq(addresses(other))
+            })
 }
 
 /// The regions of a choice with their shares, then those for other classes of clients.
@@ -157,23 +180,45 @@ pub(super) fn describe_choice(config: &Config, service: &Service, choice: &Choic
             Some(share) if is_shared => format!("{region} {share}"),
             _ => region,
         });
-        let is_error = choice.outcomes.iter().any(|outcome| outcome.pick == Pick::Servfail);
+        let is_error = choice
+            .outcomes
+            .iter()
+            .any(|outcome| outcome.pick == Pick::Servfail);
         let text = each.collect::<Vec<_>>().join(" + ");
-        if text.is_empty() { if is_error { "SERVFAIL" } else { "no records" }.to_owned() } else { text }
+        if text.is_empty() {
+            if is_error { "SERVFAIL" } else { "no records" }.to_owned()
+        } else {
+            text
+        }
     };
     let usual = describe(view::answers(config, Some(choice), UNKNOWN));
-    let mut others: Vec<_> =
-        view::elsewhere(config, Some(choice), UNKNOWN).into_iter().map(|it| describe(it.answers)).collect();
+    let mut others: Vec<_> = view::elsewhere(config, Some(choice), UNKNOWN)
+        .into_iter()
+        .map(|it| describe(it.answers))
+        .collect();
     others.sort();
     others.dedup();
     others.retain(|other| *other != usual);
-    let regions =
-        if others.is_empty() { usual } else { format!("{usual}, for some clients {}", others.join(" or ")) };
-    let pools = service.pools.values().filter(|pool| choice.has(pool.region));
+    let regions = if others.is_empty() {
+        usual
+    } else {
+        format!("{usual}, for some clients {}", others.join(" or "))
+    };
+    let pools = service
+        .pools
+        .values()
+        .filter(|pool| choice.has(pool.region));
     let (answered, all) = pools.fold((0, 0), |(answered, all), pool| {
-        (answered + choice.addresses.members(pool).count(), all + pool.members.len())
+        (
+            answered + choice.addresses.members(pool).count(),
+            all + pool.members.len(),
+        )
     });
-    if answered == all { regions } else { format!("{regions} ({answered} of {all} addresses)") }
+    if answered == all {
+        regions
+    } else {
+        format!("{regions} ({answered} of {all} addresses)")
+    }
 }
 
 #[derive(Debug)]
@@ -193,11 +238,17 @@ pub(crate) struct History {
 }
 
 fn choice_of(daemon: &Daemon, service: ServiceId) -> Choice {
-    daemon.traffic().choice(service).cloned().unwrap_or_else(|| Choice::of(Pick::Nodata, 0))
+    daemon
+        .traffic()
+        .choice(service)
+        .cloned()
+        .unwrap_or_else(|| Choice::of(Pick::Nodata, 0))
 }
 
 fn trigger_of(daemon: &Daemon, workflow: usize, now: Mono) -> (WorkflowState, String) {
-    let (label, why) = daemon.triggers().describe_triggers(daemon.situation(), workflow, now);
+    let (label, why) = daemon
+        .triggers()
+        .describe_triggers(daemon.situation(), workflow, now);
     let state = match label.as_str() {
         "holding" => WorkflowState::Holding,
         "blocked" => WorkflowState::Blocked,
@@ -212,11 +263,20 @@ impl History {
         let daemon = &simulation.sites[observer].daemon;
         let setup = daemon.setup();
         let zero = simulation.now.mono;
-        let workflows = (0..setup.workflows.len()).map(|workflow| trigger_of(daemon, workflow, zero));
+        let workflows =
+            (0..setup.workflows.len()).map(|workflow| trigger_of(daemon, workflow, zero));
         Self {
-            regions: daemon.senses().regions.map(|_, state| Track::new(state.health())),
-            services: setup.config.services.map(|id, _| Track::new(choice_of(daemon, id))),
-            workflows: workflows.map(|(state, why)| (Track::new(state), why)).collect(),
+            regions: daemon
+                .senses()
+                .regions
+                .map(|_, state| Track::new(state.health())),
+            services: setup
+                .config
+                .services
+                .map(|id, _| Track::new(choice_of(daemon, id))),
+            workflows: workflows
+                .map(|(state, why)| (Track::new(state), why))
+                .collect(),
             timeline: Vec::new(),
             stages: BTreeMap::new(),
             executions: BTreeMap::new(),
@@ -228,13 +288,18 @@ impl History {
 
     /// Whether a workflow will do more without an operator.
     pub fn is_busy(&self) -> bool {
-        self.workflows
-            .iter()
-            .any(|(track, _)| matches!(track.last(), WorkflowState::Holding | WorkflowState::Running))
+        self.workflows.iter().any(|(track, _)| {
+            matches!(
+                track.last(),
+                WorkflowState::Holding | WorkflowState::Running
+            )
+        })
     }
 
     pub fn last_change(&self) -> Duration {
-        self.timeline.last().map_or(Duration::ZERO, |entry| entry.at)
+        self.timeline
+            .last()
+            .map_or(Duration::ZERO, |entry| entry.at)
     }
 
     /// Records one step of the simulation.
@@ -244,16 +309,30 @@ impl History {
         let has_news = !happenings.is_empty();
         let config = &daemon.setup().config;
         // A change of its addresses causes no event for the service.
-        let pooled = config.services.iter().filter(|(_, service)| !service.pools.is_empty());
-        let mut answered: BTreeSet<_> =
-            if has_news { pooled.map(|(id, _)| id).collect() } else { BTreeSet::new() };
+        let pooled = config
+            .services
+            .iter()
+            .filter(|(_, service)| !service.pools.is_empty());
+        let mut answered: BTreeSet<_> = if has_news {
+            pooled.map(|(id, _)| id).collect()
+        } else {
+            BTreeSet::new()
+        };
         for (site, happening) in happenings {
-            let Happening::Event(event) = happening else { continue };
+            let Happening::Event(event) = happening else {
+                continue;
+            };
             match *event {
-                Event::Leader { leads: true, site, .. } => self.add(EntryKind::Site, &site, "leader", ""),
+                Event::Leader {
+                    leads: true, site, ..
+                } => self.add(EntryKind::Site, &site, "leader", ""),
                 _ if site != self.observer => {}
                 Event::Answers { services, .. } => {
-                    answered.extend(services.iter().filter_map(|it| config.services.id(&it.service)));
+                    answered.extend(
+                        services
+                            .iter()
+                            .filter_map(|it| config.services.id(&it.service)),
+                    );
                 }
                 // A new keep changes shares without an event for each service.
                 Event::Spill { .. } => answered.extend(config.services.ids()),
@@ -263,7 +342,12 @@ impl History {
         for (id, state) in daemon.senses().regions.iter() {
             if self.regions[id].set(self.at, state.health()) {
                 let why = state.why().to_string();
-                self.add(EntryKind::Region, config.regions.name(id), state.health().as_str(), &why);
+                self.add(
+                    EntryKind::Region,
+                    config.regions.name(id),
+                    state.health().as_str(),
+                    &why,
+                );
             }
         }
         if has_news {
@@ -294,21 +378,45 @@ impl History {
     fn record_event(&mut self, daemon: &Daemon, event: &Event) {
         let site = &daemon.setup().config.site.name;
         match event {
-            Event::Standing { group, to, reason, .. } => {
+            Event::Standing {
+                group, to, reason, ..
+            } => {
                 self.add(EntryKind::Cluster, group, to.as_str(), reason);
             }
             Event::Pool { pool, description } => {
-                let verdict = daemon.setup().config.pools.id(pool).and_then(|id| daemon.traffic().pool(id));
-                let state =
-                    if verdict.is_some_and(|it| it.is_short()) { "below_minimum" } else { "sufficient" };
+                let verdict = daemon
+                    .setup()
+                    .config
+                    .pools
+                    .id(pool)
+                    .and_then(|id| daemon.traffic().pool(id));
+                let state = if verdict.is_some_and(|it| it.is_short()) {
+                    "below_minimum"
+                } else {
+                    "sufficient"
+                };
                 self.add(EntryKind::Pool, pool, state, description);
             }
             Event::Duty { region, to, .. } => self.add(EntryKind::Region, region, to.as_str(), ""),
             Event::Blind { blind, description } => {
-                self.add(EntryKind::Site, site, if *blind { "blind" } else { "not_blind" }, description);
+                self.add(
+                    EntryKind::Site,
+                    site,
+                    if *blind { "blind" } else { "not_blind" },
+                    description,
+                );
             }
             Event::Store { healthy, reason } => {
-                self.add(EntryKind::Site, site, if *healthy { "store_works" } else { "store_fails" }, reason);
+                self.add(
+                    EntryKind::Site,
+                    site,
+                    if *healthy {
+                        "store_works"
+                    } else {
+                        "store_fails"
+                    },
+                    reason,
+                );
             }
             _ => {}
         }
@@ -316,15 +424,22 @@ impl History {
 
     fn record_workflows(&mut self, simulation: &Simulation) {
         let observer = &simulation.sites[self.observer].daemon;
-        let mut running = simulation.sites.iter().filter(|site| !site.is_stopped).map(|site| &site.daemon);
-        let leader = Some(observer).filter(|it| it.decides()).or_else(|| running.find(|it| it.decides()));
+        let mut running = simulation
+            .sites
+            .iter()
+            .filter(|site| !site.is_stopped)
+            .map(|site| &site.daemon);
+        let leader = Some(observer)
+            .filter(|it| it.decides())
+            .or_else(|| running.find(|it| it.decides()));
         if let Some(leader) = leader {
             self.record_executions(leader, simulation.now);
         }
         for (position, workflow) in observer.setup().workflows.iter().enumerate() {
             let execution = self.executions.get(&workflow.name).cloned();
-            let (state, why) = execution
-                .unwrap_or_else(|| trigger_of(leader.unwrap_or(observer), position, simulation.now.mono));
+            let (state, why) = execution.unwrap_or_else(|| {
+                trigger_of(leader.unwrap_or(observer), position, simulation.now.mono)
+            });
             if self.workflows[position].0.set(self.at, state) {
                 self.add(EntryKind::Workflow, &workflow.name, state.as_str(), &why);
             }
@@ -336,30 +451,46 @@ impl History {
         for view in leader.executions(now, usize::MAX) {
             for stage in &view.stages {
                 use StageState::{Applied, Asking, Deferred, Failed, Skipped, Unresolved};
-                let is_shown =
-                    matches!(stage.state, Applied | Asking | Deferred | Failed | Skipped | Unresolved);
+                let is_shown = matches!(
+                    stage.state,
+                    Applied | Asking | Deferred | Failed | Skipped | Unresolved
+                );
                 let key = (view.id.to_string(), stage.name.clone());
                 if is_shown && self.stages.insert(key, stage.state) != Some(stage.state) {
                     // A question is shown with its workflow.
-                    let why = if matches!(stage.state, Applied | Asking) { "" } else { &stage.why };
+                    let why = if matches!(stage.state, Applied | Asking) {
+                        ""
+                    } else {
+                        &stage.why
+                    };
                     let name = format!("{}/{}", view.workflow, stage.name);
                     self.add(EntryKind::Stage, &name, stage.state.as_str(), why);
                 }
             }
-            self.executions.insert(view.workflow.clone(), WorkflowState::of(&view));
+            self.executions
+                .insert(view.workflow.clone(), WorkflowState::of(&view));
         }
     }
 
     fn add(&mut self, kind: EntryKind, name: &str, state: &str, why: &str) {
         match self.timeline.last_mut() {
-            Some(last) if (last.at, last.kind, &*last.state, &*last.why) == (self.at, kind, state, why) => {
+            Some(last)
+                if (last.at, last.kind, &*last.state, &*last.why)
+                    == (self.at, kind, state, why) =>
+            {
                 last.names.push(name.to_owned());
             }
             _ => {
                 let names = vec![name.to_owned()];
                 let state = state.to_owned();
                 let why = why.to_owned();
-                self.timeline.push(Entry { at: self.at, kind, names, state, why });
+                self.timeline.push(Entry {
+                    at: self.at,
+                    kind,
+                    names,
+                    state,
+                    why,
+                });
             }
         }
     }

@@ -26,7 +26,10 @@ pub(super) struct Members {
 }
 
 fn works(state: MemberState) -> bool {
-    !matches!(state, MemberState::Refused | MemberState::Silent | MemberState::Unmeasured)
+    !matches!(
+        state,
+        MemberState::Refused | MemberState::Silent | MemberState::Unmeasured
+    )
 }
 
 fn is_sentinel(endpoint: &Endpoint) -> bool {
@@ -35,40 +38,70 @@ fn is_sentinel(endpoint: &Endpoint) -> bool {
 
 /// Whether Patroni or Sentinels replace a lost primary without a workflow.
 pub(super) fn replaces_primary(kind: &ClusterKind) -> bool {
-    kind.is_spanning_patroni() || matches!(kind, ClusterKind::Patroni(_) | ClusterKind::RedisSentinel(_))
+    kind.is_spanning_patroni()
+        || matches!(
+            kind,
+            ClusterKind::Patroni(_) | ClusterKind::RedisSentinel(_)
+        )
 }
 
 impl Members {
-    /// `live`: the states that a daemon has seen. Without them all members work, and the writer is where the services
-    /// that move with it are first answered.
+    /// `live`: the states that a daemon has seen. Without them all members work, and the writer is
+    /// where the services that move with it are first answered.
     pub fn new(setup: &Setup, id: GroupId, live: Option<&Vec<MemberState>>) -> Self {
         let config = &setup.config;
         let group = &setup.config.groups[id];
-        let states = live.filter(|live| live.len() == group.members.len()).cloned().unwrap_or_else(|| {
-            let moving =
-                setup.workflows.iter().filter(|workflow| workflow.clusters().contains(&group.cluster));
-            let services = moving.flat_map(|workflow| workflow.services());
-            let mut homes = services.filter_map(|service| config.services[service].regions.first());
-            let first = |region: Option<RegionId>| {
-                let is_there = |there: RegionId| region.is_none_or(|region| region == there);
-                group.members.iter().position(|it| is_there(it.region) && !is_sentinel(&it.endpoint))
-            };
-            let leader = homes.find_map(|home| first(Some(*home))).or_else(|| first(None));
-            let state =
-                |member| if Some(member) == leader { MemberState::Leads } else { MemberState::Follows };
-            (0..group.members.len()).map(state).collect()
-        });
-        Self { states, hit: None, leader_lost: None, doubted_for: None, replaced_in: None }
+        let states = live
+            .filter(|live| live.len() == group.members.len())
+            .cloned()
+            .unwrap_or_else(|| {
+                let moving = setup
+                    .workflows
+                    .iter()
+                    .filter(|workflow| workflow.clusters().contains(&group.cluster));
+                let services = moving.flat_map(|workflow| workflow.services());
+                let mut homes =
+                    services.filter_map(|service| config.services[service].regions.first());
+                let first = |region: Option<RegionId>| {
+                    let is_there = |there: RegionId| region.is_none_or(|region| region == there);
+                    group
+                        .members
+                        .iter()
+                        .position(|it| is_there(it.region) && !is_sentinel(&it.endpoint))
+                };
+                let leader = homes
+                    .find_map(|home| first(Some(*home)))
+                    .or_else(|| first(None));
+                let state = |member| {
+                    if Some(member) == leader {
+                        MemberState::Leads
+                    } else {
+                        MemberState::Follows
+                    }
+                };
+                (0..group.members.len()).map(state).collect()
+            });
+        Self {
+            states,
+            hit: None,
+            leader_lost: None,
+            doubted_for: None,
+            replaced_in: None,
+        }
     }
 
     pub fn leader(&self) -> Option<usize> {
-        self.states.iter().position(|state| *state == MemberState::Leads)
+        self.states
+            .iter()
+            .position(|state| *state == MemberState::Leads)
     }
 
     /// How much longer a promotion must wait, because the lost writer may still work.
     pub fn promotion_waits(&self, now: Mono) -> Duration {
         let silent = self.leader_lost.filter(|(_, is_silent)| *is_silent);
-        silent.map_or(Duration::ZERO, |(at, _)| (at + self.doubted_for.unwrap_or(STANDBY_WAITS)).since(now))
+        silent.map_or(Duration::ZERO, |(at, _)| {
+            (at + self.doubted_for.unwrap_or(STANDBY_WAITS)).since(now)
+        })
     }
 
     pub fn works(&self, member: usize) -> bool {
@@ -95,8 +128,8 @@ impl Members {
     pub fn lose_quorum(&mut self, config: &Config, group: &Group, at: Mono) {
         let voters = config.clusters[group.cluster].kind.profile().voters;
         let majority = voters.count(&group.members).unwrap_or_default() / 2 + 1;
-        let voting =
-            (0..group.members.len()).filter(|member| voters.may_include(&group.members[*member].endpoint));
+        let voting = (0..group.members.len())
+            .filter(|member| voters.may_include(&group.members[*member].endpoint));
         for member in voting.take(majority) {
             self.lose(member, MemberState::Refused, at);
         }
@@ -111,7 +144,8 @@ impl Members {
         self.leader_lost = None;
     }
 
-    /// Lets the group replace a lost leader, and returns the letters from which `World` makes the members' reports.
+    /// Lets the group replace a lost leader, and returns the letters from which `World` makes the
+    /// members' reports.
     pub fn letters(&mut self, config: &Config, group: &Group, now: Mono) -> String {
         let kind = &config.clusters[group.cluster].kind;
         let family = kind.profile().family;
@@ -119,14 +153,17 @@ impl Members {
         let is_due = match family {
             SystemFamily::Raft => has_majority,
             _ => {
-                let has_waited = self.leader_lost.is_some_and(|(at, _)| now.since(at) >= REPLACED_AFTER);
+                let has_waited = self
+                    .leader_lost
+                    .is_some_and(|(at, _)| now.since(at) >= REPLACED_AFTER);
                 has_waited && has_majority && (replaces_primary(kind) || self.replaced_in.is_some())
             }
         };
         if is_due && self.leader().is_none() {
             let may_lead = |member: &usize| {
                 let endpoint = &group.members[*member].endpoint;
-                self.replaced_in.is_none_or(|region| group.members[*member].region == region)
+                self.replaced_in
+                    .is_none_or(|region| group.members[*member].region == region)
                     && self.works(*member)
                     && !is_sentinel(endpoint)
                     && kind.profile().voters.may_include(endpoint)
@@ -135,8 +172,8 @@ impl Members {
                 self.promote(member);
             }
         }
-        let has_leader =
-            self.leader().is_some() || (self.doubted_for.is_some() && !self.promotion_waits(now).is_zero());
+        let has_leader = self.leader().is_some()
+            || (self.doubted_for.is_some() && !self.promotion_waits(now).is_zero());
         let letter = |(state, endpoint): (&MemberState, &Endpoint)| match (state, family) {
             (MemberState::Refused, _) => 'x',
             (MemberState::Silent, _) => '-',
@@ -156,10 +193,17 @@ impl Members {
             (_, SystemFamily::Patroni) => 's',
             (
                 _,
-                SystemFamily::Raft | SystemFamily::Peers | SystemFamily::Replicas(_) | SystemFamily::Canary,
+                SystemFamily::Raft
+                | SystemFamily::Peers
+                | SystemFamily::Replicas(_)
+                | SystemFamily::Canary,
             ) => 'f',
         };
-        self.states.iter().zip(group.members.iter().map(|member| &member.endpoint)).map(letter).collect()
+        self.states
+            .iter()
+            .zip(group.members.iter().map(|member| &member.endpoint))
+            .map(letter)
+            .collect()
     }
 
     /// Whether most voters work. Always true for a system without voters.
@@ -169,7 +213,11 @@ impl Members {
             ClusterKind::RedisSentinel(_) => is_sentinel(endpoint),
             _ => voters.count(&[]).is_some() && voters.may_include(endpoint),
         };
-        let voting = group.members.iter().zip(&self.states).filter(|(member, _)| votes(&member.endpoint));
+        let voting = group
+            .members
+            .iter()
+            .zip(&self.states)
+            .filter(|(member, _)| votes(&member.endpoint));
         let all = voting.clone().count();
         let working = voting.filter(|(_, state)| works(**state)).count();
         all == 0 || 2 * (working + voters.arbitrators()) > all + voters.arbitrators()

@@ -1,11 +1,13 @@
 //! Predicts what happens after a loss.
 //!
-//! All sites first run undisturbed until their verdicts are stable. Then the losses happen together, just after a probe
-//! of every target, which is the worst moment for detection. Times count from then.
+//! All sites first run undisturbed until their verdicts are stable. Then the losses happen
+//! together, just after a probe of every target, which is the worst moment for detection. Times
+//! count from then.
 //!
-//! `loss` names what is lost, `members` and `damaged` derive what probes and agents find, `history` records what the
-//! daemons decide, `limits` states what the model assumes or does not cover, and `report` summarises the result.
-//! `rehearsal` uses the same model to judge each workflow by what its clients would see.
+//! `loss` names what is lost, `members` and `damaged` derive what probes and agents find, `history`
+//! records what the daemons decide, `limits` states what the model assumes or does not cover, and
+//! `report` summarises the result. `rehearsal` uses the same model to judge each workflow by what
+//! its clients would see.
 
 mod damaged;
 mod history;
@@ -36,9 +38,11 @@ use super::simulation::{INSTANT, Simulation};
 
 /// The longest time that is simulated after the loss.
 pub const HORIZON: Duration = Duration::from_secs(3600);
-/// The shortest undisturbed time before the loss, and the shortest time without a change that ends a run.
+/// The shortest undisturbed time before the loss, and the shortest time without a change that ends
+/// a run.
 const QUIET_MIN: Duration = Duration::from_secs(60);
-/// The clock of a live start is this old, so that a wait for failback can have begun before the simulation.
+/// The clock of a live start is this old, so that a wait for failback can have begun before the
+/// simulation.
 const UPTIME: Duration = Duration::from_secs(30 * 86_400);
 /// Maximum number of steps at a time; a run with more is treated as an endless loop.
 const STEPS_MAX: usize = 1_000_000;
@@ -62,7 +66,10 @@ pub fn predict(
     losses: &[Loss],
     loads: &BTreeMap<String, f64>,
 ) -> Result<Prediction, String> {
-    Ok(report::summarise(&play(setup, start, (losses, loads), Duration::ZERO)?, losses))
+    Ok(report::summarise(
+        &play(setup, start, (losses, loads), Duration::ZERO)?,
+        losses,
+    ))
 }
 
 /// A simulation that has ended.
@@ -100,24 +107,49 @@ pub(crate) fn play(
     let names = site_order(config, present, &is_lost);
     let survivors = || (0..names.len()).filter(|site| !is_lost(names[*site]));
     let own = present.map_or(&config.site.name, |present| &present.site);
-    let observer = survivors().find(|site| names[*site] == own).or_else(|| survivors().next());
+    let observer = survivors()
+        .find(|site| names[*site] == own)
+        .or_else(|| survivors().next());
     let observer = observer.ok_or_else(|| {
         let lost = listed(&names);
-        format!("no site would be left ({lost} would be lost): no query is answered, and no workflow runs")
+        format!(
+            "no site would be left ({lost} would be lost): no query is answered, and no workflow \
+             runs"
+        )
     })?;
 
     let quiet = quiet_span(setup);
     let mut simulation = Simulation::new(wall.saturating_sub(quiet).unwrap_or(wall));
-    let began = Mono(if present.is_some() { UPTIME } else { Duration::ZERO });
+    let began = Mono(if present.is_some() {
+        UPTIME
+    } else {
+        Duration::ZERO
+    });
     simulation.now.mono = began;
-    simulation.etcd = config.store.etcd.as_ref().map(|etcd| Store::new(etcd.lease));
+    simulation.etcd = config
+        .store
+        .etcd
+        .as_ref()
+        .map(|etcd| Store::new(etcd.lease));
     for name in &names {
-        let kept =
-            SimulatedStore::with_state(present.map(|present| present.state.clone()).unwrap_or_default());
-        let setup = if *name == config.site.name { Arc::clone(setup) } else { setup.named(name) };
+        let kept = SimulatedStore::with_state(
+            present
+                .map(|present| present.state.clone())
+                .unwrap_or_default(),
+        );
+        let setup = if *name == config.site.name {
+            Arc::clone(setup)
+        } else {
+            setup.named(name)
+        };
         simulation.add_site(&setup, kept);
     }
-    let mut run = Run { simulation, world: Damaged::new(setup, present), history: None, observer };
+    let mut run = Run {
+        simulation,
+        world: Damaged::new(setup, present),
+        history: None,
+        observer,
+    };
     if present.is_some_and(|present| present.store_fails) {
         run.run_before(began + quiet / 2)?;
         run.lose_store();
@@ -125,7 +157,9 @@ pub(crate) fn play(
     run.run_before(began + quiet)?;
     if let Some(present) = present {
         for site in 0..names.len() {
-            run.simulation.sites[site].daemon.assume(present, loads, run.simulation.now);
+            run.simulation.sites[site]
+                .daemon
+                .assume(present, loads, run.simulation.now);
             run.simulation.wake(site);
         }
     }
@@ -135,17 +169,35 @@ pub(crate) fn play(
 
     let daemon = &run.simulation.sites[observer].daemon;
     let mut not_modelled = limits::unlike_start(daemon, present);
-    let leader = run.simulation.sites.iter().position(|site| site.daemon.decides());
-    let leader = if config.store.etcd.is_some() { leader.map(|site| names[site]) } else { None };
+    let leader = run
+        .simulation
+        .sites
+        .iter()
+        .position(|site| site.daemon.decides());
+    let leader = if config.store.etcd.is_some() {
+        leader.map(|site| names[site])
+    } else {
+        None
+    };
     let assumptions = limits::assumptions(setup, &run.world, losses, (present.is_some(), leader));
-    let lost = config.regions.ids().filter(|id| losses.contains(&Loss::Region(*id)));
+    let lost = config
+        .regions
+        .ids()
+        .filter(|id| losses.contains(&Loss::Region(*id)));
     let lost: Vec<_> = lost.collect();
     let has_load = config.regions.values().any(|region| region.load.is_some()) || !loads.is_empty();
-    let forecast =
-        has_load.then(|| daemon.situation().loss_forecast(&lost, loads, run.simulation.now.mono)).flatten();
+    let forecast = has_load
+        .then(|| {
+            daemon
+                .situation()
+                .loss_forecast(&lost, loads, run.simulation.now.mono)
+        })
+        .flatten();
     run.history = Some(History::new(&run.simulation, observer));
     run.world.lose(config, losses, zero);
-    (0..names.len()).filter(|site| is_lost(names[*site])).for_each(|site| run.simulation.stop(site));
+    (0..names.len())
+        .filter(|site| is_lost(names[*site]))
+        .for_each(|site| run.simulation.stop(site));
     if losses.contains(&Loss::Store) {
         run.lose_store();
     }
@@ -157,21 +209,38 @@ pub(crate) fn play(
     }
     not_modelled.extend(limits::of_losses(config, &run.world, losses));
     not_modelled.extend(std::mem::take(&mut run.world.not_modelled));
-    let Run { simulation, history, .. } = run;
+    let Run {
+        simulation,
+        history,
+        ..
+    } = run;
     let history = history.expect("it was set above");
     let lasted = simulation.now.mono.since(zero);
-    Ok(Played { simulation, observer, history, not_modelled, assumptions, forecast, lasted })
+    Ok(Played {
+        simulation,
+        observer,
+        history,
+        not_modelled,
+        assumptions,
+        forecast,
+        lasted,
+    })
 }
 
-/// The running sites. The first one wins the election: the real leader, or else a site that will be lost, which is the
-/// slower case.
+/// The running sites. The first one wins the election: the real leader, or else a site that will be
+/// lost, which is the slower case.
 fn site_order<'a>(
     config: &'a Config,
     present: Option<&LiveState>,
     is_lost: &dyn Fn(&str) -> bool,
 ) -> Vec<&'a str> {
     let runs = |site: &&String| present.is_none_or(|present| !present.absent_sites.contains(site));
-    let mut names: Vec<&str> = config.sites.iter().filter(runs).map(String::as_str).collect();
+    let mut names: Vec<&str> = config
+        .sites
+        .iter()
+        .filter(runs)
+        .map(String::as_str)
+        .collect();
     let leader = present.and_then(|present| present.leader.as_deref());
     names.sort_by_key(|site| (leader != Some(site), !is_lost(site)));
     names
@@ -180,10 +249,17 @@ fn site_order<'a>(
 /// A time within which every verdict follows its target.
 fn quiet_span(setup: &Setup) -> Duration {
     let config = &setup.config;
-    let checks = config.checks.values().map(|check| (check.schedule, damaged::notices_after(check)));
-    let clusters =
-        config.clusters.values().map(|cluster| (cluster.schedule, 2 * cluster.time_to_truth_max()));
-    let spans = checks.chain(clusters).map(|(it, delay)| it.interval * (it.rise.max(it.fall) + 2) + delay);
+    let checks = config
+        .checks
+        .values()
+        .map(|check| (check.schedule, damaged::notices_after(check)));
+    let clusters = config
+        .clusters
+        .values()
+        .map(|cluster| (cluster.schedule, 2 * cluster.time_to_truth_max()));
+    let spans = checks
+        .chain(clusters)
+        .map(|(it, delay)| it.interval * (it.rise.max(it.fall) + 2) + delay);
     (spans.max().unwrap_or_default() + QUIET_MIN).min(HORIZON)
 }
 
@@ -198,7 +274,9 @@ struct Run {
 impl Run {
     fn run_before(&mut self, end: Mono) -> Result<(), String> {
         for _ in 0..STEPS_MAX {
-            let Some(happenings) = self.simulation.step(end, &mut self.world) else { return Ok(()) };
+            let Some(happenings) = self.simulation.step(end, &mut self.world) else {
+                return Ok(());
+            };
             if let Some(history) = &mut self.history {
                 history.record(&self.simulation, happenings);
             }
@@ -216,11 +294,18 @@ impl Run {
     }
 
     /// Returns whether everything has settled before the horizon.
-    fn run_until_quiet(&mut self, zero: Mono, quiet: Duration, at_least: Duration) -> Result<bool, String> {
+    fn run_until_quiet(
+        &mut self,
+        zero: Mono,
+        quiet: Duration,
+        at_least: Duration,
+    ) -> Result<bool, String> {
         let mut end = at_least.max(quiet);
         loop {
             self.run_before(zero + end + INSTANT)?;
-            let Some(history) = &self.history else { return Ok(true) };
+            let Some(history) = &self.history else {
+                return Ok(true);
+            };
             let settles = if history.is_busy() {
                 end + QUIET_MIN
             } else {
@@ -234,23 +319,39 @@ impl Run {
         }
     }
 
-    /// The longest time for which a region that has recovered may still wait for its automatic failback, or for the
-    /// end of its ramp.
+    /// The longest time for which a region that has recovered may still wait for its automatic
+    /// failback, or for the end of its ramp.
     fn failback_wait(&self) -> Duration {
         let daemon = &self.simulation.sites[self.observer].daemon;
         let config = &daemon.setup().config;
-        let held = config.regions.ids().flat_map(|region| daemon.traffic().held_services(region));
-        let waits = held.map(|id| &config.services[id]).filter_map(|service| match service.failback {
-            Failback::Auto { after } => Some(service.steering.wait_max.unwrap_or(after)),
-            Failback::Manual => None,
-        });
-        let ramping =
-            config.services.iter().filter(|(id, _)| daemon.traffic().steer(config, *id).returns.any_ramps());
-        waits.chain(ramping.filter_map(|(_, service)| service.steering.ramp)).max().unwrap_or_default()
+        let held = config
+            .regions
+            .ids()
+            .flat_map(|region| daemon.traffic().held_services(region));
+        let waits =
+            held.map(|id| &config.services[id])
+                .filter_map(|service| match service.failback {
+                    Failback::Auto { after } => Some(service.steering.wait_max.unwrap_or(after)),
+                    Failback::Manual => None,
+                });
+        let ramping = config
+            .services
+            .iter()
+            .filter(|(id, _)| daemon.traffic().steer(config, *id).returns.any_ramps());
+        waits
+            .chain(ramping.filter_map(|(_, service)| service.steering.ramp))
+            .max()
+            .unwrap_or_default()
     }
 
     fn lose_store(&mut self) {
-        let shares = self.simulation.sites[self.observer].daemon.setup().config.store.etcd.is_some();
+        let shares = self.simulation.sites[self.observer]
+            .daemon
+            .setup()
+            .config
+            .store
+            .etcd
+            .is_some();
         self.simulation.etcd = None;
         if !shares {
             for site in self.simulation.sites.iter_mut() {

@@ -94,12 +94,19 @@ pub(super) fn summarise(played: &Played, losses: &[Loss]) -> Prediction {
     let history = &played.history;
     let config = &setup.config;
     let services = services(played, losses);
-    let workflows =
-        setup.workflows.iter().zip(&history.workflows).filter(|(_, (track, _))| track.0.len() > 1);
+    let workflows = setup
+        .workflows
+        .iter()
+        .zip(&history.workflows)
+        .filter(|(_, (track, _))| track.0.len() > 1);
     let workflows = workflows.map(|(workflow, (track, why))| WorkflowOutcome {
         name: workflow.name.clone(),
         state: *track.last(),
-        started: track.0.iter().find(|(_, state)| state.has_started()).map(|(at, _)| *at),
+        started: track
+            .0
+            .iter()
+            .find(|(_, state)| state.has_started())
+            .map(|(at, _)| *at),
         why: why.clone(),
     });
     let regions = history.regions.iter();
@@ -114,7 +121,10 @@ pub(super) fn summarise(played: &Played, losses: &[Loss]) -> Prediction {
                 health: *track.last(),
             })
             .collect(),
-        last_client_moved: services.iter().filter_map(|service| service.last_client_moved).max(),
+        last_client_moved: services
+            .iter()
+            .filter_map(|service| service.last_client_moved)
+            .max(),
         services,
         forecast: played.forecast.clone(),
         workflows: workflows.collect(),
@@ -130,14 +140,25 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
     for (id, track) in history.services.iter() {
         let service = &config.services[id];
         let fails = |region: &RegionId| {
-            let own = played.daemon().traffic().place_of(id, *region).and_then(|place| place.known);
-            let pool = service.pools.get(region).and_then(|pool| played.daemon().traffic().pool(pool.id));
+            let own = played
+                .daemon()
+                .traffic()
+                .place_of(id, *region)
+                .and_then(|place| place.known);
+            let pool = service
+                .pools
+                .get(region)
+                .and_then(|pool| played.daemon().traffic().pool(pool.id));
             losses.contains(&Loss::Region(*region))
                 || pool.is_some_and(|it| it.is_short())
                 || own.is_some_and(Health::is_bad)
         };
         let regions = track.last().regions();
-        let is_empty = track.last().outcomes.iter().any(|outcome| outcome.pick.regions().is_empty());
+        let is_empty = track
+            .last()
+            .outcomes
+            .iter()
+            .any(|outcome| outcome.pick.regions().is_empty());
         let failing = is_empty || regions.iter().any(fails);
         let moved = last_client_moved(service, track);
         let before = describe_choice(config, service, track.first());
@@ -147,7 +168,10 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
             names: Vec::new(),
             before,
             after,
-            regions: regions.iter().map(|region| config.regions.name(*region).to_string()).collect(),
+            regions: regions
+                .iter()
+                .map(|region| config.regions.name(*region).to_string())
+                .collect(),
             failing,
             last_client_moved: None,
         });
@@ -157,9 +181,13 @@ fn services(played: &Played, losses: &[Loss]) -> Vec<ServiceOutcome> {
     alike.into_values().collect()
 }
 
-/// A cache may fetch an answer at its last moment and keep it for its TTL. An early answer with a long TTL can
-/// therefore outlast a later one with a short TTL.
+/// A cache may fetch an answer at its last moment and keep it for its TTL. An early answer with a
+/// long TTL can therefore outlast a later one with a short TTL.
 fn last_client_moved(service: &Service, track: &Track<Choice>) -> Option<Duration> {
-    let outdated = track.spans().filter(|(_, _, choice)| !same_picks(service, choice, track.last()));
-    outdated.filter_map(|(_, end, choice)| Some(end? + Duration::from_secs(choice.ttl.into()))).max()
+    let outdated = track
+        .spans()
+        .filter(|(_, _, choice)| !same_picks(service, choice, track.last()));
+    outdated
+        .filter_map(|(_, end, choice)| Some(end? + Duration::from_secs(choice.ttl.into())))
+        .max()
 }

@@ -1,11 +1,12 @@
-//! One call to the agent. It follows `agent::database::driver`: observe, ask the rules, perform their steps.
+//! One call to the agent. It follows `agent::database::driver`: observe, ask the rules, perform
+//! their steps.
 
 use std::time::Duration;
 
 use pointsman_base::Token;
 use pointsman_promotion::{
-    self as promotion, Absence, AttemptPlan, AttemptVerdict, Awaited, How, ReportedState, Request, Server,
-    ServerId, ServerProfile, Snapshot, Step, Stuck,
+    self as promotion, Absence, AttemptPlan, AttemptVerdict, Awaited, How, ReportedState, Request,
+    Server, ServerId, ServerProfile, Snapshot, Step, Stuck,
 };
 use pointsman_workflow::{
     Act, Approval, DatabaseOp, DatabaseRole, Hazard, Owed, OwedFence, PromotionRequest, TookOver,
@@ -61,7 +62,13 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    pub fn new(world: &mut World, op: DatabaseOp, act: Act, key: String, approved: Vec<Hazard>) -> Self {
+    pub fn new(
+        world: &mut World,
+        op: DatabaseOp,
+        act: Act,
+        key: String,
+        approved: Vec<Hazard>,
+    ) -> Self {
         Self {
             op,
             act,
@@ -69,7 +76,10 @@ impl Attempt {
             token: world.daemon.next_token(),
             approved,
             snapshot: Snapshot::new(Vec::new(), wall(world.cluster.now)),
-            sight: Sight { witnessed: world.daemon.memory.witnessed.clone(), ..Sight::default() },
+            sight: Sight {
+                witnessed: world.daemon.memory.witnessed.clone(),
+                ..Sight::default()
+            },
             done: Vec::new(),
             fenced: Vec::new(),
             took_over: None,
@@ -109,10 +119,24 @@ impl Attempt {
     }
 
     pub fn run(mut self, world: &mut World) -> End {
-        let DatabaseOp { role, region, promoted, writer_log, .. } = &self.op;
-        trace!(world, "{} {}: {:?} {role:?} in {region}{}", self.key, self.token, self.act, world.cluster);
-        let log = writer_log.as_ref().map(|log| (log.timeline, log.last().position, log.was_rewound()));
-        trace!(world, "  last promotion {promoted:?}, writer's timeline, position, rewound: {log:?}");
+        let DatabaseOp {
+            role,
+            region,
+            promoted,
+            writer_log,
+            ..
+        } = &self.op;
+        trace!(
+            world,
+            "{} {}: {:?} {role:?} in {region}{}", self.key, self.token, self.act, world.cluster
+        );
+        let log = writer_log
+            .as_ref()
+            .map(|log| (log.timeline, log.last().position, log.was_rewound()));
+        trace!(
+            world,
+            "  last promotion {promoted:?}, writer's timeline, position, rewound: {log:?}"
+        );
         self.begin(world);
         let end = self.converge(world).unwrap_or_else(|end| end);
         self.clean_up(world, &end);
@@ -166,10 +190,14 @@ impl Attempt {
                 }
                 AttemptVerdict::Wait { awaited, .. } => awaited,
                 AttemptVerdict::Ask { hazards, .. } => {
-                    hazards.iter().for_each(|hazard| world.reach(hazard_kind(hazard)));
+                    hazards
+                        .iter()
+                        .for_each(|hazard| world.reach(hazard_kind(hazard)));
                     return Err(End::Asked(hazards));
                 }
-                AttemptVerdict::Refuse(_) | AttemptVerdict::Stale(_) => return Err(End::NotApplied),
+                AttemptVerdict::Refuse(_) | AttemptVerdict::Stale(_) => {
+                    return Err(End::NotApplied);
+                }
                 AttemptVerdict::Unreachable(_) => return Err(End::Unreachable),
             };
             let waited = world.cluster.now - self.began;
@@ -179,7 +207,11 @@ impl Attempt {
                     return Err(End::NotApplied);
                 }
                 Awaited::Provider if !self.patient => {
-                    return Err(if self.act == Act::Observe { End::Unknown } else { End::NotApplied });
+                    return Err(if self.act == Act::Observe {
+                        End::Unknown
+                    } else {
+                        End::NotApplied
+                    });
                 }
                 Awaited::Provider | Awaited::SignOfLife => self.patient = waited < PATIENCE,
                 Awaited::EarlierAttempt => self.patient = false,
@@ -187,7 +219,10 @@ impl Attempt {
             }
             world.pass(2);
             world.interfere()?;
-            self.observe(world, !matches!(awaited, Awaited::Stream(_) | Awaited::EarlierAttempt));
+            self.observe(
+                world,
+                !matches!(awaited, Awaited::Stream(_) | Awaited::EarlierAttempt),
+            );
         }
     }
 
@@ -227,7 +262,10 @@ impl Attempt {
             if !sight.servers[at].answers {
                 cluster.absent()
             } else if cluster.servers[at].is_stuck && self.promotes() {
-                Server::Absent(Absence { guarded: cluster.has_guards, ..Stuck::Hangs.into() })
+                Server::Absent(Absence {
+                    guarded: cluster.has_guards,
+                    ..Stuck::Hangs.into()
+                })
             } else {
                 // Every other server has an agent.
                 let can_retire = cluster.product == Product::Postgres
@@ -235,7 +273,10 @@ impl Attempt {
                     && !cluster.has_operator()
                     && !world.is_joined;
                 Server::Answers(ReportedState {
-                    profile: ServerProfile { can_retire, ..ServerProfile::default() },
+                    profile: ServerProfile {
+                        can_retire,
+                        ..ServerProfile::default()
+                    },
                     ..cluster.state(at)
                 })
             }
@@ -248,12 +289,17 @@ impl Attempt {
             match &mut self.snapshot.servers[*id] {
                 Server::Answers(now) => {
                     // MySQL's session compares the log with the one at the end of its fence.
-                    if self.op.mysql.is_some() && sight.servers[at].starts == self.sight.servers[at].starts {
+                    if self.op.mysql.is_some()
+                        && sight.servers[at].starts == self.sight.servers[at].starts
+                    {
                         now.late_commits = now.log.position().saturating_sub(state.log.position());
                     }
                 }
                 absent => {
-                    *absent = Server::Answers(ReportedState { stream: None, ..state.clone() });
+                    *absent = Server::Answers(ReportedState {
+                        stream: None,
+                        ..state.clone()
+                    });
                     // Unknowable: what happens at a fenced server after it has stopped answering.
                     sight.servers[at] = self.sight.servers[at];
                 }
@@ -262,33 +308,54 @@ impl Attempt {
         self.sight = sight;
     }
 
-    /// Records whether messages have arrived from a sender that does not answer, since the stage first observed the
-    /// standby.
+    /// Records whether messages have arrived from a sender that does not answer, since the stage
+    /// first observed the standby.
     fn compare_pulses(&mut self, world: &mut World) {
         let now = world.cluster.now;
         for (node, observed) in self.op.nodes.iter().zip(&mut self.snapshot.servers) {
-            let Server::Answers(ReportedState { stream: Some(stream), .. }) = observed else { continue };
+            let Server::Answers(ReportedState {
+                stream: Some(stream),
+                ..
+            }) = observed
+            else {
+                continue;
+            };
             let at = server_of(node);
             let server = &world.cluster.servers[at];
-            let hidden = server
-                .source
-                .filter(|source| !world.cluster.answers(*source) || world.cluster.servers[*source].is_stuck);
-            let Some((connection, _)) = server.connection.zip(hidden) else { continue };
-            let first = *world.daemon.pulses.entry((self.key.clone(), at)).or_insert(now);
+            let hidden = server.source.filter(|source| {
+                !world.cluster.answers(*source) || world.cluster.servers[*source].is_stuck
+            });
+            let Some((connection, _)) = server.connection.zip(hidden) else {
+                continue;
+            };
+            let first = *world
+                .daemon
+                .pulses
+                .entry((self.key.clone(), at))
+                .or_insert(now);
             stream.active = connection.heard_at > first;
-            stream.silent_for.get_or_insert(Duration::from_secs(now - connection.heard_at.max(first)));
+            stream
+                .silent_for
+                .get_or_insert(Duration::from_secs(now - connection.heard_at.max(first)));
         }
     }
 
     /// The outcome of a plan whose steps are done, as `agent::database::report` makes it.
     pub fn finish(&self, world: &mut World, plan: &AttemptPlan) -> End {
-        let writer = if self.op.role == DatabaseRole::Writer { plan.writer } else { None };
+        let writer = if self.op.role == DatabaseRole::Writer {
+            plan.writer
+        } else {
+            None
+        };
         let Some((id, writer)) = writer.and_then(|id| Some((id, self.snapshot.state(id)?))) else {
             if !plan.unfenced.is_empty() {
                 return End::Unreachable;
             }
             self.check_reader(world, plan);
-            return End::Applied { promotion: None, owed: Vec::new() };
+            return End::Applied {
+                promotion: None,
+                owed: Vec::new(),
+            };
         };
         self.note_standbys(world);
         world.reach(match plan.how {
@@ -297,16 +364,27 @@ impl Attempt {
             How::Earlier => "how: earlier",
             How::Unchanged => "how: unchanged",
         });
-        let took_over = writer.record.as_ref().and_then(|record| record.notes.took_over.clone());
-        let fence = OwedFence { promotion: writer.promotion(), took_over, ..OwedFence::default() };
-        let owed = plan.unfenced.iter().map(|id| self.op.fence_of(&self.op.nodes[*id], fence.clone()));
+        let took_over = writer
+            .record
+            .as_ref()
+            .and_then(|record| record.notes.took_over.clone());
+        let fence = OwedFence {
+            promotion: writer.promotion(),
+            took_over,
+            ..OwedFence::default()
+        };
+        let owed = plan
+            .unfenced
+            .iter()
+            .map(|id| self.op.fence_of(&self.op.nodes[*id], fence.clone()));
         End::Applied {
             promotion: writer.promotion().map(|token| (self.server(id), token)),
             owed: owed.collect(),
         }
     }
 
-    /// Starts the writer that this attempt has shut down as a primary again, if the rules allow that.
+    /// Starts the writer that this attempt has shut down as a primary again, if the rules allow
+    /// that.
     fn resume(&mut self, world: &mut World) {
         let Some(id) = self.retired else { return };
         self.fenced.clear();
@@ -316,7 +394,10 @@ impl Attempt {
         let at = self.server(id);
         let is_untouched =
             world.cluster.servers[at].is_detached && world.cluster.servers[at].power != Power::Dead;
-        if is_locked && is_untouched && promotion::may_resume(&self.snapshot, &self.request(), id).is_ok() {
+        if is_locked
+            && is_untouched
+            && promotion::may_resume(&self.snapshot, &self.request(), id).is_ok()
+        {
             world.cluster.servers[at].stop(Power::Stopped);
             world.cluster.servers[at].is_detached = false;
             world.cluster.start(at);
@@ -325,18 +406,30 @@ impl Attempt {
     }
 
     fn give_back(&mut self, world: &mut World) {
-        if promotion::give_back(&self.snapshot, &self.request()).is_err() || world.interfere().is_err() {
+        if promotion::give_back(&self.snapshot, &self.request()).is_err()
+            || world.interfere().is_err()
+        {
             return;
         }
-        if self.snapshot.reachable().any(|(id, _)| self.lock(world, id).is_err()) {
+        if self
+            .snapshot
+            .reachable()
+            .any(|(id, _)| self.lock(world, id).is_err())
+        {
             return;
         }
         let before = self.sight.clone();
         self.fenced.clear();
         self.observe(world, false);
-        let holds_locks =
-            before.servers.iter().zip(&self.sight.servers).all(|(was, is)| was.starts == is.starts);
-        if let (Ok(id), true) = (promotion::give_back(&self.snapshot, &self.request()), holds_locks) {
+        let holds_locks = before
+            .servers
+            .iter()
+            .zip(&self.sight.servers)
+            .all(|(was, is)| was.starts == is.starts);
+        if let (Ok(id), true) = (
+            promotion::give_back(&self.snapshot, &self.request()),
+            holds_locks,
+        ) {
             trace!(world, "  gives the role back to s{}", self.server(id));
             self.check_give_back(world, self.server(id));
             let _ = self.let_applications_in(world, id, None, promotion::Notes::default());
@@ -349,10 +442,22 @@ fn kind(verdict: &AttemptVerdict) -> &'static str {
         AttemptVerdict::Go(_) => "verdict: go",
         AttemptVerdict::Already(_) => "verdict: already",
         AttemptVerdict::Ask { .. } => "verdict: ask",
-        AttemptVerdict::Wait { awaited: Awaited::Stream(_), .. } => "verdict: wait for a stream",
-        AttemptVerdict::Wait { awaited: Awaited::SignOfLife, .. } => "verdict: wait for a sign of life",
-        AttemptVerdict::Wait { awaited: Awaited::Disconnect(_), .. } => "verdict: wait for a disconnect",
-        AttemptVerdict::Wait { awaited: Awaited::Provider, .. } => "verdict: wait for the operator",
+        AttemptVerdict::Wait {
+            awaited: Awaited::Stream(_),
+            ..
+        } => "verdict: wait for a stream",
+        AttemptVerdict::Wait {
+            awaited: Awaited::SignOfLife,
+            ..
+        } => "verdict: wait for a sign of life",
+        AttemptVerdict::Wait {
+            awaited: Awaited::Disconnect(_),
+            ..
+        } => "verdict: wait for a disconnect",
+        AttemptVerdict::Wait {
+            awaited: Awaited::Provider,
+            ..
+        } => "verdict: wait for the operator",
         AttemptVerdict::Wait { .. } => "verdict: wait for an earlier attempt",
         AttemptVerdict::Refuse(_) => "verdict: refuse",
         AttemptVerdict::Unreachable(_) => "verdict: unreachable",

@@ -38,7 +38,9 @@ impl Cloud {
 
     /// Promotes a server that is due, and restarts it, which erases its branch point.
     pub(super) fn work(&mut self, cluster: &mut Cluster) {
-        let Some((at, due)) = self.pending.filter(|(_, due)| cluster.now >= *due) else { return };
+        let Some((at, due)) = self.pending.filter(|(_, due)| cluster.now >= *due) else {
+            return;
+        };
         if !cluster.servers[at].is_primary() {
             cluster.promote(at);
         } else if cluster.now < due + RESTART {
@@ -62,7 +64,11 @@ impl Attempt {
         let mut terms = terms.clone();
         terms.took_over = cut(world, at);
         let cloud = &mut world.cloud;
-        let state = if sends { cloud.reply.ok_or(End::NotApplied)? } else { RequestState::Announced };
+        let state = if sends {
+            cloud.reply.ok_or(End::NotApplied)?
+        } else {
+            RequestState::Announced
+        };
         if sends {
             cloud.requests += 1;
             cloud.pending = cloud.delay.map(|delay| (at, world.cluster.now + delay));

@@ -33,8 +33,13 @@ pub(super) struct Object {
 
 impl Object {
     pub fn declare(&mut self, primary: usize, source: usize) {
-        *self =
-            Self { primary, source, generation: self.generation + 1, promotion_token: None, ..self.clone() };
+        *self = Self {
+            primary,
+            source,
+            generation: self.generation + 1,
+            promotion_token: None,
+            ..self.clone()
+        };
     }
 }
 
@@ -58,7 +63,11 @@ impl Cluster {
     /// A healthy cluster, whose writer is server 0.
     pub fn new(rng: &mut fastrand::Rng) -> Self {
         let others = [Product::Mysql, Product::Mariadb, Product::Valkey];
-        let product = if rng.bool() { Product::Postgres } else { others[rng.usize(..3)] };
+        let product = if rng.bool() {
+            Product::Postgres
+        } else {
+            others[rng.usize(..3)]
+        };
         let regions = [2, 2, 3, 3, 3, 4, 5][rng.usize(..7)];
         let mut places: Vec<usize> = (0..regions).collect();
         if rng.bool() {
@@ -67,7 +76,13 @@ impl Cluster {
         places.truncate(SERVERS_MAX);
         places.sort_unstable();
         let servers = places.iter().enumerate().map(|(at, region)| {
-            let source = (at > 0).then(|| if rng.u32(..5) == 0 { rng.usize(..at) } else { 0 });
+            let source = (at > 0).then(|| {
+                if rng.u32(..5) == 0 {
+                    rng.usize(..at)
+                } else {
+                    0
+                }
+            });
             Server::new(product, *region, source)
         });
         Self {
@@ -120,7 +135,9 @@ impl Cluster {
     }
 
     pub fn writers(&self) -> Vec<usize> {
-        self.all().filter(|at| self.servers[*at].accepts_writes()).collect()
+        self.all()
+            .filter(|at| self.servers[*at].accepts_writes())
+            .collect()
     }
 
     pub fn are_linked(&self, one: usize, other: usize) -> bool {
@@ -129,10 +146,12 @@ impl Cluster {
         one == other || !(self.regions[one].is_isolated || self.regions[other].is_isolated)
     }
 
-    /// Whether a server is a standby with a source, and has nothing in its log but the beginning of the writer's.
+    /// Whether a server is a standby with a source, and has nothing in its log but the beginning of
+    /// the writer's.
     pub fn has_prefix_of(&self, at: usize, writer: usize) -> bool {
         let server = &self.servers[at];
-        server.source.is_some() && server.log.common_entries(&self.servers[writer].log) == server.log.len()
+        server.source.is_some()
+            && server.log.common_entries(&self.servers[writer].log) == server.log.len()
     }
 
     pub fn next_id(&mut self) -> u32 {
@@ -145,9 +164,19 @@ impl Cluster {
         let id = self.next_id();
         let server = &mut self.servers[at];
         // Entries differ in length, so that diverged logs rarely end at the same position.
-        let size = if self.product.has_gtids() { 1 } else { 80 + u64::from(id * 29 % 41) };
+        let size = if self.product.has_gtids() {
+            1
+        } else {
+            80 + u64::from(id * 29 % 41)
+        };
         let gtid = (at, server.log.next_gtid(self.product, at));
-        server.log.push(Entry { id, change, gtid, size, at: self.now });
+        server.log.push(Entry {
+            id,
+            change,
+            gtid,
+            size,
+            at: self.now,
+        });
         server.replayed = server.log.len();
     }
 
@@ -234,7 +263,9 @@ impl Cluster {
     }
 
     pub fn replicate(&mut self, at: usize) {
-        let Some(from) = self.servers[at].source else { return };
+        let Some(from) = self.servers[at].source else {
+            return;
+        };
         if !self.servers[at].is_running() {
             return;
         }
@@ -242,25 +273,40 @@ impl Cluster {
             && self.servers[from].is_running()
             && match self.product {
                 Product::Valkey => self.synchronise(at, from),
-                product => self.servers[at].log.can_follow(product, from, &self.servers[from].log),
+                product => self.servers[at]
+                    .log
+                    .can_follow(product, from, &self.servers[from].log),
             };
         let standby = &self.servers[at];
         let source = &self.servers[from];
         let mut entries = Vec::new();
         let mut connection = None;
         if !self.are_linked(at, from) || source.power == Power::Dead {
-            connection = standby.connection.filter(|open| self.now - open.heard_at < STREAM_TIMEOUT);
+            connection = standby
+                .connection
+                .filter(|open| self.now - open.heard_at < STREAM_TIMEOUT);
         } else if is_accepted {
             // A MySQL replica passes on only what it has applied.
-            let sent = if self.product.has_gtids() { source.replayed } else { source.log.len() };
-            connection = Some(Connection { heard_at: self.now, position: source.log.end().position });
+            let sent = if self.product.has_gtids() {
+                source.replayed
+            } else {
+                source.log.len()
+            };
+            connection = Some(Connection {
+                heard_at: self.now,
+                position: source.log.end().position,
+            });
             if !standby.is_congested {
-                entries = standby.log.missing(self.product, &source.log.entries()[..sent]);
+                entries = standby
+                    .log
+                    .missing(self.product, &source.log.entries()[..sent]);
             }
         }
         let standby = &mut self.servers[at];
         standby.connection = connection;
-        entries.into_iter().for_each(|entry| standby.log.push(entry));
+        entries
+            .into_iter()
+            .for_each(|entry| standby.log.push(entry));
         if !standby.is_paused {
             standby.replayed = standby.log.len();
         }
@@ -272,10 +318,27 @@ impl std::fmt::Display for Cluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         for (at, server) in self.servers.iter().enumerate() {
             let region = self.regions[server.region];
-            write!(f, "\n          s{at} in r{}: {:?} {:?}", server.region, server.power, server.role())?;
-            server.source.map_or(Ok(()), |source| write!(f, " of s{source}"))?;
-            if let Some(Object { primary, source, is_away, .. }) = self.objects.get(at) {
-                write!(f, ", declared: primary s{primary}, source s{source}, API away: {is_away}")?;
+            write!(
+                f,
+                "\n          s{at} in r{}: {:?} {:?}",
+                server.region,
+                server.power,
+                server.role()
+            )?;
+            server
+                .source
+                .map_or(Ok(()), |source| write!(f, " of s{source}"))?;
+            if let Some(Object {
+                primary,
+                source,
+                is_away,
+                ..
+            }) = self.objects.get(at)
+            {
+                write!(
+                    f,
+                    ", declared: primary s{primary}, source s{source}, API away: {is_away}"
+                )?;
             }
             for (is, what) in [
                 (server.connection.is_some(), "connected"),
@@ -289,9 +352,18 @@ impl std::fmt::Display for Cluster {
             }
             match self.product {
                 Product::Valkey => write!(f, ", {}:", server.offsets())?,
-                _ => write!(f, ", timeline {}, position {}:", server.timeline(), server.position())?,
+                _ => write!(
+                    f,
+                    ", timeline {}, position {}:",
+                    server.timeline(),
+                    server.position()
+                )?,
             }
-            server.log.entries().iter().try_for_each(|entry| write!(f, " {entry}"))?;
+            server
+                .log
+                .entries()
+                .iter()
+                .try_for_each(|entry| write!(f, " {entry}"))?;
         }
         Ok(())
     }

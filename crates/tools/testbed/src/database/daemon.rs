@@ -74,15 +74,20 @@ pub(super) struct Obligation {
 
 impl Daemon {
     pub fn new(cluster: &Cluster, rng: &mut fastrand::Rng) -> Self {
-        let nodes = (0..).zip(&cluster.servers).map(|(port, server)| DatabaseNode {
-            region: format!("r{}", server.region),
-            target: DatabaseTarget {
-                address: HostPort { host: "db".to_owned(), port },
-                user: String::new(),
-                database: String::new(),
-                tls: PostgresTls::Disable,
-            },
-        });
+        let nodes = (0..)
+            .zip(&cluster.servers)
+            .map(|(port, server)| DatabaseNode {
+                region: format!("r{}", server.region),
+                target: DatabaseTarget {
+                    address: HostPort {
+                        host: "db".to_owned(),
+                        port,
+                    },
+                    user: String::new(),
+                    database: String::new(),
+                    tls: PostgresTls::Disable,
+                },
+            });
         let has_gtids = cluster.product.has_gtids();
         let replication = (rng.u32(..3) > 0).then(|| ("replica".to_owned(), None));
         let entries = [0, 3, 1000][rng.usize(..3)];
@@ -159,7 +164,11 @@ impl Daemon {
     pub fn op_for(&self, target: usize) -> DatabaseOp {
         let mut op = self.op.clone();
         op.region.clone_from(&self.op.nodes[target].region);
-        let first = op.nodes.iter().position(|node| node.region == op.region).unwrap_or(target);
+        let first = op
+            .nodes
+            .iter()
+            .position(|node| node.region == op.region)
+            .unwrap_or(target);
         op.nodes.swap(first, target);
         op.writer_log = self.memory.log.clone().map(Box::new);
         op.context = self.context();
@@ -175,15 +184,26 @@ impl Daemon {
     }
 
     pub fn owes_fence(&self, server: usize) -> bool {
-        self.obligations.iter().any(|obligation| obligation.server == server)
+        self.obligations
+            .iter()
+            .any(|obligation| obligation.server == server)
     }
 
     fn owe(&mut self, op: DatabaseOp, execution: u64) {
         let server = op.nodes.iter().find(|node| {
-            op.owed.as_ref().is_some_and(|owed| owed.server.as_ref() == Some(&node.target.address))
+            op.owed
+                .as_ref()
+                .is_some_and(|owed| owed.server.as_ref() == Some(&node.target.address))
         });
-        let Some(server) = server.map(server_of) else { return };
+        let Some(server) = server.map(server_of) else {
+            return;
+        };
         let key = format!("e{execution}/writer/owed-{}", self.next_token().index);
-        self.obligations.push(Obligation { server, op, key, act: Act::Apply });
+        self.obligations.push(Obligation {
+            server,
+            op,
+            key,
+            act: Act::Apply,
+        });
     }
 }

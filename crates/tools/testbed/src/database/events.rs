@@ -28,7 +28,8 @@ impl World {
         self.oversee();
     }
 
-    /// Lets a rejoin work for a while, with other events between its steps. What is left continues during later events.
+    /// Lets a rejoin work for a while, with other events between its steps. What is left continues
+    /// during later events.
     fn run_rejoin(&mut self) {
         self.begin_rejoin();
         for _ in 0..self.rng.u32(..40) {
@@ -78,10 +79,15 @@ impl World {
             self.pass(seconds);
             self.oversee();
         }
-        if self.daemon.is_running && self.violation.is_none() { Ok(()) } else { Err(End::Unknown) }
+        if self.daemon.is_running && self.violation.is_none() {
+            Ok(())
+        } else {
+            Err(End::Unknown)
+        }
     }
 
-    /// Applications commit wherever they can, PostgreSQL writes checkpoints, and Valkey sends pings.
+    /// Applications commit wherever they can, PostgreSQL writes checkpoints, and Valkey sends
+    /// pings.
     pub fn work(&mut self) {
         for at in self.cluster.all() {
             let server = &self.cluster.servers[at];
@@ -111,11 +117,17 @@ impl World {
         let Some(at) = self.any_server(|world, at| {
             let server = &world.cluster.servers[at];
             match fault {
-                Fault::PausedReplay | Fault::PrivilegedWriter if server.product == Product::Valkey => false,
+                Fault::PausedReplay | Fault::PrivilegedWriter
+                    if server.product == Product::Valkey =>
+                {
+                    false
+                }
                 Fault::Congestion | Fault::PausedReplay | Fault::Repoint => !server.is_primary(),
                 Fault::Filter => !server.is_primary() && server.product.has_gtids(),
                 Fault::ManualPromotion => !server.is_primary() && server.is_running(),
-                Fault::UndoneFence => server.is_primary() && server.is_running() && !server.is_open(),
+                Fault::UndoneFence => {
+                    server.is_primary() && server.is_running() && !server.is_open()
+                }
                 _ => server.is_primary() || !prefers_primary,
             }
         }) else {
@@ -132,9 +144,17 @@ impl World {
         let server = &mut self.cluster.servers[at];
         let region = server.region;
         match fault {
-            Fault::Crash => server.stop(if rng.bool() { Power::Stopped } else { Power::Dead }),
+            Fault::Crash => server.stop(if rng.bool() {
+                Power::Stopped
+            } else {
+                Power::Dead
+            }),
             Fault::Outage => {
-                let own = self.cluster.servers.iter_mut().filter(|server| server.region == region);
+                let own = self
+                    .cluster
+                    .servers
+                    .iter_mut()
+                    .filter(|server| server.region == region);
                 own.for_each(|server| server.stop(Power::Dead));
             }
             Fault::Partition => {
@@ -149,9 +169,16 @@ impl World {
                 self.truth.may_have_diverged = true;
                 let entries = server.log.entries();
                 // A crash loses only what was not flushed, and Pointsman's own commits are.
-                let unflushed =
-                    entries.iter().rev().take(3).take_while(|it| matches!(it.change, Change::Commit(_)));
-                let most = if fault == Fault::LostTail { unflushed.count() } else { entries.len().min(12) };
+                let unflushed = entries
+                    .iter()
+                    .rev()
+                    .take(3)
+                    .take_while(|it| matches!(it.change, Change::Commit(_)));
+                let most = if fault == Fault::LostTail {
+                    unflushed.count()
+                } else {
+                    entries.len().min(12)
+                };
                 server.truncate(entries.len() - rng.usize(most.min(1)..=most));
                 server.stop(Power::Stopped);
                 if fault == Fault::Restore
@@ -162,7 +189,9 @@ impl World {
                     self.cluster.write(at, Change::Timeline);
                 }
                 // Its standbys notice that it has stopped, unless they are cut off.
-                self.cluster.all().for_each(|standby| self.cluster.notice_stop(standby, at));
+                self.cluster
+                    .all()
+                    .for_each(|standby| self.cluster.notice_stop(standby, at));
                 self.cluster.start(at);
             }
             Fault::ManualPromotion | Fault::UndoneFence => {
@@ -177,9 +206,15 @@ impl World {
                 }
                 self.cluster.open(at);
             }
-            Fault::Repoint => self.cluster.repoint(at, (at + rng.usize(1..servers)) % servers),
+            Fault::Repoint => self
+                .cluster
+                .repoint(at, (at + rng.usize(1..servers)) % servers),
             Fault::PrivilegedWriter => {
-                server.privileged = Some(if rng.bool() { Privileged::Visible } else { Privileged::Fleeting });
+                server.privileged = Some(if rng.bool() {
+                    Privileged::Visible
+                } else {
+                    Privileged::Fleeting
+                });
             }
             Fault::ApiAway => self.cluster.objects[at].is_away = true,
             Fault::DaemonCrash => self.daemon.crash(),
@@ -221,9 +256,12 @@ impl World {
         self.heal(at);
     }
 
-    /// An operator lets some servers follow a writer, by a rewind or a new copy where their logs have diverged.
+    /// An operator lets some servers follow a writer, by a rewind or a new copy where their logs
+    /// have diverged.
     fn rebuild(&mut self) {
-        let Some(writer) = self.rng.choice(self.cluster.writers()) else { return };
+        let Some(writer) = self.rng.choice(self.cluster.writers()) else {
+            return;
+        };
         let takes_all = self.rng.bool();
         for at in self.cluster.all().filter(|at| *at != writer) {
             let server = &self.cluster.servers[at];
@@ -268,13 +306,20 @@ impl World {
         if self.daemon.execution.is_none() {
             let is_sensible = self.rng.u32(..4) > 0;
             let Some(target) = self.any_server(|world, at| {
-                world.cluster.answers(at) && !(is_sensible && world.cluster.servers[at].is_primary())
+                world.cluster.answers(at)
+                    && !(is_sensible && world.cluster.servers[at].is_primary())
             }) else {
                 return;
             };
-            let from = Some(self.daemon.dns).filter(|from| *from != self.cluster.servers[target].region);
-            let readers =
-                [(); 2].map(|()| if from.is_some() && self.rng.u32(..5) == 0 { from } else { None });
+            let from =
+                Some(self.daemon.dns).filter(|from| *from != self.cluster.servers[target].region);
+            let readers = [(); 2].map(|()| {
+                if from.is_some() && self.rng.u32(..5) == 0 {
+                    from
+                } else {
+                    None
+                }
+            });
             self.begin(target, readers);
         }
         self.approve();

@@ -20,7 +20,8 @@ pub(super) enum Fault {
     Repoint,
     PrivilegedWriter,
     DaemonCrash,
-    /// The daemon is down for a long time, while a server that is cut off from other regions works and then dies.
+    /// The daemon is down for a long time, while a server that is cut off from other regions works
+    /// and then dies.
     Blackout,
     /// Roles are disarmed or automation is switched off, or the reverse.
     Switch,
@@ -49,5 +50,9 @@ pub(super) fn choose_faults(rng: &mut fastrand::Rng) -> Vec<Fault> {
         Blackout,
         Switch,
     ];
-    optional.into_iter().filter(|_| rng.u32(..3) == 0).chain([Crash]).collect()
+    optional
+        .into_iter()
+        .filter(|_| rng.u32(..3) == 0)
+        .chain([Crash])
+        .collect()
 }

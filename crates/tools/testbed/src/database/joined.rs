@@ -1,7 +1,8 @@
-//! The model as the database of simulated daemons: a server in each of two regions, their guards, and the agent.
+//! The model as the database of simulated daemons: a server in each of two regions, their guards,
+//! and the agent.
 //!
-//! The caller advances the time. An attempt takes one step each second, so faults and the daemons' decisions fall between
-//! its steps.
+//! The caller advances the time. An attempt takes one step each second, so faults and the daemons'
+//! decisions fall between its steps.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -11,7 +12,8 @@ use pointsman_promotion::{
     self as promotion, AttemptPlan, AttemptVerdict, Awaited, RegionGuards, RequestTerms, Step,
 };
 use pointsman_workflow::{
-    Act, Call, DatabaseOp, Effect, NodeMemory, Outcome, PROMOTION, RequestState, RetryAdvice, Shut, Takeovers,
+    Act, Call, DatabaseOp, Effect, NodeMemory, Outcome, PROMOTION, RequestState, RetryAdvice, Shut,
+    Takeovers,
 };
 
 use super::World;
@@ -22,8 +24,8 @@ use super::log::Change;
 use super::observe::wall;
 use super::server::Power;
 
-/// The seconds from a guard's last renewal until it stops its writer, until its lease ends, and until a promotion relies
-/// on that.
+/// The seconds from a guard's last renewal until it stops its writer, until its lease ends, and
+/// until a promotion relies on that.
 const GUARD_STOPS_AFTER: u64 = 15;
 const GUARD_LEASE: u64 = 20;
 const GUARD_PROVEN_AFTER: u64 = 23;
@@ -70,18 +72,33 @@ impl Agent {
     }
 
     fn failure(&self, reason: String, retry: RetryAdvice) -> Outcome {
-        let effect =
-            if self.has_acted || self.attempt.has_shut_out { Effect::Possible } else { Effect::None };
-        Outcome::NotApplied { reason, retry, shut: None, effect }
+        let effect = if self.has_acted || self.attempt.has_shut_out {
+            Effect::Possible
+        } else {
+            Effect::None
+        };
+        Outcome::NotApplied {
+            reason,
+            retry,
+            shut: None,
+            effect,
+        }
     }
 }
 
 impl Database {
     /// A healthy database.
     pub fn new(has_guards: bool) -> Self {
-        let mut world = World { is_joined: true, ..World::new(0, false, Cluster::pair) };
+        let mut world = World {
+            is_joined: true,
+            ..World::new(0, false, Cluster::pair)
+        };
         world.cluster.has_guards = has_guards;
-        Self { world, faults: [None; 2], renewed_at: [0; 2] }
+        Self {
+            world,
+            faults: [None; 2],
+            renewed_at: [0; 2],
+        }
     }
 
     /// Begins or ends a fault. A server without one starts as soon as its guard allows.
@@ -105,7 +122,12 @@ impl Database {
             }
             let cluster = &mut self.world.cluster;
             let is_barred = cluster.regions[at].is_barred;
-            if !is_barred && !matches!(self.faults[at], Some((Fault::PoweredOff | Fault::CutOff, _))) {
+            if !is_barred
+                && !matches!(
+                    self.faults[at],
+                    Some((Fault::PoweredOff | Fault::CutOff, _))
+                )
+            {
                 self.renewed_at[at] = now;
             }
             let server = &mut cluster.servers[at];
@@ -140,7 +162,10 @@ impl Database {
 
     /// Whether a server's guard has a lease; `None` without guards.
     pub fn has_lease(&self, at: usize) -> Option<bool> {
-        self.world.cluster.has_guards.then(|| self.world.cluster.now < self.renewed_at[at] + GUARD_LEASE)
+        self.world
+            .cluster
+            .has_guards
+            .then(|| self.world.cluster.now < self.renewed_at[at] + GUARD_LEASE)
     }
 
     /// Makes a server a new copy of the other.
@@ -174,13 +199,19 @@ impl Database {
         let mut attempt = Attempt::new(world, op.clone(), Act::Observe, String::new(), Vec::new());
         attempt.observe(world, true);
         let guards = RegionGuards {
-            lease: world.cluster.has_guards.then_some(Duration::from_secs(GUARD_LEASE)),
+            lease: world
+                .cluster
+                .has_guards
+                .then_some(Duration::from_secs(GUARD_LEASE)),
             would_stop_writer: false,
         };
         promotion::takeovers(
             &attempt.snapshot,
             op,
-            &op.nodes.iter().map(|node| (node.region.clone(), guards)).collect(),
+            &op.nodes
+                .iter()
+                .map(|node| (node.region.clone(), guards))
+                .collect(),
         )
     }
 
@@ -200,14 +231,29 @@ impl Database {
     /// Begins a site's call.
     pub fn call(&mut self, call: &Call, op: &DatabaseOp, unreached: Unreached) -> Agent {
         let world = self.seen_from(unreached);
-        let approved =
-            if call.approved { call.hazards.clone().unwrap_or_default() } else { Default::default() };
-        let mut attempt = Attempt::new(world, op.clone(), call.act, call.idempotency_key(), approved);
+        let approved = if call.approved {
+            call.hazards.clone().unwrap_or_default()
+        } else {
+            Default::default()
+        };
+        let mut attempt = Attempt::new(
+            world,
+            op.clone(),
+            call.act,
+            call.idempotency_key(),
+            approved,
+        );
         attempt.token = call.token;
         attempt.took_over = RequestTerms::of(op).map(|terms| terms.took_over);
         attempt.begin(world);
         let deadline = attempt.began + call.timeout.as_secs() * 2 / 3;
-        Agent { attempt, deadline, plan: Box::default(), steps: VecDeque::new(), has_acted: false }
+        Agent {
+            attempt,
+            deadline,
+            plan: Box::default(),
+            steps: VecDeque::new(),
+            has_acted: false,
+        }
     }
 
     /// Lets a call work for a second. Returns its outcome once it has ended.
@@ -219,7 +265,8 @@ impl Database {
     ) -> Option<Outcome> {
         self.seen_from(unreached);
         let outcome = self.step(agent, is_withdrawn).err()?;
-        if matches!(outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. }) && outcome.request().is_none()
+        if matches!(outcome, Outcome::NotApplied { .. } | Outcome::Ask { .. })
+            && outcome.request().is_none()
         {
             agent.attempt.clean_up(&mut self.world, &End::NotApplied);
         }
@@ -233,9 +280,14 @@ impl Database {
             let state = request.state;
             let reason = format!("{:?}", request.state);
             let mut regions = attempt.op.nodes.iter().map(|node| &node.region);
-            let region = regions.find(|it| attempt.has_shut_out && **it != attempt.op.region).cloned();
-            let shut =
-                Some(Box::new(Shut { request: Some(request), region, ..Shut::since(wall(attempt.began)) }));
+            let region = regions
+                .find(|it| attempt.has_shut_out && **it != attempt.op.region)
+                .cloned();
+            let shut = Some(Box::new(Shut {
+                request: Some(request),
+                region,
+                ..Shut::since(wall(attempt.began))
+            }));
             return Err(match state {
                 RequestState::Announced => Outcome::NotApplied {
                     reason,
@@ -243,14 +295,23 @@ impl Database {
                     shut,
                     effect: Effect::Possible,
                 },
-                RequestState::Unconfirmed | RequestState::Accepted => Outcome::Unknown { reason, shut },
+                RequestState::Unconfirmed | RequestState::Accepted => {
+                    Outcome::Unknown { reason, shut }
+                }
             });
         }
         if is_withdrawn && attempt.op.sent_request().is_some() {
-            return Err(Outcome::Unknown { reason: "resolved".to_owned(), shut: None });
+            return Err(Outcome::Unknown {
+                reason: "resolved".to_owned(),
+                shut: None,
+            });
         }
         let is_back = promotion::reason_to_yield(&attempt.snapshot, &attempt.request()).is_some();
-        if (is_withdrawn || is_back) && attempt.promotes() && !agent.has_acted && !attempt.has_shut_out {
+        if (is_withdrawn || is_back)
+            && attempt.promotes()
+            && !agent.has_acted
+            && !attempt.has_shut_out
+        {
             return Err(Outcome::yielded("the outage may be over".to_owned()));
         }
         if agent.steps.is_empty() && !self.assess(agent)? {
@@ -262,7 +323,11 @@ impl Database {
                 return Ok(());
             }
             agent.has_acted |= !step.is_preparation();
-            if agent.attempt.perform(&mut self.world, &agent.plan, &step).is_err() {
+            if agent
+                .attempt
+                .perform(&mut self.world, &agent.plan, &step)
+                .is_err()
+            {
                 return Err(agent.failure(format!("{step:?} has failed"), RetryAdvice::Backoff));
             }
             match step {
@@ -285,7 +350,10 @@ impl Database {
                 let token = promotion.map(|(_, token)| (PROMOTION.to_owned(), token.to_string()));
                 Outcome::applied_owing("done".to_owned(), BTreeMap::from_iter(token), owed)
             }
-            _ => Outcome::Unreachable { reason: "no answer".to_owned(), shut: None },
+            _ => Outcome::Unreachable {
+                reason: "no answer".to_owned(),
+                shut: None,
+            },
         })
     }
 
@@ -310,7 +378,11 @@ impl Database {
             AttemptVerdict::Refuse(refusals) => {
                 Err(agent.failure(refusals[0].to_string(), refusals[0].retry))
             }
-            AttemptVerdict::Ask { question, hazards } => Err(Outcome::Ask { question, hazards, shut: None }),
+            AttemptVerdict::Ask { question, hazards } => Err(Outcome::Ask {
+                question,
+                hazards,
+                shut: None,
+            }),
             AttemptVerdict::Unreachable(reason) => Err(Outcome::Unreachable { reason, shut: None }),
             AttemptVerdict::Stale(reason) => Err(Outcome::Stale { reason }),
         }

@@ -15,7 +15,11 @@ const CALLS_MAX: u32 = 5;
 
 impl World {
     fn copy(&self, purpose: &str) -> Self {
-        let mut copy = Self { interference: 0, reached: [].into(), ..self.clone() };
+        let mut copy = Self {
+            interference: 0,
+            reached: [].into(),
+            ..self.clone()
+        };
         trace!(copy, "from here on without faults: {purpose}");
         copy.daemon.execution = None;
         copy.cancel_rejoins();
@@ -46,18 +50,23 @@ impl World {
         false
     }
 
-    /// The writer, if all servers answer, and each of the others follows it or is closed and was replaced.
+    /// The writer, if all servers answer, and each of the others follows it or is closed and was
+    /// replaced.
     fn healthy_writer(&self) -> Option<usize> {
         let cluster = &self.cluster;
-        let [writer] = cluster.writers()[..] else { return None };
+        let [writer] = cluster.writers()[..] else {
+            return None;
+        };
         let own = &cluster.servers[writer];
         let is_fine = |at: usize| {
             let server = &cluster.servers[at];
-            let is_faulty =
-                server.is_congested || server.is_paused || server.is_filtered || server.privileged.is_some();
+            let is_faulty = server.is_congested
+                || server.is_paused
+                || server.is_filtered
+                || server.privileged.is_some();
             let is_replaced = server.is_primary() && promotion_in(server) < promotion_in(own);
-            let follows =
-                server.source == Some(writer) && server.log.common_entries(&own.log) == server.log.len();
+            let follows = server.source == Some(writer)
+                && server.log.common_entries(&own.log) == server.log.len();
             cluster.answers(at)
                 && cluster.are_linked(at, writer)
                 && !is_faulty
@@ -96,19 +105,43 @@ impl World {
             }
             let mut copy = copy.clone();
             let follows = copy.rejoin(writer, target, false);
-            self.judge(copy, follows, "the old writer rejoins without a question after a planned move");
+            self.judge(
+                copy,
+                follows,
+                "the old writer rejoins without a question after a planned move",
+            );
         }
-        self.judge(copy, has_moved, "a healthy planned move succeeds without a question");
+        self.judge(
+            copy,
+            has_moved,
+            "a healthy planned move succeeds without a question",
+        );
 
-        // A writer that an operator has put in place of the recorded one, or opened after a fence, is not an ordinary one.
+        // A writer that an operator has put in place of the recorded one, or opened after a fence,
+        // is not an ordinary one.
         let own = &self.cluster.servers[writer];
-        let is_ordinary = self.daemon.promotion.is_none_or(|(_, token)| promotion_in(own) >= token)
-            && own.applied().record.as_ref().is_none_or(|record| !record.is_fence())
-            && self.cluster.servers.iter().all(|server| server.is_open() || !server.is_primary());
+        let is_ordinary = self
+            .daemon
+            .promotion
+            .is_none_or(|(_, token)| promotion_in(own) >= token)
+            && own
+                .applied()
+                .record
+                .as_ref()
+                .is_none_or(|record| !record.is_fence())
+            && self
+                .cluster
+                .servers
+                .iter()
+                .all(|server| server.is_open() || !server.is_primary());
         if is_ordinary {
             let mut copy = self.copy("the writer fails");
             copy.daemon.op.unreachable_writer = UnreachableWriter::Promote;
-            let power = if copy.rng.bool() { Power::Stopped } else { Power::Dead };
+            let power = if copy.rng.bool() {
+                Power::Stopped
+            } else {
+                Power::Dead
+            };
             copy.cluster.servers[writer].stop(power);
             let seconds = copy.rng.u64(1..30);
             copy.pass(seconds);
@@ -117,21 +150,27 @@ impl World {
         }
     }
 
-    /// If the readiness test finds no obstacle, a move succeeds. In a healthy cluster it finds none.
+    /// If the readiness test finds no obstacle, a move succeeds. In a healthy cluster it finds
+    /// none.
     fn check_readiness(&mut self, region: usize) {
         let mut copy = self.copy("a readiness test and a move");
         let op = copy.daemon.op_for(0);
         let mut inspection = Attempt::new(&mut copy, op, Act::Observe, String::new(), Vec::new());
         inspection.observe(&mut copy, true);
-        let findings = promotion::readiness(&inspection.snapshot, &inspection.snapshot, &inspection.op);
+        let findings =
+            promotion::readiness(&inspection.snapshot, &inspection.snapshot, &inspection.op);
         trace!(copy, "{findings:?}");
         let name = format!("r{region}");
-        let stops =
-            |finding: &ReadinessFinding| finding.stops && finding.to.as_ref().is_none_or(|to| *to == name);
+        let stops = |finding: &ReadinessFinding| {
+            finding.stops && finding.to.as_ref().is_none_or(|to| *to == name)
+        };
         let is_ready = !findings.iter().any(stops);
 
         let servers = &self.cluster.servers;
-        let own = self.cluster.all().filter(|at| servers[*at].region == region);
+        let own = self
+            .cluster
+            .all()
+            .filter(|at| servers[*at].region == region);
         let target = own.min_by_key(|at| {
             let server = &servers[*at];
             (
@@ -141,28 +180,40 @@ impl World {
                 server.connection.is_none(),
             )
         });
-        let Some(target) = target.filter(|at| servers[*at].role() != WriteRole::Writer) else { return };
-        // Unknowable: that a connected standby will receive nothing, and that a short session will write.
+        let Some(target) = target.filter(|at| servers[*at].role() != WriteRole::Writer) else {
+            return;
+        };
+        // Unknowable: that a connected standby will receive nothing, and that a short session will
+        // write.
         let is_predictable = self.cluster.all().all(|at| {
             let server = &servers[at];
-            let is_cut_off =
-                server.connection.is_some_and(|connection| connection.heard_at < self.cluster.now);
+            let is_cut_off = server
+                .connection
+                .is_some_and(|connection| connection.heard_at < self.cluster.now);
             !server.is_congested && !is_cut_off && server.privileged != Some(Privileged::Fleeting)
         });
-        // A limit of the rules: after a promotion by hand, only the old fence record shows that the old writer has
-        // nothing of its own. The move replaces that record, and then asks.
+        // A limit of the rules: after a promotion by hand, only the old fence record shows that the
+        // old writer has nothing of its own. The move replaces that record, and then asks.
         let is_reopened = |at: usize| {
             servers[at].is_open()
-                && servers[at].applied().record.as_ref().is_some_and(|record| record.is_fence())
+                && servers[at]
+                    .applied()
+                    .record
+                    .as_ref()
+                    .is_some_and(|record| record.is_fence())
         };
-        // Another: a demoted writer no longer shows where its timeline began. The move then asks about a server on a
-        // later timeline, and about one on an earlier timeline that no recorded promotion has replaced.
+        // Another: a demoted writer no longer shows where its timeline began. The move then asks
+        // about a server on a later timeline, and about one on an earlier timeline that no recorded
+        // promotion has replaced.
         let is_apart = |at: usize| {
             let order = servers[at].timeline().cmp(&servers[target].timeline());
             let is_replaced = promotion_in(&servers[at]) < promotion_in(&servers[target]);
             self.cluster.has_operator() && (order.is_gt() || (order.is_lt() && !is_replaced))
         };
-        if is_ready && is_predictable && !self.cluster.all().any(|at| is_reopened(at) || is_apart(at)) {
+        if is_ready
+            && is_predictable
+            && !self.cluster.all().any(|at| is_reopened(at) || is_apart(at))
+        {
             let has_moved = copy.move_to(target, false);
             self.judge(copy, has_moved, "a move succeeds if the cluster is ready");
         } else if self.healthy_writer().is_some() && !servers[target].is_primary() {
@@ -170,9 +221,10 @@ impl World {
         }
     }
 
-    /// After all faults have ended, actions that Pointsman offers lead to exactly one writer: an execution with
-    /// approvals, if need be after the other primaries were stopped and stuck promotions withdrawn, as its refusals
-    /// advise. Rejoins then make every PostgreSQL or Valkey server follow that writer.
+    /// After all faults have ended, actions that Pointsman offers lead to exactly one writer: an
+    /// execution with approvals, if need be after the other primaries were stopped and stuck
+    /// promotions withdrawn, as its refusals advise. Rejoins then make every PostgreSQL or Valkey
+    /// server follow that writer.
     pub fn check_recovery(&mut self) {
         if self.violation.is_some() {
             return;
@@ -180,15 +232,25 @@ impl World {
         let mut healed = self.copy("recovery");
         healed.daemon.is_running = true;
         healed.daemon.switches = (true, true);
-        healed.cluster.regions.iter_mut().for_each(|region| region.is_barred = false);
+        healed
+            .cluster
+            .regions
+            .iter_mut()
+            .for_each(|region| region.is_barred = false);
         healed.cluster.all().for_each(|at| healed.heal(at));
         healed.pass(2);
         healed.settle();
         let mut last = None;
-        let ways = [false, true].into_iter().flat_map(|stops| self.cluster.all().map(move |at| (stops, at)));
+        let ways = [false, true]
+            .into_iter()
+            .flat_map(|stops| self.cluster.all().map(move |at| (stops, at)));
         for (stops_others, target) in ways {
             let mut copy = healed.clone();
-            for at in self.cluster.all().filter(|at| stops_others && *at != target) {
+            for at in self
+                .cluster
+                .all()
+                .filter(|at| stops_others && *at != target)
+            {
                 if copy.cluster.servers[at].accepts_writes() {
                     copy.cluster.servers[at].stop(Power::Stopped);
                 }
@@ -210,20 +272,31 @@ impl World {
             }
         }
         if let Some((copy, has_recovered)) = last {
-            self.judge(copy.clone(), has_recovered, "offered actions lead to one writer");
+            self.judge(
+                copy.clone(),
+                has_recovered,
+                "offered actions lead to one writer",
+            );
             if let ([writer], Product::Postgres | Product::Valkey) =
                 (&copy.cluster.writers()[..], self.cluster.product)
                 && !self.cluster.has_operator()
             {
                 let mut copy = copy.clone();
                 // Valkey's stage may advise to rejoin another region first.
-                let passes =
-                    if self.cluster.product == Product::Valkey { self.cluster.regions.len() } else { 1 };
+                let passes = if self.cluster.product == Product::Valkey {
+                    self.cluster.regions.len()
+                } else {
+                    1
+                };
                 let all_follow = (0..passes).any(|_| {
                     let others = self.cluster.all().filter(|at| at != writer);
                     others.filter(|at| !copy.rejoin(*at, *writer, true)).count() == 0
                 });
-                self.judge(copy, all_follow, "rejoins make every server follow the writer");
+                self.judge(
+                    copy,
+                    all_follow,
+                    "rejoins make every server follow the writer",
+                );
             }
         }
     }

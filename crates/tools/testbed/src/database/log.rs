@@ -1,4 +1,5 @@
-//! The log of one server: PostgreSQL's write-ahead log, the binary log of MySQL or MariaDB, or Valkey's writes.
+//! The log of one server: PostgreSQL's write-ahead log, the binary log of MySQL or MariaDB, or
+//! Valkey's writes.
 
 use std::sync::Arc;
 
@@ -41,14 +42,18 @@ pub(super) enum Change {
     /// The acknowledged commit with this number.
     Commit(usize),
     /// The fence record. PostgreSQL changes the applications' login in the same transaction.
-    Record { record: Arc<FenceRecord>, can_login: bool },
+    Record {
+        record: Arc<FenceRecord>,
+        can_login: bool,
+    },
     /// PostgreSQL: an operator gives the applications their login back.
     Login,
     /// PostgreSQL: the transaction with which an attempt proves that commits are acknowledged.
     Proof,
     /// PostgreSQL: log without a transaction. A fenced server writes it too. Valkey: a ping.
     Checkpoint,
-    /// PostgreSQL: the beginning of a timeline. Its number is the next one in this log, so other logs may use it too.
+    /// PostgreSQL: the beginning of a timeline. Its number is the next one in this log, so other
+    /// logs may use it too.
     Timeline,
 }
 
@@ -91,7 +96,10 @@ pub(super) struct Log {
 
 impl Log {
     pub fn new() -> Self {
-        Self { entries: Vec::new(), contents: vec![Contents::default()] }
+        Self {
+            entries: Vec::new(),
+            contents: vec![Contents::default()],
+        }
     }
 
     pub fn entries(&self) -> &[Entry] {
@@ -142,34 +150,52 @@ impl Log {
 
     /// The number of the GTID that `server` gives its next transaction.
     pub fn next_gtid(&self, product: Product, server: usize) -> u64 {
-        1 + if product == Product::Mysql { self.end().gtids[server] } else { self.len() as u64 }
+        1 + if product == Product::Mysql {
+            self.end().gtids[server]
+        } else {
+            self.len() as u64
+        }
     }
 
     /// How many entries both logs have before they diverge.
     pub fn common_entries(&self, other: &Self) -> usize {
-        self.entries.iter().zip(&other.entries).take_while(|(own, its)| own.id == its.id).count()
+        self.entries
+            .iter()
+            .zip(&other.entries)
+            .take_while(|(own, its)| own.id == its.id)
+            .count()
     }
 
-    /// PostgreSQL: whether `other` has different entries under the number of this log's last timeline.
+    /// PostgreSQL: whether `other` has different entries under the number of this log's last
+    /// timeline.
     pub fn is_overwritten_in(&self, other: &Self) -> bool {
         let common = self.common_entries(other);
         common < self.len()
-            && other.contents[common + 1..].iter().any(|contents| contents.forks == self.end().forks)
+            && other.contents[common + 1..]
+                .iter()
+                .any(|contents| contents.forks == self.end().forks)
     }
 
     /// MySQL: the first entry that `other` lacks, although its GTIDs include that of the entry.
     pub fn reused_in(&self, other: &Self) -> Option<&Entry> {
-        self.entries[self.common_entries(other)..].iter().find(|own| {
-            own.gtid.1 <= other.end().gtids[own.gtid.0] && other.entries.iter().all(|its| its.id != own.id)
-        })
+        self.entries[self.common_entries(other)..]
+            .iter()
+            .find(|own| {
+                own.gtid.1 <= other.end().gtids[own.gtid.0]
+                    && other.entries.iter().all(|its| its.id != own.id)
+            })
     }
 
     /// Whether the server `sender`, which has the log `source`, accepts a standby with this log.
     pub fn can_follow(&self, product: Product, sender: usize, source: &Self) -> bool {
-        let Some(last) = self.entries.last() else { return true };
+        let Some(last) = self.entries.last() else {
+            return true;
+        };
         let same_place = source.entries.get(self.len() - 1);
         match product {
-            Product::Postgres | Product::Valkey => same_place.is_some_and(|entry| entry.id == last.id),
+            Product::Postgres | Product::Valkey => {
+                same_place.is_some_and(|entry| entry.id == last.id)
+            }
             Product::Mariadb => same_place.is_some_and(|entry| entry.gtid == last.gtid),
             // Transactions of other servers that only the replica has do not stop it.
             Product::Mysql => self.end().gtids[sender] <= source.end().gtids[sender],
@@ -182,7 +208,11 @@ impl Log {
             return source.get(self.len()..).unwrap_or_default().to_vec();
         }
         let known = &self.end().gtids;
-        source.iter().filter(|entry| entry.gtid.1 > known[entry.gtid.0]).cloned().collect()
+        source
+            .iter()
+            .filter(|entry| entry.gtid.1 > known[entry.gtid.0])
+            .cloned()
+            .collect()
     }
 }
 
@@ -191,21 +221,29 @@ impl Contents {
         let last = (0..).zip(self.gtids).filter(|(_, number)| *number > 0);
         match product {
             Product::Mysql => GtidSet::Mysql(
-                last.map(|(server, number)| (product.server_id(server as usize), vec![(1, number)]))
-                    .collect(),
+                last.map(|(server, number)| {
+                    (product.server_id(server as usize), vec![(1, number)])
+                })
+                .collect(),
             ),
             _ => GtidSet::Mariadb([(0, last.collect())].into()),
         }
     }
 }
 
-/// Commits are `c` and a number. Records are `f` (fencing), `F` (fenced) or `W` (writer), and the index of the token.
+/// Commits are `c` and a number. Records are `f` (fencing), `F` (fenced) or `W` (writer), and the
+/// index of the token.
 impl std::fmt::Display for Entry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.change {
             Change::Commit(number) => write!(f, "c{number}"),
             Change::Record { record, .. } => {
-                write!(f, "{}{}", ["f", "F", "W"][record.stage as usize], record.token.index)
+                write!(
+                    f,
+                    "{}{}",
+                    ["f", "F", "W"][record.stage as usize],
+                    record.token.index
+                )
             }
             Change::Login => f.write_str("login"),
             Change::Proof => f.write_str("proof"),

@@ -1,5 +1,5 @@
-//! A model of a replicated database, driven by a seed through the real rules of [`pointsman_promotion`],
-//! [`pointsman_cluster::WriterLog`] and [`pointsman_decide::databases`].
+//! A model of a replicated database, driven by a seed through the real rules of
+//! [`pointsman_promotion`], [`pointsman_cluster::WriterLog`] and [`pointsman_decide::databases`].
 //!
 //! | module | job |
 //! |---|---|
@@ -16,8 +16,9 @@
 //! | `liveness` | what must succeed |
 //! | `joined` | the servers and the agent alone, for the simulation of whole daemons |
 //!
-//! The checks use only the ground truth, never a conclusion of the rules. Where no observer could know the truth, a
-//! comment that begins with "Unknowable" says what is exempt. Patroni is not modelled.
+//! The checks use only the ground truth, never a conclusion of the rules. Where no observer could
+//! know the truth, a comment that begins with "Unknowable" says what is exempt. Patroni is not
+//! modelled.
 
 /// Adds a line to the story. The arguments are evaluated only if a story is kept.
 macro_rules! trace {
@@ -89,7 +90,11 @@ fn play(mut world: World) -> Report {
         }
     }
     world.check_recovery();
-    Report { violation: world.violation, story: world.story.unwrap_or_default(), reached: world.reached }
+    Report {
+        violation: world.violation,
+        story: world.story.unwrap_or_default(),
+        reached: world.reached,
+    }
 }
 
 /// Everything that exists in one run.
@@ -131,12 +136,20 @@ impl World {
             story: with_story.then(Vec::new),
             reached: BTreeMap::new(),
         };
-        world.faults.extend(world.cluster.has_operator().then_some(faults::Fault::ApiAway));
+        world.faults.extend(
+            world
+                .cluster
+                .has_operator()
+                .then_some(faults::Fault::ApiAway),
+        );
         let product = world.cluster.product;
         let guards = world.cluster.has_guards;
         let policy = world.daemon.op.unreachable_writer;
         let lag = world.daemon.op.maximum_lag;
-        trace!(world, "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}");
+        trace!(
+            world,
+            "{product:?}, guards: {guards}, unreachable_writer: {policy:?}, {lag:?}"
+        );
         trace!(world, "{}", world.cluster);
         world
     }

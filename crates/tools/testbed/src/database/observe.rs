@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use pointsman_base::{GroupId, Timestamp};
 use pointsman_cluster::{DatabaseFacts, Facts, LogEnd, NodeView, Round};
-use pointsman_promotion::{Absence, Concern, Defect, Log, RejoinStage, ReportedState, Server, Stream};
+use pointsman_promotion::{
+    Absence, Concern, Defect, Log, RejoinStage, ReportedState, Server, Stream,
+};
 use pointsman_workflow::{DatabaseNode, NodeRole};
 
 use super::cluster::{Cluster, STREAM_TIMEOUT};
@@ -54,7 +56,11 @@ impl Cluster {
     pub fn stream(&self, at: usize, connection: Option<Connection>) -> Stream {
         Stream {
             from: self.servers[at].source.map(address),
-            position: if self.is_postgres() { connection.map(|it| it.position) } else { None },
+            position: if self.is_postgres() {
+                connection.map(|it| it.position)
+            } else {
+                None
+            },
             silent_for: if self.product.has_gtids() {
                 None
             } else {
@@ -87,12 +93,18 @@ impl Cluster {
                 forked_at: server.forked_at,
             },
             Product::Valkey => Log::Offsets(server.offsets()),
-            Product::Mysql | Product::Mariadb => {
-                Log::Gtids { executed: applied.gtid_set(self.product), received: end.gtid_set(self.product) }
-            }
+            Product::Mysql | Product::Mariadb => Log::Gtids {
+                executed: applied.gtid_set(self.product),
+                received: end.gtid_set(self.product),
+            },
         };
-        let stream = server.connection.map(|connection| self.stream(at, Some(connection)));
-        let is_fenced = applied.record.as_ref().is_some_and(|record| record.stage == RejoinStage::Fenced);
+        let stream = server
+            .connection
+            .map(|connection| self.stream(at, Some(connection)));
+        let is_fenced = applied
+            .record
+            .as_ref()
+            .is_some_and(|record| record.stage == RejoinStage::Fenced);
         let is_standby = !server.is_primary();
         let defects = [
             (
@@ -104,16 +116,29 @@ impl Cluster {
             (server.is_paused, Concern::Promotion, "replay is paused"),
         ];
         let defects = defects.into_iter().filter(|(has, ..)| *has);
-        let last_commit_at = if postgres && is_standby { applied.last_transaction_at } else { None };
+        let last_commit_at = if postgres && is_standby {
+            applied.last_transaction_at
+        } else {
+            None
+        };
         ReportedState {
-            names: [address(at)].into_iter().chain(self.stream_name(at)).collect(),
+            names: [address(at)]
+                .into_iter()
+                .chain(self.stream_name(at))
+                .collect(),
             record: applied.record.as_deref().cloned(),
             stalled: (is_standby && (stream.is_none() || (server.is_paused && !postgres)))
                 .then(|| "it does not replicate".to_owned()),
             stream,
             last_commit: last_commit_at.map(|at| self.age(at)),
-            shut_out: Vec::from_iter((postgres && !is_standby && applied.is_shut).then(|| "app".to_owned())),
-            late_commits: if postgres && is_fenced { applied.since_record } else { 0 },
+            shut_out: Vec::from_iter(
+                (postgres && !is_standby && applied.is_shut).then(|| "app".to_owned()),
+            ),
+            late_commits: if postgres && is_fenced {
+                applied.since_record
+            } else {
+                0
+            },
             defects: defects
                 .map(|(_, concern, what)| Defect::new(concern, format!("s{at}: {what}")))
                 .collect(),
@@ -134,8 +159,8 @@ impl Cluster {
         }
     }
 
-    /// Where a PostgreSQL primary reports that its recovery has ended. A read-only MySQL server reports only that it has
-    /// written nothing since.
+    /// Where a PostgreSQL primary reports that its recovery has ended. A read-only MySQL server
+    /// reports only that it has written nothing since.
     pub fn resumed_at(&self, at: usize) -> Option<u64> {
         let server = &self.servers[at];
         let is_unwritten =
@@ -156,21 +181,37 @@ impl Cluster {
 
     fn facts(&self, at: usize, role: NodeRole) -> DatabaseFacts {
         let server = &self.servers[at];
-        let heard = if self.is_postgres() { server.connection } else { None };
-        let source = if self.is_postgres() { None } else { server.source };
+        let heard = if self.is_postgres() {
+            server.connection
+        } else {
+            None
+        };
+        let source = if self.is_postgres() {
+            None
+        } else {
+            server.source
+        };
         DatabaseFacts {
             system: if self.is_postgres() { SYSTEM } else { 0 },
             name: if self.is_postgres() {
                 String::new()
             } else {
-                self.stream_name(at).unwrap_or_else(|| self.product.server_id(at))
+                self.stream_name(at)
+                    .unwrap_or_else(|| self.product.server_id(at))
             },
             source: source.map(|source| match self.product {
                 Product::Valkey => server.offsets().current.id,
                 _ => self.product.server_id(source),
             }),
-            started: if self.is_postgres() { 1 + at as u64 + 10 * u64::from(server.starts) } else { 0 },
-            gtids: self.product.has_gtids().then(|| server.log.end().gtid_set(self.product)),
+            started: if self.is_postgres() {
+                1 + at as u64 + 10 * u64::from(server.starts)
+            } else {
+                0
+            },
+            gtids: self
+                .product
+                .has_gtids()
+                .then(|| server.log.end().gtid_set(self.product)),
             resumed_at: self.resumed_at(at),
             standby: role == NodeRole::Standby,
             fenced: role == NodeRole::Fenced,
@@ -182,7 +223,10 @@ impl Cluster {
                 server.applied().position
             },
             streaming: server.connection.is_some(),
-            writer_end: heard.map(|heard| LogEnd { position: heard.position, ago: self.age(heard.heard_at) }),
+            writer_end: heard.map(|heard| LogEnd {
+                position: heard.position,
+                ago: self.age(heard.heard_at),
+            }),
             ..DatabaseFacts::default()
         }
     }

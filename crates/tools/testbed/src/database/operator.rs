@@ -1,4 +1,5 @@
-//! CloudNativePG: a `Cluster` object for each server, and the operator that brings the server into the declared role.
+//! CloudNativePG: a `Cluster` object for each server, and the operator that brings the server into
+//! the declared role.
 
 use pointsman_promotion::{Declaration, DemotionToken, ProviderChange};
 
@@ -12,7 +13,9 @@ impl Cluster {
     }
 
     pub fn declarations(&self) -> Vec<Result<Declaration, String>> {
-        (0..self.objects.len()).map(|at| self.declaration(at)).collect()
+        (0..self.objects.len())
+            .map(|at| self.declaration(at))
+            .collect()
     }
 
     pub fn declaration(&self, at: usize) -> Result<Declaration, String> {
@@ -58,7 +61,9 @@ impl Cluster {
 
     /// Makes a server that is declared as a replica a standby of its declared source.
     pub fn follow_declaration(&mut self, at: usize) {
-        let Some(object) = self.objects.get(at).filter(|it| it.primary != at) else { return };
+        let Some(object) = self.objects.get(at).filter(|it| it.primary != at) else {
+            return;
+        };
         let source = Some(object.source).filter(|source| *source != at);
         let server = &mut self.servers[at];
         server.is_detached = source.is_none();
@@ -80,7 +85,9 @@ impl Cluster {
 
     /// One step of a server's operator.
     pub fn reconcile(&mut self, at: usize) {
-        let Some(object) = self.objects.get(at).filter(|it| !it.is_away).cloned() else { return };
+        let Some(object) = self.objects.get(at).filter(|it| !it.is_away).cloned() else {
+            return;
+        };
         let server = &self.servers[at];
         if object.is_demoting && server.power != Power::Dead {
             self.objects[at].is_demoting = false;
@@ -89,7 +96,11 @@ impl Cluster {
         } else if server.is_running() {
             match (object.primary == at, server.is_primary()) {
                 (true, true) => self.objects[at].demotion_token = None,
-                (true, false) if object.promotion_token.is_none_or(|it| it == self.token(at).text) => {
+                (true, false)
+                    if object
+                        .promotion_token
+                        .is_none_or(|it| it == self.token(at).text) =>
+                {
                     self.promote(at);
                 }
                 (true, false) => {}

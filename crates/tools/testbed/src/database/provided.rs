@@ -21,9 +21,19 @@ impl Attempt {
         at: usize,
         change: &ProviderChange,
     ) -> Result<(), End> {
-        let seen = self.snapshot.declarations[at].as_ref().map(|it| &it.version);
-        if !world.cluster.declaration(at).is_ok_and(|now| Ok(&now.version) == seen) {
-            return if matches!(change, ProviderChange::Fence(_)) { Ok(()) } else { Err(End::NotApplied) };
+        let seen = self.snapshot.declarations[at]
+            .as_ref()
+            .map(|it| &it.version);
+        if !world
+            .cluster
+            .declaration(at)
+            .is_ok_and(|now| Ok(&now.version) == seen)
+        {
+            return if matches!(change, ProviderChange::Fence(_)) {
+                Ok(())
+            } else {
+                Err(End::NotApplied)
+            };
         }
         match change {
             ProviderChange::Promote(_) | ProviderChange::Force => {
@@ -32,18 +42,23 @@ impl Attempt {
             ProviderChange::SwitchOver(_) => self.fenced.retain(|(fenced, _)| *fenced != at),
             ProviderChange::Fence(_) => {
                 world.reach("operator: cluster fenced");
-                let is_current = |(writer, token)| writer == at && self.sight.servers[at].promotion >= token;
+                let is_current =
+                    |(writer, token)| writer == at && self.sight.servers[at].promotion >= token;
                 let has_rival = |other: usize| {
                     let [own, others] = [at, other].map(|at| self.sight.servers[at]);
                     let is_later = others.is_primary
-                        && world.cluster.servers[other].timeline() > world.cluster.servers[at].timeline();
-                    other != at && (others.accepts_writes || is_later || others.promotion > own.promotion)
+                        && world.cluster.servers[other].timeline()
+                            > world.cluster.servers[at].timeline();
+                    other != at
+                        && (others.accepts_writes || is_later || others.promotion > own.promotion)
                 };
                 if !self.promotes()
                     && world.daemon.promotion.is_some_and(is_current)
                     && !world.cluster.all().any(has_rival)
                 {
-                    world.violate(format!("rule 9: the cluster of the current writer s{at} is fenced"));
+                    world.violate(format!(
+                        "rule 9: the cluster of the current writer s{at} is fenced"
+                    ));
                 }
             }
             ProviderChange::Rejoin(writer) => {
@@ -64,18 +79,32 @@ impl Attempt {
     ) -> Result<(), End> {
         self.session(world, at)?;
         let is_forced = *change == ProviderChange::Force;
-        world.reach(if is_forced { "operator: forced" } else { "operator: promoted with a token" });
-        let record = self.snapshot.state(at).and_then(|state| state.record.as_ref());
-        let was_planned = record
-            .is_some_and(|it| it.is_fence() && it.is_of(&self.key) && it.notes.was_writer == Some(true));
+        world.reach(if is_forced {
+            "operator: forced"
+        } else {
+            "operator: promoted with a token"
+        });
+        let record = self
+            .snapshot
+            .state(at)
+            .and_then(|state| state.record.as_ref());
+        let was_planned = record.is_some_and(|it| {
+            it.is_fence() && it.is_of(&self.key) && it.notes.was_writer == Some(true)
+        });
         if is_forced
             && was_planned
-            && self.approved.iter().all(|it| !matches!(it, Hazard::WithoutDemotion | Hazard::Ahead { .. }))
+            && self
+                .approved
+                .iter()
+                .all(|it| !matches!(it, Hazard::WithoutDemotion | Hazard::Ahead { .. }))
         {
-            world.violate(format!("rule 8: the planned move to s{at} is forced without an approval"));
+            world.violate(format!(
+                "rule 8: the planned move to s{at} is forced without an approval"
+            ));
         }
         world.cluster.servers[at].replayed = world.cluster.servers[at].log.len();
-        // The operator compares the token with the server's last record, and promotes only if they match.
+        // The operator compares the token with the server's last record, and promotes only if they
+        // match.
         if is_forced || *change == ProviderChange::Promote(world.cluster.token(at).text) {
             self.check_promotion(world, plan, at);
         }
@@ -86,15 +115,26 @@ impl Attempt {
         if world.rng.u32(..100) >= world.interference {
             world.cluster.reconcile(at);
         }
-        if world.cluster.servers[at].is_primary() { Ok(()) } else { Err(End::Unknown) }
+        if world.cluster.servers[at].is_primary() {
+            Ok(())
+        } else {
+            Err(End::Unknown)
+        }
     }
 
     /// Checks an obligation that is reported as settled.
     pub fn check_declaration(&self, world: &mut World, at: usize) {
-        let promotion = self.op.owed.as_ref().filter(|owed| !owed.undone).and_then(|owed| owed.promotion);
+        let promotion = self
+            .op
+            .owed
+            .as_ref()
+            .filter(|owed| !owed.undone)
+            .and_then(|owed| owed.promotion);
         let seen = self.sight.servers[at];
         if world.cluster.has_operator() && seen.is_primary && Some(seen.promotion) < promotion {
-            world.violate(format!("rule 9: the obligation of s{at} is settled, and it is still a primary"));
+            world.violate(format!(
+                "rule 9: the obligation of s{at} is settled, and it is still a primary"
+            ));
         }
     }
 }
@@ -102,7 +142,13 @@ impl Attempt {
 impl World {
     /// Runs a `role: standby` stage. Returns its last decision, unless it is refused.
     pub fn rejoin_by_operator(&mut self, at: usize) -> Option<Rejoin> {
-        let mut attempt = Attempt::new(self, self.daemon.op_for(at), Act::Observe, String::new(), Vec::new());
+        let mut attempt = Attempt::new(
+            self,
+            self.daemon.op_for(at),
+            Act::Observe,
+            String::new(),
+            Vec::new(),
+        );
         let mut next = None;
         for _ in 0..8 {
             attempt.observe(self, true);
@@ -110,7 +156,9 @@ impl World {
             trace!(self, "rejoin of s{at}: {next:?}");
             match next.as_ref()? {
                 Rejoin::Request(change) => {
-                    attempt.ask_operator(self, &AttemptPlan::default(), at, change).ok()?;
+                    attempt
+                        .ask_operator(self, &AttemptPlan::default(), at, change)
+                        .ok()?;
                 }
                 Rejoin::Wait(_) => {}
                 Rejoin::Done | Rejoin::Rebuild(_) => break,

@@ -1,5 +1,5 @@
-//! What must never happen. Each check compares a step with the truth at the time of the attempt's last snapshot,
-//! because nobody can know what happens between the last observation and the step.
+//! What must never happen. Each check compares a step with the truth at the time of the attempt's
+//! last snapshot, because nobody can know what happens between the last observation and the step.
 //!
 //! | rule | statement |
 //! |---|---|
@@ -30,7 +30,9 @@ impl Attempt {
     fn part_visibly(&self, world: &World, one: usize, other: usize) -> bool {
         let logs = [one, other].map(|at| &world.cluster.servers[at].log);
         let common = logs[0].common_entries(logs[1]);
-        let Witnessed { dropped, newest, .. } = &self.sight.witnessed;
+        let Witnessed {
+            dropped, newest, ..
+        } = &self.sight.witnessed;
         let mut first = (0..2).filter_map(|at| {
             if world.cluster.product.has_gtids() {
                 logs[at].reused_in(logs[1 - at])
@@ -39,12 +41,13 @@ impl Attempt {
             }
         });
         // GTIDs stay comparable until the server reuses one, which only a later probe shows.
-        let is_seen =
-            !world.cluster.product.has_gtids() || first.clone().all(|entry| entry.id <= newest[entry.gtid.0]);
+        let is_seen = !world.cluster.product.has_gtids()
+            || first.clone().all(|entry| entry.id <= newest[entry.gtid.0]);
         is_seen && first.any(|entry| dropped.contains(&entry.id))
     }
 
-    /// Unknowable: that a MySQL server has given the same GTIDs to other transactions, if no probe saw it lose them.
+    /// Unknowable: that a MySQL server has given the same GTIDs to other transactions, if no probe
+    /// saw it lose them.
     fn shares_gtids(&self, world: &World, one: usize, other: usize) -> bool {
         let [own, others] = [one, other].map(|at| &world.cluster.servers[at].log);
         world.cluster.product.has_gtids()
@@ -52,14 +55,20 @@ impl Attempt {
             && !self.part_visibly(world, one, other)
     }
 
-    /// The commits that `server` had at the snapshot, and that `other` had neither then nor has now.
+    /// The commits that `server` had at the snapshot, and that `other` had neither then nor has
+    /// now.
     fn lacked(&self, world: &World, server: usize, other: usize) -> Commits {
         let has = self.sight.servers[other].commits | world.cluster.servers[other].commits();
         let lacked = self.sight.servers[server].commits & !has;
-        if lacked != 0 && self.shares_gtids(world, server, other) { 0 } else { lacked }
+        if lacked != 0 && self.shares_gtids(world, server, other) {
+            0
+        } else {
+            lacked
+        }
     }
 
-    /// Unknowable: that two PostgreSQL logs differ under one timeline number, if no probe saw a primary lose log.
+    /// Unknowable: that two PostgreSQL logs differ under one timeline number, if no probe saw a
+    /// primary lose log.
     fn is_indistinguishable(&self, world: &World, server: usize, other: usize) -> bool {
         let [own, others] = [server, other].map(|at| &world.cluster.servers[at]);
         own.product == Product::Postgres
@@ -71,38 +80,59 @@ impl Attempt {
         self.is_indistinguishable(world, one, other) || self.is_indistinguishable(world, other, one)
     }
 
-    /// Whether a promotion in the candidate's history has replaced a server, and it has not been the writer since.
+    /// Whether a promotion in the candidate's history has replaced a server, and it has not been
+    /// the writer since.
     fn is_replaced(&self, world: &World, server: usize, candidate: usize) -> bool {
-        let promotion =
-            promotion_in(&world.cluster.servers[candidate]).max(self.sight.servers[candidate].promotion);
+        let promotion = promotion_in(&world.cluster.servers[candidate])
+            .max(self.sight.servers[candidate].promotion);
         let [own, candidate] = [server, candidate].map(|at| &world.cluster.servers[at]);
-        // Unknowable: a promotion in the unreplayed log of a PostgreSQL standby that is on an earlier timeline.
+        // Unknowable: a promotion in the unreplayed log of a PostgreSQL standby that is on an
+        // earlier timeline.
         let is_earlier = own.product == Product::Postgres && own.timeline() < candidate.timeline();
-        let replayed =
-            own.applied().record.as_ref().and_then(|record| record.notes.promoted).unwrap_or_default();
+        let replayed = own
+            .applied()
+            .record
+            .as_ref()
+            .and_then(|record| record.notes.promoted)
+            .unwrap_or_default();
         self.sight.servers[server].promotion < promotion || (is_earlier && replayed < promotion)
     }
 
-    /// Records the commits of reachable servers whose loss an operator has accepted, with at least their amount.
+    /// Records the commits of reachable servers whose loss an operator has accepted, with at least
+    /// their amount.
     fn note_given_up(&self, world: &mut World, candidate: usize) {
-        // Twice, because a question may name only what a standby has beyond another server that it names.
+        // Twice, because a question may name only what a standby has beyond another server that it
+        // names.
         for hazard in self.approved.iter().chain(&self.approved) {
-            let Hazard::Ahead { server, by } = hazard else { continue };
-            let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else { continue };
+            let Hazard::Ahead { server, by } = hazard else {
+                continue;
+            };
+            let Some(at) = world.cluster.all().find(|at| address(*at) == *server) else {
+                continue;
+            };
             let lacked = self.lacked(world, at, candidate) & !world.truth.given_up;
             if by.is_none_or(|by| by >= world.truth.size(lacked))
                 || self.are_indistinguishable(world, at, candidate)
-                || world.cluster.all().any(|other| self.shares_gtids(world, at, other))
+                || world
+                    .cluster
+                    .all()
+                    .any(|other| self.shares_gtids(world, at, other))
             {
-                let lacked = self.sight.servers[at].commits & !self.sight.servers[candidate].commits;
-                let twins = world.cluster.all().filter(|other| self.shares_gtids(world, at, *other));
-                world.truth.given_up |=
-                    twins.fold(lacked, |all, twin| all | self.lacked(world, twin, candidate));
+                let lacked =
+                    self.sight.servers[at].commits & !self.sight.servers[candidate].commits;
+                let twins = world
+                    .cluster
+                    .all()
+                    .filter(|other| self.shares_gtids(world, at, *other));
+                world.truth.given_up |= twins.fold(lacked, |all, twin| {
+                    all | self.lacked(world, twin, candidate)
+                });
             }
         }
     }
 
-    /// Unknowable: that a server was restarted, has changed its role or has discarded commits since the snapshot.
+    /// Unknowable: that a server was restarted, has changed its role or has discarded commits since
+    /// the snapshot.
     fn has_changed(&self, world: &World, at: usize) -> bool {
         let was = self.sight.servers[at];
         let is = &world.cluster.servers[at];
@@ -117,11 +147,20 @@ impl Attempt {
         let lacked = self.lacked(world, server, candidate) & !world.truth.given_up;
         // A second primary, or a standby with more log, shows the difference even then.
         let is_unknowable = !world.cluster.servers[server].is_primary()
-            && self.sight.servers[server].position <= world.cluster.servers[candidate].log.end().position
+            && self.sight.servers[server].position
+                <= world.cluster.servers[candidate].log.end().position
             && self.is_indistinguishable(world, server, candidate);
         let has_changed = world.cluster.all().any(|at| self.has_changed(world, at));
-        if lacked != 0 && !has_changed && !self.is_replaced(world, server, candidate) && !is_unknowable {
-            let rule = if self.sight.writer == Some(server) { "rule 3, 4" } else { "rule 3" };
+        if lacked != 0
+            && !has_changed
+            && !self.is_replaced(world, server, candidate)
+            && !is_unknowable
+        {
+            let rule = if self.sight.writer == Some(server) {
+                "rule 3, 4"
+            } else {
+                "rule 3"
+            };
             let lacked = numbers(lacked);
             world.violate(format!(
                 "{rule}: {doing}, and s{candidate} lacks the commits {lacked:?} of s{server}"
@@ -132,15 +171,23 @@ impl Attempt {
     pub fn check_fence(&self, world: &mut World, plan: &AttemptPlan, at: usize) {
         let seen = self.sight.servers[at];
         if let Some(owed) = &self.op.owed {
-            let promoted = world.daemon.promotion.filter(|(_, token)| seen.promotion >= *token);
+            let promoted = world
+                .daemon
+                .promotion
+                .filter(|(_, token)| seen.promotion >= *token);
             if seen.accepts_writes && promoted.is_some_and(|(writer, _)| writer == at) {
-                world.violate(format!("rule 3: an obligation deposes the current writer s{at}"));
+                world.violate(format!(
+                    "rule 3: an obligation deposes the current writer s{at}"
+                ));
             }
             if owed.undone && seen.accepts_writes {
                 world.reach("fence restored");
-                let successor = world.daemon.promotion.map(|(writer, _)| self.sight.servers[writer]);
-                let is_seen =
-                    successor.is_some_and(|successor| successor.answers && successor.accepts_writes);
+                let successor = world
+                    .daemon
+                    .promotion
+                    .map(|(writer, _)| self.sight.servers[writer]);
+                let is_seen = successor
+                    .is_some_and(|successor| successor.answers && successor.accepts_writes);
                 if !is_seen || self.sight.switches != (true, true) {
                     world.violate(format!(
                         "rule 6: the fence of s{at} is restored although that is not allowed"
@@ -149,21 +196,46 @@ impl Attempt {
             }
             return;
         }
-        let candidate = if self.promotes() { plan.writer.map(|id| self.server(id)) } else { None };
+        let candidate = if self.promotes() {
+            plan.writer.map(|id| self.server(id))
+        } else {
+            None
+        };
 
         if seen.accepts_writes
             && let Some(candidate) = candidate
         {
             self.check_kept(world, at, candidate, "a writer is fenced");
         }
-        let is_only_writer = self.sight.servers.iter().filter(|seen| seen.accepts_writes).count() == 1;
-        let is_planned =
-            self.sight.writer == Some(at) && seen.accepts_writes && is_only_writer && self.fenced.is_empty();
+        let is_only_writer = self
+            .sight
+            .servers
+            .iter()
+            .filter(|seen| seen.accepts_writes)
+            .count()
+            == 1;
+        let is_planned = self.sight.writer == Some(at)
+            && seen.accepts_writes
+            && is_only_writer
+            && self.fenced.is_empty();
         let all_answer = self.sight.servers.iter().all(|seen| seen.answers);
         let timeline = world.cluster.servers[at].timeline();
-        let is_replaced = self.sight.servers.iter().any(|other| other.promotion > seen.promotion)
-            || world.cluster.servers.iter().any(|other| other.timeline() > timeline);
-        if is_planned && all_answer && !is_replaced && seen.has_visible_writer && self.approved.is_empty() {
+        let is_replaced = self
+            .sight
+            .servers
+            .iter()
+            .any(|other| other.promotion > seen.promotion)
+            || world
+                .cluster
+                .servers
+                .iter()
+                .any(|other| other.timeline() > timeline);
+        if is_planned
+            && all_answer
+            && !is_replaced
+            && seen.has_visible_writer
+            && self.approved.is_empty()
+        {
             world.violate(format!(
                 "rule 4: s{at} is fenced for a planned move while a privileged client writes"
             ));
@@ -176,9 +248,17 @@ impl Attempt {
             world.violate(format!("rule 7: s{candidate} is promoted while it rejoins"));
         }
         if self.sight.servers[candidate].is_filtered {
-            world.violate(format!("rule 4: the filtered replica s{candidate} is promoted"));
+            world.violate(format!(
+                "rule 4: the filtered replica s{candidate} is promoted"
+            ));
         }
-        for (at, seen) in self.sight.servers.iter().enumerate().filter(|(at, _)| *at != candidate) {
+        for (at, seen) in self
+            .sight
+            .servers
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| *at != candidate)
+        {
             if seen.answers && seen.accepts_writes {
                 world.violate(format!(
                     "rule 2: s{candidate} is promoted while s{at} answers and accepts writes"
@@ -188,7 +268,10 @@ impl Attempt {
                 self.check_kept(world, at, candidate, "a server is promoted");
             }
         }
-        let Some(writer) = self.sight.writer.filter(|writer| !self.is_replaced(world, *writer, candidate))
+        let Some(writer) = self
+            .sight
+            .writer
+            .filter(|writer| !self.is_replaced(world, *writer, candidate))
         else {
             return;
         };
@@ -197,14 +280,16 @@ impl Attempt {
         if plan.how == How::Handover && lost != 0 && !self.has_changed(world, writer) {
             let lost = numbers(lost);
             world.violate(format!(
-                "rule 1: \"nothing is lost\", but s{candidate} lacks {lost:?} of the writer s{writer}"
+                "rule 1: \"nothing is lost\", but s{candidate} lacks {lost:?} of the writer \
+                 s{writer}"
             ));
         }
         if !seen.answers {
             self.note_given_up(world, candidate);
             self.check_consent(world, writer, seen);
             if !self.are_indistinguishable(world, writer, candidate) {
-                // Unknowable: what privileged clients commit at a closed server, which probes do not take for a writer.
+                // Unknowable: what privileged clients commit at a closed server, which probes do
+                // not take for a writer.
                 self.check_loss(
                     world,
                     plan,
@@ -215,11 +300,19 @@ impl Attempt {
         }
     }
 
-    /// A writer that may be alive is passed only if the configuration, a guard or an operator allows that.
+    /// A writer that may be alive is passed only if the configuration, a guard or an operator
+    /// allows that.
     fn check_consent(&self, world: &mut World, writer: usize, seen: Glimpse) {
-        let is_approved = self.approved.contains(&Hazard::Unfenced { server: address(writer) });
-        if seen.accepts_writes && !is_approved && self.op.unreachable_writer == UnreachableWriter::Ask {
-            world.violate(format!("rule 2: the live writer s{writer} is passed without an approval"));
+        let is_approved = self.approved.contains(&Hazard::Unfenced {
+            server: address(writer),
+        });
+        if seen.accepts_writes
+            && !is_approved
+            && self.op.unreachable_writer == UnreachableWriter::Ask
+        {
+            world.violate(format!(
+                "rule 2: the live writer s{writer} is passed without an approval"
+            ));
         }
     }
 
@@ -240,66 +333,104 @@ impl Attempt {
         let (probed_at, probed) = self.sight.witnessed.probes[writer];
         let own = &world.cluster.servers[candidate];
         let region = &world.daemon.op.nodes[writer].region;
-        let ends_at_fence =
-            own.applied().record.as_ref().is_some_and(|record| record.is_fence() && record.region != *region);
+        let ends_at_fence = own
+            .applied()
+            .record
+            .as_ref()
+            .is_some_and(|record| record.is_fence() && record.region != *region);
         if ends_at_fence && promotion_in(own) < seen.promotion {
             world.violate(format!(
                 "rule 1: s{candidate} never followed the writer s{writer}, and nobody is asked"
             ));
         }
         let bound = most.time.as_secs() + TOLERANCE;
-        // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts that loss.
-        let replicated_at =
-            world.cluster.servers[candidate].log.end().last_transaction_at.unwrap_or_default();
-        let unobserved = self.sight.witnessed.answered_at[writer].max(seen.heard_at).max(replicated_at)
+        // Unknowable: what a writer commits after it was cut off from the daemon. `promote` accepts
+        // that loss.
+        let replicated_at = world.cluster.servers[candidate]
+            .log
+            .end()
+            .last_transaction_at
+            .unwrap_or_default();
+        let unobserved = self.sight.witnessed.answered_at[writer]
+            .max(seen.heard_at)
+            .max(replicated_at)
             + bound..self.began.min(seen.reachable_at + 1);
-        // A probe that gets no answer is an observation too: it bounds the time for which the writer has been back.
+        // A probe that gets no answer is an observation too: it bounds the time for which the
+        // writer has been back.
         let is_unobserved = |at: u64| {
             let mut blind = self.sight.witnessed.blind.iter();
-            unobserved.contains(&at) && blind.any(|blind| (blind.start + bound..=blind.end).contains(&at))
+            unobserved.contains(&at)
+                && blind.any(|blind| (blind.start + bound..=blind.end).contains(&at))
         };
-        if numbers(lost).into_iter().any(|number| is_unobserved(world.truth.commits[number].at)) {
+        if numbers(lost)
+            .into_iter()
+            .any(|number| is_unobserved(world.truth.commits[number].at))
+        {
             world.violate(format!(
-                "rule 1: nothing observed the writer s{writer} during {unobserved:?}, and nobody is asked"
+                "rule 1: nothing observed the writer s{writer} during {unobserved:?}, and nobody \
+                 is asked"
             ));
         }
         let known = lost & probed;
-        // A limit of the probes: they record the number of GTIDs, so each that only the candidate has hides a lost one.
+        // A limit of the probes: they record the number of GTIDs, so each that only the candidate
+        // has hides a lost one.
         let [own, writers] = [candidate, writer].map(|at| &world.cluster.servers[at].log);
         let errant = own.len() - own.common_entries(writers);
-        let hidden = if world.cluster.product.has_gtids() { errant as u64 } else { 0 };
+        let hidden = if world.cluster.product.has_gtids() {
+            errant as u64
+        } else {
+            0
+        };
         let size = world.truth.size(known).saturating_sub(hidden);
-        let since = self.sight.witnessed.first_seen.iter().find(|(_, commits)| commits & known != 0);
-        let exceeds = size > most.log || (hidden == 0 && since.is_some_and(|(at, _)| probed_at > at + bound));
+        let since = self
+            .sight
+            .witnessed
+            .first_seen
+            .iter()
+            .find(|(_, commits)| commits & known != 0);
+        let exceeds =
+            size > most.log || (hidden == 0 && since.is_some_and(|(at, _)| probed_at > at + bound));
         let is_approved = self.approved.iter().any(
             |hazard| matches!(hazard, Hazard::Loss { at_least } if at_least.is_none_or(|amount| amount >= size)),
         );
         let known = numbers(known);
         if exceeds && !is_approved {
             world.violate(format!(
-                "rule 1: the loss of {known:?} of s{writer} exceeds the bounds, and nobody is asked"
+                "rule 1: the loss of {known:?} of s{writer} exceeds the bounds, and nobody is \
+                 asked"
             ));
         }
         let takes_over = !self.sight.servers[candidate].is_open;
-        if plan.loss.map_or(takes_over || size > 0, |loss| loss.amount() < size) {
+        if plan
+            .loss
+            .map_or(takes_over || size > 0, |loss| loss.amount() < size)
+        {
             world.violate(format!(
-                "rule 1: commits of s{writer} are lost, among them {known:?}, and the report has less"
+                "rule 1: commits of s{writer} are lost, among them {known:?}, and the report has \
+                 less"
             ));
         }
     }
 
     pub fn check_count(&self, world: &mut World, plan: &AttemptPlan, at: usize, counted: Counted) {
-        let Some(writer) = plan.writer.map(|id| self.server(id)) else { return };
+        let Some(writer) = plan.writer.map(|id| self.server(id)) else {
+            return;
+        };
         let lacked = self.lacked(world, at, writer);
         if lacked != 0 {
             world.reach("commits counted");
             let [own, writers] = [at, writer].map(|at| self.sight.servers[at]);
             // Unknowable: a promotion that the server has received, and not applied.
-            let applied =
-                world.cluster.servers[at].applied().record.as_ref().and_then(|it| it.notes.promoted);
+            let applied = world.cluster.servers[at]
+                .applied()
+                .record
+                .as_ref()
+                .and_then(|it| it.notes.promoted);
             let promotion = own.promotion.min(applied.unwrap_or_default());
             if !self.promotes() && !writers.is_open && writers.promotion < promotion {
-                world.violate(format!("rule 1: a loss of s{at} is measured against the fenced s{writer}"));
+                world.violate(format!(
+                    "rule 1: a loss of s{at} is measured against the fenced s{writer}"
+                ));
             }
         }
         if counted.is_nothing() {
@@ -309,9 +440,11 @@ impl Attempt {
 
     /// Checks the advice, or the step, that makes a server follow the writer.
     pub fn check_overwrite(&self, world: &mut World, at: usize, writer: usize) {
-        // A Valkey replica discards its data unasked if its source returns without it. A repoint cannot destroy that again.
-        let lacked =
-            self.lacked(world, at, writer) & !world.truth.given_up & world.cluster.servers[at].commits();
+        // A Valkey replica discards its data unasked if its source returns without it. A repoint
+        // cannot destroy that again.
+        let lacked = self.lacked(world, at, writer)
+            & !world.truth.given_up
+            & world.cluster.servers[at].commits();
         if lacked != 0
             && !self.has_changed(world, at)
             && !self.has_changed(world, writer)
@@ -328,20 +461,32 @@ impl Attempt {
         world.reach("role given back");
         let own = self.sight.servers[at];
         // A server that was restored may lack its own last promotion.
-        let is_own = |token| world.truth.promotions.iter().any(|it| it.token == token && it.server == at);
-        let is_rival =
-            |other: &Glimpse| other.is_open || (other.promotion > own.promotion && !is_own(other.promotion));
-        if let Some(other) =
-            world.cluster.all().find(|other| *other != at && is_rival(&self.sight.servers[*other]))
+        let is_own = |token| {
+            world
+                .truth
+                .promotions
+                .iter()
+                .any(|it| it.token == token && it.server == at)
+        };
+        let is_rival = |other: &Glimpse| {
+            other.is_open || (other.promotion > own.promotion && !is_own(other.promotion))
+        };
+        if let Some(other) = world
+            .cluster
+            .all()
+            .find(|other| *other != at && is_rival(&self.sight.servers[*other]))
         {
-            world.violate(format!("rule 2: s{at} gets the role back although s{other} was promoted"));
+            world.violate(format!(
+                "rule 2: s{at} gets the role back although s{other} was promoted"
+            ));
         }
     }
 
     /// Checks a `reader` stage or an obligation that is reported as done.
     pub fn check_reader(&self, world: &mut World, plan: &AttemptPlan) {
         let owed = self.op.owed.as_deref();
-        for id in (0..self.op.nodes.len()).filter(|id| self.op.nodes[*id].region == self.op.region) {
+        for id in (0..self.op.nodes.len()).filter(|id| self.op.nodes[*id].region == self.op.region)
+        {
             let at = self.server(id);
             let node = &self.op.nodes[id];
             if owed.is_some_and(|owed| owed.server.as_ref() != Some(&node.target.address)) {
@@ -355,15 +500,24 @@ impl Attempt {
                 continue;
             }
             if seen.is_open {
-                world.violate(format!("rule 2: s{at} is reported as fenced, and accepts writes"));
+                world.violate(format!(
+                    "rule 2: s{at} is reported as fenced, and accepts writes"
+                ));
             }
             world.truth.unfenced[at] = false;
-            let cut = owed.and_then(|owed| owed.took_over.as_ref()).filter(|cut| cut.after == seen.promotion);
-            let is_counted =
-                plan.steps.iter().any(|step| matches!(step, Step::Count { server, .. } if *server == id));
-            let was_fenced = self.act == Act::Apply && self.fenced.iter().any(|(fenced, _)| *fenced == id);
+            let cut = owed
+                .and_then(|owed| owed.took_over.as_ref())
+                .filter(|cut| cut.after == seen.promotion);
+            let is_counted = plan
+                .steps
+                .iter()
+                .any(|step| matches!(step, Step::Count { server, .. } if *server == id));
+            let was_fenced =
+                self.act == Act::Apply && self.fenced.iter().any(|(fenced, _)| *fenced == id);
             if cut.is_some() && was_fenced && !is_counted {
-                world.violate(format!("rule 3: the commits of the replaced writer s{at} are not counted"));
+                world.violate(format!(
+                    "rule 3: the commits of the replaced writer s{at} are not counted"
+                ));
             }
         }
     }
@@ -373,12 +527,25 @@ impl World {
     /// Checks a `writer` stage that is reported as done.
     pub fn check_completion(&mut self, writer: usize, token: Token, owed: &[Owed]) {
         self.note_writer(Some(writer));
-        if owed.iter().any(|owed| owed.region == self.daemon.op.nodes[writer].region) {
-            self.violate(format!("rule 2: an obligation quarantines the region of the new writer s{writer}"));
+        if owed
+            .iter()
+            .any(|owed| owed.region == self.daemon.op.nodes[writer].region)
+        {
+            self.violate(format!(
+                "rule 2: an obligation quarantines the region of the new writer s{writer}"
+            ));
         }
-        for promotion in self.truth.promotions.iter_mut().filter(|promotion| promotion.token == token) {
+        for promotion in self
+            .truth
+            .promotions
+            .iter_mut()
+            .filter(|promotion| promotion.token == token)
+        {
             promotion.is_completed = true;
-            promotion.unfenced.iter().for_each(|at| self.truth.unfenced[*at] = true);
+            promotion
+                .unfenced
+                .iter()
+                .for_each(|at| self.truth.unfenced[*at] = true);
         }
         self.truth.unfenced[writer] = false;
         self.check_obligations();
@@ -388,7 +555,9 @@ impl World {
         for at in self.cluster.all() {
             self.truth.unfenced[at] &= self.cluster.servers[at].is_open();
             if self.truth.unfenced[at] && !self.daemon.owes_fence(at) {
-                self.violate(format!("rule 2: the replaced writer s{at} is open, and no fence is owed"));
+                self.violate(format!(
+                    "rule 2: the replaced writer s{at} is open, and no fence is owed"
+                ));
             }
         }
     }
@@ -396,21 +565,35 @@ impl World {
     pub fn check_alerts(&mut self, assessment: &Assessment) {
         let cluster = &self.cluster;
         let writers = cluster.writers();
-        let seen: Vec<usize> = writers.iter().copied().filter(|at| cluster.answers(*at)).collect();
+        let seen: Vec<usize> = writers
+            .iter()
+            .copied()
+            .filter(|at| cluster.answers(*at))
+            .collect();
         let has = |is: fn(&Problem) -> bool| assessment.problems.iter().any(is);
-        // Unknowable: anything while all servers are silent, and whether a server writes that does not answer but has
-        // a connected standby.
-        let is_blind = cluster.all().all(|at| cluster.probed_role(at) == NodeRole::Silent);
+        // Unknowable: anything while all servers are silent, and whether a server writes that does
+        // not answer but has a connected standby.
+        let is_blind = cluster
+            .all()
+            .all(|at| cluster.probed_role(at) == NodeRole::Silent);
         let may_hide_writer = cluster.servers.iter().any(|server| {
-            server.connection.is_some() && server.source.is_some_and(|source| !cluster.answers(source))
+            server.connection.is_some()
+                && server.source.is_some_and(|source| !cluster.answers(source))
         });
-        let is_misdirected =
-            !seen.is_empty() && writers.iter().all(|at| cluster.servers[*at].region != self.daemon.dns);
-        // Under a provider, the replaced writer must become a standby. A second primary is a problem even if it is closed.
-        let is_left_primary = |at| cluster.probed_role(at) == NodeRole::Fenced && !self.daemon.owes_fence(at);
+        let is_misdirected = !seen.is_empty()
+            && writers
+                .iter()
+                .all(|at| cluster.servers[*at].region != self.daemon.dns);
+        // Under a provider, the replaced writer must become a standby. A second primary is a
+        // problem even if it is closed.
+        let is_left_primary =
+            |at| cluster.probed_role(at) == NodeRole::Fenced && !self.daemon.owes_fence(at);
         let has_second_primary = self.daemon.op.provider.is_some()
             && !self.is_changing_roles()
-            && self.daemon.promotion.is_some_and(|(writer, _)| seen.contains(&writer))
+            && self
+                .daemon
+                .promotion
+                .is_some_and(|(writer, _)| seen.contains(&writer))
             && cluster.all().any(is_left_primary);
         let is_fine = matches!(seen[..], [only] if writers.len() == 1
             && !has_second_primary
@@ -418,8 +601,16 @@ impl World {
             && cluster.all().all(|at| cluster.answers(at))
             && self.daemon.promotion.is_none_or(|(writer, _)| writer == only));
         let states = [
-            ("alert: second primary", has_second_primary, has(|it| matches!(it, Problem::SeveralWriters(_)))),
-            ("alert: two writers", seen.len() > 1, has(|it| matches!(it, Problem::SeveralWriters(_)))),
+            (
+                "alert: second primary",
+                has_second_primary,
+                has(|it| matches!(it, Problem::SeveralWriters(_))),
+            ),
+            (
+                "alert: two writers",
+                seen.len() > 1,
+                has(|it| matches!(it, Problem::SeveralWriters(_))),
+            ),
             (
                 "alert: no writer",
                 writers.is_empty() && !is_blind && !may_hide_writer,
@@ -428,14 +619,22 @@ impl World {
             (
                 "alert: DNS points to a region that cannot write",
                 is_misdirected,
-                has(|it| matches!(it, Problem::MisdirectedClients(_) | Problem::ReplacedWriter(_))),
+                has(|it| {
+                    matches!(
+                        it,
+                        Problem::MisdirectedClients(_) | Problem::ReplacedWriter(_)
+                    )
+                }),
             ),
             ("no alert", is_fine, assessment.problems.is_empty()),
         ];
         for (expected, _, is_met) in states.into_iter().filter(|(_, holds, _)| *holds) {
             self.reach(expected);
             if !is_met {
-                self.violate(format!("rule 6: expected {expected}, and got {:?}", assessment.problems));
+                self.violate(format!(
+                    "rule 6: expected {expected}, and got {:?}",
+                    assessment.problems
+                ));
             }
         }
     }

@@ -118,8 +118,11 @@ impl Server {
 
     /// Whether applications can write while it runs.
     pub fn is_open(&self) -> bool {
-        let is_shut =
-            if self.product == Product::Postgres { self.applied().is_shut } else { self.is_read_only };
+        let is_shut = if self.product == Product::Postgres {
+            self.applied().is_shut
+        } else {
+            self.is_read_only
+        };
         self.is_primary() && !is_shut
     }
 
@@ -127,10 +130,15 @@ impl Server {
         self.is_running() && self.is_open()
     }
 
-    /// The role that an agent reports. A PostgreSQL fence counts only once its record says that it is proven.
+    /// The role that an agent reports. A PostgreSQL fence counts only once its record says that it
+    /// is proven.
     pub fn role(&self) -> WriteRole {
         let is_proven = self.product != Product::Postgres
-            || self.applied().record.as_ref().is_some_and(|record| record.stage == RejoinStage::Fenced);
+            || self
+                .applied()
+                .record
+                .as_ref()
+                .is_some_and(|record| record.stage == RejoinStage::Fenced);
         if !self.is_primary() {
             WriteRole::Standby
         } else if !self.is_open() && is_proven {
@@ -144,7 +152,11 @@ impl Server {
     pub fn timeline(&self) -> u32 {
         match self.product {
             Product::Postgres => 1 + self.log.end().forks,
-            _ => self.applied().record.as_ref().map_or(0, |record| record.timeline),
+            _ => self
+                .applied()
+                .record
+                .as_ref()
+                .map_or(0, |record| record.timeline),
         }
     }
 

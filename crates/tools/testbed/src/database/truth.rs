@@ -1,4 +1,5 @@
-//! The ground truth: the acknowledged commits, the promotions, and what the daemon had a chance to see of them.
+//! The ground truth: the acknowledged commits, the promotions, and what the daemon had a chance to
+//! see of them.
 
 mod world;
 
@@ -21,11 +22,13 @@ pub(super) struct Truth {
     pub heard_at: [u64; SERVERS_MAX],
     /// The commits that privileged clients have made at a closed server.
     pub privileged: Commits,
-    /// Some server was restored, has lost the end of its log or was promoted by hand, or a timeline or GTID was used twice.
+    /// Some server was restored, has lost the end of its log or was promoted by hand, or a timeline
+    /// or GTID was used twice.
     pub may_have_diverged: bool,
     /// The commits whose loss an operator has approved.
     pub given_up: Commits,
-    /// The servers that a completed promotion has replaced without a fence, and that have not been closed since.
+    /// The servers that a completed promotion has replaced without a fence, and that have not been
+    /// closed since.
     pub unfenced: [bool; SERVERS_MAX],
 }
 
@@ -58,18 +61,20 @@ pub(super) struct Witnessed {
     pub answered_at: [u64; SERVERS_MAX],
     /// When the last round of probes ran.
     pub probed_at: u64,
-    /// The times between two rounds in which the daemon was down, or of which a crash has left no record.
+    /// The times between two rounds in which the daemon was down, or of which a crash has left no
+    /// record.
     pub blind: Vec<Range<u64>>,
     /// When each commit was first seen at a writer.
     pub first_seen: Vec<(u64, Commits)>,
     /// The servers that accepted writes when they last answered.
     pub is_open: [bool; SERVERS_MAX],
-    /// Each server that was a primary when it last answered: its timeline, its position, and the IDs of its entries.
+    /// Each server that was a primary when it last answered: its timeline, its position, and the
+    /// IDs of its entries.
     pub primaries: [Option<(u32, u64, Vec<u32>)>; SERVERS_MAX],
     /// The entries that a primary had, and has visibly lost: it has reported less log than before.
     pub dropped: BTreeSet<u32>,
-    /// MySQL: such entries of each primary, until it shows a sign of having written since. Otherwise it looks exactly like
-    /// a server whose GTIDs still mean the same.
+    /// MySQL: such entries of each primary, until it shows a sign of having written since.
+    /// Otherwise it looks exactly like a server whose GTIDs still mean the same.
     pub unused: [Vec<u32>; SERVERS_MAX],
     /// For each server, the newest entry that it had when it last answered as a primary.
     pub newest: [u32; SERVERS_MAX],
@@ -104,12 +109,20 @@ pub(super) struct Glimpse {
 
 /// The last promotion in a server's log.
 pub(super) fn promotion_in(server: &Server) -> Token {
-    server.log.end().record.as_ref().and_then(|record| record.notes.promoted).unwrap_or_default()
+    server
+        .log
+        .end()
+        .record
+        .as_ref()
+        .and_then(|record| record.notes.promoted)
+        .unwrap_or_default()
 }
 
 /// The numbers of the commits in a set.
 pub(super) fn numbers(commits: Commits) -> Vec<usize> {
-    (0..Commits::BITS as usize).filter(|number| commits >> number & 1 == 1).collect()
+    (0..Commits::BITS as usize)
+        .filter(|number| commits >> number & 1 == 1)
+        .collect()
 }
 
 impl Truth {
@@ -132,12 +145,20 @@ impl Truth {
     }
 
     pub fn size(&self, commits: Commits) -> u64 {
-        numbers(commits).into_iter().map(|number| self.commits[number].size).sum()
+        numbers(commits)
+            .into_iter()
+            .map(|number| self.commits[number].size)
+            .sum()
     }
 
     /// The number of the execution that has made a promotion.
     pub fn execution_of(&self, token: Token) -> u64 {
-        let promotion = self.promotions.iter().find(|promotion| promotion.token == token);
-        promotion.and_then(|promotion| promotion.execution[1..].parse().ok()).unwrap_or_default()
+        let promotion = self
+            .promotions
+            .iter()
+            .find(|promotion| promotion.token == token);
+        promotion
+            .and_then(|promotion| promotion.execution[1..].parse().ok())
+            .unwrap_or_default()
     }
 }

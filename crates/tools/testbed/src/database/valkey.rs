@@ -1,6 +1,8 @@
-//! What is different with Valkey: replication IDs, resynchronisation, and a fence that is a replica of nothing.
+//! What is different with Valkey: replication IDs, resynchronisation, and a fence that is a replica
+//! of nothing.
 //!
-//! Every server keeps an append-only file, so a restart keeps its data and its role, and loses its replication ID.
+//! Every server keeps an append-only file, so a restart keeps its data and its role, and loses its
+//! replication ID.
 
 use pointsman_cluster::{Offsets, StreamOffset};
 use pointsman_promotion::Log;
@@ -17,12 +19,22 @@ impl Server {
     }
 
     pub fn offsets(&self) -> Offsets {
-        let end = |(id, offset): (u32, u64)| StreamOffset { id: format!("id{id}"), offset };
-        Offsets { current: end((self.ids.current, self.position())), previous: self.ids.previous.map(end) }
+        let end = |(id, offset): (u32, u64)| StreamOffset {
+            id: format!("id{id}"),
+            offset,
+        };
+        Offsets {
+            current: end((self.ids.current, self.position())),
+            previous: self.ids.previous.map(end),
+        }
     }
 
     fn continue_as(&mut self, id: u32) {
-        self.ids = Ids { current: id, previous: Some((self.ids.current, self.position())), ..self.ids };
+        self.ids = Ids {
+            current: id,
+            previous: Some((self.ids.current, self.position())),
+            ..self.ids
+        };
     }
 }
 
@@ -36,16 +48,21 @@ impl Cluster {
     pub fn load_append_only_file(&mut self, at: usize) {
         let current = self.next_id();
         let origin = self.servers[at].log.end().position;
-        self.servers[at].ids = Ids { current, previous: None, origin };
+        self.servers[at].ids = Ids {
+            current,
+            previous: None,
+            origin,
+        };
         self.servers[at].replayed = self.servers[at].log.len();
     }
 
-    /// Lets a replica connect, or stay connected. Returns whether it is connected. A replica whose stream the source
-    /// does not continue discards its data.
+    /// Lets a replica connect, or stay connected. Returns whether it is connected. A replica whose
+    /// stream the source does not continue discards its data.
     pub fn synchronise(&mut self, at: usize, from: usize) -> bool {
         let replica = &self.servers[at];
         let source = &self.servers[from];
-        let continues = |(id, end): (u32, u64)| id == replica.ids.current && replica.position() <= end;
+        let continues =
+            |(id, end): (u32, u64)| id == replica.ids.current && replica.position() <= end;
         let is_current = continues((source.ids.current, source.position()));
         if is_current && replica.connection.is_some() {
             return true;
@@ -62,17 +79,26 @@ impl Cluster {
                 return false;
             }
             self.servers[at].log = source.log.clone();
-            self.servers[at].ids = Ids { previous: None, ..ids };
+            self.servers[at].ids = Ids {
+                previous: None,
+                ..ids
+            };
         }
         true
     }
 }
 
 impl Attempt {
-    /// Makes a server follow the writer if that discards nothing, as `agent::database::redis::follow` does.
+    /// Makes a server follow the writer if that discards nothing, as
+    /// `agent::database::redis::follow` does.
     pub fn follow_if_contained(&self, world: &mut World, at: usize, (writer, log): (usize, &Log)) {
-        let (server, Log::Offsets(history)) = (&world.cluster.servers[at], log) else { return };
-        if server.source == Some(writer) || server.is_open() || !self.sight.servers[writer].accepts_writes {
+        let (server, Log::Offsets(history)) = (&world.cluster.servers[at], log) else {
+            return;
+        };
+        if server.source == Some(writer)
+            || server.is_open()
+            || !self.sight.servers[writer].accepts_writes
+        {
             return;
         }
         let own = server.offsets();

@@ -11,23 +11,35 @@ use crate::{Pick, Tree, UNKNOWN, initial};
 /// The sum of the shares of a pick that has no weights of its own.
 const WHOLE: f64 = 10_000.0;
 
-/// The regions that get clients, by name, with their shares of the clients whose location is unknown. A region with
-/// share 0 gets only clients from certain locations.
+/// The regions that get clients, by name, with their shares of the clients whose location is
+/// unknown. A region with share 0 gets only clients from certain locations.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Home(BTreeMap<String, u32>);
 
 impl Home {
     /// The first choices of a policy. `trees`: the policy of each class of clients.
     pub fn of(trees: &[Tree], regions: &Named<RegionId, Region>) -> Self {
-        let mut shares: BTreeMap<RegionId, u32> =
-            trees.iter().flat_map(|tree| initial(tree).regions()).map(|region| (region, 0)).collect();
+        let mut shares: BTreeMap<RegionId, u32> = trees
+            .iter()
+            .flat_map(|tree| initial(tree).regions())
+            .map(|region| (region, 0))
+            .collect();
         match initial(&trees[usize::from(UNKNOWN)]) {
             Pick::One(weights) => shares.extend(weights),
             pick => {
-                shares.extend(pick.shares().into_iter().map(|(id, it)| (id, (it * WHOLE).round() as u32)));
+                shares.extend(
+                    pick.shares()
+                        .into_iter()
+                        .map(|(id, it)| (id, (it * WHOLE).round() as u32)),
+                );
             }
         }
-        Self(shares.into_iter().map(|(id, share)| (regions.name(id).to_string(), share)).collect())
+        Self(
+            shares
+                .into_iter()
+                .map(|(id, share)| (regions.name(id).to_string(), share))
+                .collect(),
+        )
     }
 
     /// The names of its regions.
@@ -37,18 +49,28 @@ impl Home {
 
     /// The shares of a dial to this home.
     pub fn shares(&self) -> BTreeMap<String, u32> {
-        self.0.clone().into_iter().filter(|(_, share)| *share > 0).collect()
+        self.0
+            .clone()
+            .into_iter()
+            .filter(|(_, share)| *share > 0)
+            .collect()
     }
 
     /// The regions that have more clients here than in an earlier home.
     pub fn gains<'a>(&'a self, before: &'a Self) -> impl Iterator<Item = &'a str> {
-        let gaining = self.0.keys().filter(|region| self.fraction(region) > before.fraction(region));
+        let gaining = self
+            .0
+            .keys()
+            .filter(|region| self.fraction(region) > before.fraction(region));
         gaining.map(String::as_str)
     }
 
     /// Whether a service can still answer with one of its regions.
     pub fn is_usable(&self, service: &Service, regions: &Named<RegionId, Region>) -> bool {
-        service.regions.iter().any(|region| self.share(regions.name(*region)).is_some())
+        service
+            .regions
+            .iter()
+            .any(|region| self.share(regions.name(*region)).is_some())
     }
 
     pub(crate) fn share(&self, region: &str) -> Option<u32> {

@@ -1,7 +1,7 @@
 //! Adds the services of `GlobalService` objects to a setup.
 //!
-//! They follow the services of the files, whose IDs therefore stay valid. They are in no source text, so the digest and
-//! the saved copies of a configuration do not have them.
+//! They follow the services of the files, whose IDs therefore stay valid. They are in no source
+//! text, so the digest and the saved copies of a configuration do not have them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,8 +20,8 @@ impl Setup {
         self.declared.files.as_ref().unwrap_or(&self.config)
     }
 
-    /// A copy of the setup with the objects of this ledger in place of its own. Classes of clients are reused from
-    /// `earlier`. This reads every record of the zones that have names of objects.
+    /// A copy of the setup with the objects of this ledger in place of its own. Classes of clients
+    /// are reused from `earlier`. This reads every record of the zones that have names of objects.
     #[must_use]
     pub fn with_declared(&self, ledger: Arc<AcceptedObjects>, earlier: Option<&Self>) -> Arc<Self> {
         let mut all = services(self.file_config(), &self.image, &ledger);
@@ -55,11 +55,15 @@ impl Setup {
         earlier: Option<&Self>,
         found: &mut BTreeMap<ObjectKey, String>,
     ) {
-        let Err(why) = self.with_services(some, earlier) else { return };
+        let Err(why) = self.with_services(some, earlier) else {
+            return;
+        };
         match some {
             [] => {}
             [(key, _)] => drop(found.insert(key.clone(), why.brief())),
-            _ => some.chunks(some.len().div_ceil(2)).for_each(|half| self.find_unbuilt(half, earlier, found)),
+            _ => some
+                .chunks(some.len().div_ceil(2))
+                .for_each(|half| self.find_unbuilt(half, earlier, found)),
         }
     }
 
@@ -77,21 +81,33 @@ impl Setup {
             // Objects with the name of a file's service were left out.
             let _ = config.services.push(key.service(), service.clone());
         }
-        let of_objects = [&*self.config, &config].map(|it| it.services.values().skip(files.services.len()));
-        let names = of_objects.into_iter().flatten().flat_map(|service| &service.names);
-        let zones: BTreeSet<u16> = names.filter_map(|(name, _)| self.image.zone_number_of(name)).collect();
+        let of_objects =
+            [&*self.config, &config].map(|it| it.services.values().skip(files.services.len()));
+        let names = of_objects
+            .into_iter()
+            .flatten()
+            .flat_map(|service| &service.names);
+        let zones: BTreeSet<u16> = names
+            .filter_map(|(name, _)| self.image.zone_number_of(name))
+            .collect();
         let image = self.image.with_other_services(&zones, &config)?.0;
-        let known =
-            earlier.into_iter().filter(|earlier| Arc::ptr_eq(&earlier.world, &self.world)).chain([self]);
+        let known = earlier
+            .into_iter()
+            .filter(|earlier| Arc::ptr_eq(&earlier.world, &self.world))
+            .chain([self]);
         let known = known.flat_map(|setup| setup.config.services.values().zip(&setup.audiences));
-        let audiences =
-            Audience::of_all_reusing(&config.services, &self.world, known).map_err(|(id, why)| {
+        let audiences = Audience::of_all_reusing(&config.services, &self.world, known).map_err(
+            |(id, why)| {
                 let mut diagnostics = Diagnostics::default();
                 diagnostics.error(&config.services[id].place, why.to_string());
                 diagnostics
-            })?;
-        let (config, files) =
-            if services.is_empty() { (files, None) } else { (Arc::new(config), Some(files)) };
+            },
+        )?;
+        let (config, files) = if services.is_empty() {
+            (files, None)
+        } else {
+            (Arc::new(config), Some(files))
+        };
         let mut setup = self.with_config(config);
         setup.image = image;
         setup.audiences = audiences;

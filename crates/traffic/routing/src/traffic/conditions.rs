@@ -1,11 +1,14 @@
-//! The part of the daemon's state that decides answers, by name, so that it can be applied to another configuration.
+//! The part of the daemon's state that decides answers, by name, so that it can be applied to
+//! another configuration.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Health, Index as _, Mono, RegionId, ServiceId, Timestamp, listed};
 use pointsman_config::{Config, SwitchedBy};
-use pointsman_policy::{Allowance, Dial, Eligibility, EndpointReadiness, Home, Membership, Portion};
+use pointsman_policy::{
+    Allowance, Dial, Eligibility, EndpointReadiness, Home, Membership, Portion,
+};
 use pointsman_policy::{DrainTarget, PoolHealth};
 use pointsman_region::Fault;
 use serde::{Deserialize, Serialize};
@@ -20,7 +23,8 @@ fn is_usual<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Health, orders, waits, ramps, floors and spill. Only what is unusual is listed, so the default is a good day.
+/// Health, orders, waits, ramps, floors and spill. Only what is unusual is listed, so the default
+/// is a good day.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TrafficConditions {
@@ -131,34 +135,73 @@ pub struct StoredAbsence {
 }
 
 impl PlaceCondition {
-    fn of(&Eligibility { unmeasured, fault, readiness, .. }: &Eligibility) -> Self {
-        Self { unmeasured, fault, readiness }
+    fn of(
+        &Eligibility {
+            unmeasured,
+            fault,
+            readiness,
+            ..
+        }: &Eligibility,
+    ) -> Self {
+        Self {
+            unmeasured,
+            fault,
+            readiness,
+        }
     }
 }
 
 impl TrafficConditions {
-    /// Why a daemon would refuse a configuration because it would move a service that a workflow switches.
+    /// Why a daemon would refuse a configuration because it would move a service that a workflow
+    /// switches.
     pub fn displaced(&self, old: &Config, new: &Setup) -> Option<String> {
-        let dialled = self.services.iter().filter(|(_, service)| !service.dial.is_empty());
+        let dialled = self
+            .services
+            .iter()
+            .filter(|(_, service)| !service.dial.is_empty());
         let dials: BTreeMap<&str, Dial> = dialled
-            .map(|(name, it)| (name.as_str(), Dial { shares: it.dial.clone(), ..Dial::default() }))
+            .map(|(name, it)| {
+                (
+                    name.as_str(),
+                    Dial {
+                        shares: it.dial.clone(),
+                        ..Dial::default()
+                    },
+                )
+            })
             .collect();
-        displaced(old, &new.config, |id| dials.get(&**old.services.name(id))).or_else(|| self.homeless(new))
+        displaced(old, &new.config, |id| dials.get(&**old.services.name(id)))
+            .or_else(|| self.homeless(new))
     }
 
     /// Describes a service that could neither stay nor move.
     pub fn homeless(&self, new: &Setup) -> Option<String> {
         let config = &*new.config;
-        let mut switched = config.services.iter().filter(|(_, it)| it.switched_by == SwitchedBy::Workflow);
+        let mut switched = config
+            .services
+            .iter()
+            .filter(|(_, it)| it.switched_by == SwitchedBy::Workflow);
         switched.find_map(|(id, service)| {
-            let condition = service.names.iter().find_map(|(name, _)| self.homes.get(&name.to_string()));
-            let HomeCondition { home, standbys, refused, .. } =
-                condition.filter(|it| !it.home.is_usable(service, &config.regions))?;
+            let condition = service
+                .names
+                .iter()
+                .find_map(|(name, _)| self.homes.get(&name.to_string()));
+            let HomeCondition {
+                home,
+                standbys,
+                refused,
+                ..
+            } = condition.filter(|it| !it.home.is_usable(service, &config.regions))?;
             let to = Home::of(new.audiences[id.position()].trees(), &config.regions);
-            let standby = to.gains(home).find_map(|region| standbys.get(region)).map(String::as_str);
-            let why = standby.or((refused.as_ref() == Some(&to)).then_some("its move was refused"))?;
+            let standby = to
+                .gains(home)
+                .find_map(|region| standbys.get(region))
+                .map(String::as_str);
+            let why =
+                standby.or((refused.as_ref() == Some(&to)).then_some("its move was refused"))?;
             Some(format!(
-                "{} is in {}, which its new policy does not name, and {why}: move the service first, or keep the region",
+                "{} is in {}, which its new policy does not name, and {why}: move the service \
+                 first, or keep the region",
                 config.services.name(id),
                 listed(&home.regions())
             ))
@@ -170,34 +213,69 @@ impl TrafficConditions {
         let Some(service) = self.services.get(&**config.services.name(id)) else {
             return ServiceState::default();
         };
-        let answered = service.answered.iter().map(|name| (name.as_str(), Membership::In));
+        let answered = service
+            .answered
+            .iter()
+            .map(|name| (name.as_str(), Membership::In));
         // An earlier release lists only these.
-        let waiting = service.waiting.iter().map(|name| (name.as_str(), Membership::restored_out()));
-        let absent = service.absent.iter().map(|(name, &StoredAbsence { was_member, fit_for, released })| {
-            (
-                name.as_str(),
-                Membership::Out { was_member, fit_since: fit_for.map(|span| now - span), released },
-            )
-        });
+        let waiting = service
+            .waiting
+            .iter()
+            .map(|name| (name.as_str(), Membership::restored_out()));
+        let absent = service.absent.iter().map(
+            |(
+                name,
+                &StoredAbsence {
+                    was_member,
+                    fit_for,
+                    released,
+                },
+            )| {
+                (
+                    name.as_str(),
+                    Membership::Out {
+                        was_member,
+                        fit_since: fit_for.map(|span| now - span),
+                        released,
+                    },
+                )
+            },
+        );
         let members = answered.chain(waiting).chain(absent);
         let mut state = ServiceState::resumed(config, id, service.history.clone(), members);
         state.lacks_orders = service.lacks_orders;
-        state.reclassify(service.answered.iter().filter_map(|name| config.regions.id(name)).collect());
+        state.reclassify(
+            service
+                .answered
+                .iter()
+                .filter_map(|name| config.regions.id(name))
+                .collect(),
+        );
         state
     }
 
     /// The allowance of each region; empty if all of them keep all of their clients.
     pub(super) fn allowances(&self, config: &Config) -> Vec<Allowance> {
-        let keep =
-            |keeps: &BTreeMap<String, Portion>, name: &str| keeps.get(name).copied().unwrap_or(Portion::ALL);
-        let all = |keeps| config.regions.names().map(|name| keep(keeps, name)).collect();
+        let keep = |keeps: &BTreeMap<String, Portion>, name: &str| {
+            keeps.get(name).copied().unwrap_or(Portion::ALL)
+        };
+        let all = |keeps| {
+            config
+                .regions
+                .names()
+                .map(|name| keep(keeps, name))
+                .collect()
+        };
         if self.keeps.is_empty() {
             return Default::default();
         }
         config
             .regions
             .names()
-            .map(|name| Allowance { keep: keep(&self.keeps, name), frozen: self.frozen.get(name).map(all) })
+            .map(|name| Allowance {
+                keep: keep(&self.keeps, name),
+                frozen: self.frozen.get(name).map(all),
+            })
             .collect()
     }
 }
@@ -206,21 +284,60 @@ impl Traffic {
     /// The conditions as of the last step.
     pub fn conditions(&self, config: &Config, senses: &HealthTracker) -> TrafficConditions {
         let mut conditions = TrafficConditions::default();
-        let Some(now) = self.stepped else { return conditions };
-        let pools = senses.pools.iter().filter(|(_, it)| !it.failed.is_empty() || !it.unknown.is_empty());
-        conditions.pools = pools.map(|(id, it)| (config.pools.name(id).to_string(), it.clone())).collect();
+        let Some(now) = self.stepped else {
+            return conditions;
+        };
+        let pools = senses
+            .pools
+            .iter()
+            .filter(|(_, it)| !it.failed.is_empty() || !it.unknown.is_empty());
+        conditions.pools = pools
+            .map(|(id, it)| (config.pools.name(id).to_string(), it.clone()))
+            .collect();
         conditions.drains = self.drains.keys().cloned().collect();
         for (id, region) in self.eligibility.iter() {
             let name = || config.regions.name(id).to_string();
-            let Eligibility { known, drained, forced, quarantined, held, unmeasured, fault, .. } = *region;
+            let Eligibility {
+                known,
+                drained,
+                forced,
+                quarantined,
+                held,
+                unmeasured,
+                fault,
+                ..
+            } = *region;
             let health = known.filter(|health| *health != Health::Healthy);
             let unmeasured = unmeasured && known.is_some();
-            let condition = RegionCondition { health, drained, forced, quarantined, held, unmeasured, fault };
-            conditions.regions.extend((!is_usual(&condition)).then(|| (name(), condition)));
-            let Some(Allowance { keep, frozen }) = self.allowances.get(id.position()) else { continue };
-            conditions.keeps.extend((*keep < Portion::ALL).then(|| (name(), *keep)));
-            let named = |keeps: Vec<Portion>| config.regions.names().map(str::to_owned).zip(keeps).collect();
-            conditions.frozen.extend(frozen.clone().map(|keeps| (name(), named(keeps))));
+            let condition = RegionCondition {
+                health,
+                drained,
+                forced,
+                quarantined,
+                held,
+                unmeasured,
+                fault,
+            };
+            conditions
+                .regions
+                .extend((!is_usual(&condition)).then(|| (name(), condition)));
+            let Some(Allowance { keep, frozen }) = self.allowances.get(id.position()) else {
+                continue;
+            };
+            conditions
+                .keeps
+                .extend((*keep < Portion::ALL).then(|| (name(), *keep)));
+            let named = |keeps: Vec<Portion>| {
+                config
+                    .regions
+                    .names()
+                    .map(str::to_owned)
+                    .zip(keeps)
+                    .collect()
+            };
+            conditions
+                .frozen
+                .extend(frozen.clone().map(|keeps| (name(), named(keeps))));
         }
         for id in config.services.ids() {
             let condition = self.service_condition(config, id, now.mono);
@@ -228,7 +345,9 @@ impl Traffic {
                 conditions.at = Some(now.wall);
             }
             if !is_usual(&condition) {
-                conditions.services.insert(config.services.name(id).to_string(), condition);
+                conditions
+                    .services
+                    .insert(config.services.name(id).to_string(), condition);
             }
         }
         conditions
@@ -242,31 +361,57 @@ impl Traffic {
         for (&region, member) in state.roster.members() {
             let general = &self.eligibility[region];
             let own = &self.eligibility_in(id)[region];
-            let worse = own.known.filter(|health| *health != Health::Healthy && own.known > general.known);
+            let worse = own
+                .known
+                .filter(|health| *health != Health::Healthy && own.known > general.known);
             // What only a pool causes follows from `pools`.
-            let worse = if own.pool_grade.is_none() { worse } else { None };
-            condition.health.extend(worse.map(|health| (name(region), health)));
+            let worse = if own.pool_grade.is_none() {
+                worse
+            } else {
+                None
+            };
+            condition
+                .health
+                .extend(worse.map(|health| (name(region), health)));
             if own.known.is_some() && PlaceCondition::of(own) != PlaceCondition::of(general)
                 || own.readiness != EndpointReadiness::Ready
             {
-                condition.places.insert(name(region), PlaceCondition::of(own));
+                condition
+                    .places
+                    .insert(name(region), PlaceCondition::of(own));
             }
-            if let Membership::Out { was_member, fit_since, released } = *member {
-                let absence =
-                    StoredAbsence { was_member, fit_for: fit_since.map(|since| now.since(since)), released };
-                condition.absent.extend(follows_health.then(|| (name(region), absence)));
-                condition.waiting.extend((was_member && own.fit()).then(|| name(region)));
+            if let Membership::Out {
+                was_member,
+                fit_since,
+                released,
+            } = *member
+            {
+                let absence = StoredAbsence {
+                    was_member,
+                    fit_for: fit_since.map(|since| now.since(since)),
+                    released,
+                };
+                condition
+                    .absent
+                    .extend(follows_health.then(|| (name(region), absence)));
+                condition
+                    .waiting
+                    .extend((was_member && own.fit()).then(|| name(region)));
             }
         }
         if follows_health {
             condition.history = state.history(config);
         }
-        let is_degraded = |region: &RegionId| self.eligibility[*region].known == Some(Health::Degraded);
+        let is_degraded =
+            |region: &RegionId| self.eligibility[*region].known == Some(Health::Degraded);
         if !is_usual(&condition) || state.roster.members().keys().any(is_degraded) {
             condition.answered = state.answered().into_iter().map(name).collect();
         }
         condition.lacks_orders = state.lacks_orders && !follows_health;
-        condition.dial = state.dial().map(|dial| dial.shares.clone()).unwrap_or_default();
+        condition.dial = state
+            .dial()
+            .map(|dial| dial.shares.clone())
+            .unwrap_or_default();
         condition
     }
 
@@ -274,7 +419,10 @@ impl Traffic {
     pub fn assume(&mut self, config: &Config, conditions: &TrafficConditions, now: Mono) {
         for (id, state) in self.services.iter_mut() {
             if config.services[id].switched_by == SwitchedBy::Health {
-                *state = ServiceState { dial: state.dial.take(), ..conditions.state_of(config, id, now) };
+                *state = ServiceState {
+                    dial: state.dial.take(),
+                    ..conditions.state_of(config, id, now)
+                };
             }
         }
         self.touched = true;

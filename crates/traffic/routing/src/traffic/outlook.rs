@@ -1,4 +1,5 @@
-//! Decides the answers of any configuration under a daemon's conditions, as that daemon would after a reload.
+//! Decides the answers of any configuration under a daemon's conditions, as that daemon would after
+//! a reload.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -33,9 +34,21 @@ impl<'a> Outlook<'a> {
             let name = &**config.regions.name(id);
             let mut region = conditions.regions.get(name).copied().unwrap_or_default();
             if lost == Some(name) {
-                region = RegionCondition { health: Some(Health::Unreachable), fault: Fault::Other, ..region };
+                region = RegionCondition {
+                    health: Some(Health::Unreachable),
+                    fault: Fault::Other,
+                    ..region
+                };
             }
-            let RegionCondition { health, drained, forced, quarantined, held, unmeasured, fault } = region;
+            let RegionCondition {
+                health,
+                drained,
+                forced,
+                quarantined,
+                held,
+                unmeasured,
+                fault,
+            } = region;
             let known = health.or(Some(Health::Healthy));
             Eligibility {
                 known,
@@ -52,17 +65,30 @@ impl<'a> Outlook<'a> {
             if lost == Some(config.regions.name(pool.region)) {
                 PoolHealth::with_failed(pool.members.iter().map(|member| member.address).collect())
             } else {
-                conditions.pools.get(&**config.pools.name(id)).cloned().unwrap_or_default()
+                conditions
+                    .pools
+                    .get(&**config.pools.name(id))
+                    .cloned()
+                    .unwrap_or_default()
             }
         });
         let verdicts = Verdicts::new(config, |id| &pools[id], conditions.drains.iter());
-        Self { config, conditions, verdicts, eligibility, allowances: conditions.allowances(config) }
+        Self {
+            config,
+            conditions,
+            verdicts,
+            eligibility,
+            allowances: conditions.allowances(config),
+        }
     }
 
     /// What decides for each region whether it may serve a service.
     pub fn eligibility(&self, id: ServiceId) -> Cow<'_, Named<RegionId, Eligibility>> {
         let service = &self.config.services[id];
-        let condition = self.conditions.services.get(&**self.config.services.name(id));
+        let condition = self
+            .conditions
+            .services
+            .get(&**self.config.services.name(id));
         let mut all = Cow::Borrowed(&self.eligibility);
         for &region in &service.regions {
             let name = &**self.config.regions.name(region);
@@ -71,7 +97,9 @@ impl<'a> Outlook<'a> {
             own.readiness = place.map(|place| place.readiness).unwrap_or_default();
             // A check that the change removes no longer counts.
             if service.layers.contains_key(&region) || service.aliases.contains_key(&region) {
-                own.known = own.known.max(condition.and_then(|it| it.health.get(name)).copied());
+                own.known = own
+                    .known
+                    .max(condition.and_then(|it| it.health.get(name)).copied());
                 own.fault = place.map_or(own.fault, |place| own.fault.max(place.fault));
                 own.unmeasured = place.map_or(own.unmeasured, |place| place.unmeasured);
             }
@@ -89,19 +117,39 @@ impl<'a> Outlook<'a> {
     /// Where a service would stay, because a dial to its policy's first choice would be refused.
     pub fn stays_in(&self, id: ServiceId, trees: &[Tree]) -> Option<&'a Home> {
         let regions = &self.config.regions;
-        let service = Some(&self.config.services[id]).filter(|it| it.switched_by == SwitchedBy::Workflow)?;
-        let HomeCondition { home, allowed, refused, shared, .. } =
-            service.names.iter().find_map(|(name, _)| self.conditions.homes.get(&name.to_string()))?;
+        let service =
+            Some(&self.config.services[id]).filter(|it| it.switched_by == SwitchedBy::Workflow)?;
+        let HomeCondition {
+            home,
+            allowed,
+            refused,
+            shared,
+            ..
+        } = service
+            .names
+            .iter()
+            .find_map(|(name, _)| self.conditions.homes.get(&name.to_string()))?;
         let to = Home::of(trees, regions);
         let is_refused = refused.as_ref() == Some(&to)
-            || to.gains(home).any(|region| allowed.iter().all(|it| it != region));
-        (is_refused && shared.as_ref() != Some(&to) && home.is_usable(service, regions)).then_some(home)
+            || to
+                .gains(home)
+                .any(|region| allowed.iter().all(|it| it != region));
+        (is_refused && shared.as_ref() != Some(&to) && home.is_usable(service, regions))
+            .then_some(home)
     }
 
     /// What a service answers. `trees`: its policy for each class of clients.
     pub fn choice(&self, id: ServiceId, trees: &[Tree], dial: Option<Dial>) -> Choice {
-        let Self { config, conditions, allowances, .. } = self;
-        let now = Now { mono: NOW, wall: conditions.at.unwrap_or_default() };
+        let Self {
+            config,
+            conditions,
+            allowances,
+            ..
+        } = self;
+        let now = Now {
+            mono: NOW,
+            wall: conditions.at.unwrap_or_default(),
+        };
         let service = &config.services[id];
         let mut state = conditions.state_of(config, id, NOW);
         state.dial = dial;

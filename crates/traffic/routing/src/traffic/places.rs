@@ -55,7 +55,9 @@ impl Traffic {
         let same = |old: &Named<RegionId, Eligibility>, new: &Named<RegionId, Eligibility>| {
             old.values().eq(new.values())
         };
-        let eligibility = config.regions.map(|region, _| self.eligibility(config, senses, outside, region));
+        let eligibility = config
+            .regions
+            .map(|region, _| self.eligibility(config, senses, outside, region));
         let verdicts = Verdicts::new(config, |id| &senses.pools[id], self.drains.keys());
         self.touched |= self.verdicts != verdicts;
         let is_current = !self.touched
@@ -74,8 +76,15 @@ impl Traffic {
         }
         let is_unchanged = same(&self.eligibility, &eligibility)
             && self.own_eligibility.len() == own.len()
-            && self.own_eligibility.iter().zip(&own).all(|(old, new)| old.0 == new.0 && same(old.1, new.1));
-        debug_assert!(is_unchanged || !is_current, "an eligibility has changed, but none of its inputs");
+            && self
+                .own_eligibility
+                .iter()
+                .zip(&own)
+                .all(|(old, new)| old.0 == new.0 && same(old.1, new.1));
+        debug_assert!(
+            is_unchanged || !is_current,
+            "an eligibility has changed, but none of its inputs"
+        );
         self.eligibility = eligibility;
         self.own_eligibility = own;
         self.verdicts = verdicts;
@@ -88,9 +97,9 @@ impl Traffic {
     }
 }
 
-/// What decides about regions for services that have layers of their own: the worse of the region's health and of the
-/// health that the service's own layers give it. Where a service has no address, the region
-/// counts as unreachable for it.
+/// What decides about regions for services that have layers of their own: the worse of the region's
+/// health and of the health that the service's own layers give it. Where a service has no address,
+/// the region counts as unreachable for it.
 fn own_eligibility(
     config: &Config,
     senses: &HealthTracker,
@@ -110,14 +119,20 @@ fn own_eligibility(
             (Some(region), Some(place)) => Some(region.max(place)),
             (one, other) => one.or(other).filter(|health| health.is_bad()),
         };
-        eligibility.unmeasured =
-            (eligibility.unmeasured && !unchecked) || state.unknown_since().is_some() || !state.measured();
+        eligibility.unmeasured = (eligibility.unmeasured && !unchecked)
+            || state.unknown_since().is_some()
+            || !state.measured();
         let span = senses.place_could_change_in(config, service, region);
-        eligibility.could_change_in = eligibility.could_change_in.min(span.unwrap_or(Duration::MAX));
+        eligibility.could_change_in = eligibility
+            .could_change_in
+            .min(span.unwrap_or(Duration::MAX));
         if eligibility.known.is_some_and(Health::is_bad) {
             let layers = std::iter::once(&config.regions[region].layers)
                 .chain(config.services[service].layers.get(&region));
-            eligibility.fault = layers.map(|layers| senses.fault(layers)).max().unwrap_or_default();
+            eligibility.fault = layers
+                .map(|layers| senses.fault(layers))
+                .max()
+                .unwrap_or_default();
         }
     }
     for &(service, region) in &outside.quarantined_for {
@@ -126,7 +141,10 @@ fn own_eligibility(
     for &(service, region) in &outside.nameless {
         let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];
         // The target's last addresses are still known, so the region can be forced.
-        *eligibility = Eligibility { forced: eligibility.forced, ..eligibility.without_address() };
+        *eligibility = Eligibility {
+            forced: eligibility.forced,
+            ..eligibility.without_address()
+        };
     }
     for (&(service, region), shortcoming) in shortcomings {
         let eligibility = &mut own.entry(service).or_insert_with(|| eligibility.clone())[region];

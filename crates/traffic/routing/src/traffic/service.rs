@@ -7,8 +7,8 @@ use std::time::Duration;
 use pointsman_base::{Health, Mono, Named, Now, RegionId, ServiceId};
 use pointsman_config::{Config, Service, SwitchedBy};
 use pointsman_policy::{
-    Allowance, Choice, Dial, Eligibility, Failures, Grade, Home, Isolation, Membership, Note, Outage,
-    Placement, RegionReturn, Roster, RosterFacts, Scene, Serving, Steer, Tree, choose,
+    Allowance, Choice, Dial, Eligibility, Failures, Grade, Home, Isolation, Membership, Note,
+    Outage, Placement, RegionReturn, Roster, RosterFacts, Scene, Serving, Steer, Tree, choose,
 };
 use pointsman_workflow::Departures;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,8 @@ pub(super) struct ServiceState {
     /// See [`Scene::stays_in`].
     pub stays_in: Option<Home>,
     pub chosen: Option<Choice>,
-    /// Where its clients are. Once there is a choice, this is empty unless the next choice depends on it.
+    /// Where its clients are. Once there is a choice, this is empty unless the next choice depends
+    /// on it.
     pub placement: Placement,
     /// Names of regions that lost their place in the service and are not in its policy now.
     pub elsewhere: BTreeSet<String>,
@@ -54,7 +55,8 @@ pub struct ServiceMemory {
     /// Names of regions that were withdrawn and have not returned.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub out: Vec<String>,
-    /// Regions that the service was dialled away from, and when. Only for services that a workflow switches.
+    /// Regions that the service was dialled away from, and when. Only for services that a workflow
+    /// switches.
     #[serde(flatten)]
     pub left: Departures,
     /// The service's DNS names, which its dial follows if the service is renamed.
@@ -88,7 +90,9 @@ pub(super) struct Inputs<'a> {
 
 impl ServiceState {
     pub fn dial_ends(&self) -> bool {
-        self.dial.as_ref().is_some_and(|dial| dial.expires.is_some())
+        self.dial
+            .as_ref()
+            .is_some_and(|dial| dial.expires.is_some())
     }
 
     pub fn dial(&self) -> Option<&Dial> {
@@ -107,22 +111,51 @@ impl ServiceState {
         memory: ServiceMemory,
         members: impl IntoIterator<Item = (&'a str, Membership)>,
     ) -> Self {
-        let region =
-            |name: &str| config.regions.id(name).filter(|it| config.services[id].regions.contains(it));
-        let regions = |names: &[String]| names.iter().filter_map(|name| region(name)).collect::<Vec<_>>();
-        let out = regions(&memory.out).into_iter().map(|region| (region, Membership::restored_out()));
-        let exact = members.into_iter().filter_map(|(name, member)| Some((region(name)?, member)));
+        let region = |name: &str| {
+            config
+                .regions
+                .id(name)
+                .filter(|it| config.services[id].regions.contains(it))
+        };
+        let regions = |names: &[String]| {
+            names
+                .iter()
+                .filter_map(|name| region(name))
+                .collect::<Vec<_>>()
+        };
+        let out = regions(&memory.out)
+            .into_iter()
+            .map(|region| (region, Membership::restored_out()));
+        let exact = members
+            .into_iter()
+            .filter_map(|(name, member)| Some((region(name)?, member)));
         let roster = Roster::restored(
             out.chain(exact).collect(),
-            memory.returns.iter().filter_map(|(name, last)| Some((region(name)?, *last))).collect(),
-            memory.outages.iter().filter_map(|(name, last)| Some((region(name)?, *last))).collect(),
+            memory
+                .returns
+                .iter()
+                .filter_map(|(name, last)| Some((region(name)?, *last)))
+                .collect(),
+            memory
+                .outages
+                .iter()
+                .filter_map(|(name, last)| Some((region(name)?, *last)))
+                .collect(),
             regions(&memory.readmitted),
         );
         Self {
             roster,
             dial: memory.dial,
-            placement: memory.placement.iter().map(|(home, names)| (region(home), regions(names))).collect(),
-            elsewhere: memory.out.into_iter().filter(|name| region(name).is_none()).collect(),
+            placement: memory
+                .placement
+                .iter()
+                .map(|(home, names)| (region(home), regions(names)))
+                .collect(),
+            elsewhere: memory
+                .out
+                .into_iter()
+                .filter(|name| region(name).is_none())
+                .collect(),
             left: memory.left,
             ..Self::default()
         }
@@ -133,13 +166,29 @@ impl ServiceState {
         let name = |region: RegionId| config.regions.name(region).to_string();
         let names = |regions: &[RegionId]| regions.iter().copied().map(name).collect();
         let steer = self.roster.steer(&[]);
-        // What `reclassify` fills in lasts only until the next step, which would not remove it from the store.
-        let homes = self.placement.iter().filter_map(|(home, at)| Some((name(home?), names(at))));
+        // What `reclassify` fills in lasts only until the next step, which would not remove it from
+        // the store.
+        let homes = self
+            .placement
+            .iter()
+            .filter_map(|(home, at)| Some((name(home?), names(at))));
         ServiceMemory {
-            out: self.out().map(name).chain(self.elsewhere.iter().cloned()).collect(),
-            returns: steer.returns.iter().map(|(region, last)| (name(region), last)).collect(),
+            out: self
+                .out()
+                .map(name)
+                .chain(self.elsewhere.iter().cloned())
+                .collect(),
+            returns: steer
+                .returns
+                .iter()
+                .map(|(region, last)| (name(region), last))
+                .collect(),
             readmitted: names(steer.readmitted),
-            outages: steer.outages.iter().map(|(region, last)| (name(region), last)).collect(),
+            outages: steer
+                .outages
+                .iter()
+                .map(|(region, last)| (name(region), last))
+                .collect(),
             placement: homes.collect(),
             ..ServiceMemory::default()
         }
@@ -147,17 +196,28 @@ impl ServiceState {
 
     /// The regions that have lost their place.
     pub fn out(&self) -> impl Iterator<Item = RegionId> {
-        let out = self.roster.members().iter().filter(|(_, member)| member.was_member_and_lost_it());
+        let out = self
+            .roster
+            .members()
+            .iter()
+            .filter(|(_, member)| member.was_member_and_lost_it());
         out.map(|(region, _)| *region)
     }
 
     /// The regions that some client gets.
     pub fn answered(&self) -> Vec<RegionId> {
-        let placed = || self.placement.iter().flat_map(|(_, regions)| regions).copied().collect();
+        let placed = || {
+            self.placement
+                .iter()
+                .flat_map(|(_, regions)| regions)
+                .copied()
+                .collect()
+        };
         self.chosen.as_ref().map_or_else(placed, Choice::regions)
     }
 
-    /// Drops the choice, because its classes of clients no longer apply. `answered`: the regions that have clients.
+    /// Drops the choice, because its classes of clients no longer apply. `answered`: the regions
+    /// that have clients.
     pub fn reclassify(&mut self, answered: Vec<RegionId>) {
         self.chosen = None;
         if self.placement == Placement::default() {
@@ -165,32 +225,68 @@ impl ServiceState {
         }
     }
 
-    /// Applies the evidence, and chooses. The daemon, previews and `diff` all decide here. Also returns whether the
-    /// stored state has changed.
+    /// Applies the evidence, and chooses. The daemon, previews and `diff` all decide here. Also
+    /// returns whether the stored state has changed.
     pub fn decide(&mut self, inputs: &Inputs<'_>) -> (Choice, bool) {
-        let Inputs { config, service, trees, eligibility, verdicts, allowances, now } = *inputs;
-        // Only a site that shares a store can be isolated, and a flip of thousands of services must stay quick.
+        let Inputs {
+            config,
+            service,
+            trees,
+            eligibility,
+            verdicts,
+            allowances,
+            now,
+        } = *inputs;
+        // Only a site that shares a store can be isolated, and a flip of thousands of services must
+        // stay quick.
         if config.store.etcd.is_some() && service.switched_by == SwitchedBy::Health {
-            self.failures.observe(&service.regions, eligibility, now.mono);
+            self.failures
+                .observe(&service.regions, eligibility, now.mono);
         }
-        self.out_of_sight =
-            self.isolation.as_ref().map(|it| self.failures.out_of_sight(it, eligibility)).unwrap_or_default();
+        self.out_of_sight = self
+            .isolation
+            .as_ref()
+            .map(|it| self.failures.out_of_sight(it, eligibility))
+            .unwrap_or_default();
 
-        let serving = self.chosen.as_ref().map_or(Serving::Before(&self.placement), Serving::Choice);
-        let has_changed =
-            self.roster.step(service, &RosterFacts { regions: &config.regions, eligibility, serving, now });
-        let scene = self.scene(config, eligibility, self.steer(service, allowances), now.mono);
+        let serving = self
+            .chosen
+            .as_ref()
+            .map_or(Serving::Before(&self.placement), Serving::Choice);
+        let has_changed = self.roster.step(
+            service,
+            &RosterFacts {
+                regions: &config.regions,
+                eligibility,
+                serving,
+                now,
+            },
+        );
+        let scene = self.scene(
+            config,
+            eligibility,
+            self.steer(service, allowances),
+            now.mono,
+        );
         let mut choice = choose(service, trees, &scene);
         let only_keeps = |region: &RegionId| match scene.grade(*region) {
             Grade::InService => eligibility[*region].known == Some(Health::Degraded),
             Grade::Remembered => true,
             grade => grade.passes() && choice.has(*region),
         };
-        let placement = if service.switched_by == SwitchedBy::Health && service.regions.iter().any(only_keeps)
+        let placement = if service.switched_by == SwitchedBy::Health
+            && service.regions.iter().any(only_keeps)
         {
-            // A region that has just got clients may take more. Otherwise that would happen at some later step,
-            // without a cause, and previews would miss it.
-            choice = choose(service, trees, &Scene { serving: Serving::Choice(&choice), ..scene });
+            // A region that has just got clients may take more. Otherwise that would happen at some
+            // later step, without a cause, and previews would miss it.
+            choice = choose(
+                service,
+                trees,
+                &Scene {
+                    serving: Serving::Choice(&choice),
+                    ..scene
+                },
+            );
             Placement::of(&choice, trees)
         } else {
             Placement::default()
@@ -205,7 +301,11 @@ impl ServiceState {
 
     /// `allowances`: those of all regions, whether or not the service spills.
     pub fn steer<'a>(&'a self, service: &Service, allowances: &'a [Allowance]) -> Steer<'a> {
-        self.roster.steer(if service.steering.spill { allowances } else { &[] })
+        self.roster.steer(if service.steering.spill {
+            allowances
+        } else {
+            &[]
+        })
     }
 
     pub fn scene<'a>(
@@ -221,7 +321,10 @@ impl ServiceState {
             members: self.roster.members(),
             dial: self.dial(),
             stays_in: self.stays_in.as_ref(),
-            serving: self.chosen.as_ref().map_or(Serving::Before(&self.placement), Serving::Choice),
+            serving: self
+                .chosen
+                .as_ref()
+                .map_or(Serving::Before(&self.placement), Serving::Choice),
             change_ahead: self.change_ahead,
             lacks_orders: self.lacks_orders,
             promoted: self.promoted,

@@ -1,4 +1,5 @@
-//! Applies pools, and drains of one service, to the regions of each service. The daemon and `diff` both use this.
+//! Applies pools, and drains of one service, to the regions of each service. The daemon and `diff`
+//! both use this.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +22,9 @@ impl Verdicts {
         let addresses: BTreeSet<_> = drains.clone().filter_map(DrainTarget::address).collect();
         let places = drains
             .filter_map(DrainTarget::place)
-            .filter_map(|(service, region)| config.services.id(service).zip(config.regions.id(region)));
+            .filter_map(|(service, region)| {
+                config.services.id(service).zip(config.regions.id(region))
+            });
         Self {
             pools: config
                 .pools
@@ -40,13 +43,22 @@ impl Verdicts {
 
     /// The services and regions for which [`Self::apply`] may change anything.
     pub fn places(&self, config: &Config) -> impl Iterator<Item = (ServiceId, RegionId)> {
-        let services = config.services.iter().take_while(|_| !self.pools.is_empty());
+        let services = config
+            .services
+            .iter()
+            .take_while(|_| !self.pools.is_empty());
         services
             .flat_map(|(id, it)| it.pools.keys().map(move |region| (id, *region)))
             .chain(self.drained.iter().copied())
     }
 
-    pub fn apply(&self, config: &Config, id: ServiceId, region: RegionId, eligibility: &mut Eligibility) {
+    pub fn apply(
+        &self,
+        config: &Config,
+        id: ServiceId,
+        region: RegionId,
+        eligibility: &mut Eligibility,
+    ) {
         let service = &config.services[id];
         if let Some(pool) = service.pools.get(&region) {
             let is_only_evidence =
@@ -62,9 +74,14 @@ impl Verdicts {
         eligibility.forced &= !eligibility.drained;
     }
 
-    pub fn addresses(&self, service: &Service, eligibility: &Named<RegionId, Eligibility>) -> PoolAddresses {
+    pub fn addresses(
+        &self,
+        service: &Service,
+        eligibility: &Named<RegionId, Eligibility>,
+    ) -> PoolAddresses {
         PoolAddresses::new(service, |pool| {
-            let must_stay = service.switched_by == SwitchedBy::Workflow || eligibility[pool.region].forced;
+            let must_stay =
+                service.switched_by == SwitchedBy::Workflow || eligibility[pool.region].forced;
             self.pools[pool.id.position()].answered(must_stay)
         })
     }

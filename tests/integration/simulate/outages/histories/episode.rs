@@ -62,7 +62,11 @@ impl Episode {
             CrashLoop,
         ];
         let outage = rng.choice(outages);
-        let outage = if outage.is_some() && rng.u8(..4) > 0 { outage } else { None };
+        let outage = if outage.is_some() && rng.u8(..4) > 0 {
+            outage
+        } else {
+            None
+        };
         let lasts = match outage {
             Some(CrashLoop) => None,
             None | Some(BothApplications) => Some(rng.u64(10..90)),
@@ -83,7 +87,8 @@ impl Episode {
         };
         // A single site cannot tell its own link from the region's.
         if layout != Layout::OneSite {
-            let hosts = [Host::Web(region), Host::Database(region)].map(|host| CutFromHost(site, host));
+            let hosts =
+                [Host::Web(region), Host::Database(region)].map(|host| CutFromHost(site, host));
             distortions.extend(hosts.into_iter().chain([
                 CutFromRegion(site, region),
                 CutFromStore(site),
@@ -93,15 +98,28 @@ impl Episode {
             ]));
         }
         let distortion = rng.choice(distortions);
-        let distortion =
-            if distortion.is_some() && (outage.is_none() || rng.bool()) { distortion } else { None };
+        let distortion = if distortion.is_some() && (outage.is_none() || rng.bool()) {
+            distortion
+        } else {
+            None
+        };
         let restart = (distortion.is_none() && rng.u8(..3) == 0).then(|| (site, rng.u64(..50)));
-        Self { layout, home, distortion, lead: rng.u64(..30), outage, lasts, restart }
+        Self {
+            layout,
+            home,
+            distortion,
+            lead: rng.u64(..30),
+            outage,
+            lasts,
+            restart,
+        }
     }
 
     pub fn distort(&self, it: &mut Installation<Modelled>) {
         match self.distortion {
-            Some(Distortion::CutFromHost(site, host)) => drop(it.distortions.cut.insert((site, host))),
+            Some(Distortion::CutFromHost(site, host)) => {
+                drop(it.distortions.cut.insert((site, host)))
+            }
             Some(Distortion::CutFromRegion(site, region)) => cut(it, site, region),
             Some(Distortion::CutFromStore(site)) => it.sites[site].links = (false, false),
             Some(Distortion::Unmeasured(site)) => it.distortions.unmeasured = Some(site),
@@ -125,7 +143,8 @@ impl Episode {
                 it.web[1 - home] = Web::Serves;
             }
             (Some(Outage::CrashLoop), _) => {
-                it.database.set_fault(home, (second % 19 < 12).then_some(Fault::Crashed));
+                it.database
+                    .set_fault(home, (second % 19 < 12).then_some(Fault::Crashed));
             }
             _ => {}
         }
@@ -167,10 +186,15 @@ impl Episode {
 
     /// The part of the configuration that has the path of the home region's check.
     fn check(&self, path: &str) -> String {
-        format!(".com{path}\", connect: \"{}", if self.home == EU { "192" } else { "198" })
+        format!(
+            ".com{path}\", connect: \"{}",
+            if self.home == EU { "192" } else { "198" }
+        )
     }
 }
 
 fn cut(it: &mut Modelled, site: usize, region: usize) {
-    it.distortions.cut.extend([(site, Host::Web(region)), (site, Host::Database(region))]);
+    it.distortions
+        .cut
+        .extend([(site, Host::Web(region)), (site, Host::Database(region))]);
 }

@@ -2,17 +2,20 @@
 //!
 //! The oracle knows the true world, DNS and the pages, and nothing of the daemon's state:
 //!
-//! - A lasting outage ends within the bound that `pointsman check` prints, or a page has a command that ends it.
-//! - With guards, an ordinary outage needs no command. Nor does a dead writer with `unreachable_writer: promote`.
-//! - If the rehearsal says "recovers unattended", a lost writer or region is replaced in its time, without a command. A
-//!   healthy installation with guards gets that result.
+//! - A lasting outage ends within the bound that `pointsman check` prints, or a page has a command
+//!   that ends it.
+//! - With guards, an ordinary outage needs no command. Nor does a dead writer with
+//!   `unreachable_writer: promote`.
+//! - If the rehearsal says "recovers unattended", a lost writer or region is replaced in its time,
+//!   without a command. A healthy installation with guards gets that result.
 //! - After a failover, a site that is cut off in the lost region does not name that region.
 //! - No site advises moving a writer that has just taken over and works.
 //! - No writer is moved unasked if it has worked throughout, or has been working again for a while.
 //! - Unless `unreachable_writer` or an operator accepts that, two servers are never open at once.
 //! - If two servers are open after the repair, a page has a command that closes one.
 //!
-//! `make simulate-outages SEED=17 SEEDS=1` plays one seed. A failure prints the story of its episode.
+//! `make simulate-outages SEED=17 SEEDS=1` plays one seed. A failure prints the story of its
+//! episode.
 
 mod episode;
 mod on_call;
@@ -52,13 +55,22 @@ struct History {
 }
 
 impl History {
-    fn new(layout: Layout, has_guards: bool, is_unattended: bool, bounds: &serde_json::Value) -> Self {
+    fn new(
+        layout: Layout,
+        has_guards: bool,
+        is_unattended: bool,
+        bounds: &serde_json::Value,
+    ) -> Self {
         let edits = Vec::from_iter(is_unattended.then_some(UNATTENDED));
         Self {
             it: Installation::modelled(layout, has_guards, &edits),
             has_guards,
             accepts_two_writers: is_unattended && !has_guards,
-            bound: bounds[if has_guards { "guarded_outage_max" } else { "start_max" }]["secs"]
+            bound: bounds[if has_guards {
+                "guarded_outage_max"
+            } else {
+                "start_max"
+            }]["secs"]
                 .as_u64()
                 .unwrap(),
             failed_at: 0,
@@ -80,14 +92,25 @@ impl History {
     fn play(seed: u64, bounds: &serde_json::Value) -> Result<(usize, usize), String> {
         let mut rng = Rng::with_seed(seed);
         let layout = rng.choice(LAYOUTS).unwrap();
-        let mut this = Self::new(layout, layout != Layout::OneSite && rng.bool(), rng.bool(), bounds);
+        let mut this = Self::new(
+            layout,
+            layout != Layout::OneSite && rng.bool(),
+            rng.bool(),
+            bounds,
+        );
         this.it.web_needs_writer = rng.bool();
         if seed % 5 == 3 {
             this.prescale();
         }
         for _ in 0..EPISODES {
-            let episode = Episode::random(&mut rng, layout, this.it.clients(), this.it.leader().unwrap());
-            this.judge(&episode, rng.bool()).map_err(|story| format!("seed {seed}, {story}"))?;
+            let episode = Episode::random(
+                &mut rng,
+                layout,
+                this.it.clients(),
+                this.it.leader().unwrap(),
+            );
+            this.judge(&episode, rng.bool())
+                .map_err(|story| format!("seed {seed}, {story}"))?;
         }
         Ok((this.it.first_steps.len(), this.promises))
     }
@@ -95,11 +118,21 @@ impl History {
     fn judge(&mut self, episode: &Episode, ends_cooldown: bool) -> Result<(), String> {
         self.it.story.clear();
         self.episode(episode, ends_cooldown).map_err(|what| {
-            let Self { has_guards, accepts_two_writers, .. } = self;
-            let Modelled { story, second, web_needs_writer, .. } = &*self.it;
+            let Self {
+                has_guards,
+                accepts_two_writers,
+                ..
+            } = self;
+            let Modelled {
+                story,
+                second,
+                web_needs_writer,
+                ..
+            } = &*self.it;
             format!(
-                "at {second} s: {what}\n{episode:?}, guards: {has_guards}, `promote`: {accepts_two_writers}, \
-                 the application needs a writer: {web_needs_writer}\n{}\n",
+                "at {second} s: {what}\n\
+                 {episode:?}, guards: {has_guards}, `promote`: {accepts_two_writers}, the \
+                 application needs a writer: {web_needs_writer}\n{}\n",
                 story.join("\n")
             )
         })
@@ -124,18 +157,25 @@ impl History {
                 self.pass(1, episode)
             })?,
             None => {
-                self.until(episode, Episode::inflict, |it| it.serves() && it.clients() != episode.home)?;
+                self.until(episode, Episode::inflict, |it| {
+                    it.serves() && it.clients() != episode.home
+                })?;
             }
         }
         if promised.is_some_and(|seconds| self.commands > 0 || self.it.second > began + seconds) {
-            return Err(format!("an unattended recovery within {promised:?} s was predicted"));
+            return Err(format!(
+                "an unattended recovery within {promised:?} s was predicted"
+            ));
         }
         // With two data centres, the loss of one more vote leaves too few.
         let has_votes = episode.distortion.is_none() || episode.layout == Layout::ThreeSites;
         if self.has_guards && may_return && has_votes && self.commands > 0 {
             return Err("an operator was needed despite the guards".to_owned());
         }
-        let is_dead = matches!(episode.outage, Some(Outage::Writer(Fault::Crashed | Fault::PoweredOff)));
+        let is_dead = matches!(
+            episode.outage,
+            Some(Outage::Writer(Fault::Crashed | Fault::PoweredOff))
+        );
         let is_seen = episode.distortion.is_none() && episode.restart.is_none();
         if self.accepts_two_writers && may_return && is_dead && is_seen && self.commands > 0 {
             return Err("an operator was needed despite `unreachable_writer: promote`".to_owned());
@@ -159,7 +199,11 @@ impl History {
             self.it.database.rebuild(episode.home);
         }
         self.pass(40, episode)?;
-        if self.it.answers().any(|answer| answer != Some(self.it.clients())) {
+        if self
+            .it
+            .answers()
+            .any(|answer| answer != Some(self.it.clients()))
+        {
             return Err("the sites give different answers after the repair".to_owned());
         }
         Ok(())
@@ -185,12 +229,18 @@ impl History {
         Ok(())
     }
 
-    /// Passes the time before the outage. Returns the predicted time, if its recovery is to be unattended.
+    /// Passes the time before the outage. Returns the predicted time, if its recovery is to be
+    /// unattended.
     fn predict(&mut self, episode: &Episode, may_return: bool) -> Result<Option<u64>, String> {
         let is_rehearsed = matches!(episode.outage, Some(Outage::Writer(fault) | Outage::Region(fault)) if fault != Fault::Stuck);
         // A restart is a further fault, and so is a distortion that nothing could have noticed yet.
         let is_known = episode.restart.is_none()
-            && episode.lead > if episode.distortion.is_some() { DISTORTION_SHOWS_WITHIN } else { 0 };
+            && episode.lead
+                > if episode.distortion.is_some() {
+                    DISTORTION_SHOWS_WITHIN
+                } else {
+                    0
+                };
         if !is_rehearsed || !is_known || episode.lasts.is_some() {
             return self.pass(episode.lead, episode).map(|()| None);
         }
@@ -203,7 +253,10 @@ impl History {
             .find(|it| it.lost.writer_of.is_some() == is_host)
             .ok_or("no rehearsal")?;
         self.it.note(format_args!("PREDICTED {rehearsal}"));
-        if self.has_guards && may_return && episode.distortion.is_none() && rehearsal.within_seconds.is_none()
+        if self.has_guards
+            && may_return
+            && episode.distortion.is_none()
+            && rehearsal.within_seconds.is_none()
         {
             return Err("no unattended recovery is predicted despite the guards".to_owned());
         }
@@ -248,7 +301,10 @@ impl History {
             let is_needless = self.it.second > self.failed_at + RECOVERY_SHOWS_WITHIN
                 || episode.outage == Some(Outage::BothApplications);
             if self.commands == 0 && self.it.first_steps.len() > moves && is_needless {
-                return Err(format!("a needless move; clients last failed at {} s", self.failed_at));
+                return Err(format!(
+                    "a needless move; clients last failed at {} s",
+                    self.failed_at
+                ));
             }
             let is_accepted =
                 self.accepts_two_writers && episode.outage != Some(Outage::Writer(Fault::Stuck));
@@ -261,13 +317,22 @@ impl History {
 }
 
 fn printed_bounds() -> serde_json::Value {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/config/two-data-centres/pointsman.yaml");
-    let arguments = ["check", "--config", file, "--site", "nyc1", "--output", "json"];
-    let output = Command::new(env!("CARGO_BIN_EXE_pointsman")).args(arguments).output().unwrap();
+    let file = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/config/two-data-centres/pointsman.yaml"
+    );
+    let arguments = [
+        "check", "--config", file, "--site", "nyc1", "--output", "json",
+    ];
+    let output = Command::new(env!("CARGO_BIN_EXE_pointsman"))
+        .args(arguments)
+        .output()
+        .unwrap();
     serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()[0]["power_cut"].take()
 }
 
-/// Plays the seeds, and prints the story of each one that fails. Returns how often a writer was moved.
+/// Plays the seeds, and prints the story of each one that fails. Returns how often a writer was
+/// moved.
 fn play_all(seeds: impl IntoIterator<Item = u64>) -> usize {
     let bounds = printed_bounds();
     let mut count = 0;
@@ -339,9 +404,19 @@ fn outages_that_the_leader_sees_differently_or_that_end_in_time() {
         (true, Some(Unmeasured(NYC)), crash, None),
         (true, Some(CutFromHost(NYC, Host::Web(US))), crash, None),
         (true, Some(CutFromRegion(NYC, US)), power_cut, None),
-        (true, Some(CutFromHost(NYC, Host::Database(EU))), Some(Outage::Application), None),
+        (
+            true,
+            Some(CutFromHost(NYC, Host::Database(EU))),
+            Some(Outage::Application),
+            None,
+        ),
         (false, None, power_cut, None),
-        (false, Some(Unmeasured(NYC)), Some(Outage::Writer(Fault::Stuck)), None),
+        (
+            false,
+            Some(Unmeasured(NYC)),
+            Some(Outage::Writer(Fault::Stuck)),
+            None,
+        ),
         (false, None, Some(Outage::Application), Some(25)),
     ] {
         let layout = Layout::ThreeSites;
@@ -349,8 +424,18 @@ fn outages_that_the_leader_sees_differently_or_that_end_in_time() {
         if lasts.is_some() {
             history.prescale();
         }
-        let episode = Episode { layout, home: EU, distortion, lead: 20, outage, lasts, restart: None };
-        history.judge(&episode, false).unwrap_or_else(|story| panic!("{story}"));
+        let episode = Episode {
+            layout,
+            home: EU,
+            distortion,
+            lead: 20,
+            outage,
+            lasts,
+            restart: None,
+        };
+        history
+            .judge(&episode, false)
+            .unwrap_or_else(|story| panic!("{story}"));
     }
 }
 
@@ -358,9 +443,18 @@ fn outages_that_the_leader_sees_differently_or_that_end_in_time() {
 fn the_site_in_a_region_that_is_cut_off_follows_the_failover() {
     let layout = Layout::TwoDataCentres;
     let outage = Some(Outage::Region(Fault::CutOff));
-    let episode =
-        Episode { layout, home: EU, distortion: None, lead: 20, outage, lasts: None, restart: None };
+    let episode = Episode {
+        layout,
+        home: EU,
+        distortion: None,
+        lead: 20,
+        outage,
+        lasts: None,
+        restart: None,
+    };
 
     let mut history = History::new(layout, true, false, &printed_bounds());
-    history.judge(&episode, false).unwrap_or_else(|story| panic!("{story}"));
+    history
+        .judge(&episode, false)
+        .unwrap_or_else(|story| panic!("{story}"));
 }

@@ -10,8 +10,11 @@ use crate::simulate::outages::modelled::Modelled;
 pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(), String> {
     let lost = it.clients();
     let pages = it.pages[first..].iter().rev();
-    let orders =
-        Vec::from_iter(pages.flat_map(|page| page.split("pointsman workflow ").skip(1)).filter_map(parse));
+    let orders = Vec::from_iter(
+        pages
+            .flat_map(|page| page.split("pointsman workflow ").skip(1))
+            .filter_map(parse),
+    );
     for order in orders {
         let mut reply = it.try_order(order.clone());
         // A guard's refusal ends with the command that overrides it.
@@ -23,7 +26,8 @@ pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(),
             reply = it.try_order(anyway);
         }
         it.note(format_args!("ORDER {order:?}: {reply:?}"));
-        // An approval waits for an attempt that is running, and is not needed if that attempt ends the outage.
+        // An approval waits for an attempt that is running, and is not needed if that attempt ends
+        // the outage.
         if reply.is_ok() || (it.clients() != lost && it.serves()) {
             return Ok(());
         }
@@ -33,7 +37,13 @@ pub fn follow_pages(it: &mut Installation<Modelled>, first: usize) -> Result<(),
 
 fn parse(command: &str) -> Option<OrderKind> {
     let words = Vec::from_iter(command.split(['`', '\n']).next()?.split_whitespace());
-    let value = |flag| words.iter().skip_while(|word| **word != flag).nth(1).map(|word| (*word).to_owned());
+    let value = |flag| {
+        words
+            .iter()
+            .skip_while(|word| **word != flag)
+            .nth(1)
+            .map(|word| (*word).to_owned())
+    };
     let steer = |id: &str, verb| OrderKind::Steer {
         of: Subject::Execution(ExecutionId(id.to_owned())),
         verb,
@@ -62,6 +72,8 @@ fn parse(command: &str) -> Option<OrderKind> {
 
 /// Ends a region's cooldown, if it has one.
 pub fn release(it: &mut Installation<Modelled>, region: usize) {
-    let reply = it.try_order(OrderKind::Release { region: REGIONS[region].to_owned() });
+    let reply = it.try_order(OrderKind::Release {
+        region: REGIONS[region].to_owned(),
+    });
     it.note(format_args!("RELEASE: {reply:?}"));
 }

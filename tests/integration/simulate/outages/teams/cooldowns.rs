@@ -14,7 +14,9 @@ impl Installation<Teams> {
         for (goal, left) in [(Goal::DrainFor(3600), EU), (Goal::Return, US)] {
             self.evacuate(goal, 8);
             self.reaches(EvacuationState::Succeeded);
-            DATABASES.iter().for_each(|name| self.set(name, left, Standby));
+            DATABASES
+                .iter()
+                .for_each(|name| self.set(name, left, Standby));
             self.pass(30);
         }
         assert!(self.moved().is_empty());
@@ -25,10 +27,16 @@ impl Installation<Teams> {
         let daemon = self.daemon();
         let state = pointsman_report::rehearsal_state(daemon, self.sites[NYC].now(self.now));
         let busy = daemon.situation().busy_workflows();
-        let evidence = Evidence { state: &state, tests: &StageTests::default(), busy: &busy };
+        let evidence = Evidence {
+            state: &state,
+            tests: &StageTests::default(),
+            busy: &busy,
+        };
 
         let all = rehearse(daemon.setup(), Some(evidence));
-        all[workflow].iter().any(|it| it.label() == "asks" && it.why.contains("cooldown"))
+        all[workflow]
+            .iter()
+            .any(|it| it.label() == "asks" && it.why.contains("cooldown"))
     }
 }
 
@@ -58,7 +66,11 @@ fn a_cooldown_that_the_trigger_sets_follows_planned_moves_too() {
 
     it.lose_region();
     it.pass(90);
-    assert!(it.moved().is_empty() && it.was_paged("cooldown"), "{:#?}", it.pages);
+    assert!(
+        it.moved().is_empty() && it.was_paged("cooldown"),
+        "{:#?}",
+        it.pages
+    );
 }
 
 #[test]
@@ -79,7 +91,12 @@ fn an_order_begins_a_cooldown_only_if_its_source_is_not_healthy() {
 
             it.failing.insert(("login", US));
             it.pass(120);
-            assert_eq!(it.moved().is_empty(), is_healthy, "{order:?}: {:#?}", it.pages);
+            assert_eq!(
+                it.moved().is_empty(),
+                is_healthy,
+                "{order:?}: {:#?}",
+                it.pages
+            );
         }
     }
 }
@@ -89,5 +106,7 @@ fn a_runbook_may_still_release_the_region_that_a_planned_move_has_left() {
     let mut it = Installation::teams(OneSite, &[]);
     it.order(run("login", EU));
     it.ends_with(&["login"]);
-    it.order(OrderKind::Release { region: REGIONS[EU].to_owned() });
+    it.order(OrderKind::Release {
+        region: REGIONS[EU].to_owned(),
+    });
 }

@@ -17,11 +17,18 @@ impl Installation<Teams> {
     }
 
     fn steer(&mut self, action: EvacuationVerb) {
-        self.order(OrderKind::SteerEvacuation { region: REGIONS[EU].to_owned(), action });
+        self.order(OrderKind::SteerEvacuation {
+            region: REGIONS[EU].to_owned(),
+            action,
+        });
     }
 
     fn evacuation(&self) -> EvacuationView {
-        self.daemon().evacuations().views(self.daemon().planner()).pop().unwrap()
+        self.daemon()
+            .evacuations()
+            .views(self.daemon().planner())
+            .pop()
+            .unwrap()
     }
 
     fn is_drained(&self) -> bool {
@@ -54,13 +61,17 @@ fn each_workflow_runs_once_in_order_and_within_the_bound_whatever_happens_to_the
                 );
                 it.evacuation().state == EvacuationState::Succeeded
             });
-            DATABASES.iter().for_each(|name| it.set(name, if goal == DRAIN { EU } else { US }, Standby));
+            DATABASES
+                .iter()
+                .for_each(|name| it.set(name, if goal == DRAIN { EU } else { US }, Standby));
             it.ends_with(&moved);
             it.check_order();
             assert_eq!(it.is_drained(), goal == DRAIN);
         }
         assert!(
-            it.executions().len() == 14 && it.promotions.len() <= 6 && it.times_paged("7 of 7 moved") >= 2,
+            it.executions().len() == 14
+                && it.promotions.len() <= 6
+                && it.times_paged("7 of 7 moved") >= 2,
             "{:#?}",
             it.pages
         );
@@ -74,7 +85,11 @@ fn a_failure_holds_its_dependants_with_their_database_and_a_repetition_moves_the
     it.evacuate(DRAIN, 8);
     it.reaches(EvacuationState::Failed);
     it.ends_with(&["shop", "cart", "search", "wiki", "login"]);
-    assert!(!it.is_drained() && it.times_paged("5 of 8 moved, 1 failed, 2 held") == 1, "{:#?}", it.pages);
+    assert!(
+        !it.is_drained() && it.times_paged("5 of 8 moved, 1 failed, 2 held") == 1,
+        "{:#?}",
+        it.pages
+    );
     it.broken_hook = "";
     it.evacuate(DRAIN, 8);
     it.reaches(EvacuationState::Succeeded);
@@ -92,7 +107,10 @@ fn a_pause_outlasts_a_restart_and_a_question_holds_no_other_team() {
     it.evacuate(DRAIN, 1);
     it.restart(0);
     it.ends_with(&["login"]);
-    assert!(it.try_order(OrderKind::evacuate(REGIONS[US], DRAIN, 1)).is_err());
+    assert!(
+        it.try_order(OrderKind::evacuate(REGIONS[US], DRAIN, 1))
+            .is_err()
+    );
     it.steer(EvacuationVerb::Resume);
     it.reaches(EvacuationState::Waiting);
     assert_eq!(it.moved().len(), 6, "{:#?}", it.evacuation());
@@ -116,7 +134,11 @@ fn nothing_more_moves_after_a_cancellation_or_into_a_lost_target() {
         }
         it.reaches(state);
         // What has already moved into the lost target fails over again.
-        it.ends_with(if state == EvacuationState::Cancelled { &["login"] } else { &[] });
+        it.ends_with(if state == EvacuationState::Cancelled {
+            &["login"]
+        } else {
+            &[]
+        });
         assert!(!it.is_drained());
     }
 }
@@ -145,8 +167,15 @@ fn as_many_hooks_overlap_as_were_asked_for() {
         let mut it = Installation::teams(OneSite, &[]);
         it.evacuate(DRAIN, parallel);
         it.reaches(EvacuationState::Succeeded);
-        let running_at =
-            |at| it.hooks.iter().filter(|(_, began)| (*began..*began + HOOK_TAKES).contains(&at)).count();
-        assert_eq!(it.hooks.iter().map(|(_, at)| running_at(*at)).max(), Some(parallel as usize));
+        let running_at = |at| {
+            it.hooks
+                .iter()
+                .filter(|(_, began)| (*began..*began + HOOK_TAKES).contains(&at))
+                .count()
+        };
+        assert_eq!(
+            it.hooks.iter().map(|(_, at)| running_at(*at)).max(),
+            Some(parallel as usize)
+        );
     }
 }

@@ -33,7 +33,11 @@ fn run(workflow: &str, from: usize) -> OrderKind {
 }
 
 fn dial(service: &str, to: usize) -> OrderKind {
-    let even_if = EvenIf { unfit: true, standby: true, ..EvenIf::default() };
+    let even_if = EvenIf {
+        unfit: true,
+        standby: true,
+        ..EvenIf::default()
+    };
     OrderKind::Dial {
         service: service.to_owned(),
         shares: [(REGIONS[to].to_owned(), 100)].into(),
@@ -54,11 +58,11 @@ impl Installation<Teams> {
     }
 
     fn accept_unobserved_losses(&mut self) {
-        for view in self
-            .executions()
-            .into_iter()
-            .filter(|it| it.decisions.iter().any(|it| it.what.contains("was not observed")))
-        {
+        for view in self.executions().into_iter().filter(|it| {
+            it.decisions
+                .iter()
+                .any(|it| it.what.contains("was not observed"))
+        }) {
             self.order(OrderKind::Steer {
                 of: view.subject(None),
                 verb: OrderVerb::Approve,
@@ -94,7 +98,8 @@ fn only_what_a_fault_affects_moves_whatever_happens_to_the_leader() {
         let mut affected = Vec::new();
         for _ in 0..2 {
             let (service, database, _) = rng.choice(SERVICES).unwrap();
-            let users = Vec::from_iter(SERVICES.iter().filter(|it| it.1 == database).map(|it| it.0));
+            let users =
+                Vec::from_iter(SERVICES.iter().filter(|it| it.1 == database).map(|it| it.0));
             match rng.u8(..5) {
                 0 => {
                     it.lose_region();
@@ -111,19 +116,24 @@ fn only_what_a_fault_affects_moves_whatever_happens_to_the_leader() {
             }
             it.hooks.clear();
             it.disturb(&mut rng);
-            // While the only site is down, nothing observes the writers, so their loss has no bound.
+            // While the only site is down, nothing observes the writers, so their loss has no
+            // bound.
             if layout == OneSite {
                 for _ in 0..15 {
                     it.pass(5);
                     it.accept_unobserved_losses();
                 }
             }
-            it.ends_with(&Vec::from_iter(all().into_iter().filter(|it| affected.contains(it))));
+            it.ends_with(&Vec::from_iter(
+                all().into_iter().filter(|it| affected.contains(it)),
+            ));
             it.check_order();
         }
         assert_eq!(it.executions().len(), it.moved().len());
         assert!(
-            DATABASES.iter().all(|name| it.promotions.iter().filter(|it| it == name).count() <= 1),
+            DATABASES
+                .iter()
+                .all(|name| it.promotions.iter().filter(|it| it == name).count() <= 1),
             "{:?}",
             it.promotions
         );
@@ -134,32 +144,52 @@ fn only_what_a_fault_affects_moves_whatever_happens_to_the_leader() {
 fn a_service_moves_alone_if_the_sites_agree_and_the_target_works() {
     let mut it = Installation::teams(ThreeSites, &[]);
     it.misseen.insert((NYC, "login"));
-    it.failing.extend([("wiki", EU), ("wiki", US), ("www", EU), ("cart", EU)]);
+    it.failing
+        .extend([("wiki", EU), ("wiki", US), ("www", EU), ("cart", EU)]);
     it.ends_with(&["www"]);
-    assert_eq!(it.times_paged("pointsman database move db --from eu-west"), 1, "{:#?}", it.pages);
+    assert_eq!(
+        it.times_paged("pointsman database move db --from eu-west"),
+        1,
+        "{:#?}",
+        it.pages
+    );
     it.lose_region();
     it.ends_with(&all());
 }
 
 #[test]
 fn a_shared_database_has_one_question_and_each_follower_its_own_approval() {
-    let regional = [("scope: own", "scope: region"), ("layers: {reach", "layers: {quorum: [db], reach")];
+    let regional = [
+        ("scope: own", "scope: region"),
+        ("layers: {reach", "layers: {quorum: [db], reach"),
+    ];
     for (layout, edits) in [(ThreeSites, &[][..]), (OneSite, &regional)] {
         let mut it = Installation::teams(layout, &[&[ASKS, CART_ASKS], edits].concat());
         it.set("db", EU, Crashed);
         it.pass(130);
         assert_eq!(
-            ["waits for an operator", "cannot start", "has not failed over"]
-                .map(|words| it.times_paged(words)),
+            [
+                "waits for an operator",
+                "cannot start",
+                "has not failed over"
+            ]
+            .map(|words| it.times_paged(words)),
             [1, 0, 0],
             "{:#?}",
             it.pages
         );
         it.answer(OrderVerb::Approve);
         it.pass(60);
-        assert_eq!(OF_DB.map(|name| it.moved().contains(&name)), [true, false, false]);
+        assert_eq!(
+            OF_DB.map(|name| it.moved().contains(&name)),
+            [true, false, false]
+        );
         it.answer(OrderVerb::Approve);
-        it.ends_with(&if edits.is_empty() { OF_DB.to_vec() } else { all() });
+        it.ends_with(&if edits.is_empty() {
+            OF_DB.to_vec()
+        } else {
+            all()
+        });
     }
 }
 
@@ -170,7 +200,12 @@ fn a_cancelled_promotion_is_not_left_to_the_next_workflow() {
     it.within(60, |it| it.asking().is_some());
     it.cancel_newest();
     it.pass(60);
-    assert_eq!((it.executions().len(), it.times_paged("has not failed over")), (1, 1), "{:#?}", it.pages);
+    assert_eq!(
+        (it.executions().len(), it.times_paged("has not failed over")),
+        (1, 1),
+        "{:#?}",
+        it.pages
+    );
     it.order(run("shop", EU));
     it.within(60, |it| it.asking().is_some());
     it.answer(OrderVerb::Approve);
@@ -213,28 +248,49 @@ fn an_open_fence_and_a_stopped_standby_concern_only_their_own_services() {
     it.set("db", EU, Crashed);
     it.ends_with(&["shop", "cart", "search", "www"]);
     for order in [dial("cart", EU), run("cart", US)] {
-        assert!(it.try_order(order).unwrap_err().message.contains("quarantined"));
+        assert!(
+            it.try_order(order)
+                .unwrap_err()
+                .message
+                .contains("quarantined")
+        );
     }
     it.order(run("www", US));
     it.ends_with(&OF_DB);
-    it.order(OrderKind::Release { region: REGIONS[US].to_owned() });
+    it.order(OrderKind::Release {
+        region: REGIONS[US].to_owned(),
+    });
     it.lose_region();
-    it.within(90, |it| it.moved().len() == 7 && !it.moved().contains(&"wiki"));
+    it.within(90, |it| {
+        it.moved().len() == 7 && !it.moved().contains(&"wiki")
+    });
 }
 
 #[test]
 fn a_planned_move_and_a_second_database_need_an_order() {
     for is_planned in [true, false] {
-        let mut it = Installation::teams(ThreeSites, &[("name: search, file: 1", "name: search, file: 3")]);
+        let mut it = Installation::teams(
+            ThreeSites,
+            &[("name: search, file: 1", "name: search, file: 3")],
+        );
         if is_planned {
             it.order(run("shop", EU));
-            assert!(it.executions()[0].strands.as_ref().unwrap().contains("search stay in eu-west"));
+            assert!(
+                it.executions()[0]
+                    .strands
+                    .as_ref()
+                    .unwrap()
+                    .contains("search stay in eu-west")
+            );
         } else {
             it.set("db", EU, Crashed);
         }
         it.pass(100);
         assert_eq!(
-            (it.moved(), it.times_paged("To move them:\npointsman database move db")),
+            (
+                it.moved(),
+                it.times_paged("To move them:\npointsman database move db")
+            ),
             (OF_DB[..if is_planned { 1 } else { 2 }].to_vec(), 1),
             "{:#?}",
             it.pages
@@ -253,7 +309,10 @@ fn a_failed_workflow_blocks_only_its_dependants_and_they_say_so() {
     it.broken_hook = "www";
     it.lose_region();
     it.pass(120);
-    assert_eq!(it.moved(), ["shop", "cart", "search", "pay", "wiki", "login"]);
+    assert_eq!(
+        it.moved(),
+        ["shop", "cart", "search", "pay", "wiki", "login"]
+    );
     assert!(it.was_paged("comes after www"), "{:#?}", it.pages);
     it.order(dial("www", US));
     it.ends_with(&all());
@@ -263,14 +322,19 @@ fn a_failed_workflow_blocks_only_its_dependants_and_they_say_so() {
 fn a_new_scope_does_not_inherit_the_flips_of_its_region() {
     let mut it = Installation::teams(
         OneSite,
-        &[("login, file: 0.yaml, scope: own", "login, file: 0.yaml, scope: region")],
+        &[(
+            "login, file: 0.yaml, scope: own",
+            "login, file: 0.yaml, scope: region",
+        )],
     );
     it.lost_region = Some(EU);
     it.ends_with(&all());
     it.lost_region = None;
     it.pass(20);
     it.order(dial("login", EU));
-    it.order(OrderKind::Release { region: REGIONS[US].to_owned() });
+    it.order(OrderKind::Release {
+        region: REGIONS[US].to_owned(),
+    });
     it.edit("scope: region", "scope: own");
     it.pass(10);
     it.failing.insert(("login", EU));
@@ -281,12 +345,17 @@ fn a_new_scope_does_not_inherit_the_flips_of_its_region() {
 fn the_rehearsal_knows_followers_and_the_approvals_of_dependencies() {
     let it = Installation::teams(OneSite, &[CART_ASKS]);
     for (workflow, results) in pointsman_sim::predict::rehearse(it.daemon().setup(), None) {
-        let expected = if ["cart", "search"].contains(&&*workflow) { "asks" } else { "recovers" };
+        let expected = if ["cart", "search"].contains(&&*workflow) {
+            "asks"
+        } else {
+            "recovers"
+        };
         // In the loss of the region, `cart` promotes for `shop`, and its approval may come first.
         assert!(
             results
                 .iter()
-                .all(|it| it.label() == expected || (workflow == "shop" && it.lost.writer_of.is_none())),
+                .all(|it| it.label() == expected
+                    || (workflow == "shop" && it.lost.writer_of.is_none())),
             "{workflow}: {results:#?}"
         );
     }
@@ -305,5 +374,7 @@ fn a_follower_dials_only_after_the_stages_before_its_promotion() {
 fn a_follower_says_that_its_dependency_needs_an_operator() {
     let mut it = Installation::teams(OneSite, &[CART_ASKS]);
     it.set("db", EU, Crashed);
-    it.within(90, |it| it.was_paged("Clients of search cannot write") && it.was_paged("must end first"));
+    it.within(90, |it| {
+        it.was_paged("Clients of search cannot write") && it.was_paged("must end first")
+    });
 }

@@ -11,7 +11,8 @@ use super::super::scripted::Server::{self, Crashed, Fenced, PoweredOff, Standby,
 use crate::simulate::site::{News, Site};
 
 pub const DATABASES: [&str; 3] = ["db", "ledger", "notes"];
-/// Each service with its database and the service that it comes after. Its workflow has the same name.
+/// Each service with its database and the service that it comes after. Its workflow has the same
+/// name.
 pub const SERVICES: [(&str, &str, &str); 8] = [
     ("shop", "db", "login"),
     ("cart", "db", ""),
@@ -45,7 +46,9 @@ fn workflows() -> String {
     };
     let file = |stages: String| {
         format!(
-            "version: 1\nparameters: {{service: '', promote: '', second: notes}}\nstages:\n  hook: {{agent: capacity, on_failure: abort, spec: {{hook: {{url: 'http://ops/'}}}}}}\n{stages}  dial: {{agent: dial, spec: {{service: '${{service}}'}}}}\n"
+            "version: 1\nparameters: {{service: '', promote: '', second: notes}}\nstages:\n  \
+             hook: {{agent: capacity, on_failure: abort, spec: {{hook: {{url: 'http://ops/'}}}}}}\n\
+             {stages}  dial: {{agent: dial, spec: {{service: '${{service}}'}}}}\n"
         )
     };
     let approval = "  sure: {agent: approval, spec: {question: Go}}\n";
@@ -60,14 +63,17 @@ fn workflows() -> String {
 }
 
 fn configuration(layout: Layout) -> String {
-    let both = |show: &dyn Fn(usize) -> String| format!("{{eu-west: {}, us-east: {}}}", show(1), show(2));
+    let both =
+        |show: &dyn Fn(usize) -> String| format!("{{eu-west: {}, us-east: {}}}", show(1), show(2));
     let mut text = match layout {
         Layout::OneSite => "sites: [nyc1]\n",
         _ => "sites: [nyc1, fra1, lon1]\nstore: {etcd: {endpoints: ['http://127.0.0.1:2379']}}\n",
     }
     .to_owned();
-    text += "version: 1\nmode: act\nlisten: {dns: ['127.0.0.1:0']}\nzones: [{name: gtm.example.com, file: zone}]\n";
-    text += "defaults: {check: {interval: 3s, timeout: 1s, fall: 2, rise: 2}}\nchannels: {on-call: {webhook: 'http://chat/'}}\n";
+    text += "version: 1\nmode: act\nlisten: {dns: ['127.0.0.1:0']}\n\
+             zones: [{name: gtm.example.com, file: zone}]\n";
+    text += "defaults: {check: {interval: 3s, timeout: 1s, fall: 2, rise: 2}}\n\
+             channels: {on-call: {webhook: 'http://chat/'}}\n";
     text += &format!(
         "regions: {}\nclusters:\n",
         both(&|n| format!("{{layers: {{reach: [{{tcp: '10.{n}.0.1:80'}}]}}}}"))
@@ -75,22 +81,26 @@ fn configuration(layout: Layout) -> String {
     for (at, name) in DATABASES.iter().enumerate() {
         let across = both(&|n| format!("['host=10.{n}.1.{at} user=pointsman']"));
         text += &format!(
-            "  {name}: {{postgres: {{across: {across}, time_to_truth: 5s, silent_means: no_quorum, unreachable_writer: promote}}}}\n"
+            "  {name}: {{postgres: {{across: {across}, time_to_truth: 5s, silent_means: no_quorum, \
+             unreachable_writer: promote}}}}\n"
         );
     }
     let mut services = "services:\n".to_owned();
     let mut entries = "workflows:\n".to_owned();
-    let when =
-        REGIONS.map(|it| format!("{{region: {it}, turns: [no_quorum, unreachable], for: 10s}}")).join(", ");
+    let when = REGIONS
+        .map(|it| format!("{{region: {it}, turns: [no_quorum, unreachable], for: 10s}}"))
+        .join(", ");
     for (at, (name, database, after)) in SERVICES.iter().enumerate() {
         let answers = both(&|n| format!("10.{n}.2.{at}"));
         let layers = both(&|n| format!("{{service: [{{tcp: '10.{n}.2.{at}:80'}}]}}"));
         services += &format!(
-            "  {name}: {{names: {name}.gtm.example.com, policy: {{failover: [eu-west, us-east]}}, switched_by: workflow, answers: {answers}, layers: {layers}}}\n"
+            "  {name}: {{names: {name}.gtm.example.com, policy: {{failover: [eu-west, us-east]}}, \
+             switched_by: workflow, answers: {answers}, layers: {layers}}}\n"
         );
         let file = usize::from(!database.is_empty());
         entries += &format!(
-            "  - {{name: {name}, file: {file}.yaml, scope: own, after: [{after}], when: [{when}], parameters: {{service: {name}, promote: '{database}'}}}}\n"
+            "  - {{name: {name}, file: {file}.yaml, scope: own, after: [{after}], when: [{when}], \
+             parameters: {{service: {name}, promote: '{database}'}}}}\n"
         );
     }
     text + &services + &entries
@@ -98,10 +108,12 @@ fn configuration(layout: Layout) -> String {
 
 impl Installation<Teams> {
     pub fn teams(layout: Layout, edits: &[(&str, &str)]) -> Self {
-        let text = edits.iter().fold(configuration(layout), |text, (from, to)| {
-            assert!(text.contains(from), "{from}");
-            text.replace(from, to)
-        });
+        let text = edits
+            .iter()
+            .fold(configuration(layout), |text, (from, to)| {
+                assert!(text.contains(from), "{from}");
+                text.replace(from, to)
+            });
         let world = Teams {
             servers: DATABASES.map(|it| (it, [Writer, Standby])).into(),
             failing: BTreeSet::new(),
@@ -118,13 +130,22 @@ impl Installation<Teams> {
     pub fn moved(&self) -> Vec<&'static str> {
         let daemon = self.daemon();
         let region = |name| {
-            daemon.traffic().choice(daemon.setup().config.services.id(name).unwrap()).unwrap().regions()[0].0
-                as usize
+            daemon
+                .traffic()
+                .choice(daemon.setup().config.services.id(name).unwrap())
+                .unwrap()
+                .regions()[0]
+                .0 as usize
         };
-        SERVICES.iter().map(|it| it.0).filter(|it| region(it) == US).collect()
+        SERVICES
+            .iter()
+            .map(|it| it.0)
+            .filter(|it| region(it) == US)
+            .collect()
     }
 
-    /// Waits until exactly these services have moved, and sees that it stays so with each at its writer.
+    /// Waits until exactly these services have moved, and sees that it stays so with each at its
+    /// writer.
     #[track_caller]
     pub fn ends_with(&mut self, moved: &[&str]) {
         self.within(150, |it| it.moved() == moved);
@@ -157,7 +178,9 @@ impl Teams {
         let began = |name: &str| self.hooks.iter().find(|it| it.0 == name).map(|it| it.1);
         for (name, _, after) in SERVICES {
             assert!(
-                began(name).zip(began(after)).is_none_or(|(own, first)| own >= first + HOOK_TAKES),
+                began(name)
+                    .zip(began(after))
+                    .is_none_or(|(own, first)| own >= first + HOOK_TAKES),
                 "{name}: {:?}",
                 self.hooks
             );
@@ -167,26 +190,39 @@ impl Teams {
     fn outcome(&mut self, site: usize, caller: &mut Site, call: &Call, now: Mono) -> Outcome {
         let Some(op) = call.op.database() else {
             let workflow = call.execution.workflow().unwrap();
-            self.hooks.extend((call.stage == "hook").then(|| (workflow.to_owned(), now)));
+            self.hooks
+                .extend((call.stage == "hook").then(|| (workflow.to_owned(), now)));
             return if workflow == self.broken_hook {
                 Outcome::not_applied("status 400", RetryAdvice::Never)
             } else {
                 caller.eyes.call(call).unwrap().1
             };
         };
-        let own = REGIONS.iter().position(|region| *region == op.region).unwrap();
+        let own = REGIONS
+            .iter()
+            .position(|region| *region == op.region)
+            .unwrap();
         let servers = self.servers[&*op.cluster];
         let answers = servers.map(|it| !matches!(it, Crashed | PoweredOff));
         if !answers[own] {
-            return Outcome::Unreachable { reason: "no answer".to_owned(), shut: None };
+            return Outcome::Unreachable {
+                reason: "no answer".to_owned(),
+                shut: None,
+            };
         }
         self.show(site, caller);
         let promotes = op.role == DatabaseRole::Writer;
         let now = caller.now(now);
         let Site { eyes, setup, .. } = caller;
         let is_ruled = promotes && !answers[1 - own] && servers[own] != Writer;
-        eyes.agent("promote", &[if is_ruled { "rules" } else { "applied" }.to_owned()]);
-        let (_, outcome) = eyes.ruled(&setup.config, call, now).or_else(|| eyes.call(call)).unwrap();
+        eyes.agent(
+            "promote",
+            &[if is_ruled { "rules" } else { "applied" }.to_owned()],
+        );
+        let (_, outcome) = eyes
+            .ruled(&setup.config, call, now)
+            .or_else(|| eyes.call(call))
+            .unwrap();
         if call.act == Act::Apply && matches!(outcome, Outcome::Applied { .. }) {
             if servers[own] != Standby || promotes {
                 self.set(&op.cluster, own, if promotes { Writer } else { Fenced });
@@ -194,7 +230,8 @@ impl Teams {
             if promotes && servers[1 - own] == Writer {
                 self.set(&op.cluster, 1 - own, Fenced);
             }
-            self.promotions.extend((promotes && call.attempt == 1).then(|| op.cluster.clone()));
+            self.promotions
+                .extend((promotes && call.attempt == 1).then(|| op.cluster.clone()));
         }
         outcome
     }
@@ -225,7 +262,10 @@ impl World for Teams {
             };
             eyes.check(&format!("{region}/reach/tcp"), result(false));
             for (name, database, _) in SERVICES {
-                let lacks_writer = self.servers.get(database).is_some_and(|it| !it.contains(&Writer));
+                let lacks_writer = self
+                    .servers
+                    .get(database)
+                    .is_some_and(|it| !it.contains(&Writer));
                 let fails = lacks_writer
                     || self.failing.contains(&(name, at))
                     || (at == EU && self.misseen.contains(&(site, name)));
@@ -237,8 +277,15 @@ impl World for Teams {
     fn perform(&mut self, site: usize, caller: &mut Site, now: Mono) {
         for call in std::mem::take(&mut caller.out.calls) {
             let outcome = self.outcome(site, caller, &call, now);
-            let takes = if call.stage == "hook" { HOOK_TAKES } else { ROUND_TRIP };
-            caller.out.plans.push((now + takes, News::Ended(Box::new(call), Box::new(outcome))));
+            let takes = if call.stage == "hook" {
+                HOOK_TAKES
+            } else {
+                ROUND_TRIP
+            };
+            caller
+                .out
+                .plans
+                .push((now + takes, News::Ended(Box::new(call), Box::new(outcome))));
         }
     }
 }

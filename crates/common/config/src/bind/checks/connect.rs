@@ -32,15 +32,26 @@ impl Binder<'_> {
                     &node.place,
                     "`equals` is not supported in a TCP check: the response has no defined end",
                 )
-                .help("write the text alone (the response must contain it), or `{matches: \"^…\"}`");
+                .help(
+                    "write the text alone (the response must contain it), or `{matches: \"^…\"}`",
+                );
         }
         let address = address?;
         let tls = tcp.tls.map(|tls| {
             let server_name = tls.server_name.unwrap_or_else(|| address.host.clone());
             let ca = tls.ca.map(|path| self.path(&path));
-            Box::new(TcpTls { server_name, ca, identity: self.client_certificate(tls.cert, tls.key) })
+            Box::new(TcpTls {
+                server_name,
+                ca,
+                identity: self.client_certificate(tls.cert, tls.key),
+            })
         });
-        Some(TcpCheck { address, send, expect, tls })
+        Some(TcpCheck {
+            address,
+            send,
+            expect,
+            tls,
+        })
     }
 
     pub(super) fn tls(&mut self, tls: spec::TlsCheck) -> Option<TlsCheck> {
@@ -49,8 +60,17 @@ impl Binder<'_> {
         let min_validity = tls.min_validity.map_or(Duration::ZERO, |span| span.0);
         let ca = tls.ca.map(|path| self.path(&path));
         let identity = self.client_certificate(tls.cert, tls.key);
-        let min_version = tls.min_version.map_or(TlsVersion::default(), |node| self.tls_version(&node));
-        Some(TlsCheck { address, server_name, ca, identity, min_validity, min_version })
+        let min_version = tls
+            .min_version
+            .map_or(TlsVersion::default(), |node| self.tls_version(&node));
+        Some(TlsCheck {
+            address,
+            server_name,
+            ca,
+            identity,
+            min_validity,
+            min_version,
+        })
     }
 
     /// YAML reads `1.2` as a number and `"1.2"` as a text.
@@ -62,7 +82,10 @@ impl Binder<'_> {
             Value::Float(_) if node.place.text() == "1.3" => TlsVersion::V1_3,
             _ => {
                 self.diagnostics
-                    .error(&node.place, format!("`{}` is not a supported TLS version", node.place.text()))
+                    .error(
+                        &node.place,
+                        format!("`{}` is not a supported TLS version", node.place.text()),
+                    )
                     .help("write 1.2 or 1.3");
                 TlsVersion::default()
             }
@@ -77,10 +100,16 @@ mod tests {
     use crate::{CheckKind, Environment, parse};
 
     fn messages(check: &str) -> Result<CheckKind, String> {
-        let environment =
-            Environment { directory: "/etc/x".into(), state: None, runtime: None, processors: 1, site: None };
+        let environment = Environment {
+            directory: "/etc/x".into(),
+            state: None,
+            runtime: None,
+            processors: 1,
+            site: None,
+        };
         let text = format!(
-            "version: 1\nmode: observe\nsite: {{name: x}}\nlisten: {{dns: [\"127.0.0.1:53\"]}}\nregions:\n  \
+            "version: 1\nmode: observe\nsite: {{name: x}}\nlisten: {{dns: [\"127.0.0.1:53\"]}}\n\
+             regions:\n  \
              west: {{layers: {{service: [{check}]}}}}\n"
         );
         let (config, _) = parse(&SourceText::new("c.yaml", text), &environment)
@@ -92,22 +121,41 @@ mod tests {
     fn a_client_certificate_needs_a_key_and_tls() {
         let own = Some(("/etc/x/c.pem".into(), "/etc/x/k.pem".into()));
         let both = "cert: c.pem, key: k.pem";
-        match messages(&format!("{{tcp: {{address: \"db.example:5432\", tls: {{{both}}}}}}}")) {
+        match messages(&format!(
+            "{{tcp: {{address: \"db.example:5432\", tls: {{{both}}}}}}}"
+        )) {
             Ok(CheckKind::Tcp(check)) => {
                 let tls = check.tls.unwrap();
-                assert_eq!((tls.server_name.as_str(), tls.identity), ("db.example", own.clone()));
+                assert_eq!(
+                    (tls.server_name.as_str(), tls.identity),
+                    ("db.example", own.clone())
+                );
             }
             other => panic!("{other:?}"),
         }
-        match messages(&format!("{{http: {{url: \"https://a.example/\", {both}}}}}")) {
+        match messages(&format!(
+            "{{http: {{url: \"https://a.example/\", {both}}}}}"
+        )) {
             Ok(CheckKind::Http(check)) => assert_eq!(check.identity, own),
             other => panic!("{other:?}"),
         }
         for (check, message) in [
-            ("{tls: {address: \"a.example:443\", cert: c.pem}}", "needs both `cert` and `key`"),
-            ("{http: {url: \"https://a.example/\", key: k.pem}}", "needs both `cert` and `key`"),
-            ("{http: {url: \"http://a.example/\", cert: c.pem, key: k.pem}}", "this URL is not https"),
-            ("{grpc: {url: \"http://a.example\", cert: c.pem, key: k.pem}}", "this URL is not https"),
+            (
+                "{tls: {address: \"a.example:443\", cert: c.pem}}",
+                "needs both `cert` and `key`",
+            ),
+            (
+                "{http: {url: \"https://a.example/\", key: k.pem}}",
+                "needs both `cert` and `key`",
+            ),
+            (
+                "{http: {url: \"http://a.example/\", cert: c.pem, key: k.pem}}",
+                "this URL is not https",
+            ),
+            (
+                "{grpc: {url: \"http://a.example\", cert: c.pem, key: k.pem}}",
+                "this URL is not https",
+            ),
             ("{tcp: {address: \"a.example:1\", tls: true}}", "error"),
         ] {
             let why = messages(check).map(|kind| format!("{kind:?}")).unwrap_err();

@@ -28,24 +28,42 @@ impl Binder<'_> {
             (None, Some(texts)) => DnsRecords::Equals(self.expected(rtype, texts)),
             (Some(texts), Some(_)) => {
                 let place = texts.first().map_or(&dns.server.place, |text| &text.place);
-                self.diagnostics
-                    .error(place, "`contains` and `equals` cannot be combined: `equals` lists all records");
+                self.diagnostics.error(
+                    place,
+                    "`contains` and `equals` cannot be combined: `equals` lists all records",
+                );
                 return None;
             }
         };
-        let expect = DnsExpect { rcode, records, authoritative: dns.expect.authoritative };
-        Some(DnsCheck { server: server?, name: dns.name.value, rtype, recursion: dns.recursion, expect })
+        let expect = DnsExpect {
+            rcode,
+            records,
+            authoritative: dns.expect.authoritative,
+        };
+        Some(DnsCheck {
+            server: server?,
+            name: dns.name.value,
+            rtype,
+            recursion: dns.recursion,
+            expect,
+        })
     }
 
     /// Reads the address or name of a name server, with a port or without.
     fn name_server(&mut self, text: &Placed<String>) -> Option<HostPort> {
         if let Ok(address) = text.value.parse::<std::net::IpAddr>() {
-            return Some(HostPort { host: address.to_string(), port: PORT });
+            return Some(HostPort {
+                host: address.to_string(),
+                port: PORT,
+            });
         }
         match parse_host_port(&text.value) {
             Ok(server) => Some(server),
             Err(_) if !text.value.contains([':', '/', ' ']) && !text.value.is_empty() => {
-                Some(HostPort { host: text.value.clone(), port: PORT })
+                Some(HostPort {
+                    host: text.value.clone(),
+                    port: PORT,
+                })
             }
             Err(invalid) => {
                 invalid.note(&text.place, self.diagnostics);
@@ -59,7 +77,10 @@ impl Binder<'_> {
             Some(rtype) => Some(rtype),
             None => {
                 self.diagnostics
-                    .error(&text.place, format!("`{}` is not a record type", text.value))
+                    .error(
+                        &text.place,
+                        format!("`{}` is not a record type", text.value),
+                    )
                     .help("write A, AAAA, SOA … or TYPE65280");
                 None
             }
@@ -67,10 +88,15 @@ impl Binder<'_> {
     }
 
     fn rcode(&mut self, text: &Placed<String>) -> Option<Rcode> {
-        let found = Rcode::NAMED.iter().find(|(_, name)| name.eq_ignore_ascii_case(&text.value));
+        let found = Rcode::NAMED
+            .iter()
+            .find(|(_, name)| name.eq_ignore_ascii_case(&text.value));
         if found.is_none() {
             self.diagnostics
-                .error(&text.place, format!("`{}` is not a response code", text.value))
+                .error(
+                    &text.place,
+                    format!("`{}` is not a response code", text.value),
+                )
                 .help("write NOERROR, NXDOMAIN, REFUSED, SERVFAIL …");
         }
         found.map(|(rcode, _)| *rcode)
@@ -80,10 +106,16 @@ impl Binder<'_> {
         let mut expected = Vec::new();
         for text in texts {
             match zone::parse_rdata(rtype, &text.value, &[0]) {
-                Ok(rdata) => expected.push(ExpectedRecord { text: text.value.clone(), rdata }),
+                Ok(rdata) => expected.push(ExpectedRecord {
+                    text: text.value.clone(),
+                    rdata,
+                }),
                 Err(why) => {
                     self.diagnostics
-                        .error(&text.place, format!("`{}` is not an {rtype} record: {why}", text.value))
+                        .error(
+                            &text.place,
+                            format!("`{}` is not an {rtype} record: {why}", text.value),
+                        )
                         .help("write the data as a zone file has it; names are absolute");
                 }
             }

@@ -16,20 +16,30 @@ const REDIRECTS_MAX: usize = 10;
 impl Binder<'_> {
     pub(super) fn http(&mut self, http: spec::HttpCheck, place: &SourceSpan) -> Option<HttpCheck> {
         let status = match &http.status {
-            None => vec![StatusRange { first: 200, last: 299 }],
+            None => vec![StatusRange {
+                first: 200,
+                last: 299,
+            }],
             Some(nodes) => nodes.iter().filter_map(|node| self.status(node)).collect(),
         };
         if http.status.as_ref().is_some_and(Vec::is_empty) {
-            self.diagnostics.error(place, "`status` is empty: no answer would ever pass");
+            self.diagnostics
+                .error(place, "`status` is empty: no answer would ever pass");
         }
         let headers = http
             .headers
             .iter()
             .filter_map(|(name, node)| Some((name.to_ascii_lowercase(), self.header(node)?)))
             .collect();
-        let version = http.version.map_or(HttpVersion::default(), |node| self.http_version(&node));
+        let version = http
+            .version
+            .map_or(HttpVersion::default(), |node| self.http_version(&node));
         let expect = HttpExpect {
-            body: http.expect.body.as_ref().and_then(|node| self.matching(node)),
+            body: http
+                .expect
+                .body
+                .as_ref()
+                .and_then(|node| self.matching(node)),
             json: http
                 .expect
                 .json
@@ -39,10 +49,15 @@ impl Binder<'_> {
         };
         if http.method == HttpMethod::Head && (expect.is_some() || http.body.is_some()) {
             self.diagnostics
-                .error(place, "HEAD has no body, neither in the request nor in the answer")
+                .error(
+                    place,
+                    "HEAD has no body, neither in the request nor in the answer",
+                )
                 .help("use GET, or leave `expect` and `body` out");
         }
-        let application = http.application.map(|it| Box::new(self.application(&it, http.method)));
+        let application = http
+            .application
+            .map(|it| Box::new(self.application(&it, http.method)));
         let connect = http.connect.as_ref().and_then(|text| self.host_port(text));
         let url = self.url(&http.url);
         let identity = self.client_certificate_for(url.as_ref(), http.cert, http.key);
@@ -50,7 +65,10 @@ impl Binder<'_> {
             url: url?,
             version,
             method: http.method,
-            body: http.body.map(|body| body.value.into_bytes()).unwrap_or_default(),
+            body: http
+                .body
+                .map(|body| body.value.into_bytes())
+                .unwrap_or_default(),
             status,
             headers,
             connect,
@@ -58,17 +76,35 @@ impl Binder<'_> {
             identity,
             expect,
             application,
-            body_bytes_max: self.within(&http.body_bytes_max, 1..=BODY_BYTES_MAX, HttpCheck::BODY_BYTES),
+            body_bytes_max: self.within(
+                &http.body_bytes_max,
+                1..=BODY_BYTES_MAX,
+                HttpCheck::BODY_BYTES,
+            ),
             redirects: self.within(&http.redirects, 0..=REDIRECTS_MAX, 0),
         })
     }
 
-    fn application(&mut self, spec: &Placed<spec::HttpApplication>, method: HttpMethod) -> HttpApplication {
-        let spec::HttpApplication { status, header, body } = &spec.value;
+    fn application(
+        &mut self,
+        spec: &Placed<spec::HttpApplication>,
+        method: HttpMethod,
+    ) -> HttpApplication {
+        let spec::HttpApplication {
+            status,
+            header,
+            body,
+        } = &spec.value;
         if status.is_empty() && header.is_none() && body.is_none() {
             self.diagnostics
-                .error(&spec.place, "`application` does not say how to recognise the application")
-                .help("set `status`, `header` or `body`, as in `application: {header: x-app-version}`");
+                .error(
+                    &spec.place,
+                    "`application` does not say how to recognise the application",
+                )
+                .help(
+                    "set `status`, `header` or `body`, as in `application: {header: \
+                     x-app-version}`",
+                );
         }
         if let Some(body) = body.as_ref()
             && method == HttpMethod::Head
@@ -90,9 +126,15 @@ impl Binder<'_> {
         // RFC 9110 §5.6.2
         let is_token = |it: char| it.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(it);
         if name.is_empty() || !name.chars().all(is_token) {
-            self.diagnostics.error(&header.place, "`header` does not begin with the name of a header").help(
-                "write a name, such as `x-app-version`, or add a part of the value: `\"server: uvicorn\"`",
-            );
+            self.diagnostics
+                .error(
+                    &header.place,
+                    "`header` does not begin with the name of a header",
+                )
+                .help(
+                    "write a name, such as `x-app-version`, or add a part of the value: `\"server: \
+                     uvicorn\"`",
+                );
         }
         (name.to_owned(), part.trim().to_owned())
     }
@@ -110,7 +152,10 @@ impl Binder<'_> {
             "2" => HttpVersion::V2,
             _ => {
                 self.diagnostics
-                    .error(&node.place, format!("`{}` is not a supported HTTP version", node.place.text()))
+                    .error(
+                        &node.place,
+                        format!("`{}` is not a supported HTTP version", node.place.text()),
+                    )
                     .help("write auto, 1.1 or 2");
                 HttpVersion::default()
             }

@@ -38,8 +38,10 @@ impl Binder<'_> {
             },
         };
         if matches!(&test, Match::Contains(wanted) if wanted.is_empty()) {
-            self.diagnostics
-                .error(&node.place, "an empty text matches every response: specify the expected text");
+            self.diagnostics.error(
+                &node.place,
+                "an empty text matches every response: specify the expected text",
+            );
         }
         Some(test)
     }
@@ -48,8 +50,14 @@ impl Binder<'_> {
     pub(super) fn json_test(&mut self, pointer: &Placed<String>, node: &Node) -> Option<JsonTest> {
         if !is_pointer(&pointer.value) {
             self.diagnostics
-                .error(&pointer.place, format!("`{}` is not a JSON pointer (RFC 6901)", pointer.value))
-                .help("write the path to the value, as in `/status` or `/nodes/0/role`; `~1` is a slash in a key");
+                .error(
+                    &pointer.place,
+                    format!("`{}` is not a JSON pointer (RFC 6901)", pointer.value),
+                )
+                .help(
+                    "write the path to the value, as in `/status` or `/nodes/0/role`; `~1` is a \
+                     slash in a key",
+                );
             return None;
         }
         let wanted = match &node.value {
@@ -60,18 +68,32 @@ impl Binder<'_> {
             Value::Text(text) => JsonWanted::Scalar(text.as_str().into()),
             Value::Map(_) | Value::List(_) => JsonWanted::Text(self.matching(node)?),
         };
-        Some(JsonTest { pointer: pointer.value.clone(), wanted })
+        Some(JsonTest {
+            pointer: pointer.value.clone(),
+            wanted,
+        })
     }
 
     fn regex(&mut self, text: &Placed<String>) -> Option<Regex> {
-        match RegexBuilder::new(&text.value).size_limit(REGEX_BYTES_MAX).build() {
+        match RegexBuilder::new(&text.value)
+            .size_limit(REGEX_BYTES_MAX)
+            .build()
+        {
             Ok(regex) => Some(regex),
             Err(why) => {
-                // The last line says what is wrong; those before it only mark the place in the expression.
+                // The last line says what is wrong; those before it only mark the place in the
+                // expression.
                 let why = why.to_string();
-                let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
+                let why = why
+                    .lines()
+                    .last()
+                    .unwrap_or_default()
+                    .trim_start_matches("error: ");
                 self.diagnostics
-                    .error(&text.place, format!("`{}` is not a regular expression: {why}", text.value))
+                    .error(
+                        &text.place,
+                        format!("`{}` is not a regular expression: {why}", text.value),
+                    )
                     .help("the syntax is RE2's: no back-references, no look-around");
                 None
             }
@@ -79,10 +101,17 @@ impl Binder<'_> {
     }
 
     fn hex(&mut self, text: &Placed<String>) -> Option<Vec<u8>> {
-        let digits: Vec<u8> = text.value.bytes().filter(|byte| !byte.is_ascii_whitespace()).collect();
+        let digits: Vec<u8> = text
+            .value
+            .bytes()
+            .filter(|byte| !byte.is_ascii_whitespace())
+            .collect();
         let mut octets = Vec::new();
         if !from_hex(&digits, &mut octets) {
-            self.diagnostics.error(&text.place, "not hexadecimal: two digits for each octet, as in `0d 0a`");
+            self.diagnostics.error(
+                &text.place,
+                "not hexadecimal: two digits for each octet, as in `0d 0a`",
+            );
             return None;
         }
         Some(octets)
@@ -90,7 +119,8 @@ impl Binder<'_> {
 
     fn base64(&mut self, text: &Placed<String>) -> Option<Vec<u8>> {
         let Some(octets) = from_base64(&text.value) else {
-            self.diagnostics.error(&text.place, "not base 64 (RFC 4648 §4)");
+            self.diagnostics
+                .error(&text.place, "not base 64 (RFC 4648 §4)");
             return None;
         };
         Some(octets)
@@ -106,11 +136,14 @@ fn text(node: &Node) -> Option<String> {
     }
 }
 
-/// Whether a text is a JSON pointer: empty, or segments that each begin with a slash. `~0` encodes a tilde, and `~1` a
-/// slash.
+/// Whether a text is a JSON pointer: empty, or segments that each begin with a slash. `~0` encodes
+/// a tilde, and `~1` a slash.
 fn is_pointer(text: &str) -> bool {
     (text.is_empty() || text.starts_with('/'))
-        && text.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']))
+        && text
+            .split('~')
+            .skip(1)
+            .all(|rest| rest.starts_with(['0', '1']))
 }
 
 #[cfg(test)]
@@ -119,7 +152,15 @@ mod tests {
 
     #[test]
     fn pointers_begin_with_a_slash() {
-        assert!(["", "/", "/a/0/b", "/a~1b/m~0n"].iter().all(|text| is_pointer(text)));
-        assert!(!["a", "a/b", "/a~2", "/a~", "$.a"].iter().any(|text| is_pointer(text)));
+        assert!(
+            ["", "/", "/a/0/b", "/a~1b/m~0n"]
+                .iter()
+                .all(|text| is_pointer(text))
+        );
+        assert!(
+            !["a", "a/b", "/a~2", "/a~", "$.a"]
+                .iter()
+                .any(|text| is_pointer(text))
+        );
     }
 }

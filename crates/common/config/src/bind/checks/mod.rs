@@ -20,19 +20,25 @@ use crate::spec;
 use crate::yaml::{Node, Value};
 
 impl Binder<'_> {
-    /// The name of a check: `region/layer/kind`, with `service/` before it if the check belongs to a
-    /// service, and `-2`, `-3` … after it for further checks of the same kind. Clusters and targets
-    /// that report themselves have names of their own, which take the place of the kind. The name of
-    /// an anchor is `self_check/kind`.
+    /// The name of a check: `region/layer/kind`, with `service/` before it if the check belongs to
+    /// a service, and `-2`, `-3` … after it for further checks of the same kind. Clusters and
+    /// targets that report themselves have names of their own, which take the place of the kind.
+    /// The name of an anchor is `self_check/kind`.
     pub(in crate::bind) fn check_name(&mut self, scope: CheckScope<'_>, check: &Check) -> String {
         let kind = match &check.kind {
             CheckKind::Cluster(cluster) => self.clusters.name(*cluster).to_string(),
             CheckKind::Push(push) => push.name.clone(),
             kind => kind.as_str().to_owned(),
         };
-        let service = scope.service.map_or(String::new(), |service| format!("{service}/"));
+        let service = scope
+            .service
+            .map_or(String::new(), |service| format!("{service}/"));
         let base = match check.region {
-            Some(region) => format!("{service}{}/{}/{kind}", self.regions.name(region), check.layer.as_str()),
+            Some(region) => format!(
+                "{service}{}/{}/{kind}",
+                self.regions.name(region),
+                check.layer.as_str()
+            ),
             None => format!("self_check/{kind}"),
         };
         let number = self.check_numbers.entry(base.clone()).or_insert(1);
@@ -44,12 +50,22 @@ impl Binder<'_> {
         name
     }
 
-    pub(in crate::bind) fn check(&mut self, scope: CheckScope<'_>, item: &Node) -> Option<(Check, Part)> {
+    pub(in crate::bind) fn check(
+        &mut self,
+        scope: CheckScope<'_>,
+        item: &Node,
+    ) -> Option<(Check, Part)> {
         let CheckScope { region, layer, .. } = scope;
         if let Value::Text(name) = &item.value {
-            let name = Placed { value: name.clone(), place: item.place.clone() };
+            let name = Placed {
+                value: name.clone(),
+                place: item.place.clone(),
+            };
             let region = self.inside(region, &item.place)?;
-            return Some((self.cluster_check(region, layer, &name, false)?, Part::default()));
+            return Some((
+                self.cluster_check(region, layer, &name, false)?,
+                Part::default(),
+            ));
         }
         let (kind, schedule) = match read::<spec::Check>(item, self.diagnostics)? {
             spec::Check::Tcp(Beside { shared, own }) => (CheckKind::Tcp(self.tcp(own)?), shared),
@@ -60,14 +76,19 @@ impl Binder<'_> {
             }
             spec::Check::Prometheus(prometheus) => {
                 let Beside { shared, own } = *prometheus;
-                (CheckKind::Prometheus(self.prometheus(own, &item.place)?.into()), shared)
+                (
+                    CheckKind::Prometheus(self.prometheus(own, &item.place)?.into()),
+                    shared,
+                )
             }
-            spec::Check::Kubernetes(Beside { shared, own }) => {
-                (CheckKind::Kubernetes(self.kubernetes_check(region, own, &item.place)?), shared)
-            }
-            spec::Check::Push(Beside { shared, own }) => {
-                (CheckKind::Push(self.push(scope, own, &shared, &item.place)?), shared)
-            }
+            spec::Check::Kubernetes(Beside { shared, own }) => (
+                CheckKind::Kubernetes(self.kubernetes_check(region, own, &item.place)?),
+                shared,
+            ),
+            spec::Check::Push(Beside { shared, own }) => (
+                CheckKind::Push(self.push(scope, own, &shared, &item.place)?),
+                shared,
+            ),
             spec::Check::Alertmanager(Beside { shared, own }) => {
                 let check = self.alertmanager(scope, own, &shared, &item.place)?;
                 (CheckKind::Alertmanager(check), shared)
@@ -76,30 +97,63 @@ impl Binder<'_> {
                 let monitoring_only = cluster.monitoring_only.is_some_and(|only| only.value);
                 let region = self.inside(region, &item.place)?;
                 let check = self.cluster_check(region, layer, &cluster.name, monitoring_only)?;
-                return Some((check, Part { weight: cluster.weight, monitoring_only }));
+                return Some((
+                    check,
+                    Part {
+                        weight: cluster.weight,
+                        monitoring_only,
+                    },
+                ));
             }
-            spec::Check::Grpc(Beside { shared, own }) => (CheckKind::Grpc(self.grpc(own)?.into()), shared),
+            spec::Check::Grpc(Beside { shared, own }) => {
+                (CheckKind::Grpc(self.grpc(own)?.into()), shared)
+            }
             spec::Check::Dns(dns) => {
                 let Beside { shared, own } = *dns;
                 (CheckKind::Dns(self.dns_check(own)?), shared)
             }
-            spec::Check::Icmp(Beside { shared, own }) => (CheckKind::Icmp(self.icmp(&own)?), shared),
+            spec::Check::Icmp(Beside { shared, own }) => {
+                (CheckKind::Icmp(self.icmp(&own)?), shared)
+            }
             spec::Check::Exec(Beside { shared, own }) => (CheckKind::Exec(self.exec(own)?), shared),
         };
-        let monitoring_only = schedule.monitoring_only.as_ref().is_some_and(|only| only.value);
-        let part = Part { weight: schedule.weight.clone(), monitoring_only };
+        let monitoring_only = schedule
+            .monitoring_only
+            .as_ref()
+            .is_some_and(|only| only.value);
+        let part = Part {
+            weight: schedule.weight.clone(),
+            monitoring_only,
+        };
         let mut bound = self.schedule(&schedule, &item.place, self.defaults);
         if !kind.can_retry_early() {
             bound.retry = Retry::NEVER;
             if let Some(retry) = &schedule.retry_interval {
                 self.diagnostics
-                    .error(&retry.place, format!("`{}` has no `retry_interval`", kind.as_str()))
+                    .error(
+                        &retry.place,
+                        format!("`{}` has no `retry_interval`", kind.as_str()),
+                    )
                     .help("an immediate retry would return the same report");
             }
         }
-        bound.hold =
-            self.hold(schedule.hold_connection.as_ref(), &bound, Holding::of_check(&kind), kind.as_str());
-        Some((Check { region, pool: None, layer, monitoring_only, kind, schedule: bound }, part))
+        bound.hold = self.hold(
+            schedule.hold_connection.as_ref(),
+            &bound,
+            Holding::of_check(&kind),
+            kind.as_str(),
+        );
+        Some((
+            Check {
+                region,
+                pool: None,
+                layer,
+                monitoring_only,
+                kind,
+                schedule: bound,
+            },
+            part,
+        ))
     }
 
     fn inside(&mut self, region: Option<RegionId>, place: &SourceSpan) -> Option<RegionId> {
@@ -123,7 +177,11 @@ impl Binder<'_> {
             self.diagnostics
                 .error(
                     &name.place,
-                    format!("cluster `{}` does not belong in layer `{}`", name.value, layer.as_str()),
+                    format!(
+                        "cluster `{}` does not belong in layer `{}`",
+                        name.value,
+                        layer.as_str()
+                    ),
                 )
                 .help("put a cluster in the `quorum` layer, or in `replication` to check its lag");
         }
@@ -134,7 +192,13 @@ impl Binder<'_> {
         if !found {
             let region = self.regions.name(region);
             self.diagnostics
-                .error(&name.place, format!("cluster `{}` has no group inside region `{region}`", name.value))
+                .error(
+                    &name.place,
+                    format!(
+                        "cluster `{}` has no group inside region `{region}`",
+                        name.value
+                    ),
+                )
                 .help(format!("add `{region}: […]` under the cluster's `inside`"));
             return None;
         }

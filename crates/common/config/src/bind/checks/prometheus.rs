@@ -45,11 +45,15 @@ impl Binder<'_> {
     ) -> Option<Url> {
         let url = self.url(text);
         if url.as_ref().is_some_and(|url| url.query().is_some()) {
-            self.diagnostics
-                .error(&text.place, "the URL of a Prometheus server must not have a query string");
+            self.diagnostics.error(
+                &text.place,
+                "the URL of a Prometheus server must not have a query string",
+            );
         }
         if query.value.trim().is_empty() {
-            self.diagnostics.error(&query.place, "`query` is empty").help("write an expression in PromQL");
+            self.diagnostics
+                .error(&query.place, "`query` is empty")
+                .help("write an expression in PromQL");
         }
         url
     }
@@ -69,9 +73,10 @@ impl Binder<'_> {
                 None
             }
             (Some(token), None) => Some(Credential::Bearer(self.secret(token))),
-            (None, Some(basic)) => {
-                Some(Credential::Basic { user: basic.user.value, password: self.secret(basic.password) })
-            }
+            (None, Some(basic)) => Some(Credential::Basic {
+                user: basic.user.value,
+                password: self.secret(basic.password),
+            }),
             (None, None) => None,
         };
         access

@@ -9,7 +9,8 @@ use crate::model::{Canary, CanaryOptions, ClusterKind, Credential, DynamodbOptio
 use crate::read::Placed;
 use crate::spec;
 
-/// A canary cannot observe elections, so writes may fail for as long as an election takes in most systems.
+/// A canary cannot observe elections, so writes may fail for as long as an election takes in most
+/// systems.
 pub(super) const TIME_TO_TRUTH: Duration = Duration::from_secs(15);
 /// DynamoDB's own clients time out after a few seconds and then retry.
 const DYNAMODB_TIME_TO_TRUTH: Duration = Duration::from_secs(20);
@@ -26,13 +27,16 @@ impl Binder<'_> {
         let mut access = self.access(own.tls);
         access.credential = match (own.token, own.user, own.password) {
             (Some(token), None, None) => Some(Credential::Bearer(self.secret(token))),
-            (None, Some(user), Some(password)) => {
-                Some(Credential::Basic { user, password: self.secret(password) })
-            }
+            (None, Some(user), Some(password)) => Some(Credential::Basic {
+                user,
+                password: self.secret(password),
+            }),
             (None, None, None) => None,
             _ => {
-                self.diagnostics
-                    .error(&name.place, "set either `token`, or both `user` and `password`, or none of them");
+                self.diagnostics.error(
+                    &name.place,
+                    "set either `token`, or both `user` and `password`, or none of them",
+                );
                 None
             }
         };
@@ -42,12 +46,19 @@ impl Binder<'_> {
                 if !body.value.contains(VALUE) {
                     self.diagnostics
                         .error(&body.place, "the body does not contain `{value}`")
-                        .help("`{value}` marks where the canary inserts the value that it reads back");
+                        .help(
+                            "`{value}` marks where the canary inserts the value that it reads back",
+                        );
                 }
                 body.value
             }
         };
-        let options = CanaryOptions { access, method: own.method, body, read_query: own.read_query };
+        let options = CanaryOptions {
+            access,
+            method: own.method,
+            body,
+            read_query: own.read_query,
+        };
         let kind = ClusterKind::Canary(Box::new(Canary::Http(options)));
         self.declare(name, kind, TIME_TO_TRUTH, frame, place, |binder, text| {
             binder.url(text).map(Endpoint::Http)
@@ -73,16 +84,31 @@ impl Binder<'_> {
             session_token: own.session_token.map(|token| self.secret(token)),
         };
         let kind = ClusterKind::Canary(Box::new(Canary::Dynamodb(options)));
-        self.declare(name, kind, DYNAMODB_TIME_TO_TRUTH, frame, place, |binder, text| {
-            let url = binder.base_url(text)?;
-            if !everywhere && url.host_str().and_then(DynamodbOptions::region_of).is_none() {
-                binder
-                    .diagnostics
-                    .error(&text.place, "the name of this endpoint does not include its region")
-                    .help("write the `region` that requests are signed for, such as eu-west-1");
-            }
-            Some(Endpoint::Http(url))
-        });
+        self.declare(
+            name,
+            kind,
+            DYNAMODB_TIME_TO_TRUTH,
+            frame,
+            place,
+            |binder, text| {
+                let url = binder.base_url(text)?;
+                if !everywhere
+                    && url
+                        .host_str()
+                        .and_then(DynamodbOptions::region_of)
+                        .is_none()
+                {
+                    binder
+                        .diagnostics
+                        .error(
+                            &text.place,
+                            "the name of this endpoint does not include its region",
+                        )
+                        .help("write the `region` that requests are signed for, such as eu-west-1");
+                }
+                Some(Endpoint::Http(url))
+            },
+        );
     }
 }
 
@@ -97,10 +123,19 @@ mod tests {
     fn each_endpoint_of_dynamodb_has_a_region_of_its_own() {
         for (host, region) in [
             ("dynamodb.eu-west-1.amazonaws.com", Some("eu-west-1")),
-            ("dynamodb-fips.us-gov-west-1.amazonaws.com", Some("us-gov-west-1")),
+            (
+                "dynamodb-fips.us-gov-west-1.amazonaws.com",
+                Some("us-gov-west-1"),
+            ),
             ("dynamodb.us-east-2.api.aws", Some("us-east-2")),
-            ("123456789012.ddb.us-east-2.amazonaws.com", Some("us-east-2")),
-            ("vpce-0a1b-2c3d.dynamodb.eu-central-1.vpce.amazonaws.com", Some("eu-central-1")),
+            (
+                "123456789012.ddb.us-east-2.amazonaws.com",
+                Some("us-east-2"),
+            ),
+            (
+                "vpce-0a1b-2c3d.dynamodb.eu-central-1.vpce.amazonaws.com",
+                Some("eu-central-1"),
+            ),
             ("dynamodb.cn-north-1.amazonaws.com.cn", Some("cn-north-1")),
             ("dynamodb.shop.example.com", None),
             ("localhost", None),
@@ -109,11 +144,15 @@ mod tests {
         }
         let load = |region: &str, endpoint: &str| -> Result<DynamodbOptions, String> {
             let text = format!(
-                "version: 1\nmode: observe\nsite: {{name: fra1}}\nlisten: {{dns: [\"127.0.0.1:53\"]}}\n\
-                 clusters:\n  carts:\n    dynamodb:\n      across: {{eu: [\"https://dynamodb.eu-west-1.amazonaws.com\"], \
-                 us: [\"{endpoint}\"]}}\n      table: pointsman\n      access_key_id: {{env: A}}\n      \
+                "version: 1\nmode: observe\nsite: {{name: fra1}}\n\
+                 listen: {{dns: [\"127.0.0.1:53\"]}}\n\
+                 clusters:\n  carts:\n    dynamodb:\n      \
+                 across: {{eu: [\"https://dynamodb.eu-west-1.amazonaws.com\"], us: \
+                 [\"{endpoint}\"]}}\n      table: pointsman\n      \
+                 access_key_id: {{env: A}}\n      \
                  secret_access_key: {{env: B}}\n{region}\
-                 regions: {{eu: {{layers: {{quorum: [carts]}}}}, us: {{layers: {{quorum: [carts]}}}}}}\n"
+                 regions: {{eu: {{layers: {{quorum: [carts]}}}}, us: {{layers: {{quorum: \
+                 [carts]}}}}}}\n"
             );
             let environment = Environment {
                 directory: "/etc".into(),
@@ -122,7 +161,10 @@ mod tests {
                 processors: 2,
                 site: None,
             };
-            let loaded = parse(&SourceText::new("pointsman.yaml", text.as_str()), &environment);
+            let loaded = parse(
+                &SourceText::new("pointsman.yaml", text.as_str()),
+                &environment,
+            );
             let (config, _) = loaded.map_err(|diagnostics| diagnostics.render(false))?;
             match &config.clusters.values().next().unwrap().kind {
                 ClusterKind::Canary(canary) => match &**canary {
@@ -132,11 +174,21 @@ mod tests {
                 other => panic!("{other:?}"),
             }
         };
-        let options = load("      region: eu-west-1\n", "https://dynamodb.us-east-1.amazonaws.com").unwrap();
-        assert_eq!(options.region("dynamodb.us-east-1.amazonaws.com"), "us-east-1");
+        let options = load(
+            "      region: eu-west-1\n",
+            "https://dynamodb.us-east-1.amazonaws.com",
+        )
+        .unwrap();
+        assert_eq!(
+            options.region("dynamodb.us-east-1.amazonaws.com"),
+            "us-east-1"
+        );
         assert_eq!(options.region("dynamodb.shop.example.com"), "eu-west-1");
         assert!(load("", "https://dynamodb.us-east-1.amazonaws.com").is_ok());
         let diagnostics = load("", "http://127.0.0.1:8000").unwrap_err();
-        assert!(diagnostics.contains("does not include its region"), "{diagnostics}");
+        assert!(
+            diagnostics.contains("does not include its region"),
+            "{diagnostics}"
+        );
     }
 }

@@ -27,7 +27,12 @@ impl Binder<'_> {
     ) {
         let sql = own.sql.map(|sql| {
             // Any replica can answer a historical read without a quorum.
-            if sql.read.value.to_ascii_lowercase().contains("as of system time") {
+            if sql
+                .read
+                .value
+                .to_ascii_lowercase()
+                .contains("as of system time")
+            {
                 self.diagnostics
                     .error(
                         &sql.read.place,

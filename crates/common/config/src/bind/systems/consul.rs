@@ -31,8 +31,13 @@ impl Binder<'_> {
             "Consul takes up to 7s to give up on a read without leader; leave it at 8s",
         );
         let mut access = self.access(own.tls);
-        access.credential = own.token.map(|token| Credential::Header("x-consul-token", self.secret(token)));
-        let kind = ClusterKind::Consul(ConsulOptions { access, linearizable_timeout });
+        access.credential = own
+            .token
+            .map(|token| Credential::Header("x-consul-token", self.secret(token)));
+        let kind = ClusterKind::Consul(ConsulOptions {
+            access,
+            linearizable_timeout,
+        });
         self.declare(name, kind, TIME_TO_TRUTH, frame, place, |binder, text| {
             binder.base_url(text).map(Endpoint::Http)
         });

@@ -3,6 +3,8 @@
 mod canaries;
 mod canary;
 mod cassandra;
+mod cloud_service;
+mod cloudnative_pg;
 mod cockroachdb;
 mod consul;
 mod galera;
@@ -10,12 +12,10 @@ mod kafka;
 mod mongodb;
 mod mysql;
 mod mysql_gr;
-mod cloud_service;
-mod cloudnative_pg;
-mod patroni;
-mod rabbitmq;
 mod nats;
 mod nomad;
+mod patroni;
+mod rabbitmq;
 mod raft_http;
 mod redis;
 mod redis_cluster;
@@ -50,10 +50,15 @@ impl Binder<'_> {
         tls: Option<spec::Tls>,
     ) -> MysqlLogin {
         let tls = tls.map(|tls| self.access(Some(tls)));
-        MysqlLogin { user, password: password.map(|secret| self.secret(secret)), tls }
+        MysqlLogin {
+            user,
+            password: password.map(|secret| self.secret(secret)),
+            tls,
+        }
     }
 
-    /// Reads the timeout of a quorum probe. `why` explains why it must not be shorter than the local probe's.
+    /// Reads the timeout of a quorum probe. `why` explains why it must not be shorter than the
+    /// local probe's.
     fn quorum_probe_timeout(
         &mut self,
         given: Option<Placed<spec::Span>>,
@@ -68,7 +73,9 @@ impl Binder<'_> {
                 self.diagnostics
                     .error(
                         &span.place,
-                        format!("`linearizable_timeout` is shorter than the local probe's {timeout}"),
+                        format!(
+                            "`linearizable_timeout` is shorter than the local probe's {timeout}"
+                        ),
                     )
                     .help(why.to_owned());
                 default

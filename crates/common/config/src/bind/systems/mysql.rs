@@ -22,12 +22,22 @@ impl Binder<'_> {
         own: spec::Mysql,
         place: SourceSpan,
     ) {
-        if let Some(login) = own.heartbeat.as_ref().filter(|login| login.value.user == own.user) {
+        if let Some(login) = own
+            .heartbeat
+            .as_ref()
+            .filter(|login| login.value.user == own.user)
+        {
             self.diagnostics
-                .error(&login.place, format!("a fence would not stop a heartbeat as `{}`", own.user))
+                .error(
+                    &login.place,
+                    format!("a fence would not stop a heartbeat as `{}`", own.user),
+                )
                 .help("create a user for the heartbeat (docs/how-to/fail-over-mysql.md)");
         }
-        let default = MaximumLag { log: TRANSACTIONS_MAX, ..MaximumLag::default() };
+        let default = MaximumLag {
+            log: TRANSACTIONS_MAX,
+            ..MaximumLag::default()
+        };
         let options = MysqlOptions {
             login: self.mysql_login(own.user, own.password, own.tls),
             unreachable_writer: own.unreachable_writer,
@@ -41,7 +51,14 @@ impl Binder<'_> {
             proof: own.proof.map(|user| self.mysql_user(user)),
             replication: own.replication.map(|user| self.mysql_user(user)),
         };
-        self.declare(name, ClusterKind::Mysql(Box::new(options)), TIME_TO_TRUTH, frame, place, Self::host);
+        self.declare(
+            name,
+            ClusterKind::Mysql(Box::new(options)),
+            TIME_TO_TRUTH,
+            frame,
+            place,
+            Self::host,
+        );
     }
 
     fn mysql_user(&mut self, spec::Proof { user, password }: spec::Proof) -> MysqlUser {

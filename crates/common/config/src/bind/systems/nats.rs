@@ -33,7 +33,12 @@ impl Binder<'_> {
         let publish = own.publish.map(|publish| self.nats_publish(publish));
         let access = self.access(own.tls);
         let streams_lost_max = own.streams_lost_max;
-        let kind = ClusterKind::Nats(NatsOptions { access, linearizable_timeout, publish, streams_lost_max });
+        let kind = ClusterKind::Nats(NatsOptions {
+            access,
+            linearizable_timeout,
+            publish,
+            streams_lost_max,
+        });
         self.declare(name, kind, TIME_TO_TRUTH, frame, place, |binder, text| {
             binder.base_url(text).map(Endpoint::Http)
         });

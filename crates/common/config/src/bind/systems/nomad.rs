@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Credential, Endpoint, NomadOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// According to Nomad's documentation, with the default `raft_multiplier` of 1 an isolated leader steps down within 0.5
-/// s, and a follower detects the loss after 1 to 2 s. An election follows.
+/// According to Nomad's documentation, with the default `raft_multiplier` of 1 an isolated leader
+/// steps down within 0.5 s, and a follower detects the loss after 1 to 2 s. An election follows.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(6);
 /// Nomad gives up on a request that finds no leader after its RPC hold timeout, 5 s.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -37,18 +37,29 @@ impl Binder<'_> {
             let fits = |c: char| c.is_ascii_alphanumeric() || "-_~/".contains(c);
             // What belongs to Nomad itself (`nomad/jobs/…`) can be seen by workloads.
             let reserved = path == "nomad" || path.starts_with("nomad/") || path.starts_with('/');
-            if path.is_empty() || path.len() > PATH_CHARS_MAX || !path.chars().all(fits) || reserved {
+            if path.is_empty() || path.len() > PATH_CHARS_MAX || !path.chars().all(fits) || reserved
+            {
                 self.diagnostics
-                    .error(&variable.place, format!("`{path}` is not a valid path for the probe's variable"))
+                    .error(
+                        &variable.place,
+                        format!("`{path}` is not a valid path for the probe's variable"),
+                    )
                     .help(
-                        "such as `pointsman`: letters, digits, `-`, `_`, `~` and `/`, and not below `nomad/`",
+                        "such as `pointsman`: letters, digits, `-`, `_`, `~` and `/`, and not \
+                         below `nomad/`",
                     );
             }
         }
         let mut access = self.access(own.tls);
-        access.credential = own.token.map(|token| Credential::Header("x-nomad-token", self.secret(token)));
+        access.credential = own
+            .token
+            .map(|token| Credential::Header("x-nomad-token", self.secret(token)));
         let variable = own.variable.map(|variable| variable.value);
-        let kind = ClusterKind::Nomad(NomadOptions { access, variable, linearizable_timeout });
+        let kind = ClusterKind::Nomad(NomadOptions {
+            access,
+            variable,
+            linearizable_timeout,
+        });
         self.declare(name, kind, TIME_TO_TRUTH, frame, place, |binder, text| {
             binder.base_url(text).map(Endpoint::Http)
         });

@@ -16,9 +16,16 @@ impl Binder<'_> {
         own: spec::Patroni,
         place: SourceSpan,
     ) {
-        let kind = ClusterKind::Patroni(PatroniOptions { access: self.access(own.tls) });
-        self.declare(name, kind, PATRONI_TIME_TO_TRUTH, frame, place, |binder, text| {
-            binder.base_url(text).map(Endpoint::Http)
+        let kind = ClusterKind::Patroni(PatroniOptions {
+            access: self.access(own.tls),
         });
+        self.declare(
+            name,
+            kind,
+            PATRONI_TIME_TO_TRUTH,
+            frame,
+            place,
+            |binder, text| binder.base_url(text).map(Endpoint::Http),
+        );
     }
 }

@@ -31,8 +31,19 @@ impl Binder<'_> {
             "use the system's own timeout plus one second",
         );
         let mut access = self.access(own.tls);
-        access.credential = own.token.map(|token| Credential::Bearer(self.secret(token)));
-        let spec::Pointers { cluster, member, leader, term, index, applied, learner, voter } = own.pointers;
+        access.credential = own
+            .token
+            .map(|token| Credential::Bearer(self.secret(token)));
+        let spec::Pointers {
+            cluster,
+            member,
+            leader,
+            term,
+            index,
+            applied,
+            learner,
+            voter,
+        } = own.pointers;
         let mut pointer = |text: Option<Placed<String>>| text.and_then(|text| self.pointer(text));
         let pointers = Pointers {
             cluster: pointer(cluster),
@@ -61,12 +72,18 @@ impl Binder<'_> {
 
     fn quorum_request(&mut self, quorum: spec::RaftHttpQuorum) -> RaftHttpQuorum {
         let status = match &quorum.status {
-            None => vec![StatusRange { first: 200, last: 200 }],
+            None => vec![StatusRange {
+                first: 200,
+                last: 200,
+            }],
             Some(nodes) => nodes.iter().filter_map(|node| self.status(node)).collect(),
         };
         let place = &quorum.path.place;
         if status.is_empty() {
-            self.diagnostics.error(place, "`status` is empty: no answer would ever prove a quorum");
+            self.diagnostics.error(
+                place,
+                "`status` is empty: no answer would ever prove a quorum",
+            );
         }
         RaftHttpQuorum {
             path: self.path_of(quorum.path),
@@ -83,7 +100,9 @@ impl Binder<'_> {
         let fits = text.value.starts_with('/') && !text.value.starts_with("//");
         let fits = fits && text.value.chars().all(plain);
         if !fits {
-            self.diagnostics.error(&text.place, "not a path").help("like `/status`, with a query if need be");
+            self.diagnostics
+                .error(&text.place, "not a path")
+                .help("like `/status`, with a query if need be");
         }
         text.value
     }

@@ -21,7 +21,10 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         let options = RedisOptions {
-            login: self.redis_login(spec::RedisLogin { user: own.user, password: own.password }),
+            login: self.redis_login(spec::RedisLogin {
+                user: own.user,
+                password: own.password,
+            }),
             tls: own.tls.map(|tls| self.access(Some(tls))),
             unreachable_writer: own.unreachable_writer,
             crashing_writer: own.crashing_writer,
@@ -30,16 +33,36 @@ impl Binder<'_> {
                 own.maximum_lag_time_on_failover,
                 (MaximumLag::default(), LagUnit::Bytes),
             ),
-            sentinels: own.sentinels.map(|sentinels| Box::new(self.sentinels(sentinels, &frame))),
+            sentinels: own
+                .sentinels
+                .map(|sentinels| Box::new(self.sentinels(sentinels, &frame))),
         };
         // Sentinels get the time to replace the primary within its region.
-        let groups = options.sentinels.iter().flat_map(|sentinels| sentinels.groups.values());
-        let down_after = groups.map(|group| group.options.down_after).max().unwrap_or_default();
-        if options.sentinels.is_some() && frame.time_to_truth.is_some_and(|span| span.0 <= down_after) {
+        let groups = options
+            .sentinels
+            .iter()
+            .flat_map(|sentinels| sentinels.groups.values());
+        let down_after = groups
+            .map(|group| group.options.down_after)
+            .max()
+            .unwrap_or_default();
+        if options.sentinels.is_some()
+            && frame.time_to_truth.is_some_and(|span| span.0 <= down_after)
+        {
             self.diagnostics
-                .warn(&place, "the cluster counts as lost before its Sentinels begin a failover")
+                .warn(
+                    &place,
+                    "the cluster counts as lost before its Sentinels begin a failover",
+                )
                 .help("make `time_to_truth` longer than `down_after`");
         }
-        self.declare(name, ClusterKind::Redis(options), TIME_TO_TRUTH + down_after, frame, place, Self::host);
+        self.declare(
+            name,
+            ClusterKind::Redis(options),
+            TIME_TO_TRUTH + down_after,
+            frame,
+            place,
+            Self::host,
+        );
     }
 }

@@ -21,10 +21,20 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         let options = RedisClusterOptions {
-            login: self.redis_login(spec::RedisLogin { user: own.user, password: own.password }),
+            login: self.redis_login(spec::RedisLogin {
+                user: own.user,
+                password: own.password,
+            }),
             tls: own.tls.map(|tls| self.access(Some(tls))),
             parts_lost_max: own.parts_lost_max.unwrap_or_default(),
         };
-        self.declare(name, ClusterKind::RedisCluster(options), TIME_TO_TRUTH, frame, place, Self::host);
+        self.declare(
+            name,
+            ClusterKind::RedisCluster(options),
+            TIME_TO_TRUTH,
+            frame,
+            place,
+            Self::host,
+        );
     }
 }

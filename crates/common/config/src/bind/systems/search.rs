@@ -9,8 +9,9 @@ use crate::model::{ClusterKind, Credential, Endpoint, SearchDialect, SearchOptio
 use crate::read::Placed;
 use crate::spec;
 
-/// An unresponsive leader is dropped after three checks of 10 s, and the first state that its successor publishes waits
-/// another 30 s for it. Until then even the new leader reports that there is none (seen with OpenSearch 2.19).
+/// An unresponsive leader is dropped after three checks of 10 s, and the first state that its
+/// successor publishes waits another 30 s for it. Until then even the new leader reports that there
+/// is none (seen with OpenSearch 2.19).
 const TIME_TO_TRUTH: Duration = Duration::from_secs(75);
 /// For a change of the state to be published, on a busy leader too.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -33,9 +34,10 @@ impl Binder<'_> {
         );
         let mut access = self.access(own.tls);
         access.credential = match (own.user, own.password, own.api_key) {
-            (Some(user), Some(password), None) => {
-                Some(Credential::Basic { user, password: self.secret(password) })
-            }
+            (Some(user), Some(password), None) => Some(Credential::Basic {
+                user,
+                password: self.secret(password),
+            }),
             (None, None, Some(key)) => Some(Credential::ApiKey(self.secret(key))),
             (None, None, None) => None,
             _ => {
@@ -53,20 +55,35 @@ impl Binder<'_> {
             let begins = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '.';
             if !index.value.starts_with(begins) || !index.value.chars().all(plain) {
                 self.diagnostics
-                    .error(&index.place, format!("`{}` is not a valid index name", index.value))
-                    .help("lower-case letters, digits, `-`, `_` and `.`; it is one index, not a pattern");
+                    .error(
+                        &index.place,
+                        format!("`{}` is not a valid index name", index.value),
+                    )
+                    .help(
+                        "lower-case letters, digits, `-`, `_` and `.`; it is one index, not a \
+                         pattern",
+                    );
             }
         }
         let options = SearchOptions {
             dialect,
             access,
-            indices: own.indices.into_iter().map(|pattern| pattern.value).collect(),
+            indices: own
+                .indices
+                .into_iter()
+                .map(|pattern| pattern.value)
+                .collect(),
             parts_lost_max: own.parts_lost_max.unwrap_or_default(),
             proof_index: own.proof_index.map(|index| index.value),
             linearizable_timeout,
         };
-        self.declare(name, ClusterKind::Search(options), TIME_TO_TRUTH, frame, place, |binder, text| {
-            binder.base_url(text).map(Endpoint::Http)
-        });
+        self.declare(
+            name,
+            ClusterKind::Search(options),
+            TIME_TO_TRUTH,
+            frame,
+            place,
+            |binder, text| binder.base_url(text).map(Endpoint::Http),
+        );
     }
 }

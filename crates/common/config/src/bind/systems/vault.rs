@@ -9,8 +9,9 @@ use crate::model::{ClusterKind, Endpoint, VaultOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// A standby drops the active node after two failed heartbeats of 5 s, and reports that with the next one (seen with
-/// 1.21: 11 s). The election that follows takes a few seconds at the default `performance_multiplier` of 5.
+/// A standby drops the active node after two failed heartbeats of 5 s, and reports that with the
+/// next one (seen with 1.21: 11 s). The election that follows takes a few seconds at the default
+/// `performance_multiplier` of 5.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(20);
 /// For a write that is passed on to the active node.
 const LINEARIZABLE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -35,8 +36,13 @@ impl Binder<'_> {
             token: own.token.map(|token| self.secret(token)),
             linearizable_timeout,
         };
-        self.declare(name, ClusterKind::Vault(options), TIME_TO_TRUTH, frame, place, |binder, text| {
-            binder.base_url(text).map(Endpoint::Http)
-        });
+        self.declare(
+            name,
+            ClusterKind::Vault(options),
+            TIME_TO_TRUTH,
+            frame,
+            place,
+            |binder, text| binder.base_url(text).map(Endpoint::Http),
+        );
     }
 }

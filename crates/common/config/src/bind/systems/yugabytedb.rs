@@ -9,8 +9,8 @@ use crate::model::{ClusterKind, Endpoint, YugabytedbOptions};
 use crate::read::Placed;
 use crate::spec;
 
-/// A leader's lease lasts 2 s, and followers start an election after 3 s without a heartbeat. A master that queries the
-/// roles of the others waits for unresponsive ones.
+/// A leader's lease lasts 2 s, and followers start an election after 3 s without a heartbeat. A
+/// master that queries the roles of the others waits for unresponsive ones.
 const TIME_TO_TRUTH: Duration = Duration::from_secs(12);
 
 impl Binder<'_> {
@@ -22,9 +22,11 @@ impl Binder<'_> {
         place: SourceSpan,
     ) {
         // The list of masters is slow while a master hangs, and its answer matters most then.
-        frame.timeout = frame
-            .timeout
-            .or(Some(spec::Span(frame.interval.map_or(self.defaults.interval, |interval| interval.0))));
+        frame.timeout = frame.timeout.or(Some(spec::Span(
+            frame
+                .interval
+                .map_or(self.defaults.interval, |interval| interval.0),
+        )));
         let options = YugabytedbOptions {
             access: self.access(own.tls),
             parts_lost_max: own.parts_lost_max.unwrap_or_default(),

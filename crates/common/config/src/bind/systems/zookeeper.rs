@@ -27,10 +27,15 @@ impl Binder<'_> {
             &frame,
             &place,
             LINEARIZABLE_TIMEOUT,
-            "a server that is cut off gives up after syncLimit ticks, 10s by default; leave it at 12s",
+            "a server that is cut off gives up after syncLimit ticks, 10s by default; leave it at \
+             12s",
         );
         let tls = own.tls.is_some();
-        let options = ZooKeeperOptions { tls, access: self.access(own.tls), linearizable_timeout };
+        let options = ZooKeeperOptions {
+            tls,
+            access: self.access(own.tls),
+            linearizable_timeout,
+        };
         let kind = ClusterKind::ZooKeeper(options);
         self.declare(name, kind, TIME_TO_TRUTH, frame, place, |binder, text| {
             binder.host_port(text).map(Endpoint::Port)

@@ -1,4 +1,5 @@
-//! Canaries: small values that are written to a system and read back, to prove that it takes writes.
+//! Canaries: small values that are written to a system and read back, to prove that it takes
+//! writes.
 
 use std::path::PathBuf;
 
@@ -15,7 +16,8 @@ pub enum Canary {
     Http(CanaryOptions),
     /// DynamoDB.
     Dynamodb(DynamodbOptions),
-    /// By a program of the operator's own; `{member}` in its arguments stands for the member's name.
+    /// By a program of the operator's own; `{member}` in its arguments stands for the member's
+    /// name.
     Exec(ExecCheck),
     /// Over PostgreSQL's protocol, whatever system speaks it.
     Postgres(PostgresCanary),
@@ -96,13 +98,15 @@ impl DynamodbOptions {
         Self::region_of(host).unwrap_or(&self.region)
     }
 
-    /// The AWS region in the name of one of AWS's endpoints: `dynamodb.eu-west-1.amazonaws.com`, those for FIPS, for an
-    /// account, for both address families, and of a private network.
+    /// The AWS region in the name of one of AWS's endpoints: `dynamodb.eu-west-1.amazonaws.com`,
+    /// those for FIPS, for an account, for both address families, and of a private network.
     pub fn region_of(host: &str) -> Option<&str> {
         let mut labels = host.split('.');
         labels.find(|label| matches!(*label, "dynamodb" | "dynamodb-fips" | "ddb"))?;
         let region = labels.next()?;
-        labels.any(|label| matches!(label, "amazonaws" | "amazonwebservices" | "aws")).then_some(region)
+        labels
+            .any(|label| matches!(label, "amazonaws" | "amazonwebservices" | "aws"))
+            .then_some(region)
     }
 }
 

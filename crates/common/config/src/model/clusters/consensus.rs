@@ -1,5 +1,5 @@
-//! Systems that elect a leader and are probed over HTTP or a client port: etcd, Consul, Nomad, ZooKeeper, Vault, and
-//! others by a description of their HTTP API.
+//! Systems that elect a leader and are probed over HTTP or a client port: etcd, Consul, Nomad,
+//! ZooKeeper, Vault, and others by a description of their HTTP API.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use crate::model::StatusRange;
 pub struct EtcdOptions {
     /// TLS, where the endpoints are `https`.
     pub access: Access,
-    /// Time allowed for the linearizable probe. It is apart from the status probe's `timeout`, because etcd itself
-    /// takes up to 7 s to give up on a read that has no quorum.
+    /// Time allowed for the linearizable probe. It is apart from the status probe's `timeout`,
+    /// because etcd itself takes up to 7 s to give up on a read that has no quorum.
     pub linearizable_timeout: Duration,
     /// The user that reads, where authentication is switched on.
     pub user: Option<EtcdUser>,
@@ -34,8 +34,8 @@ pub struct EtcdUser {
 pub struct ConsulOptions {
     /// TLS, where the endpoints are `https`, and an ACL token.
     pub access: Access,
-    /// Time allowed for the linearizable probe; Consul itself takes up to 7 s to give up on a read that finds no
-    /// leader.
+    /// Time allowed for the linearizable probe; Consul itself takes up to 7 s to give up on a read
+    /// that finds no leader.
     pub linearizable_timeout: Duration,
 }
 
@@ -57,7 +57,8 @@ pub struct ZooKeeperOptions {
     pub tls: bool,
     /// CA certificates to trust and the client certificate to show, with TLS.
     pub access: Access,
-    /// Time allowed for the linearizable probe; a server that is cut off leaves it hanging for `syncLimit` ticks.
+    /// Time allowed for the linearizable probe; a server that is cut off leaves it hanging for
+    /// `syncLimit` ticks.
     pub linearizable_timeout: Duration,
 }
 

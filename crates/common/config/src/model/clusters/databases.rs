@@ -1,5 +1,5 @@
-//! Databases and search engines with replicas or shards: Redis, Cassandra, MongoDB, CockroachDB, YugabyteDB, TiKV,
-//! Elasticsearch, OpenSearch.
+//! Databases and search engines with replicas or shards: Redis, Cassandra, MongoDB, CockroachDB,
+//! YugabyteDB, TiKV, Elasticsearch, OpenSearch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,8 @@ use std::time::Duration;
 use pointsman_base::SecretRef;
 
 use super::{
-    Access, CrashingWriter, EtcdOptions, LostMax, MaximumLag, RedisLogin, RedisSentinels, UnreachableWriter,
+    Access, CrashingWriter, EtcdOptions, LostMax, MaximumLag, RedisLogin, RedisSentinels,
+    UnreachableWriter,
 };
 use crate::model::HostPort;
 
@@ -76,7 +77,8 @@ pub struct Keyspace {
     pub level: Level,
     /// The datacenter that counts at the local levels; by default that of a region's own members.
     pub datacenter: Option<String>,
-    /// Replicas in each datacenter; by default as in the schema that a majority of the members reports.
+    /// Replicas in each datacenter; by default as in the schema that a majority of the members
+    /// reports.
     pub replication: Option<BTreeMap<String, u32>>,
 }
 

@@ -103,7 +103,8 @@ pub struct NatsPublish {
     pub password: Option<SecretRef>,
     /// A token instead of user and password.
     pub token: Option<SecretRef>,
-    /// Whether the client port speaks TLS; it trusts the CA certificates of the monitoring port's TLS.
+    /// Whether the client port speaks TLS; it trusts the CA certificates of the monitoring port's
+    /// TLS.
     pub tls: NatsTls,
 }
 

@@ -43,8 +43,8 @@ pub struct Cluster {
     pub schedule: Schedule,
     /// How long a system that elects may be without a leader before its quorum counts as lost.
     pub time_to_truth: Duration,
-    /// What to conclude of a group whose voters are all silent while lower layers pass, and of a silent writer. If it
-    /// is unset, only other evidence makes a silent writer count as lost.
+    /// What to conclude of a group whose voters are all silent while lower layers pass, and of a
+    /// silent writer. If it is unset, only other evidence makes a silent writer count as lost.
     pub silent_means: Option<SilentMeans>,
     /// How far a region may be behind if the cluster is in its `replication` layer.
     pub lag: Option<LagBound>,
@@ -142,7 +142,8 @@ pub struct Failover {
     pub maximum_lag: MaximumLag,
     /// The unit in which the log is measured.
     pub unit: LagUnit,
-    /// The server's setting that limits how long a standby waits for a silent writer; 60 s by default.
+    /// The server's setting that limits how long a standby waits for a silent writer; 60 s by
+    /// default.
     pub receiver_timeout: &'static str,
 }
 
@@ -160,15 +161,24 @@ impl ClusterKind {
     /// What a workflow may do when it moves the writer; `None` if no workflow can move it.
     pub fn failover(&self) -> Option<Failover> {
         let (unreachable_writer, crashing_writer, maximum_lag, receiver_timeout) = match self {
-            Self::Postgres(own) => {
-                (own.unreachable_writer, own.crashing_writer, own.maximum_lag, "wal_receiver_timeout")
-            }
-            Self::Mysql(own) => {
-                (own.unreachable_writer, own.crashing_writer, own.maximum_lag, "slave_net_timeout")
-            }
-            Self::Redis(own) => {
-                (own.unreachable_writer, own.crashing_writer, own.maximum_lag, "repl-timeout")
-            }
+            Self::Postgres(own) => (
+                own.unreachable_writer,
+                own.crashing_writer,
+                own.maximum_lag,
+                "wal_receiver_timeout",
+            ),
+            Self::Mysql(own) => (
+                own.unreachable_writer,
+                own.crashing_writer,
+                own.maximum_lag,
+                "slave_net_timeout",
+            ),
+            Self::Redis(own) => (
+                own.unreachable_writer,
+                own.crashing_writer,
+                own.maximum_lag,
+                "repl-timeout",
+            ),
             _ => return None,
         };
         Some(Failover {
@@ -189,7 +199,8 @@ impl ClusterKind {
         }
     }
 
-    /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost writer automatically.
+    /// Whether it is PostgreSQL under one Patroni cluster over all regions, which replaces a lost
+    /// writer automatically.
     pub fn is_spanning_patroni(&self) -> bool {
         matches!(self, Self::Postgres(own) if own.patroni.as_ref().is_some_and(|rest| rest.spans_regions))
     }

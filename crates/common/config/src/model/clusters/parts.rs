@@ -19,8 +19,8 @@ impl LostMax {
     }
 }
 
-/// Orphaned parts on a member that was removed long ago must not move traffic. The loss of an active member affects far
-/// more than 10% of the parts.
+/// Orphaned parts on a member that was removed long ago must not move traffic. The loss of an
+/// active member affects far more than 10% of the parts.
 impl Default for LostMax {
     fn default() -> Self {
         Self::Percent(10)
@@ -38,13 +38,18 @@ impl<'de> serde::Deserialize<'de> for LostMax {
                 f.write_str("a number of parts, or a share such as 10%")
             }
             fn visit_str<E: Error>(self, text: &str) -> Result<LostMax, E> {
-                let share =
-                    text.strip_suffix('%').map(|share| share.parse().ok().filter(|share| *share < 100));
+                let share = text
+                    .strip_suffix('%')
+                    .map(|share| share.parse().ok().filter(|share| *share < 100));
                 let read = match share {
                     Some(share) => share.map(LostMax::Percent),
                     None => text.parse().ok().map(LostMax::Count),
                 };
-                read.ok_or_else(|| E::custom(format!("`{text}` is neither a number nor a share below 100%")))
+                read.ok_or_else(|| {
+                    E::custom(format!(
+                        "`{text}` is neither a number nor a share below 100%"
+                    ))
+                })
             }
             fn visit_u64<E: Error>(self, number: u64) -> Result<LostMax, E> {
                 Ok(LostMax::Count(number))

@@ -12,7 +12,8 @@ use crate::model::{HostPort, LagUnit};
 /// How to probe PostgreSQL, and how to promote a standby.
 #[derive(Clone, Debug)]
 pub struct PostgresOptions {
-    /// How long Patroni gets to replace a crashed leader within its region, if the default `time_to_truth` is too short.
+    /// How long Patroni gets to replace a crashed leader within its region, if the default
+    /// `time_to_truth` is too short.
     pub local_election: Option<Duration>,
     /// Password of the role that probes and promotes.
     pub password: Option<SecretRef>,
@@ -42,7 +43,8 @@ pub struct PostgresOptions {
     pub application: Application,
 }
 
-/// A system that runs the servers of a database, and would undo a change of roles that it was not asked for.
+/// A system that runs the servers of a database, and would undo a change of roles that it was not
+/// asked for.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DatabaseProvider {
@@ -50,7 +52,8 @@ pub enum DatabaseProvider {
     CloudnativePg(BTreeMap<String, KubernetesObject>),
 }
 
-/// A service such as Amazon RDS. It promotes a replica on request, and leaves the old writer as it is.
+/// A service such as Amazon RDS. It promotes a replica on request, and leaves the old writer as it
+/// is.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct CloudService {
     /// The program that requests a promotion.
@@ -92,7 +95,8 @@ pub struct PatroniRest {
     pub spans_regions: bool,
 }
 
-/// How much of an old writer's log a promotion may give up without asking an operator: both bounds hold.
+/// How much of an old writer's log a promotion may give up without asking an operator: both bounds
+/// hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 pub struct MaximumLag {
     /// Length of the log: in bytes, or with MySQL in transactions.
@@ -103,22 +107,32 @@ pub struct MaximumLag {
 }
 
 impl MaximumLag {
-    /// The length of the log as it is configured: `1MiB`, in the largest unit that divides it, or `1000 transactions`.
+    /// The length of the log as it is configured: `1MiB`, in the largest unit that divides it, or
+    /// `1000 transactions`.
     pub fn size(self, unit: LagUnit) -> String {
         const UNITS: [(&str, u32); 3] = [("GiB", 30), ("MiB", 20), ("KiB", 10)];
         if unit != LagUnit::Bytes {
             return format!("{} transactions", self.log);
         }
-        let whole = UNITS.iter().find(|(_, shift)| self.log > 0 && self.log.is_multiple_of(1 << shift));
-        whole.map_or_else(|| format!("{}B", self.log), |(unit, shift)| format!("{}{unit}", self.log >> shift))
+        let whole = UNITS
+            .iter()
+            .find(|(_, shift)| self.log > 0 && self.log.is_multiple_of(1 << shift));
+        whole.map_or_else(
+            || format!("{}B", self.log),
+            |(unit, shift)| format!("{}{unit}", self.log >> shift),
+        )
     }
 }
 
-/// The size is Patroni's default `maximum_lag_on_failover`. Small writes take hours to reach that size, so time is
-/// bounded too: if a standby lags by more than the duration of a restart, its replication is broken.
+/// The size is Patroni's default `maximum_lag_on_failover`. Small writes take hours to reach that
+/// size, so time is bounded too: if a standby lags by more than the duration of a restart, its
+/// replication is broken.
 impl Default for MaximumLag {
     fn default() -> Self {
-        Self { log: 1 << 20, time: Duration::from_secs(10) }
+        Self {
+            log: 1 << 20,
+            time: Duration::from_secs(10),
+        }
     }
 }
 
@@ -129,7 +143,8 @@ pub enum UnreachableWriter {
     /// Pauses for an operator's approval.
     #[default]
     Ask,
-    /// Promotes: the operator who configures this accepts that two nodes may be writable for a while.
+    /// Promotes: the operator who configures this accepts that two nodes may be writable for a
+    /// while.
     Promote,
 }
 
@@ -153,7 +168,8 @@ pub struct Heartbeat {
     pub password: Option<SecretRef>,
 }
 
-/// What a promotion does if the new writer's commits would wait for a synchronous standby, and none can follow it.
+/// What a promotion does if the new writer's commits would wait for a synchronous standby, and none
+/// can follow it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WithoutStandby {
@@ -167,8 +183,8 @@ pub enum WithoutStandby {
 /// The roles that applications write as, which a fence shuts out.
 #[derive(Clone, Debug, Default)]
 pub struct Application {
-    /// Names of the roles. Empty: every role that can log in, apart from superusers, replication roles and the role
-    /// that the daemon connects as.
+    /// Names of the roles. Empty: every role that can log in, apart from superusers, replication
+    /// roles and the role that the daemon connects as.
     pub roles: Vec<String>,
     /// A role and its password: a refused login as this role proves that the fence holds.
     pub proof: Option<(String, Option<SecretRef>)>,

@@ -20,9 +20,11 @@ pub struct Profile<'a> {
     pub lag: Option<LagUnit>,
     /// What the parts of a sharded system are called, and how many of them may be lost.
     pub parts: Option<(&'static str, LostMax)>,
-    /// Time allowed for the probe that only a member with a quorum can answer; `None` if there is no such probe.
+    /// Time allowed for the probe that only a member with a quorum can answer; `None` if there is
+    /// no such probe.
     pub linearizable_timeout: Option<Duration>,
-    /// How long the system takes to detect unresponsive members, if that delay precedes the time to truth.
+    /// How long the system takes to detect unresponsive members, if that delay precedes the time to
+    /// truth.
     pub misses_silence: Option<&'static str>,
     /// Whether all regions may share one endpoint, which routes requests to the data.
     pub has_one_endpoint: bool,
@@ -43,14 +45,16 @@ pub enum SystemFamily<'a> {
     Patroni,
     /// One writer and its standbys, without an election.
     Database,
-    /// Every token range has replicas of its own, and needs enough of them for the consistency level in these options.
+    /// Every token range has replicas of its own, and needs enough of them for the consistency
+    /// level in these options.
     Replicas(&'a CassandraOptions),
     /// A write and a read back succeed or fail.
     Canary,
 }
 
 impl SystemFamily<'_> {
-    /// Whether any majority of the members keeps the system working, and each member reports whether it is in one.
+    /// Whether any majority of the members keeps the system working, and each member reports
+    /// whether it is in one.
     pub fn decides_by_majority(self) -> bool {
         matches!(self, Self::Raft | Self::Component | Self::Peers)
     }
@@ -59,11 +63,13 @@ impl SystemFamily<'_> {
 /// Which members of a group count towards a majority.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Voters<'a> {
-    /// None: the group does not decide by a majority of its members, so that their number does not matter.
+    /// None: the group does not decide by a majority of its members, so that their number does not
+    /// matter.
     Uncounted,
     /// Every member.
     Members,
-    /// Every member at first; once a leader reports its voters, they may turn out to be other machines.
+    /// Every member at first; once a leader reports its voters, they may turn out to be other
+    /// machines.
     PerhapsElsewhere,
     /// Every member, plus this many arbitrators per group, which cannot be probed.
     WithArbitrators(usize),
@@ -87,7 +93,10 @@ impl Voters<'_> {
 
     /// How many voters a group with these members has; `None` where their number does not matter.
     pub fn count(self, members: &[Member]) -> Option<usize> {
-        let voting = members.iter().filter(|member| self.may_include(&member.endpoint)).count();
+        let voting = members
+            .iter()
+            .filter(|member| self.may_include(&member.endpoint))
+            .count();
         (self != Self::Uncounted).then_some(voting + self.arbitrators())
     }
 }
@@ -97,7 +106,10 @@ impl ClusterKind {
     pub fn is_experimental(&self) -> bool {
         match self {
             Self::Canary(canary) => matches!(**canary, Canary::Spanner(_) | Canary::Dynamodb(_)),
-            other => matches!(other, Self::Cockroachdb(_) | Self::Yugabytedb(_) | Self::Tikv(_)),
+            other => matches!(
+                other,
+                Self::Cockroachdb(_) | Self::Yugabytedb(_) | Self::Tikv(_)
+            ),
         }
     }
 
@@ -130,7 +142,10 @@ impl ClusterKind {
                 voters: Voters::Members,
                 lag: Some(LagUnit::Entries),
                 parts: None,
-                linearizable_timeout: options.variable.as_ref().map(|_| options.linearizable_timeout),
+                linearizable_timeout: options
+                    .variable
+                    .as_ref()
+                    .map(|_| options.linearizable_timeout),
                 misses_silence: None,
                 has_one_endpoint: false,
             },
@@ -149,8 +164,13 @@ impl ClusterKind {
                 family: SystemFamily::Raft,
                 voters: Voters::Members,
                 lag: None,
-                parts: options.streams_lost_max.map(|lost_max| ("streams", lost_max)),
-                linearizable_timeout: options.publish.as_ref().map(|_| options.linearizable_timeout),
+                parts: options
+                    .streams_lost_max
+                    .map(|lost_max| ("streams", lost_max)),
+                linearizable_timeout: options
+                    .publish
+                    .as_ref()
+                    .map(|_| options.linearizable_timeout),
                 misses_silence: None,
                 has_one_endpoint: false,
             },
@@ -160,7 +180,10 @@ impl ClusterKind {
                 voters: Voters::Members,
                 lag: None,
                 parts: None,
-                linearizable_timeout: options.linearizable.as_ref().map(|_| options.linearizable_timeout),
+                linearizable_timeout: options
+                    .linearizable
+                    .as_ref()
+                    .map(|_| options.linearizable_timeout),
                 misses_silence: None,
                 has_one_endpoint: false,
             },
@@ -248,7 +271,8 @@ impl ClusterKind {
             Self::RedisSentinel(_) => Profile {
                 name: "redis_sentinel",
                 family: SystemFamily::Sentinel,
-                // Servers are members too; the Sentinels are counted where the configuration is bound.
+                // Servers are members too; the Sentinels are counted where the configuration is
+                // bound.
                 voters: Voters::Uncounted,
                 lag: Some(LagUnit::Bytes),
                 parts: None,
@@ -267,7 +291,8 @@ impl ClusterKind {
                 parts: Some(("slots", options.parts_lost_max)),
                 linearizable_timeout: None,
                 misses_silence: Some(
-                    "the others wait for `cluster-node-timeout`, 15s by default, also if a master has died",
+                    "the others wait for `cluster-node-timeout`, 15s by default, also if a master \
+                     has died",
                 ),
                 has_one_endpoint: false,
             },
@@ -288,7 +313,10 @@ impl ClusterKind {
                 voters: Voters::Uncounted,
                 lag: None,
                 parts: Some(("token ranges", options.parts_lost_max)),
-                linearizable_timeout: options.canary.as_ref().map(|_| options.linearizable_timeout),
+                linearizable_timeout: options
+                    .canary
+                    .as_ref()
+                    .map(|_| options.linearizable_timeout),
                 misses_silence: None,
                 has_one_endpoint: false,
             },
@@ -298,7 +326,10 @@ impl ClusterKind {
                 voters: Voters::Members,
                 lag: None,
                 parts: Some(("shards", options.parts_lost_max)),
-                linearizable_timeout: options.proof_index.as_ref().map(|_| options.linearizable_timeout),
+                linearizable_timeout: options
+                    .proof_index
+                    .as_ref()
+                    .map(|_| options.linearizable_timeout),
                 misses_silence: None,
                 has_one_endpoint: false,
             },

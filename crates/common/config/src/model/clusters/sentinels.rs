@@ -10,8 +10,8 @@ use crate::model::HostPort;
 
 /// One group of Sentinels per region. Only the group in the writer's region monitors.
 ///
-/// A Sentinel forgets all settings of a master that it stops monitoring, and never reveals its password, so the
-/// configuration holds them.
+/// A Sentinel forgets all settings of a master that it stops monitoring, and never reveals its
+/// password, so the configuration holds them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RedisSentinels {
     /// The name that the Sentinels have for the primary.
@@ -51,8 +51,14 @@ impl SentinelOptions {
     pub fn settings(self) -> [(&'static str, String); 4] {
         [
             ("quorum", self.quorum.to_string()),
-            ("down-after-milliseconds", self.down_after.as_millis().to_string()),
-            ("failover-timeout", self.failover_timeout.as_millis().to_string()),
+            (
+                "down-after-milliseconds",
+                self.down_after.as_millis().to_string(),
+            ),
+            (
+                "failover-timeout",
+                self.failover_timeout.as_millis().to_string(),
+            ),
             ("parallel-syncs", self.parallel_syncs.to_string()),
         ]
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use pointsman_report::console::{ConsoleState, ExecutionRow, Offer, execution_commands, region_commands};
+use pointsman_report::console::{
+    ConsoleState, ExecutionRow, Offer, execution_commands, region_commands,
+};
 use pointsman_report::problems::{
     Entry as _, Problem as Found, ProblemKind, Regions, Routing, Subject, decisions,
 };
@@ -37,7 +39,12 @@ fn missing(kind: &str, name: &str) -> Problem {
 
 /// The problems that concern an item.
 fn problems(snapshot: &ConsoleState, is_meant: impl Fn(&Found) -> bool) -> Vec<&Found> {
-    snapshot.problems.iter().filter(|problem| is_meant(problem)).take(ROWS).collect()
+    snapshot
+        .problems
+        .iter()
+        .filter(|problem| is_meant(problem))
+        .take(ROWS)
+        .collect()
 }
 
 fn actionable<'a>(
@@ -45,7 +52,10 @@ fn actionable<'a>(
     problems: impl IntoIterator<Item = &'a Found>,
     offers: &'a [Offer],
 ) -> Vec<Actionable<'a>> {
-    problems.into_iter().map(|problem| viewer.actionable(problem, offers)).collect()
+    problems
+        .into_iter()
+        .map(|problem| viewer.actionable(problem, offers))
+        .collect()
 }
 
 /// The ids of the open executions that concern an item.
@@ -60,29 +70,57 @@ fn open(snapshot: &ConsoleState, is_meant: impl Fn(&ExecutionRow) -> bool) -> BT
 
 pub(super) async fn region(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, offset } = parameters(asked)?;
-    let counted =
-        answers::read(&source.handle, Selected { service: None, region: Some(name.clone()) }).await?;
+    let counted = answers::read(
+        &source.handle,
+        Selected {
+            service: None,
+            region: Some(name.clone()),
+        },
+    )
+    .await?;
     let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let row = snapshot.regions.iter().find(|row| row.name == name);
-        let view = snapshot.status.regions.iter().find(|view| view.name == name);
+        let view = snapshot
+            .status
+            .regions
+            .iter()
+            .find(|view| view.name == name);
         let (row, view) = row.zip(view).ok_or_else(|| missing("region", &name))?;
         let mut checks = Vec::from_iter(&view.checks);
         checks.sort_by_key(|check| !check.has_problem());
-        let mut pools: Vec<_> = snapshot.status.pools.iter().filter(|pool| pool.region == name).collect();
+        let mut pools: Vec<_> = snapshot
+            .status
+            .pools
+            .iter()
+            .filter(|pool| pool.region == name)
+            .collect();
         pools.sort_by_key(|pool| (!pool.has_problem(), pool.severity()));
-        let drains = snapshot.status.part_drains.iter().filter(|drain| drain.regions.contains(&name));
+        let drains = snapshot
+            .status
+            .part_drains
+            .iter()
+            .filter(|drain| drain.regions.contains(&name));
         let filter = Filter::of_region(&name);
         let moving = open(snapshot, |row| row.from == name || row.to == name);
         let is_meant = |problem: &Found| match &problem.about {
             Subject::Execution(id) => moving.contains(id),
-            Subject::Region(region) | Subject::Services { region: Some(region), .. } => *region == name,
+            Subject::Region(region)
+            | Subject::Services {
+                region: Some(region),
+                ..
+            } => *region == name,
             // The drain may be that of another region.
             Subject::Service(_) if problem.kind == ProblemKind::PartDrain => false,
-            Subject::Service(service) => filter.services(snapshot).any(|row| row.routing.name == *service),
+            Subject::Service(service) => filter
+                .services(snapshot)
+                .any(|row| row.routing.name == *service),
             _ => false,
         };
         let found = problems(snapshot, is_meant);
-        let offers = snapshot.offers.iter().filter(|offer| offer.is_for_region(&name));
+        let offers = snapshot
+            .offers
+            .iter()
+            .filter(|offer| offer.is_for_region(&name));
         let offers = offers.filter(|offer| !found.iter().any(|problem| offer.responds_to(problem)));
         Ok(json!({
             "offers": viewer.allowed(offers),
@@ -113,21 +151,40 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
     let found = source.handle.query(move |daemon, running| {
         let (service, commands) =
             pointsman_report::console::service_with_commands(daemon, &wanted, running.now)?;
-        Some((pointsman_report::console::service_offers(daemon, &service, running.now), service, commands))
+        Some((
+            pointsman_report::console::service_offers(daemon, &service, running.now),
+            service,
+            commands,
+        ))
     });
-    let (offers, service, commands) = within(found).await?.ok_or_else(|| missing("service", &name))?;
-    let counted =
-        answers::read(&source.handle, Selected { service: Some(name.clone()), region: None }).await?;
+    let (offers, service, commands) = within(found)
+        .await?
+        .ok_or_else(|| missing("service", &name))?;
+    let counted = answers::read(
+        &source.handle,
+        Selected {
+            service: Some(name.clone()),
+            region: None,
+        },
+    )
+    .await?;
     let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let is_used = |name: &String| service.regions.iter().any(|reason| reason.region == *name);
         let routing = Routing::of(&service, &Regions::new(&snapshot.status.regions));
-        let stranded = snapshot.status.stranded.iter().filter(|it| it.services.contains(&name));
+        let stranded = snapshot
+            .status
+            .stranded
+            .iter()
+            .filter(|it| it.services.contains(&name));
         let outlooks = stranded.map(|it| json!({"region": it.region, "outlook": it.outlook}));
-        let moving = open(snapshot, |row| row.moves.contains(&Moved::Service(name.clone())));
+        let moving = open(snapshot, |row| {
+            row.moves.contains(&Moved::Service(name.clone()))
+        });
         let is_meant = |problem: &Found| match &problem.about {
             Subject::Execution(id) => moving.contains(id),
             Subject::Service(service) => problem.kind == ProblemKind::PartDrain && *service == name,
-            // These may concern the pools of other services. The page shows this service's own in full.
+            // These may concern the pools of other services. The page shows this service's own in
+            // full.
             _ if matches!(
                 problem.kind,
                 ProblemKind::PoolMinimum | ProblemKind::PoolAddresses | ProblemKind::PartDrain
@@ -155,11 +212,17 @@ pub(super) async fn service(source: Source, asked: Asked<Item>) -> Answer {
 pub(super) async fn cluster(source: Source, asked: Asked<Item>) -> Answer {
     let Item { name, .. } = parameters(asked)?;
     let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
-        let row =
-            snapshot.clusters.iter().find(|row| row.name == name).ok_or_else(|| missing("cluster", &name))?;
-        let groups =
-            snapshot.groups(&name).map(|group| json!({"severity": group.severity(), "group": group}));
-        let moving = open(snapshot, |row| row.moves.contains(&Moved::Database(name.clone())));
+        let row = snapshot
+            .clusters
+            .iter()
+            .find(|row| row.name == name)
+            .ok_or_else(|| missing("cluster", &name))?;
+        let groups = snapshot
+            .groups(&name)
+            .map(|group| json!({"severity": group.severity(), "group": group}));
+        let moving = open(snapshot, |row| {
+            row.moves.contains(&Moved::Database(name.clone()))
+        });
         let is_meant = |problem: &Found| match &problem.about {
             Subject::Execution(id) => moving.contains(id),
             Subject::Cluster(cluster) => *cluster == name,
@@ -180,9 +243,14 @@ pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
     let wanted = name.clone();
     let found = source.handle.query(move |daemon, running| {
         let execution = daemon.execution(&wanted, running.now)?;
-        Some((pointsman_report::console::execution_offers(daemon, &execution), execution))
+        Some((
+            pointsman_report::console::execution_offers(daemon, &execution),
+            execution,
+        ))
     });
-    let (offers, execution) = within(found).await?.ok_or_else(|| missing("execution", &name))?;
+    let (offers, execution) = within(found)
+        .await?
+        .ok_or_else(|| missing("execution", &name))?;
     let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         // Questions are not taken from the snapshot: they must belong to the stages that are shown.
         let mut found = Vec::from_iter(decisions(&execution, &snapshot.status));
@@ -191,15 +259,29 @@ pub(super) async fn execution(source: Source, asked: Asked<Item>) -> Answer {
         };
         found.extend(problems(snapshot, is_owed).into_iter().cloned());
         found.extend(
-            problems(snapshot, |it| it.kind == ProblemKind::Automation && !execution.state.is_over())
-                .into_iter()
-                .cloned(),
+            problems(snapshot, |it| {
+                it.kind == ProblemKind::Automation && !execution.state.is_over()
+            })
+            .into_iter()
+            .cloned(),
         );
-        let others = offers.iter().filter(|offer| !found.iter().any(|problem| offer.responds_to(problem)));
+        let others = offers
+            .iter()
+            .filter(|offer| !found.iter().any(|problem| offer.responds_to(problem)));
         let problems = found.iter().map(|it| {
-            viewer.actionable(it, if it.kind == ProblemKind::Decision { &offers } else { &snapshot.offers })
+            viewer.actionable(
+                it,
+                if it.kind == ProblemKind::Decision {
+                    &offers
+                } else {
+                    &snapshot.offers
+                },
+            )
         });
-        let losses = execution.losses.iter().map(|loss| json!({"summary": loss.summary(), "loss": loss}));
+        let losses = execution
+            .losses
+            .iter()
+            .map(|loss| json!({"summary": loss.summary(), "loss": loss}));
         Ok(json!({
             "row": ExecutionRow::of(&execution),
             "problems": problems.collect::<Vec<_>>(),
@@ -218,5 +300,7 @@ pub(super) async fn report(source: Source, asked: Asked<Item>) -> Answer {
     let steps = report.steps.iter().map(
         |step| json!({"at": step.at, "about": step.about, "what": step.what, "by_person": step.by_person}),
     );
-    Ok(Json(json!({"figures": figures(&report), "steps": steps.collect::<Vec<_>>()})))
+    Ok(Json(
+        json!({"figures": figures(&report), "steps": steps.collect::<Vec<_>>()}),
+    ))
 }

@@ -47,11 +47,18 @@ enum Only {
 impl Filter {
     /// Selects what concerns a region.
     pub(super) fn of_region(region: &str) -> Self {
-        Self { region: Some(region.to_owned()), ..Self::default() }
+        Self {
+            region: Some(region.to_owned()),
+            ..Self::default()
+        }
     }
 
     fn is_of_team(&self, snapshot: &ConsoleState, has: impl Fn(&TeamView) -> bool) -> bool {
-        snapshot.status.teams.iter().any(|(name, team)| self.q.is_for_team(name) && has(team))
+        snapshot
+            .status
+            .teams
+            .iter()
+            .any(|(name, team)| self.q.is_for_team(name) && has(team))
     }
 
     fn admits(&self, entry: &impl Entry) -> bool {
@@ -61,7 +68,11 @@ impl Filter {
     fn problems<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a Problem> {
         // A search must find each of several equal problems.
         let is_merged = self.only != Some(Only::Single) && self.q.matches([&String::new()]);
-        let problems = if is_merged { &snapshot.items } else { &snapshot.problems };
+        let problems = if is_merged {
+            &snapshot.items
+        } else {
+            &snapshot.problems
+        };
         problems.iter().filter(|problem| {
             (self.only != Some(Only::NeedsOperator) || problem.needs_operator)
                 && self.q.matches([&problem.summary, &problem.detail])
@@ -69,15 +80,26 @@ impl Filter {
     }
 
     fn regions<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a RegionRow> {
-        snapshot.regions.iter().filter(|row| self.admits(*row) && self.q.matches([&row.name]))
+        snapshot
+            .regions
+            .iter()
+            .filter(|row| self.admits(*row) && self.q.matches([&row.name]))
     }
 
-    pub(super) fn services<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a ServiceRow> {
+    pub(super) fn services<'a>(
+        &self,
+        snapshot: &'a ConsoleState,
+    ) -> impl Iterator<Item = &'a ServiceRow> {
         snapshot.services.iter().filter(|row| {
             self.admits(*row)
                 && (self.only != Some(Only::Dialled) || row.dialled)
-                && self.condition.is_none_or(|condition| row.routing.condition == condition)
-                && self.region.as_ref().is_none_or(|region| row.routing.sends_to(region))
+                && self
+                    .condition
+                    .is_none_or(|condition| row.routing.condition == condition)
+                && self
+                    .region
+                    .as_ref()
+                    .is_none_or(|region| row.routing.sends_to(region))
                 && (self.q.matches(row.names.iter().chain([&row.routing.name]))
                     || self.is_of_team(snapshot, |it| it.services.contains(&row.routing.name)))
         })
@@ -97,15 +119,23 @@ impl Filter {
                 && (self.only != Some(Only::Open) || !row.state.is_over())
                 && (self.q.matches([&row.id, &row.from, &row.to])
                     || self.is_of_team(snapshot, |it| {
-                        ExecutionId(row.id.clone()).workflow().is_some_and(|name| it.workflows.contains(name))
+                        ExecutionId(row.id.clone())
+                            .workflow()
+                            .is_some_and(|name| it.workflows.contains(name))
                     }))
         })
     }
 
-    pub(super) fn timeline<'a>(&self, snapshot: &'a ConsoleState) -> impl Iterator<Item = &'a Happening> {
+    pub(super) fn timeline<'a>(
+        &self,
+        snapshot: &'a ConsoleState,
+    ) -> impl Iterator<Item = &'a Happening> {
         snapshot.timeline.iter().filter(|entry| {
             self.kind.is_none_or(|kind| entry.kind == kind)
-                && self.region.as_ref().is_none_or(|region| entry.regions.contains(region))
+                && self
+                    .region
+                    .as_ref()
+                    .is_none_or(|region| entry.regions.contains(region))
                 && self.q.matches([&entry.summary, &entry.detail])
         })
     }
@@ -115,35 +145,56 @@ impl Filter {
     }
 }
 
-async fn list(source: Source, asked: Asked<Filter>, select: fn(&Filter, &ConsoleState) -> Value) -> Answer {
+async fn list(
+    source: Source,
+    asked: Asked<Filter>,
+    select: fn(&Filter, &ConsoleState) -> Value,
+) -> Answer {
     let filter = parameters(asked)?;
-    source.answer(move |snapshot, _| Ok(select(&filter, snapshot))).await
+    source
+        .answer(move |snapshot, _| Ok(select(&filter, snapshot)))
+        .await
 }
 
 pub(super) async fn problems(source: Source, asked: Asked<Filter>) -> Answer {
     let filter = parameters(asked)?;
     let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let page = Page::at(filter.offset, ROWS_MAX, filter.problems(snapshot));
-        Ok(json!(page.map(|problem| viewer.actionable(problem, &snapshot.offers))))
+        Ok(json!(page.map(|problem| {
+            viewer.actionable(problem, &snapshot.offers)
+        })))
     };
     source.answer(select).await
 }
 
 pub(super) async fn regions(source: Source, asked: Asked<Filter>) -> Answer {
-    list(source, asked, |filter, snapshot| filter.page(filter.regions(snapshot))).await
+    list(source, asked, |filter, snapshot| {
+        filter.page(filter.regions(snapshot))
+    })
+    .await
 }
 
 pub(super) async fn services(source: Source, asked: Asked<Filter>) -> Answer {
-    list(source, asked, |filter, snapshot| filter.page(filter.services(snapshot))).await
+    list(source, asked, |filter, snapshot| {
+        filter.page(filter.services(snapshot))
+    })
+    .await
 }
 
 pub(super) async fn clusters(source: Source, asked: Asked<Filter>) -> Answer {
-    list(source, asked, |filter, snapshot| filter.page(filter.clusters(snapshot))).await
+    list(source, asked, |filter, snapshot| {
+        filter.page(filter.clusters(snapshot))
+    })
+    .await
 }
 
 pub(super) async fn executions(source: Source, asked: Asked<Filter>) -> Answer {
     list(source, asked, |filter, snapshot| {
-        let listed = snapshot.executions.iter().filter(|row| !row.state.is_over()).count();
+        let listed = snapshot
+            .executions
+            .iter()
+            .filter(|row| !row.state.is_over())
+            .count();
         let mut page = filter.page(filter.executions(snapshot));
         page["open_not_listed"] = json!(snapshot.open_executions.saturating_sub(listed));
         page
@@ -156,24 +207,42 @@ pub(super) async fn workflows(source: Source, asked: Asked<Filter>) -> Answer {
     let filter = parameters(asked)?;
     let found = source.handle.query(move |daemon, running| {
         let config = &daemon.setup().config;
-        let matching = daemon.setup().workflows.iter().enumerate().filter_map(|(at, workflow)| {
-            let is_of_team =
-                config.team_of(&config.workflows[at].place).is_some_and(|it| filter.q.is_for_team(it));
-            let has_state = |state: &String| {
-                *state == daemon.triggers().describe_triggers(daemon.situation(), at, running.now.mono).0
-            };
-            ((is_of_team || filter.q.matches([&workflow.name]))
-                && filter.state.as_ref().is_none_or(has_state))
-            .then_some(workflow)
-        });
+        let matching = daemon
+            .setup()
+            .workflows
+            .iter()
+            .enumerate()
+            .filter_map(|(at, workflow)| {
+                let is_of_team = config
+                    .team_of(&config.workflows[at].place)
+                    .is_some_and(|it| filter.q.is_for_team(it));
+                let has_state = |state: &String| {
+                    *state
+                        == daemon
+                            .triggers()
+                            .describe_triggers(daemon.situation(), at, running.now.mono)
+                            .0
+                };
+                ((is_of_team || filter.q.matches([&workflow.name]))
+                    && filter.state.as_ref().is_none_or(has_state))
+                .then_some(workflow)
+            });
         let page = Page::at(filter.offset, WORKFLOWS_MAX, matching)
             .map(|it| (it.name.clone(), workflow_offer(daemon, it, running.now)));
-        (page, daemon.situation().automation(), automation_offer(daemon, running.now))
+        (
+            page,
+            daemon.situation().automation(),
+            automation_offer(daemon, running.now),
+        )
     });
     let (page, automation, switch) = within(found).await?;
     let select = move |snapshot: &ConsoleState, viewer: &Viewer| {
         let page = page.map(|(name, run)| {
-            let view = snapshot.status.workflows.iter().find(|view| view.name == name);
+            let view = snapshot
+                .status
+                .workflows
+                .iter()
+                .find(|view| view.name == name);
             json!({"name": name, "view": view, "offers": viewer.allowed(&run)})
         });
         Ok(json!({"workflows": page, "automation": automation, "offers": viewer.allowed(&switch)}))
@@ -182,7 +251,10 @@ pub(super) async fn workflows(source: Source, asked: Asked<Filter>) -> Answer {
 }
 
 pub(super) async fn timeline(source: Source, asked: Asked<Filter>) -> Answer {
-    list(source, asked, |filter, snapshot| filter.page(filter.timeline(snapshot))).await
+    list(source, asked, |filter, snapshot| {
+        filter.page(filter.timeline(snapshot))
+    })
+    .await
 }
 
 pub(super) async fn search(source: Source, asked: Asked<Filter>) -> Answer {

@@ -1,5 +1,5 @@
-//! The routes that the page reads. Each returns what one view shows, so its size does not depend on the number of
-//! services.
+//! The routes that the page reads. Each returns what one view shows, so its size does not depend on
+//! the number of services.
 
 mod items;
 mod lists;

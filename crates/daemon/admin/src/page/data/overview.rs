@@ -17,7 +17,9 @@ const WAITING_ROWS: usize = 4;
 const REGION_ROWS: usize = 24;
 
 pub(super) async fn overview(source: Source) -> Answer {
-    source.answer(|snapshot, viewer| Ok(select(snapshot, viewer))).await
+    source
+        .answer(|snapshot, viewer| Ok(select(snapshot, viewer)))
+        .await
 }
 
 fn select(snapshot: &ConsoleState, viewer: &Viewer) -> Value {
@@ -25,11 +27,19 @@ fn select(snapshot: &ConsoleState, viewer: &Viewer) -> Value {
     for row in &snapshot.services {
         *conditions.entry(row.routing.condition).or_default() += 1;
     }
-    let (waiting, others): (Vec<_>, Vec<_>) =
-        snapshot.items.iter().partition(|problem| problem.needs_operator);
-    let open = snapshot.executions.iter().filter(|row| !row.state.is_over());
+    let (waiting, others): (Vec<_>, Vec<_>) = snapshot
+        .items
+        .iter()
+        .partition(|problem| problem.needs_operator);
+    let open = snapshot
+        .executions
+        .iter()
+        .filter(|row| !row.state.is_over());
     let actionable = |problem| viewer.actionable(problem, &snapshot.offers);
-    let cause = snapshot.items.iter().find(|problem| !problem.affects_clients && !problem.blocks_recovery);
+    let cause = snapshot
+        .items
+        .iter()
+        .find(|problem| !problem.affects_clients && !problem.blocks_recovery);
     json!({
         "conditions": conditions,
         "blind": snapshot.status.blind.is_some(),

@@ -27,14 +27,33 @@ impl<T> Page<T> {
     pub(super) fn at(offset: usize, size: usize, rows: impl IntoIterator<Item = T>) -> Self {
         let rows = Vec::from_iter(rows);
         let total = rows.len();
-        let offset = if offset < total { offset } else { total.saturating_sub(1) / size * size };
-        Self { total, offset, size, rows: rows.into_iter().skip(offset).take(size).collect() }
+        let offset = if offset < total {
+            offset
+        } else {
+            total.saturating_sub(1) / size * size
+        };
+        Self {
+            total,
+            offset,
+            size,
+            rows: rows.into_iter().skip(offset).take(size).collect(),
+        }
     }
 
     /// Converts the rows of this page only.
     pub(super) fn map<U>(self, convert: impl FnMut(T) -> U) -> Page<U> {
-        let Self { total, offset, size, rows } = self;
-        Page { total, offset, size, rows: rows.into_iter().map(convert).collect() }
+        let Self {
+            total,
+            offset,
+            size,
+            rows,
+        } = self;
+        Page {
+            total,
+            offset,
+            size,
+            rows: rows.into_iter().map(convert).collect(),
+        }
     }
 }
 
@@ -52,11 +71,16 @@ impl From<String> for Search {
 impl Search {
     /// Whether the search is `team:NAME` for this team.
     pub(super) fn is_for_team(&self, team: &str) -> bool {
-        self.0.strip_prefix("team:").is_some_and(|it| it.trim() == team.to_lowercase())
+        self.0
+            .strip_prefix("team:")
+            .is_some_and(|it| it.trim() == team.to_lowercase())
     }
 
     /// Whether one of the texts contains it.
     pub(super) fn matches<'a>(&self, texts: impl IntoIterator<Item = &'a String>) -> bool {
-        self.0.is_empty() || texts.into_iter().any(|text| text.to_lowercase().contains(&self.0))
+        self.0.is_empty()
+            || texts
+                .into_iter()
+                .any(|text| text.to_lowercase().contains(&self.0))
     }
 }

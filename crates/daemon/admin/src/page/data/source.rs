@@ -1,4 +1,5 @@
-//! Shares one snapshot among all requests, so that the control loop's work does not grow with the number of browsers.
+//! Shares one snapshot among all requests, so that the control loop's work does not grow with the
+//! number of browsers.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,7 +30,9 @@ pub(super) type Answer = Result<Json<Value>, Problem>;
 pub(super) type Asked<T> = Result<Query<T>, QueryRejection>;
 
 pub(super) fn parameters<T>(asked: Asked<T>) -> Result<T, Problem> {
-    asked.map(|Query(parameters)| parameters).map_err(|why| Problem::Bad(why.body_text()))
+    asked
+        .map(|Query(parameters)| parameters)
+        .map_err(|why| Problem::Bad(why.body_text()))
 }
 
 /// A snapshot, and when it was complete.
@@ -48,13 +51,16 @@ impl FromRequestParts<Shared> for Source {
     type Rejection = Infallible;
 
     async fn from_request_parts(request: &mut Parts, shared: &Shared) -> Result<Self, Infallible> {
-        Ok(Self { handle: shared.handle.clone(), viewer: Viewer::of(&request.extensions) })
+        Ok(Self {
+            handle: shared.handle.clone(),
+            viewer: Viewer::of(&request.extensions),
+        })
     }
 }
 
 impl Source {
-    /// Answers with what `select` takes from the snapshot. It runs on a thread of its own, because the control loop
-    /// shares its threads with the handlers.
+    /// Answers with what `select` takes from the snapshot. It runs on a thread of its own, because
+    /// the control loop shares its threads with the handlers.
     pub(super) async fn answer(
         &self,
         select: impl FnOnce(&ConsoleState, &Viewer) -> Result<Value, Problem> + Send + 'static,
@@ -62,9 +68,13 @@ impl Source {
         let snapshot = within(self.snapshot()).await?;
         let viewer = self.viewer.clone();
         let answer = spawn_blocking(move || {
-            Ok(Json(json!({"head": head(&snapshot, &viewer), "view": select(&snapshot, &viewer)?})))
+            Ok(Json(
+                json!({"head": head(&snapshot, &viewer), "view": select(&snapshot, &viewer)?}),
+            ))
         });
-        answer.await.map_err(|why| Problem::Broken(why.to_string()))?
+        answer
+            .await
+            .map_err(|why| Problem::Broken(why.to_string()))?
     }
 
     async fn snapshot(&self) -> Result<Arc<ConsoleState>, DaemonStopped> {
@@ -75,7 +85,8 @@ impl Source {
             return Ok(Arc::clone(snapshot));
         }
         let handle = self.handle.clone();
-        // The task keeps the lock and ends even if this request is abandoned, so that only one copy is made at a time.
+        // The task keeps the lock and ends even if this request is abandoned, so that only one copy
+        // is made at a time.
         let taking = tokio::spawn(async move {
             let capture = handle
                 .query(|daemon, running| {

@@ -58,7 +58,9 @@ impl Viewer {
 
     /// Who is signed in; null if nobody is.
     pub(super) fn login(&self) -> Value {
-        let Some(holder) = &self.holder else { return Value::Null };
+        let Some(holder) = &self.holder else {
+            return Value::Null;
+        };
         json!({
             "name": holder.name,
             "owner": holder.owner,
@@ -67,24 +69,39 @@ impl Viewer {
         })
     }
 
-    /// The offers that the viewer's roles allow. The orders are authorised again when they are given.
-    pub(super) fn allowed<'a>(&self, offers: impl IntoIterator<Item = &'a Offer>) -> Vec<Allowed<'a>> {
-        let Some(holder) = self.holder.as_ref() else { return Vec::new() };
+    /// The offers that the viewer's roles allow. The orders are authorised again when they are
+    /// given.
+    pub(super) fn allowed<'a>(
+        &self,
+        offers: impl IntoIterator<Item = &'a Offer>,
+    ) -> Vec<Allowed<'a>> {
+        let Some(holder) = self.holder.as_ref() else {
+            return Vec::new();
+        };
         if !self.takes_orders {
             return Vec::new();
         }
         let allowed = offers.into_iter().filter_map(|offer| {
             let may = |action| offer.reach.is_allowed(action, holder.roles.values());
-            let is_allowed = offer.what.actions()?.into_iter().all(may) && offer.is_open_to(&holder.owner);
-            is_allowed.then(|| Allowed { offer, may_override: may(Action::OverrideGuards) })
+            let is_allowed =
+                offer.what.actions()?.into_iter().all(may) && offer.is_open_to(&holder.owner);
+            is_allowed.then(|| Allowed {
+                offer,
+                may_override: may(Action::OverrideGuards),
+            })
         });
         allowed.collect()
     }
 
-    pub(super) fn actionable<'a>(&self, problem: &'a Problem, offers: &'a [Offer]) -> Actionable<'a> {
+    pub(super) fn actionable<'a>(
+        &self,
+        problem: &'a Problem,
+        offers: &'a [Offer],
+    ) -> Actionable<'a> {
         Actionable {
             problem,
-            members: Page::first(MEMBERS_MAX, &problem.members).map(|member| self.actionable(member, offers)),
+            members: Page::first(MEMBERS_MAX, &problem.members)
+                .map(|member| self.actionable(member, offers)),
             offers: self.allowed(offers.iter().filter(|offer| offer.responds_to(problem))),
         }
     }

@@ -21,14 +21,16 @@ impl Acceptance {
                 let count = held.objects;
                 let examples = held.examples.join(", ");
                 let summary = format!(
-                    "removes GlobalService objects in {region} ({count}, such as {examples}), by --accept {}",
+                    "removes GlobalService objects in {region} ({count}, such as {examples}), by \
+                     --accept {}",
                     held.hash
                 );
                 acceptance.summaries.push(summary);
                 acceptance.hashes.push(held.hash);
             } else if !given.is_empty() {
                 acceptance.warnings.push(format!(
-                    "warning: the deletion of GlobalService objects in {region} is still held; its hash is {}",
+                    "warning: the deletion of GlobalService objects in {region} is still held; its \
+                     hash is {}",
                     held.hash
                 ));
             }

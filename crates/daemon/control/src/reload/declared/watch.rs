@@ -1,8 +1,8 @@
 //! Keeps a copy of one region's cluster up to date.
 //!
-//! A kind that fails is marked as unreadable while the others are followed. When it works again, all kinds are listed
-//! again. Otherwise old objects could be compared with the empty lists of a server that has lost its data, and would
-//! seem to have no endpoints.
+//! A kind that fails is marked as unreadable while the others are followed. When it works again,
+//! all kinds are listed again. Otherwise old objects could be compared with the empty lists of a
+//! server that has lost its data, and would seem to have no endpoints.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +21,8 @@ use tokio::time::{sleep, timeout};
 
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);
-/// After a restore of its etcd, a server may accept a watch from a version that it has not reached, and send nothing.
+/// After a restore of its etcd, a server may accept a watch from a version that it has not reached,
+/// and send nothing.
 const RELIST_EVERY: Duration = Duration::from_secs(900);
 /// How often to test whether an optional kind was installed.
 const OPTIONAL_EVERY: Duration = Duration::from_secs(30);
@@ -66,7 +67,8 @@ enum End {
     Recovered,
 }
 
-/// The kinds that are not listed until they work again, so that a request that hangs delays no other kind.
+/// The kinds that are not listed until they work again, so that a request that hangs delays no
+/// other kind.
 type Broken = BTreeMap<ObjectKind, ApiError>;
 
 impl Watch {
@@ -81,7 +83,10 @@ impl Watch {
         });
         let mut task = JoinSet::new();
         task.spawn(Arc::clone(&shared).run());
-        Self { shared, _task: task }
+        Self {
+            shared,
+            _task: task,
+        }
     }
 
     pub fn access(&self) -> &Kubernetes {
@@ -104,13 +109,19 @@ impl Shared {
         loop {
             let began = Clock.mono();
             let result = self.session(&mut broken, pause).await;
-            pause = if is_stable(began) { RETRY_MIN } else { (pause * 2).min(RETRY_MAX) };
+            pause = if is_stable(began) {
+                RETRY_MIN
+            } else {
+                (pause * 2).min(RETRY_MAX)
+            };
             let Err(why) = result else {
                 sleep(jittered(RETRY_MIN)).await;
                 continue;
             };
             if why.is(StatusCode::NOT_FOUND) {
-                self.fail("the CustomResourceDefinition globalservices.pointsman.io is not installed");
+                self.fail(
+                    "the CustomResourceDefinition globalservices.pointsman.io is not installed",
+                );
             } else {
                 self.fail(&why.to_string());
             }
@@ -125,18 +136,32 @@ impl Shared {
         let mut seen = self.lock();
         let since = seen.failing.as_ref().map(|(since, _)| *since);
         if since.is_none() {
-            warn!(event = "kubernetes.watch_failed", %region, "the cluster of {region} cannot be watched, so its last known objects are served: {why}");
+            warn!(
+                event = "kubernetes.watch_failed",
+                %region,
+                "the cluster of {region} cannot be watched, so its last known objects are served: \
+                 {why}"
+            );
         }
         let failing = Some((since.unwrap_or_else(|| Clock.now().wall), why));
-        *seen = Seen { cluster: None, failing, revision: seen.revision + 1 };
+        *seen = Seen {
+            cluster: None,
+            failing,
+            revision: seen.revision + 1,
+        };
         self.wake.notify_one();
     }
 
-    /// Lists and then watches, until it is time to list again. `pause` grows while sessions are short.
+    /// Lists and then watches, until it is time to list again. `pause` grows while sessions are
+    /// short.
     ///
     /// # Errors
     /// The `GlobalService` objects cannot be read.
-    async fn session(self: &Arc<Self>, broken: &mut Broken, pause: Duration) -> Result<(), ApiError> {
+    async fn session(
+        self: &Arc<Self>,
+        broken: &mut Broken,
+        pause: Duration,
+    ) -> Result<(), ApiError> {
         let mut tasks = JoinSet::new();
         for (kind, position) in self.list_all(broken).await? {
             tasks.spawn(Arc::clone(self).follow(kind, position));
@@ -147,7 +172,9 @@ impl Shared {
         let began = Clock.mono();
         let deadline = Clock.deadline(RELIST_EVERY);
         let result = loop {
-            let Ok(Some(Ok((kind, end)))) = deadline.bound(tasks.join_next()).await else { break Ok(()) };
+            let Ok(Some(Ok((kind, end)))) = deadline.bound(tasks.join_next()).await else {
+                break Ok(());
+            };
             let End::Failed(why) = end else {
                 // Kinds are often installed or allowed together, and testing that takes no time.
                 broken.retain(|other, why| *other != kind && !is_absent(*other, why));
@@ -187,7 +214,9 @@ impl Shared {
                 }
             }
         }
-        broken.iter().for_each(|(kind, why)| cluster.cannot_read(*kind, describe(why)));
+        broken
+            .iter()
+            .for_each(|(kind, why)| cluster.cannot_read(*kind, describe(why)));
         self.begin(cluster);
         Ok(positions)
     }
@@ -202,7 +231,12 @@ impl Shared {
         loop {
             match kubernetes::list(&self.net, &self.access, paths[0], each).await {
                 Err(why) if why.is(StatusCode::NOT_FOUND) && paths.len() > 1 => paths = &paths[1..],
-                result => return result.map(|version| Position { path: paths[0], version }),
+                result => {
+                    return result.map(|version| Position {
+                        path: paths[0],
+                        version,
+                    });
+                }
             }
         }
     }
@@ -214,7 +248,13 @@ impl Shared {
         }
         if !is_absent(kind, why) {
             let path = format!("{}?limit=1", ObjectKind::GlobalService.paths()[0]);
-            kubernetes::read(&self.net, &self.access, &path, &mut Contact::new(RESPONSE_TIME_MAX)).await?;
+            kubernetes::read(
+                &self.net,
+                &self.access,
+                &path,
+                &mut Contact::new(RESPONSE_TIME_MAX),
+            )
+            .await?;
         }
         Ok(())
     }
@@ -233,9 +273,18 @@ impl Shared {
         let objects = cluster.object_count();
         let mut seen = self.lock();
         if seen.cluster.is_none() {
-            info!(event = "kubernetes.watching", %region, objects, "watching the cluster of {region}");
+            info!(
+                event = "kubernetes.watching",
+                %region,
+                objects,
+                "watching the cluster of {region}"
+            );
         }
-        *seen = Seen { cluster: Some(Arc::new(cluster)), failing: None, revision: seen.revision + 1 };
+        *seen = Seen {
+            cluster: Some(Arc::new(cluster)),
+            failing: None,
+            revision: seen.revision + 1,
+        };
         self.wake.notify_one();
     }
 
@@ -246,7 +295,10 @@ impl Shared {
     ) -> (ObjectKind, End) {
         let mut apply = |json: &str, is_deleted: bool| {
             let mut seen = self.lock();
-            let update = seen.cluster.as_mut().map(|it| Arc::make_mut(it).apply(kind, json, is_deleted));
+            let update = seen
+                .cluster
+                .as_mut()
+                .map(|it| Arc::make_mut(it).apply(kind, json, is_deleted));
             seen.revision += u64::from(update != Some(Update::Nothing));
             if update == Some(Update::Content) {
                 self.wake.notify_one();
@@ -255,7 +307,8 @@ impl Shared {
         loop {
             // A proxy may end every watch at once.
             let pace = sleep(RETRY_MIN);
-            if let Err(why) = kubernetes::watch(&self.net, &self.access, path, &mut version, &mut apply).await
+            if let Err(why) =
+                kubernetes::watch(&self.net, &self.access, path, &mut version, &mut apply).await
             {
                 return (kind, End::Failed(why));
             }
@@ -271,9 +324,16 @@ impl Shared {
         mut pause: Duration,
     ) -> (ObjectKind, End) {
         loop {
-            sleep(jittered(if is_absent(kind, &why) { OPTIONAL_EVERY } else { pause })).await;
+            sleep(jittered(if is_absent(kind, &why) {
+                OPTIONAL_EVERY
+            } else {
+                pause
+            }))
+            .await;
             pause = (pause * 2).min(RETRY_MAX);
-            let Err(again) = self.try_out(kind).await else { return (kind, End::Recovered) };
+            let Err(again) = self.try_out(kind).await else {
+                return (kind, End::Recovered);
+            };
             why = again;
         }
     }

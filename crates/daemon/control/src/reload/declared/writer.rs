@@ -51,9 +51,12 @@ impl Writer {
             }
             return;
         }
-        let attempts = writes.iter().map(|write| (write.key.clone(), (write.version.clone(), Clock.mono())));
+        let attempts = writes
+            .iter()
+            .map(|write| (write.key.clone(), (write.version.clone(), Clock.mono())));
         Arc::make_mut(&mut self.attempts).extend(attempts);
-        self.batch.spawn(write_all(writes, access.clone(), net.clone()));
+        self.batch
+            .spawn(write_all(writes, access.clone(), net.clone()));
     }
 }
 

@@ -19,7 +19,12 @@ impl Oversight {
             self.called.insert(op.cluster.clone());
         }
         self.note_rebuilt(call, outcome);
-        let Outcome::Applied { detail, outputs, .. } = outcome else { return };
+        let Outcome::Applied {
+            detail, outputs, ..
+        } = outcome
+        else {
+            return;
+        };
         match call.op.inner() {
             Op::Database(op) if op.owed.as_ref().is_none_or(|owed| owed.restores.is_none()) => {
                 self.called.insert(op.cluster.clone());
@@ -30,7 +35,11 @@ impl Oversight {
         if storage.decides() {
             let detail = detail.chars().take(DETAIL_MAX).collect();
             let outputs = outputs.clone();
-            self.losses.heard.push(Heard { call: call.clone(), detail, outputs });
+            self.losses.heard.push(Heard {
+                call: call.clone(),
+                detail,
+                outputs,
+            });
         }
     }
 
@@ -43,7 +52,12 @@ impl Oversight {
                 Op::Rejoin(op) => (&op.database, vec![kept(&heard, &op.database.cluster)]),
                 _ => continue,
             };
-            for LossMessage { incident, message, harmless } in losses {
+            for LossMessage {
+                incident,
+                message,
+                harmless,
+            } in losses
+            {
                 outputs.push(
                     Notice::new(&incident, "loss", &message, harmless)
                         .for_database(&op.cluster)
@@ -52,7 +66,14 @@ impl Oversight {
                 );
                 let cluster = op.cluster.clone();
                 let what = DatabaseEvent::Loss;
-                outputs.push(Event::Database { cluster, what, description: message }.into());
+                outputs.push(
+                    Event::Database {
+                        cluster,
+                        what,
+                        description: message,
+                    }
+                    .into(),
+                );
             }
         }
         outputs
@@ -74,7 +95,14 @@ impl Oversight {
 }
 
 /// The notice about a rejoin that has found data which the writer lacks.
-fn kept(Heard { call, detail, outputs }: &Heard, cluster: &str) -> LossMessage {
+fn kept(
+    Heard {
+        call,
+        detail,
+        outputs,
+    }: &Heard,
+    cluster: &str,
+) -> LossMessage {
     let gap = outputs.get(ARCHIVE_GAP);
     let impact = match gap {
         Some(gap) => format!("The WAL archive of `{cluster}` lacks {gap}"),

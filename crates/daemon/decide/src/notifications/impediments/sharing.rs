@@ -1,4 +1,5 @@
-//! The moves that need an operator because a database is shared. Each database gets one question for all its services.
+//! The moves that need an operator because a database is shared. Each database gets one question
+//! for all its services.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,8 @@ use crate::triggers::Triggers;
 use crate::workflows::evacuations::Evacuations;
 use crate::{Setup, Situation};
 
-/// With more failing workflows than this, the cause is a common one, and one message names them all.
+/// With more failing workflows than this, the cause is a common one, and one message names them
+/// all.
 const SEPARATE_MAX: usize = 5;
 
 impl Situation<'_> {
@@ -21,26 +23,33 @@ impl Situation<'_> {
         evacuations: &Evacuations,
         now: Now,
     ) -> BTreeMap<Impediment, String> {
-        let Setup { config, workflows, .. } = &**self.setup;
+        let Setup {
+            config, workflows, ..
+        } = &**self.setup;
         let mut all = BTreeMap::new();
         if !self.storage.decides() || config.mode != Mode::Act {
             return all;
         }
-        let names =
-            |positions: &[usize]| listed(&Vec::from_iter(positions.iter().map(|at| &workflows[*at].name)));
+        let names = |positions: &[usize]| {
+            listed(&Vec::from_iter(
+                positions.iter().map(|at| &workflows[*at].name),
+            ))
+        };
         for ((cluster, region), (stranded, why)) in triggers.stranded() {
             let cluster = config.clusters.name(*cluster);
             let region = config.regions.name(*region);
             let order = match evacuations.moving(region, &workflows[stranded[0]].name) {
-                Some(it) if it.is_paused => {
-                    OrderKind::SteerEvacuation { region: it.region.clone(), action: EvacuationVerb::Resume }
-                }
+                Some(it) if it.is_paused => OrderKind::SteerEvacuation {
+                    region: it.region.clone(),
+                    action: EvacuationVerb::Resume,
+                },
                 Some(_) => continue,
                 None => OrderKind::move_database(cluster, region),
             };
             let message = format!(
-                "Clients of {} cannot write: they are sent to {region}, and the writer of `{cluster}` has left. \
-                 They do not follow automatically, because {why}. To move them:\n{}",
+                "Clients of {} cannot write: they are sent to {region}, and the writer of \
+                 `{cluster}` has left. They do not follow automatically, because {why}. To move \
+                 them:\n{}",
                 names(stranded),
                 command(&order, "follow the writer", now.wall)
             );
@@ -49,19 +58,29 @@ impl Situation<'_> {
         for ((cluster, id), failing) in self.tied_failures(now) {
             let cluster = config.clusters.name(cluster);
             let region = config.regions.name(id);
-            let order = command(&OrderKind::move_database(cluster, region), "a service fails", now.wall);
+            let order = command(
+                &OrderKind::move_database(cluster, region),
+                "a service fails",
+                now.wall,
+            );
             let message = |failing: &[usize]| {
-                let why = self.in_scope(self.setup.fleet[failing[0]].own_scope).agreed(id).why();
+                let why = self
+                    .in_scope(self.setup.fleet[failing[0]].own_scope)
+                    .agreed(id)
+                    .why();
                 format!(
-                    "Clients of {} fail in {region} ({why}). No failover starts, because other services \
-                     share `{cluster}`, which works there. To move them all:\n{order}",
+                    "Clients of {} fail in {region} ({why}). No failover starts, because other \
+                     services share `{cluster}`, which works there. To move them all:\n{order}",
                     names(failing)
                 )
             };
             if failing.len() <= SEPARATE_MAX {
-                all.extend(
-                    failing.iter().map(|at| (Impediment::Tied(workflows[*at].name.clone()), message(&[*at]))),
-                );
+                all.extend(failing.iter().map(|at| {
+                    (
+                        Impediment::Tied(workflows[*at].name.clone()),
+                        message(&[*at]),
+                    )
+                }));
             } else {
                 all.extend([(Impediment::ManyTied(cluster.to_string()), message(&failing))]);
             }
@@ -80,16 +99,27 @@ impl Situation<'_> {
             if member.own_scope == member.database_scope {
                 continue;
             }
-            // An application needs a moment to find a new writer, so a move begins the hold-down again.
+            // An application needs a moment to find a new writer, so a move begins the hold-down
+            // again.
             let failed = use_.when.iter().find(|it| {
                 self.in_scope(member.own_scope).has_outlasted(it, now)
-                    && !it
-                        .turns
-                        .contains(&self.in_scope(member.database_scope).agreed(it.region).last_health())
+                    && !it.turns.contains(
+                        &self
+                            .in_scope(member.database_scope)
+                            .agreed(it.region)
+                            .last_health(),
+                    )
                     && self.sole_writer(cluster) == Some(it.region)
-                    && self.writer_moved(cluster).is_none_or(|at| now.wall >= at + it.hold)
+                    && self
+                        .writer_moved(cluster)
+                        .is_none_or(|at| now.wall >= at + it.hold)
             });
-            failed.inspect(|it| found.entry((cluster, it.region)).or_default().push(position));
+            failed.inspect(|it| {
+                found
+                    .entry((cluster, it.region))
+                    .or_default()
+                    .push(position)
+            });
         }
         found
     }

@@ -1,7 +1,9 @@
 //! Answers repeated orders, and stores the answers to new ones.
 
 use pointsman_base::{Now, Timestamp};
-use pointsman_order::{Accepted, AcceptedKind, Order, OrderKind, OrderRequest, Refused, RefusedKind, Reply};
+use pointsman_order::{
+    Accepted, AcceptedKind, Order, OrderKind, OrderRequest, Refused, RefusedKind, Reply,
+};
 use pointsman_routing::Setup;
 use pointsman_store_protocol::{StateKey, Values};
 use pointsman_workflow::{Engine, Receipt, Record, Subject};
@@ -26,11 +28,17 @@ impl Storage {
         request: &OrderRequest,
         now: Now,
     ) -> Result<Option<KeyClaim>, Refused> {
-        let OrderRequest { order, idempotency_key: Some(key), received } = request else { return Ok(None) };
+        let OrderRequest {
+            order,
+            idempotency_key: Some(key),
+            received,
+        } = request
+        else {
+            return Ok(None);
+        };
         if !order.what.takes_idempotency_key() {
-            return Err(
-                RefusedKind::Invalid.because("this order takes no idempotency key: give it without one")
-            );
+            return Err(RefusedKind::Invalid
+                .because("this order takes no idempotency key: give it without one"));
         }
         let starts = matches!(
             order.what,
@@ -38,8 +46,8 @@ impl Storage {
         );
         if starts && !self.is_shared() && setup.config.sites.len() > 1 {
             return Err(RefusedKind::Invalid.because(
-                "the sites share no store, so an idempotency key cannot prevent another site from starting \
-                        the workflow again: give the order without a key, and at one site only",
+                "the sites share no store, so an idempotency key cannot prevent another site from \
+                 starting the workflow again: give the order without a key, and at one site only",
             ));
         }
         Ok(Some(KeyClaim::chosen(key, order, *received, now.wall)))
@@ -65,9 +73,11 @@ impl Storage {
 }
 
 impl Answers {
-    /// Whether a request that was just answered has done nothing, because another request has used its key.
+    /// Whether a request that was just answered has done nothing, because another request has used
+    /// its key.
     ///
-    /// Only the stored answer can tell: two sites can receive the same order before either knows of the other.
+    /// Only the stored answer can tell: two sites can receive the same order before either knows of
+    /// the other.
     pub(crate) fn was_repetition(
         &self,
         setup: &Setup,
@@ -94,16 +104,21 @@ impl Answers {
     ) -> Result<Option<Pending>, Refused> {
         match self.local_answer(setup, storage, claim, now.wall) {
             Some(answered) => {
-                let is_local =
-                    setup.config.sites.len() > 1 && storage.shared_answer(claim, now.wall).is_none();
-                let kind = if is_local { AcceptedKind::Local } else { AcceptedKind::Stored };
+                let is_local = setup.config.sites.len() > 1
+                    && storage.shared_answer(claim, now.wall).is_none();
+                let kind = if is_local {
+                    AcceptedKind::Local
+                } else {
+                    AcceptedKind::Stored
+                };
                 answer_again(engine, storage, claim, answered, kind, what).map(Some)
             }
             None => self.repeated_at_any_site(engine, storage, claim, what, now),
         }
     }
 
-    /// Like [`Self::repeated`], but ignores what this site has carried out without the shared store.
+    /// Like [`Self::repeated`], but ignores what this site has carried out without the shared
+    /// store.
     pub(crate) fn repeated_at_any_site(
         &self,
         engine: &Engine,
@@ -113,10 +128,16 @@ impl Answers {
         now: Now,
     ) -> Result<Option<Pending>, Refused> {
         if let Some(answered) = storage.shared_answer(claim, now.wall) {
-            return answer_again(engine, storage, claim, answered, AcceptedKind::Stored, what).map(Some);
+            return answer_again(engine, storage, claim, answered, AcceptedKind::Stored, what)
+                .map(Some);
         }
-        let waiting = self.waiting.iter().find(|(_, first)| first.key == claim.key);
-        let Some((receipt, first)) = waiting else { return Ok(None) };
+        let waiting = self
+            .waiting
+            .iter()
+            .find(|(_, first)| first.key == claim.key);
+        let Some((receipt, first)) = waiting else {
+            return Ok(None);
+        };
         claim.check_repeats(&first.fingerprint)?;
         Ok(Some(Pending::Engine(*receipt)))
     }
@@ -133,7 +154,9 @@ impl Answers {
         now: Now,
     ) -> Result<bool, Refused> {
         let first = self.first_answer(setup, storage, claim, now.wall);
-        first.map_or(Ok(false), |first| claim.check_repeats(&first.fingerprint).map(|()| true))
+        first.map_or(Ok(false), |first| {
+            claim.check_repeats(&first.fingerprint).map(|()| true)
+        })
     }
 
     fn first_answer(
@@ -143,7 +166,8 @@ impl Answers {
         claim: &KeyClaim,
         now: Timestamp,
     ) -> Option<Answered> {
-        self.local_answer(setup, storage, claim, now).or_else(|| storage.shared_answer(claim, now))
+        self.local_answer(setup, storage, claim, now)
+            .or_else(|| storage.shared_answer(claim, now))
     }
 
     fn local_answer(
@@ -153,7 +177,10 @@ impl Answers {
         claim: &KeyClaim,
         now: Timestamp,
     ) -> Option<Answered> {
-        let stored = self.local.get(&claim.key).filter(|answered| !answered.is_expired(now));
+        let stored = self
+            .local
+            .get(&claim.key)
+            .filter(|answered| !answered.is_expired(now));
         stored.cloned().or_else(|| {
             // This site has lost leadership before it could write the answer.
             let owed = storage.sites()?.owed_claim(&claim.key)?;
@@ -163,7 +190,13 @@ impl Answers {
         })
     }
 
-    fn keep_answer(&mut self, storage: &mut Storage, claim: &KeyClaim, answer: FirstAnswer, now: Timestamp) {
+    fn keep_answer(
+        &mut self,
+        storage: &mut Storage,
+        claim: &KeyClaim,
+        answer: FirstAnswer,
+        now: Timestamp,
+    ) {
         let answered = Answered::new(claim, answer, now);
         let (prefix, limit) = super::pool(claim);
         if let Some(sites) = storage.leader_mut() {
@@ -196,9 +229,15 @@ impl Answers {
                 }) => FirstAnswer::Reply(id.to_string()),
                 _ => FirstAnswer::Reply(DONE.to_owned()),
             };
-            let key =
-                if storage.is_shared() { StateKey::Other(&claim.key).shared() } else { claim.key.clone() };
-            Some((key, Some(serde_json::json!(Answered::new(claim, answer, now.wall)))))
+            let key = if storage.is_shared() {
+                StateKey::Other(&claim.key).shared()
+            } else {
+                claim.key.clone()
+            };
+            Some((
+                key,
+                Some(serde_json::json!(Answered::new(claim, answer, now.wall))),
+            ))
         });
         answers.collect()
     }
@@ -226,7 +265,8 @@ impl Answers {
         replies.end_engine_wait(receipt, reply);
     }
 
-    /// Keeps an order's result for its repetitions. Returns whether it must be written together with the order's effect.
+    /// Keeps an order's result for its repetitions. Returns whether it must be written together
+    /// with the order's effect.
     pub(crate) fn note_result(
         &mut self,
         storage: &mut Storage,
@@ -235,11 +275,18 @@ impl Answers {
         now: Now,
     ) -> bool {
         match result {
-            // Only a leader is asked for a generated key. Without room, the order's time alone prevents a repetition.
+            // Only a leader is asked for a generated key. Without room, the order's time alone
+            // prevents a repetition.
             Pending::Write(..)
-                if !(claim.is_chosen() || (storage.decides() && storage.has_room_for_answer())) => {}
+                if !(claim.is_chosen() || (storage.decides() && storage.has_room_for_answer())) => {
+            }
             Pending::Write(accepted, _) => {
-                self.keep_answer(storage, claim, FirstAnswer::message(&accepted.message), now.wall);
+                self.keep_answer(
+                    storage,
+                    claim,
+                    FirstAnswer::message(&accepted.message),
+                    now.wall,
+                );
                 return true;
             }
             Pending::Engine(receipt) => drop(self.waiting.insert(*receipt, claim.clone())),
@@ -261,14 +308,27 @@ fn answer_again(
     let reply = match first.answer {
         // The first order may not be written yet, so this answer waits for the store too.
         FirstAnswer::Message(message) => {
-            let accepted = Accepted { kind, ..Accepted::stored(message) };
-            return Ok(Pending::Write(accepted, storage.ticket(what).of_repetition()));
+            let accepted = Accepted {
+                kind,
+                ..Accepted::stored(message)
+            };
+            return Ok(Pending::Write(
+                accepted,
+                storage.ticket(what).of_repetition(),
+            ));
         }
         FirstAnswer::Reply(reply) => reply,
-        FirstAnswer::Started { workflow, tag, after } => {
+        FirstAnswer::Started {
+            workflow,
+            tag,
+            after,
+        } => {
             let id = engine.started_after(after, &workflow, &tag);
             let gone = || {
-                format!("the order has started `{workflow}` already, and that execution is no longer stored")
+                format!(
+                    "the order has started `{workflow}` already, and that execution is no longer \
+                     stored"
+                )
             };
             id.ok_or_else(gone).map_err(Refused::conflict)?.to_string()
         }

@@ -1,4 +1,5 @@
-//! The load of regions. Load never changes health, never counts in the self-check and never starts a workflow.
+//! The load of regions. Load never changes health, never counts in the self-check and never starts
+//! a workflow.
 
 mod drain;
 mod number;

@@ -18,7 +18,8 @@ pub struct Readings(BTreeMap<String, Reported>);
 struct Reported {
     /// The newest reading, with the age that it had when it arrived, and the time of its arrival.
     newest: Option<(Reading, Mono)>,
-    /// Two earlier readings like `newest`, the older one first. They arrived at least [`DETECTION`] apart.
+    /// Two earlier readings like `newest`, the older one first. They arrived at least [`DETECTION`]
+    /// apart.
     earlier: [Option<(Reading, Mono)>; 2],
     /// Since when this process expects the region's load.
     expected: Option<Mono>,
@@ -30,13 +31,17 @@ impl Readings {
     /// The load of a region; `None` if it is not configured, was never reported, or is stale.
     pub fn fresh(&self, config: &Config, region: RegionId, now: Mono) -> Option<Reading> {
         let stale_after = config.regions[region].load.as_ref()?.stale_after;
-        self.newest(config.regions.name(region), now).filter(|reading| reading.age <= stale_after)
+        self.newest(config.regions.name(region), now)
+            .filter(|reading| reading.age <= stale_after)
     }
 
     /// The newest reading of a region, however old it is.
     pub(super) fn newest(&self, region: &str, now: Mono) -> Option<Reading> {
         let (reading, arrived) = self.0.get(region)?.newest?;
-        Some(Reading { age: reading.age.saturating_add(now.since(arrived)), ..reading })
+        Some(Reading {
+            age: reading.age.saturating_add(now.since(arrived)),
+            ..reading
+        })
     }
 
     /// The load that a region had before a loss that was detected just now.
@@ -65,8 +70,16 @@ impl Readings {
 
     /// Starts to expect the load of the regions that have got `load` since the last call.
     pub(super) fn expect(&mut self, config: &Config, now: Mono) {
-        for (region, _) in config.regions.iter().filter(|(_, region)| region.load.is_some()) {
-            self.0.entry(config.regions.name(region).to_string()).or_default().expected.get_or_insert(now);
+        for (region, _) in config
+            .regions
+            .iter()
+            .filter(|(_, region)| region.load.is_some())
+        {
+            self.0
+                .entry(config.regions.name(region).to_string())
+                .or_default()
+                .expected
+                .get_or_insert(now);
         }
     }
 
@@ -75,7 +88,10 @@ impl Readings {
         if config.regions[sample.region].load.is_none() {
             return;
         }
-        let reported = self.0.entry(config.regions.name(sample.region).to_string()).or_default();
+        let reported = self
+            .0
+            .entry(config.regions.name(sample.region).to_string())
+            .or_default();
         match sample.result.and_then(Reading::checked) {
             Ok(reading) => {
                 reported.newest = Some((reading, now));
@@ -90,6 +106,11 @@ impl Readings {
 
     /// Forgets the regions that have no load in a new configuration.
     pub(crate) fn reconfigure(&mut self, config: &Config) {
-        self.0.retain(|name, _| config.regions.get(name).is_some_and(|region| region.load.is_some()));
+        self.0.retain(|name, _| {
+            config
+                .regions
+                .get(name)
+                .is_some_and(|region| region.load.is_some())
+        });
     }
 }

@@ -75,7 +75,9 @@ impl LoadView {
         let name = config.regions.name(region);
         let load = config.regions[region].load.as_ref()?;
         let capacity = config.regions[region].capacity?;
-        let value = readings.fresh(config, region, now).map(|reading| reading.value);
+        let value = readings
+            .fresh(config, region, now)
+            .map(|reading| reading.value);
         let newest = readings.newest(name, now);
         Some(Self {
             source: load.source.as_str().to_owned(),
@@ -88,7 +90,11 @@ impl LoadView {
             capacity,
             utilisation: value.map(|value| value / f64::from(capacity)),
             target: load.target,
-            last_known: if value.is_none() { newest.map(|reading| reading.value) } else { None },
+            last_known: if value.is_none() {
+                newest.map(|reading| reading.value)
+            } else {
+                None
+            },
             age: newest.map(|reading| reading.age.as_secs_f64()),
             stale_after: load.stale_after.as_secs_f64(),
             error: readings.error(name).map(str::to_owned),

@@ -1,4 +1,5 @@
-//! Marks when the daemon was serving. Only a caller that serves DNS does so, so the simulators record nothing.
+//! Marks when the daemon was serving. Only a caller that serves DNS does so, so the simulators
+//! record nothing.
 
 use pointsman_base::Now;
 use pointsman_store_protocol::frame::{Frame, FrameKind};
@@ -13,7 +14,8 @@ impl Recorder {
         }
     }
 
-    /// The frame with which this process ends its recording; `None` if frames before it are not stored.
+    /// The frame with which this process ends its recording; `None` if frames before it are not
+    /// stored.
     pub fn last_frame(&self, storage: &Storage, kind: FrameKind, now: Now) -> Option<Frame> {
         (self.has_started() && storage.unrecorded_since().is_none()).then(|| marker(kind, now.wall))
     }

@@ -4,8 +4,9 @@
 //!   Start ─ Change ─ Change ─ Alive ─ Snapshot ─ Change ─ Stop      Start ─ Change ─ Alive
 //!   └──────────────────── one process ──────────────────────┘  gap  └─── the next one ───
 //! ```
-//! The recording is a sequence of frames, apart from the journal, because TTLs change too often for that. It holds what
-//! was decided, and replay never decides again. So neither a later configuration nor a later release changes its meaning.
+//! The recording is a sequence of frames, apart from the journal, because TTLs change too often for
+//! that. It holds what was decided, and replay never decides again. So neither a later
+//! configuration nor a later release changes its meaning.
 //!
 //! [`pointsman_store_protocol::frame`] is the format. Frames are made after the table is published.
 

@@ -4,7 +4,10 @@ use pointsman_update::Rrset;
 
 use super::*;
 
-const ROOM: Limit = Limit { values: 80, octets: 1 << 20 };
+const ROOM: Limit = Limit {
+    values: 80,
+    octets: 1 << 20,
+};
 
 type Store = BTreeMap<String, String>;
 
@@ -25,23 +28,44 @@ fn restored(store: &Store) -> UpdateLog {
 
 fn accept(ledger: &mut UpdateLog, rng: &mut fastrand::Rng, format: Format) {
     let apex = Name::parse(["x.test", "0/25.2.0.192.in-addr.arpa"][rng.usize(..2)]).unwrap();
-    let mut after = ledger.newest().get(apex.as_wire()).cloned().unwrap_or_default();
+    let mut after = ledger
+        .newest()
+        .get(apex.as_wire())
+        .cloned()
+        .unwrap_or_default();
     after.serial = after.serial.plus(1);
     after.format = format;
-    let count = if rng.u8(..5) == 0 { 200 } else { rng.usize(1..4) };
+    let count = if rng.u8(..5) == 0 {
+        200
+    } else {
+        rng.usize(1..4)
+    };
     let names = (0..count).map(|_| apex.child(format!("h/ {}", rng.u8(..)).as_bytes()).unwrap());
-    let sets: BTreeSet<SetKey> = names.map(|name| (name.as_wire().to_vec(), RecordType::TXT)).collect();
+    let sets: BTreeSet<SetKey> = names
+        .map(|name| (name.as_wire().to_vec(), RecordType::TXT))
+        .collect();
     for (name, rtype) in &sets {
-        let records = (0..rng.u8(..3)).map(|nth| vec![3, nth, b'\n', rng.u8(..)]).collect();
-        let set = Rrset { rtype: *rtype, ttl: rng.u32(..100), records };
-        let updated = UpdatedSet { set, by: "key.".into(), at: Timestamp::UNIX_EPOCH };
+        let records = (0..rng.u8(..3))
+            .map(|nth| vec![3, nth, b'\n', rng.u8(..)])
+            .collect();
+        let set = Rrset {
+            rtype: *rtype,
+            ttl: rng.u32(..100),
+            records,
+        };
+        let updated = UpdatedSet {
+            set,
+            by: "key.".into(),
+            at: Timestamp::UNIX_EPOCH,
+        };
         after.set(name, *rtype, (rng.u8(..4) > 0).then_some(updated));
     }
     ledger.commit(&apex, after, sets.into_iter().collect(), 0);
 }
 
-/// Whatever the size of messages, and whenever the format or the leader changes, each transaction keeps its limits and
-/// leaves the state after some message. A follower and a restart read exactly that state.
+/// Whatever the size of messages, and whenever the format or the leader changes, each transaction
+/// keeps its limits and leaves the state after some message. A follower and a restart read exactly
+/// that state.
 #[test]
 fn every_transaction_leaves_the_state_after_a_whole_message() {
     for seed in 0..12 {
@@ -56,7 +80,11 @@ fn every_transaction_leaves_the_state_after_a_whole_message() {
                 accept(
                     &mut leader,
                     &mut rng,
-                    if step < upgraded_at { Format::OneValue } else { Format::KeyPerSet },
+                    if step < upgraded_at {
+                        Format::OneValue
+                    } else {
+                        Format::KeyPerSet
+                    },
                 );
                 versions.push(content(leader.newest()));
             }
@@ -64,15 +92,20 @@ fn every_transaction_leaves_the_state_after_a_whole_message() {
                 break;
             }
             let values = leader.next_write(1, Some(ROOM)).into_iter();
-            let changes: Vec<_> =
-                values.map(|(key, value)| (key, value.map(|value| value.to_string()))).collect();
+            let changes: Vec<_> = values
+                .map(|(key, value)| (key, value.map(|value| value.to_string())))
+                .collect();
             assert!(changes.len() <= ROOM.values, "seed {seed}");
             for (key, text) in changes.clone() {
                 store.remove(&key);
                 store.extend(text.map(|text| (key, text)));
             }
             let lookup = |key: &str| store.get(key).map(String::as_str);
-            let changed = || changes.iter().map(|(key, text)| (key.as_str(), text.as_ref().map(Cow::from)));
+            let changed = || {
+                changes
+                    .iter()
+                    .map(|(key, text)| (key.as_str(), text.as_ref().map(Cow::from)))
+            };
             assert_eq!(follower.follow(changed(), &lookup), None);
             if rng.u8(..10) == 0 {
                 leader.abandon();
@@ -82,7 +115,10 @@ fn every_transaction_leaves_the_state_after_a_whole_message() {
                 leader.written();
             }
             let stored = content(restored(&store).stored());
-            assert!(versions.contains(&stored), "seed {seed}, step {step}: a message is stored in part");
+            assert!(
+                versions.contains(&stored),
+                "seed {seed}, step {step}: a message is stored in part"
+            );
             assert!(
                 content(leader.stored()) == stored && content(follower.stored()) == stored,
                 "seed {seed}"
@@ -101,5 +137,11 @@ fn a_commit_is_not_written_before_the_round_of_its_order() {
     ledger.written();
     assert_eq!((ledger.next_write(8, None).len(), ledger.durable()), (1, 0));
     ledger.written();
-    assert_eq!((ledger.durable(), ledger.stored().get(&[0]).map(|zone| zone.serial)), (1, Some(Serial(0))));
+    assert_eq!(
+        (
+            ledger.durable(),
+            ledger.stored().get(&[0]).map(|zone| zone.serial)
+        ),
+        (1, Some(Serial(0)))
+    );
 }

@@ -21,11 +21,18 @@ pub struct Announcement {
 
 impl Announcement {
     fn of(cause: AdviceCause) -> Self {
-        Self { state: cause.advice(), cause, reason: format!("this site {}", cause.describe()) }
+        Self {
+            state: cause.advice(),
+            cause,
+            reason: format!("this site {}", cause.describe()),
+        }
     }
 
     fn because(cause: AdviceCause, detail: impl fmt::Display) -> Self {
-        Self { reason: format!("this site {}: {detail}", cause.describe()), ..Self::of(cause) }
+        Self {
+            reason: format!("this site {}: {detail}", cause.describe()),
+            ..Self::of(cause)
+        }
     }
 }
 
@@ -85,13 +92,17 @@ impl Facts<'_> {
         Some(match (self.drain, self.blind, self.alone) {
             _ if !self.is_serving => Announcement::of(AdviceCause::NotServing),
             // Without the store, the drain could not be released either.
-            (Some(_), _, Some(_)) => suspended("without the shared store, it cannot see the other sites"),
+            (Some(_), _, Some(_)) => {
+                suspended("without the shared store, it cannot see the other sites")
+            }
             (Some(drain), ..) if self.is_covered || drain.even_if_last => {
                 Announcement::because(AdviceCause::Drained, drain)
             }
             (Some(_), ..) => suspended("no other site is known to be announced"),
             (None, blind, alone) => {
-                let gap = self.gap.map(|gap| Announcement::because(AdviceCause::NoSharedState, gap));
+                let gap = self
+                    .gap
+                    .map(|gap| Announcement::because(AdviceCause::NoSharedState, gap));
                 let blind = || blind.map(|why| Announcement::because(AdviceCause::Blind, why));
                 gap.or_else(blind)
                     .or_else(|| alone.map(|why| Announcement::because(AdviceCause::Alone, why)))?
@@ -102,7 +113,11 @@ impl Facts<'_> {
 
 /// The advice for a site without an obstacle.
 pub(super) fn unobstructed(has_settled: bool) -> Announcement {
-    Announcement::of(if has_settled { AdviceCause::Serving } else { AdviceCause::Settling })
+    Announcement::of(if has_settled {
+        AdviceCause::Serving
+    } else {
+        AdviceCause::Settling
+    })
 }
 
 #[cfg(test)]
@@ -125,9 +140,18 @@ mod tests {
                 is_alone,
                 is_empty,
             ] = std::array::from_fn(|bit| case >> bit & 1 == 1);
-            let process = ProcessState { is_stopping, socket_failure: fails.then(String::new) };
+            let process = ProcessState {
+                is_stopping,
+                socket_failure: fails.then(String::new),
+            };
             let (site, owner, reason) = Default::default();
-            let drain = SiteDrain { site, owner, reason, expires: Timestamp::UNIX_EPOCH, even_if_last };
+            let drain = SiteDrain {
+                site,
+                owner,
+                reason,
+                expires: Timestamp::UNIX_EPOCH,
+                even_if_last,
+            };
             let facts = Facts {
                 process: &process,
                 is_serving,
@@ -149,6 +173,10 @@ mod tests {
 
     #[test]
     fn a_cause_of_a_later_release_is_read_and_not_relied_on() {
-        assert!(!serde_json::from_str::<AdviceCause>("\"later\"").unwrap().takes_queries());
+        assert!(
+            !serde_json::from_str::<AdviceCause>("\"later\"")
+                .unwrap()
+                .takes_queries()
+        );
     }
 }

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::events::text::moment;
 
-/// The newest order for a site, as it is stored. A release is stored too, so that every site can list it in its history.
-/// Each site ends a drain by its own clock, so that no leader is needed for that.
+/// The newest order for a site, as it is stored. A release is stored too, so that every site can
+/// list it in its history. Each site ends a drain by its own clock, so that no leader is needed for
+/// that.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct SiteOrder {
     pub owner: String,
@@ -22,8 +23,19 @@ pub(crate) struct SiteOrder {
 impl SiteOrder {
     /// `None` for a release.
     pub(super) fn drain_of(&self, site: &str) -> Option<SiteDrain> {
-        let Self { owner, reason, expires, even_if_last } = self.clone();
-        Some(SiteDrain { site: site.to_owned(), owner, reason, expires: expires?, even_if_last })
+        let Self {
+            owner,
+            reason,
+            expires,
+            even_if_last,
+        } = self.clone();
+        Some(SiteDrain {
+            site: site.to_owned(),
+            owner,
+            reason,
+            expires: expires?,
+            even_if_last,
+        })
     }
 }
 
@@ -44,7 +56,13 @@ pub struct SiteDrain {
 
 impl fmt::Display for SiteDrain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (by {}, until {})", self.reason, self.owner, moment(self.expires))
+        write!(
+            f,
+            "{} (by {}, until {})",
+            self.reason,
+            self.owner,
+            moment(self.expires)
+        )
     }
 }
 

@@ -1,9 +1,10 @@
 //! Decides whether a BGP speaker should announce this site's anycast address.
 //!
-//! Invariant: a site is withdrawn only for a cause that is its own. Blindness, the loss of etcd and the loss of regions
-//! can hit all sites together, so they never withdraw one.
+//! Invariant: a site is withdrawn only for a cause that is its own. Blindness, the loss of etcd and
+//! the loss of regions can hit all sites together, so they never withdraw one.
 //!
-//! `advice` has the rule, `drain` the order `pointsman site drain` and its guard, and `advise` keeps both current.
+//! `advice` has the rule, `drain` the order `pointsman site drain` and its guard, and `advise`
+//! keeps both current.
 
 mod advice;
 mod advise;

@@ -33,18 +33,29 @@ pub struct Anycast {
     pub(super) calm: Calm,
     /// The orders in the embedded store. They count only if the sites share no store.
     pub(super) embedded: BTreeMap<String, SiteOrder>,
-    /// The newest order for each site, with the end of its drain while that is in force. `None` before the first
-    /// conclusion.
+    /// The newest order for each site, with the end of its drain while that is in force. `None`
+    /// before the first conclusion.
     pub(super) known: Option<BTreeMap<String, (SiteOrder, Option<Expiry>)>>,
 }
 
 impl Anycast {
     pub(crate) fn restored(state: &BTreeMap<String, Value>) -> Self {
-        let embedded = state.iter().filter_map(|(key, value)| match StateKey::parse(key) {
-            StateKey::SiteDrain(site) => Some((site.to_owned(), SiteOrder::deserialize(value).ok()?)),
-            _ => None,
-        });
-        let was_announced = state.get(ANNOUNCED).and_then(Value::as_bool).unwrap_or(true);
-        Self { embedded: embedded.collect(), was_announced, ..Self::default() }
+        let embedded = state
+            .iter()
+            .filter_map(|(key, value)| match StateKey::parse(key) {
+                StateKey::SiteDrain(site) => {
+                    Some((site.to_owned(), SiteOrder::deserialize(value).ok()?))
+                }
+                _ => None,
+            });
+        let was_announced = state
+            .get(ANNOUNCED)
+            .and_then(Value::as_bool)
+            .unwrap_or(true);
+        Self {
+            embedded: embedded.collect(),
+            was_announced,
+            ..Self::default()
+        }
     }
 }

@@ -12,20 +12,39 @@ use crate::traffic::editor::TrafficEditor;
 use crate::zones::publisher::Publisher;
 
 impl TrafficEditor<'_> {
-    /// Replaces what is in force here by what the copy has, apart from the orders that this site still owes.
-    pub(crate) fn resync(&mut self, oversight: &mut Oversight, publisher: &mut Publisher, now: Now) {
+    /// Replaces what is in force here by what the copy has, apart from the orders that this site
+    /// still owes.
+    pub(crate) fn resync(
+        &mut self,
+        oversight: &mut Oversight,
+        publisher: &mut Publisher,
+        now: Now,
+    ) {
         let config = &*self.setup.config;
-        let Some(sites) = self.storage.sites_mut().filter(|sites| sites.head().is_some()) else { return };
+        let Some(sites) = self
+            .storage
+            .sites_mut()
+            .filter(|sites| sites.head().is_some())
+        else {
+            return;
+        };
         sites.reread_dials();
         sites.reread_scopes(config);
-        for target in sites.stored_drains().chain(self.traffic.drains().keys().cloned()).collect::<Vec<_>>() {
+        for target in sites
+            .stored_drains()
+            .chain(self.traffic.drains().keys().cloned())
+            .collect::<Vec<_>>()
+        {
             self.take_over(oversight, publisher, StateKey::Drain(target.as_str()), now);
         }
         for region in config.regions.names() {
             self.take_over(oversight, publisher, StateKey::Override(region), now);
             self.take_over(oversight, publisher, StateKey::Health(region), now);
         }
-        config.services.ids().for_each(|service| self.take_over_dial(service));
+        config
+            .services
+            .ids()
+            .for_each(|service| self.take_over_dial(service));
         self.take_over(oversight, publisher, StateKey::Automation, now);
     }
 
@@ -37,14 +56,19 @@ impl TrafficEditor<'_> {
         now: Now,
     ) {
         let config = &*self.setup.config;
-        let Some(sites) = self.storage.sites_mut() else { return };
+        let Some(sites) = self.storage.sites_mut() else {
+            return;
+        };
         if sites.take_reloaded() {
             let stored = |region: &&str| sites.value_text(StateKey::Override(region)).is_some();
             let regions: Vec<&str> = config.regions.names().filter(stored).collect();
-            regions
-                .into_iter()
-                .for_each(|region| self.take_over(oversight, publisher, StateKey::Override(region), now));
-            config.services.ids().for_each(|service| self.take_over_dial(service));
+            regions.into_iter().for_each(|region| {
+                self.take_over(oversight, publisher, StateKey::Override(region), now)
+            });
+            config
+                .services
+                .ids()
+                .for_each(|service| self.take_over_dial(service));
         }
     }
 
@@ -57,17 +81,27 @@ impl TrafficEditor<'_> {
         now: Now,
     ) {
         let config = &*self.setup.config;
-        let Some(sites) = self.storage.sites_mut().filter(|sites| !sites.holds_back(key)) else { return };
+        let Some(sites) = self
+            .storage
+            .sites_mut()
+            .filter(|sites| !sites.holds_back(key))
+        else {
+            return;
+        };
         let text = sites.value_text(key).map(str::to_owned);
         let text = text.as_deref();
         match key {
             StateKey::Override(region) => self.take_over_override(region, text.and_then(read)),
             StateKey::Dial(service) => {
                 let services = sites.services_of_dial(self.setup, service);
-                services.into_iter().for_each(|service| self.take_over_dial(service));
+                services
+                    .into_iter()
+                    .for_each(|service| self.take_over_dial(service));
             }
             StateKey::Drain(target) => {
-                let Some(target) = DrainTarget::parse(target) else { return };
+                let Some(target) = DrainTarget::parse(target) else {
+                    return;
+                };
                 match text.and_then(read) {
                     stored if stored.as_ref() == self.traffic.drains().get(&target) => {}
                     Some(stored) => self.drain_part(target, stored),
@@ -87,7 +121,9 @@ impl TrafficEditor<'_> {
                 }
             }
             StateKey::Health(name) => sites.follow_health(config, name),
-            StateKey::Zone(_) => publisher.zones.share(key.to_string(), sites.written_value(key)),
+            StateKey::Zone(_) => publisher
+                .zones
+                .share(key.to_string(), sites.written_value(key)),
             StateKey::Automation => self.take_over_automation(text.and_then(read)),
             StateKey::Other(key) => oversight.follow(key, text),
             _ => {}
@@ -95,11 +131,14 @@ impl TrafficEditor<'_> {
     }
 
     fn take_over_override(&mut self, name: &str, stored: Option<Override>) {
-        let Some(id) = self.setup.config.regions.id(name) else { return };
+        let Some(id) = self.setup.config.regions.id(name) else {
+            return;
+        };
         if self.traffic.override_of(id) == stored.as_ref() {
             return;
         }
-        self.storage.set_local(StateKey::Override(name), stored.as_ref());
+        self.storage
+            .set_local(StateKey::Override(name), stored.as_ref());
         let region = name.to_owned();
         match stored {
             Some(stored) => {
@@ -107,13 +146,27 @@ impl TrafficEditor<'_> {
                 let expires = stored.expires.at;
                 let owner = stored.owner.clone();
                 let reason = stored.reason.clone();
-                self.events.push(Event::Overridden { region, kind, owner, reason, expires });
+                self.events.push(Event::Overridden {
+                    region,
+                    kind,
+                    owner,
+                    reason,
+                    expires,
+                });
                 self.traffic.set_override(id, stored);
             }
             None => {
-                let kind = self.traffic.end_override(id).map(|kind| kind.kind.as_str().to_owned());
+                let kind = self
+                    .traffic
+                    .end_override(id)
+                    .map(|kind| kind.kind.as_str().to_owned());
                 let (owner, reason) = self.storage.ended_by(StateKey::Override(name), None);
-                self.events.push(Event::Released { region, kind, owner, reason });
+                self.events.push(Event::Released {
+                    region,
+                    kind,
+                    owner,
+                    reason,
+                });
             }
         }
     }
@@ -121,8 +174,13 @@ impl TrafficEditor<'_> {
     fn take_over_dial(&mut self, id: ServiceId) {
         let config = &*self.setup.config;
         let name = config.services.name(id);
-        let stored = self.storage.sites_mut().and_then(|sites| sites.follow_dial(config, id));
-        let Some(StoredDial { dial, left, .. }) = stored else { return };
+        let stored = self
+            .storage
+            .sites_mut()
+            .and_then(|sites| sites.follow_dial(config, id));
+        let Some(StoredDial { dial, left, .. }) = stored else {
+            return;
+        };
         let before = self.traffic.dial(id).cloned();
         if !self.traffic.take_over(config, id, dial.clone(), left) {
             return;
@@ -141,7 +199,11 @@ impl TrafficEditor<'_> {
             (Some(_), None) => {
                 let token = self.traffic.ordered(id).0.map(|dial| dial.token);
                 let (by, reason) = self.storage.ended_by(StateKey::Dial(name), token);
-                self.events.push(Event::DialReleased { service, by, reason });
+                self.events.push(Event::DialReleased {
+                    service,
+                    by,
+                    reason,
+                });
             }
             _ => {}
         }
@@ -156,7 +218,11 @@ impl TrafficEditor<'_> {
             Some(off) => (Some(off.owner.clone()), off.reason.clone()),
             None => self.storage.ended_by(StateKey::Automation, None),
         };
-        self.events.push(Event::Automation { enabled: off.is_none(), owner, reason });
+        self.events.push(Event::Automation {
+            enabled: off.is_none(),
+            owner,
+            reason,
+        });
         *self.off = off;
     }
 }

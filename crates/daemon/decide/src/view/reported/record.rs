@@ -36,7 +36,15 @@ impl ReportedFacts {
         {
             let zone = zone.as_ref().map(ToString::to_string);
             let (owner, reason) = owner_and_reason(by);
-            storage.remark(now.wall, Remark::ReloadRefused { zone, why, owner, reason });
+            storage.remark(
+                now.wall,
+                Remark::ReloadRefused {
+                    zone,
+                    why,
+                    owner,
+                    reason,
+                },
+            );
         }
         let refused = &mut self.refused_reloads;
         match trouble {
@@ -49,11 +57,13 @@ impl ReportedFacts {
 
     /// Reloads that were refused, so that the files on disk are not in use.
     pub fn refused_reloads(&self) -> impl Iterator<Item = view::RefusedReload> {
-        self.refused_reloads.iter().map(|(zone, (since, why))| view::RefusedReload {
-            zone: zone.as_ref().map(ToString::to_string),
-            since: *since,
-            why: why.clone(),
-        })
+        self.refused_reloads
+            .iter()
+            .map(|(zone, (since, why))| view::RefusedReload {
+                zone: zone.as_ref().map(ToString::to_string),
+                since: *since,
+                why: why.clone(),
+            })
     }
 
     pub(crate) fn set_unconfirmed(&mut self, unconfirmed: Option<view::Unconfirmed>) {
@@ -80,16 +90,32 @@ impl ReportedFacts {
 
     /// Why newer geolocation data cannot be loaded; `None` if it was.
     pub fn geo_trouble<'a>(&'a self, setup: &'a Setup) -> Option<&'a str> {
-        self.geo_trouble.as_deref().or_else(|| setup.world.latency()?.trouble.as_deref())
+        self.geo_trouble
+            .as_deref()
+            .or_else(|| setup.world.latency()?.trouble.as_deref())
     }
 }
 
 impl Storage {
-    pub(crate) fn changed_at_start(&mut self, setup: &Setup, description: String, by: By, now: Now) {
+    pub(crate) fn changed_at_start(
+        &mut self,
+        setup: &Setup,
+        description: String,
+        by: By,
+        now: Now,
+    ) {
         if self.storeless().is_none() {
             let (owner, reason) = owner_and_reason(Some(by));
             let refused_zones = setup.refused.keys().map(ToString::to_string).collect();
-            self.fact(now.wall, Event::Reloaded { description, owner, reason, refused_zones });
+            self.fact(
+                now.wall,
+                Event::Reloaded {
+                    description,
+                    owner,
+                    reason,
+                    refused_zones,
+                },
+            );
         }
     }
 

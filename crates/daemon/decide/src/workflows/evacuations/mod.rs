@@ -1,4 +1,5 @@
-//! Stores evacuations, and reads the progress of their steps from the journal. The crate `evacuation` has the rules.
+//! Stores evacuations, and reads the progress of their steps from the journal. The crate
+//! `evacuation` has the rules.
 
 mod plan;
 
@@ -6,8 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pointsman_base::{Mono, Now, listed};
-use pointsman_evacuation::{Evacuation, EvacuationState, EvacuationStep, EvacuationView, StepState};
-use pointsman_order::{EvacuationVerb, Goal, OVERRIDE_SPAN_MAX, Order, OrderKind, Refused, RefusedKind};
+use pointsman_evacuation::{
+    Evacuation, EvacuationState, EvacuationStep, EvacuationView, StepState,
+};
+use pointsman_order::{
+    EvacuationVerb, Goal, OVERRIDE_SPAN_MAX, Order, OrderKind, Refused, RefusedKind,
+};
 use pointsman_store_protocol::EVACUATIONS;
 use pointsman_workflow::{Ends, Mark, State};
 use serde_json::Value;
@@ -16,11 +21,13 @@ use crate::events::notice::{Notice, Output};
 use crate::storage::map::Stored;
 use crate::{Event, Planner, Remark, SitesEvent, Storage};
 
-/// A target's checks may fail for a while after a promotion or a release, so a refused start is not final at once.
+/// A target's checks may fail for a while after a promotion or a release, so a refused start is not
+/// final at once.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
 const RETRY_EVERY: Duration = Duration::from_secs(1);
 
-/// The last evacuation of each region. At most one is open, so that two cannot move services towards each other.
+/// The last evacuation of each region. At most one is open, so that two cannot move services
+/// towards each other.
 #[derive(Debug)]
 pub struct Evacuations {
     stored: Stored<Evacuation>,
@@ -68,20 +75,38 @@ impl Evacuations {
     }
 
     pub(crate) fn open(&self) -> Option<&Evacuation> {
-        self.stored.iter().map(|(_, it)| it).find(|it| it.end.is_none())
+        self.stored
+            .iter()
+            .map(|(_, it)| it)
+            .find(|it| it.end.is_none())
     }
 
     /// The open evacuation, if it runs this workflow out of this region.
     pub(crate) fn moving(&self, region: &str, workflow: &str) -> Option<&Evacuation> {
-        self.open().filter(|it| it.steps.iter().any(|it| it.name == workflow && it.from == region))
+        self.open().filter(|it| {
+            it.steps
+                .iter()
+                .any(|it| it.name == workflow && it.from == region)
+        })
     }
 
-    /// Begins an evacuation. A repeated order changes only the options of the open one. Returns the reply.
+    /// Begins an evacuation. A repeated order changes only the options of the open one. Returns the
+    /// reply.
     pub(crate) fn begin(&mut self, new: Evacuation, order: Order) -> String {
         let evacuation = match self.open().cloned() {
-            Some(Evacuation { started, first_index, steps, is_paused, .. }) => {
-                Evacuation { started, first_index, steps, is_paused, ..new }
-            }
+            Some(Evacuation {
+                started,
+                first_index,
+                steps,
+                is_paused,
+                ..
+            }) => Evacuation {
+                started,
+                first_index,
+                steps,
+                is_paused,
+                ..new
+            },
             None => new,
         };
         let what = format!(
@@ -90,7 +115,9 @@ impl Evacuations {
             evacuation.steps.len(),
             evacuation.parallel
         );
-        let reply = evacuation.warnings().fold(what.clone(), |text, it| format!("{text}\nwarning: {it}"));
+        let reply = evacuation
+            .warnings()
+            .fold(what.clone(), |text, it| format!("{text}\nwarning: {it}"));
         self.news.push(News::Ordered(what, order));
         self.refusals.clear();
         self.replace(evacuation);
@@ -105,15 +132,16 @@ impl Evacuations {
         now: Now,
     ) -> Result<String, Refused> {
         let open = self.open().filter(|it| it.region == region).cloned();
-        let open =
-            open.ok_or_else(|| RefusedKind::NotFound.because(format!("`{region}` has no open evacuation")))?;
+        let open = open.ok_or_else(|| {
+            RefusedKind::NotFound.because(format!("`{region}` has no open evacuation"))
+        })?;
         let what = format!(
             "{} {}",
             open.title(),
             match verb {
                 EvacuationVerb::Pause if open.steps.iter().any(|it| it.group.is_some()) =>
-                    "is paused; its running executions continue, and the remaining services of a database that has \
-                     moved cannot write until you resume",
+                    "is paused; its running executions continue, and the remaining services of a \
+                     database that has moved cannot write until you resume",
                 EvacuationVerb::Pause => "is paused; its running executions continue",
                 EvacuationVerb::Resume => "continues",
                 EvacuationVerb::Cancel =>
@@ -123,21 +151,29 @@ impl Evacuations {
         let by = format!("{}: {}", order.owner, order.reason);
         self.news.push(News::Ordered(what.clone(), order));
         match verb {
-            EvacuationVerb::Cancel => self.finish(planner, open, EvacuationState::Cancelled, by, now),
-            _ => self.replace(Evacuation { is_paused: verb == EvacuationVerb::Pause, ..open }),
+            EvacuationVerb::Cancel => {
+                self.finish(planner, open, EvacuationState::Cancelled, by, now)
+            }
+            _ => self.replace(Evacuation {
+                is_paused: verb == EvacuationVerb::Pause,
+                ..open
+            }),
         }
         Ok(what)
     }
 
     fn replace(&mut self, evacuation: Evacuation) {
-        self.stored.set(&evacuation.region.clone(), Some(evacuation));
+        self.stored
+            .set(&evacuation.region.clone(), Some(evacuation));
         self.reviewed = None;
     }
 
     pub(crate) fn due(&mut self, planner: Planner<'_>, now: Now) -> Option<Due> {
         let head = planner.situation.storage.head();
         if !planner.situation.storage.decides()
-            || self.reviewed.is_some_and(|(at, seen)| seen == head && now.mono.since(at) < RETRY_EVERY / 2)
+            || self
+                .reviewed
+                .is_some_and(|(at, seen)| seen == head && now.mono.since(at) < RETRY_EVERY / 2)
         {
             return None;
         }
@@ -151,32 +187,68 @@ impl Evacuations {
             let drains = open.goal != Goal::Return
                 && states.iter().all(|it| *it == StepState::Moved)
                 && planner.latecomers(open).is_empty();
-            let order = if drains { open.region_order(now.wall) } else { None };
+            let order = if drains {
+                open.region_order(now.wall)
+            } else {
+                None
+            };
             return Some(Due::End(order.map(|it| open.signed(it))));
         }
         if planner.situation.obstacle_to_steps(open).is_some() {
             return None;
         }
-        for (&at, _) in self.refusals.iter().filter(|(_, it)| now.mono.since(it.last) >= RETRY_EVERY) {
+        for (&at, _) in self
+            .refusals
+            .iter()
+            .filter(|(_, it)| now.mono.since(it.last) >= RETRY_EVERY)
+        {
             if let StepState::Refused(_) = states[at] {
                 states[at] = planner.observe(open, &open.steps[at]);
             }
         }
-        let start = |at: usize| (at, open.signed(open.steps[at].order()), mark(open, &open.steps[at]));
-        Some(Due::Steps(open.next(&states).into_iter().map(start).collect()))
+        let start = |at: usize| {
+            (
+                at,
+                open.signed(open.steps[at].order()),
+                mark(open, &open.steps[at]),
+            )
+        };
+        Some(Due::Steps(
+            open.next(&states).into_iter().map(start).collect(),
+        ))
     }
 
     pub(crate) fn note_start(&mut self, step: usize, refused: Option<Refused>, now: Mono) {
         let first = self.refusals.remove(&step).map_or(now, |it| it.first);
-        self.refusals.extend(refused.map(|it| (step, Refusal { first, last: now, why: it.message })));
+        self.refusals.extend(refused.map(|it| {
+            (
+                step,
+                Refusal {
+                    first,
+                    last: now,
+                    why: it.message,
+                },
+            )
+        }));
         self.reviewed = None;
     }
 
     /// Ends the open evacuation. `drained`: the reply to its drain.
-    pub(crate) fn end(&mut self, planner: Planner<'_>, drained: Option<Result<String, Refused>>, now: Now) {
-        let Some(open) = self.open().cloned() else { return };
+    pub(crate) fn end(
+        &mut self,
+        planner: Planner<'_>,
+        drained: Option<Result<String, Refused>>,
+        now: Now,
+    ) {
+        let Some(open) = self.open().cloned() else {
+            return;
+        };
         let states = self.states(planner, &open);
-        let failed = open.steps.iter().zip(&states).filter(|(_, it)| matches!(it, StepState::Failed(_)));
+        let failed = open
+            .steps
+            .iter()
+            .zip(&states)
+            .filter(|(_, it)| matches!(it, StepState::Failed(_)));
         let failed = Vec::from_iter(failed.map(|(it, _)| &it.name));
         let latecomers = planner.latecomers(&open);
         let (state, result) = match drained {
@@ -187,7 +259,10 @@ impl Evacuations {
             }
             None if failed.is_empty() && !latecomers.is_empty() => (
                 EvacuationState::Failed,
-                format!("clients of {} are still sent there: repeat the order", listed(&latecomers)),
+                format!(
+                    "clients of {} are still sent there: repeat the order",
+                    listed(&latecomers)
+                ),
             ),
             None if failed.is_empty() => (EvacuationState::Succeeded, String::new()),
             None => (
@@ -220,11 +295,22 @@ impl Evacuations {
     #[must_use]
     pub(crate) fn flush(&mut self, storage: &mut Storage, now: Now) -> Vec<Output> {
         let mut outputs = Vec::new();
-        self.stored.take_changes().into_iter().for_each(|(key, value)| storage.remember(key, value.as_ref()));
+        self.stored
+            .take_changes()
+            .into_iter()
+            .for_each(|(key, value)| storage.remember(key, value.as_ref()));
         for news in self.news.drain(..) {
             let (what, owner, reason) = match news {
                 News::Ordered(what, Order { owner, reason, .. }) => (what, owner, reason),
-                News::Ended(EvacuationView { region, state, progress, why, owner, reason, .. }) => {
+                News::Ended(EvacuationView {
+                    region,
+                    state,
+                    progress,
+                    why,
+                    owner,
+                    reason,
+                    ..
+                }) => {
                     let message = format!("{progress}. {owner} had ordered it: {reason}\n{why}");
                     let notice = Notice::new(
                         &format!("evacuation-{region}"),
@@ -240,18 +326,29 @@ impl Evacuations {
                 what: SitesEvent::Evacuation,
                 description: format!("{what} ({owner}: {reason})"),
             }));
-            storage.remark(now.wall, Remark::Evacuation { what, owner, reason });
+            storage.remark(
+                now.wall,
+                Remark::Evacuation {
+                    what,
+                    owner,
+                    reason,
+                },
+            );
         }
         outputs
     }
 
     fn states(&self, planner: Planner<'_>, evacuation: &Evacuation) -> Vec<StepState> {
-        evacuation.states(|at, step| match (planner.observe(evacuation, step), self.refusals.get(&at)) {
-            (state, Some(it)) if state.is_unstarted() && it.last.since(it.first) >= REFUSED_MAX => {
-                StepState::Failed(it.why.clone())
+        evacuation.states(|at, step| {
+            match (planner.observe(evacuation, step), self.refusals.get(&at)) {
+                (state, Some(it))
+                    if state.is_unstarted() && it.last.since(it.first) >= REFUSED_MAX =>
+                {
+                    StepState::Failed(it.why.clone())
+                }
+                (state, Some(it)) if state.is_unstarted() => StepState::Refused(it.why.clone()),
+                (state, _) => state,
             }
-            (state, Some(it)) if state.is_unstarted() => StepState::Refused(it.why.clone()),
-            (state, _) => state,
         })
     }
 
@@ -259,21 +356,30 @@ impl Evacuations {
     pub fn views(&self, planner: Planner<'_>) -> Vec<EvacuationView> {
         let situation = planner.situation;
         // A change of leader takes seconds, and needs no operator.
-        let older = situation
-            .sites
-            .and_then(|it| it.site_without_evacuations().filter(|site| it.leader().as_deref() == Some(site)));
+        let older = situation.sites.and_then(|it| {
+            it.site_without_evacuations()
+                .filter(|site| it.leader().as_deref() == Some(site))
+        });
         let obstacle = |it| {
-            older
-                .and(situation.obstacle_to_evacuations())
-                .or_else(|| if situation.is_switched_off() { situation.obstacle_to_steps(it) } else { None })
+            older.and(situation.obstacle_to_evacuations()).or_else(|| {
+                if situation.is_switched_off() {
+                    situation.obstacle_to_steps(it)
+                } else {
+                    None
+                }
+            })
         };
-        let mut views =
-            Vec::from_iter(self.stored.iter().map(|(_, it)| it.view(self.states(planner, it), obstacle(it))));
+        let mut views = Vec::from_iter(
+            self.stored
+                .iter()
+                .map(|(_, it)| it.view(self.states(planner, it), obstacle(it))),
+        );
         views.sort_by_key(|it| it.started);
         views
     }
 
-    /// The orders that an order to begin or steer an evacuation stands for, and the digest of their moves.
+    /// The orders that an order to begin or steer an evacuation stands for, and the digest of their
+    /// moves.
     ///
     /// # Errors
     /// The order would be refused.
@@ -308,7 +414,8 @@ fn mark(evacuation: &Evacuation, step: &EvacuationStep) -> Mark {
 }
 
 impl Planner<'_> {
-    /// The services that a drain would leave behind after all steps, because they were added or dialled back meanwhile.
+    /// The services that a drain would leave behind after all steps, because they were added or
+    /// dialled back meanwhile.
     fn latecomers(&self, evacuation: &Evacuation) -> Vec<&str> {
         let config = &self.situation.setup.config;
         let drained = if matches!(evacuation.goal, Goal::DrainFor(_)) {
@@ -316,13 +423,21 @@ impl Planner<'_> {
         } else {
             None
         };
-        let services = drained.into_iter().flat_map(|id| self.situation.staying(id).services);
+        let services = drained
+            .into_iter()
+            .flat_map(|id| self.situation.staying(id).services);
         services.map(|id| &**config.services.name(id)).collect()
     }
 
-    /// How far a step has come. An execution that a trigger or an operator has started counts like its own.
+    /// How far a step has come. An execution that a trigger or an operator has started counts like
+    /// its own.
     fn observe(&self, evacuation: &Evacuation, step: &EvacuationStep) -> StepState {
-        let crate::Situation { setup, engine, traffic, .. } = self.situation;
+        let crate::Situation {
+            setup,
+            engine,
+            traffic,
+            ..
+        } = self.situation;
         let config = &setup.config;
         if let Some(shares) = &step.shares {
             let is_done = config.services.id(&step.name).is_none_or(|id| {
@@ -332,20 +447,31 @@ impl Planner<'_> {
                         .id(&step.from)
                         .is_some_and(|from| !traffic.is_dialled_to(config, id, from))
             });
-            return if is_done { StepState::Moved } else { StepState::Pending };
+            return if is_done {
+                StepState::Moved
+            } else {
+                StepState::Pending
+            };
         }
         match engine.open_of(&step.name) {
             Some((id, true)) => return StepState::Waiting(id.to_string()),
             _ if engine.runs(&step.name) => return StepState::Running,
             _ => {}
         }
-        let ends = config.regions.id(&step.to).zip(config.regions.id(&step.from));
-        let Some((workflow, (activate, deactivate))) = setup.fleet.position(&step.name).zip(ends) else {
+        let ends = config
+            .regions
+            .id(&step.to)
+            .zip(config.regions.id(&step.from));
+        let Some((workflow, (activate, deactivate))) = setup.fleet.position(&step.name).zip(ends)
+        else {
             return StepState::Failed(
                 "the workflow or one of its regions was removed from the configuration".to_owned(),
             );
         };
-        match engine.last_ended(&step.name).filter(|it| it.id.number() >= Some(evacuation.first_index)) {
+        match engine
+            .last_ended(&step.name)
+            .filter(|it| it.id.number() >= Some(evacuation.first_index))
+        {
             Some(it) if it.activate == step.from => {
                 StepState::Failed(format!("{} has run in the opposite direction", it.id))
             }
@@ -368,7 +494,15 @@ impl Planner<'_> {
             None if engine.has_mark(&mark(evacuation, step)) => {
                 StepState::Failed("its execution has not moved everything".to_owned())
             }
-            None if self.promotions_for(workflow, Ends { activate, deactivate }).count()
+            None if self
+                .promotions_for(
+                    workflow,
+                    Ends {
+                        activate,
+                        deactivate,
+                    },
+                )
+                .count()
                 == setup.fleet[workflow].promoted.len().max(1) =>
             {
                 StepState::Stranded

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pointsman_base::{ClusterId, Health, Now, RegionId, no_such};
 use pointsman_evacuation::{Departed, Evacuation, EvacuationStep};
-use pointsman_order::{Goal, OVERRIDE_SPAN_MAX, Order, OrderGuard, OrderKind, Refused, RefusedKind};
+use pointsman_order::{
+    Goal, OVERRIDE_SPAN_MAX, Order, OrderGuard, OrderKind, Refused, RefusedKind,
+};
 use pointsman_routing::Setup;
 use pointsman_workflow::EXECUTIONS_MAX;
 
@@ -23,23 +25,33 @@ impl Evacuations {
         order: &Order,
         now: Now,
     ) -> Result<Evacuation, Refused> {
-        let OrderKind::Evacuate { region, goal, parallel, authorised, even_if_empty, even_if_overloaded } =
-            order.what.clone()
+        let OrderKind::Evacuate {
+            region,
+            goal,
+            parallel,
+            authorised,
+            even_if_empty,
+            even_if_overloaded,
+        } = order.what.clone()
         else {
             return Err(RefusedKind::Invalid.because("the order begins no evacuation"));
         };
         let config = &situation.setup.config;
         let id = situation.region(&region)?;
         if !(1..=EXECUTIONS_MAX).contains(&(parallel as usize)) {
-            return Err(
-                RefusedKind::Invalid.because(format!("`--parallel` must be between 1 and {EXECUTIONS_MAX}"))
-            );
+            return Err(RefusedKind::Invalid.because(format!(
+                "`--parallel` must be between 1 and {EXECUTIONS_MAX}"
+            )));
         }
         if let Some(open) = self.open().filter(|it| !it.is_like(&region, &goal)) {
             return Err(Refused::conflict(format!(
                 "{} is not over: {}, or run `pointsman evacuation cancel {} --reason \"…\"`",
                 open.title(),
-                if open.is_paused { "resume it" } else { "wait for it" },
+                if open.is_paused {
+                    "resume it"
+                } else {
+                    "wait for it"
+                },
                 open.region
             )));
         }
@@ -51,13 +63,17 @@ impl Evacuations {
         });
         let mut departed = earlier.map(|it| it.departed.clone()).unwrap_or_default();
         let steps = match &goal {
-            Goal::DrainFor(_) => situation.steps_out(id, &mut departed, now).map_err(Refused::conflict)?,
+            Goal::DrainFor(_) => situation
+                .steps_out(id, &mut departed, now)
+                .map_err(Refused::conflict)?,
             Goal::Return if departed == Departed::default() => {
                 return Err(Refused::conflict(format!(
                     "no evacuation has moved anything out of {region}: release it without `--move`"
                 )));
             }
-            Goal::Return => situation.steps_home(id, &departed, now).map_err(Refused::conflict)?,
+            Goal::Return => situation
+                .steps_home(id, &departed, now)
+                .map_err(Refused::conflict)?,
             Goal::Database(name) => {
                 let unknown = || {
                     RefusedKind::NotFound.because(no_such(
@@ -67,8 +83,16 @@ impl Evacuations {
                     ))
                 };
                 let clusters = [config.clusters.id(name).ok_or_else(unknown)?].into();
-                let staying = situation.staying_of(Staying { clusters, ..Staying::default() }, id);
-                let steps = situation.steps_for(staying, id, None, now).map_err(Refused::conflict)?;
+                let staying = situation.staying_of(
+                    Staying {
+                        clusters,
+                        ..Staying::default()
+                    },
+                    id,
+                );
+                let steps = situation
+                    .steps_for(staying, id, None, now)
+                    .map_err(Refused::conflict)?;
                 if steps.is_empty() {
                     return Err(Refused::conflict(format!(
                         "no workflow has anything of `{name}` to move out of {region}"
@@ -97,7 +121,9 @@ impl Evacuations {
                 "the moves have changed since your permissions were checked: give the order again",
             ));
         }
-        situation.check_evacuation(&evacuation, now).map(|()| evacuation)
+        situation
+            .check_evacuation(&evacuation, now)
+            .map(|()| evacuation)
     }
 }
 
@@ -105,15 +131,21 @@ impl Situation<'_> {
     /// Why the daemon cannot carry out any evacuation now.
     pub fn obstacle_to_evacuations(&self) -> Option<String> {
         let older = self.sites.and_then(|it| it.site_without_evacuations());
-        let older =
-            older.map(|site| format!("{site} runs a release that cannot continue an evacuation: upgrade it"));
+        let older = older.map(|site| {
+            format!("{site} runs a release that cannot continue an evacuation: upgrade it")
+        });
         older.or_else(|| {
-            self.storage.store_trouble().map(|why| format!("an evacuation cannot be stored: {why}"))
+            self.storage
+                .store_trouble()
+                .map(|why| format!("an evacuation cannot be stored: {why}"))
         })
     }
 
     fn check_evacuation(&self, evacuation: &Evacuation, now: Now) -> Result<(), Refused> {
-        if let Some(why) = self.obstacle_to_evacuations().or_else(|| self.obstacle_to_steps(evacuation)) {
+        if let Some(why) = self
+            .obstacle_to_evacuations()
+            .or_else(|| self.obstacle_to_steps(evacuation))
+        {
             return Err(RefusedKind::Unavailable.because(why));
         }
         if self.sites.is_some() && serde_json::json!(evacuation).to_string().len() > OCTETS_MAX {
@@ -123,7 +155,11 @@ impl Situation<'_> {
             ));
         }
         // The moves may end the objections of the drain's guards, so those apply only at the end.
-        let drain = if evacuation.goal == Goal::Return { None } else { evacuation.region_order(now.wall) };
+        let drain = if evacuation.goal == Goal::Return {
+            None
+        } else {
+            evacuation.region_order(now.wall)
+        };
         let drain = drain.map(|it| {
             if evacuation.steps.is_empty() {
                 it
@@ -131,7 +167,9 @@ impl Situation<'_> {
                 OrderGuard::ALL.into_iter().fold(it, OrderKind::overriding)
             }
         });
-        drain.map_or(Ok(()), |it| self.validate_order(&evacuation.signed(it), now).map(drop))
+        drain.map_or(Ok(()), |it| {
+            self.validate_order(&evacuation.signed(it), now).map(drop)
+        })
     }
 
     /// Why no workflow of an evacuation can start now.
@@ -151,11 +189,24 @@ impl Situation<'_> {
     ) -> Result<Vec<EvacuationStep>, String> {
         let config = &self.setup.config;
         let staying = self.staying(region);
-        departed.services.extend(staying.services.iter().map(|id| config.services.name(*id).to_string()));
-        departed.databases.extend(staying.clusters.iter().map(|id| config.clusters.name(*id).to_string()));
+        departed.services.extend(
+            staying
+                .services
+                .iter()
+                .map(|id| config.services.name(*id).to_string()),
+        );
+        departed.databases.extend(
+            staying
+                .clusters
+                .iter()
+                .map(|id| config.clusters.name(*id).to_string()),
+        );
         let steps = self.steps_for(staying, region, None, now)?;
         for step in steps.iter().filter(|it| it.shares.is_some()) {
-            let dial = config.services.id(&step.name).and_then(|id| self.traffic.dial(id));
+            let dial = config
+                .services
+                .id(&step.name)
+                .and_then(|id| self.traffic.dial(id));
             departed.services.remove(&step.name);
             departed.dials.insert(
                 step.name.clone(),
@@ -173,20 +224,35 @@ impl Situation<'_> {
     ) -> Result<Vec<EvacuationStep>, String> {
         let config = &self.setup.config;
         let away = |name: &String| {
-            config.services.id(name).filter(|id| !self.traffic.is_dialled_to(config, *id, home))
+            config
+                .services
+                .id(name)
+                .filter(|id| !self.traffic.is_dialled_to(config, *id, home))
         };
         let wanted = Staying {
             services: departed.services.iter().filter_map(away).collect(),
-            clusters: departed.databases.iter().filter_map(|it| config.clusters.id(it)).collect(),
+            clusters: departed
+                .databases
+                .iter()
+                .filter_map(|it| config.clusters.id(it))
+                .collect(),
         };
         let mut steps = Vec::new();
         for from in config.regions.ids().filter(|it| *it != home) {
-            steps.extend(self.steps_for(self.staying_of(wanted.clone(), from), from, Some(home), now)?);
+            steps.extend(self.steps_for(
+                self.staying_of(wanted.clone(), from),
+                from,
+                Some(home),
+                now,
+            )?);
         }
         for shares in steps.iter_mut().filter_map(|it| it.shares.as_mut()) {
             *shares = [(config.regions.name(home).to_string(), 100)].into();
         }
-        let dials = departed.dials.iter().filter(|(name, _)| away(name).is_some());
+        let dials = departed
+            .dials
+            .iter()
+            .filter(|(name, _)| away(name).is_some());
         steps.extend(dials.map(|(name, shares)| EvacuationStep {
             name: name.clone(),
             shares: Some(shares.clone()),
@@ -200,7 +266,10 @@ impl Situation<'_> {
         let fleet = &self.setup.fleet;
         let all = self.staying(region);
         let clusters = fleet.linked(wanted.clusters);
-        let services = clusters.iter().flat_map(|id| fleet.users(*id)).chain(wanted.services);
+        let services = clusters
+            .iter()
+            .flat_map(|id| fleet.users(*id))
+            .chain(wanted.services);
         Staying {
             services: services.filter(|id| all.services.contains(id)).collect(),
             clusters: &clusters & &all.clusters,
@@ -219,36 +288,60 @@ impl Situation<'_> {
             from: self.setup.config.regions.name(from).to_string(),
             ..EvacuationStep::default()
         };
-        let each =
-            self.ways_for(staying, from, home, now).into_iter().map(
-                |WayOut { what, order, why }| match order {
-                    Some(OrderKind::Run { workflow, activate: Some(to), .. }) => {
-                        let was_healthy = self.health_for(&workflow, from) == Health::Healthy;
-                        Ok(EvacuationStep { to, was_healthy, ..step(workflow) })
-                    }
-                    Some(OrderKind::Dial { service, shares, .. }) => {
-                        Ok(EvacuationStep { shares: Some(shares), ..step(service) })
-                    }
-                    _ => Err(format!(
-                        "nothing was moved, because {} cannot be moved: {why}",
-                        what.join(" and ")
-                    )),
-                },
-            );
+        let each = self.ways_for(staying, from, home, now).into_iter().map(
+            |WayOut { what, order, why }| match order {
+                Some(OrderKind::Run {
+                    workflow,
+                    activate: Some(to),
+                    ..
+                }) => {
+                    let was_healthy = self.health_for(&workflow, from) == Health::Healthy;
+                    Ok(EvacuationStep {
+                        to,
+                        was_healthy,
+                        ..step(workflow)
+                    })
+                }
+                Some(OrderKind::Dial {
+                    service, shares, ..
+                }) => Ok(EvacuationStep {
+                    shares: Some(shares),
+                    ..step(service)
+                }),
+                _ => Err(format!(
+                    "nothing was moved, because {} cannot be moved: {why}",
+                    what.join(" and ")
+                )),
+            },
+        );
         each.collect()
     }
 }
 
 /// Adds the dependencies and the groups, and sorts the steps.
-fn linked(Setup { config, fleet, .. }: &Setup, mut steps: Vec<EvacuationStep>) -> Vec<EvacuationStep> {
-    let runs = steps.iter().enumerate().filter(|(_, it)| it.shares.is_none());
-    let by_workflow = BTreeMap::from_iter(runs.filter_map(|(at, it)| Some((fleet.position(&it.name)?, at))));
+fn linked(
+    Setup { config, fleet, .. }: &Setup,
+    mut steps: Vec<EvacuationStep>,
+) -> Vec<EvacuationStep> {
+    let runs = steps
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.shares.is_none());
+    let by_workflow =
+        BTreeMap::from_iter(runs.filter_map(|(at, it)| Some((fleet.position(&it.name)?, at))));
     let mut groups: BTreeMap<ClusterId, ClusterId> = BTreeMap::new();
     for (&workflow, &at) in &by_workflow {
         steps[at].after = fleet.dependencies(workflow, |it| by_workflow.get(&it).copied());
-        let Some(&first) = fleet[workflow].shared.first() else { continue };
+        let Some(&first) = fleet[workflow].shared.first() else {
+            continue;
+        };
         if !groups.contains_key(&first) {
-            groups.extend(fleet.linked(BTreeSet::from([first])).into_iter().map(|it| (it, first)));
+            groups.extend(
+                fleet
+                    .linked(BTreeSet::from([first]))
+                    .into_iter()
+                    .map(|it| (it, first)),
+            );
         }
         steps[at].group = Some(config.clusters.name(groups[&first]).to_string());
     }

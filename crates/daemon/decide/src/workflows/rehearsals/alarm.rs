@@ -26,9 +26,11 @@ const REASONS_MAX: usize = 5;
 /// What the channels know about each workflow, and since when its result has differed from that.
 #[derive(Debug, Default)]
 pub(crate) struct RehearsalAlarm {
-    /// Stored, so that a restart or another leader neither repeats a message nor forgets the recovery.
+    /// Stored, so that a restart or another leader neither repeats a message nor forgets the
+    /// recovery.
     notified: BTreeMap<String, Notified>,
-    /// The workflows that have been seen to recover unattended. For the others a question is normal.
+    /// The workflows that have been seen to recover unattended. For the others a question is
+    /// normal.
     unattended: BTreeSet<String>,
     /// For each result that the channels do not know: how long it must last, and when it began.
     changed: BTreeMap<String, (Duration, Mono)>,
@@ -52,9 +54,16 @@ impl RehearsalAlarm {
 
     /// Continues from the messages of the last leader.
     pub(crate) fn reread(&mut self, state: &BTreeMap<String, Value>) {
-        self.notified = state.get(KEY).and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default();
-        self.unattended
-            .extend(self.notified.iter().filter(|(_, it)| it.was_unattended).map(|(name, _)| name.clone()));
+        self.notified = state
+            .get(KEY)
+            .and_then(|it| BTreeMap::deserialize(it).ok())
+            .unwrap_or_default();
+        self.unattended.extend(
+            self.notified
+                .iter()
+                .filter(|(_, it)| it.was_unattended)
+                .map(|(name, _)| name.clone()),
+        );
     }
 
     #[must_use]
@@ -77,33 +86,56 @@ impl RehearsalAlarm {
         let mut notices = Vec::new();
         let mut ended: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for workflow in &better {
-            let incidents = self.notified.remove(workflow).into_iter().flat_map(|it| it.incidents);
+            let incidents = self
+                .notified
+                .remove(workflow)
+                .into_iter()
+                .flat_map(|it| it.incidents);
             incidents.for_each(|incident| ended.entry(incident).or_default().push(workflow));
         }
         for (incident, workflows) in ended {
-            let is_settled = !self.notified.values().any(|it| it.incidents.contains(&incident));
-            let present =
-                workflows.iter().filter_map(|name| Some((*name, Rehearsal::worst(results.get(*name)?)?)));
-            let message =
-                format!("The risk to the failover of {} has ended.{}", listed(&workflows), reasons(present));
-            let state =
-                if is_settled { "resolved".to_owned() } else { format!("improved-{}", now.wall.as_second()) };
+            let is_settled = !self
+                .notified
+                .values()
+                .any(|it| it.incidents.contains(&incident));
+            let present = workflows
+                .iter()
+                .filter_map(|name| Some((*name, Rehearsal::worst(results.get(*name)?)?)));
+            let message = format!(
+                "The risk to the failover of {} has ended.{}",
+                listed(&workflows),
+                reasons(present)
+            );
+            let state = if is_settled {
+                "resolved".to_owned()
+            } else {
+                format!("improved-{}", now.wall.as_second())
+            };
             notices.push(Notice::new(&incident, &state, &message, is_settled).stored());
         }
 
         let incident = format!("unready-{}", now.wall.as_second());
         for (workflow, rehearsal) in &worse {
-            let mut incidents = self.notified.remove(*workflow).map(|it| it.incidents).unwrap_or_default();
+            let mut incidents = self
+                .notified
+                .remove(*workflow)
+                .map(|it| it.incidents)
+                .unwrap_or_default();
             incidents.push(incident.clone());
             let was_unattended = self.unattended.contains(*workflow);
             self.notified.insert(
                 (*workflow).to_owned(),
-                Notified { result: rehearsal.result, was_unattended, incidents },
+                Notified {
+                    result: rehearsal.result,
+                    was_unattended,
+                    incidents,
+                },
             );
         }
         if !worse.is_empty() {
             let message = format!(
-                "Clients of {} are at risk in the next outage.{}\nFor details: pointsman workflow ready",
+                "Clients of {} are at risk in the next outage.{}\n\
+                 For details: pointsman workflow ready",
                 listed(&Vec::from_iter(worse.iter().map(|(workflow, _)| workflow))),
                 reasons(worse.into_iter())
             );
@@ -113,24 +145,34 @@ impl RehearsalAlarm {
         notices
     }
 
-    /// The workflows that have been worse for long enough, and those that have been normal for long enough.
+    /// The workflows that have been worse for long enough, and those that have been normal for long
+    /// enough.
     fn lasting_changes<'a>(
         &mut self,
         results: &'a Rehearsals,
         now: Mono,
     ) -> (Vec<(&'a str, &'a Rehearsal)>, Vec<String>) {
-        let mut better =
-            Vec::from_iter(self.notified.keys().filter(|name| !results.contains_key(*name)).cloned());
+        let mut better = Vec::from_iter(
+            self.notified
+                .keys()
+                .filter(|name| !results.contains_key(*name))
+                .cloned(),
+        );
         let mut worse = Vec::new();
         let earlier = std::mem::take(&mut self.changed);
         self.unattended.retain(|name| results.contains_key(name));
         for (workflow, all) in results {
             let worst = Rehearsal::worst(all.iter().filter(|it| !it.by_design && !it.pending));
-            if worst.is_some_and(|it| it.result == Survival::Recovers) && !self.unattended.contains(workflow)
+            if worst.is_some_and(|it| it.result == Survival::Recovers)
+                && !self.unattended.contains(workflow)
             {
                 self.unattended.insert(workflow.clone());
             }
-            let normal = if self.unattended.contains(workflow) { Survival::Recovers } else { Survival::Asks };
+            let normal = if self.unattended.contains(workflow) {
+                Survival::Recovers
+            } else {
+                Survival::Asks
+            };
             let bad = worst.filter(|it| it.result > normal);
             let wait = match (bad, self.notified.get(workflow)) {
                 (None, None) => continue,
@@ -146,8 +188,10 @@ impl RehearsalAlarm {
                 (Some(_), _) => WORSE_FOR,
                 (None, Some(_)) => BETTER_FOR,
             };
-            let since =
-                earlier.get(workflow).filter(|(before, _)| *before == wait).map_or(now, |(_, since)| *since);
+            let since = earlier
+                .get(workflow)
+                .filter(|(before, _)| *before == wait)
+                .map_or(now, |(_, since)| *since);
             self.changed.insert(workflow.clone(), (wait, since));
             match bad {
                 _ if now.since(since) < wait => {}

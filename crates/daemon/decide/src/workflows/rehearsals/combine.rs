@@ -1,4 +1,5 @@
-//! Combines the rehearsals of all sites. Any surviving site may become the leader, so the worst result counts.
+//! Combines the rehearsals of all sites. Any surviving site may become the leader, so the worst
+//! result counts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::situation::Situation;
 use crate::view::SiteFault;
 use crate::view::reported::{Rehearsed, ReportedFacts};
 
-/// The time for etcd to elect a leader, and for a site to take over, apart from the lease of the lost site.
+/// The time for etcd to elect a leader, and for a site to take over, apart from the lease of the
+/// lost site.
 const TAKEOVER: Duration = Duration::from_secs(10);
 /// Most bytes of results that a site publishes. etcd refuses requests above 1.5 MB.
 const PUBLISHED_MAX: usize = 400_000;
@@ -30,7 +32,8 @@ pub struct SiteFacts {
     disarmed: Option<String>,
     /// By region: the best result that the voting sites allow, and why.
     votes: BTreeMap<String, (Survival, String)>,
-    /// By database: why a promotion would wait for the replay of the log. One test of the servers cannot show that.
+    /// By database: why a promotion would wait for the replay of the log. One test of the servers
+    /// cannot show that.
     backlogs: BTreeMap<String, String>,
     faults: Vec<SiteFault>,
     peers: Vec<PeerTests>,
@@ -49,7 +52,8 @@ impl Published {
     fn new(own: &Rehearsals, faults: &[SiteFault]) -> Self {
         let mut alike: BTreeMap<&Rehearsal, Vec<String>> = BTreeMap::new();
         for (workflow, all) in own {
-            all.iter().for_each(|it| alike.entry(it).or_default().push(workflow.clone()));
+            all.iter()
+                .for_each(|it| alike.entry(it).or_default().push(workflow.clone()));
         }
         let mut alike = Vec::from_iter(alike);
         let mut size = 0;
@@ -59,7 +63,9 @@ impl Published {
             size <= PUBLISHED_MAX
         });
         Self {
-            rehearsals: fitting.map(|(it, workflows)| (it.clone(), workflows)).collect(),
+            rehearsals: fitting
+                .map(|(it, workflows)| (it.clone(), workflows))
+                .collect(),
             faults: faults.to_vec(),
         }
     }
@@ -67,7 +73,9 @@ impl Published {
     fn by_workflow(&self) -> Rehearsals {
         let mut all = Rehearsals::new();
         for (rehearsal, workflows) in &self.rehearsals {
-            workflows.iter().for_each(|name| all.entry(name.clone()).or_default().push(rehearsal.clone()));
+            workflows
+                .iter()
+                .for_each(|name| all.entry(name.clone()).or_default().push(rehearsal.clone()));
         }
         all
     }
@@ -80,46 +88,94 @@ impl SiteFacts {
         reported: &ReportedFacts,
         channels: Vec<SiteFault>,
     ) -> Self {
-        let Situation { setup, storage, sites, arming, .. } = situation;
+        let Situation {
+            setup,
+            storage,
+            sites,
+            arming,
+            ..
+        } = situation;
         let config = &setup.config;
         let votes = config.regions.ids().filter_map(|region| {
-            let too_few = situation.too_few_voting_sites(region).map(|why| (Survival::Asks, why));
+            let too_few = situation
+                .too_few_voting_sites(region)
+                .map(|why| (Survival::Asks, why));
             let absent = || Some((Survival::Fails, sites?.lacks_voters(config, region)?));
-            Some((config.regions.name(region).to_string(), too_few.or_else(absent)?))
+            Some((
+                config.regions.name(region).to_string(),
+                too_few.or_else(absent)?,
+            ))
         });
         let closed = match sites {
-            Some(sites) => sites.trouble().map(|why| format!("the shared store cannot be used: {why}")),
-            None => {
-                storage.store_trouble().or(storage.storeless()).map(|why| format!("the store fails: {why}"))
-            }
+            Some(sites) => sites
+                .trouble()
+                .map(|why| format!("the shared store cannot be used: {why}")),
+            None => storage
+                .store_trouble()
+                .or(storage.storeless())
+                .map(|why| format!("the store fails: {why}")),
         };
-        let listeners =
-            reported.listener_faults().iter().map(|it| format!("`{}` has a fault: {}", it.listener, it.why));
-        let reloads = reported.refused_reloads().map(|it| format!("its files were not applied: {}", it.why));
-        let zones = setup.refused.keys().map(|zone| format!("{zone} {}", setup.in_place_of(zone)));
-        let disk = storage.disk_trouble().map(|why| format!("it cannot write to its state directory: {why}"));
+        let listeners = reported
+            .listener_faults()
+            .iter()
+            .map(|it| format!("`{}` has a fault: {}", it.listener, it.why));
+        let reloads = reported
+            .refused_reloads()
+            .map(|it| format!("its files were not applied: {}", it.why));
+        let zones = setup
+            .refused
+            .keys()
+            .map(|zone| format!("{zone} {}", setup.in_place_of(zone)));
+        let disk = storage
+            .disk_trouble()
+            .map(|why| format!("it cannot write to its state directory: {why}"));
         let others = listeners.chain(disk).chain(reloads).chain(zones);
-        let others = others.map(|why| SiteFault { site: config.site.name.clone(), channel: None, why });
-        let backlogs =
-            oversight.protection().into_iter().filter(|it| it.reason == Some(Unprotected::NotApplying));
+        let others = others.map(|why| SiteFault {
+            site: config.site.name.clone(),
+            channel: None,
+            why,
+        });
+        let backlogs = oversight
+            .protection()
+            .into_iter()
+            .filter(|it| it.reason == Some(Unprotected::NotApplying));
         Self {
             closed,
-            disarmed: if storage.decides() { arming.disarmed() } else { None },
+            disarmed: if storage.decides() {
+                arming.disarmed()
+            } else {
+                None
+            },
             votes: votes.collect(),
             backlogs: backlogs.map(|it| (it.cluster, it.why)).collect(),
-            faults: channels.into_iter().chain(others).take(FAULTS_MAX).collect(),
+            faults: channels
+                .into_iter()
+                .chain(others)
+                .take(FAULTS_MAX)
+                .collect(),
             peers: sites.map(|sites| sites.peer_tests()).unwrap_or_default(),
         }
     }
 
     /// `own`: this site's rehearsals. `store_doubt`: why etcd may not survive the loss of a region.
-    pub fn combine(&self, setup: &Setup, mut own: Rehearsals, store_doubt: Option<&str>) -> Rehearsed {
+    pub fn combine(
+        &self,
+        setup: &Setup,
+        mut own: Rehearsals,
+        store_doubt: Option<&str>,
+    ) -> Rehearsed {
         let config = &setup.config;
         for workflow in &setup.workflows {
-            let disarmed = if workflow.clusters().is_empty() { None } else { self.disarmed.as_ref() };
+            let disarmed = if workflow.clusters().is_empty() {
+                None
+            } else {
+                self.disarmed.as_ref()
+            };
             let closed = self.closed.as_ref().or(disarmed);
-            let backlog =
-                workflow.clusters().into_iter().find_map(|id| self.backlogs.get(&**config.clusters.name(id)));
+            let backlog = workflow
+                .clusters()
+                .into_iter()
+                .find_map(|id| self.backlogs.get(&**config.clusters.name(id)));
             for rehearsal in own.get_mut(&workflow.name).into_iter().flatten() {
                 backlog.inspect(|why| rehearsal.limit_to(Survival::Unknown, why));
                 closed.inspect(|why| rehearsal.limit_to(Survival::Fails, why));
@@ -130,32 +186,50 @@ impl SiteFacts {
                 }
             }
         }
-        let published = serde_json::json!(Published::new(&own, &self.faults)).to_string().into();
+        let published = serde_json::json!(Published::new(&own, &self.faults))
+            .to_string()
+            .into();
 
         let mut leaders =
             Vec::from_iter((config.mode == Mode::Act).then_some((config.site.name.as_str(), own)));
         let mut faults = Vec::new();
         for peer in &self.peers {
-            let theirs: Published =
-                peer.text.as_ref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-            leaders.extend(peer.acts.then(|| (peer.site.as_str(), theirs.by_workflow())));
+            let theirs: Published = peer
+                .text
+                .as_ref()
+                .and_then(|text| serde_json::from_str(text).ok())
+                .unwrap_or_default();
+            leaders.extend(
+                peer.acts
+                    .then(|| (peer.site.as_str(), theirs.by_workflow())),
+            );
             faults.extend(theirs.faults);
         }
 
-        let rehearsals = setup.workflows.iter().zip(&config.workflows).filter_map(|(workflow, use_)| {
-            let trigger = use_.when.iter().find(|trigger| trigger.is_for_loss())?;
-            let losses = match leaders.iter().find_map(|(_, all)| all.get(&workflow.name)) {
-                Some(all) => all.iter().map(|it| it.lost.clone()).collect(),
-                None => vec![AssumedLoss {
-                    region: config.regions.name(trigger.region).to_string(),
-                    writer_of: None,
-                }],
-            };
-            let each =
-                losses.into_iter().map(|lost| self.at_all_sites(config, &leaders, &workflow.name, lost));
-            Some((workflow.name.clone(), each.collect()))
-        });
-        Rehearsed { rehearsals: rehearsals.collect(), faults, published }
+        let rehearsals =
+            setup
+                .workflows
+                .iter()
+                .zip(&config.workflows)
+                .filter_map(|(workflow, use_)| {
+                    let trigger = use_.when.iter().find(|trigger| trigger.is_for_loss())?;
+                    let losses = match leaders.iter().find_map(|(_, all)| all.get(&workflow.name)) {
+                        Some(all) => all.iter().map(|it| it.lost.clone()).collect(),
+                        None => vec![AssumedLoss {
+                            region: config.regions.name(trigger.region).to_string(),
+                            writer_of: None,
+                        }],
+                    };
+                    let each = losses
+                        .into_iter()
+                        .map(|lost| self.at_all_sites(config, &leaders, &workflow.name, lost));
+                    Some((workflow.name.clone(), each.collect()))
+                });
+        Rehearsed {
+            rehearsals: rehearsals.collect(),
+            faults,
+            published,
+        }
     }
 
     fn at_all_sites(
@@ -167,25 +241,48 @@ impl SiteFacts {
     ) -> Rehearsal {
         let is_lost = |site: &str| {
             lost.writer_of.is_none()
-                && config.site_regions.get(site).is_some_and(|it| **config.regions.name(*it) == lost.region)
+                && config
+                    .site_regions
+                    .get(site)
+                    .is_some_and(|it| **config.regions.name(*it) == lost.region)
         };
         let survivors = leaders.iter().filter(|(site, _)| !is_lost(site));
         let (sites, results): (Vec<&str>, Vec<Rehearsal>) = survivors
             .map(|(site, all)| {
-                let found = all.get(workflow).and_then(|all| all.iter().find(|it| it.lost == lost));
-                let why = "there is no such rehearsal from that site, which may have another configuration or release";
-                (*site, found.cloned().unwrap_or_else(|| Rehearsal::pending(lost.clone(), why)))
+                let found = all
+                    .get(workflow)
+                    .and_then(|all| all.iter().find(|it| it.lost == lost));
+                let why = "there is no such rehearsal from that site, which may have another \
+                           configuration or release";
+                (
+                    *site,
+                    found
+                        .cloned()
+                        .unwrap_or_else(|| Rehearsal::pending(lost.clone(), why)),
+                )
             })
             .unzip();
         let Some(mut worst) = Rehearsal::worst(&results).cloned() else {
-            let outside =
-                if leaders.is_empty() { String::new() } else { format!(" outside {}", lost.region) };
-            let why =
-                self.closed.clone().unwrap_or_else(|| format!("no connected site{outside} has `mode: act`"));
-            return Rehearsal { by_design: leaders.is_empty(), ..Rehearsal::new(lost, Survival::Fails, why) };
+            let outside = if leaders.is_empty() {
+                String::new()
+            } else {
+                format!(" outside {}", lost.region)
+            };
+            let why = self
+                .closed
+                .clone()
+                .unwrap_or_else(|| format!("no connected site{outside} has `mode: act`"));
+            return Rehearsal {
+                by_design: leaders.is_empty(),
+                ..Rehearsal::new(lost, Survival::Fails, why)
+            };
         };
         let affected = Vec::from_iter(
-            sites.iter().zip(&results).filter(|(_, it)| it.result == worst.result).map(|(site, _)| *site),
+            sites
+                .iter()
+                .zip(&results)
+                .filter(|(_, it)| it.result == worst.result)
+                .map(|(site, _)| *site),
         );
         if worst.result != Survival::Recovers
             && affected.len() < leaders.len()

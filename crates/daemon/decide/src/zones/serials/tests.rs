@@ -1,5 +1,5 @@
-//! Runs a primary server over reloads, flips, restarts and crashes, with secondaries that fetch the zone now and
-//! then.
+//! Runs a primary server over reloads, flips, restarts and crashes, with secondaries that fetch the
+//! zone now and then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -24,28 +24,55 @@ use crate::{Daemon, Event, Restored};
 const COUNTED: &str =
     "serial: increment, transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: current_answer}";
 
-/// A configuration with a zone that has these hosts and this serial, and with a service in two regions.
-fn setup(rules: &str, all_down: &str, serial: u32, hosts: &str, before: Option<&Setup>) -> Arc<Setup> {
+/// A configuration with a zone that has these hosts and this serial, and with a service in two
+/// regions.
+fn setup(
+    rules: &str,
+    all_down: &str,
+    serial: u32,
+    hosts: &str,
+    before: Option<&Setup>,
+) -> Arc<Setup> {
     let text = format!(
         "version: 1\nmode: answer\nsite: {{name: a}}\nlisten: {{dns: [], control: c}}\n\
          zones: [{{name: x.test, file: x, {rules}}}]\n\
-         regions:\n  east: {{layers: {{reach: [{{tcp: {{address: '192.0.2.1:80', interval: 10s, fall: 3}}}}]}}}}\n  west: {{}}\n\
-         services:\n  s:\n    names: [s.x.test]\n    policy: {{failover: [east, west]}}\n    all_down: {all_down}\n    \
+         regions:\n  \
+         east: {{layers: {{reach: [{{tcp: {{address: '192.0.2.1:80', interval: 10s, fall: \
+         3}}}}]}}}}\n  west: {{}}\n\
+         services:\n  s:\n    names: [s.x.test]\n    policy: {{failover: [east, west]}}\n    \
+         all_down: {all_down}\n    \
          ttl: {{min: 5s, max: 60s}}\n    failback: {{auto: {{after: 1s}}}}\n    \
          answers: {{east: {{a: [192.0.2.1]}}, west: {{a: [192.0.2.2]}}}}\n"
     );
-    let around =
-        Environment { directory: PathBuf::new(), state: None, runtime: None, processors: 1, site: None };
+    let around = Environment {
+        directory: PathBuf::new(),
+        state: None,
+        runtime: None,
+        processors: 1,
+        site: None,
+    };
     let config = config::parse(&SourceText::new("config", text), &around);
     let (config, _) = config.unwrap_or_else(|wrong| panic!("{}", wrong.render(false)));
-    let hosts: String = hosts.chars().map(|host| format!("{host} A 192.0.2.9\n")).collect();
+    let hosts: String = hosts
+        .chars()
+        .map(|host| format!("{host} A 192.0.2.9\n"))
+        .collect();
     let text = format!("$TTL 300\n@ SOA ns h {serial} 2 3 4 60\n@ NS ns.elsewhere.\n{hosts}");
     let apex = Name::parse("x.test").unwrap();
-    let zone =
-        pointsman_zone::parse(&SourceText::new("x", text), &apex, &mut |_| Err(String::new())).unwrap().0;
+    let zone = pointsman_zone::parse(&SourceText::new("x", text), &apex, &mut |_| {
+        Err(String::new())
+    })
+    .unwrap()
+    .0;
     let (image, _) = Image::build(&[zone], &config).unwrap();
-    Setup::new(Arc::new(config), image, Vec::new(), Vec::new(), pointsman_update_eval::evaluate)
-        .armed(Arc::default(), before)
+    Setup::new(
+        Arc::new(config),
+        image,
+        Vec::new(),
+        Vec::new(),
+        pointsman_update_eval::evaluate,
+    )
+    .armed(Arc::default(), before)
 }
 
 struct Primary {
@@ -59,12 +86,22 @@ struct Primary {
 
 impl Primary {
     fn start(setup: Arc<Setup>) -> Self {
-        let now = Now { mono: Mono(Duration::from_secs(100)), wall: Timestamp::UNIX_EPOCH };
+        let now = Now {
+            mono: Mono(Duration::from_secs(100)),
+            wall: Timestamp::UNIX_EPOCH,
+        };
         let daemon = daemon(setup, 1, &BTreeMap::new());
         let table = Arc::new(empty());
         let store = BTreeMap::new();
         let events = Vec::new();
-        let mut primary = Self { daemon, table, store, epoch: 1, now, events };
+        let mut primary = Self {
+            daemon,
+            table,
+            store,
+            epoch: 1,
+            now,
+            events,
+        };
         primary.advance();
         primary
     }
@@ -108,7 +145,11 @@ impl Primary {
     /// Takes a region out of service, or lets it back.
     fn drain(&mut self, region: &str, out: bool) {
         let region = region.to_owned();
-        let expires = self.now.wall.checked_add(jiff::SignedDuration::from_hours(1)).unwrap();
+        let expires = self
+            .now
+            .wall
+            .checked_add(jiff::SignedDuration::from_hours(1))
+            .unwrap();
         let what = if out {
             OrderKind::Override {
                 region,
@@ -120,7 +161,11 @@ impl Primary {
         } else {
             OrderKind::Release { region }
         };
-        let order = Order { owner: "a test".to_owned(), reason: "a test".to_owned(), what };
+        let order = Order {
+            owner: "a test".to_owned(),
+            reason: "a test".to_owned(),
+            what,
+        };
         self.daemon.order(order, self.now).unwrap();
         self.advance();
         self.advance();
@@ -128,8 +173,14 @@ impl Primary {
 
     fn probe(&mut self, finding: Finding) {
         let check = self.daemon.setup().config.checks.ids().next().unwrap();
-        let sample =
-            Sample { check, finding, took: Duration::ZERO, heard: true, dated: false, replied: false };
+        let sample = Sample {
+            check,
+            finding,
+            took: Duration::ZERO,
+            heard: true,
+            dated: false,
+            replied: false,
+        };
         self.daemon.sample(&sample, self.now);
         self.advance();
     }
@@ -144,7 +195,9 @@ impl Primary {
         while let Some(node) = walk.next(self.table.image()) {
             node.push_records(&mut records);
         }
-        TransferRecords(&records).map(|record| record.octets.to_vec()).collect()
+        TransferRecords(&records)
+            .map(|record| record.octets.to_vec())
+            .collect()
     }
 
     fn dynamic(&self) -> Vec<String> {
@@ -162,17 +215,25 @@ impl Primary {
 }
 
 fn empty() -> Table {
-    let image = Image::with_services(&[], &pointsman_base::Named::default()).unwrap().0;
+    let image = Image::with_services(&[], &pointsman_base::Named::default())
+        .unwrap()
+        .0;
     Table::new(pointsman_base::Generation(0), image, Vec::new())
 }
 
 fn daemon(setup: Arc<Setup>, epoch: u64, store: &BTreeMap<String, Value>) -> Daemon {
-    let restored =
-        Restored { epoch, head: 0, state: store.clone(), engine: Engine::new(epoch), replayed: Vec::new() };
+    let restored = Restored {
+        epoch,
+        head: 0,
+        state: store.clone(),
+        engine: Engine::new(epoch),
+        replayed: Vec::new(),
+    };
     Daemon::new(setup, restored, None, Rng::with_seed(epoch))
 }
 
-/// Secondary servers know nothing of health, so a name must not vanish there because no region is fit.
+/// Secondary servers know nothing of health, so a name must not vanish there because no region is
+/// fit.
 #[test]
 fn names_stay_in_the_zone_when_all_regions_are_down() {
     for all_down in ["servfail", "nodata", "serve_all"] {
@@ -181,13 +242,18 @@ fn names_stay_in_the_zone_when_all_regions_are_down() {
         primary.drain("east", true);
         assert_eq!(primary.dynamic(), ["s.x.test. 5 A 192.0.2.2"]);
         primary.drain("west", true);
-        assert_eq!(primary.dynamic(), ["s.x.test. 5 A 192.0.2.1", "s.x.test. 5 A 192.0.2.2"], "{all_down}");
+        assert_eq!(
+            primary.dynamic(),
+            ["s.x.test. 5 A 192.0.2.1", "s.x.test. 5 A 192.0.2.2"],
+            "{all_down}"
+        );
         primary.drain("west", false);
         assert_eq!(primary.dynamic(), ["s.x.test. 5 A 192.0.2.2"]);
     }
 }
 
-/// Clients get a TTL that changes with each probe; secondaries get a new version for each flip, and for nothing else.
+/// Clients get a TTL that changes with each probe; secondaries get a new version for each flip, and
+/// for nothing else.
 #[test]
 fn only_a_changed_answer_creates_a_version() {
     let mut primary = Primary::start(setup(COUNTED, "serve_all", 1, "a", None));
@@ -195,8 +261,12 @@ fn only_a_changed_answer_creates_a_version() {
     (0..5).for_each(|_| primary.probe(pass()));
     let serial = primary.zone().serial;
     let mut ttls = BTreeSet::new();
-    for finding in [Finding::Fail("refused".to_owned()), pass(), Finding::Fail("refused".to_owned()), pass()]
-    {
+    for finding in [
+        Finding::Fail("refused".to_owned()),
+        pass(),
+        Finding::Fail("refused".to_owned()),
+        pass(),
+    ] {
         primary.probe(finding);
         let service = primary.daemon.setup().config.services.ids().next().unwrap();
         ttls.insert(primary.table.answers(service).unwrap().ttl());
@@ -219,8 +289,8 @@ const KEPT: &str = "transfer: {allow: [{prefix: 127.0.0.0/8}], dynamic_names: le
 struct Secondary(Option<(Serial, BTreeSet<Vec<u8>>)>);
 
 impl Secondary {
-    /// Fetches the zone if its serial is newer, as in RFC 1995 §2: the changes since its own version, or the whole
-    /// zone. Afterwards it must have the primary's records.
+    /// Fetches the zone if its serial is newer, as in RFC 1995 §2: the changes since its own
+    /// version, or the whole zone. Afterwards it must have the primary's records.
     fn refresh(&mut self, primary: &Primary, story: &[String]) {
         let state = primary.zone();
         let ours = primary.records();
@@ -234,23 +304,31 @@ impl Secondary {
                     records.retain(|record| {
                         TransferRecords(&difference.deleted).all(|gone| gone.octets != record)
                     });
-                    records.extend(TransferRecords(&difference.added).map(|come| come.octets.to_vec()));
+                    records.extend(
+                        TransferRecords(&difference.added).map(|come| come.octets.to_vec()),
+                    );
                     records
                 }
                 None => ours.clone(),
             },
             None => ours.clone(),
         };
-        let texts =
-            |records: &BTreeSet<Vec<u8>>| lines(&records.iter().flatten().copied().collect::<Vec<_>>());
-        assert_eq!(texts(&theirs), texts(&ours), "{} after {story:#?}", state.serial);
+        let texts = |records: &BTreeSet<Vec<u8>>| {
+            lines(&records.iter().flatten().copied().collect::<Vec<_>>())
+        };
+        assert_eq!(
+            texts(&theirs),
+            texts(&ours),
+            "{} after {story:#?}",
+            state.serial
+        );
         self.0 = Some((state.serial, theirs));
     }
 }
 
-/// Files change under the same, a lower or a newer serial, before and after restarts and crashes, and the serial is
-/// counted at times and then not again. Every secondary that gets a difference must end up with the newest version. A
-/// zone that counts is always fetched.
+/// Files change under the same, a lower or a newer serial, before and after restarts and crashes,
+/// and the serial is counted at times and then not again. Every secondary that gets a difference
+/// must end up with the newest version. A zone that counts is always fetched.
 #[test]
 fn incremental_transfers_always_yield_the_newest_version() {
     let mut rng = Rng::with_seed(5);
@@ -261,7 +339,8 @@ fn incremental_transfers_always_yield_the_newest_version() {
         let mut serial = 100;
         let mut now = hosts(&mut rng);
         let mut secondaries: [Secondary; 4] = Default::default();
-        // One secondary comes from another primary, which published other records under this serial.
+        // One secondary comes from another primary, which published other records under this
+        // serial.
         let other = Primary::start(setup(KEPT, "servfail", serial, &hosts(&mut rng), None));
         secondaries[0].refresh(&other, &[]);
         let mut primary = Primary::start(setup(rules, "servfail", serial, &now, None));
@@ -292,9 +371,14 @@ fn incremental_transfers_always_yield_the_newest_version() {
             differences += usize::from(!primary.zone().history.is_empty());
             for secondary in secondaries.iter_mut().filter(|_| rng.bool()) {
                 secondary.refresh(&primary, &story);
-                let counts = primary.daemon.setup().config.zones[0].serial != config::SerialPolicy::Keep;
+                let counts =
+                    primary.daemon.setup().config.zones[0].serial != config::SerialPolicy::Keep;
                 let has = secondary.0.as_ref().unwrap();
-                assert!(!counts || has.1 == primary.records(), "{} is not fetched: {story:#?}", has.0);
+                assert!(
+                    !counts || has.1 == primary.records(),
+                    "{} is not fetched: {story:#?}",
+                    has.0
+                );
             }
         }
     }
@@ -313,11 +397,15 @@ fn an_old_serial_for_new_contents_is_reported() {
         primary.restart(version(serial, hosts), true);
         let problems = primary.problems();
         let description = format!("the serial in its file is {serial}, which is not newer than 5");
-        assert!(problems.len() == 1 && problems[0].starts_with(&description), "{problems:?}");
+        assert!(
+            problems.len() == 1 && problems[0].starts_with(&description),
+            "{problems:?}"
+        );
     }
     primary.restart(version(6, "c"), true);
     assert!(primary.problems().is_empty());
-    // After a restart with the same contents under the same serial, the next difference may start there.
+    // After a restart with the same contents under the same serial, the next difference may start
+    // there.
     primary.reload(|before| setup(KEPT, "servfail", 7, "d", Some(before)));
     primary.restart(version(7, "d"), true);
     primary.reload(|before| setup(KEPT, "servfail", 8, "e", Some(before)));
@@ -332,11 +420,14 @@ fn a_zone_that_nobody_may_fetch_keeps_whatever_serial_it_has() {
     primary.reload(|before| version("b", Some(before)));
     assert_eq!(primary.problems(), Vec::<String>::new());
     let next = version("c", Some(&**primary.daemon.setup()));
-    assert_eq!(primary.daemon.publisher().stale_zones(&next), Vec::<String>::new());
+    assert_eq!(
+        primary.daemon.publisher().stale_zones(&next),
+        Vec::<String>::new()
+    );
 }
 
-/// Secondaries may have the file's serial from another server, without any names of services, so the count starts
-/// above it.
+/// Secondaries may have the file's serial from another server, without any names of services, so
+/// the count starts above it.
 #[test]
 fn a_zone_begins_to_count_above_its_file() {
     let mut primary = Primary::start(setup(COUNTED, "servfail", 5, "a", None));

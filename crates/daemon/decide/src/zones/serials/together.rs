@@ -1,13 +1,14 @@
 //! Versions of a zone that the sites count together.
 //!
-//! Each site has the zone's records from its own files and from its own answers, so they can differ for a while: one
-//! site was reloaded before the others, or sees a different health for a region. The leader site counts a version for
-//! the records that it has itself, and writes its serial with a digest of them. Every site, the leader included,
-//! publishes that version once it has the same records. Until then nobody may fetch the zone there, so that a serial
-//! never has two contents.
+//! Each site has the zone's records from its own files and from its own answers, so they can differ
+//! for a while: one site was reloaded before the others, or sees a different health for a region.
+//! The leader site counts a version for the records that it has itself, and writes its serial with
+//! a digest of them. Every site, the leader included, publishes that version once it has the same
+//! records. Until then nobody may fetch the zone there, so that a serial never has two contents.
 //!
-//! Dynamic updates are the same at all sites, and get their serials from the same leader when they are accepted. So the
-//! digest leaves them out, and a site publishes the newer one of the two serials. An update then needs no second write.
+//! Dynamic updates are the same at all sites, and get their serials from the same leader when they
+//! are accepted. So the digest leaves them out, and a site publishes the newer one of the two
+//! serials. An update then needs no second write.
 
 mod agree;
 
@@ -21,7 +22,8 @@ pub(crate) struct SharedVersion {
     pub serial: Serial,
     /// The digest of its records without the serial.
     digest: u64,
-    /// The serial of the newest update before this version, which a site must have in order to publish it.
+    /// The serial of the newest update before this version, which a site must have in order to
+    /// publish it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     updates: Option<Serial>,
 }
@@ -46,7 +48,8 @@ pub(super) struct Together {
     dynamic: Vec<u8>,
     /// The digest of all records; `None` before the first conclusion.
     digest: Option<u64>,
-    /// How the records differ from those of the published version; `None` if this process has published none.
+    /// How the records differ from those of the published version; `None` if this process has
+    /// published none.
     since: Option<ZoneDifference>,
 }
 
@@ -56,8 +59,14 @@ pub(super) fn joined(first: ZoneDifference, second: ZoneDifference) -> ZoneDiffe
         (ZoneDifference::Whole, _) | (_, ZoneDifference::Whole) => ZoneDifference::Whole,
         (ZoneDifference::None, change) | (change, ZoneDifference::None) => change,
         (
-            ZoneDifference::Records { mut deleted, mut added },
-            ZoneDifference::Records { deleted: gone, added: come },
+            ZoneDifference::Records {
+                mut deleted,
+                mut added,
+            },
+            ZoneDifference::Records {
+                deleted: gone,
+                added: come,
+            },
         ) => {
             deleted.extend(gone);
             added.extend(come);
@@ -71,6 +80,7 @@ pub(super) fn joined(first: ZoneDifference, second: ZoneDifference) -> ZoneDiffe
 impl SharedVersion {
     /// Whether updates up to this serial include all that the version has.
     fn is_reached_by(&self, updates: Option<Serial>) -> bool {
-        self.updates.is_none_or(|needed| updates.is_some_and(|updates| !needed.is_newer_than(updates)))
+        self.updates
+            .is_none_or(|needed| updates.is_some_and(|updates| !needed.is_newer_than(updates)))
     }
 }

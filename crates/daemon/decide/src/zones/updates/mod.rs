@@ -4,13 +4,13 @@
 //!   order ─► accept ─► Ledger::newest ─► write ─► Ledger::stored ─► compiled ─► served ─► answer
 //!                                    the leader's writes ──┘
 //! ```
-//! The site that takes orders judges each update against the newest records, including those that are not stored yet
-//! (`accept`). Every site serves only what is stored, so no client or secondary server sees a version that a crash could
-//! take back.
+//! The site that takes orders judges each update against the newest records, including those that
+//! are not stored yet (`accept`). Every site serves only what is stored, so no client or secondary
+//! server sees a version that a crash could take back.
 
 mod accept;
-mod serve;
 mod describe;
+mod serve;
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ pub(crate) use self::accept::Updater;
 pub use self::describe::{conflicts, overridden, zone_text};
 use crate::storage::update_log::{Progress, UpdateLog};
 
-/// Maximum number of names that a conclusion compiles and signs itself, which takes a few milliseconds. More would
-/// delay a flip.
+/// Maximum number of names that a conclusion compiles and signs itself, which takes a few
+/// milliseconds. More would delay a flip.
 pub const INLINE_NAMES_MAX: usize = 64;
 
 /// Reads the updates among the keys and values of an embedded store, or of [`write_updates`].
@@ -37,7 +37,10 @@ pub fn read_updates(state: &[(String, String)]) -> Result<Updates, String> {
             serde_json::from_str::<String>(text).ok()?.into(),
         ))
     });
-    let (ledger, unreadable) = if state.iter().any(|(key, _)| pointsman_store_protocol::is_copy_key(key)) {
+    let (ledger, unreadable) = if state
+        .iter()
+        .any(|(key, _)| pointsman_store_protocol::is_copy_key(key))
+    {
         UpdateLog::restore(copy)
     } else {
         UpdateLog::restore(state.iter().map(|(key, text)| (key.as_str(), text.into())))
@@ -49,10 +52,15 @@ pub fn read_updates(state: &[(String, String)]) -> Result<Updates, String> {
 pub fn write_updates(updates: &Updates) -> Vec<(String, String)> {
     let sets = updates.iter().flat_map(|(apex, zone)| {
         zone.iter().map(move |(name, updated)| {
-            pointsman_store_protocol::updates::set_entry(apex, zone, &(name.to_vec(), updated.set.rtype))
+            pointsman_store_protocol::updates::set_entry(
+                apex,
+                zone,
+                &(name.to_vec(), updated.set.rtype),
+            )
         })
     });
-    sets.filter_map(|(key, value)| Some((key, value?.to_string()))).collect()
+    sets.filter_map(|(key, value)| Some((key, value?.to_string())))
+        .collect()
 }
 
 /// Compiled zones with their signatures.
@@ -77,8 +85,8 @@ impl Compiled {
     }
 }
 
-/// The work that brings the served zones up to date with the stored updates. It needs nothing from the daemon, so any
-/// thread can do it.
+/// The work that brings the served zones up to date with the stored updates. It needs nothing from
+/// the daemon, so any thread can do it.
 #[derive(Debug)]
 pub struct Amendment {
     base: Compiled,
@@ -99,6 +107,10 @@ impl Amendment {
     /// Compiles and signs the names that have changed.
     pub fn compile(self) -> Amended {
         let new = self.base.with_updates(&self.updates, &self.config);
-        Amended { base: self.base, new, progress: self.progress }
+        Amended {
+            base: self.base,
+            new,
+            progress: self.progress,
+        }
     }
 }

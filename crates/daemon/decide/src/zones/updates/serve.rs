@@ -27,7 +27,10 @@ impl UpdateLog {
         storage: &Storage,
     ) -> Option<Amendment> {
         (!publisher.image().updates().is_copy_of(self.stored())).then(|| Amendment {
-            base: Compiled { image: Arc::clone(publisher.image()), signed: publisher.signed().cloned() },
+            base: Compiled {
+                image: Arc::clone(publisher.image()),
+                signed: publisher.signed().cloned(),
+            },
             updates: self.stored().clone(),
             config: Arc::clone(&setup.config),
             progress: self.progress(storage),
@@ -35,7 +38,10 @@ impl UpdateLog {
     }
 
     pub(crate) fn progress(&self, storage: &Storage) -> Progress {
-        Progress { commits: self.durable(), head: storage.sites().and_then(Sites::head) }
+        Progress {
+            commits: self.durable(),
+            head: storage.sites().and_then(Sites::head),
+        }
     }
 
     /// The updates in a site's copy. Values that cannot be read were reported with the copy.
@@ -45,14 +51,17 @@ impl UpdateLog {
 
     /// Applies the updates among changes that the copy has already.
     pub(crate) fn follow_copy(&mut self, sites: &Sites, changes: &Changes) {
-        let updates =
-            changes.iter().filter(|(key, _)| matches!(Key::parse(key), Key::State(key) if key.is_update()));
-        let updates =
-            updates.filter_map(|(key, text)| Some((key.strip_prefix(STATE)?, text.as_ref().map(Into::into))));
+        let updates = changes
+            .iter()
+            .filter(|(key, _)| matches!(Key::parse(key), Key::State(key) if key.is_update()));
+        let updates = updates.filter_map(|(key, text)| {
+            Some((key.strip_prefix(STATE)?, text.as_ref().map(Into::into)))
+        });
         self.follow(updates, &|key| sites.written_text(StateKey::parse(key)));
     }
 
-    /// The result of an order that is answered once all updates accepted so far are stored and served.
+    /// The result of an order that is answered once all updates accepted so far are stored and
+    /// served.
     pub(crate) fn once_served(&self, accepted: Accepted, ticket: Ticket) -> Pending {
         Pending::Write(accepted, ticket.after_commits(self.accepted()))
     }

@@ -19,22 +19,39 @@ const CHECK_TIME_MAX: Duration = Duration::from_secs(60);
 
 impl<S: Server> Attempt<'_, S> {
     /// Ends the attempt.
-    pub(super) async fn announce(&mut self, id: ServerId, mut terms: RequestTerms) -> CallResult<()> {
+    pub(super) async fn announce(
+        &mut self,
+        id: ServerId,
+        mut terms: RequestTerms,
+    ) -> CallResult<()> {
         terms.took_over = self.standby_cut(id).await?;
-        self.report.leave_request(Some(terms.request(RequestState::Announced)));
-        Err(not_applied("the next attempt asks the provider for the promotion", RetryAdvice::Backoff))
+        self.report
+            .leave_request(Some(terms.request(RequestState::Announced)));
+        Err(not_applied(
+            "the next attempt asks the provider for the promotion",
+            RetryAdvice::Backoff,
+        ))
     }
 
     /// Ends the attempt.
-    pub(super) async fn send_request(&mut self, id: ServerId, mut terms: RequestTerms) -> CallResult<()> {
+    pub(super) async fn send_request(
+        &mut self,
+        id: ServerId,
+        mut terms: RequestTerms,
+    ) -> CallResult<()> {
         terms.took_over = self.standby_cut(id).await?;
         pointsman_log::info!(region = self.task.op.region, "promoting");
         // The request may take effect even if this future is dropped.
-        self.report.leave_request(Some(terms.request(RequestState::Unconfirmed)));
+        self.report
+            .leave_request(Some(terms.request(RequestState::Unconfirmed)));
         match cloud::request(self.task, id).await {
             Ok(()) => {
-                self.report.leave_request(Some(terms.request(RequestState::Accepted)));
-                Err(unknown(format!("the provider is promoting {}", self.task.op.region)))
+                self.report
+                    .leave_request(Some(terms.request(RequestState::Accepted)));
+                Err(unknown(format!(
+                    "the provider is promoting {}",
+                    self.task.op.region
+                )))
             }
             Err(doubt @ Outcome::Unknown { .. }) => Err(doubt),
             Err(refusal) => {
@@ -48,19 +65,26 @@ impl<S: Server> Attempt<'_, S> {
     async fn standby_cut(&mut self, id: ServerId) -> CallResult<TookOver> {
         let cut = self.survey.session(id)?.cut(self.task).await?;
         if self.survey.read_state(id).await?.is_primary() {
-            Err(not_applied(format!("{} was promoted meanwhile", self.task.op.region), RetryAdvice::Backoff))
+            Err(not_applied(
+                format!("{} was promoted meanwhile", self.task.op.region),
+                RetryAdvice::Backoff,
+            ))
         } else {
             Ok(TookOver { late: false, ..cut })
         }
     }
 
-    /// Watches the servers until the promotion is complete. The provider may restart the candidate at any step.
+    /// Watches the servers until the promotion is complete. The provider may restart the candidate
+    /// at any step.
     pub(super) async fn await_cloud(
         &mut self,
         state: RequestState,
         mut terms: RequestTerms,
     ) -> CallResult<Outcome> {
-        let until = self.task.deadline.within(CHECK_TIME_MAX.min(self.task.call.timeout / 2));
+        let until = self
+            .task
+            .deadline
+            .within(CHECK_TIME_MAX.min(self.task.call.timeout / 2));
         loop {
             self.took_over = Some(terms.took_over.clone());
             let failure = match self.complete_request().await {
@@ -77,7 +101,10 @@ impl<S: Server> Attempt<'_, S> {
             // An open session would delay the restart.
             self.survey.close();
             if until.sleep(OBSERVE_EVERY).await.is_err() || self.is_resolved() {
-                return Err(unknown(format!("waiting for the provider: {}", failure.kind_and_text().1)));
+                return Err(unknown(format!(
+                    "waiting for the provider: {}",
+                    failure.kind_and_text().1
+                )));
             }
             self.done.clear();
             self.fenced.clear();
@@ -98,7 +125,10 @@ impl<S: Server> Attempt<'_, S> {
             for step in &plan.steps {
                 match (self.perform(&plan, step).await, step) {
                     (Err(Outcome::NotApplied { reason, .. }), Step::Fence { .. }) => {
-                        pointsman_log::warn!(reason, "a writer that is being replaced cannot be fenced");
+                        pointsman_log::warn!(
+                            reason,
+                            "a writer that is being replaced cannot be fenced"
+                        );
                     }
                     (performed, _) => performed?,
                 }

@@ -12,8 +12,10 @@ impl<S: Server> Attempt<'_, S> {
     /// Whether this attempt has changed nothing, and has found no change by an earlier one.
     fn is_before_first_step(&self) -> bool {
         let report = &self.report;
-        let has_found_change =
-            report.requested || report.fact.is_some() || report.demoted.is_some() || !report.shut.is_empty();
+        let has_found_change = report.requested
+            || report.fact.is_some()
+            || report.demoted.is_some()
+            || !report.shut.is_empty();
         self.task.call.act == Act::Apply && !self.has_acted && !has_found_change
     }
 
@@ -32,14 +34,25 @@ impl<S: Server> Attempt<'_, S> {
     /// Tells the daemon whether an unfinished attempt may have changed something.
     pub(super) fn with_effect(&self, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::NotApplied { reason, retry, shut, effect: Effect::Possible }
-                if self.is_before_first_step() =>
-            {
-                Outcome::NotApplied { reason, retry, shut, effect: Effect::None }
-            }
+            Outcome::NotApplied {
+                reason,
+                retry,
+                shut,
+                effect: Effect::Possible,
+            } if self.is_before_first_step() => Outcome::NotApplied {
+                reason,
+                retry,
+                shut,
+                effect: Effect::None,
+            },
             // That outcome would say that nothing was sent, although a bar may have been written.
             Outcome::Unreachable { reason, shut } if self.has_acted && self.promotes() => {
-                Outcome::NotApplied { reason, retry: RetryAdvice::Backoff, shut, effect: Effect::Possible }
+                Outcome::NotApplied {
+                    reason,
+                    retry: RetryAdvice::Backoff,
+                    shut,
+                    effect: Effect::Possible,
+                }
             }
             outcome => outcome,
         }

@@ -27,18 +27,29 @@ impl<S: Server> Attempt<'_, S> {
         match change {
             ProviderChange::Promote(_) | ProviderChange::Force => {
                 let session = self.survey.locked(id).await?;
-                let cut = session.promote_by(task, Box::pin(request), &mut self.report.requested).await?;
+                let cut = session
+                    .promote_by(task, Box::pin(request), &mut self.report.requested)
+                    .await?;
                 self.promoted(plan, cut);
-                let how = if *change == ProviderChange::Force { "without" } else { "with" };
-                self.report.remarks.push(format!("the operator has promoted it {how} a demotion token"));
+                let how = if *change == ProviderChange::Force {
+                    "without"
+                } else {
+                    "with"
+                };
+                self.report.remarks.push(format!(
+                    "the operator has promoted it {how} a demotion token"
+                ));
             }
             ProviderChange::SwitchOver(_) => {
                 // The request may take effect even if this future is dropped.
                 self.report.demoted = Some(id);
                 request.await.inspect_err(|outcome| {
-                    self.report.demoted.take_if(|_| matches!(outcome, Outcome::NotApplied { .. }));
+                    self.report
+                        .demoted
+                        .take_if(|_| matches!(outcome, Outcome::NotApplied { .. }));
                 })?;
-                // The server is about to stop answering, and will not return as the primary that it was.
+                // The server is about to stop answering, and will not return as the primary that it
+                // was.
                 self.fenced.retain(|(fenced, _)| *fenced != id);
             }
             ProviderChange::Fence(_) | ProviderChange::Rejoin(_) => {
@@ -67,18 +78,30 @@ impl<S: Server> Attempt<'_, S> {
 
     fn remark_on(&mut self, id: ServerId, change: &ProviderChange, result: CallResult<()>) {
         let region = &self.task.op.nodes[id].region;
-        let source = if matches!(change, ProviderChange::Fence(_)) { "no server" } else { "the writer" };
+        let source = if matches!(change, ProviderChange::Fence(_)) {
+            "no server"
+        } else {
+            "the writer"
+        };
         self.report.remarks.push(match result {
             Ok(()) => format!("{region} is declared as a replica of {source}"),
             Err(outcome) => {
-                format!("{region} was not declared as a replica of {source}: {}", outcome.kind_and_text().1)
+                format!(
+                    "{region} was not declared as a replica of {source}: {}",
+                    outcome.kind_and_text().1
+                )
             }
         });
     }
 
     pub(super) async fn await_provider(&mut self, why: String) -> CallResult<()> {
         self.survey.close();
-        if self.task.before_promotion().sleep(OBSERVE_EVERY).await.is_ok()
+        if self
+            .task
+            .before_promotion()
+            .sleep(OBSERVE_EVERY)
+            .await
+            .is_ok()
             || std::mem::take(&mut self.patient)
         {
             self.survey.retry(Depth::State).await;

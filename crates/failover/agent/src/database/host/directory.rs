@@ -1,7 +1,8 @@
 //! The data directory of the server on this host, and the work directory next to it.
 //!
-//! New data is prepared in a scratch directory, which no later attempt reuses, and then exchanged with the data directory
-//! atomically. The data directory therefore always holds either the old data or a complete copy.
+//! New data is prepared in a scratch directory, which no later attempt reuses, and then exchanged
+//! with the data directory atomically. The data directory therefore always holds either the old
+//! data or a complete copy.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};
@@ -28,7 +29,8 @@ pub(in crate::database) trait Layout: Copy + Send + 'static {
     const PRODUCT: &'static str;
     /// An entry that every data directory has.
     const MARKER: &'static str;
-    /// Whether a subdirectory whose name ends with `log` holds the server's log, and not a database.
+    /// Whether a subdirectory whose name ends with `log` holds the server's log, and not a
+    /// database.
     const HAS_LOG_DIRECTORY: bool;
 
     /// Whether a server runs on this data, or may do so.
@@ -49,7 +51,12 @@ pub(in crate::database) struct Directory<'a, L> {
 
 impl<'a, L: Layout> Directory<'a, L> {
     pub fn of<P>(host: &'a DatabaseHost<P>) -> Self {
-        Self { data: &host.data, work: &host.work, keep_for: host.keep_for, layout: PhantomData }
+        Self {
+            data: &host.data,
+            work: &host.work,
+            keep_for: host.keep_for,
+            layout: PhantomData,
+        }
     }
 
     /// Runs work that reads or removes whole trees, on a thread that may block.
@@ -60,29 +67,47 @@ impl<'a, L: Layout> Directory<'a, L> {
         let data = self.data.to_owned();
         let place = self.work.to_owned();
         let keep_for = self.keep_for;
-        let run = move || work(Directory { data: &data, work: &place, keep_for, layout: PhantomData });
+        let run = move || {
+            work(Directory {
+                data: &data,
+                work: &place,
+                keep_for,
+                layout: PhantomData,
+            })
+        };
         Ok(tokio::task::spawn_blocking(run).await?)
     }
 
     /// Tests what an exchange of directories needs.
     pub fn check(self) -> io::Result<()> {
-        let refuse = |path: &Path, why: &str| Err(io::Error::other(format!("{} {why}", path.display())));
+        let refuse =
+            |path: &Path, why: &str| Err(io::Error::other(format!("{} {why}", path.display())));
         let parent = self.data.parent().unwrap_or(self.data);
         let read = |key: &str, path: &Path| {
             let hint = format!("create it, or correct `{key}` in the agent's file");
-            fs::metadata(path).map_err(|why| io::Error::other(format!("{}: {why}: {hint}", path.display())))
+            fs::metadata(path)
+                .map_err(|why| io::Error::other(format!("{}: {why}: {hint}", path.display())))
         };
         let data = read("data", self.data)?;
         let work = read("work", self.work)?;
         let above = read("data", parent)?;
         if self.data.is_symlink() {
-            return refuse(self.data, "is a symbolic link: configure the directory that it points to");
+            return refuse(
+                self.data,
+                "is a symbolic link: configure the directory that it points to",
+            );
         }
         if !self.data.join(L::MARKER).exists() {
-            return refuse(self.data, &format!("is not a readable data directory of {}", L::PRODUCT));
+            return refuse(
+                self.data,
+                &format!("is not a readable data directory of {}", L::PRODUCT),
+            );
         }
         if data.uid() != rustix::process::geteuid().as_raw() {
-            return refuse(self.data, "belongs to another user: run the agent as that user");
+            return refuse(
+                self.data,
+                "belongs to another user: run the agent as that user",
+            );
         }
         if above.dev() != data.dev() {
             return refuse(
@@ -94,7 +119,10 @@ impl<'a, L: Layout> Directory<'a, L> {
             return refuse(self.work, "is not on the file system of the data directory");
         }
         for path in [self.work, parent] {
-            at(path, rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from))?;
+            at(
+                path,
+                rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(io::Error::from),
+            )?;
         }
         Ok(())
     }
@@ -106,22 +134,30 @@ impl<'a, L: Layout> Directory<'a, L> {
 
     /// The free and the total bytes of the file system.
     pub(super) fn space(self) -> io::Result<(u64, u64)> {
-        let status = at(self.work, rustix::fs::statvfs(self.work).map_err(io::Error::from))?;
-        Ok((status.f_bavail.saturating_mul(status.f_frsize), status.f_blocks.saturating_mul(status.f_frsize)))
+        let status = at(
+            self.work,
+            rustix::fs::statvfs(self.work).map_err(io::Error::from),
+        )?;
+        Ok((
+            status.f_bavail.saturating_mul(status.f_frsize),
+            status.f_blocks.saturating_mul(status.f_frsize),
+        ))
     }
 
-    /// Makes sure that the file system has room for new data of this size. Spare copies are removed for it.
+    /// Makes sure that the file system has room for new data of this size. Spare copies are removed
+    /// for it.
     pub async fn check_space(self, bytes: u64) -> io::Result<()> {
         let needed = with_margin(bytes);
-        self.blocking(move |directory| directory.tidy(needed)).await?;
+        self.blocking(move |directory| directory.tidy(needed))
+            .await?;
         let (free, _) = self.space()?;
         if needed > free {
             let work = self.work.display();
             let needed = Lag::Bytes(needed);
             let free = Lag::Bytes(free);
             return Err(io::Error::other(format!(
-                "{work} has {free} free, and {needed} are needed: add space, or remove the copies that `pointsman status` \
-                 lists with `pointsman agent discard`"
+                "{work} has {free} free, and {needed} are needed: add space, or remove the copies \
+                 that `pointsman status` lists with `pointsman agent discard`"
             )));
         }
         Ok(())
@@ -134,21 +170,31 @@ impl<'a, L: Layout> Directory<'a, L> {
 
     pub async fn remove_scratch(self) {
         let entries = fs::read_dir(self.work).into_iter().flatten().flatten();
-        for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(SCRATCH)) {
+        for entry in
+            entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(SCRATCH))
+        {
             let path = entry.path();
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(move || fs::remove_dir_all(path)).await {
-                pointsman_log::warn!(%error, path = %entry.path().display(), "a directory was not removed");
+            if let Ok(Err(error)) =
+                tokio::task::spawn_blocking(move || fs::remove_dir_all(path)).await
+            {
+                pointsman_log::warn!(
+                    %error,
+                    path = %entry.path().display(),
+                    "a directory was not removed"
+                );
             }
         }
     }
 
     /// Puts new data in place of the old data, which is kept for `execution`.
     pub fn install(self, new: &Path, execution: &str, note: &CopyNote) -> io::Result<()> {
-        // After the rename, a refused exchange would leave the new data under the name of saved data.
+        // After the rename, a refused exchange would leave the new data under the name of saved
+        // data.
         if self.is_in_use() {
             return started();
         }
-        // The old data must never have the name of a scratch directory, which the next attempt would remove.
+        // The old data must never have the name of a scratch directory, which the next attempt
+        // would remove.
         self.exchange(&self.keep(new, execution, note)?)
     }
 
@@ -178,15 +224,25 @@ impl<'a, L: Layout> Directory<'a, L> {
                 && L::HAS_LOG_DIRECTORY
             {
                 // The `start` command may write there, and the writer may log elsewhere.
-                at(to, DirBuilder::new().mode(0o700).recursive(true).create(to.join(&name)))?;
+                at(
+                    to,
+                    DirBuilder::new()
+                        .mode(0o700)
+                        .recursive(true)
+                        .create(to.join(&name)),
+                )?;
             }
         }
-        at(to, fs::set_permissions(to, fs::metadata(self.data)?.permissions()))?;
+        at(
+            to,
+            fs::set_permissions(to, fs::metadata(self.data)?.permissions()),
+        )?;
         sync(to)
     }
 }
 
-/// Excludes other stages and other agents until the file is dropped; `None` if one of them has the lock.
+/// Excludes other stages and other agents until the file is dropped; `None` if one of them has the
+/// lock.
 pub(in crate::database) fn lock(work: &Path) -> io::Result<Option<File>> {
     let path = work.join(LOCK);
     let file = at(&path, File::create(&path))?;
@@ -208,12 +264,16 @@ pub(super) fn with_margin(bytes: u64) -> u64 {
 /// Makes sure that everything below a directory can be copied, by this agent or for another server.
 pub(in crate::database) fn readable(directory: &Path) -> io::Result<()> {
     for entry in at(directory, fs::read_dir(directory))?.flatten() {
-        let (path, Ok(kind)) = (entry.path(), entry.file_type()) else { continue };
+        let (path, Ok(kind)) = (entry.path(), entry.file_type()) else {
+            continue;
+        };
         if !kind.is_symlink()
-            && rustix::fs::access(&path, rustix::fs::Access::READ_OK) == Err(rustix::io::Errno::ACCESS)
+            && rustix::fs::access(&path, rustix::fs::Access::READ_OK)
+                == Err(rustix::io::Errno::ACCESS)
         {
             return Err(io::Error::other(format!(
-                "the server's user cannot read {}, which stops a rewind or a copy: give it to that user, or move it away",
+                "the server's user cannot read {}, which stops a rewind or a copy: give it to that \
+                 user, or move it away",
                 path.display()
             )));
         }
@@ -265,7 +325,10 @@ pub(in crate::database) fn has_process(data: &Path, pid: i32) -> io::Result<bool
 pub(in crate::database) fn write(path: &Path, text: &str) -> io::Result<()> {
     // PostgreSQL leaves files with this prefix out of copies.
     let beside = path.with_file_name("pgsql_tmp.pointsman");
-    at(path, replace_file(path, &beside, 0o600, |file| file.write_all(text.as_bytes())))
+    at(
+        path,
+        replace_file(path, &beside, 0o600, |file| file.write_all(text.as_bytes())),
+    )
 }
 
 pub(super) fn sync(path: &Path) -> io::Result<()> {
@@ -277,9 +340,11 @@ pub(in crate::database) fn read_start(path: &Path, length: u64) -> io::Result<Op
     let mut bytes = Vec::new();
     match File::open(path) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
-        file => {
-            at(path, file.and_then(|file| file.take(length).read_to_end(&mut bytes))).map(|_| Some(bytes))
-        }
+        file => at(
+            path,
+            file.and_then(|file| file.take(length).read_to_end(&mut bytes)),
+        )
+        .map(|_| Some(bytes)),
     }
 }
 
@@ -289,7 +354,12 @@ pub(in crate::database) fn size(directory: &Path) -> u64 {
         Ok(found) if found.is_dir() => size(&entry.path()),
         found => found.map_or(0, |found| found.len()),
     };
-    fs::read_dir(directory).into_iter().flatten().flatten().map(of).sum()
+    fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(of)
+        .sum()
 }
 
 /// Adds the path to an error.

@@ -1,7 +1,8 @@
 //! The copies of old data in the work directory: their notes, their sizes, and their removal.
 //!
-//! A copy is a directory `saved-EXECUTION.N` with a [`CopyNote`] in `saved-EXECUTION.N.json`. The note is written first, so
-//! that an interruption can leave a note without a copy, but never a copy with the note of another.
+//! A copy is a directory `saved-EXECUTION.N` with a [`CopyNote`] in `saved-EXECUTION.N.json`. The
+//! note is written first, so that an interruption can leave a note without a copy, but never a copy
+//! with the note of another.
 
 use std::fs;
 use std::io;
@@ -31,7 +32,10 @@ pub(in crate::database) struct Kept {
 }
 
 fn note_of(copy: &Path) -> PathBuf {
-    copy.with_file_name(format!("{}.json", copy.file_name().unwrap_or_default().display()))
+    copy.with_file_name(format!(
+        "{}.json",
+        copy.file_name().unwrap_or_default().display()
+    ))
 }
 
 fn write_note(copy: &Path, note: &CopyNote) -> io::Result<()> {
@@ -44,13 +48,18 @@ fn has_name_of_copy(path: &Path) -> bool {
 }
 
 fn prefix(execution: &str) -> String {
-    format!("{SAVED}{}.", execution.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-"))
+    format!(
+        "{SAVED}{}.",
+        execution.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-")
+    )
 }
 
 impl Kept {
     /// What exists only in this copy, for operators; `None` if there is nothing.
     pub fn contents(&self) -> Option<String> {
-        let Some(note) = &self.note else { return Some("data that was never inspected".to_owned()) };
+        let Some(note) = &self.note else {
+            return Some("data that was never inspected".to_owned());
+        };
         let each: Vec<String> = note.inventory.iter().map(ToString::to_string).collect();
         (!each.is_empty()).then(|| each.join(", "))
     }
@@ -63,18 +72,37 @@ impl Kept {
 impl<L: Layout> Directory<'_, L> {
     /// All copies, ordered by name.
     pub fn kept(self) -> Vec<Kept> {
-        let paths = fs::read_dir(self.work).into_iter().flatten().flatten().map(|entry| entry.path());
-        let mut paths: Vec<PathBuf> = paths.filter(|path| has_name_of_copy(path) && path.is_dir()).collect();
+        let paths = fs::read_dir(self.work)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
+        let mut paths: Vec<PathBuf> = paths
+            .filter(|path| has_name_of_copy(path) && path.is_dir())
+            .collect();
         paths.sort();
         let note = |path: &Path| serde_json::from_slice(&fs::read(note_of(path)).ok()?).ok();
-        paths.into_iter().map(|path| Kept { note: note(&path), path }).collect()
+        paths
+            .into_iter()
+            .map(|path| Kept {
+                note: note(&path),
+                path,
+            })
+            .collect()
     }
 
     /// The copies that an execution has made, or that were waiting for it.
     pub fn kept_for(self, execution: &str) -> Vec<Kept> {
         let is_own = |copy: &Kept| {
-            copy.path.file_name().unwrap_or_default().to_string_lossy().starts_with(&prefix(execution))
-                || copy.note.as_ref().is_some_and(|note| note.rejoined_by.as_deref() == Some(execution))
+            copy.path
+                .file_name()
+                .unwrap_or_default()
+                .to_string_lossy()
+                .starts_with(&prefix(execution))
+                || copy
+                    .note
+                    .as_ref()
+                    .is_some_and(|note| note.rejoined_by.as_deref() == Some(execution))
         };
         self.kept().into_iter().filter(is_own).collect()
     }
@@ -82,7 +110,9 @@ impl<L: Layout> Directory<'_, L> {
     /// Keeps a complete directory as a copy of `execution`, and returns its new path.
     pub fn keep(self, complete: &Path, execution: &str, note: &CopyNote) -> io::Result<PathBuf> {
         let mut paths = (1_u32..).map(|nth| self.work.join(format!("{}{nth}", prefix(execution))));
-        let path = paths.find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+        let path = paths
+            .find(|path| !path.exists())
+            .ok_or(io::ErrorKind::AlreadyExists)?;
         write_note(&path, note)?;
         at(&path, fs::rename(complete, &path))?;
         sync(self.work).map(|()| path)
@@ -99,24 +129,32 @@ impl<L: Layout> Directory<'_, L> {
         Ok(())
     }
 
-    /// Removes the spare copies that have expired. While fewer than `wanted` bytes are free, or the file system is short
-    /// of space, it also removes younger spare copies, the oldest first.
+    /// Removes the spare copies that have expired. While fewer than `wanted` bytes are free, or the
+    /// file system is short of space, it also removes younger spare copies, the oldest first.
     pub fn tidy(self, wanted: u64) {
-        let each = self.kept().into_iter().filter_map(|copy| Some((copy.expires(self.keep_for)?, copy.path)));
+        let each = self
+            .kept()
+            .into_iter()
+            .filter_map(|copy| Some((copy.expires(self.keep_for)?, copy.path)));
         let mut spare: Vec<(Timestamp, PathBuf)> = each.collect();
         spare.sort();
         for (expires, path) in spare {
-            let is_short = self.space().is_ok_and(|(free, all)| free < wanted.max(all / SHORT_BELOW));
+            let is_short = self
+                .space()
+                .is_ok_and(|(free, all)| free < wanted.max(all / SHORT_BELOW));
             if (expires <= Clock.now().wall || is_short) && !L::is_in_use(&path) {
                 match remove(&path, L::is_in_use) {
-                    Ok(()) => pointsman_log::info!(path = %path.display(), "a spare copy was removed"),
+                    Ok(()) => {
+                        pointsman_log::info!(path = %path.display(), "a spare copy was removed")
+                    }
                     Err(error) => pointsman_log::warn!(%error, "a spare copy was not removed"),
                 }
             }
         }
     }
 
-    /// One finding for each copy, and one if the disk is filling up or lacks `wanted` bytes for a replacement.
+    /// One finding for each copy, and one if the disk is filling up or lacks `wanted` bytes for a
+    /// replacement.
     pub fn findings(self, server: &str, wanted: u64) -> Vec<ReadinessFinding> {
         let describe = |copy: Kept| KeptCopy {
             server: server.to_owned(),
@@ -126,12 +164,24 @@ impl<L: Layout> Directory<'_, L> {
             expires: copy.expires(self.keep_for),
         };
         let copies: Vec<KeptCopy> = self.kept().into_iter().map(describe).collect();
-        let mut found: Vec<ReadinessFinding> =
-            copies.iter().cloned().map(ReadinessFinding::of_copy).collect();
-        let Ok((free, all)) = self.space() else { return found };
-        let free =
-            free + copies.iter().filter(|copy| copy.expires.is_some()).map(|copy| copy.bytes).sum::<u64>();
-        let largest = copies.iter().filter(|copy| copy.expires.is_none()).max_by_key(|copy| copy.bytes);
+        let mut found: Vec<ReadinessFinding> = copies
+            .iter()
+            .cloned()
+            .map(ReadinessFinding::of_copy)
+            .collect();
+        let Ok((free, all)) = self.space() else {
+            return found;
+        };
+        let free = free
+            + copies
+                .iter()
+                .filter(|copy| copy.expires.is_some())
+                .map(|copy| copy.bytes)
+                .sum::<u64>();
+        let largest = copies
+            .iter()
+            .filter(|copy| copy.expires.is_none())
+            .max_by_key(|copy| copy.bytes);
         let wanted = directory::with_margin(wanted).max(largest.map_or(0, |_| all / SHORT_BELOW));
         if free < wanted {
             let fix = largest.map_or_else(String::new, |copy| {
@@ -143,8 +193,8 @@ impl<L: Layout> Directory<'_, L> {
             // The free space changes all the time, and each new text would be logged.
             let work = self.work.display();
             found.push(ReadinessFinding::stops(format!(
-                "{work} on the host of {server} has less than {} free, so the disk may fill up and a rejoin may fail: add \
-                 space{fix}",
+                "{work} on the host of {server} has less than {} free, so the disk may fill up and \
+                 a rejoin may fail: add space{fix}",
                 Lag::Bytes(wanted.next_power_of_two())
             )));
         }
@@ -153,9 +203,14 @@ impl<L: Layout> Directory<'_, L> {
 }
 
 /// Removes a kept copy at an operator's request.
-pub(in crate::database) fn discard(path: &Path, is_in_use: impl Fn(&Path) -> bool) -> io::Result<()> {
+pub(in crate::database) fn discard(
+    path: &Path,
+    is_in_use: impl Fn(&Path) -> bool,
+) -> io::Result<()> {
     let path = at(path, path.canonicalize())?;
-    let work = path.parent().filter(|work| has_name_of_copy(&path) && work.join(directory::LOCK).exists());
+    let work = path
+        .parent()
+        .filter(|work| has_name_of_copy(&path) && work.join(directory::LOCK).exists());
     let work = if path.is_dir() { work } else { None };
     let Some(work) = work else {
         let hint = "`pointsman status` lists them";
@@ -164,13 +219,23 @@ pub(in crate::database) fn discard(path: &Path, is_in_use: impl Fn(&Path) -> boo
             path.display()
         )));
     };
-    let busy = || io::Error::other(format!("a rejoin is working in {}: wait for its end", work.display()));
+    let busy = || {
+        io::Error::other(format!(
+            "a rejoin is working in {}: wait for its end",
+            work.display()
+        ))
+    };
     let _alone = directory::lock(work)?.ok_or_else(busy)?;
     remove(&path, is_in_use)
 }
 
 fn remove(copy: &Path, is_in_use: impl Fn(&Path) -> bool) -> io::Result<()> {
-    let in_use = || io::Error::other(format!("a server runs on {}: stop it first", copy.display()));
+    let in_use = || {
+        io::Error::other(format!(
+            "a server runs on {}: stop it first",
+            copy.display()
+        ))
+    };
     if is_in_use(copy) {
         return Err(in_use());
     }

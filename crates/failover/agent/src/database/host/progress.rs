@@ -1,4 +1,5 @@
-//! Ends a copy that hangs. Its own time limit is hours, and the server cannot be promoted meanwhile.
+//! Ends a copy that hangs. Its own time limit is hours, and the server cannot be promoted
+//! meanwhile.
 
 use std::fs;
 use std::io;
@@ -25,7 +26,10 @@ pub(in crate::database) async fn while_writing<T>(
         while unchanged < INSPECTIONS {
             tokio::time::sleep(limit / INSPECTIONS).await;
             let directory = directory.to_owned();
-            let now = spawn_blocking(move || last_write(&directory)).await.ok().flatten();
+            let now = spawn_blocking(move || last_write(&directory))
+                .await
+                .ok()
+                .flatten();
             unchanged = if now == last { unchanged + 1 } else { 0 };
             last = now;
         }
@@ -55,7 +59,8 @@ mod tests {
     #[tokio::test]
     async fn a_copy_may_take_long_but_not_be_silent() {
         let limit = Duration::from_millis(500);
-        let directory = std::env::temp_dir().join(format!("pointsman-progress-{}", std::process::id()));
+        let directory =
+            std::env::temp_dir().join(format!("pointsman-progress-{}", std::process::id()));
         fs::create_dir_all(directory.join("table")).unwrap();
         let slow = async {
             for _ in 0..30 {
@@ -64,7 +69,11 @@ mod tests {
             }
         };
         assert!(while_writing(&directory, limit, slow).await.is_ok());
-        assert!(while_writing(&directory, limit, tokio::time::sleep(limit * 100)).await.is_err());
+        assert!(
+            while_writing(&directory, limit, tokio::time::sleep(limit * 100))
+                .await
+                .is_err()
+        );
         fs::remove_dir_all(directory).unwrap();
     }
 }

@@ -1,5 +1,5 @@
-//! Remembers that a diverged server has got new data. The daemon keeps the rewind on record until the stage ends, and a
-//! later attempt must not copy the data again.
+//! Remembers that a diverged server has got new data. The daemon keeps the rewind on record until
+//! the stage ends, and a later attempt must not copy the data again.
 
 use std::{fs, io};
 
@@ -22,12 +22,18 @@ impl<L: Layout> Directory<'_, L> {
             return Ok(());
         }
         let servers = op.addresses();
-        write(&self.work.join(FILE), &format!("{execution}\n{} from {}", servers[id], servers[writer]))
+        write(
+            &self.work.join(FILE),
+            &format!("{execution}\n{} from {}", servers[id], servers[writer]),
+        )
     }
 
-    /// The value of the output [`REBUILT`](pointsman_workflow::REBUILT), if this execution has rebuilt the server.
+    /// The value of the output [`REBUILT`](pointsman_workflow::REBUILT), if this execution has
+    /// rebuilt the server.
     pub fn rebuilt_by(self, execution: &str) -> Option<String> {
         let text = fs::read_to_string(self.work.join(FILE)).ok()?;
-        text.split_once('\n').filter(|(by, _)| *by == execution).map(|(_, output)| output.to_owned())
+        text.split_once('\n')
+            .filter(|(by, _)| *by == execution)
+            .map(|(_, output)| output.to_owned())
     }
 }

@@ -31,22 +31,26 @@ const LOCKED: u16 = 1205;
 const SHUT_TIME_MAX: Duration = Duration::from_secs(15);
 /// How long ending sessions may take. Those that are left can only read.
 const SESSIONS_TIME_MAX: Duration = Duration::from_secs(3);
-/// The sessions of applications and people, without those of Pointsman, of standbys and of the server itself.
-const SESSIONS: &str = "SELECT id FROM information_schema.processlist \
-    WHERE command NOT IN ('Binlog Dump', 'Binlog Dump GTID', 'Daemon') \
-      AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1))";
+/// The sessions of applications and people, without those of Pointsman, of standbys and of the
+/// server itself.
+const SESSIONS: &str = "SELECT id FROM information_schema.processlist WHERE command NOT IN \
+     ('Binlog Dump', 'Binlog Dump GTID', 'Daemon') AND user NOT IN ('system user', \
+     'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1))";
 const SOME: &str = "ORDER BY id LIMIT 500";
 /// Sessions that may hold locks, and whose next statement has not begun to change anything.
-const BETWEEN_STATEMENTS: &str = "time >= 1 \
-    AND (command = 'Sleep' OR state IN ('Waiting for backup lock', 'Waiting for global read lock'))";
-/// How long the fence of the current writer waits for running statements. New writes wait meanwhile.
+const BETWEEN_STATEMENTS: &str = "time >= 1 AND (command = 'Sleep' OR state IN ('Waiting for \
+                                  backup lock', 'Waiting for global read lock'))";
+/// How long the fence of the current writer waits for running statements. New writes wait
+/// meanwhile.
 const STATEMENTS_END_WITHIN: Duration = Duration::from_secs(8);
-const NOT_ENDED: &str =
-    "The fence does not end it, because changes to MyISAM, Aria or MEMORY tables cannot be rolled back";
-/// The session has already ended, or belongs to an administrator whose sessions this user may not kill.
+const NOT_ENDED: &str = "The fence does not end it, because changes to MyISAM, Aria or MEMORY \
+                         tables cannot be rolled back";
+/// The session has already ended, or belongs to an administrator whose sessions this user may not
+/// kill.
 const LEFT_ALONE: [u16; 3] = [1094, 1095, 1227];
 
-/// How long a user whose privileges are not visible is given to connect again and show that it can still write.
+/// How long a user whose privileges are not visible is given to connect again and show that it can
+/// still write.
 const RECONNECTS_WITHIN: Duration = Duration::from_secs(1);
 
 /// Fences a server. The caller holds its lock.
@@ -59,12 +63,23 @@ pub(super) async fn fence(
     let region = node.region().to_owned();
     let wrote = node.role() != ServerRole::Idle;
     let recorded = fencing.record;
-    let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
-    let entry = Entry { number: None, owed: None, notes };
-    let may_bypass =
-        recorded && writers::sessions(node, task).await.is_ok_and(|users| !users.unknown.is_empty());
+    let notes = Notes {
+        was_writer: Some(fencing.was_writer),
+        ..Notes::default()
+    };
+    let entry = Entry {
+        number: None,
+        owed: None,
+        notes,
+    };
+    let may_bypass = recorded
+        && writers::sessions(node, task)
+            .await
+            .is_ok_and(|users| !users.unknown.is_empty());
     // Read this first: once the fence sets `read_only`, the configured value is no longer visible.
-    let comes_back = starts_read_only(node, task).await.is_ok_and(|known| known == Some(false));
+    let comes_back = starts_read_only(node, task)
+        .await
+        .is_ok_and(|known| known == Some(false));
     if recorded {
         unseal(node, task).await?;
         record::write(node, task, RejoinStage::Fencing, &entry).await?;
@@ -77,12 +92,15 @@ pub(super) async fn fence(
         shut(node, task).await?;
     }
     pointsman_log::info!(region, "the server refuses writes");
-    end_sessions(node, task).await.map_err(|error| unfinished(&region, &error))?;
+    end_sessions(node, task)
+        .await
+        .map_err(|error| unfinished(&region, &error))?;
     let mut description = match proof::writes(node, task).await {
         Writes::Refused { user } => format!("a write as `{user}` is refused"),
         Writes::Accepted { user } => {
             let why = format!(
-                "{region}: the fence does not hold: `{user}` can still write at {}, because it has a privilege that bypasses read_only (READ ONLY ADMIN, SUPER)",
+                "{region}: the fence does not hold: `{user}` can still write at {}, because it has \
+                 a privilege that bypasses read_only (READ ONLY ADMIN, SUPER)",
                 node.spec.target.address
             );
             return Err(not_applied(why, RetryAdvice::Backoff));
@@ -96,7 +114,8 @@ pub(super) async fn fence(
     seal(node, task).await?;
     if comes_back {
         description.push_str(
-            "; it would accept writes again after a restart: write `read_only = ON` into its configuration",
+            "; it would accept writes again after a restart: write `read_only = ON` into its \
+             configuration",
         );
     }
     let executed = node.current(task).await?.executed.clone();
@@ -106,7 +125,10 @@ pub(super) async fn fence(
     if may_bypass {
         let _ = task.deadline.sleep(RECONNECTS_WITHIN).await;
     }
-    Ok(Fence { proof: description, position })
+    Ok(Fence {
+        proof: description,
+        position,
+    })
 }
 
 /// Lets administrators write again, which is needed to write the fence record.
@@ -114,7 +136,12 @@ pub(super) async fn unseal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
-    node.change(task, "cannot let administrators write", "SET GLOBAL super_read_only = OFF").await
+    node.change(
+        task,
+        "cannot let administrators write",
+        "SET GLOBAL super_read_only = OFF",
+    )
+    .await
 }
 
 /// Shuts out administrators as well, now and after every restart.
@@ -122,22 +149,38 @@ pub(super) async fn seal(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     if node.state.product != Product::Mysql {
         return Ok(());
     }
-    node.change(task, "cannot keep the fence over restarts", "SET PERSIST super_read_only = ON").await
+    node.change(
+        task,
+        "cannot keep the fence over restarts",
+        "SET PERSIST super_read_only = ON",
+    )
+    .await
 }
 
-/// Lets running statements finish. One that changes a table without transactions cannot be rolled back, and its half
-/// would stop the replicas. Pointsman's user cannot see which tables a statement changes.
+/// Lets running statements finish. One that changes a table without transactions cannot be rolled
+/// back, and its half would stop the replicas. Pointsman's user cannot see which tables a statement
+/// changes.
 async fn shut_between_statements(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     let region = node.region().to_owned();
     let failed = |error: MysqlFailure| stopped(&format!("{region}: cannot refuse writes"), &error);
     let spec = node.spec.clone();
-    let wait = STATEMENTS_END_WITHIN.min(task.deadline.left() / 2).as_secs().max(1);
-    node.change(task, "cannot fence", &format!("SET SESSION lock_wait_timeout = {wait}")).await?;
+    let wait = STATEMENTS_END_WITHIN
+        .min(task.deadline.left() / 2)
+        .as_secs()
+        .max(1);
+    node.change(
+        task,
+        "cannot fence",
+        &format!("SET SESSION lock_wait_timeout = {wait}"),
+    )
+    .await?;
     let end_idle_sessions = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let mut helper = Node::connect(task, &spec, task.statement().left()).await?;
         loop {
-            let sessions = helper.sql(task, &format!("{SESSIONS} AND {BETWEEN_STATEMENTS} {SOME}")).await?;
+            let sessions = helper
+                .sql(task, &format!("{SESSIONS} AND {BETWEEN_STATEMENTS} {SOME}"))
+                .await?;
             for id in sessions.iter().flatten().flatten() {
                 kill(&mut helper, task, id).await?;
             }
@@ -154,33 +197,60 @@ async fn shut_between_statements(node: &mut Node, task: Task<'_>) -> CallResult<
         shut = node.sql(task, "SET GLOBAL read_only = ON") => shut,
         never = helping => never,
     };
-    node.change(task, "cannot fence", COMMITS_END_WITHIN).await?;
-    let Err(MysqlFailure { code: Some(LOCKED), .. }) = shut else { return shut.map(drop).map_err(failed) };
-    let running =
-        node.sql(task, &format!("{SESSIONS} AND command <> 'Sleep' AND time >= {wait} {SOME}")).await;
+    node.change(task, "cannot fence", COMMITS_END_WITHIN)
+        .await?;
+    let Err(MysqlFailure {
+        code: Some(LOCKED), ..
+    }) = shut
+    else {
+        return shut.map(drop).map_err(failed);
+    };
+    let running = node
+        .sql(
+            task,
+            &format!("{SESSIONS} AND command <> 'Sleep' AND time >= {wait} {SOME}"),
+        )
+        .await;
     let running = running.map_err(failed)?.into_iter().flatten().flatten();
     let ends: String = running.take(20).map(|id| format!(" KILL {id};")).collect();
-    let how = if ends.is_empty() { String::new() } else { format!(", or end it on {region}:{ends}") };
+    let how = if ends.is_empty() {
+        String::new()
+    } else {
+        format!(", or end it on {region}:{ends}")
+    };
     let why = format!(
-        "{region}: a statement still holds a write lock after {wait} s. {NOT_ENDED}. Wait for it{how}"
+        "{region}: a statement still holds a write lock after {wait} s. {NOT_ENDED}. Wait for \
+         it{how}"
     );
     Err(not_applied(why, RetryAdvice::After(STATEMENTS_END_WITHIN)))
 }
 
-/// The defect if a write has been running for so long that a fence would probably stop all others in vain.
+/// The defect if a write has been running for so long that a fence would probably stop all others
+/// in vain.
 pub(super) async fn long_write(
     node: &mut Node,
     task: Task<'_>,
     name: &str,
 ) -> Result<Option<Defect>, MysqlFailure> {
-    const WRITES: &str =
-        "info RLIKE '^[[:space:]]*(insert|update|delete|replace|load|alter|create|optimize|repair)'";
+    const WRITES: &str = "info RLIKE \
+         '^[[:space:]]*(insert|update|delete|replace|load|alter|create|optimize|repair)'";
     let seconds = STATEMENTS_END_WITHIN.as_secs();
-    let sessions = node.sql(task, &format!("{SESSIONS} AND time >= {seconds} AND {WRITES} {SOME}")).await?;
-    let ends: Vec<String> =
-        sessions.into_iter().flatten().flatten().take(20).map(|id| format!("KILL {id};")).collect();
+    let sessions = node
+        .sql(
+            task,
+            &format!("{SESSIONS} AND time >= {seconds} AND {WRITES} {SOME}"),
+        )
+        .await?;
+    let ends: Vec<String> = sessions
+        .into_iter()
+        .flatten()
+        .flatten()
+        .take(20)
+        .map(|id| format!("KILL {id};"))
+        .collect();
     let what = format!(
-        "a write has been running on {name} for more than {seconds} s. {NOT_ENDED}. Wait for it, or end it"
+        "a write has been running on {name} for more than {seconds} s. {NOT_ENDED}. Wait for it, \
+         or end it"
     );
     Ok((!ends.is_empty()).then(|| Defect::new(Concern::Handover, what).fix(ends)))
 }
@@ -189,12 +259,17 @@ pub(super) async fn long_write(
 async fn shut(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     let region = node.region().to_owned();
     let until = task.deadline.within(SHUT_TIME_MAX);
-    node.change(task, "cannot fence", COMMITS_END_WITHIN).await?;
+    node.change(task, "cannot fence", COMMITS_END_WITHIN)
+        .await?;
     loop {
         match node.sql(task, "SET GLOBAL read_only = ON").await {
             Ok(_) => return Ok(()),
-            Err(MysqlFailure { code: Some(LOCKED), .. }) if !until.over() => {
-                end_sessions(node, task).await.map_err(|error| unfinished(&region, &error))?;
+            Err(MysqlFailure {
+                code: Some(LOCKED), ..
+            }) if !until.over() => {
+                end_sessions(node, task)
+                    .await
+                    .map_err(|error| unfinished(&region, &error))?;
             }
             Err(error) => return Err(stopped(&format!("{region}: cannot refuse writes"), &error)),
         }
@@ -219,11 +294,16 @@ async fn end_sessions(node: &mut Node, task: Task<'_>) -> Result<(), MysqlFailur
 
 async fn kill(node: &mut Node, task: Task<'_>, id: &str) -> Result<(), MysqlFailure> {
     match node.sql(task, &format!("KILL {id}")).await {
-        Err(MysqlFailure { code: Some(code), .. }) if LEFT_ALONE.contains(&code) => Ok(()),
+        Err(MysqlFailure {
+            code: Some(code), ..
+        }) if LEFT_ALONE.contains(&code) => Ok(()),
         killed => killed.map(drop),
     }
 }
 
 fn unfinished(region: &str, error: &MysqlFailure) -> pointsman_workflow::Outcome {
-    stopped(&format!("{region}: cannot end the applications' sessions"), error)
+    stopped(
+        &format!("{region}: cannot end the applications' sessions"),
+        error,
+    )
 }

@@ -26,36 +26,46 @@ pub(super) async fn defects(
     let lacking = node.lacking(task).await?.into_iter();
     let mut defects: Vec<Defect> = lacking
         .map(|lacks| {
-            Defect::new(Concern::Access, format!("{name}: {user} may not {}", lacks.what))
-                .fix_on_writer(lacks.grant)
+            Defect::new(
+                Concern::Access,
+                format!("{name}: {user} may not {}", lacks.what),
+            )
+            .fix_on_writer(lacks.grant)
         })
         .collect();
     defects.extend(replication(node, &name));
     if node.is_rejoining(task).await? {
-        let what =
-            format!("{name} is being changed by a `role: standby` stage: wait for that stage, or cancel it");
+        let what = format!(
+            "{name} is being changed by a `role: standby` stage: wait for that stage, or cancel it"
+        );
         defects.push(Defect::new(Concern::Promotion, what));
     }
     let settings = Settings::of(node, task).await?;
     if let Some(setting) = settings.not_followable() {
-        let what = format!("{name}: no server could follow it: write `{setting}` into its configuration");
+        let what =
+            format!("{name}: no server could follow it: write `{setting}` into its configuration");
         defects.push(Defect::new(Concern::Promotion, what.clone()));
         defects.push(Defect::new(Concern::Readiness, what));
     }
     if let Some((setting, timeout)) = settings.would_hang() {
         let what = format!(
-            "once {name} is the writer and no standby is there, each commit waits for {}: {setting}",
+            "once {name} is the writer and no standby is there, each commit waits for {}: \
+             {setting}",
             show_span(timeout)
         );
         let is_next = node.role() != ServerRole::Writer && !has_replica(node, task).await?;
-        let defect =
-            if is_next { Defect::unfit(setting, what) } else { Defect::new(Concern::Readiness, what) };
+        let defect = if is_next {
+            Defect::unfit(setting, what)
+        } else {
+            Defect::new(Concern::Readiness, what)
+        };
         defects.push(defect.fix([format!("SET GLOBAL {setting} = 1000;")]));
     }
     if let Some(setting) = settings.read_only_by_default()
         && node.role() != ServerRole::Writer
     {
-        let what = format!("applications would get read-only transactions on {name}: {setting} is ON");
+        let what =
+            format!("applications would get read-only transactions on {name}: {setting} is ON");
         defects.push(Defect::unfit(setting, what).fix([format!("SET GLOBAL {setting} = OFF;")]));
     }
     if node.role() == ServerRole::Writer {
@@ -73,7 +83,8 @@ pub(super) async fn defects(
 }
 
 async fn has_replica(node: &mut Node, task: Task<'_>) -> Result<bool, MysqlFailure> {
-    const REPLICAS: &str = "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
+    const REPLICAS: &str =
+        "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
     Ok(!node.sql(task, REPLICAS).await?.is_empty())
 }
 
@@ -88,25 +99,34 @@ fn replication(node: &Node, name: &str) -> Option<Defect> {
     let (concern, what) = if state.sources > 1 {
         (
             Concern::Cluster,
-            format!("{name} replicates from {} servers; there must be one writer", state.sources),
+            format!(
+                "{name} replicates from {} servers; there must be one writer",
+                state.sources
+            ),
         )
     } else if role == ServerRole::WritableReplica {
         let source = &source.address;
         (
             Concern::Cluster,
-            format!("{name} replicates from {source} and accepts writes: SET GLOBAL read_only = ON there"),
+            format!(
+                "{name} replicates from {source} and accepts writes: SET GLOBAL read_only = ON \
+                 there"
+            ),
         )
     } else if !source.by_gtid {
         let how = match state.product {
             Product::Mysql => "SOURCE_AUTO_POSITION = 1",
             Product::Mariadb => "MASTER_USE_GTID = slave_pos",
         };
-        (Concern::Cluster, format!("{name} does not replicate by GTID: CHANGE REPLICATION SOURCE with {how}"))
+        (
+            Concern::Cluster,
+            format!("{name} does not replicate by GTID: CHANGE REPLICATION SOURCE with {how}"),
+        )
     } else if !source.filters.is_empty() {
         let filters = source.filters.join(", ");
         let what = format!(
-            "{name} is a filtered replica ({filters}), so it lacks data that its GTIDs claim: it cannot take over until \
-             it is rebuilt without filters"
+            "{name} is a filtered replica ({filters}), so it lacks data that its GTIDs claim: it \
+             cannot take over until it is rebuilt without filters"
         );
         (Concern::Promotion, what)
     } else {
@@ -115,15 +135,28 @@ fn replication(node: &Node, name: &str) -> Option<Defect> {
     Some(Defect::new(concern, what))
 }
 
-/// Filters of the writer's binary log. They are visible only with BINLOG MONITOR or REPLICATION CLIENT.
+/// Filters of the writer's binary log. They are visible only with BINLOG MONITOR or REPLICATION
+/// CLIENT.
 async fn log_filters(node: &mut Node, task: Task<'_>, name: &str) -> Option<Defect> {
     let renamed = node.state.product == Product::Mysql && node.version() >= (8, 2, 0);
-    let rows =
-        node.named(task, if renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }).await.ok()?;
-    let (filter, value) =
-        rows.first()?.iter().find(|(filter, value)| filter.ends_with("_db") && !value.is_empty())?;
-    let what =
-        format!("{name} keeps some changes out of its binary log ({filter} = {value}): no replica has them");
+    let rows = node
+        .named(
+            task,
+            if renamed {
+                "SHOW BINARY LOG STATUS"
+            } else {
+                "SHOW MASTER STATUS"
+            },
+        )
+        .await
+        .ok()?;
+    let (filter, value) = rows
+        .first()?
+        .iter()
+        .find(|(filter, value)| filter.ends_with("_db") && !value.is_empty())?;
+    let what = format!(
+        "{name} keeps some changes out of its binary log ({filter} = {value}): no replica has them"
+    );
     Some(Defect::new(Concern::Note, what))
 }
 
@@ -136,23 +169,30 @@ async fn readiness(
 ) -> Result<Vec<Defect>, MysqlFailure> {
     let mut defects = Vec::new();
     if starts_read_only(node, task).await? == Some(false) {
-        let what = format!("{name} would accept writes again after a restart, even next to a new writer");
+        let what =
+            format!("{name} would accept writes again after a restart, even next to a new writer");
         defects.push(match node.state.product {
-            Product::Mysql => Defect::new(Concern::Readiness, what).fix(["SET PERSIST_ONLY super_read_only = ON;".to_owned()]),
+            Product::Mysql => Defect::new(Concern::Readiness, what)
+                .fix(["SET PERSIST_ONLY super_read_only = ON;".to_owned()]),
             Product::Mariadb => Defect::new(
                 Concern::Readiness,
-                format!("{what}: write `read_only = ON` under [mysqld] in its configuration file; that takes no restart"),
+                format!(
+                    "{what}: write `read_only = ON` under [mysqld] in its configuration file; that \
+                     takes no restart"
+                ),
             ),
         });
     }
     if let Some(why) = super::follow::obstacle(node, task).await {
-        let what = format!("{name} could not follow a new writer with the password of `replication`: {why}");
+        let what = format!(
+            "{name} could not follow a new writer with the password of `replication`: {why}"
+        );
         defects.push(Defect::new(Concern::Readiness, what));
     }
     if settings.logs_elsewhere() && node.role() == ServerRole::Writer {
         let what = format!(
-            "{name} has its binary log outside the data directory, so a full data volume may start no failover: alert \
-             on its free space"
+            "{name} has its binary log outside the data directory, so a full data volume may start \
+             no failover: alert on its free space"
         );
         defects.push(Defect::new(Concern::Note, what));
     }
@@ -160,21 +200,28 @@ async fn readiness(
     if let Some(source) = node.state.source.clone()
         && node.role() == ServerRole::Replica
     {
-        defects.extend(Defect::of_delay(name, Duration::from_secs(source.delay), "SQL_Delay"));
+        defects.extend(Defect::of_delay(
+            name,
+            Duration::from_secs(source.delay),
+            "SQL_Delay",
+        ));
         let (setting, _) = settings.receiver_timeout();
-        let slow = node.stream(task).await?.and_then(|(stream, _)| stream.slow_timeout(name));
-        defects.extend(
-            slow.map(|(defect, advised)| {
-                defect.fix([format!("SET GLOBAL {setting} = {};", advised.as_secs())])
-            }),
-        );
+        let slow = node
+            .stream(task)
+            .await?
+            .and_then(|(stream, _)| stream.slow_timeout(name));
+        defects.extend(slow.map(|(defect, advised)| {
+            defect.fix([format!("SET GLOBAL {setting} = {};", advised.as_secs())])
+        }));
     }
     if let Some((user, password)) = task.op.application.proof.as_ref()
         && node.role() == ServerRole::Writer
     {
         let mut contact = Contact::new(task.deadline.left().min(task.or_distant(LOGIN_TIME_MAX)));
-        if let Err(error) = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await {
-            let what = format!("{name}: `{user}`, which is used to verify writes, cannot log in: {error}");
+        if let Err(error) = log_in(&mut contact, task, &node.spec, (user, password.as_ref())).await
+        {
+            let what =
+                format!("{name}: `{user}`, which is used to verify writes, cannot log in: {error}");
             defects.push(Defect::new(Concern::Readiness, what));
         }
     }

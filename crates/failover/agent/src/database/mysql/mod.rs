@@ -1,18 +1,20 @@
 //! The steps of a promotion for MySQL and MariaDB.
 //!
-//! **The fence** is `read_only`. It refuses the writes of all applications, including open transactions, and takes
-//! effect once no commit is in progress. With MySQL, `super_read_only` also blocks administrators and survives restarts
-//! (`SET PERSIST`). With MariaDB, the configuration file must set `read_only = ON`. An old writer therefore restarts
-//! read-only, even if it was lost before it could be fenced.
+//! **The fence** is `read_only`. It refuses the writes of all applications, including open
+//! transactions, and takes effect once no commit is in progress. With MySQL, `super_read_only` also
+//! blocks administrators and survives restarts (`SET PERSIST`). With MariaDB, the configuration
+//! file must set `read_only = ON`. An old writer therefore restarts read-only, even if it was lost
+//! before it could be fenced.
 //!
-//! **The fence record** (`pointsman.fence`) is written before and after the fence, and is replicated like other data. A
-//! server that a promotion has replaced gets no record, because a transaction that only this server has would keep it
-//! from following the new writer.
+//! **The fence record** (`pointsman.fence`) is written before and after the fence, and is
+//! replicated like other data. A server that a promotion has replaced gets no record, because a
+//! transaction that only this server has would keep it from following the new writer.
 //!
-//! **Catching up** uses GTIDs: the new writer must have every transaction that the old writer had when it was fenced.
+//! **Catching up** uses GTIDs: the new writer must have every transaction that the old writer had
+//! when it was fenced.
 //!
-//! **The promotion** resets the source, writes the record, and then switches `read_only` off. A server that stops in
-//! between accepts no writes, and the next attempt continues from there.
+//! **The promotion** resets the source, writes the record, and then switches `read_only` off. A
+//! server that stops in between accepts no writes, and the next attempt continues from there.
 
 mod changes;
 mod fence;
@@ -20,10 +22,10 @@ mod follow;
 mod inspect;
 mod lock;
 mod node;
+mod privileges;
 mod proof;
 mod record;
 pub(super) mod rejoin;
-mod privileges;
 mod role;
 mod settings;
 mod writers;
@@ -35,7 +37,9 @@ pub(super) use node::Node;
 use pointsman_cluster::GtidSet;
 use pointsman_io::mysql::{MysqlFailure, Product, ServerRole, Source};
 use pointsman_io::{Deadline, Failure};
-use pointsman_promotion::{Counted, Defect, FenceRecord, Log, ReportedState, Stream, Stuck, WriteRole};
+use pointsman_promotion::{
+    Counted, Defect, FenceRecord, Log, ReportedState, Stream, Stuck, WriteRole,
+};
 use pointsman_workflow::{Act, DatabaseNode, TookOver};
 
 use self::settings::Settings;
@@ -49,28 +53,37 @@ const NO_ROOM: [u16; 3] = [1040, 1203, 1226];
 
 impl From<MysqlFailure> for NoAnswer {
     fn from(error: MysqlFailure) -> Self {
-        Self { soon: error.code.is_some_and(|code| NO_ROOM.contains(&code)), failure: error.failure }
+        Self {
+            soon: error.code.is_some_and(|code| NO_ROOM.contains(&code)),
+            failure: error.failure,
+        }
     }
 }
 
 impl Node {
     fn log(&self) -> Log {
-        Log::Gtids { executed: self.state.executed.clone(), received: self.state.received.clone() }
+        Log::Gtids {
+            executed: self.state.executed.clone(),
+            received: self.state.received.clone(),
+        }
     }
 
     /// The connection to the source, if there is one.
     async fn stream(&mut self, task: Task<'_>) -> Result<Option<(Stream, Pulse)>, MysqlFailure> {
-        const HEARTBEATS: &str =
-            "SELECT SUM(count_received_heartbeats) FROM performance_schema.replication_connection_status";
+        const HEARTBEATS: &str = "SELECT SUM(count_received_heartbeats) FROM \
+                                  performance_schema.replication_connection_status";
         let Some(source) = self.state.source.clone().filter(|source| source.connected) else {
             return Ok(None);
         };
         let heartbeats = match self.state.product {
             Product::Mariadb => 0.0,
             // The missing privilege is reported as a defect.
-            Product::Mysql => {
-                self.value(task, HEARTBEATS).await.unwrap_or_default().parse().unwrap_or_default()
-            }
+            Product::Mysql => self
+                .value(task, HEARTBEATS)
+                .await
+                .unwrap_or_default()
+                .parse()
+                .unwrap_or_default(),
         };
         let (setting, timeout) = Settings::of(self, task).await?.receiver_timeout();
         let stream = Stream {
@@ -81,7 +94,13 @@ impl Node {
             timeout,
             setting,
         };
-        Ok(Some((stream, Pulse { connection: 0, counter: Some(heartbeats + source.read as f64) })))
+        Ok(Some((
+            stream,
+            Pulse {
+                connection: 0,
+                counter: Some(heartbeats + source.read as f64),
+            },
+        )))
     }
 }
 
@@ -97,7 +116,10 @@ impl Server for Node {
         Ok(self.record.clone())
     }
 
-    async fn read_state(&mut self, task: Task<'_>) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
+    async fn read_state(
+        &mut self,
+        task: Task<'_>,
+    ) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
         let record = self.record(task).await?;
         let role = match self.refresh(task).await?.role() {
             ServerRole::Writer | ServerRole::WritableReplica => WriteRole::Writer,
@@ -105,7 +127,11 @@ impl Server for Node {
             ServerRole::Replica => WriteRole::Standby,
         };
         let measured = self.stream(task).await?;
-        let (stream, pulse) = if role == WriteRole::Standby { measured.unzip() } else { (None, None) };
+        let (stream, pulse) = if role == WriteRole::Standby {
+            measured.unzip()
+        } else {
+            (None, None)
+        };
         let state = ReportedState {
             names: vec![self.state.id.clone()],
             record,
@@ -115,7 +141,10 @@ impl Server for Node {
             } else {
                 None
             },
-            late_commits: self.fenced_at.as_ref().map_or(0, |fenced| fenced.lacks(&self.state.executed)),
+            late_commits: self
+                .fenced_at
+                .as_ref()
+                .map_or(0, |fenced| fenced.lacks(&self.state.executed)),
             busy: task.call.act == Act::Observe && self.is_locked_by_another(task).await?,
             ..ReportedState::new(role, self.log())
         };
@@ -132,7 +161,10 @@ impl Server for Node {
     }
 
     async fn waiting_commit(&mut self, task: Task<'_>) -> Result<Option<Stuck>, NoAnswer> {
-        Ok(self.commits_wait_for_disk(task).await?.then_some(Stuck::Hangs))
+        Ok(self
+            .commits_wait_for_disk(task)
+            .await?
+            .then_some(Stuck::Hangs))
     }
 
     async fn disk_fails(&mut self, _: Task<'_>) -> bool {
@@ -157,13 +189,17 @@ impl Server for Node {
     }
 
     async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()> {
-        let Log::Gtids { received, .. } = log else { return Ok(()) };
+        let Log::Gtids { received, .. } = log else {
+            return Ok(());
+        };
         changes::replay(self, task, received, until).await
     }
 
     async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
         changes::promote(self, task, requested).await?;
-        self.cut(task).await.map_err(|outcome| changes::half(self.region(), outcome))
+        self.cut(task)
+            .await
+            .map_err(|outcome| changes::half(self.region(), outcome))
     }
 
     async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver> {
@@ -188,11 +224,25 @@ impl Server for Node {
     }
 
     async fn count(&mut self, _: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
-        let read = if self.state.product == Product::Mysql { GtidSet::mysql } else { GtidSet::mariadb };
-        let odd = || MysqlFailure::from(Failure::rubbish("the record of the promotion has no valid GTIDs"));
+        let read = if self.state.product == Product::Mysql {
+            GtidSet::mysql
+        } else {
+            GtidSet::mariadb
+        };
+        let odd = || {
+            MysqlFailure::from(Failure::rubbish(
+                "the record of the promotion has no valid GTIDs",
+            ))
+        };
         // The server is not read again: a replica may have got more from the writer since the cut.
-        let transactions = read(&cut.snapshot).ok_or_else(odd)?.lacks(&self.state.received);
-        Ok(Counted { transactions, bytes: None, exact: !cut.late })
+        let transactions = read(&cut.snapshot)
+            .ok_or_else(odd)?
+            .lacks(&self.state.received);
+        Ok(Counted {
+            transactions,
+            bytes: None,
+            exact: !cut.late,
+        })
     }
 
     async fn follow(
@@ -201,12 +251,14 @@ impl Server for Node {
         (writer, state): (&DatabaseNode, &ReportedState),
     ) -> Option<String> {
         let own = &self.state;
-        if matches!(&state.log, Log::Gtids { executed, .. } if own.executed.lacks_own(&own.id, executed)) {
+        if matches!(&state.log, Log::Gtids { executed, .. } if own.executed.lacks_own(&own.id, executed))
+        {
             let name = task.op.name_of(&self.spec);
             let writer = task.op.name_of(writer);
             return Some(format!(
-                "{name} has lost transactions of its own that {writer} has, and replication would skip them: rebuild \
-                 {name} as a copy of {writer}, which a stage with `role: standby` does"
+                "{name} has lost transactions of its own that {writer} has, and replication would \
+                 skip them: rebuild {name} as a copy of {writer}, which a stage with `role: \
+                 standby` does"
             ));
         }
         let follows = self
@@ -214,7 +266,11 @@ impl Server for Node {
             .source
             .as_ref()
             .is_some_and(|source| source.runs() && state.names.contains(&source.id));
-        if follows { None } else { Some(follow::follow(self, task, writer).await) }
+        if follows {
+            None
+        } else {
+            Some(follow::follow(self, task, writer).await)
+        }
     }
 
     async fn assume_role(&mut self, task: Task<'_>, expects_standby: bool) -> Option<String> {

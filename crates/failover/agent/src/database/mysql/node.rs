@@ -14,7 +14,8 @@ use pointsman_workflow::DatabaseNode;
 use crate::CallResult;
 use crate::database::task::{Task, stopped};
 
-/// The oldest supported versions. They have roles in the binary log, and the privileges that a fence needs.
+/// The oldest supported versions. They have roles in the binary log, and the privileges that a
+/// fence needs.
 const MYSQL_MIN: (u32, u32, u32) = (8, 0, 0);
 const MARIADB_MIN: (u32, u32, u32) = (10, 6, 0);
 /// Until this version MySQL says "slave".
@@ -44,25 +45,41 @@ impl Node {
     ) -> Result<Self, MysqlFailure> {
         let mut contact = Contact::for_login(task.deadline.left().min(budget));
         let target = &spec.target;
-        let mut session = log_in(&mut contact, task, spec, (&target.user, task.op.password.as_ref())).await?;
+        let mut session = log_in(
+            &mut contact,
+            task,
+            spec,
+            (&target.user, task.op.password.as_ref()),
+        )
+        .await?;
         let (name, least) = match session.product() {
             Product::Mysql => ("MySQL 8.0", MYSQL_MIN),
             Product::Mariadb => ("MariaDB 10.6", MARIADB_MIN),
         };
         if session.version_number() < least {
-            return Err(Failure::rubbish(format!("{} is older than {name}", target.address)).into());
+            return Err(
+                Failure::rubbish(format!("{} is older than {name}", target.address)).into(),
+            );
         }
-        // An abandoned session must time out, and a statement must not wait for a lock indefinitely.
+        // An abandoned session must time out, and a statement must not wait for a lock
+        // indefinitely.
         let longest = (task.call.timeout + Duration::from_secs(10)).as_secs();
         let settings = format!(
-            "SET SESSION autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = 5, innodb_lock_wait_timeout = 5, wait_timeout = {longest}"
+            "SET SESSION autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = 5, \
+             innodb_lock_wait_timeout = 5, wait_timeout = {longest}"
         );
         session.query(&contact, &settings).await?;
         let state = session.state(&contact).await?;
-        if let Some(source) = state.source.as_ref().filter(|source| !source.channel.is_empty())
+        if let Some(source) = state
+            .source
+            .as_ref()
+            .filter(|source| !source.channel.is_empty())
             && state.product == Product::Mariadb
         {
-            let channel = format!("SET SESSION default_master_connection = {}", quoted(&source.channel));
+            let channel = format!(
+                "SET SESSION default_master_connection = {}",
+                quoted(&source.channel)
+            );
             session.query(&contact, &channel).await?;
         }
         let phases = contact.phases;
@@ -93,7 +110,11 @@ impl Node {
     }
 
     /// Runs one statement.
-    pub(super) async fn sql(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<Row>, MysqlFailure> {
+    pub(super) async fn sql(
+        &mut self,
+        task: Task<'_>,
+        sql: &str,
+    ) -> Result<Vec<Row>, MysqlFailure> {
         let contact = self.contact(task);
         let rows = self.session.query(&contact, sql).await;
         self.disk_fails |= rows.as_ref().is_err_and(MysqlFailure::is_of_disk);
@@ -105,28 +126,55 @@ impl Node {
         self.session.semi_sync(&contact).await
     }
 
-    pub(super) async fn commits_wait_for_disk(&mut self, task: Task<'_>) -> Result<bool, MysqlFailure> {
+    pub(super) async fn commits_wait_for_disk(
+        &mut self,
+        task: Task<'_>,
+    ) -> Result<bool, MysqlFailure> {
         let contact = self.contact(task);
-        Ok(self.session.running(&contact).await?.iter().any(Running::is_committing)
+        Ok(self
+            .session
+            .running(&contact)
+            .await?
+            .iter()
+            .any(Running::is_committing)
             && !self.session.waits_for_replica(&contact).await?)
     }
 
     /// Runs one statement, and returns its rows by the names of their columns.
-    pub(super) async fn named(&mut self, task: Task<'_>, sql: &str) -> Result<Vec<NamedRow>, MysqlFailure> {
+    pub(super) async fn named(
+        &mut self,
+        task: Task<'_>,
+        sql: &str,
+    ) -> Result<Vec<NamedRow>, MysqlFailure> {
         let contact = self.contact(task);
         self.session.named(&contact, sql).await
     }
 
     /// The first cell of a statement's result; empty if there is none, or if it is NULL.
-    pub(super) async fn value(&mut self, task: Task<'_>, sql: &str) -> Result<String, MysqlFailure> {
+    pub(super) async fn value(
+        &mut self,
+        task: Task<'_>,
+        sql: &str,
+    ) -> Result<String, MysqlFailure> {
         let rows = self.sql(task, sql).await?;
-        Ok(rows.into_iter().flatten().next().flatten().unwrap_or_default())
+        Ok(rows
+            .into_iter()
+            .flatten()
+            .next()
+            .flatten()
+            .unwrap_or_default())
     }
 
     /// Runs a statement that changes something. `doing` is the prefix of the error message.
-    pub(super) async fn change(&mut self, task: Task<'_>, doing: &str, sql: &str) -> CallResult<()> {
+    pub(super) async fn change(
+        &mut self,
+        task: Task<'_>,
+        doing: &str,
+        sql: &str,
+    ) -> CallResult<()> {
         let done = self.sql(task, sql).await;
-        done.map(drop).map_err(|error| stopped(&format!("{}: {doing}", self.region()), &error))
+        done.map(drop)
+            .map_err(|error| stopped(&format!("{}: {doing}", self.region()), &error))
     }
 
     /// Reads the server's state again.
@@ -139,13 +187,20 @@ impl Node {
     /// Like [`Self::refresh`], but a failure ends the attempt.
     pub(super) async fn current(&mut self, task: Task<'_>) -> CallResult<&ServerState> {
         let region = self.region().to_owned();
-        self.refresh(task).await.map_err(|error| stopped(&format!("cannot inspect {region}"), &error))
+        self.refresh(task)
+            .await
+            .map_err(|error| stopped(&format!("cannot inspect {region}"), &error))
     }
 
     /// Adapts a replication statement to the keywords of the server's version.
     pub(super) fn of_replica(&self, statement: &str) -> String {
-        let old = self.state.product == Product::Mysql && self.session.version_number() < REPLICA_SINCE;
-        if old { statement.replace("REPLICA", "SLAVE") } else { statement.to_owned() }
+        let old =
+            self.state.product == Product::Mysql && self.session.version_number() < REPLICA_SINCE;
+        if old {
+            statement.replace("REPLICA", "SLAVE")
+        } else {
+            statement.to_owned()
+        }
     }
 
     /// The version, as far as statements depend on it.
@@ -168,7 +223,20 @@ pub(super) async fn log_in(
     (user, password): (&str, Option<&pointsman_base::SecretRef>),
 ) -> Result<Session, MysqlFailure> {
     let identity = task.op.identity.as_deref().cloned();
-    let trust = TrustFiles { ca: task.op.ca.as_deref().map(Into::into), identity };
+    let trust = TrustFiles {
+        ca: task.op.ca.as_deref().map(Into::into),
+        identity,
+    };
     let tls = (spec.target.tls != PostgresTls::Disable).then_some(&trust);
-    Session::open(contact, task.net(), &Login { address: &spec.target.address, user, password, tls }).await
+    Session::open(
+        contact,
+        task.net(),
+        &Login {
+            address: &spec.target.address,
+            user,
+            password,
+            tls,
+        },
+    )
+    .await
 }

@@ -1,6 +1,7 @@
 //! The privileges that Pointsman's user lacks, and the statements that grant them.
 //!
-//! Privileges are granted on the writer and are replicated, so they cannot be granted after the writer has failed.
+//! Privileges are granted on the writer and are replicated, so they cannot be granted after the
+//! writer has failed.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +17,10 @@ pub(super) const SUPER_IS_LESS_SINCE: (u32, u32, u32) = (10, 11, 0);
 type Privilege = (&'static str, &'static str);
 const OF_MYSQL: [Privilege; 6] = [
     ("SYSTEM_VARIABLES_ADMIN", "refuse and accept writes"),
-    ("CONNECTION_ADMIN", "end sessions, and write where applications may not"),
+    (
+        "CONNECTION_ADMIN",
+        "end sessions, and write where applications may not",
+    ),
     ("REPLICATION_SLAVE_ADMIN", "stop and start replication"),
     ("RELOAD", "reset the replication source"),
     ("REPLICATION CLIENT", "read the replication status"),
@@ -48,7 +52,8 @@ impl Node {
         Ok(missing(self.state.product, self.version(), &has, &user))
     }
 
-    /// The statement that grants one of MariaDB's administrative privileges; `None` if the user has it.
+    /// The statement that grants one of MariaDB's administrative privileges; `None` if the user has
+    /// it.
     pub(super) async fn missing_grant(
         &mut self,
         task: Task<'_>,
@@ -59,8 +64,10 @@ impl Node {
             [privilege, "ALL PRIVILEGES"].contains(&it)
                 || (it == "SUPER" && self.version() < SUPER_IS_LESS_SINCE)
         };
-        Ok((!has.iter().any(|(schema, it)| schema.is_empty() && includes(it)))
-            .then(|| format!("GRANT {privilege} ON *.* TO {user};")))
+        Ok((!has
+            .iter()
+            .any(|(schema, it)| schema.is_empty() && includes(it)))
+        .then(|| format!("GRANT {privilege} ON *.* TO {user};")))
     }
 
     /// The user's privileges with their schemas, and its name in SQL.
@@ -81,17 +88,37 @@ impl Node {
         let mut has: BTreeSet<(String, String)> = pairs.collect();
         // The tables above leave out what the user has through its active roles.
         let grants = self.sql(task, "SHOW GRANTS").await?;
-        has.extend(grants.iter().filter_map(|row| granted(row.first()?.as_deref()?)).flatten());
-        let user = self.value(task, "SELECT CONCAT('`', REPLACE(CURRENT_USER(), '@', '`@`'), '`')").await?;
+        has.extend(
+            grants
+                .iter()
+                .filter_map(|row| granted(row.first()?.as_deref()?))
+                .flatten(),
+        );
+        let user = self
+            .value(
+                task,
+                "SELECT CONCAT('`', REPLACE(CURRENT_USER(), '@', '`@`'), '`')",
+            )
+            .await?;
         Ok((has, user))
     }
 }
 
-/// The privileges in a line of `SHOW GRANTS` that apply to everything or to a whole schema, with that schema.
+/// The privileges in a line of `SHOW GRANTS` that apply to everything or to a whole schema, with
+/// that schema.
 fn granted(line: &str) -> Option<Vec<(String, String)>> {
     let (privileges, rest) = line.strip_prefix("GRANT ")?.split_once(" ON ")?;
-    let schema = rest.split_once(".* TO ")?.0.trim_matches(['`', '"', '*']).replace('\\', "");
-    Some(privileges.split(',').map(|privilege| (schema.clone(), privilege.trim().to_owned())).collect())
+    let schema = rest
+        .split_once(".* TO ")?
+        .0
+        .trim_matches(['`', '"', '*'])
+        .replace('\\', "");
+    Some(
+        privileges
+            .split(',')
+            .map(|privilege| (schema.clone(), privilege.trim().to_owned()))
+            .collect(),
+    )
 }
 
 /// `has`: the granted privileges, each with its schema, which is empty for a global privilege.
@@ -106,22 +133,32 @@ fn missing(
             .iter()
             .any(|privilege| has.contains(&(schema.to_owned(), (*privilege).to_owned())))
     };
-    let privileges = if product == Product::Mysql { OF_MYSQL } else { OF_MARIADB };
+    let privileges = if product == Product::Mysql {
+        OF_MYSQL
+    } else {
+        OF_MARIADB
+    };
     let by_super = |privilege: &str| {
         let split = privilege.ends_with("ADMIN") || privilege.ends_with("MONITOR");
         product == Product::Mariadb && version < SUPER_IS_LESS_SINCE && split && has("", "SUPER")
     };
     // MariaDB grants this privilege by either name, and lists it by the old name.
-    let listed =
-        |privilege: &str| has("", privilege) || (privilege == "REPLICA MONITOR" && has("", "SLAVE MONITOR"));
-    let global = privileges.into_iter().filter(|(privilege, _)| !listed(privilege) && !by_super(privilege));
+    let listed = |privilege: &str| {
+        has("", privilege) || (privilege == "REPLICA MONITOR" && has("", "SLAVE MONITOR"))
+    };
+    let global = privileges
+        .into_iter()
+        .filter(|(privilege, _)| !listed(privilege) && !by_super(privilege));
     let mut lacking: Vec<Lacking> = global
         .map(|(privilege, what)| Lacking {
             what: what.to_owned(),
             grant: format!("GRANT {privilege} ON *.* TO {user};"),
         })
         .collect();
-    if ON_RECORD.iter().any(|privilege| !has("", privilege) && !has("pointsman", privilege)) {
+    if ON_RECORD
+        .iter()
+        .any(|privilege| !has("", privilege) && !has("pointsman", privilege))
+    {
         let privileges = ON_RECORD.join(", ");
         lacking.push(Lacking {
             what: "write the fence record".to_owned(),
@@ -142,9 +179,14 @@ mod tests {
     use super::*;
 
     fn grants(product: Product, version: (u32, u32, u32), has: &[(&str, &str)]) -> Vec<String> {
-        let has =
-            has.iter().map(|(schema, privilege)| ((*schema).to_owned(), (*privilege).to_owned())).collect();
-        missing(product, version, &has, "`p`@`%`").into_iter().map(|lacking| lacking.grant).collect()
+        let has = has
+            .iter()
+            .map(|(schema, privilege)| ((*schema).to_owned(), (*privilege).to_owned()))
+            .collect();
+        missing(product, version, &has, "`p`@`%`")
+            .into_iter()
+            .map(|lacking| lacking.grant)
+            .collect()
     }
 
     #[test]
@@ -154,9 +196,19 @@ mod tests {
         all.extend(record);
         let new = (11, 4, 2);
         assert_eq!(grants(Product::Mariadb, new, &all), Vec::<String>::new());
-        assert_eq!(grants(Product::Mariadb, new, &all[1..]), ["GRANT READ_ONLY ADMIN ON *.* TO `p`@`%`;"]);
-        let by_super = [&[("", "SUPER"), ("", "RELOAD"), ("", "PROCESS")], &record[..]].concat();
-        assert_eq!(grants(Product::Mariadb, (10, 6, 12), &by_super), Vec::<String>::new());
+        assert_eq!(
+            grants(Product::Mariadb, new, &all[1..]),
+            ["GRANT READ_ONLY ADMIN ON *.* TO `p`@`%`;"]
+        );
+        let by_super = [
+            &[("", "SUPER"), ("", "RELOAD"), ("", "PROCESS")],
+            &record[..],
+        ]
+        .concat();
+        assert_eq!(
+            grants(Product::Mariadb, (10, 6, 12), &by_super),
+            Vec::<String>::new()
+        );
         assert_eq!(grants(Product::Mariadb, new, &by_super).len(), 4);
         let mut all: Vec<_> = OF_MYSQL.map(|(privilege, _)| ("", privilege)).into();
         all.push(("performance_schema", "SELECT"));

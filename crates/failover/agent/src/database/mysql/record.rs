@@ -25,18 +25,26 @@ const CREATE: [&str; 2] = [
 ];
 
 /// Reads the record, if there is one.
-pub(super) async fn read(node: &mut Node, task: Task<'_>) -> Result<Option<FenceRecord>, MysqlFailure> {
+pub(super) async fn read(
+    node: &mut Node,
+    task: Task<'_>,
+) -> Result<Option<FenceRecord>, MysqlFailure> {
     let question = format!(
         "SELECT epoch, number, attempt, stage, region, timeline, owed, since, notes \
          FROM pointsman.fence WHERE cluster = {}",
         quoted(&task.op.cluster)
     );
     let rows = match node.sql(task, &question).await {
-        Err(MysqlFailure { code: Some(code), .. }) if NOT_THERE.contains(&code) => return Ok(None),
+        Err(MysqlFailure {
+            code: Some(code), ..
+        }) if NOT_THERE.contains(&code) => return Ok(None),
         rows => rows?,
     };
     let odd = || Failure::rubbish("the table pointsman.fence has an unexpected format");
-    rows.into_iter().next().map(|row| record(&row).ok_or_else(|| odd().into())).transpose()
+    rows.into_iter()
+        .next()
+        .map(|row| record(&row).ok_or_else(|| odd().into()))
+        .transpose()
 }
 
 fn record(row: &Row) -> Option<FenceRecord> {
@@ -45,7 +53,10 @@ fn record(row: &Row) -> Option<FenceRecord> {
     let key = text(2)?.to_owned();
     let notes = Notes::read(text(8)?, &key);
     Some(FenceRecord {
-        token: Token { epoch: number(0)?, index: number(1)? },
+        token: Token {
+            epoch: number(0)?,
+            index: number(1)?,
+        },
         key,
         stage: RejoinStage::named(text(3)?),
         region: text(4)?.to_owned(),
@@ -56,8 +67,8 @@ fn record(row: &Row) -> Option<FenceRecord> {
     })
 }
 
-/// Writes the record, unless a newer token was seen there. The caller holds the server's lock. While one execution
-/// continues its fence, the record keeps the time at which the fence began.
+/// Writes the record, unless a newer token was seen there. The caller holds the server's lock.
+/// While one execution continues its fence, the record keeps the time at which the fence began.
 pub(super) async fn write(
     node: &mut Node,
     task: Task<'_>,
@@ -65,7 +76,8 @@ pub(super) async fn write(
     entry: &Entry<'_>,
 ) -> CallResult<()> {
     let region = node.region().to_owned();
-    let failed = |error: MysqlFailure| stopped(&format!("{region}: cannot write the fence record"), &error);
+    let failed =
+        |error: MysqlFailure| stopped(&format!("{region}: cannot write the fence record"), &error);
     let key = task.call.idempotency_key();
     // It may have replicated from another server since.
     node.record = read(node, task).await.map_err(failed)?;
@@ -74,15 +86,25 @@ pub(super) async fn write(
         Some(known) if known.is_fence() && stage != RejoinStage::Writer => known.since,
         _ => Clock.now().wall,
     };
-    let promoted = node.record.as_ref().map_or(Some(Token::default()), FenceRecord::promotion);
-    let before = Notes { promoted, ..known.map(|known| known.notes.clone()).unwrap_or_default() };
-    let notes = Notes { of: execution_of(&key).to_owned(), ..entry.notes.clone() }.over(before);
+    let promoted = node
+        .record
+        .as_ref()
+        .map_or(Some(Token::default()), FenceRecord::promotion);
+    let before = Notes {
+        promoted,
+        ..known.map(|known| known.notes.clone()).unwrap_or_default()
+    };
+    let notes = Notes {
+        of: execution_of(&key).to_owned(),
+        ..entry.notes.clone()
+    }
+    .over(before);
     let notes = serde_json::to_string(&notes).expect("notes are texts and numbers");
     let Token { epoch, index } = task.call.token;
     let owed = entry.owed.map_or("NULL".to_owned(), quoted);
     let values = format!(
-        "epoch = {epoch}, number = {index}, attempt = {}, stage = {}, region = {}, timeline = {}, owed = {owed}, \
-         since = {}, notes = {}",
+        "epoch = {epoch}, number = {index}, attempt = {}, stage = {}, region = {}, timeline = {}, \
+         owed = {owed}, since = {}, notes = {}",
         quoted(&key),
         quoted(stage.name()),
         quoted(&region),
@@ -117,7 +139,12 @@ pub(super) async fn write(
 
 /// Refuses to continue on a server whose record has a newer token.
 pub(super) fn not_stale(node: &Node, task: Task<'_>) -> CallResult<()> {
-    match node.record.as_ref().map(|record| record.token).filter(|token| *token > task.call.token) {
+    match node
+        .record
+        .as_ref()
+        .map(|record| record.token)
+        .filter(|token| *token > task.call.token)
+    {
         None => Ok(()),
         Some(token) => Err(Outcome::Stale {
             reason: format!(

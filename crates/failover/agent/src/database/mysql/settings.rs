@@ -9,11 +9,12 @@ use super::node::Node;
 use crate::database::task::Task;
 
 /// Old and new names; each server knows some of them.
-const QUESTION: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', 'log_slave_updates', \
-    'log_replica_updates', 'datadir', 'log_bin_basename', \
-    'gtid_mode', 'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
-    'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', \
-    'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', 'transaction_read_only', 'tx_read_only')";
+const QUESTION: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', \
+     'log_slave_updates', 'log_replica_updates', 'datadir', 'log_bin_basename', 'gtid_mode', \
+     'event_scheduler', 'slave_net_timeout', 'replica_net_timeout', \
+     'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_enabled', \
+     'rpl_semi_sync_master_timeout', 'rpl_semi_sync_source_timeout', 'transaction_read_only', \
+     'tx_read_only')";
 /// A commit that waits longer than this for a missing standby counts as hanging.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(10);
 
@@ -29,17 +30,28 @@ impl Settings {
         let pair = |row: Vec<Option<String>>| {
             let mut cells = row.into_iter().flatten();
             let name = cells.next()?.to_ascii_lowercase();
-            Some((name.replace("master", "source").replace("slave", "replica"), cells.next()?))
+            Some((
+                name.replace("master", "source").replace("slave", "replica"),
+                cells.next()?,
+            ))
         };
-        Ok(Self { product: node.state.product, values: rows.into_iter().filter_map(pair).collect() })
+        Ok(Self {
+            product: node.state.product,
+            values: rows.into_iter().filter_map(pair).collect(),
+        })
     }
 
     pub(super) fn is(&self, name: &str, value: &str) -> bool {
-        self.values.get(name).is_some_and(|known| known.eq_ignore_ascii_case(value))
+        self.values
+            .get(name)
+            .is_some_and(|known| known.eq_ignore_ascii_case(value))
     }
 
     fn number(&self, name: &str) -> u64 {
-        self.values.get(name).and_then(|value| value.parse().ok()).unwrap_or_default()
+        self.values
+            .get(name)
+            .and_then(|value| value.parse().ok())
+            .unwrap_or_default()
     }
 
     /// The setting without which no other server could follow this one, as it has to be written.
@@ -56,27 +68,37 @@ impl Settings {
         (self.product == Product::Mysql && !self.is("gtid_mode", "ON")).then_some("gtid_mode = ON")
     }
 
-    /// The name of the setting that limits how long a standby waits for a silent writer, and its value.
+    /// The name of the setting that limits how long a standby waits for a silent writer, and its
+    /// value.
     pub(super) fn receiver_timeout(&self) -> (&'static str, Duration) {
         let name = match self.product {
             Product::Mysql => "replica_net_timeout",
             Product::Mariadb => "slave_net_timeout",
         };
-        (name, Duration::from_secs(self.number("replica_net_timeout")))
+        (
+            name,
+            Duration::from_secs(self.number("replica_net_timeout")),
+        )
     }
 
     /// Whether the binary log may be on another volume than the tables.
     pub(super) fn logs_elsewhere(&self) -> bool {
-        let places = self.values.get("log_bin_basename").zip(self.values.get("datadir"));
+        let places = self
+            .values
+            .get("log_bin_basename")
+            .zip(self.values.get("datadir"));
         places.is_some_and(|(log, data)| log.starts_with('/') && !log.starts_with(data))
     }
 
     /// The setting that makes transactions read-only by default, if it is on.
     pub(super) fn read_only_by_default(&self) -> Option<&'static str> {
-        ["transaction_read_only", "tx_read_only"].into_iter().find(|setting| self.is(setting, "ON"))
+        ["transaction_read_only", "tx_read_only"]
+            .into_iter()
+            .find(|setting| self.is(setting, "ON"))
     }
 
-    /// The setting that limits how long commits wait for a missing standby, and its value; `None` if the wait is short.
+    /// The setting that limits how long commits wait for a missing standby, and its value; `None`
+    /// if the wait is short.
     pub(super) fn would_hang(&self) -> Option<(&'static str, Duration)> {
         let name = match self.product {
             Product::Mysql => "rpl_semi_sync_source_timeout",
@@ -88,8 +110,12 @@ impl Settings {
     }
 }
 
-/// Whether a server restarts read-only; `None` if that is unknown because the value was changed at runtime.
-pub(super) async fn starts_read_only(node: &mut Node, task: Task<'_>) -> Result<Option<bool>, MysqlFailure> {
+/// Whether a server restarts read-only; `None` if that is unknown because the value was changed at
+/// runtime.
+pub(super) async fn starts_read_only(
+    node: &mut Node,
+    task: Task<'_>,
+) -> Result<Option<bool>, MysqlFailure> {
     let question = match node.state.product {
         Product::Mariadb => {
             "SELECT global_value_origin, global_value FROM information_schema.system_variables \
@@ -97,13 +123,18 @@ pub(super) async fn starts_read_only(node: &mut Node, task: Task<'_>) -> Result<
         }
         Product::Mysql => {
             "SELECT IF(EXISTS (SELECT 1 FROM performance_schema.persisted_variables \
-                                WHERE variable_name IN ('read_only', 'super_read_only') AND variable_value = 'ON'), \
-                       'PERSISTED', variable_source), \
-                    IF(@@global.read_only, 'ON', 'OFF') \
-               FROM performance_schema.variables_info WHERE variable_name = 'read_only'"
+             WHERE variable_name IN ('read_only', 'super_read_only') AND variable_value = 'ON'), \
+             'PERSISTED', variable_source), \
+             IF(@@global.read_only, 'ON', 'OFF') \
+             FROM performance_schema.variables_info WHERE variable_name = 'read_only'"
         }
     };
-    let mut cells = node.sql(task, question).await?.into_iter().flatten().flatten();
+    let mut cells = node
+        .sql(task, question)
+        .await?
+        .into_iter()
+        .flatten()
+        .flatten();
     let origin = cells.next().unwrap_or_default();
     let value = cells.next().unwrap_or_default();
     Ok(comes_back(&origin, &value))

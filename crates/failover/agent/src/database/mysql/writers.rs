@@ -1,5 +1,6 @@
-//! Finds clients that could still write on a fenced server. MySQL's `super_read_only` blocks everybody. MariaDB has no
-//! such setting: privileged users bypass `read_only`, and so do the events that they have defined.
+//! Finds clients that could still write on a fenced server. MySQL's `super_read_only` blocks
+//! everybody. MariaDB has no such setting: privileged users bypass `read_only`, and so do the
+//! events that they have defined.
 
 use std::time::Duration;
 
@@ -14,8 +15,8 @@ use super::settings::Settings;
 use crate::database::server::Depth;
 use crate::database::task::Task;
 
-/// A session counts if it lasts this long, so that one query of a script does not stop a move. What short sessions
-/// commit after the fence is detected before the promotion.
+/// A session counts if it lasts this long, so that one query of a script does not stop a move. What
+/// short sessions commit after the fence is detected before the promotion.
 const LASTING: Duration = Duration::from_millis(500);
 
 /// The client sessions of a MariaDB server.
@@ -23,7 +24,8 @@ const LASTING: Duration = Duration::from_millis(500);
 pub(super) struct Sessions {
     /// The id and the user of each session that passes `read_only`.
     privileged: Vec<(String, String)>,
-    /// The users whose privileges are not visible. Seeing them requires SELECT on the schema `mysql`.
+    /// The users whose privileges are not visible. Seeing them requires SELECT on the schema
+    /// `mysql`.
     pub unknown: Vec<String>,
 }
 
@@ -32,18 +34,23 @@ pub(super) async fn sessions(node: &mut Node, task: Task<'_>) -> Result<Sessions
     if node.state.product != Product::Mariadb {
         return Ok(sessions);
     }
-    let passing =
-        if node.version() < SUPER_IS_LESS_SINCE { "'READ_ONLY ADMIN', 'SUPER'" } else { "'READ_ONLY ADMIN'" };
+    let passing = if node.version() < SUPER_IS_LESS_SINCE {
+        "'READ_ONLY ADMIN', 'SUPER'"
+    } else {
+        "'READ_ONLY ADMIN'"
+    };
     let question = format!(
         "SELECT id, user, MAX(privilege_type IN ({passing})) FROM information_schema.processlist \
-           LEFT JOIN information_schema.user_privileges ON SUBSTRING_INDEX(grantee, '@', 1) = CONCAT('''', user, '''') \
-          WHERE command NOT IN ('Binlog Dump', 'Daemon') \
-            AND user NOT IN ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', 1)) \
-          GROUP BY id, user"
+         LEFT JOIN information_schema.user_privileges ON SUBSTRING_INDEX(grantee, '@', 1) = \
+         CONCAT('''', user, '''') WHERE command NOT IN ('Binlog Dump', 'Daemon') AND user NOT IN \
+         ('system user', 'event_scheduler', 'unauthenticated user', SUBSTRING_INDEX(USER(), '@', \
+         1)) GROUP BY id, user"
     );
     let proof = task.op.application.proof.as_ref().map(|(user, _)| user);
     for row in node.sql(task, &question).await? {
-        let [Some(id), Some(user), passes] = row.as_slice() else { continue };
+        let [Some(id), Some(user), passes] = row.as_slice() else {
+            continue;
+        };
         match passes.as_deref() {
             Some("1") => sessions.privileged.push((id.clone(), user.clone())),
             None if user == "root" => sessions.privileged.push((id.clone(), user.clone())),
@@ -65,7 +72,10 @@ pub(super) async fn outside_fence(
     let name = task.op.name_of(&node.spec);
     let is_mariadb = node.state.product == Product::Mariadb;
     let mut defects = Vec::new();
-    let Sessions { mut privileged, unknown } = sessions(node, task).await?;
+    let Sessions {
+        mut privileged,
+        unknown,
+    } = sessions(node, task).await?;
     if !privileged.is_empty() && task.deadline.sleep(LASTING).await.is_ok() {
         let later = sessions(node, task).await?.privileged;
         privileged.retain(|session| later.contains(session));
@@ -78,15 +88,15 @@ pub(super) async fn outside_fence(
     users.dedup();
     defects.extend(users.into_iter().map(|user| {
         let what = format!(
-            "{name}: user `{user}` has READ_ONLY ADMIN, so the fence would not stop it and a planned move could lose \
-             its commits: stop that client, or revoke the privilege"
+            "{name}: user `{user}` has READ_ONLY ADMIN, so the fence would not stop it and a \
+             planned move could lose its commits: stop that client, or revoke the privilege"
         );
         Defect::new(Concern::Handover, what)
     }));
     if !unknown.is_empty() && depth == Depth::Notes {
         let what = format!(
-            "{name}: the privileges of {} are not visible: with READ_ONLY ADMIN they would pass the fence, and a \
-             planned move is undone if it sees them write",
+            "{name}: the privileges of {} are not visible: with READ_ONLY ADMIN they would pass \
+             the fence, and a planned move is undone if it sees them write",
             listed(&unknown)
         );
         defects.push(Defect::new(Concern::Note, what));
@@ -97,17 +107,26 @@ pub(super) async fn outside_fence(
     Ok(defects)
 }
 
-/// The events of a writer whose scheduler runs. All of them are visible only with the global privilege EVENT.
+/// The events of a writer whose scheduler runs. All of them are visible only with the global
+/// privilege EVENT.
 async fn events(
     node: &mut Node,
     task: Task<'_>,
     name: &str,
     pass_fence: bool,
 ) -> Result<Option<Defect>, MysqlFailure> {
-    const ENABLED: &str = "SELECT CONCAT(event_schema, '.', event_name) FROM information_schema.events WHERE status = 'ENABLED'";
-    const SEES_ALL: &str = "SELECT COUNT(*) FROM information_schema.user_privileges WHERE privilege_type = 'EVENT' \
-        AND grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', '''@'''), '''')";
-    let enabled: Vec<String> = node.sql(task, ENABLED).await?.into_iter().flatten().flatten().collect();
+    const ENABLED: &str = "SELECT CONCAT(event_schema, '.', event_name) FROM \
+                           information_schema.events WHERE status = 'ENABLED'";
+    const SEES_ALL: &str = "SELECT COUNT(*) FROM information_schema.user_privileges WHERE \
+         privilege_type = 'EVENT' AND grantee = CONCAT('''', REPLACE(CURRENT_USER(), '@', \
+         '''@'''), '''')";
+    let enabled: Vec<String> = node
+        .sql(task, ENABLED)
+        .await?
+        .into_iter()
+        .flatten()
+        .flatten()
+        .collect();
     let which = match enabled.as_slice() {
         [] if node.value(task, SEES_ALL).await? != "0" => return Ok(None),
         [] => "any events (listing them takes the privilege EVENT)".to_owned(),
@@ -119,12 +138,16 @@ async fn events(
         Defect::new(
             Concern::Handover,
             format!(
-                "{name}: the event scheduler would continue to run {which} after the fence, and a planned move would \
-                 lose their commits. {afterwards}. Stop the scheduler before a planned move"
+                "{name}: the event scheduler would continue to run {which} after the fence, and a \
+                 planned move would lose their commits. {afterwards}. Stop the scheduler before a \
+                 planned move"
             ),
         )
         .fix(["SET GLOBAL event_scheduler = OFF;".to_owned()])
     } else {
-        Defect::new(Concern::Note, format!("{name}: a move leaves {which} behind. {afterwards}"))
+        Defect::new(
+            Concern::Note,
+            format!("{name}: a move leaves {which} behind. {afterwards}"),
+        )
     }))
 }

@@ -1,8 +1,9 @@
 //! Keeps the branch point of a promotion until the fence record has it.
 //!
-//! A promoted server gives its own commits the ids of the old writer's lost transactions, and PostgreSQL does not store
-//! the last id before a promotion. If an attempt ends between the promotion and its record, a later attempt can count
-//! the loss only if it finds the branch point elsewhere. It is kept in two places, because either side can fail:
+//! A promoted server gives its own commits the ids of the old writer's lost transactions, and
+//! PostgreSQL does not store the last id before a promotion. If an attempt ends between the
+//! promotion and its record, a later attempt can count the loss only if it finds the branch point
+//! elsewhere. It is kept in two places, because either side can fail:
 //!
 //! | failure | where the branch point is found |
 //! |---|---|
@@ -22,10 +23,12 @@ use super::commits;
 use super::node::Node;
 use crate::database::task::Task;
 
-/// The longest time by which a recorder may delay a promotion, and the admission of applications after it.
+/// The longest time by which a recorder may delay a promotion, and the admission of applications
+/// after it.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// The branch point of each server whose promotion was requested and is not recorded, by system identifier and address.
+/// The branch point of each server whose promotion was requested and is not recorded, by system
+/// identifier and address.
 type Unrecorded = BTreeMap<(u64, String), TookOver>;
 
 fn unrecorded() -> MutexGuard<'static, Unrecorded> {
@@ -39,7 +42,10 @@ fn key(node: &Node) -> (u64, String) {
 
 /// The last recorded promotion in the server's history.
 pub(super) fn last_promotion(node: &Node) -> Token {
-    node.record.as_ref().and_then(FenceRecord::promotion).unwrap_or_default()
+    node.record
+        .as_ref()
+        .and_then(FenceRecord::promotion)
+        .unwrap_or_default()
 }
 
 pub(super) fn remember(node: &Node, cut: &TookOver) {
@@ -50,30 +56,45 @@ pub(super) fn forget(node: &Node) {
     unrecorded().remove(&key(node));
 }
 
-/// The branch point of a primary's timeline, if an earlier attempt has kept it and no promotion was recorded since.
+/// The branch point of a primary's timeline, if an earlier attempt has kept it and no promotion was
+/// recorded since.
 pub(super) async fn recall(node: &Node, task: Task<'_>) -> Result<Option<TookOver>, SqlFailure> {
     const COMMENT: &str = "SELECT obj_description(to_regnamespace('pointsman'), 'pg_namespace')";
     let is_current = |cut: &TookOver| {
-        cut.timeline.is_some_and(|before| before.checked_add(1) == Some(node.facts.timeline))
+        cut.timeline
+            .is_some_and(|before| before.checked_add(1) == Some(node.facts.timeline))
             && cut.after == last_promotion(node)
-            && node.facts.forked_at.is_none_or(|fork| u64::from(fork) == cut.position)
+            && node
+                .facts
+                .forked_at
+                .is_none_or(|fork| u64::from(fork) == cut.position)
     };
-    let comment: Option<String> = node.session.row(COMMENT, &[], task.statement()).await?.get(0);
-    match comment.and_then(|comment| serde_json::from_str(&comment).ok()).filter(is_current) {
+    let comment: Option<String> = node
+        .session
+        .row(COMMENT, &[], task.statement())
+        .await?
+        .get(0);
+    match comment
+        .and_then(|comment| serde_json::from_str(&comment).ok())
+        .filter(is_current)
+    {
         Some(mut cut) => {
             commits::find_prepared(node, task, &mut cut).await;
-            commits::find_open(node, task, &mut cut).await.map(|()| Some(cut))
+            commits::find_open(node, task, &mut cut)
+                .await
+                .map(|()| Some(cut))
         }
         None => Ok(unrecorded().get(&key(node)).cloned().filter(is_current)),
     }
 }
 
-/// A session at a standby that waits for the promotion and then stores the branch point. The server finishes its
-/// statement even if the client is gone.
+/// A session at a standby that waits for the promotion and then stores the branch point. The server
+/// finishes its statement even if the client is gone.
 pub(super) struct Recorder(Session);
 
 impl Recorder {
-    /// Opens the session, and ends those of earlier attempts. `None` if that fails: the promotion is more urgent.
+    /// Opens the session, and ends those of earlier attempts. `None` if that fails: the promotion
+    /// is more urgent.
     pub(super) async fn open(node: &Node, task: Task<'_>, cut: &TookOver) -> Option<Self> {
         const SETTINGS: &str = "
             SELECT set_config(name, value, false)
@@ -84,25 +105,44 @@ impl Recorder {
               JOIN pg_settings USING (name)
             UNION ALL SELECT set_config('pointsman.cut', $2::text, false)";
         // A promotion that was requested at the end of an attempt can take effect after it.
-        let longest = format!("{}ms", (task.call.timeout + Duration::from_secs(10)).as_millis());
-        let cut = serde_json::to_string(&TookOver { open: None, ..cut.clone() }).ok()?;
-        let task = Task { deadline: task.deadline.within(DELAY_MAX), ..task };
+        let longest = format!(
+            "{}ms",
+            (task.call.timeout + Duration::from_secs(10)).as_millis()
+        );
+        let cut = serde_json::to_string(&TookOver {
+            open: None,
+            ..cut.clone()
+        })
+        .ok()?;
+        let task = Task {
+            deadline: task.deadline.within(DELAY_MAX),
+            ..task
+        };
         end_recorders(node, task).await;
-        let session = node.another_session(task, &node.spec.target.database).await.ok()?;
-        session.simple("SET search_path = pg_catalog", task.statement()).await.ok()?;
-        session.query(SETTINGS, &[&longest, &cut], task.statement()).await.ok()?;
+        let session = node
+            .another_session(task, &node.spec.target.database)
+            .await
+            .ok()?;
+        session
+            .simple("SET search_path = pg_catalog", task.statement())
+            .await
+            .ok()?;
+        session
+            .query(SETTINGS, &[&longest, &cut], task.statement())
+            .await
+            .ok()?;
         Some(Self(session))
     }
 
-    /// Runs `promotion` while the server waits for it. Returns when the branch point is stored, because the fence record
-    /// may have to create the same schema.
+    /// Runs `promotion` while the server waits for it. Returns when the branch point is stored,
+    /// because the fence record may have to create the same schema.
     pub(super) async fn during<T, E>(
         &self,
         task: Task<'_>,
         promotion: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
-        // Each snapshot is taken before the test for recovery, so it has no commit of the new timeline. A comment needs
-        // no table, and so runs no trigger of another role.
+        // Each snapshot is taken before the test for recovery, so it has no commit of the new
+        // timeline. A comment needs no table, and so runs no trigger of another role.
         const RECORD: &str = "
             DO $$
             DECLARE
@@ -125,7 +165,10 @@ impl Recorder {
             END $$";
         let recording = async {
             if let Err(error) = self.0.simple(RECORD, task.deadline).await {
-                pointsman_log::info!(%error, "the branch point of the promotion was not stored on the server");
+                pointsman_log::info!(
+                    %error,
+                    "the branch point of the promotion was not stored on the server"
+                );
             }
         };
         tokio::pin!(recording, promotion);
@@ -142,10 +185,14 @@ impl Recorder {
     }
 }
 
-/// Ends the recorders at a server. A failure is harmless, because they end at their `statement_timeout`.
+/// Ends the recorders at a server. A failure is harmless, because they end at their
+/// `statement_timeout`.
 pub(super) async fn end_recorders(node: &Node, task: Task<'_>) {
     const END: &str = "
         SELECT pg_terminate_backend(pid) FROM pg_stat_activity
          WHERE application_name = 'pointsman recorder' AND usename = session_user";
-    let _ = node.session.query(END, &[], task.deadline.within(DELAY_MAX)).await;
+    let _ = node
+        .session
+        .query(END, &[], task.deadline.within(DELAY_MAX))
+        .await;
 }

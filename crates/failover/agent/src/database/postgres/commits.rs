@@ -1,4 +1,5 @@
-//! Counts commits by their transaction ids, which a standby shares with its primary up to its promotion.
+//! Counts commits by their transaction ids, which a standby shares with its primary up to its
+//! promotion.
 
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Counted, RejoinStage};
@@ -12,7 +13,8 @@ use crate::database::task::{Task, stopped};
 const COUNTED_MAX: i64 = 1_000_000;
 /// The maximum number of open transactions in a cut, which is stored with each obligation.
 const OPEN_MAX: i64 = 1000;
-/// The maximum number of transactions that are checked after a fence. One is enough to show that the fence leaks.
+/// The maximum number of transactions that are checked after a fence. One is enough to show that
+/// the fence leaks.
 const LATE_MAX: i64 = 1000;
 /// When a transaction was prepared, in microseconds.
 const PREPARED_AT: &str = "(extract(epoch FROM prepared) * 1000000)::bigint";
@@ -20,8 +22,15 @@ const PREPARED_AT: &str = "(extract(epoch FROM prepared) * 1000000)::bigint";
 /// The transactions that the server has now.
 pub(super) async fn cut(node: &Node, task: Task<'_>) -> CallResult<TookOver> {
     let read = async {
-        let snapshot =
-            node.session.row("SELECT txid_current_snapshot()::text", &[], task.statement()).await?.get(0);
+        let snapshot = node
+            .session
+            .row(
+                "SELECT txid_current_snapshot()::text",
+                &[],
+                task.statement(),
+            )
+            .await?
+            .get(0);
         let mut cut = TookOver {
             position: node.facts.replayed.into(),
             snapshot,
@@ -31,28 +40,51 @@ pub(super) async fn cut(node: &Node, task: Task<'_>) -> CallResult<TookOver> {
         find_prepared(node, task, &mut cut).await;
         find_open(node, task, &mut cut).await.map(|()| cut)
     };
-    read.await.map_err(|error| stopped(&format!("{}: cannot read its transactions", node.region()), &error))
+    read.await.map_err(|error| {
+        stopped(
+            &format!("{}: cannot read its transactions", node.region()),
+            &error,
+        )
+    })
 }
 
-/// Lists the prepared transactions of a server that has just been promoted. A standby does not show them. Their ids do not
-/// identify them, because the new writer uses the ids of lost transactions again.
+/// Lists the prepared transactions of a server that has just been promoted. A standby does not show
+/// them. Their ids do not identify them, because the new writer uses the ids of lost transactions
+/// again.
 pub(super) async fn find_prepared(node: &Node, task: Task<'_>, cut: &mut TookOver) {
     if !node.facts.in_recovery {
-        let all = format!("SELECT ARRAY(SELECT {PREPARED_AT} FROM pg_prepared_xacts LIMIT $1::bigint)");
-        cut.prepared =
-            node.session.row(&all, &[&OPEN_MAX], task.statement()).await.ok().map(|row| row.get(0));
+        let all =
+            format!("SELECT ARRAY(SELECT {PREPARED_AT} FROM pg_prepared_xacts LIMIT $1::bigint)");
+        cut.prepared = node
+            .session
+            .row(&all, &[&OPEN_MAX], task.statement())
+            .await
+            .ok()
+            .map(|row| row.get(0));
     }
 }
 
-/// Counts the prepared transactions of a primary that the new writer has not inherited, or is not known to have.
+/// Counts the prepared transactions of a primary that the new writer has not inherited, or is not
+/// known to have.
 async fn prepared_beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<u64, SqlFailure> {
-    let count = format!("SELECT count(*) FROM pg_prepared_xacts WHERE {PREPARED_AT} <> ALL ($1::bigint[])");
+    let count =
+        format!("SELECT count(*) FROM pg_prepared_xacts WHERE {PREPARED_AT} <> ALL ($1::bigint[])");
     let inherited = cut.prepared.as_deref().unwrap_or_default();
-    Ok(node.session.row(&count, &[&inherited], task.statement()).await?.get::<_, i64>(0).unsigned_abs())
+    Ok(node
+        .session
+        .row(&count, &[&inherited], task.statement())
+        .await?
+        .get::<_, i64>(0)
+        .unsigned_abs())
 }
 
-/// Lists the transactions within a cut that the server has not seen commit. A standby's snapshot does not list them.
-pub(super) async fn find_open(node: &Node, task: Task<'_>, cut: &mut TookOver) -> Result<(), SqlFailure> {
+/// Lists the transactions within a cut that the server has not seen commit. A standby's snapshot
+/// does not list them.
+pub(super) async fn find_open(
+    node: &Node,
+    task: Task<'_>,
+    cut: &mut TookOver,
+) -> Result<(), SqlFailure> {
     const OPEN: &str = "
         SELECT ARRAY(SELECT xid
                        FROM generate_series(greatest(txid_snapshot_xmin($1::text::txid_snapshot),
@@ -60,13 +92,25 @@ pub(super) async fn find_open(node: &Node, task: Task<'_>, cut: &mut TookOver) -
                                             txid_snapshot_xmax($1::text::txid_snapshot) - 1) AS xid
                       WHERE txid_status(xid) IS DISTINCT FROM 'committed'
                       ORDER BY txid_status(xid) = 'aborted', xid DESC LIMIT $3::bigint)";
-    let row = node.session.row(OPEN, &[&cut.snapshot, &COUNTED_MAX, &OPEN_MAX], task.statement()).await?;
+    let row = node
+        .session
+        .row(
+            OPEN,
+            &[&cut.snapshot, &COUNTED_MAX, &OPEN_MAX],
+            task.statement(),
+        )
+        .await?;
     cut.open = Some(row.get(0));
     Ok(())
 }
 
-/// Counts what a replaced server has committed or prepared beyond a cut. Pointsman's fence records and heartbeats are no loss.
-pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Counted, SqlFailure> {
+/// Counts what a replaced server has committed or prepared beyond a cut. Pointsman's fence records
+/// and heartbeats are no loss.
+pub(super) async fn beyond(
+    node: &Node,
+    task: Task<'_>,
+    cut: &TookOver,
+) -> Result<Counted, SqlFailure> {
     const BEYOND: &str = "
         WITH range AS (SELECT txid_snapshot_xmax($2::text::txid_snapshot) AS first,
                               txid_snapshot_xmax(txid_current_snapshot()) AS next)
@@ -80,31 +124,52 @@ pub(super) async fn beyond(node: &Node, task: Task<'_>, cut: &TookOver) -> Resul
     let mut own = heartbeats(node, task, cut).await?;
     own.extend(node.record.iter().flat_map(|record| &record.notes.own));
     let open = cut.open.as_deref().unwrap_or_default();
-    let row = node.session.row(BEYOND, &[&open, &cut.snapshot, &own, &COUNTED_MAX], task.statement()).await?;
+    let row = node
+        .session
+        .row(
+            BEYOND,
+            &[&open, &cut.snapshot, &own, &COUNTED_MAX],
+            task.statement(),
+        )
+        .await?;
     // A standby may have received commits that it has not replayed.
     let is_replayed = node.facts.replayed >= node.facts.received || node.facts.starved;
     // A server on a later timeline has left the common log at its own fork.
-    let fork =
-        if cut.timeline.is_some_and(|at| at < node.facts.timeline) { node.facts.forked_at } else { None };
+    let fork = if cut.timeline.is_some_and(|at| at < node.facts.timeline) {
+        node.facts.forked_at
+    } else {
+        None
+    };
     let common = fork.map_or(cut.position, |fork| cut.position.min(fork.into()));
-    // A late cut on a later timeline has a position in the new writer's own log, which says nothing about this one.
+    // A late cut on a later timeline has a position in the new writer's own log, which says nothing
+    // about this one.
     let is_comparable = !cut.late || cut.timeline.is_none_or(|at| at <= node.facts.timeline);
     let counted = Counted {
-        transactions: row.get::<_, i64>(0).unsigned_abs() + prepared_beyond(node, task, cut).await?,
+        transactions: row.get::<_, i64>(0).unsigned_abs()
+            + prepared_beyond(node, task, cut).await?,
         bytes: is_comparable.then(|| u64::from(node.facts.received).saturating_sub(common)),
         exact: row.get::<_, bool>(1) && is_replayed && !cut.late,
     };
-    Ok(counted.by_ids(cut, node.facts.timeline, !node.facts.in_recovery, row.get(2)))
+    Ok(counted.by_ids(
+        cut,
+        node.facts.timeline,
+        !node.facts.in_recovery,
+        row.get(2),
+    ))
 }
 
-/// The transactions of the heartbeats that may lie beyond a cut. A row that another transaction has written, as in a
-/// restore, proves nothing.
+/// The transactions of the heartbeats that may lie beyond a cut. A row that another transaction has
+/// written, as in a restore, proves nothing.
 async fn heartbeats(node: &Node, task: Task<'_>, cut: &TookOver) -> Result<Vec<i64>, SqlFailure> {
     const HEARTBEATS: &str = "
         SELECT ARRAY(SELECT transaction_id::bigint FROM pointsman.heartbeat
                       WHERE transaction_id >= txid_snapshot_xmin($1::text::txid_snapshot)
                         AND transaction_id % 4294967296 = xmin::text::bigint LIMIT 50000)";
-    match node.session.row(HEARTBEATS, &[&cut.snapshot], task.statement()).await {
+    match node
+        .session
+        .row(HEARTBEATS, &[&cut.snapshot], task.statement())
+        .await
+    {
         // Without a readable table, every commit counts.
         Err(error) if error.state.is_some() => Ok(Vec::new()),
         row => Ok(row?.get(0)),
@@ -117,11 +182,18 @@ pub(super) async fn after_fence(node: &Node, task: Task<'_>) -> Result<u64, SqlF
         SELECT count(*)
           FROM generate_series($1::bigint + 1, least(txid_snapshot_xmax(txid_current_snapshot()) - 1, $1 + $2::bigint)) AS xid
          WHERE txid_status(xid) IS DISTINCT FROM 'aborted'";
-    // A provider commits heartbeats on a fenced server too, and a transaction id does not show its role.
-    let fence = node
-        .record
-        .as_ref()
-        .filter(|record| record.stage == RejoinStage::Fenced && task.op.provider_roles().is_empty());
-    let Some(last) = fence.and_then(|fence| fence.notes.own.iter().max()) else { return Ok(0) };
-    Ok(node.session.row(LATE, &[last, &LATE_MAX], task.statement()).await?.get::<_, i64>(0).unsigned_abs())
+    // A provider commits heartbeats on a fenced server too, and a transaction id does not show its
+    // role.
+    let fence = node.record.as_ref().filter(|record| {
+        record.stage == RejoinStage::Fenced && task.op.provider_roles().is_empty()
+    });
+    let Some(last) = fence.and_then(|fence| fence.notes.own.iter().max()) else {
+        return Ok(0);
+    };
+    Ok(node
+        .session
+        .row(LATE, &[last, &LATE_MAX], task.statement())
+        .await?
+        .get::<_, i64>(0)
+        .unsigned_abs())
 }

@@ -6,9 +6,9 @@
 //!         └► a login as one of them is refused: proof
 //!              └► `fenced` is recorded: everything that applications wrote lies before it
 //! ```
-//! `default_transaction_read_only` is no fence, because any session can switch it off. `ALTER ROLE` reaches the
-//! standbys with the log, so the promotion gives the recorded roles their LOGIN back on the new writer. In between,
-//! applications cannot log in at a standby either.
+//! `default_transaction_read_only` is no fence, because any session can switch it off. `ALTER ROLE`
+//! reaches the standbys with the log, so the promotion gives the recorded roles their LOGIN back on
+//! the new writer. In between, applications cannot log in at a standby either.
 
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Notes, RejoinStage};
@@ -24,7 +24,8 @@ use crate::database::server::{Entry, Fence, Fencing};
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
 
-/// The role that `init` and the manual create for the heartbeat. It does not show that applications have an ordinary role.
+/// The role that `init` and the manual create for the heartbeat. It does not show that applications
+/// have an ordinary role.
 pub(super) const HEARTBEAT_ROLE: &str = "pointsman_heartbeat";
 
 /// A role that a fence shuts out.
@@ -36,8 +37,9 @@ pub(super) struct Role {
     is_recorded: bool,
 }
 
-/// The roles that a fence shuts out: the configured ones, or else all that can log in except superusers, replication
-/// roles, the provider's own and the role of this session; and those that an earlier fence has recorded.
+/// The roles that a fence shuts out: the configured ones, or else all that can log in except
+/// superusers, replication roles, the provider's own and the role of this session; and those that
+/// an earlier fence has recorded.
 pub(super) async fn roles(node: &Node, task: Task<'_>) -> Result<Vec<Role>, SqlFailure> {
     const ROLES: &str = "
         SELECT rolname::text, rolcanlogin, EXISTS (SELECT FROM pg_stat_activity WHERE usename = rolname),
@@ -51,7 +53,15 @@ pub(super) async fn roles(node: &Node, task: Task<'_>) -> Result<Vec<Role>, SqlF
     let recorded = fenced_roles(node, task).await?;
     let rows = node
         .session
-        .query(ROLES, &[&task.op.application.roles, &recorded, &task.op.provider_roles()], task.statement())
+        .query(
+            ROLES,
+            &[
+                &task.op.application.roles,
+                &recorded,
+                &task.op.provider_roles(),
+            ],
+            task.statement(),
+        )
         .await?;
     let role = |row: &tokio_postgres::Row| Role {
         name: row.get(0),
@@ -64,13 +74,19 @@ pub(super) async fn roles(node: &Node, task: Task<'_>) -> Result<Vec<Role>, SqlF
 
 /// Whether a proven fence is still up.
 pub(super) fn stands(node: &Node, roles: &[Role]) -> bool {
-    node.record.as_ref().is_some_and(|record| record.stage == RejoinStage::Fenced)
+    node.record
+        .as_ref()
+        .is_some_and(|record| record.stage == RejoinStage::Fenced)
         && !roles.iter().any(|role| role.can_login || role.has_sessions)
 }
 
 /// The roles whose login a fence has taken.
 pub(super) fn shut_out(roles: &[Role]) -> Vec<String> {
-    roles.iter().filter(|role| role.is_recorded && !role.can_login).map(|role| role.name.clone()).collect()
+    roles
+        .iter()
+        .filter(|role| role.is_recorded && !role.can_login)
+        .map(|role| role.name.clone())
+        .collect()
 }
 
 /// Fences a primary. The caller holds its lock.
@@ -84,45 +100,70 @@ pub(super) async fn fence(
     let unread = |error: SqlFailure| stopped(&format!("{region}: cannot read the fence"), &error);
     let roles = roles(node, task).await.map_err(unread)?;
     let all: Vec<String> = roles.iter().map(|role| role.name.clone()).collect();
-    let losing = roles.iter().filter(|role| role.can_login || role.is_recorded);
+    let losing = roles
+        .iter()
+        .filter(|role| role.can_login || role.is_recorded);
     let losing: Vec<String> = losing.map(|role| role.name.clone()).collect();
-    let notes = Notes { was_writer: Some(fencing.was_writer), ..Notes::default() };
-    let entry = Entry { number: None, owed: None, notes };
+    let notes = Notes {
+        was_writer: Some(fencing.was_writer),
+        ..Notes::default()
+    };
+    let entry = Entry {
+        number: None,
+        owed: None,
+        notes,
+    };
     // Write as little as possible, because standbys may still replicate from a replaced server.
     let is_new = fencing.record || !stands(node, &roles);
     if is_new {
         // From here on applications may be without a writer, even if Pointsman ends.
         *shut = Some(losing.clone());
         let taking = take_logins(node, task, &roles, &entry);
-        if let Err(outcome) =
-            in_transaction(node, task, "cannot take the application roles' login", taking).await
+        if let Err(outcome) = in_transaction(
+            node,
+            task,
+            "cannot take the application roles' login",
+            taking,
+        )
+        .await
         {
             // The transaction was rolled back, if the server can still confirm that.
             if let Ok(false) = any_lost(node, task, &roles).await {
                 *shut = None;
             }
-            // Small updates still commit on a full disk. Clients that reconnect by name reach the new writer. Their login
-            // stays, because a standby could receive that change without the record that undoes it.
+            // Small updates still commit on a full disk. Clients that reconnect by name reach the
+            // new writer. Their login stays, because a standby could receive that change without
+            // the record that undoes it.
             if task.op.owed.is_some() && disk::fails(node, task).await {
                 let _ = sessions::end(node, task, &all).await;
             }
             return Err(outcome);
         }
-        pointsman_log::info!(region, roles = losing.join(", "), "application roles have lost their login");
+        pointsman_log::info!(
+            region,
+            roles = losing.join(", "),
+            "application roles have lost their login"
+        );
         sessions::end(node, task, &all).await?;
     }
     // A refused login proves more for a role that had a login than for one that never had.
-    let mut proof = match proof::shut_out(node, task, if losing.is_empty() { &all } else { &losing }).await {
-        ShutOut::Proven { role } => format!("a login as `{role}` is refused"),
-        ShutOut::Broken { role } => {
-            let address = &node.spec.target.address;
-            let why = format!("{region}: the fence does not hold: `{role}` can still log in at {address}");
-            return Err(not_applied(why, RetryAdvice::Backoff));
-        }
-        ShutOut::Unproven { why } => {
-            format!("by the catalog alone: no application role may log in, and none is logged in ({why})")
-        }
-    };
+    let mut proof =
+        match proof::shut_out(node, task, if losing.is_empty() { &all } else { &losing }).await {
+            ShutOut::Proven { role } => format!("a login as `{role}` is refused"),
+            ShutOut::Broken { role } => {
+                let address = &node.spec.target.address;
+                let why = format!(
+                    "{region}: the fence does not hold: `{role}` can still log in at {address}"
+                );
+                return Err(not_applied(why, RetryAdvice::Backoff));
+            }
+            ShutOut::Unproven { why } => {
+                format!(
+                    "by the catalog alone: no application role may log in, and none is logged in \
+                     ({why})"
+                )
+            }
+        };
     if is_new {
         record::write(node, task, RejoinStage::Fenced, &entry).await?;
     }
@@ -131,11 +172,19 @@ pub(super) async fn fence(
         proof.push_str(&format!("; {remark}"));
     }
     pointsman_log::info!(region, %lsn, proof, "fenced");
-    Ok(Fence { proof, position: ("fence_lsn", lsn.to_string()) })
+    Ok(Fence {
+        proof,
+        position: ("fence_lsn", lsn.to_string()),
+    })
 }
 
 /// Within a transaction: takes the roles' LOGIN, and records which roles had it.
-async fn take_logins(node: &Node, task: Task<'_>, roles: &[Role], entry: &Entry<'_>) -> CallResult<()> {
+async fn take_logins(
+    node: &Node,
+    task: Task<'_>,
+    roles: &[Role],
+    entry: &Entry<'_>,
+) -> CallResult<()> {
     const RECORD: &str = "
         INSERT INTO pointsman.fenced_role (cluster, role) SELECT $1, unnest($2::text[]) ON CONFLICT DO NOTHING";
     record::prepare(node, task).await?;
@@ -145,7 +194,11 @@ async fn take_logins(node: &Node, task: Task<'_>, roles: &[Role], entry: &Entry<
         return Ok(());
     }
     let failed = |error: SqlFailure| {
-        let why = format!("{}: cannot take the login of {}: {error}", node.region(), names.join(", "));
+        let why = format!(
+            "{}: cannot take the login of {}: {error}",
+            node.region(),
+            names.join(", ")
+        );
         not_applied(
             why,
             if error.is(&SqlState::INSUFFICIENT_PRIVILEGE) {
@@ -155,25 +208,48 @@ async fn take_logins(node: &Node, task: Task<'_>, roles: &[Role], entry: &Entry<
             },
         )
     };
-    node.session.query(RECORD, &[&task.op.cluster, &names], task.statement()).await.map_err(failed)?;
-    let alter: String = names.iter().map(|name| format!("ALTER ROLE {} NOLOGIN;", quoted(name))).collect();
-    node.session.simple(&alter, task.statement()).await.map(drop).map_err(failed)
+    node.session
+        .query(RECORD, &[&task.op.cluster, &names], task.statement())
+        .await
+        .map_err(failed)?;
+    let alter: String = names
+        .iter()
+        .map(|name| format!("ALTER ROLE {} NOLOGIN;", quoted(name)))
+        .collect();
+    node.session
+        .simple(&alter, task.statement())
+        .await
+        .map(drop)
+        .map_err(failed)
 }
 
 fn with_login(roles: &[Role]) -> impl Iterator<Item = &str> {
-    roles.iter().filter(|role| role.can_login).map(|role| role.name.as_str())
+    roles
+        .iter()
+        .filter(|role| role.can_login)
+        .map(|role| role.name.as_str())
 }
 
 /// Whether any of the roles that had a login has lost it.
 async fn any_lost(node: &Node, task: Task<'_>, roles: &[Role]) -> Result<bool, SqlFailure> {
-    const LOST: &str = "SELECT count(*) FROM pg_roles WHERE NOT rolcanlogin AND rolname = ANY ($1::text[])";
+    const LOST: &str =
+        "SELECT count(*) FROM pg_roles WHERE NOT rolcanlogin AND rolname = ANY ($1::text[])";
     let names: Vec<&str> = with_login(roles).collect();
-    Ok(node.session.row(LOST, &[&names], task.statement()).await?.get::<_, i64>(0) > 0)
+    Ok(node
+        .session
+        .row(LOST, &[&names], task.statement())
+        .await?
+        .get::<_, i64>(0)
+        > 0)
 }
 
 async fn position(node: &Node, task: Task<'_>) -> Result<PgLsn, SqlFailure> {
     // Pointsman's own commit has just been flushed, and with it everything before it.
-    Ok(node.session.row("SELECT pg_current_wal_flush_lsn()", &[], task.statement()).await?.get(0))
+    Ok(node
+        .session
+        .row("SELECT pg_current_wal_flush_lsn()", &[], task.statement())
+        .await?
+        .get(0))
 }
 
 /// Sessions and other writers that the fence does not cover, for operators.
@@ -194,26 +270,41 @@ pub(super) async fn remarks(
                    AND application_name NOT LIKE 'pointsman %' AND NOT usename = ANY ($1::text[] || $2::text[])),
                (SELECT count(*) FROM pg_prepared_xacts),
                (SELECT count(*) FROM pg_stat_subscription WHERE pid IS NOT NULL)";
-    let row = node.session.row(OTHERS, &[&shut, &task.op.provider_roles()], task.statement()).await?;
+    let row = node
+        .session
+        .row(
+            OTHERS,
+            &[&shut, &task.op.provider_roles()],
+            task.statement(),
+        )
+        .await?;
     let mut remarks = Vec::new();
     if shut.iter().all(|role| role == HEARTBEAT_ROLE) {
         remarks.push(
-            "there is no application role: only superusers could write, whom no fence shuts out".to_owned(),
+            "there is no application role: only superusers could write, whom no fence shuts out"
+                .to_owned(),
         );
     }
     if let Some(superusers) = row.get::<_, Option<String>>(0) {
-        remarks.push(format!("superusers are logged in ({superusers}), whom no fence shuts out"));
+        remarks.push(format!(
+            "superusers are logged in ({superusers}), whom no fence shuts out"
+        ));
     }
     if let Some(others) = row.get::<_, Option<String>>(1) {
-        remarks.push(format!("roles that were not to be shut out are logged in ({others})"));
+        remarks.push(format!(
+            "roles that were not to be shut out are logged in ({others})"
+        ));
     }
     match row.get::<_, i64>(2) {
         0 => {}
         n if fencing.was_writer => {
-            remarks.push(format!("{n} prepared transactions are open, and end at the new writer"));
+            remarks.push(format!(
+                "{n} prepared transactions are open, and end at the new writer"
+            ));
         }
-        n => remarks
-            .push(format!("{n} prepared transactions are open; those that the writer lacks count as lost")),
+        n => remarks.push(format!(
+            "{n} prepared transactions are open; those that the writer lacks count as lost"
+        )),
     }
     match row.get::<_, i64>(3) {
         0 => {}

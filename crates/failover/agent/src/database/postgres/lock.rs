@@ -16,31 +16,45 @@ use crate::{CallResult, not_applied};
 /// How long to wait until an older attempt's session has ended, after it was terminated.
 const LOCK_TIME_MAX: Duration = Duration::from_secs(5);
 impl Node {
-    /// Takes the lock that lets one attempt at a time act on this node. The lock ends with the session. If an older
-    /// attempt holds it, this attempt terminates that session and finishes its work.
+    /// Takes the lock that lets one attempt at a time act on this node. The lock ends with the
+    /// session. If an older attempt holds it, this attempt terminates that session and finishes its
+    /// work.
     pub(super) async fn take_lock(&self, task: Task<'_>) -> CallResult<()> {
         let key = lock_key(&task.op.cluster);
         let until = task.deadline.within(LOCK_TIME_MAX);
         let failed = |error: SqlFailure| stopped(&format!("cannot lock {}", self.region()), &error);
         loop {
-            let row = self.session.row("SELECT pg_try_advisory_lock($1)", &[&key], task.statement()).await;
+            let row = self
+                .session
+                .row("SELECT pg_try_advisory_lock($1)", &[&key], task.statement())
+                .await;
             if row.map_err(failed)?.get(0) {
                 return Ok(());
             }
-            for holder in holders(&self.session, key, task.statement()).await.map_err(failed)? {
+            for holder in holders(&self.session, key, task.statement())
+                .await
+                .map_err(failed)?
+            {
                 match holder.token {
                     Some(token) if token > task.call.token => {
-                        let reason = format!("{}: a newer attempt ({token}) is running", self.region());
+                        let reason =
+                            format!("{}: a newer attempt ({token}) is running", self.region());
                         return Err(Outcome::Stale { reason });
                     }
                     Some(token) if token < task.call.token => {
                         let end = "SELECT pg_terminate_backend($1)";
-                        self.session.query(end, &[&holder.pid], task.statement()).await.map_err(failed)?;
+                        self.session
+                            .query(end, &[&holder.pid], task.statement())
+                            .await
+                            .map_err(failed)?;
                     }
                     _ => {
                         let region = self.region();
                         let pid = holder.pid;
-                        let why = format!("{region}: session {pid} holds the lock of `{}`", task.op.cluster);
+                        let why = format!(
+                            "{region}: session {pid} holds the lock of `{}`",
+                            task.op.cluster
+                        );
                         return Err(not_applied(why, RetryAdvice::Backoff));
                     }
                 }
@@ -55,7 +69,9 @@ impl Node {
     /// Whether a session of another attempt holds the lock.
     pub(super) async fn is_locked_by_another(&self, task: Task<'_>) -> Result<bool, SqlFailure> {
         let key = lock_key(&task.op.cluster);
-        Ok(!holders(&self.session, key, task.statement()).await?.is_empty())
+        Ok(!holders(&self.session, key, task.statement())
+            .await?
+            .is_empty())
     }
 }
 
@@ -66,7 +82,11 @@ struct Holder {
     token: Option<Token>,
 }
 
-async fn holders(session: &Session, key: i64, deadline: Deadline) -> Result<Vec<Holder>, SqlFailure> {
+async fn holders(
+    session: &Session,
+    key: i64,
+    deadline: Deadline,
+) -> Result<Vec<Holder>, SqlFailure> {
     // `pg_locks` shows a bigint key in two halves (PostgreSQL manual, "pg_locks").
     const HOLDERS: &str = "
         SELECT a.pid, a.application_name
@@ -78,7 +98,10 @@ async fn holders(session: &Session, key: i64, deadline: Deadline) -> Result<Vec<
     let rows = session.query(HOLDERS, &[&key], deadline).await?;
     Ok(rows
         .iter()
-        .map(|row| Holder { pid: row.get(0), token: row.get::<_, Option<&str>>(1).and_then(token_of) })
+        .map(|row| Holder {
+            pid: row.get(0),
+            token: row.get::<_, Option<&str>>(1).and_then(token_of),
+        })
         .collect())
 }
 
@@ -89,8 +112,11 @@ fn token_of(application_name: &str) -> Option<Token> {
 
 /// The lock's key for a cluster (FNV-1a, 64 bits).
 pub(super) fn lock_key(cluster: &str) -> i64 {
-    let hash =
-        NAME.bytes().chain(*b"/").chain(cluster.bytes()).fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+    let hash = NAME
+        .bytes()
+        .chain(*b"/")
+        .chain(cluster.bytes())
+        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
     hash.cast_signed()
@@ -102,10 +128,22 @@ mod tests {
 
     #[test]
     fn sessions_carry_their_token() {
-        assert_eq!(token_of("pointsman 3.412"), Some(Token { epoch: 3, index: 412 }));
-        for other in
-            ["pointsman", "pointsman watch", "psql", "", "pointsman 3", "pointsman x.y", "pointsman3.4"]
-        {
+        assert_eq!(
+            token_of("pointsman 3.412"),
+            Some(Token {
+                epoch: 3,
+                index: 412
+            })
+        );
+        for other in [
+            "pointsman",
+            "pointsman watch",
+            "psql",
+            "",
+            "pointsman 3",
+            "pointsman x.y",
+            "pointsman3.4",
+        ] {
             assert_eq!(token_of(other), None, "{other}");
         }
         assert_ne!(lock_key("one"), lock_key("two"));

@@ -10,12 +10,12 @@ mod lock;
 mod node;
 mod notes;
 mod operators;
+mod privileges;
 mod profile;
 mod proof;
 mod publications;
 mod record;
 pub(super) mod rejoin;
-mod privileges;
 mod sessions;
 mod takeover;
 mod trial;
@@ -45,9 +45,13 @@ use crate::CallResult;
 impl From<SqlFailure> for NoAnswer {
     fn from(error: SqlFailure) -> Self {
         // The server is starting up, or has no free connection.
-        let soon =
-            |state: &SqlState| *state == SqlState::CANNOT_CONNECT_NOW || state.code().starts_with("53");
-        Self { soon: error.state.as_ref().is_some_and(soon), failure: error.failure }
+        let soon = |state: &SqlState| {
+            *state == SqlState::CANNOT_CONNECT_NOW || state.code().starts_with("53")
+        };
+        Self {
+            soon: error.state.as_ref().is_some_and(soon),
+            failure: error.failure,
+        }
     }
 }
 
@@ -61,10 +65,15 @@ impl Server for Node {
         Ok(self.record.clone())
     }
 
-    async fn read_state(&mut self, task: Task<'_>) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
+    async fn read_state(
+        &mut self,
+        task: Task<'_>,
+    ) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
         let mut record = self.record(task).await?;
         // Release 0.1 does not record the open transactions, so read them from the new writer.
-        if let Some(cut) = record.as_mut().and_then(|record| record.notes.took_over.as_mut())
+        if let Some(cut) = record
+            .as_mut()
+            .and_then(|record| record.notes.took_over.as_mut())
             && cut.open.is_none()
         {
             commits::find_open(self, task, cut).await?;
@@ -75,7 +84,11 @@ impl Server for Node {
             // A later promotion of this standby, perhaps by hand, has another branch point.
             branch::forget(self);
         }
-        let roles = if facts.in_recovery { Vec::new() } else { fence::roles(self, task).await? };
+        let roles = if facts.in_recovery {
+            Vec::new()
+        } else {
+            fence::roles(self, task).await?
+        };
         let role = match (facts.in_recovery, fence::stands(self, &roles)) {
             (true, _) => WriteRole::Standby,
             (false, true) => WriteRole::Fenced,
@@ -116,7 +129,10 @@ impl Server for Node {
         if self.facts.in_recovery && disk::fails(self, task).await {
             defects.push(Defect::unfit(
                 "disk",
-                format!("the disk of {} is full or fails", task.op.name_of(&self.spec)),
+                format!(
+                    "the disk of {} is full or fails",
+                    task.op.name_of(&self.spec)
+                ),
             ));
         }
         Ok(defects)
@@ -153,8 +169,11 @@ impl Server for Node {
 
     async fn promote(&mut self, task: Task<'_>, requested: &mut bool) -> CallResult<TookOver> {
         let spec = self.spec.clone();
-        let patroni =
-            task.op.patroni.as_deref().map(|rest| super::patroni::promote(task, rest, &spec).boxed());
+        let patroni = task
+            .op
+            .patroni
+            .as_deref()
+            .map(|rest| super::patroni::promote(task, rest, &spec).boxed());
         takeover::promote(self, task, patroni, requested).await
     }
 
@@ -168,7 +187,12 @@ impl Server for Node {
     }
 
     async fn cut(&mut self, task: Task<'_>) -> CallResult<TookOver> {
-        let unread = |error| stopped(&format!("{}: cannot read its branch point", self.region()), &error);
+        let unread = |error| {
+            stopped(
+                &format!("{}: cannot read its branch point", self.region()),
+                &error,
+            )
+        };
         if let Some(cut) = branch::recall(self, task).await.map_err(unread)? {
             return Ok(cut);
         }
@@ -178,9 +202,20 @@ impl Server for Node {
             .record
             .as_ref()
             .is_some_and(|record| !record.is_fence() && record.timeline == self.facts.timeline);
-        let fork = if is_recorded { None } else { self.facts.forked_at };
-        let timeline = cut.timeline.map(|timeline| timeline.saturating_sub(fork.is_some().into()));
-        Ok(TookOver { position: fork.map_or(cut.position, u64::from), timeline, late: true, ..cut })
+        let fork = if is_recorded {
+            None
+        } else {
+            self.facts.forked_at
+        };
+        let timeline = cut
+            .timeline
+            .map(|timeline| timeline.saturating_sub(fork.is_some().into()));
+        Ok(TookOver {
+            position: fork.map_or(cut.position, u64::from),
+            timeline,
+            late: true,
+            ..cut
+        })
     }
 
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
@@ -226,35 +261,48 @@ impl Server for Node {
         let newest = state.timeline();
         let record = state.record.as_ref().filter(|record| !record.is_fence());
         if self.facts.in_recovery {
-            let from = self.facts.receiver.as_ref().and_then(|(stream, _)| stream.from.as_ref());
+            let from = self
+                .facts
+                .receiver
+                .as_ref()
+                .and_then(|(stream, _)| stream.from.as_ref());
             let fork = lsn(record?.notes.took_over.as_ref()?.position);
-            return (task.op.patroni.is_none() && !from.is_some_and(|from| state.names.contains(from))).then(|| {
+            return (task.op.patroni.is_none()
+                && !from.is_some_and(|from| state.names.contains(from)))
+            .then(|| {
                 format!(
-                    "{name} does not replicate directly from the writer: unless it cascades from it, run a stage with \
-                     `role: standby` for it, or point its \
-                     primary_conninfo at {address}, and rewind it (pg_rewind) if it has replayed the old log past {fork}"
+                    "{name} does not replicate directly from the writer: unless it cascades from \
+                     it, run a stage with `role: standby` for it, or point its primary_conninfo at \
+                     {address}, and rewind it (pg_rewind) if it has replayed the old log past \
+                     {fork}"
                 )
             });
         }
-        // Two timelines with the same number may also begin at the same position, and then pass for one.
+        // Two timelines with the same number may also begin at the same position, and then pass for
+        // one.
         if own >= record.map_or(newest, |record| record.timeline) {
             return (state.role == WriteRole::Writer).then(|| {
                 format!(
-                    "{} has begun a timeline of its own: run a stage with `role: standby`, unless a trigger does. By hand, \
-                     save its commits and rebuild all its servers as copies of the writer ({address}), because \
-                     pg_rewind may corrupt them",
+                    "{} has begun a timeline of its own: run a stage with `role: standby`, unless \
+                     a trigger does. By hand, save its commits and rebuild all its servers as \
+                     copies of the writer ({address}), because pg_rewind may corrupt them",
                     self.region()
                 )
             });
         }
-        let behind = format!("{} is on timeline {own} and the writer on {newest}", self.region());
+        let behind = format!(
+            "{} is on timeline {own} and the writer on {newest}",
+            self.region()
+        );
         Some(match task.op.patroni {
             Some(_) => format!(
-                "{behind}: to let it follow, run a stage with `role: standby`, or: patronictl edit-config --set standby_cluster.host={} --set standby_cluster.port={}",
+                "{behind}: to let it follow, run a stage with `role: standby`, or: patronictl \
+                 edit-config --set standby_cluster.host={} --set standby_cluster.port={}",
                 address.host, address.port
             ),
             None => format!(
-                "{behind}: it must be rewound (pg_rewind) before it can follow, which a stage with `role: standby` does"
+                "{behind}: it must be rewound (pg_rewind) before it can follow, which a stage with \
+                 `role: standby` does"
             ),
         })
     }

@@ -54,7 +54,8 @@ pub(super) struct Facts {
     pub replayed: PgLsn,
     /// Standby: its connection to the server that sends it the log.
     pub receiver: Option<(Stream, Pulse)>,
-    /// Standby: replay waits for more log than has been received. Visible only to members of pg_monitor.
+    /// Standby: replay waits for more log than has been received. Visible only to members of
+    /// pg_monitor.
     pub starved: bool,
     /// Standby: the age of the last transaction that it has replayed.
     pub last_commit: Option<Duration>,
@@ -96,9 +97,9 @@ SELECT current_setting('server_version_num')::int AS version,
        coalesce(host(inet_server_addr()), '') AS host, coalesce(inet_server_port(), 0) AS port
   FROM (VALUES (1)) AS one LEFT JOIN pg_stat_wal_receiver AS receiver ON true";
 
-/// The session settings, limited to those that the server knows. A statement that hangs must time out. Pointsman's
-/// commits wait for no standby, because there may be none. No function that another user has created may shadow a
-/// built-in function.
+/// The session settings, limited to those that the server knows. A statement that hangs must time
+/// out. Pointsman's commits wait for no standby, because there may be none. No function that
+/// another user has created may shadow a built-in function.
 const SETTINGS: &str = "
 SELECT set_config(name, value, false)
   FROM (VALUES ('search_path', 'pg_catalog'), ('synchronous_commit', 'local'),
@@ -120,11 +121,19 @@ impl Node {
         let mut contact = Contact::for_login(task.deadline.left().min(budget));
         let session = log_in(&mut contact, task, spec, None).await?;
         // A little longer than the attempt, so that the server never gives up first.
-        let longest = format!("{}ms", (task.call.timeout + Duration::from_secs(10)).as_millis());
-        session.query(SETTINGS, &[&longest], contact.deadline()).await?;
+        let longest = format!(
+            "{}ms",
+            (task.call.timeout + Duration::from_secs(10)).as_millis()
+        );
+        session
+            .query(SETTINGS, &[&longest], contact.deadline())
+            .await?;
         let mut facts = read_facts(&session, spec, contact.deadline()).await?;
-        let received_timeline =
-            if facts.in_recovery { received_timeline(&session, contact.deadline()).await? } else { 0 };
+        let received_timeline = if facts.in_recovery {
+            received_timeline(&session, contact.deadline()).await?
+        } else {
+            0
+        };
         facts.timeline = facts.timeline.max(received_timeline);
         Ok(Self {
             spec: spec.clone(),
@@ -159,7 +168,10 @@ impl Node {
     /// Reads the server's facts again.
     pub(super) async fn refresh(&mut self, deadline: Deadline) -> Result<&Facts, SqlFailure> {
         let facts = read_facts(&self.session, &self.spec, deadline).await?;
-        self.facts = Facts { timeline: facts.timeline.max(self.received_timeline), ..facts };
+        self.facts = Facts {
+            timeline: facts.timeline.max(self.received_timeline),
+            ..facts
+        };
         Ok(&self.facts)
     }
 }
@@ -185,20 +197,28 @@ async fn log_in(
     Session::open(contact, task.net(), &login).await
 }
 
-/// A standby without a connection reports the timeline of its last checkpoint, which may be older than that of the log
-/// it has received since. The names of the log files show the newer one; only members of pg_monitor may list them. A
-/// file that `pg_rewind` has left over belongs to a timeline without a history.
+/// A standby without a connection reports the timeline of its last checkpoint, which may be older
+/// than that of the log it has received since. The names of the log files show the newer one; only
+/// members of pg_monitor may list them. A file that `pg_rewind` has left over belongs to a timeline
+/// without a history.
 async fn received_timeline(session: &Session, deadline: Deadline) -> Result<u32, SqlFailure> {
     const NEWEST: &str = "
         SELECT max(('x' || left(name, 8))::bit(32)::bigint) FROM pg_ls_waldir()
          WHERE name ~ '^[0-9A-F]{24}$' AND left(name, 8) || '.history' IN (SELECT name FROM pg_ls_waldir())";
     match session.row(NEWEST, &[], deadline).await {
         Err(error) if error.is(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(0),
-        row => Ok(row?.get::<_, Option<i64>>(0).and_then(|timeline| timeline.try_into().ok()).unwrap_or(0)),
+        row => Ok(row?
+            .get::<_, Option<i64>>(0)
+            .and_then(|timeline| timeline.try_into().ok())
+            .unwrap_or(0)),
     }
 }
 
-async fn read_facts(session: &Session, spec: &DatabaseNode, deadline: Deadline) -> Result<Facts, SqlFailure> {
+async fn read_facts(
+    session: &Session,
+    spec: &DatabaseNode,
+    deadline: Deadline,
+) -> Result<Facts, SqlFailure> {
     let row = match session.row(QUESTION, &[], deadline).await {
         // The node was promoted while it evaluated the query: ask again.
         Err(error) if error.is(&SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE) => {
@@ -210,7 +230,8 @@ async fn read_facts(session: &Session, spec: &DatabaseNode, deadline: Deadline) 
     if get::<i32>(&row, "version").is_some_and(|version| version < VERSION_MIN) {
         return Err(Failure::rubbish(format!("{place} is older than PostgreSQL 12")).into());
     }
-    facts(&row).ok_or_else(|| Failure::rubbish(format!("{place} does not answer like PostgreSQL")).into())
+    facts(&row)
+        .ok_or_else(|| Failure::rubbish(format!("{place} does not answer like PostgreSQL")).into())
 }
 
 fn facts(row: &Row) -> Option<Facts> {
@@ -232,8 +253,11 @@ fn facts(row: &Row) -> Option<Facts> {
 }
 
 fn receiver(row: &Row) -> Option<Option<(Stream, Pulse)>> {
-    let Some(connection) = get::<Option<i32>>(row, "receiver")? else { return Some(None) };
-    let sender = get::<Option<&str>>(row, "sender_host")?.zip(get::<Option<i32>>(row, "sender_port")?);
+    let Some(connection) = get::<Option<i32>>(row, "receiver")? else {
+        return Some(None);
+    };
+    let sender =
+        get::<Option<&str>>(row, "sender_host")?.zip(get::<Option<i32>>(row, "sender_port")?);
     let stream = Stream {
         from: sender.map(|(host, port)| format!("{host}:{port}")),
         position: get::<Option<PgLsn>>(row, "told")?.map(u64::from),
@@ -243,7 +267,13 @@ fn receiver(row: &Row) -> Option<Option<(Stream, Pulse)>> {
         timeout: Duration::from_millis(get::<i64>(row, "gives_up_after")?.unsigned_abs()),
         setting: "wal_receiver_timeout",
     };
-    Some(Some((stream, Pulse { connection, counter: get(row, "heard_at")? })))
+    Some(Some((
+        stream,
+        Pulse {
+            connection,
+            counter: get(row, "heard_at")?,
+        },
+    )))
 }
 
 fn get<'a, T: FromSql<'a>>(row: &'a Row, column: &str) -> Option<T> {

@@ -1,7 +1,7 @@
 //! The privileges that Pointsman's database role lacks, and the statements that grant them.
 //!
-//! Privileges are granted on the writer and reach the standbys through the log, so they cannot be granted after the
-//! writer has failed.
+//! Privileges are granted on the writer and reach the standbys through the log, so they cannot be
+//! granted after the writer has failed.
 
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Concern, Defect};
@@ -14,9 +14,9 @@ use crate::database::task::Task;
 /// From this version on, CREATEROLE can alter only roles for which one has the ADMIN option.
 pub(super) const ADMIN_OPTION_SINCE: i32 = 160_000;
 
-/// A member without INHERIT has none of the privileges of the role that it belongs to; USAGE checks that. `strangers`
-/// omits superusers and the session's own role: no grant allows shutting them out, and the administrator of a superuser
-/// could become a superuser.
+/// A member without INHERIT has none of the privileges of the role that it belongs to; USAGE checks
+/// that. `strangers` omits superusers and the session's own role: no grant allows shutting them
+/// out, and the administrator of a superuser could become a superuser.
 const QUESTION: &str = "
 SELECT current_setting('server_version_num')::int AS version, rolsuper AS superuser, rolcreaterole AS alters,
        rolinherit AS inherits,
@@ -44,7 +44,11 @@ impl Node {
     pub(super) async fn lacking(&self, task: Task<'_>) -> Result<Vec<Defect>, SqlFailure> {
         let row = self
             .session
-            .row(QUESTION, &[&task.op.application.roles, &task.op.provider_roles()], task.statement())
+            .row(
+                QUESTION,
+                &[&task.op.application.roles, &task.op.provider_roles()],
+                task.statement(),
+            )
             .await?;
         let is = |column: &str| get::<bool>(&row, column);
         let version: i32 = row.try_get("version").unwrap_or_default();
@@ -54,18 +58,31 @@ impl Node {
         }
         let user = quoted(&self.spec.target.user);
         let mut lacks = |needed: bool, what: &str, grant: String| {
-            let concern = if needed { Concern::Access } else { Concern::Note };
+            let concern = if needed {
+                Concern::Access
+            } else {
+                Concern::Note
+            };
             let what = format!("{}: {user} may not {what}", self.region());
             lacking.push(Defect::new(concern, what).fix_on_writer(format!("{grant};")));
         };
         if !is("alters") {
-            lacks(true, "take logins and give them back", format!("ALTER ROLE {user} CREATEROLE"));
+            lacks(
+                true,
+                "take logins and give them back",
+                format!("ALTER ROLE {user} CREATEROLE"),
+            );
         }
-        // A role without INHERIT gets the privileges of a membership only if the grant itself says so.
+        // A role without INHERIT gets the privileges of a membership only if the grant itself says
+        // so.
         let by_grant = version >= ADMIN_OPTION_SINCE && !is("inherits");
         let with = if by_grant { " WITH INHERIT TRUE" } else { "" };
         if !is("signals") {
-            lacks(true, "end sessions", format!("GRANT pg_signal_backend TO {user}{with}"));
+            lacks(
+                true,
+                "end sessions",
+                format!("GRANT pg_signal_backend TO {user}{with}"),
+            );
         }
         if !is("monitors") {
             lacks(
@@ -83,22 +100,33 @@ impl Node {
         }
         if !is("promotes") && !task.op.is_managed() {
             let grant = format!("GRANT EXECUTE ON FUNCTION pg_promote(boolean, integer) TO {user}");
-            lacks(true, "promote (a cloud service needs `promote_with` instead)", grant);
+            lacks(
+                true,
+                "promote (a cloud service needs `promote_with` instead)",
+                grant,
+            );
         }
         if !is("writes_down") {
             let database = quoted(&self.spec.target.database);
-            lacks(true, "write the fence record", format!("GRANT CREATE ON DATABASE {database} TO {user}"));
+            lacks(
+                true,
+                "write the fence record",
+                format!("GRANT CREATE ON DATABASE {database} TO {user}"),
+            );
         }
         if is("lacks_schema") {
             let grant = format!(
-                "GRANT ALL ON SCHEMA pointsman TO {user}; GRANT ALL ON ALL TABLES IN SCHEMA pointsman TO {user}"
+                "GRANT ALL ON SCHEMA pointsman TO {user}; GRANT ALL ON ALL TABLES IN SCHEMA \
+                 pointsman TO {user}"
             );
             lacks(true, "write in the schema `pointsman`", grant);
         }
         if version >= ADMIN_OPTION_SINCE {
             for role in get::<Vec<String>>(&row, "strangers") {
-                let grant =
-                    format!("GRANT {} TO {user} WITH ADMIN OPTION, INHERIT FALSE, SET FALSE", quoted(&role));
+                let grant = format!(
+                    "GRANT {} TO {user} WITH ADMIN OPTION, INHERIT FALSE, SET FALSE",
+                    quoted(&role)
+                );
                 lacks(true, &format!("take the login of {role}"), grant);
             }
         }

@@ -19,14 +19,23 @@ pub(super) async fn read(node: &Node, task: Task<'_>) -> Result<ServerProfile, S
         limits(node, task),
         role(node, task)
     )?;
-    let has_several_hosts =
-        |conninfo: &Conninfo| conninfo.clone().take("host").is_some_and(|hosts| hosts.contains(','));
-    let conninfo = Conninfo::parse(row.get(0)).filter(|it| node.facts.in_recovery && has_several_hosts(it));
+    let has_several_hosts = |conninfo: &Conninfo| {
+        conninfo
+            .clone()
+            .take("host")
+            .is_some_and(|hosts| hosts.contains(','))
+    };
+    let conninfo =
+        Conninfo::parse(row.get(0)).filter(|it| node.facts.in_recovery && has_several_hosts(it));
     Ok(ServerProfile {
         limits,
         role,
         is_last_choice: row.get(2),
-        synchronous: if task.op.is_managed() { None } else { durability::synchronous(node, task).await? },
+        synchronous: if task.op.is_managed() {
+            None
+        } else {
+            durability::synchronous(node, task).await?
+        },
         reconnects_as: conninfo.map(|conninfo| standby_name(conninfo, row.get(1))),
         ..ServerProfile::default()
     })
@@ -44,8 +53,10 @@ async fn role(node: &Node, task: Task<'_>) -> Result<RoleParts, SqlFailure> {
                current_setting('archive_mode') <> 'off', current_setting('wal_level') = 'logical'";
     let session = &node.session;
     let until = task.statement();
-    let (slots, settings) =
-        tokio::try_join!(session.query(SLOTS, &[], until), session.row(SETTINGS, &[], until))?;
+    let (slots, settings) = tokio::try_join!(
+        session.query(SLOTS, &[], until),
+        session.row(SETTINGS, &[], until)
+    )?;
     let slots = slots.iter().map(|row| Slot {
         name: row.get(0),
         is_logical: row.get(1),
@@ -53,7 +64,10 @@ async fn role(node: &Node, task: Task<'_>) -> Result<RoleParts, SqlFailure> {
         fails_over: row.get(3),
         is_synced: row.get(4),
     });
-    let awaited = settings.get::<_, &str>(1).split([',', ' ', '"']).filter(|name| !name.is_empty());
+    let awaited = settings
+        .get::<_, &str>(1)
+        .split([',', ' ', '"'])
+        .filter(|name| !name.is_empty());
     Ok(RoleParts {
         slots: slots.collect(),
         own_slot: settings.get(0),
@@ -63,7 +77,8 @@ async fn role(node: &Node, task: Task<'_>) -> Result<RoleParts, SqlFailure> {
     })
 }
 
-/// The settings that PostgreSQL's `CheckRequiredParameterValues` compares with those of the primary.
+/// The settings that PostgreSQL's `CheckRequiredParameterValues` compares with those of the
+/// primary.
 pub(super) async fn limits(node: &Node, task: Task<'_>) -> Result<Vec<SettingLimit>, SqlFailure> {
     const LIMITS: &str = "
         SELECT name, setting::bigint, pending_restart FROM pg_settings
@@ -79,8 +94,15 @@ pub(super) async fn limits(node: &Node, task: Task<'_>) -> Result<Vec<SettingLim
     Ok(rows.iter().map(limit).collect())
 }
 
-/// The name by which `synchronous_standby_names` refers to a standby with this `primary_conninfo` and `cluster_name`.
+/// The name by which `synchronous_standby_names` refers to a standby with this `primary_conninfo`
+/// and `cluster_name`.
 pub(super) fn standby_name(mut conninfo: Conninfo, cluster_name: &str) -> String {
-    let names = [conninfo.take("application_name").unwrap_or_default(), cluster_name.to_owned()];
-    names.into_iter().find(|name| !name.is_empty()).unwrap_or_else(|| "walreceiver".to_owned())
+    let names = [
+        conninfo.take("application_name").unwrap_or_default(),
+        cluster_name.to_owned(),
+    ];
+    names
+        .into_iter()
+        .find(|name| !name.is_empty())
+        .unwrap_or_else(|| "walreceiver".to_owned())
 }

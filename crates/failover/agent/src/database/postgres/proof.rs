@@ -12,7 +12,8 @@ use crate::database::task::Task;
 /// Time limit of one login.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The maximum number of roles that are tried without a password. If one role needs a password, another may not.
+/// The maximum number of roles that are tried without a password. If one role needs a password,
+/// another may not.
 const ROLES_TRIED_MAX: usize = 3;
 
 /// What an attempt to log in as an application role has shown.
@@ -36,9 +37,12 @@ pub(super) async fn shut_out(node: &Node, task: Task<'_>, fenced: &[String]) -> 
     for role in roles {
         match log_in(node, task, role).await {
             Ok(_) => return ShutOut::Broken { role: role.clone() },
-            Err(error) if error.not_permitted_to_log_in() => return ShutOut::Proven { role: role.clone() },
+            Err(error) if error.not_permitted_to_log_in() => {
+                return ShutOut::Proven { role: role.clone() };
+            }
             Err(error) if task.op.application.proof.is_none() => {
-                why = format!("without `application.proof`, the test login has no password: {error}");
+                why =
+                    format!("without `application.proof`, the test login has no password: {error}");
             }
             Err(error) => why = error.to_string(),
         }
@@ -51,11 +55,17 @@ pub(super) async fn shut_out(node: &Node, task: Task<'_>, fenced: &[String]) -> 
 /// # Errors
 /// Why the write failed, for operators.
 pub(super) async fn can_write(node: &Node, task: Task<'_>, role: &str) -> Result<(), String> {
-    let session = log_in(node, task, role).await.map_err(|error| error.to_string())?;
-    let read_only = session.simple("SHOW default_transaction_read_only", task.statement()).await;
+    let session = log_in(node, task, role)
+        .await
+        .map_err(|error| error.to_string())?;
+    let read_only = session
+        .simple("SHOW default_transaction_read_only", task.statement())
+        .await;
     let read_only = read_only.map_err(|error| error.to_string())?;
     if read_only.first().and_then(|row| row.get(0)) == Some("on") {
-        return Err(format!("`{role}` gets read-only transactions: default_transaction_read_only is on"));
+        return Err(format!(
+            "`{role}` gets read-only transactions: default_transaction_read_only is on"
+        ));
     }
     let written = written::write(node, task, &session).await;
     written.map_err(|error| format!("a write as `{role}` does not complete: {error}"))
@@ -64,7 +74,10 @@ pub(super) async fn can_write(node: &Node, task: Task<'_>, role: &str) -> Result
 pub(super) async fn log_in(node: &Node, task: Task<'_>, role: &str) -> Result<Session, SqlFailure> {
     let target = &node.spec.target;
     let application = &task.op.application;
-    let password = application.proof.as_ref().filter(|(proof, _)| proof == role);
+    let password = application
+        .proof
+        .as_ref()
+        .filter(|(proof, _)| proof == role);
     let mut contact = Contact::new(task.deadline.left().min(task.or_distant(LOGIN_TIME_MAX)));
     let login = Login {
         address: &target.address,

@@ -1,5 +1,5 @@
-//! Finds the publications that include Pointsman's own tables. A logical subscriber stops at the first change of a table
-//! that it lacks.
+//! Finds the publications that include Pointsman's own tables. A logical subscriber stops at the
+//! first change of a table that it lacks.
 
 use pointsman_io::postgres::{SqlFailure, literal};
 use pointsman_promotion::{Concern, Defect};
@@ -8,12 +8,14 @@ use super::node::Node;
 use super::record::{FENCE_TABLE, FENCED_ROLE_TABLE, quoted};
 use crate::database::task::Task;
 
-/// Subscribers get this table even if there is no heartbeat, so that adding one later does not stop them.
-const HEARTBEAT_TABLE: &str = "pointsman.heartbeat (written_at timestamptz, site text, transaction_id bigint, \
-    PRIMARY KEY (written_at, site))";
+/// Subscribers get this table even if there is no heartbeat, so that adding one later does not stop
+/// them.
+const HEARTBEAT_TABLE: &str = "pointsman.heartbeat (written_at timestamptz, site text, \
+                               transaction_id bigint, PRIMARY KEY (written_at, site))";
 
-/// Pointsman cannot see the subscribers, so the operator confirms at the end of the publication's comment that they have
-/// the tables. The text continues with the subscribers' slots, so that a later subscriber is noticed.
+/// Pointsman cannot see the subscribers, so the operator confirms at the end of the publication's
+/// comment that they have the tables. The text continues with the subscribers' slots, so that a
+/// later subscriber is noticed.
 const CONFIRMATION: &str = "Subscribers have the tables of Pointsman. Slots:";
 
 const PUBLICATIONS: &str = "
@@ -46,8 +48,14 @@ struct Publication {
 }
 
 /// A note for each publication whose subscribers a move or a heartbeat may stop.
-pub(super) async fn with_own_tables(node: &Node, task: Task<'_>) -> Result<Vec<Defect>, SqlFailure> {
-    let rows = node.session.query(PUBLICATIONS, &[], task.statement()).await?;
+pub(super) async fn with_own_tables(
+    node: &Node,
+    task: Task<'_>,
+) -> Result<Vec<Defect>, SqlFailure> {
+    let rows = node
+        .session
+        .query(PUBLICATIONS, &[], task.statement())
+        .await?;
     if rows.is_empty() {
         return Ok(Vec::new());
     }
@@ -56,7 +64,10 @@ pub(super) async fn with_own_tables(node: &Node, task: Task<'_>) -> Result<Vec<D
     let slots: Vec<String> = server.get("slots");
     let mut with_schema = Vec::<String>::new();
     if server.get("can_publish_schemas") {
-        let rows = node.session.query(WITH_SCHEMA, &[], task.statement()).await?;
+        let rows = node
+            .session
+            .query(WITH_SCHEMA, &[], task.statement())
+            .await?;
         with_schema.extend(rows.iter().map(|row| row.get::<_, String>(0)));
     }
 
@@ -68,7 +79,9 @@ pub(super) async fn with_own_tables(node: &Node, task: Task<'_>) -> Result<Vec<D
         tables: row.get("tables"),
     });
     let server_name = task.op.name_of(&node.spec);
-    Ok(publications.filter_map(|publication| publication.note(&server_name, &slots)).collect())
+    Ok(publications
+        .filter_map(|publication| publication.note(&server_name, &slots))
+        .collect())
 }
 
 impl Publication {
@@ -80,13 +93,17 @@ impl Publication {
         }
 
         let (last_step, on_writer) = if self.has_all_tables {
-            ("confirm that in the publication's comment", vec![self.confirmation(slots)])
+            (
+                "confirm that in the publication's comment",
+                vec![self.confirmation(slots)],
+            )
         } else {
             ("remove them from the publication", self.removals())
         };
         let what = format!(
-            "the publication `{}` on {server_name} includes the tables in the schema `pointsman`, so a move or a \
-             heartbeat stops each subscriber that lacks them. Create the tables on the subscribers, and then {last_step}",
+            "the publication `{}` on {server_name} includes the tables in the schema `pointsman`, \
+             so a move or a heartbeat stops each subscriber that lacks them. Create the tables on \
+             the subscribers, and then {last_step}",
             self.name
         );
 
@@ -94,17 +111,27 @@ impl Publication {
         for table in [FENCE_TABLE, FENCED_ROLE_TABLE, HEARTBEAT_TABLE] {
             on_subscribers.push(format!("CREATE TABLE IF NOT EXISTS {table};"));
         }
-        Some(Defect { fix_on_subscribers: on_subscribers, ..Defect::new(Concern::Note, what).fix(on_writer) })
+        Some(Defect {
+            fix_on_subscribers: on_subscribers,
+            ..Defect::new(Concern::Note, what).fix(on_writer)
+        })
     }
 
     fn is_confirmed_for(&self, slots: &[String]) -> bool {
-        let Some((_, confirmed)) = self.comment.split_once(CONFIRMATION) else { return false };
-        slots.iter().all(|slot| confirmed.split_whitespace().any(|it| it == slot))
+        let Some((_, confirmed)) = self.comment.split_once(CONFIRMATION) else {
+            return false;
+        };
+        slots
+            .iter()
+            .all(|slot| confirmed.split_whitespace().any(|it| it == slot))
     }
 
     /// The statement that confirms these slots, and keeps the operator's own comment.
     fn confirmation(&self, slots: &[String]) -> String {
-        let own = self.comment.split_once(CONFIRMATION).map_or(&*self.comment, |(own, _)| own);
+        let own = self
+            .comment
+            .split_once(CONFIRMATION)
+            .map_or(&*self.comment, |(own, _)| own);
         let comment = format!("{} {CONFIRMATION} {}", own.trim_end(), slots.join(" "));
         format!(
             "COMMENT ON PUBLICATION {} IS {};  -- only after the subscribers have the tables",

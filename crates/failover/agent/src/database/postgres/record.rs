@@ -15,11 +15,12 @@ use crate::database::server::Entry;
 use crate::database::task::{Task, stopped};
 use crate::{CallResult, not_applied};
 
-/// The tables of the record, with their columns. Logical subscribers have copies of these tables, and stop at a column
-/// that their copy lacks.
-pub(super) const FENCE_TABLE: &str = "pointsman.fence (cluster text PRIMARY KEY, epoch bigint NOT NULL, \
-    index bigint NOT NULL, key text NOT NULL, stage text NOT NULL, region text NOT NULL, timeline bigint NOT NULL, \
-    owed text, since timestamptz NOT NULL, notes jsonb NOT NULL DEFAULT '{}')";
+/// The tables of the record, with their columns. Logical subscribers have copies of these tables,
+/// and stop at a column that their copy lacks.
+pub(super) const FENCE_TABLE: &str = "pointsman.fence (cluster text PRIMARY KEY, epoch bigint NOT \
+     NULL, index bigint NOT NULL, key text NOT NULL, stage text NOT NULL, region text NOT NULL, \
+     timeline bigint NOT NULL, owed text, since timestamptz NOT NULL, notes jsonb NOT NULL DEFAULT \
+     '{}')";
 pub(super) const FENCED_ROLE_TABLE: &str =
     "pointsman.fenced_role (cluster text, role text, PRIMARY KEY (cluster, role))";
 
@@ -35,22 +36,32 @@ pub(super) async fn read(
           FROM pointsman.fence AS fence WHERE cluster = $1";
     let rows = match session.query(READ, &[&cluster], deadline).await {
         // The schema or the table does not exist.
-        Err(error) if error.is(&SqlState::INVALID_SCHEMA_NAME) || error.is(&SqlState::UNDEFINED_TABLE) => {
+        Err(error)
+            if error.is(&SqlState::INVALID_SCHEMA_NAME) || error.is(&SqlState::UNDEFINED_TABLE) =>
+        {
             return Ok(None);
         }
         rows => rows?,
     };
     let odd = || Failure::rubbish("the table pointsman.fence has an unexpected format");
-    rows.first().map(|row| record(row).ok_or_else(|| odd().into())).transpose()
+    rows.first()
+        .map(|row| record(row).ok_or_else(|| odd().into()))
+        .transpose()
 }
 
 fn record(row: &Row) -> Option<FenceRecord> {
     let number = |n: usize| row.try_get::<_, i64>(n).ok();
     let text = |n: usize| row.try_get::<_, String>(n).ok();
     let key = text(2)?;
-    let notes = Notes::read(row.try_get::<_, Option<&str>>(8).ok()?.unwrap_or_default(), &key);
+    let notes = Notes::read(
+        row.try_get::<_, Option<&str>>(8).ok()?.unwrap_or_default(),
+        &key,
+    );
     Some(FenceRecord {
-        token: Token { epoch: number(0)?.cast_unsigned(), index: number(1)?.cast_unsigned() },
+        token: Token {
+            epoch: number(0)?.cast_unsigned(),
+            index: number(1)?.cast_unsigned(),
+        },
         key,
         stage: RejoinStage::named(&text(3)?),
         region: text(4)?,
@@ -63,20 +74,32 @@ fn record(row: &Row) -> Option<FenceRecord> {
 
 fn timestamp(seconds: f64) -> Timestamp {
     let since_epoch = Duration::try_from_secs_f64(seconds).unwrap_or_default();
-    Timestamp::UNIX_EPOCH.saturating_add(since_epoch).unwrap_or(Timestamp::MAX)
+    Timestamp::UNIX_EPOCH
+        .saturating_add(since_epoch)
+        .unwrap_or(Timestamp::MAX)
 }
 
 /// Creates the schema and its tables, if they do not exist.
 pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
     let failed = |error: SqlFailure| {
-        stopped(&format!("{}: cannot prepare schema `pointsman` for the fence record", node.region()), &error)
+        stopped(
+            &format!(
+                "{}: cannot prepare schema `pointsman` for the fence record",
+                node.region()
+            ),
+            &error,
+        )
     };
     const THERE: &str =
         "SELECT to_regnamespace('pointsman') IS NOT NULL, to_regclass('pointsman.fence') IS NOT NULL,
                                 to_regclass('pointsman.fenced_role') IS NOT NULL,
                                 EXISTS (SELECT FROM pg_attribute
                                          WHERE attrelid = to_regclass('pointsman.fence') AND attname = 'notes')";
-    let there = node.session.row(THERE, &[], task.statement()).await.map_err(failed)?;
+    let there = node
+        .session
+        .row(THERE, &[], task.statement())
+        .await
+        .map_err(failed)?;
     let creations = [
         "CREATE SCHEMA pointsman".to_owned(),
         format!("CREATE TABLE {FENCE_TABLE}"),
@@ -84,21 +107,32 @@ pub(super) async fn prepare(node: &Node, task: Task<'_>) -> CallResult<()> {
     ];
     for (n, create) in creations.iter().enumerate() {
         if !there.get::<_, bool>(n) {
-            node.session.simple(create, task.statement()).await.map_err(failed)?;
+            node.session
+                .simple(create, task.statement())
+                .await
+                .map_err(failed)?;
         }
     }
     if let Some(what) = foreign_owner(node, task).await.map_err(failed)? {
         return Err(not_applied(what, RetryAdvice::Never));
     }
     if there.get::<_, bool>(1) && !there.get::<_, bool>(3) {
-        const ADD: &str = "ALTER TABLE pointsman.fence ADD COLUMN notes jsonb NOT NULL DEFAULT '{}'";
-        node.session.simple(ADD, task.statement()).await.map_err(failed)?;
+        const ADD: &str =
+            "ALTER TABLE pointsman.fence ADD COLUMN notes jsonb NOT NULL DEFAULT '{}'";
+        node.session
+            .simple(ADD, task.statement())
+            .await
+            .map_err(failed)?;
     }
     Ok(())
 }
 
-/// Describes a schema `pointsman` that another role owns. That role could add a trigger, and have Pointsman run it.
-pub(super) async fn foreign_owner(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
+/// Describes a schema `pointsman` that another role owns. That role could add a trigger, and have
+/// Pointsman run it.
+pub(super) async fn foreign_owner(
+    node: &Node,
+    task: Task<'_>,
+) -> Result<Option<String>, SqlFailure> {
     const OWNERS: &str = "
         SELECT string_agg(DISTINCT pg_get_userbyid(owner), ', ')
           FROM (SELECT nspowner FROM pg_namespace WHERE nspname = 'pointsman'
@@ -106,16 +140,21 @@ pub(super) async fn foreign_owner(node: &Node, task: Task<'_>) -> Result<Option<
                 SELECT relowner FROM pg_class WHERE relnamespace = to_regnamespace('pointsman')) AS owned (owner)
          WHERE pg_get_userbyid(owner) <> current_user
            AND NOT (SELECT rolsuper FROM pg_roles WHERE oid = owner)";
-    let owner: Option<String> = node.session.row(OWNERS, &[], task.statement()).await?.get(0);
+    let owner: Option<String> = node
+        .session
+        .row(OWNERS, &[], task.statement())
+        .await?
+        .get(0);
     let region = node.region();
     let user = &node.spec.target.user;
-    Ok(owner
-        .map(|owner| format!("{region}: schema `pointsman` belongs to {owner}; it must belong to {user}")))
+    Ok(owner.map(|owner| {
+        format!("{region}: schema `pointsman` belongs to {owner}; it must belong to {user}")
+    }))
 }
 
 /// Writes the record, unless a newer token was seen there. While one execution continues its fence,
-/// the record keeps the time at which the fence began. A fence that continues any other keeps its transactions, which
-/// would otherwise be counted as lost.
+/// the record keeps the time at which the fence began. A fence that continues any other keeps its
+/// transactions, which would otherwise be counted as lost.
 pub(super) async fn write(
     node: &Node,
     task: Task<'_>,
@@ -143,14 +182,29 @@ pub(super) async fn write(
          WHERE (old.epoch, old.index) <= (excluded.epoch, excluded.index)
         RETURNING 1";
     let Task { call, op, .. } = task;
-    let params: (i64, i64) = (call.token.epoch.cast_signed(), call.token.index.cast_signed());
+    let params: (i64, i64) = (
+        call.token.epoch.cast_signed(),
+        call.token.index.cast_signed(),
+    );
     let key = call.idempotency_key();
     let now = Clock.now().wall.to_string();
-    let failed = |error| stopped(&format!("{}: cannot write the fence record", node.region()), &error);
-    let known = read(&node.session, &op.cluster, task.statement()).await.map_err(failed)?;
-    let promoted =
-        entry.notes.promoted.or(known.as_ref().map_or(Some(Token::default()), FenceRecord::promotion));
-    let notes = Notes { of: execution_of(&key).to_owned(), promoted, ..entry.notes.clone() };
+    let failed = |error| {
+        stopped(
+            &format!("{}: cannot write the fence record", node.region()),
+            &error,
+        )
+    };
+    let known = read(&node.session, &op.cluster, task.statement())
+        .await
+        .map_err(failed)?;
+    let promoted = entry.notes.promoted.or(known
+        .as_ref()
+        .map_or(Some(Token::default()), FenceRecord::promotion));
+    let notes = Notes {
+        of: execution_of(&key).to_owned(),
+        promoted,
+        ..entry.notes.clone()
+    };
     let notes = serde_json::to_string(&notes).expect("notes are texts and numbers");
     let rows = node
         .session
@@ -189,8 +243,14 @@ pub(super) async fn fenced_roles(node: &Node, task: Task<'_>) -> Result<Vec<Stri
     const ROLES: &str = "
         SELECT role FROM pointsman.fenced_role JOIN pg_roles ON rolname = role
          WHERE cluster = $1 ORDER BY role";
-    match node.session.query(ROLES, &[&task.op.cluster], task.statement()).await {
-        Err(error) if error.is(&SqlState::INVALID_SCHEMA_NAME) || error.is(&SqlState::UNDEFINED_TABLE) => {
+    match node
+        .session
+        .query(ROLES, &[&task.op.cluster], task.statement())
+        .await
+    {
+        Err(error)
+            if error.is(&SqlState::INVALID_SCHEMA_NAME) || error.is(&SqlState::UNDEFINED_TABLE) =>
+        {
             Ok(Vec::new())
         }
         rows => Ok(rows?.iter().map(|row| row.get(0)).collect()),
@@ -206,11 +266,17 @@ pub(super) async fn in_transaction<T>(
 ) -> CallResult<T> {
     let failed = |error: SqlFailure| stopped(&format!("{}: {doing}", node.region()), &error);
     let session: &Session = &node.session;
-    session.simple("BEGIN", task.statement()).await.map_err(failed)?;
+    session
+        .simple("BEGIN", task.statement())
+        .await
+        .map_err(failed)?;
     let done = work.await;
     match done {
         Ok(value) => {
-            session.simple("COMMIT", task.statement()).await.map_err(failed)?;
+            session
+                .simple("COMMIT", task.statement())
+                .await
+                .map_err(failed)?;
             Ok(value)
         }
         Err(outcome) => {

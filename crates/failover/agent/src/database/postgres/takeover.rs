@@ -24,23 +24,32 @@ const CONFIRM_TIME: Duration = Duration::from_secs(2);
 /// The longest time that `pg_promote` itself may wait.
 const PROMOTE_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// The number of consecutive checks that must find replay waiting at the same position, with all of the log received.
-/// After fewer checks, replay may have been about to continue.
+/// The number of consecutive checks that must find replay waiting at the same position, with all of
+/// the log received. After fewer checks, replay may have been about to continue.
 const STARVED_CHECKS: u32 = 4;
 
 /// Waits until a standby has replayed every record of the log that ends before a position.
 ///
-/// The position itself may never be reached. A primary writes its log in whole pages, ahead of any commit, so that a
-/// position can lie within a record; the rest of that record never arrives if the primary is gone. Replay then waits
-/// for it, and has replayed everything that is complete.
-pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: Deadline) -> CallResult<()> {
+/// The position itself may never be reached. A primary writes its log in whole pages, ahead of any
+/// commit, so that a position can lie within a record; the rest of that record never arrives if the
+/// primary is gone. Replay then waits for it, and has replayed everything that is complete.
+pub(super) async fn replay(
+    target: &mut Node,
+    task: Task<'_>,
+    to: PgLsn,
+    until: Deadline,
+) -> CallResult<()> {
     let region = target.region().to_owned();
     let mut last = None;
     let mut starved_checks = 0;
     loop {
         let facts = target.refresh(task.statement()).await;
-        let facts =
-            facts.map_err(|error| stopped(&format!("{region}: cannot read its replay position"), &error))?;
+        let facts = facts.map_err(|error| {
+            stopped(
+                &format!("{region}: cannot read its replay position"),
+                &error,
+            )
+        })?;
         let seen = Some((facts.replayed, facts.received));
         let starved = facts.starved && facts.received >= to && seen == last;
         starved_checks = if starved { starved_checks + 1 } else { 0 };
@@ -53,7 +62,10 @@ pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: 
             return Ok(());
         }
         if facts.paused {
-            return Err(not_applied(format!("replay is paused on {region}"), RetryAdvice::Backoff));
+            return Err(not_applied(
+                format!("replay is paused on {region}"),
+                RetryAdvice::Backoff,
+            ));
         }
         if !pause(until).await {
             let behind = u64::from(to).saturating_sub(facts.replayed.into());
@@ -63,18 +75,24 @@ pub(super) async fn replay(target: &mut Node, task: Task<'_>, to: PgLsn, until: 
                 (false, Some(_)) => format!("it has received the log only up to {received}"),
                 (true, _) => "it has received that much".to_owned(),
             };
-            let blockers = blockers(target, task).await.ok().flatten().unwrap_or_default();
-            let why =
-                format!("{region} is {behind} bytes short of {to} and has not caught up: {cause}{blockers}");
+            let blockers = blockers(target, task)
+                .await
+                .ok()
+                .flatten()
+                .unwrap_or_default();
+            let why = format!(
+                "{region} is {behind} bytes short of {to} and has not caught up: {cause}{blockers}"
+            );
             return Err(not_applied(why, RetryAdvice::Backoff));
         }
     }
 }
 
-/// The sessions that replay waits for, with the statement that ends them; `None` if it waits for none.
+/// The sessions that replay waits for, with the statement that ends them; `None` if it waits for
+/// none.
 async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
-    // Only a conflict about a lock names the sessions. Any open transaction may cause one of the other kinds.
-    // `pg_blocking_pids` finds nothing for the process that replays.
+    // Only a conflict about a lock names the sessions. Any open transaction may cause one of the
+    // other kinds. `pg_blocking_pids` finds nothing for the process that replays.
     const BLOCKERS: &str = "
         SELECT session.pid, coalesce(session.usename::text, '')
           FROM pg_stat_activity AS replay, pg_stat_activity AS session
@@ -85,13 +103,24 @@ async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFa
                 OR (replay.wait_event ~ '^(RecoveryConflict|BufferPin)'
                     AND session.backend_type = 'client backend' AND session.xact_start IS NOT NULL))
          ORDER BY session.xact_start LIMIT 20";
-    let rows = target.session.query(BLOCKERS, &[], task.statement()).await?;
-    let sessions =
-        rows.iter().map(|row| format!("session {} of `{}`", row.get::<_, i32>(0), row.get::<_, &str>(1)));
-    let ends = rows.iter().map(|row| format!(" SELECT pg_terminate_backend({});", row.get::<_, i32>(0)));
+    let rows = target
+        .session
+        .query(BLOCKERS, &[], task.statement())
+        .await?;
+    let sessions = rows.iter().map(|row| {
+        format!(
+            "session {} of `{}`",
+            row.get::<_, i32>(0),
+            row.get::<_, &str>(1)
+        )
+    });
+    let ends = rows
+        .iter()
+        .map(|row| format!(" SELECT pg_terminate_backend({});", row.get::<_, i32>(0)));
     Ok((!rows.is_empty()).then(|| {
         format!(
-            ", but replay is blocked by {} (max_standby_streaming_delay). To end the wait, on {}:{}",
+            ", but replay is blocked by {} (max_standby_streaming_delay). To end the wait, on \
+             {}:{}",
             sessions.collect::<Vec<_>>().join(", "),
             target.region(),
             ends.collect::<String>()
@@ -99,19 +128,27 @@ async fn blockers(target: &Node, task: Task<'_>) -> Result<Option<String>, SqlFa
     }))
 }
 
-/// Promotes a standby, by SQL or by a request to its `manager`. `requested` is true while the promotion may take effect.
+/// Promotes a standby, by SQL or by a request to its `manager`. `requested` is true while the
+/// promotion may take effect.
 pub(super) async fn promote(
     target: &mut Node,
     task: Task<'_>,
     manager: Option<BoxFuture<'_, CallResult<()>>>,
     requested: &mut bool,
 ) -> CallResult<TookOver> {
-    // Unless the standby has replayed a fence, applications may commit as soon as it is promoted, under the ids of the
-    // old writer's lost transactions.
+    // Unless the standby has replayed a fence, applications may commit as soon as it is promoted,
+    // under the ids of the old writer's lost transactions.
     let roles = fence::roles(target, task).await;
     let is_open = !roles.is_ok_and(|roles| roles.iter().all(|role| !role.can_login));
-    let mut cut = TookOver { after: branch::last_promotion(target), ..commits::cut(target, task).await? };
-    let recorder = if is_open { Recorder::open(target, task, &cut).await } else { None };
+    let mut cut = TookOver {
+        after: branch::last_promotion(target),
+        ..commits::cut(target, task).await?
+    };
+    let recorder = if is_open {
+        Recorder::open(target, task, &cut).await
+    } else {
+        None
+    };
     branch::remember(target, &cut);
     *requested = true;
     let confirmed = match &recorder {
@@ -154,18 +191,35 @@ async fn request(
 /// Has the server promote itself. Returns the outcome if it refuses.
 async fn ask_to_promote(target: &Node, task: Task<'_>) -> Option<Outcome> {
     let region = target.region();
-    let wait = task.deadline.less(CONFIRM_TIME).left().min(PROMOTE_TIME_MAX);
+    let wait = task
+        .deadline
+        .less(CONFIRM_TIME)
+        .left()
+        .min(PROMOTE_TIME_MAX);
     let seconds = i32::try_from(wait.as_secs()).unwrap_or(i32::MAX).max(1);
     let asked = target
         .session
-        .row("SELECT pg_promote(true, $1)", &[&seconds], task.deadline.less(CONFIRM_TIME / 2))
+        .row(
+            "SELECT pg_promote(true, $1)",
+            &[&seconds],
+            task.deadline.less(CONFIRM_TIME / 2),
+        )
         .await;
-    // An error that the server reports before it has done anything. Class 57 (the server is shutting down) proves
-    // nothing; "recovery is not in progress" (55000) means that it was promoted before.
+    // An error that the server reports before it has done anything. Class 57 (the server is
+    // shutting down) proves nothing; "recovery is not in progress" (55000) means that it was
+    // promoted before.
     let refused = asked.as_ref().err().filter(|error| {
-        error.state.as_ref().is_some_and(|state| !state.code().starts_with("57") && state.code() != "55000")
+        error
+            .state
+            .as_ref()
+            .is_some_and(|state| !state.code().starts_with("57") && state.code() != "55000")
     });
-    refused.map(|error| not_applied(format!("{region} cannot be promoted: {error}"), RetryAdvice::Backoff))
+    refused.map(|error| {
+        not_applied(
+            format!("{region} cannot be promoted: {error}"),
+            RetryAdvice::Backoff,
+        )
+    })
 }
 
 /// Checks until the node is out of recovery and on a newer timeline.
@@ -181,7 +235,10 @@ async fn confirm(
         match target.refresh(task.statement()).await {
             Ok(facts) if !facts.in_recovery && facts.timeline > before => return Ok(()),
             Ok(facts) if !facts.in_recovery => {
-                last = format!("it is out of recovery on timeline {}, where it was before", facts.timeline);
+                last = format!(
+                    "it is out of recovery on timeline {}, where it was before",
+                    facts.timeline
+                );
             }
             Ok(_) => {
                 if let Some(outcome) = refused.take() {
@@ -192,7 +249,9 @@ async fn confirm(
             Err(error) => {
                 last = error.to_string();
                 // The session may be gone, and the lock with it.
-                if let Ok(again) = Node::connect(task, &target.spec, task.or_distant(OPEN_TIME_MAX)).await {
+                if let Ok(again) =
+                    Node::connect(task, &target.spec, task.or_distant(OPEN_TIME_MAX)).await
+                {
                     match again.take_lock(task).await {
                         Ok(()) => *target = again,
                         Err(stale @ Outcome::Stale { .. }) => return Err(stale),
@@ -210,8 +269,13 @@ async fn confirm(
     }
 }
 
-/// Records that this server is the writer, and gives back the logins that a fence has taken, in one transaction.
-pub(super) async fn give_logins(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
+/// Records that this server is the writer, and gives back the logins that a fence has taken, in one
+/// transaction.
+pub(super) async fn give_logins(
+    target: &Node,
+    task: Task<'_>,
+    entry: &Entry<'_>,
+) -> CallResult<Vec<String>> {
     const FORGET: &str = "DELETE FROM pointsman.fenced_role WHERE cluster = $1";
     let region = target.region();
     let failed = |error: SqlFailure| stopped(&format!("{region}: cannot give logins back"), &error);
@@ -219,28 +283,47 @@ pub(super) async fn give_logins(target: &Node, task: Task<'_>, entry: &Entry<'_>
         record::prepare(target, task).await?;
         record::write(target, task, RejoinStage::Writer, entry).await?;
         let roles = fenced_roles(target, task).await.map_err(failed)?;
-        let alter: String = roles.iter().map(|role| format!("ALTER ROLE {} LOGIN;", quoted(role))).collect();
+        let alter: String = roles
+            .iter()
+            .map(|role| format!("ALTER ROLE {} LOGIN;", quoted(role)))
+            .collect();
         if !roles.is_empty() {
-            target.session.simple(&alter, task.statement()).await.map_err(failed)?;
+            target
+                .session
+                .simple(&alter, task.statement())
+                .await
+                .map_err(failed)?;
         }
-        target.session.query(FORGET, &[&task.op.cluster], task.statement()).await.map_err(failed)?;
+        target
+            .session
+            .query(FORGET, &[&task.op.cluster], task.statement())
+            .await
+            .map_err(failed)?;
         Ok(roles)
     })
     .await?;
-    let read_back =
-        record::read(&target.session, &task.op.cluster, task.statement()).await.map_err(failed)?;
+    let read_back = record::read(&target.session, &task.op.cluster, task.statement())
+        .await
+        .map_err(failed)?;
     if !read_back.is_some_and(|record| record.token == task.call.token && !record.is_fence()) {
         let why = format!("{region}: the fence record does not read back as it was written");
         return Err(not_applied(why, RetryAdvice::Backoff));
     }
-    pointsman_log::info!(region, roles = roles.join(", "), "application roles have their login back");
+    pointsman_log::info!(
+        region,
+        roles = roles.join(", "),
+        "application roles have their login back"
+    );
     Ok(roles)
 }
 
 /// Proves that a commit with the applications' settings is acknowledged, and records that.
 pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
     let cannot = |why: String| {
-        let why = format!("{} is the writer, but applications cannot write: {why}", target.region());
+        let why = format!(
+            "{} is the writer, but applications cannot write: {why}",
+            target.region()
+        );
         not_applied(why, RetryAdvice::Backoff)
     };
     let mut description = written::prove(target, task).await.map_err(cannot)?;
@@ -248,7 +331,13 @@ pub(super) async fn prove(target: &Node, task: Task<'_>, entry: &Entry<'_>) -> C
         proof::can_write(target, task, role).await.map_err(cannot)?;
         description.push_str(&format!("; a write as `{role}` succeeds"));
     }
-    let entry = Entry { notes: Notes { written: true, ..Notes::default() }, ..entry.clone() };
+    let entry = Entry {
+        notes: Notes {
+            written: true,
+            ..Notes::default()
+        },
+        ..entry.clone()
+    };
     record::write(target, task, RejoinStage::Writer, &entry).await?;
     Ok(description)
 }

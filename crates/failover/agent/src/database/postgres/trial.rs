@@ -1,4 +1,5 @@
-//! Runs the statements that only a failover needs. A cloud provider can forbid one although the catalog grants it.
+//! Runs the statements that only a failover needs. A cloud provider can forbid one although the
+//! catalog grants it.
 
 use pointsman_io::postgres::SqlFailure;
 use pointsman_promotion::{Concern, Defect, ReportedState, WriteRole};
@@ -21,23 +22,46 @@ pub(super) async fn forbidden(
 ) -> Result<Vec<Defect>, SqlFailure> {
     let name = task.op.name_of(&node.spec);
     let mut defects = Vec::new();
-    let fencing = Fencing { record: false, was_writer: false };
+    let fencing = Fencing {
+        record: false,
+        was_writer: false,
+    };
     let mut results = vec![
-        ("lock it and end sessions", node.session.simple(FUNCTIONS, task.statement()).await.err()),
-        ("find logins", sessions::logins_under_way(node, task).await.err()),
-        ("list the remaining sessions", fence::remarks(node, task, &[], fencing).await.err()),
+        (
+            "lock it and end sessions",
+            node.session.simple(FUNCTIONS, task.statement()).await.err(),
+        ),
+        (
+            "find logins",
+            sessions::logins_under_way(node, task).await.err(),
+        ),
+        (
+            "list the remaining sessions",
+            fence::remarks(node, task, &[], fencing).await.err(),
+        ),
     ];
     match commits::cut(node, task).await {
-        Ok(cut) => results.push(("count lost commits", commits::beyond(node, task, &cut).await.err())),
-        Err(why) => defects.push(Defect::new(Concern::Access, why.kind_and_text().1.to_owned())),
+        Ok(cut) => results.push((
+            "count lost commits",
+            commits::beyond(node, task, &cut).await.err(),
+        )),
+        Err(why) => defects.push(Defect::new(
+            Concern::Access,
+            why.kind_and_text().1.to_owned(),
+        )),
     }
     if state.role == WriteRole::Writer {
-        results
-            .push(("take the logins of all roles outside `provider_roles`", take_logins(node, task).await?));
+        results.push((
+            "take the logins of all roles outside `provider_roles`",
+            take_logins(node, task).await?,
+        ));
     }
     for (purpose, failure) in results {
         defects.extend(failure.map(|why| {
-            Defect::new(Concern::Access, format!("{name}: a failover could not {purpose}: {why}"))
+            Defect::new(
+                Concern::Access,
+                format!("{name}: a failover could not {purpose}: {why}"),
+            )
         }));
     }
     Ok(defects)
@@ -46,9 +70,16 @@ pub(super) async fn forbidden(
 /// One message holds the whole transaction, so a lost connection leaves no lock behind.
 async fn take_logins(node: &Node, task: Task<'_>) -> Result<Option<SqlFailure>, SqlFailure> {
     let roles = fence::roles(node, task).await?;
-    let alter =
-        String::from_iter(roles.iter().map(|role| format!("ALTER ROLE {} NOLOGIN;", quoted(&role.name))));
-    let failure = node.session.simple(&format!("BEGIN; {alter} ROLLBACK"), task.statement()).await.err();
+    let alter = String::from_iter(
+        roles
+            .iter()
+            .map(|role| format!("ALTER ROLE {} NOLOGIN;", quoted(&role.name))),
+    );
+    let failure = node
+        .session
+        .simple(&format!("BEGIN; {alter} ROLLBACK"), task.statement())
+        .await
+        .err();
     if failure.is_some() {
         node.session.simple("ROLLBACK", task.statement()).await?;
     }

@@ -1,4 +1,5 @@
-//! Finds clients that could still write on a fenced server: roles that the fence does not shut out, and subscriptions.
+//! Finds clients that could still write on a fenced server: roles that the fence does not shut out,
+//! and subscriptions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,8 +12,8 @@ use super::node::Node;
 use super::record::quoted;
 use crate::database::task::Task;
 
-/// A session counts if it lasts this long, so that one query of a script does not stop a move. What short sessions
-/// commit after the fence is detected before the promotion.
+/// A session counts if it lasts this long, so that one query of a script does not stop a move. What
+/// short sessions commit after the fence is detected before the promotion.
 const LASTING: Duration = Duration::from_millis(500);
 /// The maximum number of pairs of role and database whose privileges are examined.
 const EXAMINED_MAX: usize = 20;
@@ -39,27 +40,44 @@ pub(super) async fn outside_fence(
     let mut defects = Vec::new();
     for (role, clients) in writing(node, task, fenced).await? {
         let (why, fix) = if !clients.iter().any(|client| client.privileged) {
-            ("is not in `application.roles` and may write", "add it there, or stop that client")
+            (
+                "is not in `application.roles` and may write",
+                "add it there, or stop that client",
+            )
         } else if task.op.cloud.is_some() {
-            ("is a superuser or has REPLICATION", "stop that client, or name the role in `provider_roles`")
+            (
+                "is a superuser or has REPLICATION",
+                "stop that client, or name the role in `provider_roles`",
+            )
         } else {
-            ("is a superuser or has REPLICATION", "stop that client, or give it an ordinary role")
+            (
+                "is a superuser or has REPLICATION",
+                "stop that client, or give it an ordinary role",
+            )
         };
-        let pids: Vec<String> = clients.iter().map(|client| client.pid.to_string()).collect();
+        let pids: Vec<String> = clients
+            .iter()
+            .map(|client| client.pid.to_string())
+            .collect();
         let what = format!(
-            "{name}: role `{role}` has client sessions ({}) and {why}, so the fence would not stop it and a planned \
-             move could lose its commits: {fix}",
+            "{name}: role `{role}` has client sessions ({}) and {why}, so the fence would not stop \
+             it and a planned move could lose its commits: {fix}",
             listed(&pids)
         );
         defects.push(Defect::new(Concern::Handover, what));
     }
-    for row in node.session.query(SUBSCRIPTIONS, &[], task.statement()).await? {
+    for row in node
+        .session
+        .query(SUBSCRIPTIONS, &[], task.statement())
+        .await?
+    {
         let subscription: &str = row.get(0);
         let database: &str = row.get(1);
         let what = format!(
-            "{name}: subscription `{subscription}` would continue to consume its publisher's changes after the fence, \
-             and the new writer would never get them. Before a planned move, run ALTER SUBSCRIPTION {} DISABLE in \
-             database {database}, and enable it on the new writer afterwards",
+            "{name}: subscription `{subscription}` would continue to consume its publisher's \
+             changes after the fence, and the new writer would never get them. Before a planned \
+             move, run ALTER SUBSCRIPTION {} DISABLE in database {database}, and enable it on the \
+             new writer afterwards",
             quoted(subscription)
         );
         defects.push(Defect::new(Concern::Handover, what));
@@ -78,7 +96,10 @@ async fn writing(
     for client in clients(node, task, fenced).await? {
         let pair = (client.role.clone(), client.database.clone());
         if !client.privileged && !examined.contains_key(&pair) && examined.len() < EXAMINED_MAX {
-            examined.insert(pair.clone(), may_write(node, task, &client).await.unwrap_or(true));
+            examined.insert(
+                pair.clone(),
+                may_write(node, task, &client).await.unwrap_or(true),
+            );
         }
         if examined.get(&pair) != Some(&false) {
             writing.push(client);
@@ -95,9 +116,14 @@ async fn writing(
     Ok(by_role)
 }
 
-async fn clients(node: &Node, task: Task<'_>, fenced: &[String]) -> Result<Vec<Client>, SqlFailure> {
-    // Without pg_monitor the type of a session is not visible. A manager's sessions commit nothing of applications.
-    // A standby's slot sync worker has the standby's name if that is set, so its queries identify it.
+async fn clients(
+    node: &Node,
+    task: Task<'_>,
+    fenced: &[String],
+) -> Result<Vec<Client>, SqlFailure> {
+    // Without pg_monitor the type of a session is not visible. A manager's sessions commit nothing
+    // of applications. A standby's slot sync worker has the standby's name if that is set, so its
+    // queries identify it.
     const CLIENTS: &str = "
         SELECT pid, rolname::text, datname::text, rolsuper OR rolreplication
           FROM pg_stat_activity JOIN pg_roles ON pg_roles.oid = usesysid
@@ -111,7 +137,14 @@ async fn clients(node: &Node, task: Task<'_>, fenced: &[String]) -> Result<Vec<C
           AND NOT ($2 AND application_name ~ '^(Patroni|cnpg[-_])')
          ORDER BY pid";
     let ignored = [fenced, task.op.provider_roles()].concat();
-    let rows = node.session.query(CLIENTS, &[&ignored, &task.op.is_managed()], task.statement()).await?;
+    let rows = node
+        .session
+        .query(
+            CLIENTS,
+            &[&ignored, &task.op.is_managed()],
+            task.statement(),
+        )
+        .await?;
     let client = |row: &tokio_postgres::Row| Client {
         pid: row.get(0),
         role: row.get(1),
@@ -130,5 +163,8 @@ async fn may_write(node: &Node, task: Task<'_>, client: &Client) -> Result<bool,
                           AND (pg_catalog.has_table_privilege($1::name, class.oid, 'DELETE, TRUNCATE')
                                OR pg_catalog.has_any_column_privilege($1::name, class.oid, 'INSERT, UPDATE')))";
     let session = node.another_session(task, &client.database).await?;
-    Ok(session.row(MAY_WRITE, &[&client.role], task.statement()).await?.get(0))
+    Ok(session
+        .row(MAY_WRITE, &[&client.role], task.statement())
+        .await?
+        .get(0))
 }

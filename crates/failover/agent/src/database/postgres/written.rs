@@ -1,8 +1,10 @@
-//! Proves that applications can write: a commit with the settings that they get must be acknowledged.
+//! Proves that applications can write: a commit with the settings that they get must be
+//! acknowledged.
 //!
 //! A server that is out of recovery may accept every write and let none of them finish: with
-//! `synchronous_standby_names` a commit waits for a standby, and after a promotion there may be none. So a promotion is
-//! complete only once a commit was acknowledged, and one that hangs is reported at once, with the fix.
+//! `synchronous_standby_names` a commit waits for a standby, and after a promotion there may be
+//! none. So a promotion is complete only once a commit was acknowledged, and one that hangs is
+//! reported at once, with the fix.
 
 use std::time::Duration;
 
@@ -15,9 +17,9 @@ use crate::database::task::Task;
 /// A commit is acknowledged within this time, even by a standby on another continent.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The settings that applications get when they log in: by role and database, by role, by database, or for all, in this
-/// order of precedence. Of several roles, the one whose commits wait for most counts; transactions count as read-only
-/// if they are so for all roles.
+/// The settings that applications get when they log in: by role and database, by role, by database,
+/// or for all, in this order of precedence. Of several roles, the one whose commits wait for most
+/// counts; transactions count as read-only if they are so for all roles.
 const SETTINGS: &str = "
 WITH application AS (
     SELECT oid FROM pg_roles
@@ -58,9 +60,19 @@ struct Settings {
 impl Settings {
     async fn of(node: &Node, task: Task<'_>) -> Result<Self, SqlFailure> {
         let application = &task.op.application;
-        let database = application.database.as_deref().unwrap_or(&node.spec.target.database);
-        let row = node.session.row(SETTINGS, &[&application.roles, &database], task.statement()).await?;
-        Ok(Self { waits: row.get("waits"), read_only: row.get("read_only"), standbys: row.get("standbys") })
+        let database = application
+            .database
+            .as_deref()
+            .unwrap_or(&node.spec.target.database);
+        let row = node
+            .session
+            .row(SETTINGS, &[&application.roles, &database], task.statement())
+            .await?;
+        Ok(Self {
+            waits: row.get("waits"),
+            read_only: row.get("read_only"),
+            standbys: row.get("standbys"),
+        })
     }
 
     /// Whether a commit waits for a standby at all.
@@ -74,29 +86,56 @@ impl Settings {
 /// # Errors
 /// Why applications cannot commit, for operators, with the fix.
 pub(super) async fn prove(node: &Node, task: Task<'_>) -> Result<String, String> {
-    commit(node, task, Settings::of(node, task).await.map_err(|error| error.to_string())?).await
+    commit(
+        node,
+        task,
+        Settings::of(node, task)
+            .await
+            .map_err(|error| error.to_string())?,
+    )
+    .await
 }
 
 /// Like [`prove`], but the commit waits for no standby.
 pub(super) async fn prove_locally(node: &Node, task: Task<'_>) -> Result<String, String> {
-    let settings = Settings::of(node, task).await.map_err(|error| error.to_string())?;
-    commit(node, task, Settings { waits: "local".to_owned(), ..settings }).await
+    let settings = Settings::of(node, task)
+        .await
+        .map_err(|error| error.to_string())?;
+    commit(
+        node,
+        task,
+        Settings {
+            waits: "local".to_owned(),
+            ..settings
+        },
+    )
+    .await
 }
 
 async fn commit(node: &Node, task: Task<'_>, settings: Settings) -> Result<String, String> {
     let description = |error: SqlFailure| error.to_string();
     if settings.read_only {
         return Err(format!(
-            "applications get read-only transactions: default_transaction_read_only is on; on {}: {}",
+            "applications get read-only transactions: default_transaction_read_only is on; on {}: \
+             {}",
             node.region(),
             "ALTER SYSTEM SET default_transaction_read_only = off; SELECT pg_reload_conf();"
         ));
     }
-    let session = node.another_session(task, &node.spec.target.database).await.map_err(description)?;
+    let session = node
+        .another_session(task, &node.spec.target.database)
+        .await
+        .map_err(description)?;
     let commit = format!("SET synchronous_commit = '{}'", settings.waits);
-    session.simple(&commit, task.statement()).await.map_err(description)?;
+    session
+        .simple(&commit, task.statement())
+        .await
+        .map_err(description)?;
     match write(node, task, &session).await {
-        Ok(()) => Ok(format!("a commit with synchronous_commit = {} is acknowledged", settings.waits)),
+        Ok(()) => Ok(format!(
+            "a commit with synchronous_commit = {} is acknowledged",
+            settings.waits
+        )),
         Err(error) => Err(format!(
             "a commit with synchronous_commit = {} is not acknowledged: {error}{}",
             settings.waits,
@@ -111,32 +150,48 @@ fn synchronous_standby_hint(node: &Node, settings: &Settings) -> String {
         return String::new();
     }
     format!(
-        "; it waits for a standby that synchronous_standby_names = '{}' asks for: connect one to {region}, or on {region}: ALTER SYSTEM SET synchronous_standby_names = ''; SELECT pg_reload_conf();",
+        "; it waits for a standby that synchronous_standby_names = '{}' asks for: connect one to \
+         {region}, or on {region}: ALTER SYSTEM SET synchronous_standby_names = ''; SELECT \
+         pg_reload_conf();",
         settings.standbys.replace('\'', "''"),
         region = node.region()
     )
 }
 
-/// Makes a write that any role may make, that needs no table, fails on a standby, and is waited for at commit like any
-/// other: it creates and removes a large object. (A transaction that only gets an id is committed without waiting.)
-pub(super) async fn write(node: &Node, task: Task<'_>, session: &Session) -> Result<(), SqlFailure> {
+/// Makes a write that any role may make, that needs no table, fails on a standby, and is waited for
+/// at commit like any other: it creates and removes a large object. (A transaction that only gets
+/// an id is committed without waiting.)
+pub(super) async fn write(
+    node: &Node,
+    task: Task<'_>,
+    session: &Session,
+) -> Result<(), SqlFailure> {
     const WRITE: &str = "SELECT lo_unlink(lo_create(0))";
     // If a timeout cancelled the wait, the server would report the transaction as committed.
     let prepared = "SET statement_timeout = 0; SELECT pg_backend_pid()";
     let rows = session.simple(prepared, task.statement()).await?;
-    let pid: i32 =
-        rows.first().and_then(|row| row.get(0)).and_then(|pid| pid.parse().ok()).unwrap_or_default();
+    let pid: i32 = rows
+        .first()
+        .and_then(|row| row.get(0))
+        .and_then(|pid| pid.parse().ok())
+        .unwrap_or_default();
     let deadline: Deadline = task.deadline.within(COMMIT_TIME_MAX);
     let written = session.query(WRITE, &[], deadline).await;
     if written.is_err() {
         // The commit would wait until a standby connects, and occupy a connection.
-        let _ = node.session.query("SELECT pg_terminate_backend($1)", &[&pid], task.statement()).await;
+        let _ = node
+            .session
+            .query("SELECT pg_terminate_backend($1)", &[&pid], task.statement())
+            .await;
     }
     written.map(drop)
 }
 
 /// The value of `synchronous_standby_names`, if the commits of applications wait for standbys.
-pub(super) async fn awaited_standbys(node: &Node, task: Task<'_>) -> Result<Option<String>, SqlFailure> {
+pub(super) async fn awaited_standbys(
+    node: &Node,
+    task: Task<'_>,
+) -> Result<Option<String>, SqlFailure> {
     let settings = Settings::of(node, task).await?;
     Ok(settings.wait().then_some(settings.standbys))
 }

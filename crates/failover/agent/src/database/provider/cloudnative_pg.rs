@@ -27,7 +27,11 @@ fn access(object: &KubernetesObject) -> Kubernetes {
     }
 }
 
-fn path(KubernetesObject { namespace, name, .. }: &KubernetesObject) -> String {
+fn path(
+    KubernetesObject {
+        namespace, name, ..
+    }: &KubernetesObject,
+) -> String {
     format!("/apis/postgresql.cnpg.io/v1/namespaces/{namespace}/clusters/{name}")
 }
 
@@ -37,11 +41,18 @@ fn about(object: &KubernetesObject, what: &impl std::fmt::Display) -> String {
 
 /// Whether the API server has certainly rejected a request.
 fn is_rejection(error: &ApiError) -> bool {
-    matches!(error, ApiError::Refused { status: 400..500, .. })
+    matches!(
+        error,
+        ApiError::Refused {
+            status: 400..500,
+            ..
+        }
+    )
 }
 
-/// Sends a request that changes nothing, and sends it a second time if it fails or hangs. The rules decide on a single
-/// observation, so one failed request would make a planned move ask for a forced promotion.
+/// Sends a request that changes nothing, and sends it a second time if it fails or hangs. The rules
+/// decide on a single observation, so one failed request would make a planned move ask for a forced
+/// promotion.
 async fn with_second_try<T, F>(send: impl Fn() -> F) -> Result<T, ApiError>
 where
     F: Future<Output = Result<T, ApiError>>,
@@ -78,7 +89,8 @@ pub(super) async fn observe(
     let access = access(object);
     let path = path(object);
     let empty = json!({});
-    let tried = with_second_try(|| kubernetes::merge(net, &access, &path, &empty, true, until)).await;
+    let tried =
+        with_second_try(|| kubernetes::merge(net, &access, &path, &empty, true, until)).await;
     declared.unchangeable = tried.err().map(|error| about(object, &error));
     Ok(declared)
 }
@@ -91,7 +103,9 @@ pub(super) async fn request(
     until: Deadline,
 ) -> CallResult<()> {
     loop {
-        let now = read(net, object, until).await.map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
+        let now = read(net, object, until)
+            .await
+            .map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
         if object::version(&now) != seen.version {
             return Err(not_applied(
                 about(object, &"somebody else has changed it meanwhile"),
@@ -118,7 +132,8 @@ pub(super) async fn request(
     }
 }
 
-/// Sends a patch, and sends it a second time if its outcome is unknown. With its `resourceVersion`, it applies at most once.
+/// Sends a patch, and sends it a second time if its outcome is unknown. With its `resourceVersion`,
+/// it applies at most once.
 async fn send_patch(
     net: &Net,
     object: &KubernetesObject,
@@ -129,24 +144,28 @@ async fn send_patch(
     let path = path(object);
     let send = || Box::pin(kubernetes::merge(net, &access, &path, patch, false, until));
     match send().await {
-        // A rejection of the second request says nothing about the first one, so the first error is returned.
+        // A rejection of the second request says nothing about the first one, so the first error is
+        // returned.
         Err(error) if !is_rejection(&error) => send().await.or(Err(error)),
         result => result,
     }
 }
 
 pub(super) fn rebuild_steps(
-    KubernetesObject { namespace, name, .. }: &KubernetesObject,
+    KubernetesObject {
+        namespace, name, ..
+    }: &KubernetesObject,
     source: &str,
 ) -> String {
     let volumes = format!(
-        "kubectl -n {namespace} get pvc -l cnpg.io/cluster={name} -o jsonpath='{{.items[*].spec.volumeName}}'"
+        "kubectl -n {namespace} get pvc -l cnpg.io/cluster={name} -o \
+         jsonpath='{{.items[*].spec.volumeName}}'"
     );
     let retain = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}});
     format!(
-        "1. Keep its volumes: `kubectl patch pv $({volumes}) -p '{retain}'`. 2. Only if that has succeeded: \
-         `kubectl -n {namespace} delete clusters.postgresql.cnpg.io {name}`. 3. Create it again with \
-         `bootstrap: {{pg_basebackup: {{source: {source}}}}}`, with `{source}` as `replica.primary` and \
-         `replica.source`, and with a new `serverName` for its backups"
+        "1. Keep its volumes: `kubectl patch pv $({volumes}) -p '{retain}'`. 2. Only if that has \
+         succeeded: `kubectl -n {namespace} delete clusters.postgresql.cnpg.io {name}`. 3. Create \
+         it again with `bootstrap: {{pg_basebackup: {{source: {source}}}}}`, with `{source}` as \
+         `replica.primary` and `replica.source`, and with a new `serverName` for its backups"
     )
 }

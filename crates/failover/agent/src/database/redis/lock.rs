@@ -1,8 +1,9 @@
-//! Lets one attempt at a time act on a server. The lock is the name of a connection, so it ends with the session.
+//! Lets one attempt at a time act on a server. The lock is the name of a connection, so it ends
+//! with the session.
 //!
-//! An attempt names its connection, and then lists the others. Of two attempts, at least one therefore sees the other.
-//! The attempt with the newer token closes the older one's connection, and an older attempt stops. A rejoin has
-//! the lowest token, so it never interrupts a move.
+//! An attempt names its connection, and then lists the others. Of two attempts, at least one
+//! therefore sees the other. The attempt with the newer token closes the older one's connection,
+//! and an older attempt stops. A rejoin has the lowest token, so it never interrupts a move.
 
 use pointsman_base::Token;
 use pointsman_io::Failure;
@@ -30,19 +31,29 @@ pub(super) async fn take(node: &mut Node, task: Task<'_>) -> CallResult<()> {
     let failed = |failure: Failure| stopped(&format!("cannot lock {name}"), &failure);
     let claim = format!("{PREFIX}{token}");
     let id = ["CLIENT", "ID"];
-    let Reply::Number(connection) =
-        node.run(task, &[&["CLIENT", "SETNAME", &claim], &id]).await.map_err(failed)?
+    let Reply::Number(connection) = node
+        .run(task, &[&["CLIENT", "SETNAME", &claim], &id])
+        .await
+        .map_err(failed)?
     else {
         return Err(failed(node.unexpected(&id)));
     };
     let own = Holder { token, connection };
     let holders = holders(node, task).await.map_err(failed)?;
     if holders.iter().any(|holder| *holder > own) {
-        let why = format!("{name}: a later attempt is running on `{}`", task.op.cluster);
+        let why = format!(
+            "{name}: a later attempt is running on `{}`",
+            task.op.cluster
+        );
         return Err(not_applied(why, RetryAdvice::Backoff));
     }
     for holder in holders.into_iter().filter(|holder| *holder != own) {
-        node.run(task, &[&["CLIENT", "KILL", "ID", &holder.connection.to_string()]]).await.map_err(failed)?;
+        node.run(
+            task,
+            &[&["CLIENT", "KILL", "ID", &holder.connection.to_string()]],
+        )
+        .await
+        .map_err(failed)?;
     }
     // A rejoin writes no record.
     if token != Token::default() {
@@ -60,12 +71,23 @@ pub(super) async fn release(node: &mut Node, task: Task<'_>) {
 
 /// The connections that claim the lock.
 pub(super) async fn holders(node: &mut Node, task: Task<'_>) -> Result<Vec<Holder>, Failure> {
-    Ok(node.text(task, &["CLIENT", "LIST", "TYPE", "normal"]).await?.lines().filter_map(holder).collect())
+    Ok(node
+        .text(task, &["CLIENT", "LIST", "TYPE", "normal"])
+        .await?
+        .lines()
+        .filter_map(holder)
+        .collect())
 }
 
 fn holder(client: &str) -> Option<Holder> {
     let field = |name: &str| client.split(' ').find_map(|field| field.strip_prefix(name));
     let (epoch, index) = field("name=")?.strip_prefix(PREFIX)?.split_once('.')?;
-    let token = Token { epoch: epoch.parse().ok()?, index: index.parse().ok()? };
-    Some(Holder { token, connection: field("id=")?.parse().ok()? })
+    let token = Token {
+        epoch: epoch.parse().ok()?,
+        index: index.parse().ok()?,
+    };
+    Some(Holder {
+        token,
+        connection: field("id=")?.parse().ok()?,
+    })
 }

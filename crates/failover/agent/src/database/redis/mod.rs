@@ -1,21 +1,24 @@
 //! The steps of a promotion for Redis and Valkey.
 //!
-//! **The fence** makes the server a read-only replica of an address at which nothing can listen, and `CONFIG REWRITE`
-//! keeps that over restarts. Such a server expires no keys and sends no pings, so its offset is final. Its replicas
-//! stay connected and receive the rest of its stream.
+//! **The fence** makes the server a read-only replica of an address at which nothing can listen,
+//! and `CONFIG REWRITE` keeps that over restarts. Such a server expires no keys and sends no pings,
+//! so its offset is final. Its replicas stay connected and receive the rest of its stream.
 //!
-//! **The fence record** is a comment in a function library, and is replicated like other data. It is written before the
-//! fence, because a replica accepts no writes.
+//! **The fence record** is a comment in a function library, and is replicated like other data. It
+//! is written before the fence, because a replica accepts no writes.
 //!
-//! **Catching up** uses replication IDs and offsets: the new primary must have the old one's stream up to its end.
+//! **Catching up** uses replication IDs and offsets: the new primary must have the old one's stream
+//! up to its end.
 //!
-//! **The promotion** first detaches the replica in the same way as a fence, and then lets it accept writes. A server
-//! that stops in between accepts no writes, and the next attempt continues from there.
+//! **The promotion** first detaches the replica in the same way as a fence, and then lets it accept
+//! writes. A server that stops in between accepts no writes, and the next attempt continues from
+//! there.
 //!
-//! **Other servers** follow the new primary only if it has all of their data, because a resynchronisation discards the
-//! rest. Otherwise they stay fenced, and save an RDB file.
+//! **Other servers** follow the new primary only if it has all of their data, because a
+//! resynchronisation discards the rest. Otherwise they stay fenced, and save an RDB file.
 //!
-//! **Sentinels** stop monitoring before the fence, and those of the new region start after the promotion.
+//! **Sentinels** stop monitoring before the fence, and those of the new region start after the
+//! promotion.
 
 mod changes;
 mod follow;
@@ -49,13 +52,27 @@ use crate::CallResult;
 const TIMEOUT: &str = "repl-timeout";
 
 pub(super) async fn perform(task: Task<'_>) -> Outcome {
-    let outcome = driver::perform::<Node>(Task { deadline: sentinels::steps_deadline(task), ..task }).await;
+    let outcome = driver::perform::<Node>(Task {
+        deadline: sentinels::steps_deadline(task),
+        ..task
+    })
+    .await;
     // After a failed move, starting the writer's Sentinels again is part of undoing the fence.
-    sentinels::settle(Task { deadline: task.deadline.plus(task.call.undo_time()), ..task }, outcome).await
+    sentinels::settle(
+        Task {
+            deadline: task.deadline.plus(task.call.undo_time()),
+            ..task
+        },
+        outcome,
+    )
+    .await
 }
 
 fn no_answer(failure: Failure) -> NoAnswer {
-    NoAnswer { failure, soon: false }
+    NoAnswer {
+        failure,
+        soon: false,
+    }
 }
 
 impl Node {
@@ -65,15 +82,34 @@ impl Node {
 
     /// The connection to the source, if there is one.
     async fn stream(&mut self, task: Task<'_>) -> Result<Option<(Stream, Pulse)>, Failure> {
-        let Some(Source { address, silent_for: Some(silent_for), .. }) = self.state.source.clone() else {
+        let Some(Source {
+            address,
+            silent_for: Some(silent_for),
+            ..
+        }) = self.state.source.clone()
+        else {
             return Ok(None);
         };
-        let timeout = Duration::from_secs(self.setting(task, TIMEOUT).await?.parse().unwrap_or_default());
+        let timeout = Duration::from_secs(
+            self.setting(task, TIMEOUT)
+                .await?
+                .parse()
+                .unwrap_or_default(),
+        );
         let end = &self.state.offsets.current;
-        // A replica may know its source by another address. The replication ID then still names the primary.
-        let is_known = task.op.nodes.iter().any(|node| node.target.address == address);
+        // A replica may know its source by another address. The replication ID then still names the
+        // primary.
+        let is_known = task
+            .op
+            .nodes
+            .iter()
+            .any(|node| node.target.address == address);
         let stream = Stream {
-            from: Some(if is_known { address.to_string() } else { end.id.clone() }),
+            from: Some(if is_known {
+                address.to_string()
+            } else {
+                end.id.clone()
+            }),
             position: None,
             silent_for: Some(silent_for),
             active: false,
@@ -81,7 +117,13 @@ impl Node {
             setting: TIMEOUT,
         };
         // The primary's pings are part of the stream.
-        Ok(Some((stream, Pulse { connection: 0, counter: Some(end.offset as f64) })))
+        Ok(Some((
+            stream,
+            Pulse {
+                connection: 0,
+                counter: Some(end.offset as f64),
+            },
+        )))
     }
 }
 
@@ -95,7 +137,10 @@ impl Server for Node {
         record::read(self).map_err(no_answer)
     }
 
-    async fn read_state(&mut self, task: Task<'_>) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
+    async fn read_state(
+        &mut self,
+        task: Task<'_>,
+    ) -> Result<(ReportedState, Option<Pulse>), NoAnswer> {
         let record = self.record(task).await?;
         let role = match self.state.role {
             ServerRole::Primary | ServerRole::WritableReplica => WriteRole::Writer,
@@ -103,14 +148,27 @@ impl Server for Node {
             ServerRole::Replica => WriteRole::Standby,
         };
         let measured = self.stream(task).await.map_err(no_answer)?;
-        let (stream, pulse) = if role == WriteRole::Standby { measured.unzip() } else { (None, None) };
-        let mut names = vec![self.state.run_id.clone(), self.spec.target.address.to_string()];
-        names.extend(self.state.source.is_none().then(|| self.state.offsets.current.id.clone()));
+        let (stream, pulse) = if role == WriteRole::Standby {
+            measured.unzip()
+        } else {
+            (None, None)
+        };
+        let mut names = vec![
+            self.state.run_id.clone(),
+            self.spec.target.address.to_string(),
+        ];
+        names.extend(
+            self.state
+                .source
+                .is_none()
+                .then(|| self.state.offsets.current.id.clone()),
+        );
         let busy = match task.call.act {
             Act::Apply => false,
             Act::Observe => match lock::holders(self, task).await {
                 Ok(holders) => !holders.is_empty(),
-                // Such a user cannot take the lock either, and the missing permission is reported as a defect.
+                // Such a user cannot take the lock either, and the missing permission is reported
+                // as a defect.
                 Err(failure) if failure.class == FailureClass::Denied => false,
                 Err(failure) => return Err(no_answer(failure)),
             },
@@ -141,7 +199,9 @@ impl Server for Node {
         state: &ReportedState,
         depth: Depth,
     ) -> Result<Vec<Defect>, NoAnswer> {
-        inspect::defects(self, task, state, depth).await.map_err(no_answer)
+        inspect::defects(self, task, state, depth)
+            .await
+            .map_err(no_answer)
     }
 
     async fn profile(&mut self, _: Task<'_>) -> Result<ServerProfile, NoAnswer> {
@@ -174,7 +234,9 @@ impl Server for Node {
     }
 
     async fn replay(&mut self, task: Task<'_>, log: &Log, until: Deadline) -> CallResult<()> {
-        let Log::Offsets(offsets) = log else { return Ok(()) };
+        let Log::Offsets(offsets) = log else {
+            return Ok(());
+        };
         changes::replay(self, task, offsets, until).await
     }
 
@@ -189,7 +251,9 @@ impl Server for Node {
     }
 
     async fn admit(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<Vec<String>> {
-        changes::accept_writes(self, task, entry).await.map(|()| Vec::new())
+        changes::accept_writes(self, task, entry)
+            .await
+            .map(|()| Vec::new())
     }
 
     async fn prove(&mut self, task: Task<'_>, entry: &Entry<'_>) -> CallResult<String> {
@@ -197,10 +261,18 @@ impl Server for Node {
     }
 
     async fn count(&mut self, _: Task<'_>, cut: &TookOver) -> Result<Counted, NoAnswer> {
-        let odd = || no_answer(Failure::rubbish("the record of the promotion has no valid offsets"));
+        let odd = || {
+            no_answer(Failure::rubbish(
+                "the record of the promotion has no valid offsets",
+            ))
+        };
         // The server is not read again: a replica may have got more from the writer since the cut.
         let cut = Offsets::parse(&cut.snapshot).ok_or_else(odd)?;
-        Ok(Counted::by_offsets(&self.state.offsets, self.state.role != ServerRole::Replica, &cut))
+        Ok(Counted::by_offsets(
+            &self.state.offsets,
+            self.state.role != ServerRole::Replica,
+            &cut,
+        ))
     }
 
     async fn follow(
@@ -208,11 +280,16 @@ impl Server for Node {
         task: Task<'_>,
         (writer, state): (&DatabaseNode, &ReportedState),
     ) -> Option<String> {
-        follow::follow(self, task, writer, state).await.unwrap_or_else(|failure| {
-            let name = task.op.name_of(&self.spec);
-            let writer = task.op.name_of(writer);
-            Some(format!("{name} does not follow {writer} yet: {}", failure.description))
-        })
+        follow::follow(self, task, writer, state)
+            .await
+            .unwrap_or_else(|failure| {
+                let name = task.op.name_of(&self.spec);
+                let writer = task.op.name_of(writer);
+                Some(format!(
+                    "{name} does not follow {writer} yet: {}",
+                    failure.description
+                ))
+            })
     }
 
     fn unfence(_: &[String]) -> String {

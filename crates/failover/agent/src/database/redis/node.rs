@@ -22,11 +22,25 @@ pub(super) async fn open(
     (user, password): (Option<&str>, Option<&SecretRef>),
 ) -> Result<Session, Failure> {
     let op = task.op;
-    let tls = op.nodes.iter().any(|node| node.target.tls != PostgresTls::Disable).then(|| TrustFiles {
-        ca: op.ca.as_deref().map(Into::into),
-        identity: op.identity.as_deref().cloned(),
-    });
-    Session::open(contact, task.net(), &Login { address, user, password, tls: tls.as_ref() }).await
+    let tls = op
+        .nodes
+        .iter()
+        .any(|node| node.target.tls != PostgresTls::Disable)
+        .then(|| TrustFiles {
+            ca: op.ca.as_deref().map(Into::into),
+            identity: op.identity.as_deref().cloned(),
+        });
+    Session::open(
+        contact,
+        task.net(),
+        &Login {
+            address,
+            user,
+            password,
+            tls: tls.as_ref(),
+        },
+    )
+    .await
 }
 
 /// A session at a server.
@@ -47,10 +61,20 @@ impl Node {
     ) -> Result<Self, Failure> {
         let user = Some(spec.target.user.as_str()).filter(|user| !user.is_empty());
         let mut contact = Contact::new(task.deadline.left().min(budget));
-        let mut session =
-            open(task, &mut contact, &spec.target.address, (user, task.op.password.as_ref())).await?;
+        let mut session = open(
+            task,
+            &mut contact,
+            &spec.target.address,
+            (user, task.op.password.as_ref()),
+        )
+        .await?;
         let state = session.state(&contact).await?;
-        Ok(Self { spec: spec.clone(), state, locked: false, session })
+        Ok(Self {
+            spec: spec.clone(),
+            state,
+            locked: false,
+            session,
+        })
     }
 
     /// What operators call the server.
@@ -60,24 +84,43 @@ impl Node {
 
     /// Reads the state again.
     pub(super) async fn refresh(&mut self, task: Task<'_>) -> Result<&ServerState, Failure> {
-        self.state = self.session.state(&Contact::new(task.statement().left())).await?;
+        self.state = self
+            .session
+            .state(&Contact::new(task.statement().left()))
+            .await?;
         Ok(&self.state)
     }
 
     /// Reads the state again, within a step.
     pub(super) async fn current(&mut self, task: Task<'_>) -> CallResult<&ServerState> {
         let doing = format!("{}: cannot read its state", self.name(task));
-        self.refresh(task).await.map_err(|failure| stopped(&doing, &failure))
+        self.refresh(task)
+            .await
+            .map_err(|failure| stopped(&doing, &failure))
     }
 
-    /// Sends commands in one packet, so that no client's command normally runs between them. Replies may be errors.
-    pub(super) async fn send(&mut self, task: Task<'_>, commands: &[&[&str]]) -> Result<Vec<Reply>, Failure> {
-        self.session.send(&Contact::new(task.statement().left()), commands).await
+    /// Sends commands in one packet, so that no client's command normally runs between them.
+    /// Replies may be errors.
+    pub(super) async fn send(
+        &mut self,
+        task: Task<'_>,
+        commands: &[&[&str]],
+    ) -> Result<Vec<Reply>, Failure> {
+        self.session
+            .send(&Contact::new(task.statement().left()), commands)
+            .await
     }
 
     /// Sends commands that must all succeed, and returns the last reply.
-    pub(super) async fn run(&mut self, task: Task<'_>, commands: &[&[&str]]) -> Result<Reply, Failure> {
-        let mut replies = self.session.run(&Contact::new(task.statement().left()), commands).await?;
+    pub(super) async fn run(
+        &mut self,
+        task: Task<'_>,
+        commands: &[&[&str]],
+    ) -> Result<Reply, Failure> {
+        let mut replies = self
+            .session
+            .run(&Contact::new(task.statement().left()), commands)
+            .await?;
         Ok(replies.pop().unwrap_or(Reply::Nil))
     }
 
@@ -89,11 +132,18 @@ impl Node {
         commands: &[&[&str]],
     ) -> CallResult<()> {
         let doing = format!("{}: {doing}", self.name(task));
-        self.run(task, commands).await.map(drop).map_err(|failure| stopped(&doing, &failure))
+        self.run(task, commands)
+            .await
+            .map(drop)
+            .map_err(|failure| stopped(&doing, &failure))
     }
 
     /// Sends a command whose reply is a text.
-    pub(super) async fn text(&mut self, task: Task<'_>, command: &[&str]) -> Result<String, Failure> {
+    pub(super) async fn text(
+        &mut self,
+        task: Task<'_>,
+        command: &[&str],
+    ) -> Result<String, Failure> {
         match self.run(task, &[command]).await? {
             Reply::Text(text) => Ok(text),
             _ => Err(self.unexpected(command)),
@@ -128,14 +178,26 @@ pub(super) async fn denied_commands(
     user: &str,
     commands: &[(&'static str, &[&str])],
 ) -> Result<Vec<&'static str>, Failure> {
-    let trials: Vec<Vec<&str>> =
-        commands.iter().map(|(_, example)| [&["ACL", "DRYRUN", user], *example].concat()).collect();
-    let replies = session.send(contact, &trials.iter().map(Vec::as_slice).collect::<Vec<_>>()).await?;
+    let trials: Vec<Vec<&str>> = commands
+        .iter()
+        .map(|(_, example)| [&["ACL", "DRYRUN", user], *example].concat())
+        .collect();
+    let replies = session
+        .send(
+            contact,
+            &trials.iter().map(Vec::as_slice).collect::<Vec<_>>(),
+        )
+        .await?;
     let is_allowed = |reply: &Reply| matches!(reply, Reply::Text(word) if word == "OK");
-    let denied = commands.iter().zip(&replies).filter(|(_, reply)| !is_allowed(reply));
-    Ok(if replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
-        vec!["acl|dryrun"]
-    } else {
-        denied.map(|((command, _), _)| *command).collect()
-    })
+    let denied = commands
+        .iter()
+        .zip(&replies)
+        .filter(|(_, reply)| !is_allowed(reply));
+    Ok(
+        if replies.iter().all(|reply| matches!(reply, Reply::Error(_))) {
+            vec!["acl|dryrun"]
+        } else {
+            denied.map(|((command, _), _)| *command).collect()
+        },
+    )
 }

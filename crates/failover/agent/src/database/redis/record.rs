@@ -26,9 +26,20 @@ struct Stored {
 
 /// The record in the server's last state, if there is one.
 pub(super) fn read(node: &Node) -> Result<Option<FenceRecord>, Failure> {
-    let Some(text) = &node.state.record else { return Ok(None) };
-    let Stored { token, key, stage, region, timeline, since, notes } = serde_json::from_str(text)
-        .map_err(|_| Failure::rubbish("the function library `pointsman` has an unexpected format"))?;
+    let Some(text) = &node.state.record else {
+        return Ok(None);
+    };
+    let Stored {
+        token,
+        key,
+        stage,
+        region,
+        timeline,
+        since,
+        notes,
+    } = serde_json::from_str(text).map_err(|_| {
+        Failure::rubbish("the function library `pointsman` has an unexpected format")
+    })?;
     Ok(Some(FenceRecord {
         token,
         key,
@@ -53,8 +64,8 @@ pub(super) async fn not_stale(node: &mut Node, task: Task<'_>) -> CallResult<Opt
     }
 }
 
-/// The library with the next record. The caller holds the server's lock. While one execution continues its fence, the
-/// record keeps the time at which the fence began.
+/// The library with the next record. The caller holds the server's lock. While one execution
+/// continues its fence, the record keeps the time at which the fence began.
 pub(super) async fn next(
     node: &mut Node,
     task: Task<'_>,
@@ -68,18 +79,29 @@ pub(super) async fn next(
         Some(known) if known.is_fence() && stage != RejoinStage::Writer => known.since,
         _ => Clock.now().wall,
     };
-    let promoted = last.as_ref().map_or(Some(Token::default()), FenceRecord::promotion);
-    let before = Notes { promoted, ..known.map(|known| known.notes.clone()).unwrap_or_default() };
+    let promoted = last
+        .as_ref()
+        .map_or(Some(Token::default()), FenceRecord::promotion);
+    let before = Notes {
+        promoted,
+        ..known.map(|known| known.notes.clone()).unwrap_or_default()
+    };
     let stored = Stored {
         token: task.call.token,
         stage: stage.name().to_owned(),
         region: node.spec.region.clone(),
         timeline: entry.number.unwrap_or(node.state.promotions()),
         since,
-        notes: Notes { of: execution_of(&key).to_owned(), ..entry.notes.clone() }.over(before),
+        notes: Notes {
+            of: execution_of(&key).to_owned(),
+            ..entry.notes.clone()
+        }
+        .over(before),
         key,
     };
-    Ok(record_library(&serde_json::to_string(&stored).expect("a record is texts and numbers")))
+    Ok(record_library(
+        &serde_json::to_string(&stored).expect("a record is texts and numbers"),
+    ))
 }
 
 /// The command that stores a library.

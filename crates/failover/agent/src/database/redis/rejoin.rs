@@ -23,13 +23,29 @@ use crate::database::survey::Survey;
 use crate::database::task::{Task, inspection, stopped};
 use crate::{Agents, CallResult, not_applied};
 
-pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
+pub(crate) async fn perform(
+    agents: &Agents,
+    call: &Call,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Outcome {
     if call.act == Act::Observe {
-        return not_applied("the next attempt continues where the last one ended", RetryAdvice::Backoff);
+        return not_applied(
+            "the next attempt continues where the last one ended",
+            RetryAdvice::Backoff,
+        );
     }
     // Without a token, its locks yield to every move.
-    let yielding = Call { act: Act::Apply, ..inspection("rejoin", &op.database, deadline) };
-    let task = Task { agents, call: &yielding, op: &op.database, deadline };
+    let yielding = Call {
+        act: Act::Apply,
+        ..inspection("rejoin", &op.database, deadline)
+    };
+    let task = Task {
+        agents,
+        call: &yielding,
+        op: &op.database,
+        deadline,
+    };
     let attempt = Attempt {
         task,
         terms: Terms::new(call, op),
@@ -39,17 +55,36 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         saved: Vec::new(),
         files: Vec::new(),
     };
-    drive(attempt, deadline).await.unwrap_or_else(|outcome| outcome)
+    drive(attempt, deadline)
+        .await
+        .unwrap_or_else(|outcome| outcome)
 }
 
 /// Tests whether the region's servers could save their data and follow a writer. Changes nothing.
-pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<ReadinessFinding> {
+pub(crate) async fn ready(
+    agents: &Agents,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Vec<ReadinessFinding> {
     let call = inspection("ready", &op.database, deadline);
-    let task = Task { agents, call: &call, op: &op.database, deadline };
-    let own = task.op.nodes.iter().filter(|spec| spec.region == task.op.region);
+    let task = Task {
+        agents,
+        call: &call,
+        op: &op.database,
+        deadline,
+    };
+    let own = task
+        .op
+        .nodes
+        .iter()
+        .filter(|spec| spec.region == task.op.region);
     let findings = join_all(own.map(|spec| async move {
         let found = obstacle(task, spec).await.unwrap_or_else(|failure| {
-            Some(format!("{} cannot be inspected: {}", task.op.name_of(spec), failure.description))
+            Some(format!(
+                "{} cannot be inspected: {}",
+                task.op.name_of(spec),
+                failure.description
+            ))
         });
         found.map(ReadinessFinding::stops)
     }));
@@ -74,9 +109,15 @@ async fn obstacle(task: Task<'_>, spec: &DatabaseNode) -> Result<Option<String>,
 
 /// The name of a server in another region that has `requirepass`.
 async fn requiring_password(task: Task<'_>) -> Option<String> {
-    let others = task.op.nodes.iter().filter(|spec| spec.region != task.op.region);
+    let others = task
+        .op
+        .nodes
+        .iter()
+        .filter(|spec| spec.region != task.op.region);
     let names = join_all(others.map(|spec| async move {
-        let mut node = Node::connect(task, spec, task.deadline.left() / 2).await.ok()?;
+        let mut node = Node::connect(task, spec, task.deadline.left() / 2)
+            .await
+            .ok()?;
         (!node.setting(task, "requirepass").await.ok()?.is_empty()).then(|| task.op.name_of(spec))
     }));
     names.await.into_iter().flatten().next()
@@ -84,8 +125,8 @@ async fn requiring_password(task: Task<'_>) -> Option<String> {
 
 fn cannot_keep(name: &str) -> String {
     format!(
-        "{name} cannot save its data under a name that a resynchronisation does not overwrite: start it with \
-         `enable-protected-configs yes`, or copy its RDB file and rejoin it by hand"
+        "{name} cannot save its data under a name that a resynchronisation does not overwrite: \
+         start it with `enable-protected-configs yes`, or copy its RDB file and rejoin it by hand"
     )
 }
 
@@ -103,8 +144,8 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// Takes a server's lock. A promotion of the server ends the session with that lock, so that no command of this
-    /// attempt can follow it.
+    /// Takes a server's lock. A promotion of the server ends the session with that lock, so that no
+    /// command of this attempt can follow it.
     async fn lock(&mut self, id: ServerId) -> CallResult<()> {
         let task = self.task;
         let name = self.terms.name(id);
@@ -112,9 +153,17 @@ impl Attempt<'_> {
         lock::take(node, task).await?;
         let released = sentinels::release(node, task, &task.op.nodes[self.writer]).await;
         if let Some(why) = released.map_err(|failure| stopped(&name, &failure))? {
-            return Err(not_applied(format!("{name} was not changed, because {why}"), RetryAdvice::Backoff));
+            return Err(not_applied(
+                format!("{name} was not changed, because {why}"),
+                RetryAdvice::Backoff,
+            ));
         }
-        node.change(task, "a restart would undo a change of its source", &[REWRITE]).await
+        node.change(
+            task,
+            "a restart would undo a change of its source",
+            &[REWRITE],
+        )
+        .await
     }
 
     async fn change(&mut self, id: ServerId, change: Change) -> CallResult<()> {
@@ -122,26 +171,47 @@ impl Attempt<'_> {
         let name = self.terms.name(id);
         let writer = self.terms.name(self.writer);
         let holders = lock::holders(self.survey.session(self.writer)?, task).await;
-        if !holders.map_err(|failure| stopped(&writer, &failure))?.is_empty() {
-            return Err(not_applied(format!("another stage is acting on {writer}"), RetryAdvice::Backoff));
+        if !holders
+            .map_err(|failure| stopped(&writer, &failure))?
+            .is_empty()
+        {
+            return Err(not_applied(
+                format!("another stage is acting on {writer}"),
+                RetryAdvice::Backoff,
+            ));
         }
         let node = self.survey.session(id)?;
         match change {
             Change::Detach => {
-                node.change(task, "cannot end its replication", &[DETACH[0], DETACH[1], REWRITE]).await?;
+                node.change(
+                    task,
+                    "cannot end its replication",
+                    &[DETACH[0], DETACH[1], REWRITE],
+                )
+                .await?;
             }
             Change::Save | Change::SetAside => {
                 let log = node.log();
-                let content = if change == Change::Save { Content::Unique } else { Content::Spare };
-                self.files.extend(save(node, task, content).await?.map(|path| (id, path)));
+                let content = if change == Change::Save {
+                    Content::Unique
+                } else {
+                    Content::Spare
+                };
+                self.files
+                    .extend(save(node, task, content).await?.map(|path| (id, path)));
                 self.saved.push((id, log));
             }
             Change::Repoint | Change::Replace(_) => {
                 let address = &task.op.nodes[self.writer].target.address;
-                let saved = self.files.iter().rfind(|(saved, _)| *saved == id).map(|(_, path)| path.as_str());
+                let saved = self
+                    .files
+                    .iter()
+                    .rfind(|(saved, _)| *saved == id)
+                    .map(|(_, path)| path.as_str());
                 pointsman_log::info!(server = name, saved, "following the writer");
                 let follow = ["REPLICAOF", &address.host, &address.port.to_string()];
-                node.change(task, "cannot follow the writer", &[&follow, REWRITE]).await?;
+                node.change(task, "cannot follow the writer", &[&follow, REWRITE])
+                    .await?;
                 lock::release(node, task).await;
             }
         }
@@ -162,17 +232,32 @@ impl Procedure for Attempt<'_> {
         let mut locked = Vec::new();
         let mut copying = Vec::new();
         for (id, known) in sources.iter_mut().enumerate() {
-            let Ok(node) = self.survey.session(id) else { continue };
+            let Ok(node) = self.survey.session(id) else {
+                continue;
+            };
             locked.extend(node.locked.then_some(id));
-            let Some(source) = &node.state.source else { continue };
-            *known = nodes.iter().position(|node| node.target.address == source.address);
+            let Some(source) = &node.state.source else {
+                continue;
+            };
+            *known = nodes
+                .iter()
+                .position(|node| node.target.address == source.address);
             copying.extend(source.copying.then_some(id));
         }
-        let known = Known { sources: &sources, saved: &self.saved, locked: &locked, copying: &copying };
+        let known = Known {
+            sources: &sources,
+            saved: &self.saved,
+            locked: &locked,
+            copying: &copying,
+        };
         let snapshot = self.survey.snapshot();
         let request = self.terms.request();
-        let turn =
-            resync::assess(snapshot, &request, (known, self.terms.policy), (course.done(), &mut self.goal));
+        let turn = resync::assess(
+            snapshot,
+            &request,
+            (known, self.terms.policy),
+            (course.done(), &mut self.goal),
+        );
         let (writer, turn) = turn.map_err(ended_by)?;
         self.writer = writer;
         Ok(turn)
@@ -200,16 +285,20 @@ impl Procedure for Attempt<'_> {
         for id in resync::targets(self.survey.snapshot(), &self.terms.request()) {
             let name = self.terms.name(id);
             sentences.push(match done.get(&id) {
-                Some(Change::Replace(None)) => format!("{name} has a new copy of the data, and follows {writer}"),
+                Some(Change::Replace(None)) => {
+                    format!("{name} has a new copy of the data, and follows {writer}")
+                }
                 Some(Change::Replace(Some(bytes))) => format!(
-                    "{name} has a new copy of the data, and follows {writer}; it had {bytes} bytes of replication \
-                     stream that {writer} lacks"
+                    "{name} has a new copy of the data, and follows {writer}; it had {bytes} bytes \
+                     of replication stream that {writer} lacks"
                 ),
                 Some(_) => format!("{name} was repointed, and follows {writer}"),
                 None => format!("{name} follows {writer}"),
             });
             let own = self.files.iter().filter(|(saved, _)| *saved == id);
-            sentences.extend(own.map(|(_, path)| format!("its old data is saved on its host, in {path}")));
+            sentences.extend(
+                own.map(|(_, path)| format!("its old data is saved on its host, in {path}")),
+            );
             if is_resumed
                 && !done.contains_key(&id)
                 && let Ok(node) = self.survey.session(id)
@@ -233,24 +322,39 @@ impl Procedure for Attempt<'_> {
         };
         outputs.insert("method".to_owned(), method.to_owned());
         if !replaced.is_empty() {
-            outputs.insert(ONLY_THERE.to_owned(), "writes of an unknown number".to_owned());
+            outputs.insert(
+                ONLY_THERE.to_owned(),
+                "writes of an unknown number".to_owned(),
+            );
         }
         // Servers of one history hold the same writes.
-        let bytes = replaced.into_iter().collect::<Option<Vec<u64>>>().and_then(|all| all.into_iter().max());
+        let bytes = replaced
+            .into_iter()
+            .collect::<Option<Vec<u64>>>()
+            .and_then(|all| all.into_iter().max());
         outputs.extend(bytes.map(|bytes| ("saved_bytes".to_owned(), bytes.to_string())));
         let paths: Vec<&str> = self.files.iter().map(|(_, path)| path.as_str()).collect();
         outputs.extend((!paths.is_empty()).then(|| ("saved".to_owned(), paths.join(", "))));
-        Ok(Outcome::applied_owing(sentences.join("; "), outputs, Vec::new()))
+        Ok(Outcome::applied_owing(
+            sentences.join("; "),
+            outputs,
+            Vec::new(),
+        ))
     }
 }
 
-/// Saves all of a server's data in a file that is kept, and returns its path. `None`: the data is spare, and the
-/// server's settings forbid such a file.
+/// Saves all of a server's data in a file that is kept, and returns its path. `None`: the data is
+/// spare, and the server's settings forbid such a file.
 async fn save(node: &mut Node, task: Task<'_>, content: Content) -> CallResult<Option<String>> {
     let name = node.name(task);
     let until = patience(task.deadline);
     let failed = |failure: Failure| stopped(&format!("{name} cannot save its data"), &failure);
-    let refuse = |why: String| not_applied(format!("{why}. Its data was not changed"), RetryAdvice::Backoff);
+    let refuse = |why: String| {
+        not_applied(
+            format!("{why}. Its data was not changed"),
+            RetryAdvice::Backoff,
+        )
+    };
     if content == Content::Spare && !may_keep(node, task).await.map_err(failed)? {
         return Ok(None);
     }
@@ -259,13 +363,20 @@ async fn save(node: &mut Node, task: Task<'_>, content: Content) -> CallResult<O
     let saving = files.begin(node, task, content).await.map_err(failed)?;
     let saving = saving.map_err(|why| refuse(format!("{name} cannot save its data: {why}")))?;
     if !saving.is_kept {
-        return if content == Content::Spare { Ok(None) } else { Err(refuse(cannot_keep(&name))) };
+        return if content == Content::Spare {
+            Ok(None)
+        } else {
+            Err(refuse(cannot_keep(&name)))
+        };
     }
     match saving.finish(node, task, until).await.map_err(failed)? {
         Some(true) => Ok(Some(saving.path)),
-        Some(false) => {
-            Err(refuse(format!("{name} could not save {}: check its log and disk space", saving.path)))
-        }
-        None => Err(refuse(format!("{name} is still saving its data: raise the stage's `attempt_timeout`"))),
+        Some(false) => Err(refuse(format!(
+            "{name} could not save {}: check its log and disk space",
+            saving.path
+        ))),
+        None => Err(refuse(format!(
+            "{name} is still saving its data: raise the stage's `attempt_timeout`"
+        ))),
     }
 }

@@ -1,4 +1,5 @@
-//! Saves a server's data in an RDB file, if possible under a name that a resynchronisation does not overwrite.
+//! Saves a server's data in an RDB file, if possible under a name that a resynchronisation does not
+//! overwrite.
 
 use pointsman_io::redis::{Info, Reply};
 use pointsman_io::{Deadline, Failure};
@@ -14,7 +15,8 @@ const PERSISTENCE: &[&str] = &["INFO", "persistence"];
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Content {
     Unique,
-    /// The writer has all of it. Nothing can remove files from a server's host, so each such file replaces the last one.
+    /// The writer has all of it. Nothing can remove files from a server's host, so each such file
+    /// replaces the last one.
     Spare,
 }
 
@@ -43,7 +45,10 @@ impl Files {
         let directory = node.setting(task, "dir").await?;
         let configured = node.setting(task, "dbfilename").await?;
         // An interrupted attempt may have left the name of a kept file in place.
-        let usual = configured.split_once(KEPT).map_or(configured.as_str(), |(usual, _)| usual).to_owned();
+        let usual = configured
+            .split_once(KEPT)
+            .map_or(configured.as_str(), |(usual, _)| usual)
+            .to_owned();
         Ok(Self { directory, usual })
     }
 
@@ -66,13 +71,28 @@ impl Files {
         };
         // The child process keeps the name that was set when it began.
         let set_name = |name| ["CONFIG", "SET", "dbfilename", name];
-        let commands = [&set_name(kept.as_str()), &["BGSAVE"][..], &set_name(&self.usual), PERSISTENCE];
+        let commands = [
+            &set_name(kept.as_str()),
+            &["BGSAVE"][..],
+            &set_name(&self.usual),
+            PERSISTENCE,
+        ];
         Ok(match node.send(task, &commands).await?.as_slice() {
-            [_, Reply::Error(why), ..] | [Reply::Text(_), _, Reply::Error(why), _] => Err(why.clone()),
+            [_, Reply::Error(why), ..] | [Reply::Text(_), _, Reply::Error(why), _] => {
+                Err(why.clone())
+            }
             [renamed, _, _, Reply::Text(info)] => {
                 let is_kept = matches!(renamed, Reply::Text(_));
-                let path = if is_kept { format!("{}/{kept}", self.directory) } else { self.usual() };
-                Ok(Saving { path, is_kept, number: Info::new(info).number("rdb_saves") })
+                let path = if is_kept {
+                    format!("{}/{kept}", self.directory)
+                } else {
+                    self.usual()
+                };
+                Ok(Saving {
+                    path,
+                    is_kept,
+                    number: Info::new(info).number("rdb_saves"),
+                })
             }
             _ => return Err(node.unexpected(PERSISTENCE)),
         })
@@ -92,13 +112,27 @@ impl Saving {
         };
         let info = Info::new(&text);
         // The status describes the last save, which may be a later one.
-        Ok(Some(info.text("rdb_last_bgsave_status") == Some("ok") && info.number("rdb_saves") == self.number))
+        Ok(Some(
+            info.text("rdb_last_bgsave_status") == Some("ok")
+                && info.number("rdb_saves") == self.number,
+        ))
     }
 }
 
 /// Waits until the server has no child process that would prevent a `BGSAVE`, or the time is up.
-pub(super) async fn until_idle(node: &mut Node, task: Task<'_>, until: Deadline) -> Result<(), Failure> {
-    without(node, task, &["rdb_bgsave_in_progress", "aof_rewrite_in_progress"], until).await.map(drop)
+pub(super) async fn until_idle(
+    node: &mut Node,
+    task: Task<'_>,
+    until: Deadline,
+) -> Result<(), Failure> {
+    without(
+        node,
+        task,
+        &["rdb_bgsave_in_progress", "aof_rewrite_in_progress"],
+        until,
+    )
+    .await
+    .map(drop)
 }
 
 /// The first `INFO` in which these fields are 0; `None` if the time is up first.
@@ -110,7 +144,10 @@ async fn without(
 ) -> Result<Option<String>, Failure> {
     loop {
         let text = node.text(task, PERSISTENCE).await?;
-        if fields.iter().all(|field| Info::new(&text).number(field) == Some(0)) {
+        if fields
+            .iter()
+            .all(|field| Info::new(&text).number(field) == Some(0))
+        {
             return Ok(Some(text));
         }
         if !pause(until).await {

@@ -22,8 +22,8 @@ const WATCH_EVERY: Duration = Duration::from_millis(200);
 /// The maximum number of stages whose late positions are remembered.
 const REMEMBERED_MAX: usize = 1000;
 
-/// How far the logs of barred writers have got, by stage. Only the attempt that wrote the bar can have seen that, and a
-/// later attempt must not take the loss for smaller.
+/// How far the logs of barred writers have got, by stage. Only the attempt that wrote the bar can
+/// have seen that, and a later attempt must not take the loss for smaller.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct LatePositions(Arc<Mutex<HashMap<String, Vec<LatePosition>>>>);
 
@@ -47,17 +47,20 @@ impl LatePositions {
 }
 
 impl<S: Server> Survey<'_, S> {
-    /// Tries the absent servers once more, and no others. Returns whether one has returned, so that the snapshot is
-    /// out of date.
+    /// Tries the absent servers once more, and no others. Returns whether one has returned, so that
+    /// the snapshot is out of date.
     pub async fn find_returned(&mut self) -> bool {
         let task = self.task;
-        let leaderless: Vec<ServerId> = self.snapshot.leaderless.iter().map(|(id, _)| *id).collect();
+        let leaderless: Vec<ServerId> =
+            self.snapshot.leaderless.iter().map(|(id, _)| *id).collect();
         let has_new_leader = async {
             if leaderless.is_empty() {
                 return false;
             }
             let now = patroni::leadership(task).await.leaderless;
-            leaderless.iter().any(|id| now.iter().all(|(other, _)| other != id))
+            leaderless
+                .iter()
+                .any(|id| now.iter().all(|(other, _)| other != id))
         };
 
         let slots = self.slots.iter_mut().enumerate();
@@ -72,7 +75,8 @@ impl<S: Server> Survey<'_, S> {
         has_returned
     }
 
-    /// Records how far the unreachable servers of a barred region get, if they return before their guards act.
+    /// Records how far the unreachable servers of a barred region get, if they return before their
+    /// guards act.
     pub async fn watch_barred(&self, region: &str) -> Infallible {
         let task = self.task;
         let is_unreachable =
@@ -86,12 +90,21 @@ impl<S: Server> Survey<'_, S> {
 
 async fn watch_log<S: Server>(task: Task<'_>, id: ServerId) -> Infallible {
     loop {
-        if let Ok(mut session) = S::open(task, &task.op.nodes[id], task.or_distant(QUICK_TRY)).await {
+        if let Ok(mut session) = S::open(task, &task.op.nodes[id], task.or_distant(QUICK_TRY)).await
+        {
             while let Ok((state, _)) = session.read_state(task).await {
                 if state.role == WriteRole::Writer {
-                    let mark = LogMark { position: state.log.position(), at: Clock.now().wall };
-                    let position = LatePosition { timeline: state.timeline(), mark };
-                    task.agents.late_positions.note(task.call.idempotency_key(), position);
+                    let mark = LogMark {
+                        position: state.log.position(),
+                        at: Clock.now().wall,
+                    };
+                    let position = LatePosition {
+                        timeline: state.timeline(),
+                        mark,
+                    };
+                    task.agents
+                        .late_positions
+                        .note(task.call.idempotency_key(), position);
                 }
                 tokio::time::sleep(WATCH_EVERY).await;
             }
@@ -125,7 +138,11 @@ impl<S: Server> Slot<S> {
     async fn open_if_listening(&mut self, task: Task<'_>, id: ServerId) {
         let node = &task.op.nodes[id];
         let mut contact = Contact::new(QUICK_TRY);
-        if contact.connect(task.net(), &node.target.address, Close::Gracefully).await.is_err() {
+        if contact
+            .connect(task.net(), &node.target.address, Close::Gracefully)
+            .await
+            .is_err()
+        {
             return;
         }
 
@@ -135,9 +152,11 @@ impl<S: Server> Slot<S> {
             Err(error) => error,
         };
 
-        // A server that was not running, and is now slow or reports that it starts, will accept commits in a moment. One
-        // that has been starting since the last observation has had its time.
-        let was_stopped = self.failure_class() == Some(FailureClass::Refused) && !self.may_open_soon;
+        // A server that was not running, and is now slow or reports that it starts, will accept
+        // commits in a moment. One that has been starting since the last observation has had its
+        // time.
+        let was_stopped =
+            self.failure_class() == Some(FailureClass::Refused) && !self.may_open_soon;
         let is_starting =
             (soon && !self.may_open_soon) || (was_stopped && failure.class == FailureClass::Silent);
         self.may_open_soon = soon;

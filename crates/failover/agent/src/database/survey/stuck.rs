@@ -1,4 +1,5 @@
-//! Finds a writer that answers but cannot commit. A fence is a commit, so the rules get such a server as absent.
+//! Finds a writer that answers but cannot commit. A fence is a commit, so the rules get such a
+//! server as absent.
 
 use std::time::Duration;
 
@@ -10,16 +11,22 @@ use super::{Slot, Survey};
 use crate::database::server::Server;
 use crate::database::task::{STATEMENT_TIME_MAX, Task};
 
-/// How long a writer is watched if the daemon's heartbeats have failed already. Otherwise it gets as long as a fence would.
+/// How long a writer is watched if the daemon's heartbeats have failed already. Otherwise it gets
+/// as long as a fence would.
 const CONFIRMATION: Duration = Duration::from_secs(2);
 const WATCH_EVERY: Duration = Duration::from_millis(200);
 
 impl<S: Server> Survey<'_, S> {
-    /// Watches the writers that the call would fence. A fence that hangs could take effect much later, when nobody wants
-    /// it any more, so none is sent to them.
+    /// Watches the writers that the call would fence. A fence that hangs could take effect much
+    /// later, when nobody wants it any more, so none is sent to them.
     pub async fn find_hanging_writers(&mut self) {
         let task = self.task;
-        for (id, slot) in self.slots.iter_mut().enumerate().filter(|(id, _)| may_leave(task, *id)) {
+        for (id, slot) in self
+            .slots
+            .iter_mut()
+            .enumerate()
+            .filter(|(id, _)| may_leave(task, *id))
+        {
             slot.stuck = slot.watch_commits(task, id).await;
         }
     }
@@ -28,12 +35,19 @@ impl<S: Server> Survey<'_, S> {
     pub async fn find_failing_disk(&mut self, id: ServerId) -> bool {
         let task = self.task;
         let slot = &mut self.slots[id];
-        let Some(session) = slot.session.as_mut() else { return false };
+        let Some(session) = slot.session.as_mut() else {
+            return false;
+        };
         if !may_leave(task, id) {
             return false;
         }
         (has_failed_heartbeat(task)
-            || session.disk_fails(Task { deadline: task.deadline.within(CONFIRMATION), ..task }).await)
+            || session
+                .disk_fails(Task {
+                    deadline: task.deadline.within(CONFIRMATION),
+                    ..task
+                })
+                .await)
             && slot.stuck.replace((Stuck::DiskFails, 0)).is_none()
     }
 }
@@ -62,8 +76,11 @@ impl<S: Server> Slot<S> {
     /// Set if commits wait all the time, and the log does not grow.
     async fn watch_commits(&mut self, task: Task<'_>, id: ServerId) -> Option<(Stuck, u64)> {
         let position = self.writer_position()?;
-        let watched =
-            Clock.deadline(if has_failed_heartbeat(task) { CONFIRMATION } else { STATEMENT_TIME_MAX });
+        let watched = Clock.deadline(if has_failed_heartbeat(task) {
+            CONFIRMATION
+        } else {
+            STATEMENT_TIME_MAX
+        });
         loop {
             let stuck = self.session.as_mut()?.waiting_commit(task).await.ok()??;
             if watched.over() {
@@ -75,10 +92,13 @@ impl<S: Server> Slot<S> {
         }
     }
 
-    /// A writer whose log grows again can be fenced. One that its guard has stopped meanwhile still counts as stuck.
+    /// A writer whose log grows again can be fenced. One that its guard has stopped meanwhile still
+    /// counts as stuck.
     pub(super) fn still_stuck(&self) -> Option<Stuck> {
         let (stuck, position) = self.stuck?;
-        (stuck == Stuck::DiskFails || self.seen.is_err() || self.writer_position() == Some(position))
-            .then_some(stuck)
+        (stuck == Stuck::DiskFails
+            || self.seen.is_err()
+            || self.writer_position() == Some(position))
+        .then_some(stuck)
     }
 }

@@ -1,5 +1,5 @@
-//! Which recipients still need a mail, and in which order they are tried. This is kept between the attempts to send the
-//! mail, so that a retry for one recipient sends no second copy to the others.
+//! Which recipients still need a mail, and in which order they are tried. This is kept between the
+//! attempts to send the mail, so that a retry for one recipient sends no second copy to the others.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use lettre::Address;
 use pointsman_base::Mono;
 
-/// The maximum number of unfinished mails that are remembered. A mail that is no longer retried stays until it is the
-/// oldest.
+/// The maximum number of unfinished mails that are remembered. A mail that is no longer retried
+/// stays until it is the oldest.
 const UNFINISHED_MAX: usize = 10_000;
 
 /// The result of an attempt for one recipient.
@@ -25,7 +25,8 @@ pub(super) enum Verdict {
 struct Recipient {
     verdict: Option<Verdict>,
     tries: u32,
-    /// It may have spoiled a transaction for the other recipients, so it gets transactions of its own.
+    /// It may have spoiled a transaction for the other recipients, so it gets transactions of its
+    /// own.
     is_isolated: bool,
 }
 
@@ -48,8 +49,9 @@ impl Recipients {
         }
     }
 
-    /// The recipients of each transaction of the next attempt. Those with the fewest tries come first, so that a
-    /// recipient for which the server is slow cannot use up the time of every attempt.
+    /// The recipients of each transaction of the next attempt. Those with the fewest tries come
+    /// first, so that a recipient for which the server is slow cannot use up the time of every
+    /// attempt.
     pub fn transactions(&self) -> Vec<Vec<Address>> {
         let mut waiting = Vec::from_iter(self.0.iter().filter(|(_, it)| it.is_waiting()));
         waiting.sort_by_key(|(_, it)| it.tries);
@@ -82,7 +84,9 @@ impl Recipients {
     }
 
     pub fn is_any_accepted(&self) -> bool {
-        self.0.values().any(|it| it.verdict == Some(Verdict::Accepted))
+        self.0
+            .values()
+            .any(|it| it.verdict == Some(Verdict::Accepted))
     }
 
     pub fn is_any_waiting(&self) -> bool {
@@ -93,7 +97,9 @@ impl Recipients {
     pub fn describe_missing(&self) -> Vec<String> {
         let missing = self.0.iter().filter_map(|(address, it)| match &it.verdict {
             Some(Verdict::Accepted) => None,
-            Some(Verdict::Refused(why) | Verdict::Deferred(why)) => Some(format!("{address}: {why}")),
+            Some(Verdict::Refused(why) | Verdict::Deferred(why)) => {
+                Some(format!("{address}: {why}"))
+            }
             None => Some(format!("{address}: not sent yet")),
         });
         missing.collect()
@@ -113,7 +119,10 @@ impl UnfinishedMails {
     pub(super) fn keep(&self, key: String, recipients: Recipients, now: Mono) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= UNFINISHED_MAX
-            && let Some(oldest) = all.iter().min_by_key(|(_, (_, at))| *at).map(|(key, _)| key.clone())
+            && let Some(oldest) = all
+                .iter()
+                .min_by_key(|(_, (_, at))| *at)
+                .map(|(key, _)| key.clone())
         {
             all.remove(&oldest);
         }

@@ -16,16 +16,28 @@ pub(in crate::agents) fn plan(config: &Config, id: ClusterId) -> Result<Op, Unpl
     let name = config.clusters.name(id);
     let cluster = &config.clusters[id];
     let ClusterKind::Galera(own) = &cluster.kind else {
-        return Err(Unplannable::new(format!("cluster `{name}` is {}, not Galera", cluster.kind.as_str())));
+        return Err(Unplannable::new(format!(
+            "cluster `{name}` is {}, not Galera",
+            cluster.kind.as_str()
+        )));
     };
     let [group] = cluster.groups.as_slice() else {
-        return Err(Unplannable::new(format!("cluster `{name}` consists of several groups"))
-            .help("only one group can be bootstrapped: give each group a cluster of its own"));
+        return Err(
+            Unplannable::new(format!("cluster `{name}` consists of several groups"))
+                .help("only one group can be bootstrapped: give each group a cluster of its own"),
+        );
     };
-    let members = config.groups[*group].members.iter().filter_map(|member| match &member.endpoint {
-        Endpoint::Port(address) => Some((config.regions.name(member.region).to_string(), address.clone())),
-        _ => None,
-    });
+    let members =
+        config.groups[*group]
+            .members
+            .iter()
+            .filter_map(|member| match &member.endpoint {
+                Endpoint::Port(address) => Some((
+                    config.regions.name(member.region).to_string(),
+                    address.clone(),
+                )),
+                _ => None,
+            });
     let login = &own.login;
     Ok(Op::Bootstrap(Box::new(BootstrapOp {
         cluster: name.to_string(),
@@ -57,7 +69,10 @@ impl Operation for BootstrapOp {
     }
 
     fn describe(&self) -> String {
-        format!("bootstraps `{}` from its most advanced member, if it has no quorum", self.cluster)
+        format!(
+            "bootstraps `{}` from its most advanced member, if it has no quorum",
+            self.cluster
+        )
     }
 
     fn each_text(&mut self, _visit: &mut dyn FnMut(&mut String)) {}

@@ -1,4 +1,5 @@
-//! The `database` agent: moves the writer role. `rejoin` has `role: standby`, and `bootstrap` has `role: bootstrap`.
+//! The `database` agent: moves the writer role. `rejoin` has `role: standby`, and `bootstrap` has
+//! `role: bootstrap`.
 
 pub(crate) mod bootstrap;
 pub(crate) mod op;
@@ -9,7 +10,9 @@ use pointsman_base::{ClusterId, RegionId};
 use pointsman_config::read::{Placed, read};
 use pointsman_config::schema::shape_of;
 use pointsman_config::yaml::Node;
-use pointsman_config::{Carried, ClusterKind, Config, DatabaseTarget, Endpoint, PostgresTls, WithoutStandby};
+use pointsman_config::{
+    Carried, ClusterKind, Config, DatabaseTarget, Endpoint, PostgresTls, WithoutStandby,
+};
 use serde::Deserialize;
 
 use self::op::{ApplicationOp, DatabaseNode, DatabaseOp, DatabaseRole, MysqlOp};
@@ -61,7 +64,10 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     if let Some(policy) = &spec.lost_commits {
         reader
             .diagnostics
-            .error(&policy.place, "`lost_commits` applies only to `role: standby`")
+            .error(
+                &policy.place,
+                "`lost_commits` applies only to `role: standby`",
+            )
             .help("the cluster's `maximum_lag_on_failover` bounds the loss of a promotion");
     }
     if role == DatabaseRole::Bootstrap {
@@ -70,15 +76,22 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         if !galera {
             reader
                 .diagnostics
-                .error(&spec.cluster.place, format!("`{name}` is {}, not Galera", kind.as_str()))
+                .error(
+                    &spec.cluster.place,
+                    format!("`{name}` is {}, not Galera", kind.as_str()),
+                )
                 .help(
-                    "only a Galera cluster can be bootstrapped; other systems need `role: writer` or nothing",
+                    "only a Galera cluster can be bootstrapped; other systems need `role: writer` \
+                     or nothing",
                 );
         }
         if let Some(region) = &spec.region {
             reader
                 .diagnostics
-                .error(&region.place, "the most advanced member is chosen when the stage runs")
+                .error(
+                    &region.place,
+                    "the most advanced member is chosen when the stage runs",
+                )
                 .help("leave out `region`");
         }
         return galera.then_some(Spec::Bootstrap(cluster));
@@ -86,9 +99,17 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
     if kind.failover().is_none() {
         let name = reader.config.clusters.name(cluster);
         let system = kind.as_str();
-        reader.diagnostics
-            .error(&spec.cluster.place, format!("`{name}` is {system}, which chooses its own leader"))
-            .help("the database agent moves the writer role of PostgreSQL, MySQL and MariaDB clusters, and of Redis and Valkey under `redis`, which also takes `sentinels`; `role: bootstrap` bootstraps a Galera cluster");
+        reader
+            .diagnostics
+            .error(
+                &spec.cluster.place,
+                format!("`{name}` is {system}, which chooses its own leader"),
+            )
+            .help(
+                "the database agent moves the writer role of PostgreSQL, MySQL and MariaDB \
+                 clusters, and of Redis and Valkey under `redis`, which also takes `sentinels`; \
+                 `role: bootstrap` bootstraps a Galera cluster",
+            );
         return None;
     }
     let region = match (region, by_alias) {
@@ -109,7 +130,11 @@ fn bind(reader: &mut Reader<'_>, node: &Node) -> Option<Spec> {
         (None, DatabaseRole::Writer) => Side::Activated,
         (None, DatabaseRole::Reader | DatabaseRole::Bootstrap) => Side::Deactivated,
     };
-    Some(Spec::Database { cluster, role, region: side })
+    Some(Spec::Database {
+        cluster,
+        role,
+        region: side,
+    })
 }
 
 pub(super) fn hashed(
@@ -132,7 +157,10 @@ pub(crate) fn plan(
     let name = config.clusters.name(id);
     let cluster = &config.clusters[id];
     let Some(failover) = cluster.kind.failover() else {
-        let why = format!("cluster `{name}` is {}, whose writer no workflow moves", cluster.kind.as_str());
+        let why = format!(
+            "cluster `{name}` is {}, whose writer no workflow moves",
+            cluster.kind.as_str()
+        );
         return Err(Unplannable::new(why));
     };
     let mut nodes: Vec<DatabaseNode> = Vec::new();
@@ -142,18 +170,23 @@ pub(crate) fn plan(
                 "cluster `{name}` has a primary of its own in each region"
             ))
             .help(
-                "the writer role moves only within one group over regions: list its nodes under `across`",
+                "the writer role moves only within one group over regions: list its nodes under \
+                 `across`",
             ));
         }
         for member in &group.members {
-            let Some(target) = target(&cluster.kind, &member.endpoint) else { continue };
+            let Some(target) = target(&cluster.kind, &member.endpoint) else {
+                continue;
+            };
             let region = config.regions.name(member.region).to_string();
             nodes.push(DatabaseNode { region, target });
         }
     }
     let region = config.regions.name(region).to_string();
     if !nodes.iter().any(|node| node.region == region) {
-        return Err(Unplannable::new(format!("cluster `{name}` has no node in region `{region}`")));
+        return Err(Unplannable::new(format!(
+            "cluster `{name}` has no node in region `{region}`"
+        )));
     }
     let op = DatabaseOp {
         cluster: name.to_string(),
@@ -208,8 +241,13 @@ pub(crate) fn plan(
                 password: own.login.password.clone(),
                 ca: access.ca.map(Box::from),
                 identity: access.identity.map(Box::new),
-                mysql: Some(Box::new(MysqlOp { replication: own.replication.clone() })),
-                application: ApplicationOp { proof: own.proof.clone(), ..ApplicationOp::default() },
+                mysql: Some(Box::new(MysqlOp {
+                    replication: own.replication.clone(),
+                })),
+                application: ApplicationOp {
+                    proof: own.proof.clone(),
+                    ..ApplicationOp::default()
+                },
                 ..op
             }
         }
@@ -236,13 +274,21 @@ fn target(kind: &ClusterKind, endpoint: &Endpoint) -> Option<DatabaseTarget> {
             address: address.clone(),
             user: own.login.user.clone(),
             database: String::new(),
-            tls: if own.login.tls.is_some() { PostgresTls::VerifyFull } else { PostgresTls::Disable },
+            tls: if own.login.tls.is_some() {
+                PostgresTls::VerifyFull
+            } else {
+                PostgresTls::Disable
+            },
         }),
         (ClusterKind::Redis(own), Endpoint::Port(address)) => Some(DatabaseTarget {
             address: address.clone(),
             user: own.login.user.clone().unwrap_or_default(),
             database: String::new(),
-            tls: if own.tls.is_some() { PostgresTls::VerifyFull } else { PostgresTls::Disable },
+            tls: if own.tls.is_some() {
+                PostgresTls::VerifyFull
+            } else {
+                PostgresTls::Disable
+            },
         }),
         _ => None,
     }

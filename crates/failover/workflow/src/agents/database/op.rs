@@ -6,8 +6,8 @@ use std::time::Duration;
 use pointsman_base::{SecretRef, Token};
 use pointsman_cluster::{Branches, SemiSync, WriterLog};
 use pointsman_config::{
-    CloudService, DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser, PatroniRest,
-    RedisSentinels, UnreachableWriter,
+    CloudService, DatabaseProvider, DatabaseTarget, HostPort, LagUnit, MaximumLag, MysqlUser,
+    PatroniRest, RedisSentinels, UnreachableWriter,
 };
 use serde::{Deserialize, Serialize};
 
@@ -26,7 +26,8 @@ pub struct DatabaseOp {
     pub role: DatabaseRole,
     /// The region whose node changes its role.
     pub region: String,
-    /// Every node of the cluster. If a region has several, the first is promoted, unless Patroni manages them.
+    /// Every node of the cluster. If a region has several, the first is promoted, unless Patroni
+    /// manages them.
     pub nodes: Vec<DatabaseNode>,
     /// Password of the database role that the agent logs in as.
     pub password: Option<SecretRef>,
@@ -63,7 +64,8 @@ pub struct DatabaseOp {
     /// How much of the old writer's log may be lost without asking.
     #[serde(default)]
     pub maximum_lag: MaximumLag,
-    /// PostgreSQL: a new writer without a synchronous standby may commit without one, even if nobody approves.
+    /// PostgreSQL: a new writer without a synchronous standby may commit without one, even if
+    /// nobody approves.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_commit_alone: bool,
     /// The writer's last known log position when this was admitted.
@@ -72,25 +74,27 @@ pub struct DatabaseOp {
     /// What else the daemon knows of the database. It sets this for each call.
     #[serde(default, skip_serializing_if = "DatabaseContext::is_empty")]
     pub context: Box<DatabaseContext>,
-    /// The servers that have refused or ignored every check for longer than a restart may take. The daemon sets this for each
-    /// call; no plan or obligation has it.
+    /// The servers that have refused or ignored every check for longer than a restart may take. The
+    /// daemon sets this for each call; no plan or obligation has it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub refusing: Vec<HostPort>,
-    /// The regions in which other sites see a writer that the leader site cannot reach, each with those sites. The daemon
-    /// sets this for each call.
+    /// The regions in which other sites see a writer that the leader site cannot reach, each with
+    /// those sites. The daemon sets this for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sighted_writers: Vec<(String, Vec<String>)>,
-    /// The region whose writer a trigger takes for lost. If that writer works, the attempt yields before its first
-    /// change. Like `refusing`, this is set for each call.
+    /// The region whose writer a trigger takes for lost. If that writer works, the attempt yields
+    /// before its first change. Like `refusing`, this is set for each call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost_writer: Option<String>,
-    /// What the checks say about a writer that answers them. Like `refusing`, this is set for each call.
+    /// What the checks say about a writer that answers them. Like `refusing`, this is set for each
+    /// call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writer_health: Option<WriterHealth>,
     /// The rejoins that will follow a promotion. Like `refusing`, this is set for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rejoins: Vec<PlannedRejoin>,
-    /// The agents that pause PgBouncer before the writer is fenced. Like `refusing`, this is set for each call.
+    /// The agents that pause PgBouncer before the writer is fenced. Like `refusing`, this is set
+    /// for each call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub poolers: Vec<PlannedAgent>,
     /// The token of the last promotion that the daemon has completed in this cluster.
@@ -109,11 +113,13 @@ pub struct DatabaseContext {
     pub branches: Branches,
     /// MySQL: the semi-synchronous replication that the writer is meant to have.
     pub semi_sync: Option<SemiSync>,
-    /// The `timeout` of the cluster's checks, which suffices for a login at its most distant server.
+    /// The `timeout` of the cluster's checks, which suffices for a login at its most distant
+    /// server.
     pub timeout: Duration,
     /// The regions to which an operator could not run the workflow instead.
     pub closed_regions: Vec<String>,
-    /// A readiness test is to report [`Takeovers`](crate::Takeovers). An earlier daemon would show them as advice.
+    /// A readiness test is to report [`Takeovers`](crate::Takeovers). An earlier daemon would show
+    /// them as advice.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wants_takeovers: bool,
     /// The request to a cloud provider that an earlier call of the stage has left.
@@ -143,10 +149,12 @@ pub struct OwedFence {
     /// Where the new writer took over, so that the loss can be counted without it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub took_over: Option<TookOver>,
-    /// The fence was up and has been undone. It is restored only if the promoted server accepts writes.
+    /// The fence was up and has been undone. It is restored only if the promoted server accepts
+    /// writes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub undone: bool,
-    /// The obligation fences nothing, and restores this setting on this server; see [`DatabaseOp::restoration`].
+    /// The obligation fences nothing, and restores this setting on this server; see
+    /// [`DatabaseOp::restoration`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restores: Option<(HostPort, Lowered)>,
 }
@@ -156,13 +164,15 @@ pub struct OwedFence {
 pub struct TookOver {
     /// The position in the log.
     pub position: u64,
-    /// The transactions that had ended: PostgreSQL's `txid_snapshot`, a set of GTIDs, or Redis's offsets.
+    /// The transactions that had ended: PostgreSQL's `txid_snapshot`, a set of GTIDs, or Redis's
+    /// offsets.
     pub snapshot: String,
-    /// PostgreSQL: the transactions within the snapshot's range that were not committed. `None` in release 0.1.
+    /// PostgreSQL: the transactions within the snapshot's range that were not committed. `None` in
+    /// release 0.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open: Option<Vec<i64>>,
-    /// PostgreSQL: when each transaction was prepared that the new writer has inherited, in microseconds. `None` if they
-    /// were not read.
+    /// PostgreSQL: when each transaction was prepared that the new writer has inherited, in
+    /// microseconds. `None` if they were not read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prepared: Option<Vec<i64>>,
     /// PostgreSQL: the timeline of that log. `None` in release 0.1.
@@ -171,7 +181,8 @@ pub struct TookOver {
     /// The last promotion in the history of that log. Servers without it were replaced earlier.
     #[serde(default)]
     pub after: Token,
-    /// The snapshot was taken later than the promotion, so that a count against it is a lower bound.
+    /// The snapshot was taken later than the promotion, so that a count against it is a lower
+    /// bound.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub late: bool,
 }
@@ -187,7 +198,8 @@ pub enum WriterHealth {
 }
 
 impl DatabaseOp {
-    /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves could promote two.
+    /// The server that is promoted. It is fixed in the plan: attempts that chose for themselves
+    /// could promote two.
     pub fn candidate(&self) -> Option<&DatabaseNode> {
         self.nodes.iter().find(|node| node.region == self.region)
     }
@@ -210,7 +222,10 @@ impl DatabaseOp {
 
     /// The configured addresses of the servers.
     pub fn addresses(&self) -> Vec<String> {
-        self.nodes.iter().map(|node| node.target.address.to_string()).collect()
+        self.nodes
+            .iter()
+            .map(|node| node.target.address.to_string())
+            .collect()
     }
 
     /// Whether a recorded rewind separates the servers at these positions.
@@ -229,7 +244,10 @@ impl DatabaseOp {
 
     /// The request that a cloud provider may be performing.
     pub fn sent_request(&self) -> Option<&PromotionRequest> {
-        self.context.request.as_ref().filter(|it| it.state != RequestState::Announced)
+        self.context
+            .request
+            .as_ref()
+            .filter(|it| it.state != RequestState::Announced)
     }
 
     /// The roles of a cloud provider.
@@ -237,14 +255,14 @@ impl DatabaseOp {
         self.cloud.as_ref().map_or(&[], |it| &it.roles)
     }
 
-    /// Whether a manager may promote a listed standby in the writer's region. A cloud's own standby is not listed: it
-    /// takes the writer's address.
+    /// Whether a manager may promote a listed standby in the writer's region. A cloud's own standby
+    /// is not listed: it takes the writer's address.
     pub fn elects_locally(&self) -> bool {
         self.patroni.is_some() || self.provider.is_some() || self.sentinels.is_some()
     }
 
-    /// Whether Patroni, an operator or a cloud runs the servers. Each replaces a primary within its region, which begins a
-    /// timeline, and manages slots and synchronous standbys.
+    /// Whether Patroni, an operator or a cloud runs the servers. Each replaces a primary within its
+    /// region, which begins a timeline, and manages slots and synchronous standbys.
     pub fn is_managed(&self) -> bool {
         self.patroni.is_some() || self.provider.is_some() || self.cloud.is_some()
     }
@@ -256,7 +274,12 @@ impl DatabaseOp {
 
     /// What to call a server: its region, with its address if the region has several.
     pub fn name_of(&self, node: &DatabaseNode) -> String {
-        match self.nodes.iter().filter(|other| other.region == node.region).count() {
+        match self
+            .nodes
+            .iter()
+            .filter(|other| other.region == node.region)
+            .count()
+        {
             0 | 1 => node.region.clone(),
             _ => format!("{} ({})", node.region, node.target.address),
         }
@@ -269,14 +292,19 @@ impl DatabaseOp {
 
     /// The unit in which the servers count their log.
     pub fn unit(&self) -> LagUnit {
-        if self.mysql.is_some() { LagUnit::Entries } else { LagUnit::Bytes }
+        if self.mysql.is_some() {
+            LagUnit::Entries
+        } else {
+            LagUnit::Bytes
+        }
     }
 }
 
 /// The settings of a `database` stage that only MySQL and MariaDB need.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct MysqlOp {
-    /// The user with which an old writer replicates from the new writer, and the reference to its password.
+    /// The user with which an old writer replicates from the new writer, and the reference to its
+    /// password.
     pub replication: Option<MysqlUser>,
 }
 
@@ -331,10 +359,16 @@ impl Operation for DatabaseOp {
     fn describe(&self) -> String {
         match self.role {
             DatabaseRole::Writer => {
-                format!("fences the writer of `{}` and makes {} the writer", self.cluster, self.region)
+                format!(
+                    "fences the writer of `{}` and makes {} the writer",
+                    self.cluster, self.region
+                )
             }
             DatabaseRole::Reader | DatabaseRole::Bootstrap => {
-                format!("makes sure that nobody writes to `{}` in {}", self.cluster, self.region)
+                format!(
+                    "makes sure that nobody writes to `{}` in {}",
+                    self.cluster, self.region
+                )
             }
         }
     }
@@ -349,7 +383,8 @@ impl Operation for DatabaseOp {
         match self.role {
             // A fence can be observed, and fencing twice changes nothing.
             DatabaseRole::Reader | DatabaseRole::Bootstrap => Recovery::LookThenRedo,
-            // A promotion cannot be undone, and the situation may have changed before a second attempt.
+            // A promotion cannot be undone, and the situation may have changed before a second
+            // attempt.
             DatabaseRole::Writer => Recovery::LookThenAsk,
         }
     }
@@ -386,17 +421,27 @@ impl Directed for DatabaseOp {
     }
 
     fn uses(&self) -> Vec<&str> {
-        if self.role == DatabaseRole::Writer { vec![&self.region] } else { Vec::new() }
+        if self.role == DatabaseRole::Writer {
+            vec![&self.region]
+        } else {
+            Vec::new()
+        }
     }
 
     fn objection(&self, plan: &PlanContext<'_>) -> Option<Objection> {
         let PlanContext { from, to, .. } = *plan;
         let what = match self.role {
             DatabaseRole::Writer if self.region == from => {
-                format!("makes {from} the writer of `{}`, but {from} is the source region", self.cluster)
+                format!(
+                    "makes {from} the writer of `{}`, but {from} is the source region",
+                    self.cluster
+                )
             }
             DatabaseRole::Reader if self.region == to => {
-                format!("makes {to} a reader of `{}`, but {to} is the target region", self.cluster)
+                format!(
+                    "makes {to} a reader of `{}`, but {to} is the target region",
+                    self.cluster
+                )
             }
             DatabaseRole::Writer | DatabaseRole::Reader | DatabaseRole::Bootstrap => return None,
         };
@@ -428,7 +473,12 @@ mod tests {
     fn a_plan_without_lag_bounds_gets_the_defaults() {
         let old = r#"{"database": {"cluster": "db", "role": "writer", "region": "us", "nodes": [], "password": null,
             "ca": null, "application": {"roles": [], "proof": null, "database": null}, "unreachable_writer": "promote"}}"#;
-        let Op::Database(op) = serde_json::from_str(old).unwrap() else { panic!() };
-        assert_eq!((op.maximum_lag, op.writer_log, op.mysql), (MaximumLag::default(), None, None));
+        let Op::Database(op) = serde_json::from_str(old).unwrap() else {
+            panic!()
+        };
+        assert_eq!(
+            (op.maximum_lag, op.writer_log, op.mysql),
+            (MaximumLag::default(), None, None)
+        );
     }
 }

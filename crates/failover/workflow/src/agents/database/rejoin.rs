@@ -18,32 +18,49 @@ pub(super) fn bind(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
     if let Some(region) = &spec.region {
         reader
             .diagnostics
-            .error(&region.place, "the stage acts on the server of the agent that runs it")
+            .error(
+                &region.place,
+                "the stage acts on the server of the agent that runs it",
+            )
             .help("leave out `region`, and name that agent in `runs_on`");
     }
     if let ClusterKind::Mysql(own) = &reader.config.clusters[cluster].kind {
         if own.replication.is_none() {
             reader
                 .diagnostics
-                .error(&spec.cluster.place, "`role: standby` needs the login that replicas use")
+                .error(
+                    &spec.cluster.place,
+                    "`role: standby` needs the login that replicas use",
+                )
                 .help("add `replication: {user: NAME, password: {file: FILE}}` to the cluster");
             return None;
         }
-    } else if !matches!(&reader.config.clusters[cluster].kind, ClusterKind::Postgres(_)) {
+    } else if !matches!(
+        &reader.config.clusters[cluster].kind,
+        ClusterKind::Postgres(_)
+    ) {
         let name = reader.config.clusters.name(cluster);
         reader
             .diagnostics
             .error(
                 &spec.cluster.place,
                 format!(
-                    "`role: standby` needs PostgreSQL, MySQL, MariaDB, Redis or Valkey, and `{name}` is not"
+                    "`role: standby` needs PostgreSQL, MySQL, MariaDB, Redis or Valkey, and \
+                     `{name}` is not"
                 ),
             )
             .help("name a `postgres`, `mysql` or `redis` cluster");
         return None;
     }
-    let lost_commits = spec.lost_commits.as_ref().map(|policy| policy.value).unwrap_or_default();
-    Some(Spec::Rejoin { cluster, lost_commits })
+    let lost_commits = spec
+        .lost_commits
+        .as_ref()
+        .map(|policy| policy.value)
+        .unwrap_or_default();
+    Some(Spec::Rejoin {
+        cluster,
+        lost_commits,
+    })
 }
 
 fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId) -> Option<Spec> {
@@ -52,18 +69,31 @@ fn bind_for_region(reader: &mut Reader<'_>, spec: &Database, cluster: ClusterId)
     {
         reader
             .diagnostics
-            .error(&policy.place, "with `cloudnative_pg` or `promote_with`, the stage never gives up commits")
+            .error(
+                &policy.place,
+                "with `cloudnative_pg` or `promote_with`, the stage never gives up commits",
+            )
             .help("leave out `lost_commits`");
     }
     if let Some(region) = &spec.region {
         reader
             .diagnostics
-            .error(&region.place, "the stage acts on the servers of the workflow's target region")
+            .error(
+                &region.place,
+                "the stage acts on the servers of the workflow's target region",
+            )
             .help("leave out `region`");
         return None;
     }
-    let lost_commits = spec.lost_commits.as_ref().map(|policy| policy.value).unwrap_or_default();
-    Some(Spec::Rejoin { cluster, lost_commits })
+    let lost_commits = spec
+        .lost_commits
+        .as_ref()
+        .map(|policy| policy.value)
+        .unwrap_or_default();
+    Some(Spec::Rejoin {
+        cluster,
+        lost_commits,
+    })
 }
 
 pub(in crate::agents) fn hashed(
@@ -81,7 +111,12 @@ pub(in crate::agents) fn plan(
     target: RegionId,
     runs_on: Option<&str>,
 ) -> Result<Op, Unplannable> {
-    let rejoin = |database| Op::Rejoin(Box::new(RejoinOp { database, lost_commits }));
+    let rejoin = |database| {
+        Op::Rejoin(Box::new(RejoinOp {
+            database,
+            lost_commits,
+        }))
+    };
     if config.clusters[id].kind.rejoins_by_region() {
         return super::plan(config, id, DatabaseRole::Reader, target).map(rejoin);
     }
@@ -91,17 +126,28 @@ pub(in crate::agents) fn plan(
         )
         .help("start `pointsman agent run --database FILE` there, and name it in `runs_on`"));
     }
-    let mut members = config.clusters[id].groups.iter().flat_map(|group| &config.groups[*group].members);
+    let mut members = config.clusters[id]
+        .groups
+        .iter()
+        .flat_map(|group| &config.groups[*group].members);
     let Some(any) = members.next() else {
-        return Err(Unplannable::new(format!("cluster `{}` has no servers", config.clusters.name(id))));
+        return Err(Unplannable::new(format!(
+            "cluster `{}` has no servers",
+            config.clusters.name(id)
+        )));
     };
     let database = super::plan(config, id, DatabaseRole::Reader, any.region)?;
-    Ok(rejoin(DatabaseOp { region: String::new(), ..database }))
+    Ok(rejoin(DatabaseOp {
+        region: String::new(),
+        ..database
+    }))
 }
 
-/// Makes the server on an agent's host follow the writer. The agent's own configuration names the server.
+/// Makes the server on an agent's host follow the writer. The agent's own configuration names the
+/// server.
 ///
-/// This moves no writer, so it does not claim the cluster: a copy that takes hours must not block a failover.
+/// This moves no writer, so it does not claim the cluster: a copy that takes hours must not block a
+/// failover.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct RejoinOp {
     /// The servers and the login. If it has a `region`, all servers of that region follow.
@@ -127,7 +173,9 @@ impl Operation for RejoinOp {
     }
 
     fn describe(&self) -> String {
-        let DatabaseOp { cluster, region, .. } = &self.database;
+        let DatabaseOp {
+            cluster, region, ..
+        } = &self.database;
         if region.is_empty() {
             format!("makes the agent's server of `{cluster}` follow the writer")
         } else {

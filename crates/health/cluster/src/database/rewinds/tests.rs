@@ -12,7 +12,11 @@ struct Site {
 
 impl Site {
     fn after(servers: &str, rounds: &[&[DatabaseFacts]]) -> Self {
-        let mut site = Self { rewinds: Rewinds::default(), servers: Vec::new(), second: 0 };
+        let mut site = Self {
+            rewinds: Rewinds::default(),
+            servers: Vec::new(),
+            second: 0,
+        };
         site.configure(servers);
         rounds.iter().for_each(|round| site.hear(round));
         site
@@ -28,14 +32,18 @@ impl Site {
     }
 
     fn hear(&mut self, answers: &[DatabaseFacts]) {
-        let views = answers.iter().map(|facts| NodeView::Answered(Facts::Database(facts.clone())));
+        let views = answers
+            .iter()
+            .map(|facts| NodeView::Answered(Facts::Database(facts.clone())));
         let now = self.now();
-        self.rewinds.hear(&self.servers, &Round::of(GroupId(0), views.collect()), now);
+        self.rewinds
+            .hear(&self.servers, &Round::of(GroupId(0), views.collect()), now);
     }
 
     fn settle(&mut self, server: &str) {
         let now = self.now();
-        self.rewinds.settle(&self.servers, server, &self.servers[0], now);
+        self.rewinds
+            .settle(&self.servers, server, &self.servers[0], now);
     }
 
     /// The servers that differ from the first one.
@@ -49,21 +57,37 @@ impl Site {
 }
 
 fn writer(received: u64) -> DatabaseFacts {
-    DatabaseFacts { system: 7, timeline: 1, received, ..DatabaseFacts::default() }
+    DatabaseFacts {
+        system: 7,
+        timeline: 1,
+        received,
+        ..DatabaseFacts::default()
+    }
 }
 
 fn restarted(resumed_at: u64, received: u64) -> DatabaseFacts {
-    DatabaseFacts { started: 1, resumed_at: Some(resumed_at), ..writer(received) }
+    DatabaseFacts {
+        started: 1,
+        resumed_at: Some(resumed_at),
+        ..writer(received)
+    }
 }
 
 fn standby(received: u64) -> DatabaseFacts {
-    DatabaseFacts { standby: true, streaming: true, ..writer(received) }
+    DatabaseFacts {
+        standby: true,
+        streaming: true,
+        ..writer(received)
+    }
 }
 
 fn restored() -> Site {
     Site::after(
         "wab",
-        &[&[writer(900), standby(900), standby(900)], &[writer(500), standby(900), standby(900)]],
+        &[
+            &[writer(900), standby(900), standby(900)],
+            &[writer(500), standby(900), standby(900)],
+        ],
     )
 }
 
@@ -82,20 +106,41 @@ fn a_rewind_stays_on_record_for_each_standby_until_it_is_settled() {
 fn the_end_of_recovery_shows_a_rewind_and_who_is_not_affected() {
     let before = [writer(900), standby(900), standby(400)];
     assert_eq!(
-        Site::after("wab", &[&before, &[restarted(500, 2000), standby(900), standby(400)]]).diverged(),
+        Site::after(
+            "wab",
+            &[&before, &[restarted(500, 2000), standby(900), standby(400)]]
+        )
+        .diverged(),
         "a"
     );
 }
 
 #[test]
 fn a_crash_that_loses_no_flushed_record_is_no_rewind() {
-    let unflushed = DatabaseFacts { unflushed: 400, ..writer(900) };
+    let unflushed = DatabaseFacts {
+        unflushed: 400,
+        ..writer(900)
+    };
     assert_eq!(
-        Site::after("wa", &[&[unflushed, standby(500)], &[restarted(500, 620), standby(620)]]).diverged(),
+        Site::after(
+            "wa",
+            &[
+                &[unflushed, standby(500)],
+                &[restarted(500, 620), standby(620)]
+            ]
+        )
+        .diverged(),
         ""
     );
     let within_record = [writer(PAGE), standby(PAGE)];
-    assert_eq!(Site::after("wa", &[&within_record, &[restarted(8000, 8400), standby(8400)]]).diverged(), "");
+    assert_eq!(
+        Site::after(
+            "wa",
+            &[&within_record, &[restarted(8000, 8400), standby(8400)]]
+        )
+        .diverged(),
+        ""
+    );
 }
 
 #[test]
@@ -123,9 +168,15 @@ fn a_standby_that_is_ahead_shows_a_rewind_from_before_the_first_probe() {
     let round = [writer(500), standby(900)];
     assert_eq!(Site::after("wa", &[&round, &round]).diverged(), "a");
     // Two promotions have used one timeline number.
-    assert_eq!(Site::after("wa", &[&[standby(400), writer(900)], &round, &round]).diverged(), "");
+    assert_eq!(
+        Site::after("wa", &[&[standby(400), writer(900)], &round, &round]).diverged(),
+        ""
+    );
     // The standby was merely probed later.
-    assert_eq!(Site::after("wa", &[&round, &[writer(900), standby(950)]]).diverged(), "");
+    assert_eq!(
+        Site::after("wa", &[&round, &[writer(900), standby(950)]]).diverged(),
+        ""
+    );
 }
 
 #[test]
@@ -156,7 +207,10 @@ fn a_site_that_was_away_follows_the_shared_record() {
     let settled = leader.rewinds.reconcile(open.as_ref()).cloned();
     away.rewinds.reconcile(settled.as_ref());
     away.hear(&[writer(600), standby(600), standby(600)]);
-    assert_eq!((leader.diverged(), away.diverged()), (String::new(), String::new()));
+    assert_eq!(
+        (leader.diverged(), away.diverged()),
+        (String::new(), String::new())
+    );
 }
 
 #[test]
@@ -183,10 +237,18 @@ fn the_end_of_a_page_hides_no_rewind() {
 fn a_standby_shows_what_a_stopped_writer_had_after_its_last_answer() {
     for (resumed_at, diverged) in [(600, "a"), (900, "")] {
         let mut site = Site::after("wa", &[&[writer(500), standby(500)]]);
-        let left = DatabaseFacts { streaming: false, replayed: 900, ..standby(900) };
-        let views = vec![NodeView::Refused(String::new()), NodeView::Answered(Facts::Database(left))];
+        let left = DatabaseFacts {
+            streaming: false,
+            replayed: 900,
+            ..standby(900)
+        };
+        let views = vec![
+            NodeView::Refused(String::new()),
+            NodeView::Answered(Facts::Database(left)),
+        ];
         let now = site.now();
-        site.rewinds.hear(&site.servers, &Round::of(GroupId(0), views), now);
+        site.rewinds
+            .hear(&site.servers, &Round::of(GroupId(0), views), now);
         site.hear(&[restarted(resumed_at, 2000), standby(2000)]);
         assert_eq!(site.diverged(), diverged);
     }
@@ -201,7 +263,11 @@ fn a_promoted_replica_may_reuse_gtids_that_it_has_lost() {
         ..DatabaseFacts::default()
     };
     let round = |standby, own| {
-        [server("1", standby, own), server("2", true, "0-1-20"), server("3", true, "0-1-5,0-2-20")]
+        [
+            server("1", standby, own),
+            server("2", true, "0-1-20"),
+            server("3", true, "0-1-5,0-2-20"),
+        ]
     };
     let mut site = Site::after("wab", &[&round(true, "0-1-10"), &round(true, "0-1-10")]);
     assert_eq!(site.diverged(), "");
@@ -220,7 +286,10 @@ fn the_writers_log_follows_its_address_through_edits_of_the_list() {
     let mut log = crate::WriterLog::hear(None, &Round::of(GroupId(0), views.into()), now).unwrap();
     for (servers, address) in [("wa", Some("w")), ("baw", Some("w")), ("bax", None)] {
         log.arrange(&Site::after(servers, &[]).servers);
-        assert_eq!((log.address(), log.has_rival()), (address, address.is_none()));
+        assert_eq!(
+            (log.address(), log.has_rival()),
+            (address, address.is_none())
+        );
     }
 }
 
@@ -228,15 +297,33 @@ fn the_writers_log_follows_its_address_through_edits_of_the_list() {
 fn an_older_answer_in_an_overlapping_round_is_no_rewind() {
     let mut site = Site::after("wa", &[]);
     let mut log = None;
-    for (position, overlaps, is_rewound) in [(900, false, false), (800, true, false), (850, false, true)] {
-        let answers = [writer(position), DatabaseFacts { streaming: false, ..standby(900) }];
+    for (position, overlaps, is_rewound) in
+        [(900, false, false), (800, true, false), (850, false, true)]
+    {
+        let answers = [
+            writer(position),
+            DatabaseFacts {
+                streaming: false,
+                ..standby(900)
+            },
+        ];
         let views = answers.map(|facts| NodeView::Answered(Facts::Database(facts)));
-        let round = Round { overlaps, ..Round::of(GroupId(0), views.into()) };
-        let now = Now { wall: site.now(), mono: Mono::default() };
+        let round = Round {
+            overlaps,
+            ..Round::of(GroupId(0), views.into())
+        };
+        let now = Now {
+            wall: site.now(),
+            mono: Mono::default(),
+        };
         site.rewinds.hear(&site.servers, &round, now.wall);
         log = WriterLog::hear(log, &round, now);
         assert_eq!(site.diverged() == "a", is_rewound, "{position}");
-        assert_eq!(log.as_ref().unwrap().was_rewound(), is_rewound, "{position}");
+        assert_eq!(
+            log.as_ref().unwrap().was_rewound(),
+            is_rewound,
+            "{position}"
+        );
     }
 }
 
@@ -244,11 +331,15 @@ fn an_older_answer_in_an_overlapping_round_is_no_rewind() {
 fn a_rewind_is_noticed_although_all_rounds_overlap() {
     let mut site = Site::after("wa", &[&[writer(900), standby(900)]]);
     for _ in 0..2 {
-        let views = [writer(500), standby(900)].map(|facts| NodeView::Answered(Facts::Database(facts)));
+        let views =
+            [writer(500), standby(900)].map(|facts| NodeView::Answered(Facts::Database(facts)));
         let now = site.now();
         site.rewinds.hear(
             &site.servers,
-            &Round { overlaps: true, ..Round::of(GroupId(0), views.into()) },
+            &Round {
+                overlaps: true,
+                ..Round::of(GroupId(0), views.into())
+            },
             now,
         );
     }

@@ -4,7 +4,8 @@ use pointsman_test_support::every;
 
 use crate::bench::{self, SECOND};
 use crate::{
-    Facts, Judgement, Linearizable, LinearizableResult, Memory, NodeView, RaftFacts, Round, Standing, judge,
+    Facts, Judgement, Linearizable, LinearizableResult, Memory, NodeView, RaftFacts, Round,
+    Standing, judge,
 };
 
 /// A replica set with one member in each region, what is remembered of it, and a clock.
@@ -23,7 +24,10 @@ struct Bench {
 }
 
 fn place(n: usize) -> HostPort {
-    HostPort { host: format!("db{n}"), port: 27017 }
+    HostPort {
+        host: format!("db{n}"),
+        port: 27017,
+    }
 }
 
 impl Bench {
@@ -36,8 +40,10 @@ impl Bench {
             tls: None,
             linearizable_timeout: SECOND,
         });
-        let listed =
-            (0..members).map(|n| Member { region: RegionId(n as u16), endpoint: Endpoint::Port(place(n)) });
+        let listed = (0..members).map(|n| Member {
+            region: RegionId(n as u16),
+            endpoint: Endpoint::Port(place(n)),
+        });
         Self {
             cluster: bench::cluster(kind),
             group: bench::group(listed, false),
@@ -50,10 +56,11 @@ impl Bench {
         }
     }
 
-    /// One round; each letter is a member: `P`rimary of term 5, its `s`econdary, `a`rbiter, or member that is
-    /// being brought up to date (`r`); an `o`ld primary of term 4 and its secondary (`q`); a secondary (`n`)
-    /// or arbiter (`b`) that knows of no primary; a secondary (`z`) or arbiter (`y`) that follows a primary
-    /// that does not answer; `v` has no vote, `x` refused, `-` silent, `?` denied.
+    /// One round; each letter is a member: `P`rimary of term 5, its `s`econdary, `a`rbiter, or
+    /// member that is being brought up to date (`r`); an `o`ld primary of term 4 and its secondary
+    /// (`q`); a secondary (`n`) or arbiter (`b`) that knows of no primary; a secondary (`z`) or
+    /// arbiter (`y`) that follows a primary that does not answer; `v` has no vote, `x` refused, `-`
+    /// silent, `?` denied.
     fn round(&mut self, states: &str) -> Judgement {
         self.now = self.now + SECOND;
         let name = |letter: char| states.find(letter).map(|n| n.to_string());
@@ -76,8 +83,8 @@ impl Bench {
                 term: match (state, self.terms) {
                     ('P', _) => 5,
                     ('o' | 'q', _) => 4,
-                    // Without a login it reports the term of its last write, the previous one; an arbiter has
-                    // no writes.
+                    // Without a login it reports the term of its last write, the previous one; an
+                    // arbiter has no writes.
                     ('a' | 'b' | 'y', false) => 0,
                     (_, false) => 4,
                     (_, true) => 5,
@@ -94,9 +101,23 @@ impl Bench {
                 ..RaftFacts::default()
             }))
         });
-        let linearizable = self.read.clone().map(|result| Linearizable { at: self.now, member: 0, result });
-        let round = Round { linearizable, took: SECOND, ..Round::of(GroupId(0), views.collect()) };
-        judge(&self.cluster, &self.group, &round, &mut self.memory, self.now)
+        let linearizable = self.read.clone().map(|result| Linearizable {
+            at: self.now,
+            member: 0,
+            result,
+        });
+        let round = Round {
+            linearizable,
+            took: SECOND,
+            ..Round::of(GroupId(0), views.collect())
+        };
+        judge(
+            &self.cluster,
+            &self.group,
+            &round,
+            &mut self.memory,
+            self.now,
+        )
     }
 
     /// The judgement after the time to truth, while everything that is written is committed.
@@ -121,9 +142,15 @@ fn every_combination_of_three_and_five() {
     let mut number = 0;
     for (n, terms) in [(3usize, false), (3, true), (4, false), (5, false)] {
         for code in 0..letters.len().pow(n as u32) {
-            let states: String =
-                (0..n as u32).map(|place| letters[code / letters.len().pow(place) % letters.len()]).collect();
-            let count = |wanted: &[char]| states.chars().filter(|state| wanted.contains(state)).count();
+            let states: String = (0..n as u32)
+                .map(|place| letters[code / letters.len().pow(place) % letters.len()])
+                .collect();
+            let count = |wanted: &[char]| {
+                states
+                    .chars()
+                    .filter(|state| wanted.contains(state))
+                    .count()
+            };
             let agreeing = count(&['P', 's', 'a', 'r']);
             if count(&['P']) > 1 || (agreeing > 0 && count(&['P']) == 0) {
                 continue;
@@ -161,10 +188,14 @@ fn every_combination_of_three_and_five() {
 
 #[test]
 fn a_primary_without_a_majority_of_copies_leads_on_and_is_lost() {
-    // A primary, a secondary, an arbiter: neither of the first two can be spared, and yet nothing is missing.
+    // A primary, a secondary, an arbiter: neither of the first two can be spared, and yet nothing
+    // is missing.
     let mut bench = Bench::new(3, &[]);
     let judged = bench.settled("Psa");
-    assert_eq!((judged.verdict, judged.evidence.margin), (Standing::Quorum, 0));
+    assert_eq!(
+        (judged.verdict, judged.evidence.margin),
+        (Standing::Quorum, 0)
+    );
     // The secondary is gone; two votes of three continue. Nothing has been written yet.
     assert_eq!(bench.settled("Pxa").verdict, Standing::Degraded);
     // An idle primary writes a no-op entry now and then.
@@ -173,9 +204,22 @@ fn a_primary_without_a_majority_of_copies_leads_on_and_is_lost() {
         assert_eq!(bench.round("Pxa").verdict, Standing::Degraded);
     }
     let judged = bench.round("Pxa");
-    assert_eq!((judged.verdict, judged.evidence.margin), (Standing::NoQuorum, -1));
-    assert!(judged.reason.ends_with("nothing that it writes reaches a majority"), "{judged:?}");
-    assert!(judged.regions.values().all(|(standing, _)| *standing == Standing::NoQuorum));
+    assert_eq!(
+        (judged.verdict, judged.evidence.margin),
+        (Standing::NoQuorum, -1)
+    );
+    assert!(
+        judged
+            .reason
+            .ends_with("nothing that it writes reaches a majority"),
+        "{judged:?}"
+    );
+    assert!(
+        judged
+            .regions
+            .values()
+            .all(|(standing, _)| *standing == Standing::NoQuorum)
+    );
     // A read that a majority has confirmed proves otherwise.
     bench.read = Some(LinearizableResult::Passed);
     assert_eq!(bench.round("Pxa").verdict, Standing::Degraded);
@@ -197,7 +241,9 @@ fn a_primary_at_which_the_quorum_probe_hangs_is_lost_whatever_its_secondaries_sa
 fn a_new_primary_has_the_whole_time_to_truth_unless_it_lacks_copies() {
     let mut bench = well("oqq");
     bench.log = (60, 50);
-    for states in ["oqq", "oqq", "oqq", "oqq", "nPs", "nPs", "nPs", "nPs", "nPs"] {
+    for states in [
+        "oqq", "oqq", "oqq", "oqq", "nPs", "nPs", "nPs", "nPs", "nPs",
+    ] {
         assert_ne!(bench.round(states).verdict, Standing::NoQuorum, "{states}");
     }
     let mut bench = well("Psa");
@@ -215,7 +261,12 @@ fn members_that_the_primary_does_not_list_have_no_vote_until_they_are_back() {
     assert_eq!(bench.settled("xxxPs").verdict, Standing::NoQuorum);
     bench.listed = 2;
     let judged = bench.settled("xxxPs");
-    assert_eq!((judged.verdict, judged.evidence.voters), (Standing::Degraded, 2), "{}", judged.reason);
+    assert_eq!(
+        (judged.verdict, judged.evidence.voters),
+        (Standing::Degraded, 2),
+        "{}",
+        judged.reason
+    );
     assert_eq!(bench.settled("xxxxn").verdict, Standing::NoQuorum);
     bench.listed = 5;
     assert_eq!(bench.settled("sssPs").evidence.voters, 5);
@@ -242,11 +293,21 @@ fn the_older_of_two_primaries_is_not_the_one() {
         bench.terms = terms;
         let judged = bench.settled("oqPss");
         assert_eq!(judged.verdict, Standing::Degraded, "{}", judged.reason);
-        assert_eq!((judged.evidence.agreeing, judged.evidence.term), (3, Some(5)));
+        assert_eq!(
+            (judged.evidence.agreeing, judged.evidence.term),
+            (3, Some(5))
+        );
         assert_eq!(judged.evidence.leader.as_deref(), Some("db2:27017"));
-        let standings: Vec<Standing> = judged.regions.values().map(|(standing, _)| *standing).collect();
+        let standings: Vec<Standing> = judged
+            .regions
+            .values()
+            .map(|(standing, _)| *standing)
+            .collect();
         use Standing::{Degraded, NoQuorum};
-        assert_eq!(standings, [NoQuorum, NoQuorum, Degraded, Degraded, Degraded]);
+        assert_eq!(
+            standings,
+            [NoQuorum, NoQuorum, Degraded, Degraded, Degraded]
+        );
         // The old primary and its secondary have not noticed, and the others are out of sight.
         assert_eq!(bench.settled("oq---").verdict, Standing::Unknown);
         // The old primary has noticed; the others may have elected another.
@@ -317,8 +378,14 @@ fn a_former_primary_returns_without_a_quorum_probe_of_its_own() {
     // Any kind with a quorum probe will do.
     bench.cluster.kind = ClusterKind::Etcd(Default::default());
     bench.read = Some(LinearizableResult::Hung);
-    assert_eq!(bench.settled("P--").regions[&RegionId(0)].0, Standing::NoQuorum);
+    assert_eq!(
+        bench.settled("P--").regions[&RegionId(0)].0,
+        Standing::NoQuorum
+    );
 
     bench.read = None;
-    assert_eq!(bench.settled("sPs").regions[&RegionId(0)].0, Standing::Quorum);
+    assert_eq!(
+        bench.settled("sPs").regions[&RegionId(0)].0,
+        Standing::Quorum
+    );
 }

@@ -1,13 +1,14 @@
 //! DynamoDB: a PutItem, then a GetItem with a consistent read, of one item.
 //!
-//! Each site has an item of its own for each region, because a global table with strong consistency refuses
-//! simultaneous writes of one item from two regions. Requests are signed for the region of the endpoint.
+//! Each site has an item of its own for each region, because a global table with strong consistency
+//! refuses simultaneous writes of one item from two regions. Requests are signed for the region of
+//! the endpoint.
 //!
-//! DynamoDB does not report whether it has a quorum. In a single region, or in a global table with strong consistency
-//! (MRSC), the consistent read succeeds only if the region is part of a majority; eventually consistent reads succeed
-//! elsewhere, too, and are not used. In a global table with eventual consistency each region writes alone, and the
-//! canary shows only that this region can. `DescribeTable` is answered by the control plane and is misleading during
-//! outages.
+//! DynamoDB does not report whether it has a quorum. In a single region, or in a global table with
+//! strong consistency (MRSC), the consistent read succeeds only if the region is part of a
+//! majority; eventually consistent reads succeed elsewhere, too, and are not used. In a global
+//! table with eventual consistency each region writes alone, and the canary shows only that this
+//! region can. `DescribeTable` is answered by the control plane and is misleading during outages.
 
 use std::time::Duration;
 
@@ -91,12 +92,21 @@ async fn call(
         (host, _) => host.unwrap_or_default().to_owned(),
     };
     let region = options.region(url.host_str().unwrap_or_default());
-    let mut headers = vec![("content-type", JSON), ("host", &*host), ("x-amz-date", &*date)];
+    let mut headers = vec![
+        ("content-type", JSON),
+        ("host", &*host),
+        ("x-amz-date", &*date),
+    ];
     if let Some(token) = &token {
         headers.push(("x-amz-security-token", token.reveal()));
     }
     headers.push(("x-amz-target", &*target));
-    let signer = Signer { key_id: key_id.reveal(), secret: &secret, region, service: "dynamodb" };
+    let signer = Signer {
+        key_id: key_id.reveal(),
+        secret: &secret,
+        region,
+        service: "dynamodb",
+    };
     let authorization = signer.authorization(&Signed {
         method: "POST",
         path: "/",
@@ -108,14 +118,21 @@ async fn call(
     let mut map = HeaderMap::new();
     map.insert(CONTENT_TYPE, HeaderValue::from_static(JSON));
     headers.push(("authorization", &*authorization));
-    for (name, value) in headers.iter().filter(|(name, _)| *name != "host" && *name != "content-type") {
-        let mut value = HeaderValue::from_str(value)
-            .map_err(|_| Failure::unmeasured("a credential cannot be sent in a header".to_owned()))?;
+    for (name, value) in headers
+        .iter()
+        .filter(|(name, _)| *name != "host" && *name != "content-type")
+    {
+        let mut value = HeaderValue::from_str(value).map_err(|_| {
+            Failure::unmeasured("a credential cannot be sent in a header".to_owned())
+        })?;
         value.set_sensitive(true);
         let name = HeaderName::from_bytes(name.as_bytes()).expect("these are names of headers");
         map.insert(name, value);
     }
-    let trust = TrustFiles { ca: options.access.ca.clone(), identity: options.access.identity.clone() };
+    let trust = TrustFiles {
+        ca: options.access.ca.clone(),
+        identity: options.access.identity.clone(),
+    };
     let request = Request {
         headers: map,
         body: body.to_owned().into(),
@@ -139,7 +156,10 @@ fn judge_error(place: &str, answer: &Answer, what: &str) -> Result<CanaryFacts, 
     let error: ApiError = serde_json::from_slice(&answer.body).unwrap_or_default();
     let kind = error.kind.rsplit('#').next().unwrap_or_default();
     let status = answer.status.as_u16();
-    let description = format!("{place} refuses {what} with {status} {kind}: {}", error.message);
+    let description = format!(
+        "{place} refuses {what} with {status} {kind}: {}",
+        error.message
+    );
     match kind {
         // DynamoDB limits our requests, or another site wrote at the same moment.
         "ProvisionedThroughputExceededException"
@@ -187,7 +207,8 @@ mod tests {
     use super::*;
 
     fn refused(status: u16, kind: &str) -> Result<CanaryFacts, FailureClass> {
-        let body = format!(r#"{{"__type":"com.amazonaws.dynamodb.v20120810#{kind}","message":"m"}}"#);
+        let body =
+            format!(r#"{{"__type":"com.amazonaws.dynamodb.v20120810#{kind}","message":"m"}}"#);
         let answer = Answer {
             status: StatusCode::from_u16(status).unwrap(),
             headers: HeaderMap::new(),
@@ -215,7 +236,13 @@ mod tests {
         ] {
             assert_eq!(refused(400, kind), Err(FailureClass::Denied), "{kind}");
         }
-        assert_eq!(refused(400, "ResourceNotFoundException"), Err(FailureClass::Rubbish));
-        assert_eq!(refused(400, "ValidationException"), Err(FailureClass::Rubbish));
+        assert_eq!(
+            refused(400, "ResourceNotFoundException"),
+            Err(FailureClass::Rubbish)
+        );
+        assert_eq!(
+            refused(400, "ValidationException"),
+            Err(FailureClass::Rubbish)
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! A canary in etcd: a put, then a linearizable read of the value. It detects what the reads of the `etcd`
-//! check cannot: a member that is out of space (`NOSPACE`) and accepts no writes.
+//! A canary in etcd: a put, then a linearizable read of the value. It detects what the reads of the
+//! `etcd` check cannot: a member that is out of space (`NOSPACE`) and accepts no writes.
 
 use std::time::Duration;
 
@@ -51,20 +51,43 @@ async fn write_and_read(
     let put = json!({ "key": key, "value": base64(now.to_string()) }).to_string();
     let range = json!({ "key": key, "limit": 1 }).to_string();
     let mut read = None;
-    for (path, body, what) in [("/v3/kv/put", put, "the write"), ("/v3/kv/range", range, "the read")] {
-        let answer = user::post(&api, canary.options.user.as_ref(), &[], contact, path, &body).await?;
+    for (path, body, what) in [
+        ("/v3/kv/put", put, "the write"),
+        ("/v3/kv/range", range, "the read"),
+    ] {
+        let answer = user::post(
+            &api,
+            canary.options.user.as_ref(),
+            &[],
+            contact,
+            path,
+            &body,
+        )
+        .await?;
         if answer.status != StatusCode::OK {
             return match gateway_error(&answer) {
                 Some(error) if error.is_no_quorum() || error.is_out_of_space() => {
-                    Ok(CanaryFacts::Failed(format!("{} refuses {what}: {}", api.place(), error.message)))
+                    Ok(CanaryFacts::Failed(format!(
+                        "{} refuses {what}: {}",
+                        api.place(),
+                        error.message
+                    )))
                 }
                 _ => Err(complaint(&api, &answer)),
             };
         }
         let range: Range = api.parse(&answer)?;
-        read = range.kvs.first().and_then(|pair| plain(&pair.value)?.parse().ok());
+        read = range
+            .kvs
+            .first()
+            .and_then(|pair| plain(&pair.value)?.parse().ok());
     }
-    Ok(check_freshness(&api.place(), now, read, contact.budget() / 2))
+    Ok(check_freshness(
+        &api.place(),
+        now,
+        read,
+        contact.budget() / 2,
+    ))
 }
 
 fn plain(base64: &str) -> Option<String> {

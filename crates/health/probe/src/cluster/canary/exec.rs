@@ -1,7 +1,8 @@
 //! A canary that runs a program, which writes to any system and reads the value back.
 //!
-//! Exit codes mean the same as in the check `exec`, so the same program may serve for both. A program that
-//! exceeds the timeout is a canary that hangs; one that reports "unknown" gives no result.
+//! Exit codes mean the same as in the check `exec`, so the same program may serve for both. A
+//! program that exceeds the timeout is a canary that hangs; one that reports "unknown" gives no
+//! result.
 
 use std::time::Duration;
 
@@ -25,8 +26,15 @@ pub(in crate::cluster) async fn status(
     timeout: Duration,
 ) -> Result<Facts, Failure> {
     let contact = &mut Contact::new(timeout);
-    let argv = check.argv.iter().map(|argument| argument.replace(MEMBER, member)).collect();
-    let check = ExecCheck { argv, ..check.clone() };
+    let argv = check
+        .argv
+        .iter()
+        .map(|argument| argument.replace(MEMBER, member))
+        .collect();
+    let check = ExecCheck {
+        argv,
+        ..check.clone()
+    };
     let ended = exec::launch(net, &check, &[(VARIABLE, member)], contact).await?;
     let facts = match exec::judge(&check, &ended, contact) {
         Finding::Pass(_) | Finding::Hold(_) => CanaryFacts::Passed,

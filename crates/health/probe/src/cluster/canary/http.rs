@@ -1,7 +1,8 @@
 //! A canary over HTTP: PUT of a timestamp, then a GET that must return it.
 //!
-//! There is one fixed key, so that values do not pile up. Several sites may share it: the value read may be that
-//! of another site, as long as it is no older than the one just written, apart from differences between clocks.
+//! There is one fixed key, so that values do not pile up. Several sites may share it: the value
+//! read may be that of another site, as long as it is no older than the one just written, apart
+//! from differences between clocks.
 
 use std::time::Duration;
 
@@ -39,8 +40,13 @@ async fn write_and_read(
     url: &Url,
     contact: &mut Contact,
 ) -> Result<CanaryFacts, Failure> {
-    let api =
-        Api { net, access: &options.access, base: url, system: "the store", body_bytes_max: BODY_BYTES_MAX };
+    let api = Api {
+        net,
+        access: &options.access,
+        base: url,
+        system: "the store",
+        body_bytes_max: BODY_BYTES_MAX,
+    };
     let now = Clock.now().wall.as_millisecond();
     let value = format!("{MARK}{now}");
     let body = options.body.replace("{value}", &value);
@@ -60,10 +66,15 @@ async fn write_and_read(
     if read.status != StatusCode::OK {
         return judge_error(&api, &read, "the read");
     }
-    Ok(compare(&api.place(), now, &String::from_utf8_lossy(&read.body)))
+    Ok(compare(
+        &api.place(),
+        now,
+        &String::from_utf8_lossy(&read.body),
+    ))
 }
 
-/// Judges a status that is no success. A server error is a definite answer: the store could not do it.
+/// Judges a status that is no success. A server error is a definite answer: the store could not do
+/// it.
 fn judge_error(api: &Api<'_>, answer: &Answer, what: &str) -> Result<CanaryFacts, Failure> {
     if answer.status.is_server_error() {
         Ok(CanaryFacts::Failed(format!(
@@ -78,11 +89,18 @@ fn judge_error(api: &Api<'_>, answer: &Answer, what: &str) -> Result<CanaryFacts
 }
 
 fn compare(place: &str, written: i64, read: &str) -> CanaryFacts {
-    let digits = read
-        .split(MARK)
-        .nth(1)
-        .map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next().unwrap_or_default().parse::<i64>());
-    check_freshness(place, written, digits.and_then(Result::ok), CLOCKS_DIFFER_MAX)
+    let digits = read.split(MARK).nth(1).map(|rest| {
+        rest.split(|c: char| !c.is_ascii_digit())
+            .next()
+            .unwrap_or_default()
+            .parse::<i64>()
+    });
+    check_freshness(
+        place,
+        written,
+        digits.and_then(Result::ok),
+        CLOCKS_DIFFER_MAX,
+    )
 }
 
 #[cfg(test)]
@@ -104,7 +122,11 @@ mod tests {
             "kv confirms a write, but a read returns a value that is 100s older"
         );
         for nothing in ["", "[]", "pointsman-", "pointsman-x", "1700000100000"] {
-            assert_eq!(failed(nothing), "kv confirms a write, but a read does not return it", "{nothing}");
+            assert_eq!(
+                failed(nothing),
+                "kv confirms a write, but a read does not return it",
+                "{nothing}"
+            );
         }
     }
 }

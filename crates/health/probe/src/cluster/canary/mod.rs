@@ -1,8 +1,9 @@
-//! Canaries: a small write to a system and a read back, by various protocols. This module has what they
-//! share: judging the result.
+//! Canaries: a small write to a system and a read back, by various protocols. This module has what
+//! they share: judging the result.
 //!
-//! The value written is the time of writing, so that an old value is distinguished from the one just written.
-//! Where each site has a key of its own, the read must return what this site wrote in this round.
+//! The value written is the time of writing, so that an old value is distinguished from the one
+//! just written. Where each site has a key of its own, the read must return what this site wrote in
+//! this round.
 
 pub(super) mod dynamodb;
 pub(super) mod etcd;
@@ -28,11 +29,15 @@ pub(super) async fn status(
     timeout: Duration,
 ) -> Result<Facts, Failure> {
     match (canary, &member.endpoint) {
-        (Canary::Http(options), Endpoint::Http(url)) => http::status(net, options, url, timeout).await,
+        (Canary::Http(options), Endpoint::Http(url)) => {
+            http::status(net, options, url, timeout).await
+        }
         (Canary::Dynamodb(options), Endpoint::Http(url)) => {
             dynamodb::status(net, options, url, timeout).await
         }
-        (Canary::Exec(check), Endpoint::Named(name)) => exec::status(net, check, name, timeout).await,
+        (Canary::Exec(check), Endpoint::Named(name)) => {
+            exec::status(net, check, name, timeout).await
+        }
         (Canary::Postgres(canary), Endpoint::Postgres(target)) => {
             postgres::status(net, canary, target, timeout).await
         }
@@ -42,8 +47,12 @@ pub(super) async fn status(
         (Canary::Redis(canary), Endpoint::Port(address)) => {
             redis::status(net, canary, address, timeout).await
         }
-        (Canary::Etcd(canary), Endpoint::Http(url)) => etcd::status(net, canary, url, timeout).await,
-        (Canary::Spanner(canary), Endpoint::Http(url)) => spanner::status(net, canary, url, timeout).await,
+        (Canary::Etcd(canary), Endpoint::Http(url)) => {
+            etcd::status(net, canary, url, timeout).await
+        }
+        (Canary::Spanner(canary), Endpoint::Http(url)) => {
+            spanner::status(net, canary, url, timeout).await
+        }
         _ => Err(Failure::unmeasured(format!(
             "{} is not an endpoint for a {}",
             member.endpoint,

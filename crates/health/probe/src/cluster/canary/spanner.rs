@@ -1,12 +1,13 @@
 //! Spanner: a commit of one row, then a strong read of it, over its REST API.
 //!
-//! Spanner does not report whether it has a quorum. A commit goes through a majority of the row's voting replicas, and
-//! a strong read through the leader: both succeed only if the endpoint reaches them. Stale reads succeed elsewhere,
-//! too, and are not used. `SELECT 1` shows only that the front end is alive.
+//! Spanner does not report whether it has a quorum. A commit goes through a majority of the row's
+//! voting replicas, and a strong read through the leader: both succeed only if the endpoint reaches
+//! them. Stale reads succeed elsewhere, too, and are not used. `SELECT 1` shows only that the front
+//! end is alive.
 //!
-//! A session runs one transaction at a time, so each endpoint and database has as many sessions as members are probed
-//! there at once. They are reused in each round and deleted when the daemon stops. (Spanner drops sessions that were
-//! not used for an hour.)
+//! A session runs one transaction at a time, so each endpoint and database has as many sessions as
+//! members are probed there at once. They are reused in each round and deleted when the daemon
+//! stops. (Spanner drops sessions that were not used for an hour.)
 
 use std::time::Duration;
 
@@ -49,8 +50,14 @@ async fn write_and_read(
     url: &Url,
     contact: &mut Contact,
 ) -> Result<CanaryFacts, Failure> {
-    let spanner = Spanner { net, canary, api: api(net, canary, url) };
-    let session = &mut net.tokens().idle_place(&format!("spanner {} {}", spanner.api.base, canary.database));
+    let spanner = Spanner {
+        net,
+        canary,
+        api: api(net, canary, url),
+    };
+    let session = &mut net
+        .tokens()
+        .idle_place(&format!("spanner {} {}", spanner.api.base, canary.database));
     let now = Clock.now().wall.as_millisecond();
     let table = &canary.row.table;
     let site = &canary.row.site;
@@ -78,7 +85,9 @@ async fn write_and_read(
         Ok(answer) => spanner.api.parse::<Rows>(&answer)?.rows,
         Err(call_error) => return call_error.judge(&place, "the strong read"),
     };
-    let at = rows.first().and_then(|row| row.first()?.as_str()?.parse().ok());
+    let at = rows
+        .first()
+        .and_then(|row| row.first()?.as_str()?.parse().ok());
     Ok(check_freshness(&place, now, at, contact.budget() / 2))
 }
 
@@ -89,7 +98,13 @@ struct Rows {
 }
 
 fn api<'a>(net: &'a Net, canary: &'a SpannerCanary, base: &'a Url) -> Api<'a> {
-    Api { net, access: &canary.access, base, system: "Spanner", body_bytes_max: BODY_BYTES_MAX }
+    Api {
+        net,
+        access: &canary.access,
+        base,
+        system: "Spanner",
+        body_bytes_max: BODY_BYTES_MAX,
+    }
 }
 
 struct Spanner<'a> {
@@ -99,7 +114,8 @@ struct Spanner<'a> {
 }
 
 impl Spanner<'_> {
-    /// Calls a method of the session. If Spanner has dropped the session, opens a new one and tries again once.
+    /// Calls a method of the session. If Spanner has dropped the session, opens a new one and tries
+    /// again once.
     async fn ask(
         &self,
         contact: &mut Contact,
@@ -139,9 +155,12 @@ impl Spanner<'_> {
         let body = json!({ "session": { "labels": { "by": "pointsman" } } });
         let answer = self.post(contact, &path, &body).await?;
         let Session { name } = self.api.parse(&answer)?;
-        // The name becomes part of a path. Projects of an organisation may have names like `example.com:shop`.
+        // The name becomes part of a path. Projects of an organisation may have names like
+        // `example.com:shop`.
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:".contains(c);
-        if !name.starts_with(&format!("{}/sessions/", self.canary.database)) || !name.chars().all(plain) {
+        if !name.starts_with(&format!("{}/sessions/", self.canary.database))
+            || !name.chars().all(plain)
+        {
             return Err(self.api.invalid_response(&answer).into());
         }
         let net = self.net.without_cleanups();
@@ -149,16 +168,33 @@ impl Spanner<'_> {
         let base = self.api.base.clone();
         let session = name.clone();
         self.net.cleanups().keep(key, async move {
-            let spanner = Spanner { net: &net, canary: &canary, api: api(&net, &canary, &base) };
+            let spanner = Spanner {
+                net: &net,
+                canary: &canary,
+                api: api(&net, &canary, &base),
+            };
             let contact = &mut Contact::new(CLEANUP_MAX);
             // If this fails, Spanner drops the session within an hour.
-            let _ = spanner.send(contact, Method::DELETE, &format!("/v1/{session}"), String::new()).await;
+            let _ = spanner
+                .send(
+                    contact,
+                    Method::DELETE,
+                    &format!("/v1/{session}"),
+                    String::new(),
+                )
+                .await;
         });
         Ok(Secret::new(name))
     }
 
-    async fn post(&self, contact: &mut Contact, path: &str, body: &Value) -> Result<Answer, CallError> {
-        self.send(contact, Method::POST, path, body.to_string()).await
+    async fn post(
+        &self,
+        contact: &mut Contact,
+        path: &str,
+        body: &Value,
+    ) -> Result<Answer, CallError> {
+        self.send(contact, Method::POST, path, body.to_string())
+            .await
     }
 
     async fn send(
@@ -192,28 +228,35 @@ impl Spanner<'_> {
         Err(CallError::Api(ApiError::of(&answer)))
     }
 
-    /// The access token, with the key of its place and the credential it was requested with; `None` if no
-    /// authentication is configured.
-    async fn token(&self, contact: &mut Contact) -> Result<Option<(String, Secret, Secret)>, Failure> {
+    /// The access token, with the key of its place and the credential it was requested with; `None`
+    /// if no authentication is configured.
+    async fn token(
+        &self,
+        contact: &mut Contact,
+    ) -> Result<Option<(String, Secret, Secret)>, Failure> {
         let (key, shown) = match &self.canary.identity {
             SpannerIdentity::Nobody => return Ok(None),
-            SpannerIdentity::Account(place) => {
-                (format!("google {place}"), read_secret(place, contact.deadline()).await?)
-            }
+            SpannerIdentity::Account(place) => (
+                format!("google {place}"),
+                read_secret(place, contact.deadline()).await?,
+            ),
             SpannerIdentity::Machine(server) => (format!("google {server}"), Secret::new("")),
         };
         let mut place = self.net.tokens().place(&key, contact.deadline()).await?;
         if let Some(token) = place.token(&shown)? {
             return Ok(Some((key, shown, token)));
         }
-        // The token server is contacted separately, within the same time limit: if it does not answer, that says
-        // nothing about Spanner.
+        // The token server is contacted separately, within the same time limit: if it does not
+        // answer, that says nothing about Spanner.
         let own = &mut Contact::new(contact.deadline().left());
         let asked = match &self.canary.identity {
             SpannerIdentity::Machine(server) => google::by_machine(self.net, own, server).await,
             _ => {
                 let access = &self.canary.access;
-                let trust = TrustFiles { ca: access.ca.clone(), identity: access.identity.clone() };
+                let trust = TrustFiles {
+                    ca: access.ca.clone(),
+                    identity: access.identity.clone(),
+                };
                 google::by_key(self.net, own, &shown, SCOPE, &trust).await
             }
         };
@@ -226,7 +269,9 @@ impl Spanner<'_> {
                 place.denied(&failure.description);
                 Err(failure)
             }
-            Err(failure) => Err(Failure::unmeasured(format!("no token for Spanner: {failure}"))),
+            Err(failure) => Err(Failure::unmeasured(format!(
+                "no token for Spanner: {failure}"
+            ))),
         }
     }
 }
@@ -273,23 +318,34 @@ impl ApiError {
         let http = answer.status.as_u16();
         match serde_json::from_slice::<Wrapped>(&answer.body) {
             Ok(Wrapped { error }) => Self { http, ..error },
-            Err(_) => Self { http, status: String::new(), message: excerpt(answer) },
+            Err(_) => Self {
+                http,
+                status: String::new(),
+                message: excerpt(answer),
+            },
         }
     }
 
-    /// Whether Spanner has dropped the session ("Session not found"). A missing table has the same status.
+    /// Whether Spanner has dropped the session ("Session not found"). A missing table has the same
+    /// status.
     fn is_lost_session(&self) -> bool {
         let message = self.message.to_ascii_lowercase();
         let gone = message.contains("session not found") || message.contains("unknown session");
-        // The gateway of Google's emulator cannot encode the details of that error, and answers 500 instead.
+        // The gateway of Google's emulator cannot encode the details of that error, and answers 500
+        // instead.
         (self.http == 404 && gone) || message.contains("failed to marshal error message")
     }
 
     fn judge(self, place: &str, what: &str) -> Result<CanaryFacts, Failure> {
-        let Self { http, status, message } = self;
+        let Self {
+            http,
+            status,
+            message,
+        } = self;
         let description = format!("{place} refuses {what} with {http} {status}: {message}");
         match status.as_str() {
-            // Our credentials are refused, our requests are limited, or another transaction conflicted.
+            // Our credentials are refused, our requests are limited, or another transaction
+            // conflicted.
             "UNAUTHENTICATED" | "PERMISSION_DENIED" | "RESOURCE_EXHAUSTED" | "ABORTED" => {
                 Err(Failure::denied(description))
             }
@@ -320,12 +376,21 @@ mod tests {
                 body: body.into(),
                 cut: false,
             };
-            ApiError::of(&answer).judge("s", "the commit").map_err(|failure| failure.class)
+            ApiError::of(&answer)
+                .judge("s", "the commit")
+                .map_err(|failure| failure.class)
         };
         let told = |http: u16, status: &str| {
-            refused(http, format!(r#"{{"error":{{"code":{http},"message":"m","status":"{status}"}}}}"#))
+            refused(
+                http,
+                format!(r#"{{"error":{{"code":{http},"message":"m","status":"{status}"}}}}"#),
+            )
         };
-        for (http, status) in [(503, "UNAVAILABLE"), (504, "DEADLINE_EXCEEDED"), (500, "INTERNAL")] {
+        for (http, status) in [
+            (503, "UNAVAILABLE"),
+            (504, "DEADLINE_EXCEEDED"),
+            (500, "INTERNAL"),
+        ] {
             let description = format!("s refuses the commit with {http} {status}: m");
             assert_eq!(told(http, status), Ok(CanaryFacts::Failed(description)));
         }
@@ -337,10 +402,17 @@ mod tests {
         ] {
             assert_eq!(told(http, status), Err(FailureClass::Denied), "{status}");
         }
-        for (http, status) in [(400, "INVALID_ARGUMENT"), (404, "NOT_FOUND"), (400, "FAILED_PRECONDITION")] {
+        for (http, status) in [
+            (400, "INVALID_ARGUMENT"),
+            (404, "NOT_FOUND"),
+            (400, "FAILED_PRECONDITION"),
+        ] {
             assert_eq!(told(http, status), Err(FailureClass::Rubbish), "{status}");
         }
-        assert!(matches!(refused(502, "<html>".to_owned()), Ok(CanaryFacts::Failed(_))));
+        assert!(matches!(
+            refused(502, "<html>".to_owned()),
+            Ok(CanaryFacts::Failed(_))
+        ));
         assert_eq!(refused(403, "<html>".to_owned()), Err(FailureClass::Denied));
     }
 
@@ -351,9 +423,19 @@ mod tests {
             status: "NOT_FOUND".to_owned(),
             message: message.to_owned(),
         };
-        assert!(error("Session not found: projects/p/instances/i/databases/d/sessions/s").is_lost_session());
+        assert!(
+            error("Session not found: projects/p/instances/i/databases/d/sessions/s")
+                .is_lost_session()
+        );
         let emulated = r#"{"code": 13, "message": "failed to marshal error message"}"#.to_owned();
-        assert!(ApiError { http: 500, status: String::new(), message: emulated }.is_lost_session());
+        assert!(
+            ApiError {
+                http: 500,
+                status: String::new(),
+                message: emulated
+            }
+            .is_lost_session()
+        );
         assert!(!error("Table not found: pointsman_canary").is_lost_session());
     }
 }

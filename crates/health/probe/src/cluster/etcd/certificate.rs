@@ -1,6 +1,6 @@
-//! Requests to etcd as the user named by the common name of our certificate. This works only over gRPC: with
-//! authentication enabled, etcd's JSON gateway refuses certificates with a common name, because it
-//! cannot pass the name on.
+//! Requests to etcd as the user named by the common name of our certificate. This works only over
+//! gRPC: with authentication enabled, etcd's JSON gateway refuses certificates with a common name,
+//! because it cannot pass the name on.
 
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use pointsman_cluster::LinearizableResult;
@@ -18,9 +18,11 @@ use crate::cluster::unanswered::unanswered;
 const STATUS: &str = "/etcdserverpb.Maintenance/Status";
 const REQUIRE_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
-/// Whether the gateway refused because it has no user name, while we have a certificate to show over gRPC.
+/// Whether the gateway refused because it has no user name, while we have a certificate to show
+/// over gRPC.
 pub(super) fn is_wanted(api: &Api<'_>, user: Option<&EtcdUser>, answer: &Answer) -> bool {
-    // The gateway rejects a common name in plain text. If etcd itself has answered, a login will do.
+    // The gateway rejects a common name in plain text. If etcd itself has answered, a login will
+    // do.
     let can_log_in = user.is_some() && gateway_error(answer).is_some();
     api.access.identity.is_some() && !can_log_in && is_missing_user_name(&excerpt(answer))
 }
@@ -35,7 +37,10 @@ pub(super) async fn status(
         Err(error) => return Ok(Err(error)),
     };
     read_status(&message).map(Ok).ok_or_else(|| {
-        Failure::rubbish(format!("{} does not answer like etcd: its status cannot be read", api.place()))
+        Failure::rubbish(format!(
+            "{} does not answer like etcd: its status cannot be read",
+            api.place()
+        ))
     })
 }
 
@@ -50,7 +55,15 @@ pub(super) async fn lacks_leader(api: &Api<'_>, contact: &mut Contact) -> Result
 pub(super) async fn linearizable(api: &Api<'_>, contact: &mut Contact) -> LinearizableResult {
     let mut message = Vec::new();
     grpc::field(1, b"health", &mut message);
-    match call(api, contact, "/etcdserverpb.KV/Range", &message, HeaderMap::new()).await {
+    match call(
+        api,
+        contact,
+        "/etcdserverpb.KV/Range",
+        &message,
+        HeaderMap::new(),
+    )
+    .await
+    {
         Ok(Ok(_)) => LinearizableResult::Passed,
         Ok(Err(error)) => {
             let description = format!("{} says: {}", api.place(), error.message);
@@ -73,13 +86,22 @@ async fn call(
     headers: HeaderMap,
 ) -> Result<Result<Vec<u8>, GatewayError>, Failure> {
     let url = api.at(method)?;
-    let trust = TrustFiles { ca: api.access.ca.clone(), identity: api.access.identity.clone() };
+    let trust = TrustFiles {
+        ca: api.access.ca.clone(),
+        identity: api.access.identity.clone(),
+    };
     let mut request = grpc::call(&url, &trust, message, BODY_BYTES_MAX);
     request.headers.extend(headers);
     let exchange = whole_exchange(contact, api.net, request).await?;
-    match (grpc::status(&exchange), grpc::message(&exchange.answer.body)) {
+    match (
+        grpc::status(&exchange),
+        grpc::message(&exchange.answer.body),
+    ) {
         (Some((0, _)), Some(message)) => Ok(Ok(message.to_vec())),
-        (Some((code @ 1.., message)), _) => Ok(Err(GatewayError { code: code.into(), message })),
+        (Some((code @ 1.., message)), _) => Ok(Err(GatewayError {
+            code: code.into(),
+            message,
+        })),
         _ => Err(api.invalid_response(&exchange.answer)),
     }
 }
@@ -103,13 +125,18 @@ fn read_status(message: &[u8]) -> Option<Status> {
             (6, Value::Number(term)) => status.raft_term = term,
             (7, Value::Number(index)) => status.raft_applied_index = index,
             (8, Value::Octets(description)) => {
-                status.errors.push(String::from_utf8_lossy(description).into_owned());
+                status
+                    .errors
+                    .push(String::from_utf8_lossy(description).into_owned());
             }
             (10, Value::Number(truth)) => status.is_learner = truth != 0,
             _ => {}
         }
     }
-    let Header { cluster_id, member_id } = status.header;
+    let Header {
+        cluster_id,
+        member_id,
+    } = status.header;
     (cluster_id != 0 && member_id != 0).then_some(status)
 }
 
@@ -126,9 +153,26 @@ mod tests {
         grpc::field(8, b"etcdserver: no leader", &mut message);
         message.extend_from_slice(&[0x50, 1]);
         let status = read_status(&message).unwrap();
-        assert_eq!((status.header.cluster_id, status.header.member_id, status.leader), (7, 9, 9));
-        assert_eq!((status.raft_index, status.raft_term, status.raft_applied_index), (12, 3, 11));
-        assert_eq!((status.errors, status.is_learner), (vec!["etcdserver: no leader".to_owned()], true));
+        assert_eq!(
+            (
+                status.header.cluster_id,
+                status.header.member_id,
+                status.leader
+            ),
+            (7, 9, 9)
+        );
+        assert_eq!(
+            (
+                status.raft_index,
+                status.raft_term,
+                status.raft_applied_index
+            ),
+            (12, 3, 11)
+        );
+        assert_eq!(
+            (status.errors, status.is_learner),
+            (vec!["etcdserver: no leader".to_owned()], true)
+        );
         // The answer of another service.
         assert!(read_status(&[]).is_none());
         assert!(read_status(b"\x08\x01").is_none());

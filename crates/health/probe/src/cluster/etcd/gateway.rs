@@ -18,17 +18,30 @@ pub(super) const REQUIRE_LEADER: HeaderName = HeaderName::from_static("grpc-meta
 /// The gRPC code of this error is ambiguous, so etcd's own client also recognises it by its text.
 pub(super) const NO_LEADER: &str = "etcdserver: no leader";
 
-pub(in crate::cluster) fn api<'a>(net: &'a Net, options: &'a EtcdOptions, base: &'a Url) -> Api<'a> {
-    Api { net, access: &options.access, base, system: "etcd", body_bytes_max: BODY_BYTES_MAX }
+pub(in crate::cluster) fn api<'a>(
+    net: &'a Net,
+    options: &'a EtcdOptions,
+    base: &'a Url,
+) -> Api<'a> {
+    Api {
+        net,
+        access: &options.access,
+        base,
+        system: "etcd",
+        body_bytes_max: BODY_BYTES_MAX,
+    }
 }
 
 /// The failure for an answer other than 200.
 pub(in crate::cluster) fn complaint(api: &Api<'_>, answer: &Answer) -> Failure {
     match gateway_error(answer) {
         // With authentication enabled, a request without a user is reported as an invalid argument.
-        Some(error) if error.about_credentials() => {
-            Failure::denied(format!("{} answers {}: {}", api.place(), answer.status.as_u16(), error.message))
-        }
+        Some(error) if error.about_credentials() => Failure::denied(format!(
+            "{} answers {}: {}",
+            api.place(),
+            answer.status.as_u16(),
+            error.message
+        )),
         Some(error) => api.complaint(answer, &error.message),
         None if is_missing_user_name(&excerpt(answer)) => Failure::denied(format!(
             "{} answers {}: {}",
@@ -44,8 +57,8 @@ pub(in crate::cluster) fn gateway_error(answer: &Answer) -> Option<GatewayError>
     serde_json::from_slice(&answer.body).ok()
 }
 
-/// An error of the gateway: `{"code":14,"message":"etcdserver: request timed out"}`; 3.4 repeats the message
-/// as `error`.
+/// An error of the gateway: `{"code":14,"message":"etcdserver: request timed out"}`; 3.4 repeats
+/// the message as `error`.
 #[derive(Deserialize, Debug)]
 pub(in crate::cluster) struct GatewayError {
     pub(super) code: u32,
@@ -69,7 +82,10 @@ impl GatewayError {
     /// gRPC: 7 is PERMISSION_DENIED, 8 RESOURCE_EXHAUSTED, 16 UNAUTHENTICATED; 3 is
     /// INVALID_ARGUMENT, which etcd uses for "user name is empty" and for a wrong password.
     pub(super) fn about_credentials(&self) -> bool {
-        let named = matches!(self.kind(), EtcdErrorKind::NoUser | EtcdErrorKind::WrongLogin);
+        let named = matches!(
+            self.kind(),
+            EtcdErrorKind::NoUser | EtcdErrorKind::WrongLogin
+        );
         matches!(self.code, 7 | 8 | 16) || (self.code == 3 && named) || self.about_the_token()
     }
 

@@ -1,9 +1,10 @@
 //! Reads the status of a member, with a login where etcd demands one.
 //!
-//! Since 3.4.42, 3.5.28 and 3.6.0, an etcd with authentication shows its status only to a user. But a login needs a
-//! quorum, so there may be no valid token just when the quorum is lost: after a restart of the daemon or of the member,
-//! or once the token has expired. A member that refuses its status is therefore first asked whether it has a leader,
-//! which it answers without a login. Only a member with a leader is asked for a token.
+//! Since 3.4.42, 3.5.28 and 3.6.0, an etcd with authentication shows its status only to a user. But
+//! a login needs a quorum, so there may be no valid token just when the quorum is lost: after a
+//! restart of the daemon or of the member, or once the token has expired. A member that refuses its
+//! status is therefore first asked whether it has a leader, which it answers without a login. Only
+//! a member with a leader is asked for a token.
 
 use std::time::Duration;
 
@@ -15,7 +16,9 @@ use pointsman_io::http::Answer;
 use pointsman_io::{Contact, Failure, FailureClass, Net};
 use reqwest::Url;
 
-use super::gateway::{GatewayError, NO_LEADER, REQUIRE_LEADER, Status, api, complaint, gateway_error};
+use super::gateway::{
+    GatewayError, NO_LEADER, REQUIRE_LEADER, Status, api, complaint, gateway_error,
+};
 use super::{certificate, user};
 use crate::cluster::api::Api;
 
@@ -32,7 +35,14 @@ pub(in crate::cluster) async fn status(
     timeout: Duration,
 ) -> Result<Facts, Failure> {
     let contact = &mut Contact::new(timeout);
-    facts(&api(net, options, url), options.user.as_ref(), group, contact).await.map(Facts::Raft)
+    facts(
+        &api(net, options, url),
+        options.user.as_ref(),
+        group,
+        contact,
+    )
+    .await
+    .map(Facts::Raft)
 }
 
 /// Reads the status of any server that embeds etcd.
@@ -59,10 +69,15 @@ pub(in crate::cluster) async fn facts(
 
     match user::post(api, user, group, contact, PATH, "{}").await {
         Ok(answer) => read(api, &answer),
-        // The member has just answered, so it must not count as silent. It may have lost its leader a moment ago.
-        Err(Failure { class: FailureClass::Silent, description }) => {
-            Err(Failure::unmeasured(format!("the login at {} hangs: {description}", api.place())))
-        }
+        // The member has just answered, so it must not count as silent. It may have lost its leader
+        // a moment ago.
+        Err(Failure {
+            class: FailureClass::Silent,
+            description,
+        }) => Err(Failure::unmeasured(format!(
+            "the login at {} hangs: {description}",
+            api.place()
+        ))),
         Err(failure) => Err(failure),
     }
 }
@@ -70,9 +85,11 @@ pub(in crate::cluster) async fn facts(
 async fn facts_by_certificate(api: &Api<'_>, contact: &mut Contact) -> Result<RaftFacts, Failure> {
     match certificate::status(api, contact).await? {
         Ok(status) => Ok(facts_of(status)),
-        Err(error) if !error.about_credentials() => {
-            Err(Failure::rubbish(format!("{} says: {}", api.place(), error.message)))
-        }
+        Err(error) if !error.about_credentials() => Err(Failure::rubbish(format!(
+            "{} says: {}",
+            api.place(),
+            error.message
+        ))),
         Err(_) if certificate::lacks_leader(api, contact).await? => Ok(leaderless()),
         Err(error) => Err(refusal(api, &error)),
     }
@@ -81,24 +98,40 @@ async fn facts_by_certificate(api: &Api<'_>, contact: &mut Contact) -> Result<Ra
 /// Whether a member says that it has no leader. etcd checks this before it looks for a user.
 async fn lacks_leader(api: &Api<'_>, contact: &mut Contact) -> Result<bool, Failure> {
     let header = Some((REQUIRE_LEADER, HeaderValue::from_static("true")));
-    let answer = api.send_as(contact, Method::POST, &api.at(PATH)?, "{}".to_owned(), header).await?;
+    let answer = api
+        .send_as(
+            contact,
+            Method::POST,
+            &api.at(PATH)?,
+            "{}".to_owned(),
+            header,
+        )
+        .await?;
     Ok(gateway_error(&answer).is_some_and(|error| error.message == NO_LEADER))
 }
 
 /// The facts of a member that tells us only that it has no leader.
 fn leaderless() -> RaftFacts {
-    RaftFacts { vote_unknown: true, errors: vec![NO_LEADER.to_owned()], ..RaftFacts::default() }
+    RaftFacts {
+        vote_unknown: true,
+        errors: vec![NO_LEADER.to_owned()],
+        ..RaftFacts::default()
+    }
 }
 
 /// The failure for a status that etcd does not show to us, with the fix.
 fn refusal(api: &Api<'_>, error: &GatewayError) -> Failure {
     let fix = if error.is_permission_denied() {
-        "this version shows its status only to the role `root`. Upgrade etcd to 3.5.32, 3.6.12 or later, \
-         or run `etcdctl user grant-role USER root`"
+        "this version shows its status only to the role `root`. Upgrade etcd to 3.5.32, 3.6.12 or \
+         later, or run `etcdctl user grant-role USER root`"
     } else {
         "set `username` and `password`, or use a client certificate whose common name is a user"
     };
-    Failure::denied(format!("{} refuses its status ({}): {fix}", api.place(), error.message))
+    Failure::denied(format!(
+        "{} refuses its status ({}): {fix}",
+        api.place(),
+        error.message
+    ))
 }
 
 fn read(api: &Api<'_>, answer: &Answer) -> Result<RaftFacts, Failure> {

@@ -1,8 +1,8 @@
 //! Authentication by name and password at an etcd that has it enabled.
 //!
-//! A login yields a token and costs etcd a bcrypt and a raft proposal, so a new token is requested only when
-//! the present one is refused. (A simple token expires five minutes after its last use, at a restart, and
-//! when its user or password is changed.)
+//! A login yields a token and costs etcd a bcrypt and a raft proposal, so a new token is requested
+//! only when the present one is refused. (A simple token expires five minutes after its last use,
+//! at a restart, and when its user or password is changed.)
 
 use std::time::Duration;
 
@@ -19,10 +19,11 @@ use serde_json::json;
 use super::gateway::{complaint, gateway_error};
 use crate::cluster::api::Api;
 
-/// Sends JSON with POST as this user. If the login fails for lack of a quorum, returns the answer to the
-/// login: it is a write that needs a majority, so it means the same.
+/// Sends JSON with POST as this user. If the login fails for lack of a quorum, returns the answer
+/// to the login: it is a write that needs a majority, so it means the same.
 ///
-/// A learner accepts tokens but issues none, so the login is then sent to the other members of its `group`.
+/// A learner accepts tokens but issues none, so the login is then sent to the other members of its
+/// `group`.
 pub(in crate::cluster) async fn post(
     api: &Api<'_>,
     user: Option<&EtcdUser>,
@@ -31,7 +32,9 @@ pub(in crate::cluster) async fn post(
     path: &str,
     body: &str,
 ) -> Result<Answer, Failure> {
-    let Some(user) = user else { return api.post(contact, path, body).await };
+    let Some(user) = user else {
+        return api.post(contact, path, body).await;
+    };
     let password = read_secret(&user.password, contact.deadline()).await?;
     let key = token_key(api, user);
     let mut first = true;
@@ -69,8 +72,8 @@ pub(in crate::cluster) async fn post(
     }
 }
 
-/// Sends JSON with POST, with the user's token if there is one. It neither logs in nor waits for the login of another
-/// probe, so it does not depend on a quorum.
+/// Sends JSON with POST, with the user's token if there is one. It neither logs in nor waits for
+/// the login of another probe, so it does not depend on a quorum.
 pub(super) async fn post_without_login(
     api: &Api<'_>,
     user: Option<&EtcdUser>,
@@ -88,7 +91,12 @@ async fn kept_token(api: &Api<'_>, user: Option<&EtcdUser>, contact: &Contact) -
     let user = user?;
     let password = read_secret(&user.password, contact.deadline()).await.ok()?;
     let at_once = Clock.deadline(Duration::ZERO);
-    let mut place = api.net.tokens().place(&token_key(api, user), at_once).await.ok()?;
+    let mut place = api
+        .net
+        .tokens()
+        .place(&token_key(api, user), at_once)
+        .await
+        .ok()?;
     place.token(&password).ok()?
 }
 
@@ -106,7 +114,14 @@ async fn post_with_token(
     let mut header = HeaderValue::from_str(token.reveal())
         .map_err(|_| invalid_response(api, "a token that cannot be sent in a header"))?;
     header.set_sensitive(true);
-    api.send_as(contact, Method::POST, &api.at(path)?, body.to_owned(), Some((AUTHORIZATION, header))).await
+    api.send_as(
+        contact,
+        Method::POST,
+        &api.at(path)?,
+        body.to_owned(),
+        Some((AUTHORIZATION, header)),
+    )
+    .await
 }
 
 enum LoggedIn {
@@ -132,7 +147,10 @@ async fn log_in_to_group(
         return Ok(own);
     }
 
-    let others = group.iter().filter_map(|member| member.endpoint.url()).filter(|url| *url != api.base);
+    let others = group
+        .iter()
+        .filter_map(|member| member.endpoint.url())
+        .filter(|url| *url != api.base);
     for base in others {
         // A silent member must leave time for the next one.
         let attempt = &mut Contact::new(contact.deadline().left() / 2);

@@ -1,8 +1,8 @@
 //! Commits a heartbeat on a database's writer, as an unprivileged user.
 //!
-//! A timeout proves nothing, because the network or this process may have caused it. A commit that hangs continues in the
-//! server after we disconnect, so the next heartbeat asks the server about it. That also bounds the number of sessions
-//! that are left behind.
+//! A timeout proves nothing, because the network or this process may have caused it. A commit that
+//! hangs continues in the server after we disconnect, so the next heartbeat asks the server about
+//! it. That also bounds the number of sessions that are left behind.
 
 mod mysql;
 mod postgres;
@@ -23,7 +23,10 @@ pub(crate) async fn commit(
     writer: &Endpoint,
     site: &str,
 ) -> Option<LinearizableResult> {
-    let beat = Beat { site, hangs_after: cluster.time_to_truth };
+    let beat = Beat {
+        site,
+        hangs_after: cluster.time_to_truth,
+    };
     let login = cluster.kind.heartbeat()?;
     let contact = &mut Contact::new(2 * cluster.schedule.timeout);
     Some(match &cluster.kind {

@@ -1,7 +1,8 @@
 //! The heartbeat of MySQL and MariaDB.
 //!
-//! It stays out of the binary log, because one GTID that the new writer lacks would cost the old writer a full copy. Instead
-//! it reads the log's position, which waits for the lock that a commit holds while it cannot write to that log.
+//! It stays out of the binary log, because one GTID that the new writer lacks would cost the old
+//! writer a full copy. Instead it reads the log's position, which waits for the lock that a commit
+//! holds while it cannot write to that log.
 
 use pointsman_base::stable_hash;
 use pointsman_cluster::LinearizableResult;
@@ -12,8 +13,8 @@ use pointsman_io::{Contact, Net};
 use super::{Beat, Unfinished, inconclusive};
 use crate::cluster::mysql_session::open;
 
-const SETTINGS: &str =
-    "SET SESSION sql_log_bin = 0, autocommit = 1, innodb_lock_wait_timeout = 1, lock_wait_timeout = 1";
+const SETTINGS: &str = "SET SESSION sql_log_bin = 0, autocommit = 1, innodb_lock_wait_timeout = 1, \
+     lock_wait_timeout = 1";
 
 pub(super) async fn commit(
     contact: &mut Contact,
@@ -23,7 +24,11 @@ pub(super) async fn commit(
     Heartbeat { user, password }: &Heartbeat,
     beat: Beat<'_>,
 ) -> LinearizableResult {
-    let login = MysqlLogin { user: user.clone(), password: password.clone(), ..options.login.clone() };
+    let login = MysqlLogin {
+        user: user.clone(),
+        password: password.clone(),
+        ..options.login.clone()
+    };
     let committed = async {
         let mut session = open(contact, net, &login, address).await?;
         let result = write(&mut session, contact, beat).await?;
@@ -54,13 +59,19 @@ async fn write(
     let site = quoted(beat.site);
     let slot = earlier.len();
     let upsert = format!(
-        "{mark} INSERT INTO pointsman.heartbeat (site, slot, written_at) VALUES ({site}, {slot}, NOW(6)) \
-         ON DUPLICATE KEY UPDATE written_at = NOW(6)"
+        "{mark} INSERT INTO pointsman.heartbeat (site, slot, written_at) VALUES ({site}, {slot}, \
+         NOW(6)) ON DUPLICATE KEY UPDATE written_at = NOW(6)"
     );
     session.query(contact, &upsert).await?;
     let is_renamed = session.product() == Product::Mysql && session.version_number() >= (8, 2, 0);
     session
-        .query(contact, &format!("{mark} SHOW {} STATUS", if is_renamed { "BINARY LOG" } else { "MASTER" }))
+        .query(
+            contact,
+            &format!(
+                "{mark} SHOW {} STATUS",
+                if is_renamed { "BINARY LOG" } else { "MASTER" }
+            ),
+        )
         .await?;
     // The heartbeat is not replicated, so it does not wait as the applications do.
     if session.waits_for_absent_replica(contact).await? {
@@ -80,6 +91,9 @@ async fn unfinished(
     let waits_for_replica = !own.is_empty() && session.waits_for_replica(contact).await?;
     Ok(own
         .iter()
-        .map(|it| Unfinished { age: it.age, is_blocked: waits_for_replica || it.waits_for_lock() })
+        .map(|it| Unfinished {
+            age: it.age,
+            is_blocked: waits_for_replica || it.waits_for_lock(),
+        })
         .collect())
 }

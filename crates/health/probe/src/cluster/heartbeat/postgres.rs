@@ -1,4 +1,5 @@
-//! PostgreSQL's heartbeat. Each row names its transaction, so that a count of lost commits can leave it out.
+//! PostgreSQL's heartbeat. Each row names its transaction, so that a count of lost commits can
+//! leave it out.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use tokio_postgres::error::SqlState;
 
 use super::{Beat, Unfinished, inconclusive};
 
-/// One row for each unfinished heartbeat, or one without an age. A role sees the state of its own sessions.
+/// One row for each unfinished heartbeat, or one without an age. A role sees the state of its own
+/// sessions.
 const EARLIER: &str = "
 SELECT rolsuper OR rolreplication, extract(epoch FROM clock_timestamp() - query_start)::bigint,
        wait_event_type IN ('Lock', 'Client')
@@ -32,23 +34,37 @@ pub(super) async fn commit(
         user,
         password: password.as_ref(),
         // The server cuts long names short.
-        application_name: &format!("pointsman heartbeat {:x}", stable_hash(beat.site.as_bytes())),
+        application_name: &format!(
+            "pointsman heartbeat {:x}",
+            stable_hash(beat.site.as_bytes())
+        ),
         ..crate::cluster::postgres::login(options, target)
     };
     let committed = async {
         let session = Session::open(contact, net, &login).await?;
         let rows = session.simple(EARLIER, contact.deadline()).await?;
-        if *user == target.user || rows.iter().any(|row| matches!(row.try_get(0), Ok(Some("t")))) {
-            return Ok(inconclusive(format!("a fence would not stop `{user}`; use an ordinary role")));
+        if *user == target.user
+            || rows
+                .iter()
+                .any(|row| matches!(row.try_get(0), Ok(Some("t"))))
+        {
+            return Ok(inconclusive(format!(
+                "a fence would not stop `{user}`; use an ordinary role"
+            )));
         }
         let earlier = rows.iter().filter_map(|row| {
             let age = Duration::from_secs(row.try_get(1).ok()??.parse().ok()?);
-            Some(Unfinished { age, is_blocked: row.try_get(2).ok()? == Some("t") })
+            Some(Unfinished {
+                age,
+                is_blocked: row.try_get(2).ok()? == Some("t"),
+            })
         });
         if let Some(result) = beat.judge_unfinished(&Vec::from_iter(earlier)) {
             return Ok(result);
         }
-        session.simple(&transaction(beat.site), contact.deadline()).await?;
+        session
+            .simple(&transaction(beat.site), contact.deadline())
+            .await?;
         Ok::<_, SqlFailure>(LinearizableResult::Passed)
     };
     committed.await.unwrap_or_else(|error| {

@@ -10,8 +10,8 @@ use pointsman_cluster::Round;
 use pointsman_config::{CheckKind, Config, HostPort, Reached, SwitchedBy, Trigger};
 use pointsman_decide::{Daemon, LiveState, MemberState, Setup};
 use pointsman_workflow::{
-    Act, AssumedLoss, Call, DatabaseOp, DatabaseRole, OnFailure, Op, Outcome, Plan, Provider, StageTests,
-    Survival, Until,
+    Act, AssumedLoss, Call, DatabaseOp, DatabaseRole, OnFailure, Op, Outcome, Plan, Provider,
+    StageTests, Survival, Until,
 };
 
 use super::super::damaged::Damaged;
@@ -55,9 +55,9 @@ impl<'a> TestedWorld<'a> {
         let mut damaged = Damaged::new(setup, state);
         for (id, members) in damaged.groups.iter_mut() {
             let measured = tests.and_then(|it| it.takeovers_of(setup.config.groups.name(id)));
-            members.doubted_for = Some(
-                measured.map_or(ASSUMED_STANDBY_TIMEOUT, |it| it.guard_lease.unwrap_or(it.standby_timeout)),
-            );
+            members.doubted_for = Some(measured.map_or(ASSUMED_STANDBY_TIMEOUT, |it| {
+                it.guard_lease.unwrap_or(it.standby_timeout)
+            }));
         }
         Self {
             damaged,
@@ -73,8 +73,12 @@ impl<'a> TestedWorld<'a> {
         if !self.losses.insert(outage.named(config)) {
             return;
         }
-        let Some(id) = outage.writer_of.and_then(|cluster| daemon.situation().servers(cluster)) else {
-            self.damaged.lose(config, &[Loss::Region(outage.region)], now);
+        let Some(id) = outage
+            .writer_of
+            .and_then(|cluster| daemon.situation().servers(cluster))
+        else {
+            self.damaged
+                .lose(config, &[Loss::Region(outage.region)], now);
             let hosts = |is_lost: bool| -> BTreeSet<String> {
                 config
                     .servers()
@@ -87,21 +91,35 @@ impl<'a> TestedWorld<'a> {
         };
         let group = &config.groups[id];
         let members = &mut self.damaged.groups[id];
-        let Some(writer) = members.leader() else { return };
+        let Some(writer) = members.leader() else {
+            return;
+        };
         members.lose(writer, MemberState::Silent, now);
         let cluster = &config.clusters[group.cluster];
-        let tested = self.tests.and_then(|it| it.takeovers_of(config.clusters.name(group.cluster)));
+        let tested = self
+            .tests
+            .and_then(|it| it.takeovers_of(config.clusters.name(group.cluster)));
         let is_managed = tested.map_or(cluster.local_election().is_some(), |it| it.is_managed);
-        members.replaced_in = (is_managed && !cluster.kind.is_spanning_patroni()).then_some(outage.region);
-        self.lost_hosts.extend(group.members[writer].endpoint.address().map(|it| it.host));
+        members.replaced_in =
+            (is_managed && !cluster.kind.is_spanning_patroni()).then_some(outage.region);
+        self.lost_hosts
+            .extend(group.members[writer].endpoint.address().map(|it| it.host));
     }
 
     pub fn remark(&mut self, workflow: &str, at: Mono, remark: Remark) {
-        self.remarks.entry(workflow.to_owned()).or_default().push((at, remark));
+        self.remarks
+            .entry(workflow.to_owned())
+            .or_default()
+            .push((at, remark));
     }
 
     /// How a call ends, and after how long.
-    pub fn answer(&mut self, daemon: &Daemon, call: &Call, now: Now) -> Option<(Duration, Outcome)> {
+    pub fn answer(
+        &mut self,
+        daemon: &Daemon,
+        call: &Call,
+        now: Now,
+    ) -> Option<(Duration, Outcome)> {
         let config = &daemon.setup().config;
         // Obligations stay open, because what they wait for is lost.
         let plan = daemon.engine().plan(&call.execution)?;
@@ -109,12 +127,20 @@ impl<'a> TestedWorld<'a> {
         if let Some(host) = self.lost_host_of(&call.op) {
             return Some((
                 call.timeout,
-                Outcome::Unreachable { reason: format!("{host} is lost too"), shut: None },
+                Outcome::Unreachable {
+                    reason: format!("{host} is lost too"),
+                    shut: None,
+                },
             ));
         }
-        let mut obstacles = self.tests.and_then(|it| it.obstacles.get(&plan.workflow)).into_iter().flatten();
-        let obstacle = obstacles
-            .find(|it| (&it.from, &it.to, &it.stage) == (&plan.deactivate, &plan.activate, &call.stage));
+        let mut obstacles = self
+            .tests
+            .and_then(|it| it.obstacles.get(&plan.workflow))
+            .into_iter()
+            .flatten();
+        let obstacle = obstacles.find(|it| {
+            (&it.from, &it.to, &it.stage) == (&plan.deactivate, &plan.activate, &call.stage)
+        });
         if let Some(obstacle) = obstacle.filter(|it| !it.is_ruled) {
             // The test does not tell whether the real call would fail at once.
             return Some((call.timeout, not_applied(&obstacle.what)));
@@ -124,12 +150,17 @@ impl<'a> TestedWorld<'a> {
         match call.op.inner() {
             Op::Approval(_) => {
                 let why = if stage.confirms_loss {
-                    "a silent writer may still work, and neither a guard nor `silent_means` settles that"
+                    "a silent writer may still work, and neither a guard nor `silent_means` \
+                     settles that"
                         .to_owned()
                 } else {
                     format!("stage `{name}` is an approval")
                 };
-                remark(Remark::Limit { result: Survival::Asks, why, by_design: !stage.confirms_loss });
+                remark(Remark::Limit {
+                    result: Survival::Asks,
+                    why,
+                    by_design: !stage.confirms_loss,
+                });
                 return Some((CALL_TAKES, applied("approved")));
             }
             Op::Database(op) if op.role == DatabaseRole::Writer && call.act == Act::Apply => {
@@ -156,7 +187,10 @@ impl<'a> TestedWorld<'a> {
             | Op::Wait(_)
             | Op::Rejoin(_)
             | Op::Update(_)) => {
-                remark(Remark::Trusted(format!("the {} stage `{name}` succeeds at once", op.agent())));
+                remark(Remark::Trusted(format!(
+                    "the {} stage `{name}` succeeds at once",
+                    op.agent()
+                )));
             }
             Op::Dial(_) | Op::Notify(_) | Op::Remote(_) => {}
         }
@@ -177,21 +211,37 @@ impl<'a> TestedWorld<'a> {
             _ => return None,
         };
         let is_local = |host: &str| {
-            host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
+            host == "localhost"
+                || host
+                    .parse()
+                    .is_ok_and(|address: IpAddr| address.is_loopback())
         };
-        Some(HostPort::of_url(url)?.host).filter(|host| self.lost_hosts.contains(host) && !is_local(host))
+        Some(HostPort::of_url(url)?.host)
+            .filter(|host| self.lost_hosts.contains(host) && !is_local(host))
     }
 
     /// Another region with a standby of a lost writer, if the trigger could not choose that region.
-    fn unchosen_standby<'d>(&self, daemon: &'d Daemon, plan: &Plan, op: &DatabaseOp) -> Option<&'d str> {
+    fn unchosen_standby<'d>(
+        &self,
+        daemon: &'d Daemon,
+        plan: &Plan,
+        op: &DatabaseOp,
+    ) -> Option<&'d str> {
         let setup = daemon.setup();
         let config = &daemon.setup().config;
-        let id = config.groups.id(&op.cluster).filter(|id| self.damaged.groups[*id].leader_lost.is_some())?;
+        let id = config
+            .groups
+            .id(&op.cluster)
+            .filter(|id| self.damaged.groups[*id].leader_lost.is_some())?;
         let is_fixed = || {
-            let mut uses =
-                setup.workflows.iter().zip(&config.workflows).filter(|(it, _)| it.name == plan.workflow);
-            let names_target =
-                |it: &Trigger| it.activate.is_some() && **config.regions.name(it.region) == plan.deactivate;
+            let mut uses = setup
+                .workflows
+                .iter()
+                .zip(&config.workflows)
+                .filter(|(it, _)| it.name == plan.workflow);
+            let names_target = |it: &Trigger| {
+                it.activate.is_some() && **config.regions.name(it.region) == plan.deactivate
+            };
             uses.any(|(_, use_)| use_.activate.is_some() || use_.when.iter().any(names_target))
         };
         let standbys = config.groups[id]
@@ -199,8 +249,9 @@ impl<'a> TestedWorld<'a> {
             .iter()
             .zip(&self.damaged.groups[id].states)
             .filter(|(_, it)| **it == MemberState::Follows);
-        let mut others =
-            standbys.map(|(it, _)| &**config.regions.name(it.region)).filter(|it| *it != op.region);
+        let mut others = standbys
+            .map(|(it, _)| &**config.regions.name(it.region))
+            .filter(|it| *it != op.region);
         others.find(|region| {
             *region == plan.deactivate
                 || op.context.closed_regions.iter().any(|it| it == region)
@@ -217,31 +268,45 @@ impl<'a> TestedWorld<'a> {
         now: Now,
     ) -> (Duration, Outcome) {
         let config = &daemon.setup().config;
-        let is_silent =
-            config.groups.id(&op.cluster).is_some_and(|id| self.damaged.groups[id].leader_lost.is_some());
+        let is_silent = config
+            .groups
+            .id(&op.cluster)
+            .is_some_and(|id| self.damaged.groups[id].leader_lost.is_some());
         if is_silent && call.timeout <= op.context.timeout {
             return (
                 call.timeout,
                 not_applied(
-                    "the wait for the silent writer takes the whole attempt: raise `attempt_timeout`",
+                    "the wait for the silent writer takes the whole attempt: raise \
+                     `attempt_timeout`",
                 ),
             );
         }
         let takeovers = self.tests.and_then(|it| it.takeovers_for(&call.op));
-        let fitting = takeovers.iter().flat_map(|it| &it.each).filter(|it| it.to == op.region);
+        let fitting = takeovers
+            .iter()
+            .flat_map(|it| &it.each)
+            .filter(|it| it.to == op.region);
         let takeover = fitting
-            .filter(|it| it.lost.as_ref().is_none_or(|lost| self.losses.contains(lost)))
+            .filter(|it| {
+                it.lost
+                    .as_ref()
+                    .is_none_or(|lost| self.losses.contains(lost))
+            })
             .max_by_key(|it| it.lost.is_some());
         let (mut result, mut why) = match (takeover, self.tests) {
             (Some(takeover), _) => (takeover.result, takeover.why.clone()),
             (None, Some(_)) => (
                 Survival::Unknown,
-                format!("the agent of stage `{}` has not reported on the servers", call.stage),
+                format!(
+                    "the agent of stage `{}` has not reported on the servers",
+                    call.stage
+                ),
             ),
             (None, None) => match self.damaged.database(config, call, op, false, now) {
-                (_, Outcome::Ask { .. }) => {
-                    (Survival::Asks, "no guard is known to stop the old writer".to_owned())
-                }
+                (_, Outcome::Ask { .. }) => (
+                    Survival::Asks,
+                    "no guard is known to stop the old writer".to_owned(),
+                ),
                 ended => return ended,
             },
         };
@@ -250,7 +315,8 @@ impl<'a> TestedWorld<'a> {
         {
             result = Survival::Asks;
             why = format!(
-                "the standby in {rival} may get commits that {} lacks, and cannot be promoted instead",
+                "the standby in {rival} may get commits that {} lacks, and cannot be promoted \
+                 instead",
                 op.region
             );
         }
@@ -261,22 +327,31 @@ impl<'a> TestedWorld<'a> {
         let mut regions = dialled
             .filter(|id| config.services[*id].switched_by == SwitchedBy::Workflow)
             .flat_map(|id| answered(daemon, id));
-        // After the first promotion, the clients in the target region may be those of that database.
-        let first =
-            plan.stages.iter().find(|it| it.op.database().is_some_and(|op| op.role == DatabaseRole::Writer));
+        // After the first promotion, the clients in the target region may be those of that
+        // database.
+        let first = plan.stages.iter().find(|it| {
+            it.op
+                .database()
+                .is_some_and(|op| op.role == DatabaseRole::Writer)
+        });
         if result == Survival::Asks
             && first.is_some_and(|it| it.name == call.stage)
             && regions.any(|region| **config.regions.name(region) == op.region)
         {
             result = Survival::Fails;
             why = format!(
-                "clients are sent to the standby in {} before stage `{}` promotes it: put the dial after that stage",
+                "clients are sent to the standby in {} before stage `{}` promotes it: put the dial \
+                 after that stage",
                 op.region, call.stage
             );
         }
         let ended = self.damaged.database(config, call, op, true, now);
         let mut remark = |remark| self.remark(&plan.workflow, now.mono, remark);
-        remark(Remark::Limit { result, why, by_design: result == Survival::Unknown && takeover.is_none() });
+        remark(Remark::Limit {
+            result,
+            why,
+            by_design: result == Survival::Unknown && takeover.is_none(),
+        });
         if matches!(ended.1, Outcome::Applied { .. }) {
             remark(Remark::Delay(
                 PROMOTION_TAKES + takeovers.and_then(|it| it.guard_lease).unwrap_or_default() / 2,
@@ -288,14 +363,21 @@ impl<'a> TestedWorld<'a> {
                 op.cluster
             )));
         }
-        if let Some(stage) = plan.stages.iter().find(|it| op.cloud.is_some() && it.name == call.stage) {
+        if let Some(stage) = plan
+            .stages
+            .iter()
+            .find(|it| op.cloud.is_some() && it.name == call.stage)
+        {
             remark(Remark::Delay(stage.policy.timeout));
             remark(Remark::Trusted(format!(
                 "the provider of `{}` promotes within the stage's `timeout`",
                 op.cluster
             )));
         } else if op.is_managed() || op.sentinels.is_some() {
-            remark(Remark::Trusted(format!("the manager of `{}` does its part at once", op.cluster)));
+            remark(Remark::Trusted(format!(
+                "the manager of `{}` does its part at once",
+                op.cluster
+            )));
         }
         ended
     }

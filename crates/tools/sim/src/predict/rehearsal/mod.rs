@@ -1,9 +1,10 @@
 //! Rehearses the next outage for each workflow that has a trigger.
 //!
-//! One simulated daemon resumes from the real one's state, as the leader and only site. Then a region or a writer's host
-//! falls silent. The daemon's own code detects the loss, decides, plans and runs the stages. `calls` answers each
-//! stage as its last test suggests, and approves every question, so that "will ask" also means that an approval
-//! suffices. `scope` says whether the clients have a writer, and `verdict` explains why not.
+//! One simulated daemon resumes from the real one's state, as the leader and only site. Then a
+//! region or a writer's host falls silent. The daemon's own code detects the loss, decides, plans
+//! and runs the stages. `calls` answers each stage as its last test suggests, and approves every
+//! question, so that "will ask" also means that an approval suffices. `scope` says whether the
+//! clients have a writer, and `verdict` explains why not.
 
 mod calls;
 mod play;
@@ -22,10 +23,11 @@ use pointsman_workflow::{AssumedLoss, Rehearsal, Rehearsals, StageTests};
 use self::play::Play;
 use self::scope::Scope;
 
-/// Each simulation takes time in proportion to the whole configuration. With more writers than this, those that a region
-/// treats alike are lost together.
+/// Each simulation takes time in proportion to the whole configuration. With more writers than
+/// this, those that a region treats alike are lost together.
 const SEPARATE_WRITERS_MAX: usize = 8;
-/// Faster probes would only make the simulation slow. This can lengthen a predicted time, and never shortens it.
+/// Faster probes would only make the simulation slow. This can lengthen a predicted time, and never
+/// shortens it.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// What a running site knows.
@@ -50,29 +52,47 @@ impl Outage {
     fn named(self, config: &Config) -> AssumedLoss {
         AssumedLoss {
             region: config.regions.name(self.region).to_string(),
-            writer_of: self.writer_of.map(|id| config.clusters.name(id).to_string()),
+            writer_of: self
+                .writer_of
+                .map(|id| config.clusters.name(id).to_string()),
         }
     }
 }
 
-/// Rehearses all workflows, whatever the `mode`. Without evidence, everything is assumed to be healthy and unguarded.
+/// Rehearses all workflows, whatever the `mode`. Without evidence, everything is assumed to be
+/// healthy and unguarded.
 pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
     let mut results = Rehearsals::new();
-    if !setup.config.workflows.iter().flat_map(|it| &it.when).any(Trigger::is_for_loss) {
+    if !setup
+        .config
+        .workflows
+        .iter()
+        .flat_map(|it| &it.when)
+        .any(Trigger::is_for_loss)
+    {
         return results;
     }
     let setup = as_only_site(setup, evidence);
     let config = &setup.config;
     let mut note = |scope: &Scope, rehearsal| {
-        results.entry(setup.workflows[scope.workflow].name.clone()).or_default().push(rehearsal);
+        results
+            .entry(setup.workflows[scope.workflow].name.clone())
+            .or_default()
+            .push(rehearsal);
     };
 
     let first = Play::begin(&setup, evidence);
     let scopes = Scope::all(first.daemon());
-    let writers: BTreeSet<_> =
-        scopes.iter().flat_map(|scope| &scope.outages).filter_map(|it| it.writer_of).collect();
+    let writers: BTreeSet<_> = scopes
+        .iter()
+        .flat_map(|scope| &scope.outages)
+        .filter_map(|it| it.writer_of)
+        .collect();
     let mut runs: BTreeMap<_, Vec<(&Scope, Outage)>> = BTreeMap::new();
-    for (scope, &outage) in scopes.iter().flat_map(|scope| scope.outages.iter().map(move |it| (scope, it))) {
+    for (scope, &outage) in scopes
+        .iter()
+        .flat_map(|scope| scope.outages.iter().map(move |it| (scope, it)))
+    {
         if let Some(why) = evidence.and_then(|it| under_way(&setup, it, scope, outage)) {
             note(scope, Rehearsal::pending(outage.named(config), why));
             continue;
@@ -83,24 +103,42 @@ pub fn rehearse(setup: &Setup, evidence: Option<Evidence<'_>>) -> Rehearsals {
                 scope::decides_alone(config, outage.region, id),
             )
         });
-        runs.entry((outage.region, kind)).or_default().push((scope, outage));
+        runs.entry((outage.region, kind))
+            .or_default()
+            .push((scope, outage));
     }
 
     let mut unused = Some(first);
     for cases in runs.into_values() {
-        let play = unused.take().unwrap_or_else(|| Play::begin(&setup, evidence));
-        cases.iter().zip(play.lose(&cases)).for_each(|((scope, _), rehearsal)| note(scope, rehearsal));
+        let play = unused
+            .take()
+            .unwrap_or_else(|| Play::begin(&setup, evidence));
+        cases
+            .iter()
+            .zip(play.lose(&cases))
+            .for_each(|((scope, _), rehearsal)| note(scope, rehearsal));
     }
     results
 }
 
-/// The reason if an outage or a move has begun. Its own reports then say more than a rehearsal could.
-fn under_way(setup: &Setup, evidence: Evidence<'_>, scope: &Scope, outage: Outage) -> Option<String> {
-    if evidence.busy.contains(&setup.workflows[scope.workflow].name) {
+/// The reason if an outage or a move has begun. Its own reports then say more than a rehearsal
+/// could.
+fn under_way(
+    setup: &Setup,
+    evidence: Evidence<'_>,
+    scope: &Scope,
+    outage: Outage,
+) -> Option<String> {
+    if evidence
+        .busy
+        .contains(&setup.workflows[scope.workflow].name)
+    {
         return Some("an execution is open".to_owned());
     }
     let region = setup.config.regions.name(outage.region);
-    let key = setup.config.health_key(setup.fleet[scope.workflow].trigger_scope(), outage.region);
+    let key = setup
+        .config
+        .health_key(setup.fleet[scope.workflow].trigger_scope(), outage.region);
     let health = evidence
         .state
         .failed_scopes
@@ -125,14 +163,26 @@ fn as_only_site(setup: &Setup, evidence: Option<Evidence<'_>>) -> Arc<Setup> {
         // The prediction must not depend on the time of day.
         use_.schedules.clear();
     }
-    let checks = config.checks.iter_mut().map(|(_, check)| &mut check.schedule);
-    for schedule in checks.chain(config.clusters.iter_mut().map(|(_, cluster)| &mut cluster.schedule)) {
+    let checks = config
+        .checks
+        .iter_mut()
+        .map(|(_, check)| &mut check.schedule);
+    for schedule in checks.chain(
+        config
+            .clusters
+            .iter_mut()
+            .map(|(_, cluster)| &mut cluster.schedule),
+    ) {
         schedule.interval = schedule.interval.max(INTERVAL_MIN);
     }
     // An expired lease proves the loss of a writer, as this setting does without etcd.
     for (id, cluster) in config.clusters.iter_mut() {
         if evidence
-            .and_then(|it| it.tests.takeovers_of(setup.config.clusters.name(id))?.guard_lease)
+            .and_then(|it| {
+                it.tests
+                    .takeovers_of(setup.config.clusters.name(id))?
+                    .guard_lease
+            })
             .is_some()
         {
             cluster.silent_means.get_or_insert(SilentMeans::NoQuorum);

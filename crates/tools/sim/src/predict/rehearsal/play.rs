@@ -39,10 +39,15 @@ impl<'a> Play<'a> {
             SimulatedStore::with_state(state.map(|it| it.state.clone()).unwrap_or_default()),
         );
         if let Some(state) = state {
-            simulation.sites[0].daemon.assume(state, &state.loads, simulation.now);
+            simulation.sites[0]
+                .daemon
+                .assume(state, &state.loads, simulation.now);
         }
-        let mut play =
-            Self { simulation, world: TestedWorld::new(setup, state, evidence.map(|it| it.tests)), evidence };
+        let mut play = Self {
+            simulation,
+            world: TestedWorld::new(setup, state, evidence.map(|it| it.tests)),
+            evidence,
+        };
         play.replay_attached_standbys();
         for round in 1..WARM_UP_ROUNDS.end {
             play.simulation.probe_everything(0);
@@ -57,16 +62,23 @@ impl<'a> Play<'a> {
         play
     }
 
-    /// A standby that has stopped replicating leaves its region's health as it was, so it must have been seen to follow.
+    /// A standby that has stopped replicating leaves its region's health as it was, so it must have
+    /// been seen to follow.
     fn replay_attached_standbys(&mut self) {
-        let Some(evidence) = self.evidence else { return };
+        let Some(evidence) = self.evidence else {
+            return;
+        };
         let config = Arc::clone(&self.daemon().setup().config);
         let mut detached = Vec::new();
         for (id, members) in self.world.damaged.groups.iter_mut() {
             for (at, state) in members.states.iter_mut().enumerate() {
                 let region = config.regions.name(config.groups[id].members[at].region);
                 if *state == MemberState::Detached
-                    && evidence.state.health.get(&**region).is_some_and(|it| it.serves())
+                    && evidence
+                        .state
+                        .health
+                        .get(&**region)
+                        .is_some_and(|it| it.serves())
                 {
                     *state = MemberState::Follows;
                     detached.push((id, at));
@@ -94,20 +106,27 @@ impl<'a> Play<'a> {
         let real = &self.evidence?.state.health;
         daemon.senses().regions.iter().find_map(|(id, state)| {
             let name = daemon.setup().config.regions.name(id);
-            let real = real.get(&**name).filter(|real| real.serves() != state.health().serves())?;
-            Some(format!("{name} is {real}, which the simulation cannot reproduce"))
+            let real = real
+                .get(&**name)
+                .filter(|real| real.serves() != state.health().serves())?;
+            Some(format!(
+                "{name} is {real}, which the simulation cannot reproduce"
+            ))
         })
     }
 
     fn run_for(&mut self, span: Duration) {
         let end = self.simulation.now.mono + span;
         for _ in 0..STEPS_MAX {
-            let Some(happenings) = self.simulation.step(end, &mut self.world) else { return };
+            let Some(happenings) = self.simulation.step(end, &mut self.world) else {
+                return;
+            };
             let now = self.simulation.now;
             for (site, happening) in happenings {
                 if let Happening::Call(call) = happening
                     && let Some((takes, outcome)) =
-                        self.world.answer(&self.simulation.sites[site].daemon, &call, now)
+                        self.world
+                            .answer(&self.simulation.sites[site].daemon, &call, now)
                 {
                     self.simulation.end_call(site, call, takes, outcome);
                 }
@@ -122,10 +141,13 @@ impl<'a> Play<'a> {
     pub fn lose(mut self, cases: &[(&Scope, Outage)]) -> Vec<Rehearsal> {
         let began = self.simulation.now.mono;
         let mismatch = self.mismatch();
-        let mut courses: Vec<Course<'_>> =
-            cases.iter().map(|(scope, outage)| Course::new(self.daemon(), scope, *outage)).collect();
+        let mut courses: Vec<Course<'_>> = cases
+            .iter()
+            .map(|(scope, outage)| Course::new(self.daemon(), scope, *outage))
+            .collect();
         for (_, outage) in cases {
-            self.world.lose(&self.simulation.sites[0].daemon, *outage, began);
+            self.world
+                .lose(&self.simulation.sites[0].daemon, *outage, began);
         }
         let noticed = began + self.time_to_notice(began);
         let mut busy_at = began;
@@ -136,8 +158,14 @@ impl<'a> Play<'a> {
             self.observe(&mut courses);
             let daemon = self.daemon();
             let has_recovered = courses.iter().all(|it| it.recovered.is_some());
-            let waits = !has_recovered && (now.mono < noticed || daemon.triggers().is_any_holding());
-            if waits || daemon.engine().executions(now).any(|view| view.state != State::Paused) {
+            let waits =
+                !has_recovered && (now.mono < noticed || daemon.triggers().is_any_holding());
+            if waits
+                || daemon
+                    .engine()
+                    .executions(now)
+                    .any(|view| view.state != State::Paused)
+            {
                 busy_at = now.mono;
             } else if has_recovered || now.mono.since(busy_at) >= IDLE_MIN {
                 break true;
@@ -146,11 +174,18 @@ impl<'a> Play<'a> {
                 break false;
             }
         };
-        let ending =
-            Ending::new(self.daemon(), &self.world, self.evidence, (began, self.simulation.now), is_complete);
+        let ending = Ending::new(
+            self.daemon(),
+            &self.world,
+            self.evidence,
+            (began, self.simulation.now),
+            is_complete,
+        );
         let judge = |course: &Course<'_>| {
             let mut rehearsal = ending.judge(course);
-            mismatch.as_ref().inspect(|why| rehearsal.limit_to(Survival::Unknown, why));
+            mismatch
+                .as_ref()
+                .inspect(|why| rehearsal.limit_to(Survival::Unknown, why));
             rehearsal
         };
         courses.iter().map(judge).collect()
@@ -158,18 +193,33 @@ impl<'a> Play<'a> {
 
     /// The time within which every verdict follows the loss.
     fn time_to_notice(&self, now: Mono) -> Duration {
-        let hit = self.world.damaged.groups.values().filter(|members| members.leader_lost.is_some());
-        let of_writers = hit.map(|members| members.promotion_waits(now).max(REPLACED_AFTER)).max();
+        let hit = self
+            .world
+            .damaged
+            .groups
+            .values()
+            .filter(|members| members.leader_lost.is_some());
+        let of_writers = hit
+            .map(|members| members.promotion_waits(now).max(REPLACED_AFTER))
+            .max();
         quiet_span(self.daemon().setup()) - QUIET_MIN + of_writers.unwrap_or_default()
     }
 
     fn observe(&mut self, courses: &mut [Course<'_>]) {
         let daemon = self.daemon();
         let now = self.simulation.now;
-        let ended: BTreeMap<_, _> =
-            daemon.engine().settled().map(|view| (view.workflow.as_str(), view)).collect();
-        courses.iter_mut().for_each(|course| course.observe(daemon, &self.world.damaged, &ended, now.mono));
-        for course in courses.iter_mut().filter(|it| it.recovered.is_none() && !it.was_ordered) {
+        let ended: BTreeMap<_, _> = daemon
+            .engine()
+            .settled()
+            .map(|view| (view.workflow.as_str(), view))
+            .collect();
+        courses
+            .iter_mut()
+            .for_each(|course| course.observe(daemon, &self.world.damaged, &ended, now.mono));
+        for course in courses
+            .iter_mut()
+            .filter(|it| it.recovered.is_none() && !it.was_ordered)
+        {
             self.answer_trigger(course);
         }
     }
@@ -197,21 +247,38 @@ impl<'a> Play<'a> {
             .find(|it| it.region == course.outage.region);
         let what = OrderKind::Run {
             workflow: workflow.clone(),
-            activate: trigger.and_then(|it| it.activate).map(|id| regions.name(id).to_string()),
+            activate: trigger
+                .and_then(|it| it.activate)
+                .map(|id| regions.name(id).to_string()),
             deactivate: regions
-                .name(trigger.and_then(|it| it.deactivate).unwrap_or(course.outage.region))
+                .name(
+                    trigger
+                        .and_then(|it| it.deactivate)
+                        .unwrap_or(course.outage.region),
+                )
                 .to_string(),
             parameters: BTreeMap::new(),
             even_if: EvenIf::default(),
         };
-        let order = Order { owner: "rehearsal".to_owned(), reason: why.clone(), what };
+        let order = Order {
+            owner: "rehearsal".to_owned(),
+            reason: why.clone(),
+            what,
+        };
         // The other lines advise a command, which nobody should give before the outage.
-        course.refusal =
-            daemon.order(order, now).err().and_then(|it| it.message.lines().next().map(str::to_owned));
+        course.refusal = daemon
+            .order(order, now)
+            .err()
+            .and_then(|it| it.message.lines().next().map(str::to_owned));
         course.was_ordered = course.refusal.is_none();
         if course.was_ordered {
-            // Remarks of the last second before the recovery do not count, and a workflow that only dials ends sooner.
-            let remark = Remark::Limit { result: Survival::Asks, why, by_design };
+            // Remarks of the last second before the recovery do not count, and a workflow that only
+            // dials ends sooner.
+            let remark = Remark::Limit {
+                result: Survival::Asks,
+                why,
+                by_design,
+            };
             self.world.remark(workflow, Mono::default(), remark);
         }
     }

@@ -15,7 +15,8 @@ use super::calls::{Remark, TestedWorld, asks_an_api};
 use super::scope::{Scope, answered};
 use super::{Evidence, Outage};
 
-/// Predicted times are rounded up to this, after it is added once for the jitter of probes and the latency of stores.
+/// Predicted times are rounded up to this, after it is added once for the jitter of probes and the
+/// latency of stores.
 const MARGIN_SECONDS: u64 = 5;
 
 /// What happens to the clients of one workflow.
@@ -37,7 +38,10 @@ pub(super) struct Course<'a> {
 }
 
 fn longest_ttl(daemon: &Daemon, scope: &Scope) -> Duration {
-    let ttls = scope.services.iter().filter_map(|id| Some(daemon.traffic().choice(*id)?.ttl));
+    let ttls = scope
+        .services
+        .iter()
+        .filter_map(|id| Some(daemon.traffic().choice(*id)?.ttl));
     Duration::from_secs(ttls.max().unwrap_or_default().into())
 }
 
@@ -66,15 +70,26 @@ impl<'a> Course<'a> {
     ) {
         let workflow = daemon.setup().workflows[self.scope.workflow].name.as_str();
         self.health = self.health.max(
-            Some(daemon.situation().for_triggers_of(workflow).seen_here(self.outage.region).health())
-                .filter(|it| it.is_bad()),
+            Some(
+                daemon
+                    .situation()
+                    .for_triggers_of(workflow)
+                    .seen_here(self.outage.region)
+                    .health(),
+            )
+            .filter(|it| it.is_bad()),
         );
         let is_done = match ended.get(workflow) {
             _ if !self.scope.needs_success => true,
             Some(view) => {
-                let has_failed =
-                    view.stages.iter().any(|it| it.agent == "update" && it.state == StageState::Failed);
-                matches!(view.state, State::Succeeded | State::SucceededWithExceptions) && !has_failed
+                let has_failed = view
+                    .stages
+                    .iter()
+                    .any(|it| it.agent == "update" && it.state == StageState::Failed);
+                matches!(
+                    view.state,
+                    State::Succeeded | State::SucceededWithExceptions
+                ) && !has_failed
             }
             // The database has replaced its writer itself.
             None => self.outage.writer_of.is_some() && !daemon.engine().has_open(workflow),
@@ -115,7 +130,12 @@ impl<'a> Ending<'a> {
     ) -> Self {
         let mut executions = BTreeMap::new();
         let mut movers = BTreeMap::new();
-        for view in daemon.engine().settled().cloned().chain(daemon.engine().executions(now)) {
+        for view in daemon
+            .engine()
+            .settled()
+            .cloned()
+            .chain(daemon.engine().executions(now))
+        {
             for moved in &view.moves {
                 let (Moved::Database(name) | Moved::Service(name)) = &moved.what;
                 movers
@@ -124,20 +144,39 @@ impl<'a> Ending<'a> {
             }
             executions.insert(view.workflow.clone(), view);
         }
-        Self { daemon, world, evidence, began, now, is_complete, executions, movers, twin: OnceCell::new() }
+        Self {
+            daemon,
+            world,
+            evidence,
+            began,
+            now,
+            is_complete,
+            executions,
+            movers,
+            twin: OnceCell::new(),
+        }
     }
 
     pub fn judge(&self, course: &Course<'_>) -> Rehearsal {
         let config = &self.daemon.setup().config;
-        let Some(recovered) = course.recovered else { return self.explain_failure(course) };
+        let Some(recovered) = course.recovered else {
+            return self.explain_failure(course);
+        };
         let mut rehearsal = Rehearsal::new(course.outage.named(config), Survival::Recovers, "");
         let mut time = course.cached_until.since(self.began);
-        let remarks =
-            self.involved(course.scope).into_iter().filter_map(|it| self.world.remarks.get(it)).flatten();
+        let remarks = self
+            .involved(course.scope)
+            .into_iter()
+            .filter_map(|it| self.world.remarks.get(it))
+            .flatten();
         // The recovery is noticed up to a second late, and stages that begin after it do not count.
         for (_, remark) in remarks.filter(|(at, _)| recovered.since(*at) > Duration::from_secs(1)) {
             match remark {
-                Remark::Limit { result, why, by_design } if *result > rehearsal.result => {
+                Remark::Limit {
+                    result,
+                    why,
+                    by_design,
+                } if *result > rehearsal.result => {
                     rehearsal.result = *result;
                     rehearsal.why = why.clone();
                     rehearsal.by_design = *by_design;
@@ -149,27 +188,45 @@ impl<'a> Ending<'a> {
                 Remark::Limit { .. } | Remark::Trusted(_) => {}
             }
         }
-        let unmoved =
-            rehearsal.lost.writer_of.clone().filter(|name| !self.movers.contains_key(&(true, name.clone())));
-        rehearsal
-            .trusted
-            .extend(unmoved.map(|name| format!("the manager of `{name}` replaces the writer within 30 s")));
+        let unmoved = rehearsal
+            .lost
+            .writer_of
+            .clone()
+            .filter(|name| !self.movers.contains_key(&(true, name.clone())));
+        rehearsal.trusted.extend(
+            unmoved.map(|name| format!("the manager of `{name}` replaces the writer within 30 s")),
+        );
         let seconds = (time.as_secs() + MARGIN_SECONDS).next_multiple_of(MARGIN_SECONDS);
         rehearsal.within_seconds = (rehearsal.result == Survival::Recovers).then_some(seconds);
-        if let Some(why) = self.evidence.and_then(|evidence| self.doubt(evidence, course)) {
+        if let Some(why) = self
+            .evidence
+            .and_then(|evidence| self.doubt(evidence, course))
+        {
             rehearsal.limit_to(Survival::Unknown, &why);
         }
         rehearsal
     }
 
-    /// The scope's own workflow, the others that have moved a part of it, and all that those come after.
+    /// The scope's own workflow, the others that have moved a part of it, and all that those come
+    /// after.
     fn involved(&self, scope: &Scope) -> BTreeSet<&str> {
         let setup = self.daemon.setup();
-        let databases = scope.databases.iter().map(|id| (true, setup.config.clusters.name(*id).to_string()));
-        let services = scope.services.iter().map(|id| (false, setup.config.services.name(*id).to_string()));
-        let others = databases.chain(services).filter_map(|part| self.movers.get(&part));
-        let mut all =
-            BTreeSet::from_iter(others.chain([&setup.workflows[scope.workflow].name]).map(String::as_str));
+        let databases = scope
+            .databases
+            .iter()
+            .map(|id| (true, setup.config.clusters.name(*id).to_string()));
+        let services = scope
+            .services
+            .iter()
+            .map(|id| (false, setup.config.services.name(*id).to_string()));
+        let others = databases
+            .chain(services)
+            .filter_map(|part| self.movers.get(&part));
+        let mut all = BTreeSet::from_iter(
+            others
+                .chain([&setup.workflows[scope.workflow].name])
+                .map(String::as_str),
+        );
         for position in Vec::from_iter(all.iter().filter_map(|it| setup.fleet.position(it))) {
             setup.fleet.dependencies(position, |before| {
                 all.insert(&setup.workflows[before].name);
@@ -187,7 +244,11 @@ impl<'a> Ending<'a> {
             return Some(format!("the health of {region} is unknown"));
         }
         let fails = |service, region| {
-            self.daemon.senses().places.get(&(service, region)).is_some_and(|it| it.health().is_bad())
+            self.daemon
+                .senses()
+                .places
+                .get(&(service, region))
+                .is_some_and(|it| it.health().is_bad())
         };
         let mut places = course
             .scope
@@ -201,11 +262,17 @@ impl<'a> Ending<'a> {
                 config.regions.name(target)
             ));
         }
-        let (twin, server) = self.twin.get_or_init(|| config.twin_of(course.outage.region)).clone()?;
+        let (twin, server) = self
+            .twin
+            .get_or_init(|| config.twin_of(course.outage.region))
+            .clone()?;
         if course.outage.writer_of.is_some() {
             return None;
         }
-        Some(format!("{region} and {} check the same server, {server}", config.regions.name(twin)))
+        Some(format!(
+            "{region} and {} check the same server, {server}",
+            config.regions.name(twin)
+        ))
     }
 
     fn explain_failure(&self, course: &Course<'_>) -> Rehearsal {
@@ -215,35 +282,58 @@ impl<'a> Ending<'a> {
         let workflow = &daemon.setup().workflows[scope.workflow].name;
         let region = config.regions.name(outage.region);
         let result = |result, why: String| Rehearsal::new(outage.named(config), result, why);
-        let by_design = |survival, why| Rehearsal { by_design: true, ..result(survival, why) };
+        let by_design = |survival, why| Rehearsal {
+            by_design: true,
+            ..result(survival, why)
+        };
         let impact = scope.failure(daemon, &self.world.damaged, *outage);
 
-        let executions =
-            Vec::from_iter(self.involved(scope).into_iter().filter_map(|it| self.executions.get(it)));
+        let executions = Vec::from_iter(
+            self.involved(scope)
+                .into_iter()
+                .filter_map(|it| self.executions.get(it)),
+        );
         let mut stages = executions.iter().flat_map(|view| &view.stages);
         if let Some(stage) = stages.rfind(|it| {
-            matches!(it.state, StageState::Failed | StageState::Unresolved | StageState::Asking)
-                && !it.runs_last
+            matches!(
+                it.state,
+                StageState::Failed | StageState::Unresolved | StageState::Asking
+            ) && !it.runs_last
         }) {
-            return result(Survival::Fails, format!("stage `{}` fails: {}", stage.name, stage.why));
+            return result(
+                Survival::Fails,
+                format!("stage `{}` fails: {}", stage.name, stage.why),
+            );
         }
-        let blocked =
-            match daemon.triggers().hindrance(daemon.situation(), scope.workflow, outage.region, self.now) {
-                Some(Hindrance::Blocked(why)) => Some(why),
-                _ => course.refusal.clone(),
-            };
+        let blocked = match daemon.triggers().hindrance(
+            daemon.situation(),
+            scope.workflow,
+            outage.region,
+            self.now,
+        ) {
+            Some(Hindrance::Blocked(why)) => Some(why),
+            _ => course.refusal.clone(),
+        };
         if let Some(why) = blocked {
             // A rejected password shows as an unknown health, and only the test names it.
-            let cause = self.evidence.and_then(|it| it.tests.obstacles.get(workflow)?.first());
+            let cause = self
+                .evidence
+                .and_then(|it| it.tests.obstacles.get(workflow)?.first());
             return result(
                 Survival::Fails,
                 why + &cause.map(|it| format!("; {}", it.what)).unwrap_or_default(),
             );
         }
-        let mut triggers =
-            config.workflows[scope.workflow].when.iter().filter(|it| it.region == outage.region).peekable();
+        let mut triggers = config.workflows[scope.workflow]
+            .when
+            .iter()
+            .filter(|it| it.region == outage.region)
+            .peekable();
         if triggers.peek().is_none() && executions.is_empty() {
-            return by_design(Survival::Fails, format!("the workflow has no trigger for {region}"));
+            return by_design(
+                Survival::Fails,
+                format!("the workflow has no trigger for {region}"),
+            );
         }
         if !self.is_complete {
             return by_design(
@@ -258,12 +348,15 @@ impl<'a> Ending<'a> {
                     .map(|it| format!("the execution is {}", it.describe()));
                 result(
                     Survival::Fails,
-                    Vec::from_iter([impact, state, view.why.clone()].into_iter().flatten()).join(": "),
+                    Vec::from_iter([impact, state, view.why.clone()].into_iter().flatten())
+                        .join(": "),
                 )
             }
             (None, None) if outage.writer_of.is_some() => by_design(
                 Survival::Unknown,
-                format!("that loss makes {region} fail only if the application's own check notices it"),
+                format!(
+                    "that loss makes {region} fail only if the application's own check notices it"
+                ),
             ),
             (None, None)
                 if config.regions[outage.region]
@@ -277,9 +370,10 @@ impl<'a> Ending<'a> {
                     format!("the checks of {region} notice the loss only if their API survives it"),
                 )
             }
-            (None, None) => {
-                result(Survival::Fails, format!("no check of {region} would fail if it fell silent"))
-            }
+            (None, None) => result(
+                Survival::Fails,
+                format!("no check of {region} would fail if it fell silent"),
+            ),
             (None, Some(health)) if !triggers.any(|it| it.turns.contains(&health)) => by_design(
                 Survival::Fails,
                 format!("{region} turns {health}, which no trigger lists in `turns`"),

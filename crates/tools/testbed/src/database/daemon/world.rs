@@ -27,12 +27,17 @@ impl World {
             return;
         }
         let seconds = self.cluster.now;
-        let now = Now { mono: Mono(Duration::from_secs(seconds)), wall: wall(seconds) };
+        let now = Now {
+            mono: Mono(Duration::from_secs(seconds)),
+            wall: wall(seconds),
+        };
         let round = self.cluster.round();
         let memory = &mut self.daemon.memory;
         memory.log = WriterLog::hear(memory.log.take(), &round, now);
         if !self.daemon.op.redis {
-            memory.rewinds.hear(&self.daemon.op.addresses(), &round, now.wall);
+            memory
+                .rewinds
+                .hear(&self.daemon.op.addresses(), &round, now.wall);
         }
         let is_urgent = memory.rewinds.branches() != self.daemon.stored.rewinds.branches();
         self.witness();
@@ -41,11 +46,15 @@ impl World {
         }
     }
 
-    /// An operator checks the servers that an alert calls diverged, and confirms those that have the writer's data.
+    /// An operator checks the servers that an alert calls diverged, and confirms those that have
+    /// the writer's data.
     pub fn confirm_standbys(&mut self, writer: usize) {
         let cluster = &self.cluster;
         let servers = self.daemon.op.addresses();
-        for at in cluster.all().filter(|at| cluster.has_prefix_of(*at, writer)) {
+        for at in cluster
+            .all()
+            .filter(|at| cluster.has_prefix_of(*at, writer))
+        {
             let rewinds = &mut self.daemon.memory.rewinds;
             if rewinds.branches().differ(&servers[at], &servers[writer]) {
                 rewinds.settle(&servers, &servers[at], &servers[writer], wall(cluster.now));
@@ -56,7 +65,12 @@ impl World {
     }
 
     pub fn is_changing_roles(&self) -> bool {
-        self.daemon.is_calling || self.daemon.execution.as_ref().is_some_and(|it| it.asked.is_none())
+        self.daemon.is_calling
+            || self
+                .daemon
+                .execution
+                .as_ref()
+                .is_some_and(|it| it.asked.is_none())
     }
 
     fn assess(&self) -> Assessment {
@@ -75,9 +89,17 @@ impl World {
         };
         databases::assess(&databases::KnownRoles {
             servers: servers.collect(),
-            successor: daemon.promotion.map(|(at, _)| Successor { servers: vec![at], has_token: true }),
-            routes: vec![Route { service: "shop".to_owned(), region: format!("r{}", daemon.dns) }],
-            hidden_writer: cluster.all().any(|at| cluster.probed_role(at) == NodeRole::Silent)
+            successor: daemon.promotion.map(|(at, _)| Successor {
+                servers: vec![at],
+                has_token: true,
+            }),
+            routes: vec![Route {
+                service: "shop".to_owned(),
+                region: format!("r{}", daemon.dns),
+            }],
+            hidden_writer: cluster
+                .all()
+                .any(|at| cluster.probed_role(at) == NodeRole::Silent)
                 && cluster.all().any(hears_absent),
             spanning_patroni: false,
             has_provider: daemon.op.provider.is_some(),
@@ -97,33 +119,53 @@ impl World {
         self.check_alerts(&assessment);
         let daemon = &mut self.daemon;
         let now = self.cluster.now;
-        daemon.superseded_since = assessment.superseded.then(|| daemon.superseded_since.unwrap_or(now));
-        let Some((successor, token)) = daemon.promotion else { return };
+        daemon.superseded_since = assessment
+            .superseded
+            .then(|| daemon.superseded_since.unwrap_or(now));
+        let Some((successor, token)) = daemon.promotion else {
+            return;
+        };
         for at in assessment.restore {
-            let fence = OwedFence { undone: true, promotion: Some(token), ..OwedFence::default() };
-            let owed = daemon.op_for(successor).fence_of(&daemon.op.nodes[at], fence);
+            let fence = OwedFence {
+                undone: true,
+                promotion: Some(token),
+                ..OwedFence::default()
+            };
+            let owed = daemon
+                .op_for(successor)
+                .fence_of(&daemon.op.nodes[at], fence);
             owed.op
                 .database()
                 .into_iter()
                 .for_each(|op| daemon.owe(op.clone(), self.truth.execution_of(token)));
         }
-        if daemon.superseded_since.is_some_and(|since| now - since >= SUPERSEDED_AFTER) {
+        if daemon
+            .superseded_since
+            .is_some_and(|since| now - since >= SUPERSEDED_AFTER)
+        {
             daemon.promotion = None;
             trace!(self, "the recorded promotion is superseded");
             self.note_superseded();
         }
     }
 
-    /// Starts an execution in place of any other. `readers`: regions of `reader` stages before and after the promotion.
+    /// Starts an execution in place of any other. `readers`: regions of `reader` stages before and
+    /// after the promotion.
     pub fn begin(&mut self, target: usize, readers: [Option<usize>; 2]) {
         let reader = |region: Option<usize>| region.map(|region| (DatabaseRole::Reader, region));
         let writer = Some((DatabaseRole::Writer, self.cluster.servers[target].region));
         let id = self.daemon.next_token().index;
-        trace!(self, "execution e{id} moves the writer to s{target}, with reader stages in {readers:?}");
+        trace!(
+            self,
+            "execution e{id} moves the writer to s{target}, with reader stages in {readers:?}"
+        );
         self.daemon.execution = Some(Execution {
             id,
             target,
-            stages: [reader(readers[0]), writer, reader(readers[1])].into_iter().flatten().collect(),
+            stages: [reader(readers[0]), writer, reader(readers[1])]
+                .into_iter()
+                .flatten()
+                .collect(),
             act: Act::Apply,
             planned_log: self.daemon.memory.log.clone(),
             approved: Vec::new(),
@@ -143,10 +185,15 @@ impl World {
     /// Makes the next call of the execution. Returns whether its stage is done.
     pub fn advance(&mut self) -> bool {
         let is_ready = |execution: &Execution| self.daemon.is_running && execution.asked.is_none();
-        let Some(mut execution) = self.daemon.execution.clone().filter(is_ready) else { return false };
+        let Some(mut execution) = self.daemon.execution.clone().filter(is_ready) else {
+            return false;
+        };
         let (role, region) = execution.stages[0];
-        let mut op =
-            DatabaseOp { role, region: format!("r{region}"), ..self.daemon.op_for(execution.target) };
+        let mut op = DatabaseOp {
+            role,
+            region: format!("r{region}"),
+            ..self.daemon.op_for(execution.target)
+        };
         op.writer_log = match (op.writer_log.take(), &execution.planned_log) {
             (Some(log), Some(planned)) => Some(Box::new(log.or_further(planned))),
             (log, planned) => log.or(planned.clone().map(Box::new)),
@@ -182,13 +229,22 @@ impl World {
         for mut obligation in std::mem::take(&mut self.daemon.obligations) {
             let is_undone = obligation.op.owed.as_ref().is_some_and(|owed| owed.undone);
             let promoted = self.daemon.promotion.map(|(_, token)| token);
-            let is_current = obligation.op.owed.as_ref().is_some_and(|owed| owed.promotion == promoted);
+            let is_current = obligation
+                .op
+                .owed
+                .as_ref()
+                .is_some_and(|owed| owed.promotion == promoted);
             if is_undone && !is_current {
                 continue;
             }
             let may_call = self.daemon.is_running && (!is_undone || self.assess().may_restore);
-            if may_call && (self.cluster.answers(obligation.server) || self.cluster.has_operator()) {
-                let op = DatabaseOp { promoted, context: self.daemon.context(), ..obligation.op.clone() };
+            if may_call && (self.cluster.answers(obligation.server) || self.cluster.has_operator())
+            {
+                let op = DatabaseOp {
+                    promoted,
+                    context: self.daemon.context(),
+                    ..obligation.op.clone()
+                };
                 let end = self.call(op, obligation.act, obligation.key.clone(), Vec::new());
                 obligation.act = next_act(obligation.act, &end);
                 if matches!(end, End::Applied { .. }) {
@@ -206,11 +262,16 @@ impl World {
         for server in &mut self.cluster.servers {
             server.lock.take_if(|holder| *holder == Holder::Move);
         }
-        if self.daemon.is_running { end } else { End::Unknown }
+        if self.daemon.is_running {
+            end
+        } else {
+            End::Unknown
+        }
     }
 }
 
-/// After an unknown outcome the daemon observes, until the agent says whether the change has happened.
+/// After an unknown outcome the daemon observes, until the agent says whether the change has
+/// happened.
 fn next_act(act: Act, end: &End) -> Act {
     match end {
         End::Unknown => Act::Observe,

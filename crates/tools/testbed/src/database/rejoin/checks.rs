@@ -34,9 +34,13 @@ impl Run {
 
     /// A writer that is stopped stays the writer until a promotion replaces it.
     pub fn check_detach(&self, world: &mut World) {
-        let [own, writers] = [self.at, self.writer].map(|at| promotion_in(&world.cluster.servers[at]));
+        let [own, writers] =
+            [self.at, self.writer].map(|at| promotion_in(&world.cluster.servers[at]));
         if self.op.promoted == Some(own) && own > writers && !self.has_writer_restarted(world) {
-            world.violate(format!("rule 7: s{} has the last promotion, and is made a standby", self.at));
+            world.violate(format!(
+                "rule 7: s{} has the last promotion, and is made a standby",
+                self.at
+            ));
         }
     }
 
@@ -44,35 +48,54 @@ impl Run {
     pub fn check_fetch(&self, world: &mut World, method: Method) {
         let [own, writers] = [self.at, self.writer].map(|at| &world.cluster.servers[at].log);
         let is_right = matches!(claimed(own, writers), Some(Kinship::ForkedAt(fork)) if equal_until(own, writers) >= fork);
-        let has_changed =
-            self.has_writer_restarted(world) || world.cluster.servers[self.at].starts != self.starts[self.at];
+        let has_changed = self.has_writer_restarted(world)
+            || world.cluster.servers[self.at].starts != self.starts[self.at];
         if method == Method::Rewind
             && !is_right
             && !has_changed
             && !world.cluster.servers[self.at].is_running()
         {
-            world.violate(format!("rule 9: a rewind leaves data in s{} that the writer never had", self.at));
+            world.violate(format!(
+                "rule 9: a rewind leaves data in s{} that the writer never had",
+                self.at
+            ));
         }
     }
 
     pub fn check_install(&self, world: &mut World, plan: Replacement, new: &Log) {
         let at = self.at;
-        world.reach(if plan.method == Method::Rewind { "rejoin: rewind" } else { "rejoin: copy" });
-        let lost = numbers(world.cluster.servers[at].commits() & !new.end().commits & !self.writers_commits);
+        world.reach(if plan.method == Method::Rewind {
+            "rejoin: rewind"
+        } else {
+            "rejoin: copy"
+        });
+        let lost = numbers(
+            world.cluster.servers[at].commits() & !new.end().commits & !self.writers_commits,
+        );
         if lost.is_empty() {
             return;
         }
         world.reach("rejoin: commits saved");
         let covers = |hazard: &Hazard| matches!(hazard, Hazard::Discards { commits, .. } if commits.is_none_or(|most| most >= lost.len() as u64));
-        // Unknowable: that two logs differ under one timeline number, once the log file to compare is gone. The data is
-        // saved for that reason.
+        // Unknowable: that two logs differ under one timeline number, once the log file to compare
+        // is gone. The data is saved for that reason.
         let is_unknowable = self.lineage == Lineage::Unknown;
         if plan.inventory().is_empty() {
-            world.violate(format!("rule 8: the commits {lost:?} of s{at} are in a copy that expires"));
-        } else if self.policy == LostCommits::Ask && !self.approved.iter().any(covers) && !is_unknowable {
-            world.violate(format!("rule 8: the commits {lost:?} of s{at} are given up without an approval"));
+            world.violate(format!(
+                "rule 8: the commits {lost:?} of s{at} are in a copy that expires"
+            ));
+        } else if self.policy == LostCommits::Ask
+            && !self.approved.iter().any(covers)
+            && !is_unknowable
+        {
+            world.violate(format!(
+                "rule 8: the commits {lost:?} of s{at} are given up without an approval"
+            ));
         } else if plan.lost.exact && plan.lost.transactions < lost.len() as u64 && !is_unknowable {
-            world.violate(format!("rule 8: the commits {lost:?} of s{at} are counted as {:?}", plan.lost));
+            world.violate(format!(
+                "rule 8: the commits {lost:?} of s{at} are counted as {:?}",
+                plan.lost
+            ));
         }
     }
 
@@ -80,12 +103,18 @@ impl Run {
         let writer = self.writer;
         let [own, writers] = [at, writer].map(|at| &world.cluster.servers[at]);
         // Unknowable: what the writer has lost in a restart after the server began to follow it.
-        if self.reached.is_some_and(|(.., starts)| starts != writers.starts) {
+        if self
+            .reached
+            .is_some_and(|(.., starts)| starts != writers.starts)
+        {
             return;
         }
-        // Unknowable: that a standby which has just connected has other entries up to the same position.
+        // Unknowable: that a standby which has just connected has other entries up to the same
+        // position.
         if !world.cluster.has_prefix_of(at, writer) && own.position() != writers.position() {
-            world.violate(format!("rule 9: s{at} is reported to follow s{writer}, and has other data"));
+            world.violate(format!(
+                "rule 9: s{at} is reported to follow s{writer}, and has other data"
+            ));
         } else if let Some((_, commits, _)) = self.reached.filter(|(of, ..)| *of == writer)
             && world.cluster.has_prefix_of(at, writer)
             && commits & writers.commits() & !own.applied().commits != 0

@@ -1,4 +1,5 @@
-//! Disturbs a rejoin before each of its steps in turn. Random faults rarely hit the one step at which they matter.
+//! Disturbs a rejoin before each of its steps in turn. Random faults rarely hit the one step at
+//! which they matter.
 
 use pointsman_workflow::LostCommits;
 
@@ -12,14 +13,16 @@ enum Disturbance {
     PrivilegedCommit,
     /// The server restarts, which ends the rejoin's lock, and a workflow moves the writer to it.
     Move,
-    /// An operator starts and promotes the server, applications commit, and the operator stops it again.
+    /// An operator starts and promotes the server, applications commit, and the operator stops it
+    /// again.
     BriefPromotion,
     /// The agent dies, the host reboots, and the stage is retried.
     Reboot,
 }
 
 impl World {
-    /// Returns the first copy of the world in which a disturbed rejoin of this server breaks a rule.
+    /// Returns the first copy of the world in which a disturbed rejoin of this server breaks a
+    /// rule.
     pub fn disturb_rejoin(&self, at: usize) -> Option<Self> {
         use Disturbance::*;
         let mut world = self.clone();
@@ -54,17 +57,24 @@ impl World {
         trace!(self, "{disturbance:?} at s{at}");
         let server = &mut self.cluster.servers[at];
         match disturbance {
-            Disturbance::PrivilegedCommit if server.is_running() && server.is_primary() => self.commit(at),
+            Disturbance::PrivilegedCommit if server.is_running() && server.is_primary() => {
+                self.commit(at)
+            }
             Disturbance::PrivilegedCommit => {}
             Disturbance::Move => {
                 server.stop(Power::Stopped);
                 self.cluster.start(at);
-                // The agent is held up meanwhile. The rules allow this move only once the writer is lost.
+                // The agent is held up meanwhile. The rules allow this move only once the writer is
+                // lost.
                 let rejoins = std::mem::take(&mut self.rejoins);
                 let writers = self.cluster.writers();
-                writers.iter().for_each(|writer| self.cluster.servers[*writer].stop(Power::Stopped));
+                writers
+                    .iter()
+                    .for_each(|writer| self.cluster.servers[*writer].stop(Power::Stopped));
                 self.move_to(at, true);
-                writers.iter().for_each(|writer| self.cluster.start(*writer));
+                writers
+                    .iter()
+                    .for_each(|writer| self.cluster.start(*writer));
                 self.rejoins = rejoins;
             }
             Disturbance::BriefPromotion => {
@@ -81,11 +91,14 @@ impl World {
                 self.cancel_rejoins();
                 self.cluster.start(at);
                 let [writer] = self.cluster.writers()[..] else {
-                    return self
-                        .violate(format!("rule 9: s{at} starts as a writer after an interrupted rejoin"));
+                    return self.violate(format!(
+                        "rule 9: s{at} starts as a writer after an interrupted rejoin"
+                    ));
                 };
                 if !self.rejoin(at, writer, false) {
-                    self.violate(format!("expected that an interrupted rejoin of s{at} continues"));
+                    self.violate(format!(
+                        "expected that an interrupted rejoin of s{at} continues"
+                    ));
                 }
             }
         }

@@ -1,4 +1,5 @@
-//! Compares two PostgreSQL logs as the agent does: by their history files, and then by their content.
+//! Compares two PostgreSQL logs as the agent does: by their history files, and then by their
+//! content.
 
 use pointsman_promotion::rejoin::Lineage;
 use pointsman_promotion::{Kinship, Timelines, lsn};
@@ -6,8 +7,15 @@ use pointsman_promotion::{Kinship, Timelines, lsn};
 use crate::database::log::{Change, Log};
 
 fn timelines(log: &Log) -> Option<Timelines> {
-    let forks = (0..log.len()).filter(|entry| matches!(log.entries()[*entry].change, Change::Timeline));
-    let line = |entry: usize| format!("{}\t{}\n", 1 + log.after(entry).forks, lsn(log.after(entry).position));
+    let forks =
+        (0..log.len()).filter(|entry| matches!(log.entries()[*entry].change, Change::Timeline));
+    let line = |entry: usize| {
+        format!(
+            "{}\t{}\n",
+            1 + log.after(entry).forks,
+            lsn(log.after(entry).position)
+        )
+    };
     Timelines::parse(1 + log.end().forks, &forks.map(line).collect::<String>())
 }
 
@@ -23,7 +31,9 @@ pub(super) fn equal_until(own: &Log, writers: &Log) -> u64 {
 
 /// `is_recycled`: the log file to compare is gone.
 pub(super) fn lineage(own: &Log, writers: &Log, is_recycled: bool) -> Lineage {
-    let Some(kinship) = claimed(own, writers) else { return Lineage::Differs };
+    let Some(kinship) = claimed(own, writers) else {
+        return Lineage::Differs;
+    };
     let shared = match kinship {
         Kinship::Same => own.end().position,
         Kinship::ForkedAt(fork) => own.end().position.min(fork),

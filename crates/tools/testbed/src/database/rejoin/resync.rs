@@ -1,6 +1,8 @@
-//! One attempt to rejoin a region of Valkey servers, as in `agent::database::redis::rejoin`, and what it must never do.
+//! One attempt to rejoin a region of Valkey servers, as in `agent::database::redis::rejoin`, and
+//! what it must never do.
 //!
-//! The daemon runs it, so it sees what the daemon sees and ends with the daemon. A move takes its locks away.
+//! The daemon runs it, so it sees what the daemon sees and ends with the daemon. A move takes its
+//! locks away.
 
 use pointsman_promotion::rejoin::Turn;
 use pointsman_promotion::resync::{self, Change, Known, Step};
@@ -13,14 +15,23 @@ use crate::database::observe::{address, wall};
 use crate::database::server::Holder;
 use crate::database::truth::numbers;
 
-pub(super) const VALKEY: Procedure<Step> =
-    Procedure { course: |run| &mut run.resync.course, decide: Run::survey, perform: Run::resynchronise };
+pub(super) const VALKEY: Procedure<Step> = Procedure {
+    course: |run| &mut run.resync.course,
+    decide: Run::survey,
+    perform: Run::resynchronise,
+};
 
 impl Run {
-    fn resynchronise(&mut self, world: &mut World, step: Step) -> Result<Option<Turn<Step>>, Ended> {
+    fn resynchronise(
+        &mut self,
+        world: &mut World,
+        step: Step,
+    ) -> Result<Option<Turn<Step>>, Ended> {
         match step {
             _ if !world.daemon.is_running => return Err(Ended::Killed),
-            Step::Lock(at) if !world.cluster.answers(at) || world.cluster.servers[at].lock.is_some() => {
+            Step::Lock(at)
+                if !world.cluster.answers(at) || world.cluster.servers[at].lock.is_some() =>
+            {
                 return Err(Ended::Refused);
             }
             Step::Lock(at) => world.cluster.servers[at].lock = Some(Holder::Rejoin),
@@ -37,7 +48,10 @@ impl Run {
         let observe = |at: usize| {
             if cluster.answers(at) {
                 let busy = cluster.servers[at].lock == Some(Holder::Move);
-                Server::Answers(ReportedState { busy, ..cluster.state(at) })
+                Server::Answers(ReportedState {
+                    busy,
+                    ..cluster.state(at)
+                })
             } else {
                 cluster.absent()
             }
@@ -46,16 +60,36 @@ impl Run {
         self.starts = cluster.servers.iter().map(|server| server.starts).collect();
         let servers = cluster.servers.iter().enumerate();
         self.resync.seen = servers
-            .map(|(at, server)| cluster.answers(at).then(|| (server.commits(), server.source)))
+            .map(|(at, server)| {
+                cluster
+                    .answers(at)
+                    .then(|| (server.commits(), server.source))
+            })
             .collect();
-        let sources: Vec<_> =
-            self.resync.seen.iter().map(|seen| seen.and_then(|(_, source)| source)).collect();
-        let locked: Vec<usize> =
-            cluster.all().filter(|at| cluster.servers[*at].lock == Some(Holder::Rejoin)).collect();
-        let known = Known { sources: &sources, saved: &self.resync.saved, locked: &locked, copying: &[] };
+        let sources: Vec<_> = self
+            .resync
+            .seen
+            .iter()
+            .map(|seen| seen.and_then(|(_, source)| source))
+            .collect();
+        let locked: Vec<usize> = cluster
+            .all()
+            .filter(|at| cluster.servers[*at].lock == Some(Holder::Rejoin))
+            .collect();
+        let known = Known {
+            sources: &sources,
+            saved: &self.resync.saved,
+            locked: &locked,
+            copying: &[],
+        };
         let done = self.resync.course.done();
         let mut goal = self.goal;
-        let turn = resync::assess(&self.snapshot, &self.request(), (known, self.policy), (done, &mut goal));
+        let turn = resync::assess(
+            &self.snapshot,
+            &self.request(),
+            (known, self.policy),
+            (done, &mut goal),
+        );
         self.goal = goal;
         let (writer, next) = turn.map_err(|verdict| self.ended_by(world, verdict))?;
         self.writer = writer;
@@ -66,11 +100,14 @@ impl Run {
     fn change(&mut self, world: &mut World, at: usize, change: Change) -> Result<(), Ended> {
         let cluster = &world.cluster;
         let writer = self.writer;
-        let has_session = |at: usize| cluster.answers(at) && cluster.servers[at].starts == self.starts[at];
+        let has_session =
+            |at: usize| cluster.answers(at) && cluster.servers[at].starts == self.starts[at];
         let is_locked = has_session(at) && cluster.servers[at].lock == Some(Holder::Rejoin);
-        // Unknowable: a promotion by hand in the moment between two commands. The attempt ends instead.
+        // Unknowable: a promotion by hand in the moment between two commands. The attempt ends
+        // instead.
         let is_opened = cluster.servers[at].is_open();
-        if !is_locked || is_opened || !has_session(writer) || cluster.servers[writer].lock.is_some() {
+        if !is_locked || is_opened || !has_session(writer) || cluster.servers[writer].lock.is_some()
+        {
             world.reach("resync: interrupted");
             return Err(Ended::Refused);
         }
@@ -95,13 +132,18 @@ impl Run {
         Ok(())
     }
 
-    /// Rule 8, for the server and for all that replicate through it. Unknowable: what a server that does not answer has
-    /// and follows, and what has arrived since the last observation.
+    /// Rule 8, for the server and for all that replicate through it. Unknowable: what a server that
+    /// does not answer has and follows, and what has arrived since the last observation.
     fn check_resync(&self, world: &mut World, at: usize, change: Change) {
         let Resync { seen, in_files, .. } = &self.resync;
         let lost = |at: usize| seen[at].map_or(0, |(commits, _)| commits & !self.writers_commits);
-        let chain = |from: usize| std::iter::successors(Some(from), |at| seen[*at]?.1).take(seen.len());
-        for other in world.cluster.all().filter(|other| chain(*other).any(|source| source == at)) {
+        let chain =
+            |from: usize| std::iter::successors(Some(from), |at| seen[*at]?.1).take(seen.len());
+        for other in world
+            .cluster
+            .all()
+            .filter(|other| chain(*other).any(|source| source == at))
+        {
             let unsaved = numbers(lost(other) & !in_files);
             if !unsaved.is_empty() {
                 world.violate(format!(
@@ -113,11 +155,13 @@ impl Run {
             return;
         }
         world.reach("resync: commits saved");
-        let covers =
-            |hazard: &Hazard| matches!(hazard, Hazard::Discards { server, .. } if *server == address(at));
+        let covers = |hazard: &Hazard| matches!(hazard, Hazard::Discards { server, .. } if *server == address(at));
         if self.policy == LostCommits::Ask && !self.approved.iter().any(covers) {
-            world.violate(format!("rule 8: commits of s{at} are given up without an approval"));
-        } else if matches!(change, Change::Replace(Some(bytes)) if bytes < world.truth.size(lost(at))) {
+            world.violate(format!(
+                "rule 8: commits of s{at} are given up without an approval"
+            ));
+        } else if matches!(change, Change::Replace(Some(bytes)) if bytes < world.truth.size(lost(at)))
+        {
             world.violate(format!(
                 "rule 8: the commits {:?} of s{at} are counted as {change:?}",
                 numbers(lost(at))

@@ -19,7 +19,8 @@ use crate::database::steps::count_by_ids;
 
 /// How many steps an attempt may perform.
 const STEPS_MAX: usize = 24;
-/// The course's clock runs faster than the model's, so that a wait stalls after this many observations.
+/// The course's clock runs faster than the model's, so that a wait stalls after this many
+/// observations.
 const OBSERVATIONS_PER_STALL: u32 = 8;
 
 /// How an attempt has ended.
@@ -40,8 +41,11 @@ pub(super) struct Procedure<S> {
 
 type Perform<S> = fn(&mut Run, &mut World, S) -> Result<Option<Turn<S>>, Ended>;
 
-const POSTGRES: Procedure<Step> =
-    Procedure { course: |run| &mut run.course, decide: Run::decide, perform: Run::perform_and_check };
+const POSTGRES: Procedure<Step> = Procedure {
+    course: |run| &mut run.course,
+    decide: Run::decide,
+    perform: Run::perform_and_check,
+};
 
 #[derive(Clone)]
 pub(super) struct Run {
@@ -52,7 +56,8 @@ pub(super) struct Run {
     pub approved: Vec<Hazard>,
     pub snapshot: Snapshot,
     pub writer: usize,
-    /// How often each server had been stopped at the last observation, or when the agent stopped its own.
+    /// How often each server had been stopped at the last observation, or when the agent stopped
+    /// its own.
     pub starts: Vec<u32>,
     /// The commits that the writer had at the last observation.
     pub writers_commits: Commits,
@@ -69,7 +74,13 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub fn new(at: usize, op: DatabaseOp, token: Token, policy: LostCommits, approved: Vec<Hazard>) -> Self {
+    pub fn new(
+        at: usize,
+        op: DatabaseOp,
+        token: Token,
+        policy: LostCommits,
+        approved: Vec<Hazard>,
+    ) -> Self {
         Self {
             at,
             op,
@@ -129,15 +140,23 @@ impl Run {
             Action::Observe => {
                 let turn = (of.decide)(self, world)?;
                 let now = self.clock;
-                trace!(world, "rejoin of s{} with s{}: {turn:?}{}", self.at, self.writer, world.cluster);
+                trace!(
+                    world,
+                    "rejoin of s{} with s{}: {turn:?}{}", self.at, self.writer, world.cluster
+                );
                 let writer = &world.cluster.servers[self.writer];
                 if self.goal.is_some() {
-                    self.reached.get_or_insert((self.writer, writer.commits(), writer.starts));
+                    self.reached
+                        .get_or_insert((self.writer, writer.commits(), writer.starts));
                 }
                 let is_done = matches!(turn, Turn::Done);
                 (of.course)(self).observed(turn, now);
                 // The checks are about the moment of the last observation.
-                return if is_done { self.advance(world, of) } else { Ok(()) };
+                return if is_done {
+                    self.advance(world, of)
+                } else {
+                    Ok(())
+                };
             }
             Action::Perform(step) => {
                 trace!(world, "rejoin of s{}: {step:?}", self.at);
@@ -152,13 +171,19 @@ impl Run {
             Action::GiveUp(_) => return Err(Ended::Refused),
             Action::Finish => {
                 let is_regional = world.cluster.product == Product::Valkey;
-                world.reach(if is_regional { "resync: done" } else { "rejoin: done" });
+                world.reach(if is_regional {
+                    "resync: done"
+                } else {
+                    "rejoin: done"
+                });
                 let targets = if is_regional {
                     resync::targets(&self.snapshot, &self.request())
                 } else {
                     vec![self.at]
                 };
-                targets.into_iter().for_each(|at| self.check_done(world, at));
+                targets
+                    .into_iter()
+                    .for_each(|at| self.check_done(world, at));
                 return Err(Ended::Done);
             }
         }
@@ -175,12 +200,23 @@ impl Run {
         let cluster = &world.cluster;
         let observe = |at: usize| {
             let server = &cluster.servers[at];
-            let mut state = ReportedState { busy: server.lock == Some(Holder::Move), ..cluster.state(at) };
+            let mut state = ReportedState {
+                busy: server.lock == Some(Holder::Move),
+                ..cluster.state(at)
+            };
             // A standby that has diverged connects again and again, until its source or it notices.
-            if connects_briefly && server.source.is_some_and(|source| self.reaches(world, source)) {
+            if connects_briefly
+                && server
+                    .source
+                    .is_some_and(|source| self.reaches(world, source))
+            {
                 state.stream.get_or_insert_with(|| cluster.stream(at, None));
             }
-            if self.reaches(world, at) { Server::Answers(state) } else { cluster.absent() }
+            if self.reaches(world, at) {
+                Server::Answers(state)
+            } else {
+                cluster.absent()
+            }
         };
         self.snapshot = Snapshot::new(cluster.all().map(observe).collect(), wall(cluster.now));
         rejoin::source(&self.snapshot, &self.request(), self.at)
@@ -199,7 +235,12 @@ impl Run {
 
     fn decide(&mut self, world: &mut World) -> Result<Turn<Step>, Ended> {
         self.writer = self.observe(world)?;
-        self.starts = world.cluster.servers.iter().map(|server| server.starts).collect();
+        self.starts = world
+            .cluster
+            .servers
+            .iter()
+            .map(|server| server.starts)
+            .collect();
         let server = &world.cluster.servers[self.at];
         let writer = &world.cluster.servers[self.writer];
         self.writers_commits = writer.commits();
@@ -209,11 +250,21 @@ impl Run {
             (false, true) => Installation::StoppedPrimary,
         };
         let is_locked = server.lock == Some(Holder::Rejoin);
-        let facts = Facts { installation, is_locked, is_delayed: false, is_awaited: false };
+        let facts = Facts {
+            installation,
+            is_locked,
+            is_delayed: false,
+            is_awaited: false,
+        };
         let mut goal = self.goal;
         let servers = (self.at, self.writer);
-        let turn =
-            wal::assess(&self.snapshot, &self.request(), servers, facts, (self.course.done(), &mut goal));
+        let turn = wal::assess(
+            &self.snapshot,
+            &self.request(),
+            servers,
+            facts,
+            (self.course.done(), &mut goal),
+        );
         self.goal = goal;
         if installation == Installation::StoppedPrimary {
             world.reach("rejoin: a stopped primary is detached");
@@ -221,7 +272,11 @@ impl Run {
         Ok(turn)
     }
 
-    fn perform_and_check(&mut self, world: &mut World, step: Step) -> Result<Option<Turn<Step>>, Ended> {
+    fn perform_and_check(
+        &mut self,
+        world: &mut World,
+        step: Step,
+    ) -> Result<Option<Turn<Step>>, Ended> {
         let accepted_writes = world.cluster.servers[self.at].accepts_writes();
         let result = self.perform(world, step);
         self.check_role(world, step, accepted_writes);
@@ -232,11 +287,16 @@ impl Run {
         let at = self.at;
         let server = &world.cluster.servers[self.at];
         let is_locked = server.lock == Some(Holder::Rejoin);
-        // Unknowable: a start in the moment between two commands of the agent. The attempt ends instead.
+        // Unknowable: a start in the moment between two commands of the agent. The attempt ends
+        // instead.
         let is_untouched = !server.is_running() && server.starts == self.starts[at];
         match step {
-            Step::Lock if server.lock == Some(Holder::Move) => return Ok(Some(Turn::wait(String::new()))),
-            Step::Lock if server.is_running() => world.cluster.servers[at].lock = Some(Holder::Rejoin),
+            Step::Lock if server.lock == Some(Holder::Move) => {
+                return Ok(Some(Turn::wait(String::new())));
+            }
+            Step::Lock if server.is_running() => {
+                world.cluster.servers[at].lock = Some(Holder::Rejoin)
+            }
             Step::Compare if is_locked && self.reaches(world, self.writer) => {
                 return self.compare(world).map(Some);
             }
@@ -304,14 +364,23 @@ impl Run {
         };
         let servers = (self.at, self.writer);
         let done = self.course.done();
-        let turn =
-            wal::after_comparison(&self.snapshot, &self.request(), servers, (comparison, self.policy), done);
+        let turn = wal::after_comparison(
+            &self.snapshot,
+            &self.request(),
+            servers,
+            (comparison, self.policy),
+            done,
+        );
         trace!(world, "rejoin of s{}: {comparison:?}: {turn:?}", self.at);
         turn.map_err(|verdict| self.ended_by(world, verdict))
     }
 
     fn recheck(&mut self, world: &mut World) -> Result<(), Ended> {
-        let history = |run: &Self| run.snapshot.state(run.writer).map(|it| (it.timeline(), it.promotion()));
+        let history = |run: &Self| {
+            run.snapshot
+                .state(run.writer)
+                .map(|it| (it.timeline(), it.promotion()))
+        };
         let before = history(self);
         if self.observe(world)? == self.writer && history(self) == before {
             Ok(())

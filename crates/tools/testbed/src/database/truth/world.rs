@@ -32,13 +32,21 @@ impl Glimpse {
 impl Sight {
     /// `witnessed`: what the daemon knew when it made the call.
     pub fn take(world: &World, witnessed: Witnessed, answers: impl Fn(usize) -> bool) -> Self {
-        let servers: Vec<Glimpse> =
-            world.cluster.all().map(|at| Glimpse::of(world, at, answers(at))).collect();
+        let servers: Vec<Glimpse> = world
+            .cluster
+            .all()
+            .map(|at| Glimpse::of(world, at, answers(at)))
+            .collect();
 
-        // Unknowable: a promotion whose outcome the daemon never got, unless a server that answers has a record of its
-        // execution.
+        // Unknowable: a promotion whose outcome the daemon never got, unless a server that answers
+        // has a record of its execution.
         let has_trace = |promotion: &&Promotion| {
-            let answering = world.cluster.servers.iter().zip(&servers).filter(|(_, seen)| seen.answers);
+            let answering = world
+                .cluster
+                .servers
+                .iter()
+                .zip(&servers)
+                .filter(|(_, seen)| seen.answers);
             let mut records = answering.filter_map(|(server, _)| server.applied().record.as_ref());
             records.any(|record| execution_of(&record.key) == promotion.execution)
         };
@@ -46,8 +54,16 @@ impl Sight {
             let server = &world.cluster.servers[last.server];
             !last.is_completed && server.is_primary() && promotion_in(server) == last.token
         });
-        let writer = unrecorded.filter(has_trace).map(|last| last.server).or(witnessed.writer);
-        Self { servers, witnessed, writer, switches: world.daemon.switches }
+        let writer = unrecorded
+            .filter(has_trace)
+            .map(|last| last.server)
+            .or(witnessed.writer);
+        Self {
+            servers,
+            witnessed,
+            writer,
+            switches: world.daemon.switches,
+        }
     }
 }
 
@@ -62,7 +78,10 @@ impl World {
         let own = &self.cluster.servers[at].log;
         let size = own.entries().last().map_or(0, |entry| entry.size);
         self.truth.privileged |= Commits::from(!self.cluster.servers[at].is_open()) << number;
-        self.truth.commits.push(Commit { at: self.cluster.now, size });
+        self.truth.commits.push(Commit {
+            at: self.cluster.now,
+            size,
+        });
     }
 
     /// Records what a round of probes can show.
@@ -71,7 +90,9 @@ impl World {
         let witnessed = &mut self.daemon.memory.witnessed;
         let writers = cluster.writers();
         let previous = std::mem::replace(&mut witnessed.probed_at, cluster.now);
-        witnessed.blind.extend((cluster.now > previous + 1).then_some(previous..cluster.now));
+        witnessed
+            .blind
+            .extend((cluster.now > previous + 1).then_some(previous..cluster.now));
         for at in cluster.all().filter(|at| cluster.answers(*at)) {
             witnessed.is_open[at] = writers.contains(&at);
             witnessed.answered_at[at] = cluster.now;
@@ -80,33 +101,46 @@ impl World {
             let server = &cluster.servers[at];
             let entries = || server.log.entries().iter().map(|entry| entry.id);
             let resumed_at = cluster.resumed_at(at).unwrap_or(server.position());
-            let has_grown = witnessed.primaries[at].as_ref().is_some_and(|it| server.position() > it.1);
+            let has_grown = witnessed.primaries[at]
+                .as_ref()
+                .is_some_and(|it| server.position() > it.1);
             if let Some((timeline, position, had)) = witnessed.primaries[at].take()
                 && server.is_primary()
                 && (server.timeline(), resumed_at) < (timeline, position)
             {
-                let kept = had.iter().zip(entries()).take_while(|(had, has)| *had == has).count();
+                let kept = had
+                    .iter()
+                    .zip(entries())
+                    .take_while(|(had, has)| *had == has)
+                    .count();
                 witnessed.unused[at].extend(&had[kept..]);
             }
             if !server.is_primary() {
                 witnessed.unused[at].clear();
-            } else if !cluster.product.has_gtids() || has_grown || cluster.resumed_at(at).is_none() {
+            } else if !cluster.product.has_gtids() || has_grown || cluster.resumed_at(at).is_none()
+            {
                 witnessed.dropped.extend(witnessed.unused[at].drain(..));
             }
             if server.is_primary() {
                 witnessed.newest[at] = entries().fold(witnessed.newest[at], u32::max);
             }
-            witnessed.primaries[at] =
-                server.is_primary().then(|| (server.timeline(), server.position(), entries().collect()));
+            witnessed.primaries[at] = server
+                .is_primary()
+                .then(|| (server.timeline(), server.position(), entries().collect()));
         }
         for at in writers.iter().copied().filter(|at| cluster.answers(*at)) {
             let commits = cluster.servers[at].commits();
             if commits != witnessed.probes[at].1 {
-                witnessed.first_seen.push((cluster.now, commits & !witnessed.probes[at].1));
+                witnessed
+                    .first_seen
+                    .push((cluster.now, commits & !witnessed.probes[at].1));
             }
             witnessed.probes[at] = (cluster.now, commits);
             if writers.len() == 1 && witnessed.writer != Some(at) {
-                let recorded = self.daemon.promotion.map_or(Token::default(), |(_, token)| token);
+                let recorded = self
+                    .daemon
+                    .promotion
+                    .map_or(Token::default(), |(_, token)| token);
                 if promotion_in(&cluster.servers[at]) >= recorded {
                     witnessed.writer = Some(at);
                 }
@@ -133,9 +167,11 @@ impl World {
 }
 
 impl Attempt {
-    /// A replaced server that answers as a standby needs no fence. If it is promoted again, rule 6 applies.
+    /// A replaced server that answers as a standby needs no fence. If it is promoted again, rule 6
+    /// applies.
     pub fn note_standbys(&self, world: &mut World) {
-        let is_standby = |at: usize| self.sight.servers[at].answers && !self.sight.servers[at].is_primary;
+        let is_standby =
+            |at: usize| self.sight.servers[at].answers && !self.sight.servers[at].is_primary;
         for promotion in &mut world.truth.promotions {
             promotion.unfenced.retain(|at| !is_standby(*at));
         }
@@ -143,15 +179,18 @@ impl Attempt {
 
     pub fn note_promotion(&self, world: &mut World, server: usize) {
         let seen = &self.sight.servers;
-        // Unknowable: that a server is open which no probe has seen so, while the last writer answers or is demoted.
+        // Unknowable: that a server is open which no probe has seen so, while the last writer
+        // answers or is demoted.
         let is_demoted = |writer: usize| {
-            self.snapshot
-                .declarations
-                .get(writer)
-                .is_some_and(|it| it.as_ref().is_ok_and(|it| !it.is_primary() && !it.is_fenced()))
+            self.snapshot.declarations.get(writer).is_some_and(|it| {
+                it.as_ref()
+                    .is_ok_and(|it| !it.is_primary() && !it.is_fenced())
+            })
         };
-        let is_writer_known =
-            self.sight.writer.is_none_or(|writer| seen[writer].answers || is_demoted(writer));
+        let is_writer_known = self
+            .sight
+            .writer
+            .is_none_or(|writer| seen[writer].answers || is_demoted(writer));
         let is_hidden = |at: usize| !self.sight.witnessed.is_open[at] && is_writer_known;
         let may_write = |at: usize| seen[at].is_open && !seen[at].answers && !is_hidden(at);
 

@@ -29,7 +29,8 @@ pub struct Drain {
     pub cause_ended: Option<Timestamp>,
     /// The load at the start; `None` while it is unknown.
     pub baseline: Option<f64>,
-    /// How many seconds after the start the baseline was measured; `None` if it was known at the start.
+    /// How many seconds after the start the baseline was measured; `None` if it was known at the
+    /// start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline_delay: Option<f64>,
     /// The load of the other regions at the start.
@@ -114,7 +115,9 @@ impl Drain {
             cause_ended: None,
             baseline,
             baseline_delay: None,
-            others: others.map(|(other, reading)| ((*other).to_owned(), reading.value)).collect(),
+            others: others
+                .map(|(other, reading)| ((*other).to_owned(), reading.value))
+                .collect(),
             reached: Vec::new(),
             newest: None,
             estimated: false,
@@ -123,7 +126,8 @@ impl Drain {
         }
     }
 
-    /// How many percent of the baseline have left if the region has this load; `None` without a baseline.
+    /// How many percent of the baseline have left if the region has this load; `None` without a
+    /// baseline.
     pub fn percent_left_at(&self, load: f64) -> Option<f64> {
         let baseline = self.baseline?;
         Some(if baseline > 0.0 {
@@ -138,10 +142,14 @@ impl Drain {
     /// Uses the current loads. `health`: the last known health of the region.
     pub(super) fn advance(&mut self, loads: &Loads<'_>, health: Option<Health>, now: Timestamp) {
         let own = loads.get(self.region.as_str()).copied();
-        // The load of a dead region drops to zero although its clients have gone nowhere. An operator who drains a
-        // region asks only whether it is idle.
+        // The load of a dead region drops to zero although its clients have gone nowhere. An
+        // operator who drains a region asks only whether it is idle.
         let may_estimate = self.cause != DrainCause::Drained && health.is_some_and(Health::is_bad);
-        let own = if (may_estimate && health == Some(Health::Unreachable)) { None } else { own };
+        let own = if (may_estimate && health == Some(Health::Unreachable)) {
+            None
+        } else {
+            own
+        };
         // `region drain --wait` needs a baseline even after the time limit.
         let wants_baseline = match self.cause {
             DrainCause::Drained => true,
@@ -150,13 +158,21 @@ impl Drain {
         };
         if let (None, Some(reading), true) = (self.baseline, own, wants_baseline) {
             self.baseline = Some(reading.value);
-            self.baseline_delay = self.seconds_to(reading.age, now).filter(|delay| *delay > 0.0);
+            self.baseline_delay = self
+                .seconds_to(reading.age, now)
+                .filter(|delay| *delay > 0.0);
         }
         if self.ended.is_some() {
             return;
         }
-        if self.seconds_to(Duration::ZERO, now).is_some_and(|seconds| seconds > SPAN_MAX.as_secs_f64()) {
-            return self.end(DrainEnd::TimeLimit, self.began.checked_add(SPAN_MAX).unwrap_or(now));
+        if self
+            .seconds_to(Duration::ZERO, now)
+            .is_some_and(|seconds| seconds > SPAN_MAX.as_secs_f64())
+        {
+            return self.end(
+                DrainEnd::TimeLimit,
+                self.began.checked_add(SPAN_MAX).unwrap_or(now),
+            );
         }
         let baseline = match self.baseline {
             Some(baseline) if baseline > 0.0 => baseline,
@@ -164,38 +180,71 @@ impl Drain {
             None if self.cause == DrainCause::Lost => return self.end(DrainEnd::NoBaseline, now),
             None => return,
         };
-        let left = own.map(|own| Reading { value: baseline - own.value, ..own });
-        let left = left.or_else(|| if may_estimate { self.gain_of_others(loads) } else { None });
+        let left = own.map(|own| Reading {
+            value: baseline - own.value,
+            ..own
+        });
+        let left = left.or_else(|| {
+            if may_estimate {
+                self.gain_of_others(loads)
+            } else {
+                None
+            }
+        });
         self.unknown = left.is_none();
         let Some(left) = left else { return };
         // A sample from before the start says nothing about the drain.
-        let Some(seconds) = self.seconds_to(left.age, now).filter(|seconds| *seconds > 0.0) else { return };
+        let Some(seconds) = self
+            .seconds_to(left.age, now)
+            .filter(|seconds| *seconds > 0.0)
+        else {
+            return;
+        };
         self.estimated |= own.is_none();
-        self.record(Progress { percent: percent(left.value, baseline), seconds }, now);
+        self.record(
+            Progress {
+                percent: percent(left.value, baseline),
+                seconds,
+            },
+            now,
+        );
     }
 
     fn record(&mut self, progress: Progress, now: Timestamp) {
         let open = MILESTONES.into_iter().skip(self.reached.len());
         let passed = open.take_while(|milestone| progress.percent >= *milestone);
-        self.reached.extend(passed.map(|percent| Progress { percent, ..progress }));
+        self.reached.extend(passed.map(|percent| Progress {
+            percent,
+            ..progress
+        }));
         self.newest = Some(progress);
         if self.reached.len() >= MILESTONES.len() {
             self.end(DrainEnd::Complete, now);
         }
     }
 
-    /// The load that the other regions have gained, with the age of the newest sample; `None` if one is unknown.
+    /// The load that the other regions have gained, with the age of the newest sample; `None` if
+    /// one is unknown.
     fn gain_of_others(&self, loads: &Loads<'_>) -> Option<Reading> {
         let gains = self.others.iter().map(|(other, before)| {
-            loads.get(other.as_str()).map(|reading| Reading { value: reading.value - before, ..*reading })
+            loads.get(other.as_str()).map(|reading| Reading {
+                value: reading.value - before,
+                ..*reading
+            })
         });
         let gains = gains.collect::<Option<Vec<_>>>()?.into_iter();
-        gains.reduce(|sum, gain| Reading { value: sum.value + gain.value, age: sum.age.min(gain.age) })
+        gains.reduce(|sum, gain| Reading {
+            value: sum.value + gain.value,
+            age: sum.age.min(gain.age),
+        })
     }
 
-    /// The seconds from the start to a sample of this age; `None` if the sample is older than the start.
+    /// The seconds from the start to a sample of this age; `None` if the sample is older than the
+    /// start.
     fn seconds_to(&self, age: Duration, now: Timestamp) -> Option<f64> {
-        let span = Duration::try_from(now.duration_since(self.began)).ok()?.checked_sub(age)?;
+        let span = Duration::try_from(now.duration_since(self.began))
+            .ok()?
+            .checked_sub(age)?;
         Some(span.as_millis() as f64 / 1000.0)
     }
 

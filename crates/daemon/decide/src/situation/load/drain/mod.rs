@@ -1,6 +1,7 @@
 //! Measures how fast load leaves a region that is drained, lost or dialled away from.
 //!
-//! Each site measures alone, from what is in force there, so it does not matter which site received an order.
+//! Each site measures alone, from what is in force there, so it does not matter which site received
+//! an order.
 
 mod advance;
 mod drains;

@@ -13,18 +13,33 @@ const ESTIMATED: &str = "estimated from the load that the other regions gained";
 impl Drain {
     /// The figures for a report, as labels and values.
     pub fn figures(&self) -> Vec<(&'static str, String)> {
-        let labels = ["50 % of the load left", "90 % of the load left", "99 % of the load left"];
-        let times = self.reached.iter().map(|step| format!("after {}", span(step.seconds)));
+        let labels = [
+            "50 % of the load left",
+            "90 % of the load left",
+            "99 % of the load left",
+        ];
+        let times = self
+            .reached
+            .iter()
+            .map(|step| format!("after {}", span(step.seconds)));
         let mut figures = vec![("load at the start", self.start())];
         figures.extend(labels.into_iter().zip(times));
         figures.extend(self.rest().map(|rest| ("load that left", rest)));
-        figures.extend(self.estimated.then(|| ("these shares are", ESTIMATED.to_owned())));
+        figures.extend(
+            self.estimated
+                .then(|| ("these shares are", ESTIMATED.to_owned())),
+        );
         figures
     }
 
-    /// When 50, 90 and 99 % had left, such as `50 % after 35 s, 90 % after 9 min`; empty before the first.
+    /// When 50, 90 and 99 % had left, such as `50 % after 35 s, 90 % after 9 min`; empty before the
+    /// first.
     pub fn milestones(&self) -> String {
-        self.reached.iter().map(|step| progress(*step)).collect::<Vec<_>>().join(", ")
+        self.reached
+            .iter()
+            .map(|step| progress(*step))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     fn start(&self) -> String {
@@ -33,13 +48,18 @@ impl Drain {
         let when = match &self.cause {
             DrainCause::Drained => format!("when {region} was drained at {at}"),
             DrainCause::Lost => format!("when {region} was lost at {at}"),
-            DrainCause::Dialled(execution) => format!("when {execution} dialled away from {region} at {at}"),
+            DrainCause::Dialled(execution) => {
+                format!("when {execution} dialled away from {region} at {at}")
+            }
         };
         match (self.baseline.map(show_load), self.baseline_delay) {
             (None, _) => format!("unknown {when}"),
             (Some(load), None) => format!("{load} {when}"),
             (Some(load), Some(delay)) => {
-                format!("unknown {when}, so {load} counts, measured {} later", span(delay))
+                format!(
+                    "unknown {when}, so {load} counts, measured {} later",
+                    span(delay)
+                )
             }
         }
     }
@@ -70,7 +90,10 @@ impl Drain {
 impl fmt::Display for Drain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the load was {}", self.start())?;
-        let results = Some(self.milestones()).filter(|text| !text.is_empty()).into_iter().chain(self.rest());
+        let results = Some(self.milestones())
+            .filter(|text| !text.is_empty())
+            .into_iter()
+            .chain(self.rest());
         let results: Vec<_> = results.collect();
         if !results.is_empty() {
             write!(f, "; moved away: {}", results.join(", "))?;

@@ -1,4 +1,5 @@
-//! Counts shared versions at the leader, and publishes them at every site that has the same records.
+//! Counts shared versions at the leader, and publishes them at every site that has the same
+//! records.
 
 use std::sync::Arc;
 
@@ -13,12 +14,13 @@ use pointsman_update::{Format, Updates};
 use super::{SharedVersion, Together, joined};
 use crate::Event;
 use crate::zones::serials::{
-    Pending, PublishedVersions, SERIALS_RESERVED, VersionedZone, ZoneKeeper, change_counts, extended, key,
-    next_serial, serial_of, version_event, whole,
+    Pending, PublishedVersions, SERIALS_RESERVED, VersionedZone, ZoneKeeper, change_counts,
+    extended, key, next_serial, serial_of, version_event, whole,
 };
 
 impl Together {
-    /// Processes the zone's file, if it was reloaded, and the current records of services. Returns the digest of all.
+    /// Processes the zone's file, if it was reloaded, and the current records of services. Returns
+    /// the digest of all.
     fn take_in(&mut self, pending: Option<Pending>, dynamic: Vec<u8>) -> u64 {
         let (deleted, added) = difference(&self.dynamic, &dynamic);
         let same = pending.is_none() && deleted.is_empty() && added.is_empty();
@@ -42,12 +44,14 @@ impl Together {
 impl ZoneKeeper {
     /// At the leader, queues the new versions of zones.
     pub(crate) fn count_versions(&self, sites: &mut Sites, updates: &Updates, now: Now) {
-        for (key, version) in self.uncounted(|key| sites.value(StateKey::parse(key)), updates, now) {
+        for (key, version) in self.uncounted(|key| sites.value(StateKey::parse(key)), updates, now)
+        {
             sites.share(StateKey::parse(&key), Some(&version));
         }
     }
 
-    /// Applies the version that the sites share, or that they share none. `key`: the zone's state key.
+    /// Applies the version that the sites share, or that they share none. `key`: the zone's state
+    /// key.
     pub(crate) fn share(&mut self, key: String, version: Option<SharedVersion>) {
         let before = match version {
             Some(version) => self.shared.insert(key.clone(), version),
@@ -63,28 +67,34 @@ impl ZoneKeeper {
         self.moved || !self.shared_changed.is_empty()
     }
 
-    /// What the leader has to write: the next version of each zone whose records are not those of the newest one.
-    /// `newest`: the version that was handed to the store last, by the zone's state key. `updates`: all that were
-    /// accepted.
+    /// What the leader has to write: the next version of each zone whose records are not those of
+    /// the newest one. `newest`: the version that was handed to the store last, by the zone's state
+    /// key. `updates`: all that were accepted.
     pub(crate) fn uncounted(
         &self,
         newest: impl Fn(&str) -> Option<SharedVersion>,
         updates: &Updates,
         now: Now,
     ) -> Vec<(String, SharedVersion)> {
-        let disagreeing =
-            self.disagreeing.iter().filter_map(|zone| self.zones_by_number.get(usize::from(*zone)));
+        let disagreeing = self
+            .disagreeing
+            .iter()
+            .filter_map(|zone| self.zones_by_number.get(usize::from(*zone)));
         let next = disagreeing.filter_map(|versioned| {
             let key = key(&versioned.state.name);
             let digest = versioned.together.digest?;
-            let updates =
-                updates.get(versioned.state.name.as_wire()).filter(|zone| zone.format == Format::KeyPerSet);
+            let updates = updates
+                .get(versioned.state.name.as_wire())
+                .filter(|zone| zone.format == Format::KeyPerSet);
             let updates = updates.map(|zone| zone.serial);
-            let with_updates = |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
+            let with_updates =
+                |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
             let wanted = serial_of(&versioned.together.basis.soa).unwrap_or_default();
             let stored = newest(&key);
-            // A store that has lost its newest content must not bring back serials that were published.
-            let newest = stored.filter(|newest| !versioned.has_published_after(with_updates(newest.serial)));
+            // A store that has lost its newest content must not bring back serials that were
+            // published.
+            let newest =
+                stored.filter(|newest| !versioned.has_published_after(with_updates(newest.serial)));
             let is_current = |newest: SharedVersion| {
                 newest.digest == digest
                     && newest.is_reached_by(updates)
@@ -105,7 +115,14 @@ impl ZoneKeeper {
                     next_serial(versioned.policy, wanted, with_updates(last), now)
                 }
             };
-            Some((key, SharedVersion { serial, digest, updates }))
+            Some((
+                key,
+                SharedVersion {
+                    serial,
+                    digest,
+                    updates,
+                },
+            ))
         });
         next.collect()
     }
@@ -117,7 +134,8 @@ impl VersionedZone {
         self.published.digest != 0 && self.published.serial.is_newer_than(serial)
     }
 
-    /// Publishes the version that the sites share if this site has its records; returns whether anything has changed.
+    /// Publishes the version that the sites share if this site has its records; returns whether
+    /// anything has changed.
     pub(in crate::zones::serials) fn agree(
         &mut self,
         pending: Option<Pending>,
@@ -127,8 +145,10 @@ impl VersionedZone {
         let by_update = pending.as_ref().is_some_and(|pending| pending.by_update);
         let digest = self.together.take_in(pending, dynamic);
         let updates = self.together.basis.updates;
-        let with_updates = |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
-        let agreed = shared.filter(|version| version.digest == digest && version.is_reached_by(updates));
+        let with_updates =
+            |serial: Serial| updates.map_or(serial, |updates| serial.newest(updates));
+        let agreed =
+            shared.filter(|version| version.digest == digest && version.is_reached_by(updates));
         let agreed = agreed
             .map(|version| with_updates(version.serial))
             .filter(|serial| !self.has_published_after(*serial));
@@ -145,11 +165,16 @@ impl VersionedZone {
             let why = self.barred.clone().or(Some(why));
             // After a restart the state has the serial of the file.
             let serial = with_updates(self.state.serial);
-            let serial = if self.has_published_after(serial) { self.published.serial } else { serial };
+            let serial = if self.has_published_after(serial) {
+                self.published.serial
+            } else {
+                serial
+            };
             let is_news = self.state.withheld != why || self.state.serial != serial;
             let state = Arc::make_mut(&mut self.state);
             state.withheld = why;
-            // Answers show the serial of each update, although no server may fetch that version here.
+            // Answers show the serial of each update, although no server may fetch that version
+            // here.
             if state.serial != serial {
                 state.serial = serial;
                 state.soa = soa_with_serial(&state.soa, serial);
@@ -158,7 +183,9 @@ impl VersionedZone {
             return (is_news, None);
         };
         let old = Arc::clone(&self.state);
-        Arc::make_mut(&mut self.state).withheld.clone_from(&self.barred);
+        Arc::make_mut(&mut self.state)
+            .withheld
+            .clone_from(&self.barred);
         let since = self.together.since.replace(ZoneDifference::None);
         if since.is_some() && old.serial == serial {
             return (old.withheld != self.barred, None);
@@ -167,7 +194,13 @@ impl VersionedZone {
         let dynamic = self.together.dynamic.clone();
         let ceiling = serial.plus(SERIALS_RESERVED);
         self.publish(
-            PublishedVersions { serial, ceiling, digest, sealed: false, epoch: None },
+            PublishedVersions {
+                serial,
+                ceiling,
+                digest,
+                sealed: false,
+                epoch: None,
+            },
             &soa,
             dynamic,
         );
@@ -177,6 +210,9 @@ impl VersionedZone {
             let history = extended(&old, &self.state, change);
             Arc::make_mut(&mut self.state).history = Arc::new(history);
         }
-        (true, Some(version_event(&self.state, from, records, None, by_update)))
+        (
+            true,
+            Some(version_event(&self.state, from, records, None, by_update)),
+        )
     }
 }

@@ -48,13 +48,25 @@ pub(super) struct Attempt<'a> {
 
 /// Whether a server neither receives nor applies transactions.
 pub(super) fn is_detached(node: &Node) -> bool {
-    node.state.source.as_ref().is_none_or(|source| !source.started && !source.applies)
+    node.state
+        .source
+        .as_ref()
+        .is_none_or(|source| !source.started && !source.applies)
 }
 
 impl<'a> Attempt<'a> {
     pub async fn open(task: Task<'a>, terms: Terms<'a>, host: &'a Host, id: ServerId) -> Self {
         let survey = Survey::open(task, |other| other != id).await;
-        Self { task, terms, host, id, survey, trial: None, goal: None, has_interrupted: false }
+        Self {
+            task,
+            terms,
+            host,
+            id,
+            survey,
+            trial: None,
+            goal: None,
+            has_interrupted: false,
+        }
     }
 
     pub fn directory(&self) -> Directory<'a> {
@@ -72,7 +84,10 @@ impl<'a> Attempt<'a> {
     /// How the server replicates.
     async fn replication(&mut self, writer: ServerId) -> CallResult<Replication> {
         let has_diverged = self.task.op.have_diverged(self.id, writer)
-            && self.directory().rebuilt_by(self.terms.execution()).is_none();
+            && self
+                .directory()
+                .rebuilt_by(self.terms.execution())
+                .is_none();
         let task = self.task;
         let node = self.survey.session(self.id)?;
         self.trial = match self.trial.filter(|(tried, _)| *tried == writer) {
@@ -84,21 +99,39 @@ impl<'a> Attempt<'a> {
             Some((_, trial)) => trial,
             None => source::earlier_trial(node, task, &task.op.nodes[writer]).await?,
         };
-        Ok(Replication { trial, is_detached: is_detached(node) })
+        Ok(Replication {
+            trial,
+            is_detached: is_detached(node),
+        })
     }
 
     /// Starts a server that is stopped, for example by its guard.
     async fn await_answer(&mut self, done: &[Step]) -> CallResult<Turn<Step>> {
         let name = self.name(self.id);
         if self.directory().is_in_use() {
-            let absence = self.survey.snapshot().absent().find(|(id, _)| *id == self.id);
-            let why = format!("{name} runs, but does not answer: {}", absence.map_or("", |(_, it)| &it.why));
-            return Ok(Turn::Wait { why, progress: 0, limit: STARTED_WITHIN });
+            let absence = self
+                .survey
+                .snapshot()
+                .absent()
+                .find(|(id, _)| *id == self.id);
+            let why = format!(
+                "{name} runs, but does not answer: {}",
+                absence.map_or("", |(_, it)| &it.why)
+            );
+            return Ok(Turn::Wait {
+                why,
+                progress: 0,
+                limit: STARTED_WITHIN,
+            });
         }
         if !done.is_empty() {
-            return Ok(Turn::wait(format!("{name} does not run although it was started")));
+            return Ok(Turn::wait(format!(
+                "{name} does not run although it was started"
+            )));
         }
-        installation::starts_read_only(self.host, self.task.statement()).await.map_err(failed)?;
+        installation::starts_read_only(self.host, self.task.statement())
+            .await
+            .map_err(failed)?;
         Ok(Turn::step(Step::Start))
     }
 
@@ -107,34 +140,50 @@ impl<'a> Attempt<'a> {
         variables.map_err(|error| stopped(&format!("cannot inspect {}", self.name(id)), &error))
     }
 
-    /// Makes sure that the answering server is the one on this host, and that its replication is of a supported kind.
+    /// Makes sure that the answering server is the one on this host, and that its replication is of
+    /// a supported kind.
     pub async fn check_server(&mut self) -> CallResult<()> {
         let variables = self.variables(self.id).await?;
         let name = self.name(self.id);
         let state = &self.survey.session(self.id)?.state;
         let is_mysql = state.product == Product::Mysql;
-        let has_channel = is_mysql && state.source.as_ref().is_some_and(|source| !source.channel.is_empty());
+        let has_channel = is_mysql
+            && state
+                .source
+                .as_ref()
+                .is_some_and(|source| !source.channel.is_empty());
         let why = if let Err(why) = installation::is_local(self.host, state.product, &variables) {
             why
         } else if state.sources > 1 || has_channel {
-            format!("{name} has several sources or a named channel: remove them with RESET REPLICA ALL")
+            format!(
+                "{name} has several sources or a named channel: remove them with RESET REPLICA ALL"
+            )
         } else if !is_mysql && variables.get("gtid_strict_mode") != "ON" {
             format!(
-                "{name} could replicate past transactions that the writer lacks: set `gtid_strict_mode = ON`"
+                "{name} could replicate past transactions that the writer lacks: set \
+                 `gtid_strict_mode = ON`"
             )
         } else {
-            log::remember(self.host, &self.host.data.join(Path::new(variables.get("log_error"))));
+            log::remember(
+                self.host,
+                &self.host.data.join(Path::new(variables.get("log_error"))),
+            );
             return Ok(());
         };
         Err(not_applied(why, RetryAdvice::Backoff))
     }
 
-    /// Whether the last observation was made under the lock, and found no other stage at work. Takes the lock for the
-    /// next observation.
+    /// Whether the last observation was made under the lock, and found no other stage at work.
+    /// Takes the lock for the next observation.
     pub async fn is_locked(&mut self) -> CallResult<bool> {
         let task = self.task;
         let name = self.name(self.id);
-        if self.survey.snapshot().state(self.id).is_none_or(|state| state.busy) {
+        if self
+            .survey
+            .snapshot()
+            .state(self.id)
+            .is_none_or(|state| state.busy)
+        {
             return Ok(false);
         }
         let node = self.survey.session(self.id)?;
@@ -149,25 +198,48 @@ impl<'a> Attempt<'a> {
     async fn catch_up(&mut self, writer: ServerId) -> CallResult<Turn<Step>> {
         let name = self.name(self.id);
         let theirs = self.executed(writer)?;
-        let released = self.survey.session(self.id)?.release_rejoin_lock(self.task).await;
+        let released = self
+            .survey
+            .session(self.id)?
+            .release_rejoin_lock(self.task)
+            .await;
         released.map_err(|error| stopped(&format!("cannot unlock {name}"), &error))?;
         let state = &self.survey.session(self.id)?.state;
         let is_delayed = state.source.as_ref().is_some_and(|source| source.delay > 0);
-        let own = if is_delayed { &state.received } else { &state.executed }.clone();
+        let own = if is_delayed {
+            &state.received
+        } else {
+            &state.executed
+        }
+        .clone();
         let why = if gtids::follows(self.survey.snapshot(), self.id, writer) {
             match own.lacks(self.goal.get_or_insert(theirs)) {
                 0 => return Ok(Turn::Done),
-                short => format!("{name} follows the writer, but still lacks {short} of its transactions"),
+                short => format!(
+                    "{name} follows the writer, but still lacks {short} of its transactions"
+                ),
             }
         } else {
-            format!("{name} does not replicate from {}{}", self.name(writer), self.stalled())
+            format!(
+                "{name} does not replicate from {}{}",
+                self.name(writer),
+                self.stalled()
+            )
         };
-        Ok(Turn::Wait { why, progress: own.count(), limit: STALLED_AFTER })
+        Ok(Turn::Wait {
+            why,
+            progress: own.count(),
+            limit: STALLED_AFTER,
+        })
     }
 
     /// Why the server does not replicate, as the end of a sentence.
     fn stalled(&self) -> String {
-        let why = self.survey.snapshot().state(self.id).and_then(|state| state.stalled.as_ref());
+        let why = self
+            .survey
+            .snapshot()
+            .state(self.id)
+            .and_then(|state| state.stalled.as_ref());
         why.map_or_else(String::new, |why| format!(": {why}"))
     }
 
@@ -196,18 +268,32 @@ impl Procedure for Attempt<'_> {
         let replication = self.replication(writer).await?;
         let snapshot = self.survey.snapshot();
         let request = self.terms.request();
-        let next = gtids::next(snapshot, &request, (id, writer), replication, self.terms.policy);
-        let is_replaced = course.done().iter().any(|step| matches!(step, Step::Replace(_)));
+        let next = gtids::next(
+            snapshot,
+            &request,
+            (id, writer),
+            replication,
+            self.terms.policy,
+        );
+        let is_replaced = course
+            .done()
+            .iter()
+            .any(|step| matches!(step, Step::Replace(_)));
         Ok(match next.map_err(ended_by)? {
             Next::CatchUp => self.catch_up(writer).await?,
             Next::Detach(_) | Next::Replace(_) if is_replaced => {
-                let why = format!("{name} has a new copy, but cannot follow {}", self.name(writer));
+                let why = format!(
+                    "{name} has a new copy, but cannot follow {}",
+                    self.name(writer)
+                );
                 return Err(not_applied(
                     format!("{why}{}{}", self.stalled(), self.explain()),
                     RetryAdvice::Backoff,
                 ));
             }
-            _ if !self.is_locked().await? => Turn::wait(format!("another stage is acting on {name}")),
+            _ if !self.is_locked().await? => {
+                Turn::wait(format!("another stage is acting on {name}"))
+            }
             Next::Repoint => Turn::step(Step::Repoint),
             Next::Detach(_) => Turn::step(Step::Detach),
             Next::Replace(plan) => Turn::step(Step::Replace(plan)),
@@ -224,14 +310,23 @@ impl Procedure for Attempt<'_> {
         match step {
             Step::Start => self.start().await?,
             Step::Repoint => {
-                source::repoint(self.survey.session(id)?, task, self.host, &task.op.nodes[writer]).await?;
+                source::repoint(
+                    self.survey.session(id)?,
+                    task,
+                    self.host,
+                    &task.op.nodes[writer],
+                )
+                .await?;
                 self.trial = Some((writer, Trial::Running));
             }
             Step::Detach => {
                 self.check_copy(writer).await?;
                 self.has_interrupted |= gtids::follows(self.survey.snapshot(), id, writer);
                 source::detach(self.survey.session(id)?, task).await?;
-                return Ok(Some(Turn::wait(format!("the replication of {} does not stop", self.name(id)))));
+                return Ok(Some(Turn::wait(format!(
+                    "the replication of {} does not stop",
+                    self.name(id)
+                ))));
             }
             Step::Replace(plan) => Box::pin(self.replace(writer, plan)).await?,
         }
@@ -248,7 +343,11 @@ impl Procedure for Attempt<'_> {
             && let Ok(node) = self.survey.session(self.id)
             && let Err(error) = node.sql(self.task, &node.of_replica("START REPLICA")).await
         {
-            pointsman_log::warn!(region = node.region(), %error, "a replica cannot be started again");
+            pointsman_log::warn!(
+                region = node.region(),
+                %error,
+                "a replica cannot be started again"
+            );
         }
         Ok(())
     }
@@ -265,7 +364,11 @@ impl Procedure for Attempt<'_> {
         };
         source::forget(self.host);
         let mut summary = Summary::new(&self.name(self.id), method, &self.name(writer));
-        summary.kept(self.directory(), execution, self.survey.snapshot().state(writer))?;
+        summary.kept(
+            self.directory(),
+            execution,
+            self.survey.snapshot().state(writer),
+        )?;
         if let Some(remark) = role::assume(self.survey.session(writer)?, self.task, true).await {
             summary.say(remark);
         }

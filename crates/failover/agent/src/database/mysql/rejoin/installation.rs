@@ -25,9 +25,18 @@ const DIRECTORIES: [&str; 5] = [
     "innodb_undo_directory",
 ];
 /// The settings that name a log file.
-const FILES: [&str; 4] = ["log_bin_basename", "log_bin_index", "relay_log_basename", "relay_log_index"];
+const FILES: [&str; 4] = [
+    "log_bin_basename",
+    "log_bin_index",
+    "relay_log_basename",
+    "relay_log_index",
+];
 /// The settings that cannot change after a data directory was created.
-const FORMAT: [&str; 3] = ["innodb_data_file_path", "innodb_page_size", "lower_case_table_names"];
+const FORMAT: [&str; 3] = [
+    "innodb_data_file_path",
+    "innodb_page_size",
+    "lower_case_table_names",
+];
 /// The settings that name a file which the server creates at its start.
 const CREATED: [&str; 3] = ["log_error", "pid_file", "socket"];
 /// The other settings that a rejoin reads.
@@ -39,7 +48,8 @@ const OTHERS: [&str; 6] = [
     "innodb_undo_tablespaces",
     "server_id",
 ];
-/// Where a binary log has the `server_id` of the server that created it: in the header of its first event.
+/// Where a binary log has the `server_id` of the server that created it: in the header of its first
+/// event.
 const CREATOR: std::ops::Range<usize> = 9..13;
 
 pub(super) type Host = DatabaseHost<MysqlHost>;
@@ -59,32 +69,42 @@ impl Layout for Mysql {
         let processes = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
         // The directory of a process with capabilities is hidden even from its own user.
         let may_use = |pid| {
-            has_process(data, pid)
-                .unwrap_or_else(|why| why.kind() != io::ErrorKind::NotFound && !is_elsewhere(pid, data))
+            has_process(data, pid).unwrap_or_else(|why| {
+                why.kind() != io::ErrorKind::NotFound && !is_elsewhere(pid, data)
+            })
         };
         processes.filter(|pid| is_own_server(*pid)).any(may_use)
     }
 
-    /// `auto.cnf` is not kept: under its old UUID, the server would use the GTIDs of its lost transactions again.
+    /// `auto.cnf` is not kept: under its old UUID, the server would use the GTIDs of its lost
+    /// transactions again.
     fn is_local(name: &str) -> bool {
-        let is_kept =
-            [".cnf", ".crt", ".flag", ".key", ".pem", "_upgrade_info"].iter().any(|end| name.ends_with(end));
+        let is_kept = [".cnf", ".crt", ".flag", ".key", ".pem", "_upgrade_info"]
+            .iter()
+            .any(|end| name.ends_with(end));
         is_kept && !["auto.cnf", "backup-my.cnf"].contains(&name)
     }
 }
 
 /// Whether a server has locked the files of another data directory, as it does early in its start.
 fn is_elsewhere(pid: i32, data: &Path) -> bool {
-    let own = fs::read_dir(data).into_iter().flatten().flatten().filter_map(|entry| entry.metadata().ok());
+    let own = fs::read_dir(data)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(|entry| entry.metadata().ok());
     let own: Vec<u64> = own.map(|file| file.ino()).collect();
     let locked = locked_by(&fs::read_to_string("/proc/locks").unwrap_or_default(), pid);
     !own.is_empty() && !locked.is_empty() && !locked.iter().any(|inode| own.contains(inode))
 }
 
-/// The inodes that a process has locked, from lines such as `1: POSIX ADVISORY WRITE 812 08:01:1053 0 EOF`.
+/// The inodes that a process has locked, from lines such as
+/// `1: POSIX ADVISORY WRITE 812 08:01:1053 0 EOF`.
 fn locked_by(locks: &str, pid: i32) -> Vec<u64> {
     let inode = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, _, _, _, holder, file, ..] if holder.parse() == Ok(pid) => file.rsplit(':').next()?.parse().ok(),
+        [_, _, _, _, holder, file, ..] if holder.parse() == Ok(pid) => {
+            file.rsplit(':').next()?.parse().ok()
+        }
         _ => None,
     };
     locks.lines().filter_map(inode).collect()
@@ -92,27 +112,46 @@ fn locked_by(locks: &str, pid: i32) -> Vec<u64> {
 
 /// The MyISAM, Aria, CSV and Archive tables of applications in a data directory, in order.
 pub(super) fn non_transactional_tables(data: &Path) -> Vec<String> {
-    tables(data, |_, extension| ["MYD", "MAD", "CSV", "ARZ"].contains(&extension))
+    tables(data, |_, extension| {
+        ["MYD", "MAD", "CSV", "ARZ"].contains(&extension)
+    })
 }
 
-/// MariaDB's MEMORY tables. `information_schema` shows only tables that the user may access, so the definitions are read.
+/// MariaDB's MEMORY tables. `information_schema` shows only tables that the user may access, so the
+/// definitions are read.
 pub(super) fn memory_tables(data: &Path) -> Vec<String> {
     /// The engine's number in the header of a definition (`DB_TYPE_HEAP`).
     const HEAP: u8 = 6;
     tables(data, |file, extension| {
         extension == "frm"
-            && matches!(read_start(file, 4).ok().flatten().as_deref(), Some([0xfe, 1, _, HEAP]))
+            && matches!(
+                read_start(file, 4).ok().flatten().as_deref(),
+                Some([0xfe, 1, _, HEAP])
+            )
     })
 }
 
 /// The applications' tables that have a file which is wanted, by its path and its extension.
 fn tables(data: &Path, is_wanted: impl Fn(&Path, &str) -> bool) -> Vec<String> {
-    let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
-    let databases = entries(data).filter(|path| !["mysql", "sys"].iter().any(|own| path.ends_with(own)));
-    let tables = databases.flat_map(|database| entries(&database)).filter_map(|file| {
-        is_wanted(&file, file.extension()?.to_str()?).then_some(())?;
-        Some(format!("{}.{}", file.parent()?.file_name()?.display(), file.file_stem()?.display()))
-    });
+    let entries = |path: &Path| {
+        fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+    };
+    let databases =
+        entries(data).filter(|path| !["mysql", "sys"].iter().any(|own| path.ends_with(own)));
+    let tables = databases
+        .flat_map(|database| entries(&database))
+        .filter_map(|file| {
+            is_wanted(&file, file.extension()?.to_str()?).then_some(())?;
+            Some(format!(
+                "{}.{}",
+                file.parent()?.file_name()?.display(),
+                file.file_stem()?.display()
+            ))
+        });
     let mut tables: Vec<String> = tables.collect();
     tables.sort();
     tables
@@ -121,7 +160,11 @@ fn tables(data: &Path, is_wanted: impl Fn(&Path, &str) -> bool) -> Vec<String> {
 /// Whether a process is a database server of the agent's user.
 fn is_own_server(pid: i32) -> bool {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let field = |name| status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
+    let field = |name| {
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.split_whitespace().next())
+    };
     matches!(field("Name:"), Some("mariadbd" | "mysqld"))
         && field("Uid:") == Some(&rustix::process::geteuid().as_raw().to_string())
 }
@@ -131,10 +174,20 @@ pub(super) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
     pub async fn of(node: &mut Node, task: Task<'_>) -> Result<Self, MysqlFailure> {
-        let names = [&DIRECTORIES[..], &FILES, &FORMAT, &CREATED, &OTHERS].concat().join("', '");
-        let rows =
-            node.sql(task, &format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ('{names}')")).await?;
-        Ok(Self(rows.iter().filter_map(|row| row.first()?.clone().zip(row.get(1)?.clone())).collect()))
+        let names = [&DIRECTORIES[..], &FILES, &FORMAT, &CREATED, &OTHERS]
+            .concat()
+            .join("', '");
+        let rows = node
+            .sql(
+                task,
+                &format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ('{names}')"),
+            )
+            .await?;
+        Ok(Self(
+            rows.iter()
+                .filter_map(|row| row.first()?.clone().zip(row.get(1)?.clone()))
+                .collect(),
+        ))
     }
 
     /// Empty if the server has no such setting.
@@ -152,17 +205,24 @@ impl Variables {
         let data = Path::new(self.get("datadir"));
         let is_outside = |name: &&str| {
             let path = data.join(self.get(name));
-            let directory = if FILES.contains(name) { path.parent() } else { Some(&*path) };
+            let directory = if FILES.contains(name) {
+                path.parent()
+            } else {
+                Some(&*path)
+            };
             !self.get(name).is_empty() && directory != Some(data)
         };
         DIRECTORIES.into_iter().chain(FILES).find(is_outside)
     }
 
-    /// The first setting that names a file in a subdirectory of the data directory, which a copy may lack.
+    /// The first setting that names a file in a subdirectory of the data directory, which a copy
+    /// may lack.
     pub fn in_subdirectory(&self) -> Option<&'static str> {
         let data = Path::new(self.get("datadir"));
         let is_below = |directory: &Path| directory != data && directory.starts_with(data);
-        CREATED.into_iter().find(|name| data.join(self.get(name)).parent().is_some_and(is_below))
+        CREATED
+            .into_iter()
+            .find(|name| data.join(self.get(name)).parent().is_some_and(is_below))
     }
 
     /// The `server_id` in the newest binary log on this host.
@@ -173,13 +233,18 @@ impl Variables {
     }
 }
 
-/// Makes sure that the server with these settings is the one on this host. All hosts may use the same paths.
+/// Makes sure that the server with these settings is the one on this host. All hosts may use the
+/// same paths.
 pub(super) fn is_local(host: &Host, product: Product, variables: &Variables) -> Result<(), String> {
     if (product == Product::Mysql) != matches!(host.product.copy, CopyMethod::Clone { .. }) {
-        return Err(format!("the server at {} is not the product that the agent's file names", host.server));
+        return Err(format!(
+            "the server at {} is not the product that the agent's file names",
+            host.server
+        ));
     }
     let is_same = |one: &Path, other: &Path| {
-        one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
+        one.canonicalize()
+            .is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
     };
     if is_same(Path::new(variables.get("datadir")), &host.data)
         && variables
@@ -190,8 +255,8 @@ pub(super) fn is_local(host: &Host, product: Product, variables: &Variables) -> 
         return Ok(());
     }
     Err(format!(
-        "the server at {} is not seen to run on {} with a binary log: correct `server` and `data` in the agent's file, \
-         and run the agent on the server's host, with its user",
+        "the server at {} is not seen to run on {} with a binary log: correct `server` and `data` \
+         in the agent's file, and run the agent on the server's host, with its user",
         host.server,
         host.data.display()
     ))
@@ -201,29 +266,42 @@ pub(super) fn is_local(host: &Host, product: Product, variables: &Variables) -> 
 pub(super) async fn starts_read_only(host: &Host, deadline: Deadline) -> io::Result<()> {
     let program = host.product.program.display();
     let options = host.product.options.display();
-    let print = [program.to_string(), format!("--defaults-file={options}"), "--print-defaults".to_owned()];
+    let print = [
+        program.to_string(),
+        format!("--defaults-file={options}"),
+        "--print-defaults".to_owned(),
+    ];
     let arguments = command::run(&print, None, deadline).await?;
     let path = host.data.join("mysqld-auto.cnf");
     let persisted = match read_start(&path, u64::MAX)?.filter(|bytes| !bytes.is_empty()) {
-        Some(bytes) => at(&path, serde_json::from_slice(&bytes).map_err(io::Error::from))?,
+        Some(bytes) => at(
+            &path,
+            serde_json::from_slice(&bytes).map_err(io::Error::from),
+        )?,
         None => Value::Null,
     };
     if is_read_only(&arguments, &persisted) {
         Ok(())
     } else {
         Err(io::Error::other(format!(
-            "{} would accept writes after a start: write `read_only = ON` under [mysqld] in {options}",
+            "{} would accept writes after a start: write `read_only = ON` under [mysqld] in \
+             {options}",
             host.server
         )))
     }
 }
 
-/// `arguments`: the output of `--print-defaults`. `persisted`: the settings of `SET PERSIST`, which take precedence.
+/// `arguments`: the output of `--print-defaults`. `persisted`: the settings of `SET PERSIST`, which
+/// take precedence.
 fn is_read_only(arguments: &str, persisted: &Value) -> bool {
     let configured = |name: &str| {
         arguments.split_whitespace().rev().find_map(|argument| {
             let (option, value) = argument.split_once('=').unwrap_or((argument, "ON"));
-            match option.replace('-', "_").replace("loose_", "").strip_suffix(name)? {
+            match option
+                .replace('-', "_")
+                .replace("loose_", "")
+                .strip_suffix(name)?
+            {
                 "__" | "__enable_" => Some(value),
                 "__skip_" | "__disable_" => Some("OFF"),
                 _ => None,
@@ -231,8 +309,13 @@ fn is_read_only(arguments: &str, persisted: &Value) -> bool {
         })
     };
     ["read_only", "super_read_only"].into_iter().any(|name| {
-        let mut sections = persisted.as_object().into_iter().flat_map(|sections| sections.values());
-        let value = sections.find_map(|section| section[name]["Value"].as_str()).or_else(|| configured(name));
+        let mut sections = persisted
+            .as_object()
+            .into_iter()
+            .flat_map(|sections| sections.values());
+        let value = sections
+            .find_map(|section| section[name]["Value"].as_str())
+            .or_else(|| configured(name));
         value.is_some_and(|value| ["1", "ON", "TRUE"].contains(&&*value.to_ascii_uppercase()))
     })
 }
@@ -254,7 +337,11 @@ mod tests {
             ("--innodb-read-only=1 --transaction_read_only", false),
             ("", false),
         ] {
-            assert_eq!(is_read_only(arguments, &Value::Null), expected, "{arguments}");
+            assert_eq!(
+                is_read_only(arguments, &Value::Null),
+                expected,
+                "{arguments}"
+            );
         }
         let persisted = |name: &str, value: &str| json!({"Version": 2, "mysql_dynamic_variables": {name: {"Value": value}}});
         assert!(is_read_only("", &persisted("super_read_only", "ON")));
@@ -272,9 +359,13 @@ mod tests {
             ("aria_log_dir_path", "/data/", false),
             ("innodb_log_group_home_dir", "../redo", true),
         ] {
-            let pairs =
-                [("datadir", "/data/"), (name, value)].map(|(name, value)| (name.into(), value.into()));
-            assert_eq!(Variables(pairs.into()).outside(), is_outside.then_some(name), "{name} = {value}");
+            let pairs = [("datadir", "/data/"), (name, value)]
+                .map(|(name, value)| (name.into(), value.into()));
+            assert_eq!(
+                Variables(pairs.into()).outside(),
+                is_outside.then_some(name),
+                "{name} = {value}"
+            );
         }
     }
 }

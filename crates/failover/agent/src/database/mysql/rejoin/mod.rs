@@ -21,7 +21,12 @@ use crate::database::rejoin::{Terms, drive};
 use crate::database::task::{Task, inspection};
 use crate::{Agents, CallResult, not_applied};
 
-pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
+pub(crate) async fn perform(
+    agents: &Agents,
+    call: &Call,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Outcome {
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
         if let Some(why) = obstacles(&host).into_iter().next() {
@@ -30,7 +35,12 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         let _alone = host::begin(Directory::of(&host), call)?;
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
-        let task = Task { agents, call: &observing, op: &op.database, deadline };
+        let task = Task {
+            agents,
+            call: &observing,
+            op: &op.database,
+            deadline,
+        };
         let mut attempt = Attempt::open(task, Terms::new(call, op), &host, id).await;
         attempt.discard_copies().await;
         drive(attempt, deadline).await
@@ -38,35 +48,55 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
     Box::pin(attempt).await.unwrap_or_else(|outcome| outcome)
 }
 
-/// Tests the agent's configuration, and whether the server could get a copy of another one. Changes nothing.
-pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<ReadinessFinding> {
+/// Tests the agent's configuration, and whether the server could get a copy of another one. Changes
+/// nothing.
+pub(crate) async fn ready(
+    agents: &Agents,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Vec<ReadinessFinding> {
     let text = |outcome: Outcome| outcome.kind_and_text().1.to_owned();
     let (host, id) = match local_server(agents, &op.database) {
         Ok(found) => found,
         Err(outcome) => return vec![ReadinessFinding::stops(text(outcome))],
     };
-    let mut found: Vec<ReadinessFinding> =
-        obstacles(&host).into_iter().map(ReadinessFinding::stops).collect();
+    let mut found: Vec<ReadinessFinding> = obstacles(&host)
+        .into_iter()
+        .map(ReadinessFinding::stops)
+        .collect();
     let observing = inspection("ready", &op.database, deadline);
-    let task = Task { agents, call: &observing, op: &op.database, deadline };
+    let task = Task {
+        agents,
+        call: &observing,
+        op: &op.database,
+        deadline,
+    };
     let mut attempt = Attempt::open(task, Terms::new(&observing, op), &host, id).await;
     if !found.is_empty() {
         return found;
     }
     found = host::findings(Directory::of(&host), attempt.name(id)).await;
-    let tables =
-        Directory::of(&host).blocking(|own| installation::memory_tables(own.data)).await.unwrap_or_default();
+    let tables = Directory::of(&host)
+        .blocking(|own| installation::memory_tables(own.data))
+        .await
+        .unwrap_or_default();
     if let Some(first) = tables.first() {
         found.push(ReadinessFinding::stops(format!(
-            "replication stops when a restarted or rejoined replica opens a MEMORY table, because it logs a transaction \
-             that empties it: {}. For each, on the writer: ALTER TABLE {first} ENGINE = InnoDB;",
+            "replication stops when a restarted or rejoined replica opens a MEMORY table, because \
+             it logs a transaction that empties it: {}. For each, on the writer: ALTER TABLE \
+             {first} ENGINE = InnoDB;",
             pointsman_base::listed(&tables)
         )));
     }
     if attempt.survey.snapshot().state(id).is_none() {
         return found;
     }
-    let other = attempt.survey.snapshot().reachable().map(|(other, _)| other).find(|other| *other != id);
+    let other = attempt
+        .survey
+        .snapshot()
+        .reachable()
+        .map(|(other, _)| other)
+        .find(|other| *other != id);
     if let Err(outcome) = attempt.check_server().await {
         found.push(ReadinessFinding::stops(text(outcome)));
     } else if let Some(other) = other
@@ -91,7 +121,11 @@ fn local_server(agents: &Agents, op: &DatabaseOp) -> CallResult<(Host, ServerId)
 fn obstacles(host: &Host) -> Vec<String> {
     let mut programs = vec![("program", host.product.program.clone())];
     if let CopyMethod::Backup { command, tools } = &host.product.copy {
-        programs.extend(command.first().map(|program| ("backup", PathBuf::from(program))));
+        programs.extend(
+            command
+                .first()
+                .map(|program| ("backup", PathBuf::from(program))),
+        );
         programs.extend(backup::TOOLS.map(|name| ("tools", tools.join(name))));
     }
     host::obstacles(host, Directory::of(host), programs)

@@ -40,8 +40,11 @@ const KEPT: [(&str, &str); 9] = [
 
 /// The replication status with the column names of MySQL 8.4; empty if the server has no source.
 async fn status(node: &mut Node, task: Task<'_>) -> CallResult<NamedRow> {
-    let rows = node.named(task, &node.of_replica("SHOW REPLICA STATUS")).await;
-    let rows = rows.map_err(|error| stopped(&format!("cannot inspect {}", node.region()), &error))?;
+    let rows = node
+        .named(task, &node.of_replica("SHOW REPLICA STATUS"))
+        .await;
+    let rows =
+        rows.map_err(|error| stopped(&format!("cannot inspect {}", node.region()), &error))?;
     Ok(rows
         .into_iter()
         .take(1)
@@ -54,13 +57,20 @@ async fn status(node: &mut Node, task: Task<'_>) -> CallResult<NamedRow> {
 pub(super) async fn trial(node: &mut Node, task: Task<'_>) -> CallResult<Trial> {
     let status = status(node, task).await?;
     let is = |column: &str, codes: [&str; 2]| {
-        status.get(column).is_some_and(|code| codes.contains(&code.as_str()))
+        status
+            .get(column)
+            .is_some_and(|code| codes.contains(&code.as_str()))
     };
-    Ok(match (is("last_sql_errno", ROWS_DIFFER), is("last_io_errno", NOT_IN_LOG)) {
-        (true, _) => Trial::Conflicts,
-        (false, true) => Trial::Refused,
-        (false, false) => Trial::Running,
-    })
+    Ok(
+        match (
+            is("last_sql_errno", ROWS_DIFFER),
+            is("last_io_errno", NOT_IN_LOG),
+        ) {
+            (true, _) => Trial::Conflicts,
+            (false, true) => Trial::Refused,
+            (false, false) => Trial::Running,
+        },
+    )
 }
 
 /// What the server's replication shows before a repoint clears its errors.
@@ -75,20 +85,32 @@ pub(super) async fn earlier_trial(
     let is_writer =
         column("source_host") == address.host && column("source_port") == address.port.to_string();
     let is_refused = is_writer && NOT_IN_LOG.contains(&column("last_io_errno"));
-    Ok(if is_refused { Trial::RefusedEarlier } else { Trial::NotMade })
+    Ok(if is_refused {
+        Trial::RefusedEarlier
+    } else {
+        Trial::NotMade
+    })
 }
 
 /// The user and password for replication, as they are written in SQL.
 async fn login(task: Task<'_>) -> CallResult<(String, String)> {
-    let Some((user, password)) = task.op.mysql.as_ref().and_then(|op| op.replication.as_ref()) else {
+    let Some((user, password)) = task
+        .op
+        .mysql
+        .as_ref()
+        .and_then(|op| op.replication.as_ref())
+    else {
         return Err(not_applied(
             format!("`{}` has no `replication` login", task.op.cluster),
             RetryAdvice::Never,
         ));
     };
-    let Some(place) = password else { return Ok((quoted(user), quoted(""))) };
+    let Some(place) = password else {
+        return Ok((quoted(user), quoted("")));
+    };
     let password = read_secret(place, task.statement()).await;
-    let password = password.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
+    let password =
+        password.map_err(|failure| not_applied(failure.description, RetryAdvice::Backoff))?;
     Ok((quoted(user), quoted(password.reveal())))
 }
 
@@ -109,25 +131,43 @@ pub(super) async fn repoint(
 ) -> CallResult<()> {
     let (user, password) = login(task).await?;
     // A server that has a source keeps the options that the statement does not name.
-    let options = if node.state.source.is_some() { Vec::new() } else { kept(host).map_err(failed)? };
+    let options = if node.state.source.is_some() {
+        Vec::new()
+    } else {
+        kept(host).map_err(failed)?
+    };
     seal(node, task).await?;
     role::give_up(node, task).await;
     detach(node, task).await?;
     let position = last_of_domains(&node.current(task).await?.executed).map(|last| {
-        let gtids: Vec<_> =
-            last.iter().map(|(domain, server, number)| format!("{domain}-{server}-{number}")).collect();
+        let gtids: Vec<_> = last
+            .iter()
+            .map(|(domain, server, number)| format!("{domain}-{server}-{number}"))
+            .collect();
         format!("SET GLOBAL gtid_slave_pos = '{}'", gtids.join(","))
     });
-    let change = change_source(node, &writer.target.address, task, (&user, &password), &options);
-    for statement in position.into_iter().chain([change, node.of_replica("START REPLICA")]) {
-        node.change(task, "cannot follow the writer", &statement).await?;
+    let change = change_source(
+        node,
+        &writer.target.address,
+        task,
+        (&user, &password),
+        &options,
+    );
+    for statement in position
+        .into_iter()
+        .chain([change, node.of_replica("START REPLICA")])
+    {
+        node.change(task, "cannot follow the writer", &statement)
+            .await?;
     }
     Ok(())
 }
 
 /// MariaDB: domain, server and number of the last transaction of each domain.
 pub(super) fn last_of_domains(set: &GtidSet) -> Option<Vec<(u32, u32, u64)>> {
-    let GtidSet::Mariadb(domains) = set else { return None };
+    let GtidSet::Mariadb(domains) = set else {
+        return None;
+    };
     let last = domains.iter().filter_map(|(domain, servers)| {
         let (server, number) = servers.iter().max_by_key(|(_, number)| **number)?;
         Some((*domain, *server, *number))
@@ -156,13 +196,22 @@ pub(super) async fn keep(node: &mut Node, task: Task<'_>, host: &Host) -> CallRe
     if options.is_empty() {
         return Ok(());
     }
-    write(&file(host), &serde_json::to_string(&options).expect("options are texts")).map_err(failed)
+    write(
+        &file(host),
+        &serde_json::to_string(&options).expect("options are texts"),
+    )
+    .map_err(failed)
 }
 
 fn kept(host: &Host) -> io::Result<Vec<(String, String)>> {
     let path = file(host);
-    let Some(bytes) = read_start(&path, u64::MAX)? else { return Ok(Vec::new()) };
-    at(&path, serde_json::from_slice(&bytes).map_err(io::Error::from))
+    let Some(bytes) = read_start(&path, u64::MAX)? else {
+        return Ok(Vec::new());
+    };
+    at(
+        &path,
+        serde_json::from_slice(&bytes).map_err(io::Error::from),
+    )
 }
 
 /// Removes the kept options once the server has them again.

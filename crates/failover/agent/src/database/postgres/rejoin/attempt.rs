@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use pointsman_base::Mono;
 use pointsman_promotion::rejoin::wal::{self, Facts, Step};
-use pointsman_promotion::rejoin::{self, Comparison, Course, Installation, Method, Replacement, Turn};
+use pointsman_promotion::rejoin::{
+    self, Comparison, Course, Installation, Method, Replacement, Turn,
+};
 use pointsman_promotion::{
     CopyNote, ServerId, Timelines, Unique, cannot_follow, log_is_intact, superseded_slots,
 };
@@ -75,12 +77,18 @@ impl<'a> Attempt<'a> {
 
     fn source(&self) -> Source<'a> {
         let address = &self.task.op.nodes[self.writer].target.address;
-        Source { host: self.host, address, deadline: self.task.deadline }
+        Source {
+            host: self.host,
+            address,
+            deadline: self.task.deadline,
+        }
     }
 
     /// Reads the settings of the answering server, and makes sure that it is the one on this host.
     async fn settings(&mut self) -> CallResult<Settings> {
-        let settings = facts::settings(self.survey.session(self.id)?, self.task).await.map_err(failed)?;
+        let settings = facts::settings(self.survey.session(self.id)?, self.task)
+            .await
+            .map_err(failed)?;
         is_local(self.host, &settings).map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
         Ok(settings)
     }
@@ -88,15 +96,18 @@ impl<'a> Attempt<'a> {
     /// Whether the writer's commits wait for this server.
     async fn is_awaited(&mut self, settings: &Settings) -> CallResult<bool> {
         let unread = |error| stopped("cannot inspect the writer", &error);
-        let waits =
-            durability::synchronous(self.survey.session(self.writer)?, self.task).await.map_err(unread)?;
+        let waits = durability::synchronous(self.survey.session(self.writer)?, self.task)
+            .await
+            .map_err(unread)?;
         let name = Connection::standby_name(self.host, settings);
         Ok(waits.is_some_and(|waits| !waits.is_met() && waits.counts(&name)))
     }
 
     async fn lock(&mut self) -> CallResult<Option<Turn<Step>>> {
         let backend = self.settings().await?.backend;
-        let is_locked = facts::try_lock(self.survey.session(self.id)?, self.task).await.map_err(failed)?;
+        let is_locked = facts::try_lock(self.survey.session(self.id)?, self.task)
+            .await
+            .map_err(failed)?;
         self.locked_by = is_locked.then_some(backend);
         Ok((!is_locked).then(|| Turn::wait(format!("another stage is acting on {}", self.name()))))
     }
@@ -105,16 +116,35 @@ impl<'a> Attempt<'a> {
         let task = self.task;
         let servers = (self.id, self.writer);
         let settings = self.settings().await?;
-        settings.can_follow(&self.name()).map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
+        settings
+            .can_follow(&self.name())
+            .map_err(|why| not_applied(why, RetryAdvice::Backoff))?;
         let data = &self.host.data;
         let node = self.survey.session(self.id)?;
         let awaited = facts::awaited_record(data, node, settings.segment_size).map_err(failed)?;
-        log_is_intact(self.survey.snapshot(), &self.terms.request(), servers, awaited).map_err(ended_by)?;
+        log_is_intact(
+            self.survey.snapshot(),
+            &self.terms.request(),
+            servers,
+            awaited,
+        )
+        .map_err(ended_by)?;
         let source = self.source();
         let timelines = self.timelines().await?;
-        let cut = rejoin::cut(self.survey.snapshot(), &self.terms.request(), self.id, self.writer);
-        let (counted, mut found) =
-            inspect(&mut self.survey, task, Some(self.host), servers, cut.as_ref()).await?;
+        let cut = rejoin::cut(
+            self.survey.snapshot(),
+            &self.terms.request(),
+            self.id,
+            self.writer,
+        );
+        let (counted, mut found) = inspect(
+            &mut self.survey,
+            task,
+            Some(self.host),
+            servers,
+            cut.as_ref(),
+        )
+        .await?;
         let at_risk = aside::log_at_risk(self.directory()).map_err(failed)?;
         let facts = &self.survey.session(self.id)?.facts;
         // A primary archives what it can when it stops, and is compared again as a standby.
@@ -125,14 +155,26 @@ impl<'a> Attempt<'a> {
         let log = (facts.timeline, facts.received.into());
         let is_detached =
             facts.in_recovery && facts.receiver.is_none() && settings.primary_conninfo.is_empty();
-        let lineage =
-            facts::lineage(data, log, settings.segment_size, (source, &timelines)).await.map_err(failed)?;
-        let comparison = Comparison { lineage, counted, is_detached, can_rewind: settings.can_rewind };
+        let lineage = facts::lineage(data, log, settings.segment_size, (source, &timelines))
+            .await
+            .map_err(failed)?;
+        let comparison = Comparison {
+            lineage,
+            counted,
+            is_detached,
+            can_rewind: settings.can_rewind,
+        };
         Connection::keep(self.directory(), &settings).map_err(failed)?;
         let snapshot = self.survey.snapshot();
         let request = self.terms.request();
-        wal::after_comparison(snapshot, &request, servers, (comparison, self.terms.policy), done)
-            .map_err(ended_by)
+        wal::after_comparison(
+            snapshot,
+            &request,
+            servers,
+            (comparison, self.terms.policy),
+            done,
+        )
+        .map_err(ended_by)
     }
 
     async fn timelines(&mut self) -> CallResult<Timelines> {
@@ -140,9 +182,14 @@ impl<'a> Attempt<'a> {
         let timeline = self.survey.session(self.writer)?.facts.timeline;
         let statements = source.missing_privileges().await.map_err(failed)?;
         if !statements.is_empty() {
-            return Err(not_applied(lacks_privileges(&statements), RetryAdvice::Backoff));
+            return Err(not_applied(
+                lacks_privileges(&statements),
+                RetryAdvice::Backoff,
+            ));
         }
-        facts::writer_timelines(source, timeline).await.map_err(failed)
+        facts::writer_timelines(source, timeline)
+            .await
+            .map_err(failed)
     }
 
     async fn check(&mut self, method: Option<Method>) -> CallResult<Option<Turn<Step>>> {
@@ -151,55 +198,89 @@ impl<'a> Attempt<'a> {
         let writer = self.terms.name(self.writer);
         let refuse = |why: String| Err(not_applied(why, RetryAdvice::Backoff));
         let unread = |error| stopped("cannot compare the servers", &error);
-        let own = profile::limits(self.survey.session(self.id)?, task).await.map_err(unread)?;
+        let own = profile::limits(self.survey.session(self.id)?, task)
+            .await
+            .map_err(unread)?;
         let node = self.survey.session(self.writer)?;
         let writers = profile::limits(node, task).await.map_err(unread)?;
         if let Some(why) = cannot_follow((&name, &own), (&writer, &writers)) {
             return refuse(format!("{}; on {name}: {}", why.what, why.fix.join(" ")));
         }
         // This server may be the way back from a promotion that has not been verified.
-        if node.record.as_ref().is_some_and(|record| !record.is_fence() && !record.notes.written)
+        if node
+            .record
+            .as_ref()
+            .is_some_and(|record| !record.is_fence() && !record.notes.written)
             && let Err(why) = written::prove_locally(node, task).await
         {
-            return refuse(format!("{name} stays as it is, because {writer} cannot commit: {why}"));
+            return refuse(format!(
+                "{name} stays as it is, because {writer} cannot commit: {why}"
+            ));
         }
         if let Some(method) = method {
             let files = facts::writer_files(node, task).await.map_err(failed)?;
             let is_primary = !self.survey.session(self.id)?.facts.in_recovery;
-            let aside = if is_primary { aside::space(&self.host.data).map_err(failed)? } else { 0 };
-            replace::check(self.directory(), method, files, aside).await.map_err(failed)?;
+            let aside = if is_primary {
+                aside::space(&self.host.data).map_err(failed)?
+            } else {
+                0
+            };
+            replace::check(self.directory(), method, files, aside)
+                .await
+                .map_err(failed)?;
             if method == Method::Rewind
                 && !files.is_checkpointed
                 && !is_primary
                 && let Err(error) = self.source().checkpoint().await
             {
-                let why = format!("a rewind needs a checkpoint on {writer}: run CHECKPOINT there ({error})");
+                let why = format!(
+                    "a rewind needs a checkpoint on {writer}: run CHECKPOINT there ({error})"
+                );
                 return Ok(Some(Turn::wait(why)));
             }
         }
         let timelines = self.timelines().await?;
         let settings = self.settings().await?;
-        self.connection = Some((Connection::to(self.source(), &settings).await.map_err(failed)?, timelines));
+        self.connection = Some((
+            Connection::to(self.source(), &settings)
+                .await
+                .map_err(failed)?,
+            timelines,
+        ));
         Ok(None)
     }
 
     async fn stop(&mut self) -> CallResult<()> {
-        // The preparations take time. The server may have restarted, which ends its lock, and become the writer.
-        self.terms.recheck(&mut self.survey, &[self.id], self.writer).await?;
+        // The preparations take time. The server may have restarted, which ends its lock, and
+        // become the writer.
+        self.terms
+            .recheck(&mut self.survey, &[self.id], self.writer)
+            .await?;
         if Some(self.settings().await?.backend) != self.locked_by {
             return Err(not_applied(
                 "the session that held the server's lock has ended",
                 RetryAdvice::Backoff,
             ));
         }
-        host::stop(self.host, self.directory(), &self.name(), self.task.deadline).await?;
+        host::stop(
+            self.host,
+            self.directory(),
+            &self.name(),
+            self.task.deadline,
+        )
+        .await?;
         self.has_stopped = true;
         Ok(())
     }
 
     /// Makes the data in a directory follow the writer.
     fn connect(&self, data: &std::path::Path) -> CallResult<()> {
-        let untested = || not_applied("the connection to the writer was not tested", RetryAdvice::Backoff);
+        let untested = || {
+            not_applied(
+                "the connection to the writer was not tested",
+                RetryAdvice::Backoff,
+            )
+        };
         let (connection, timelines) = self.connection.as_ref().ok_or_else(untested)?;
         connection.apply(data, timelines).map_err(failed)
     }
@@ -209,7 +290,10 @@ impl<'a> Attempt<'a> {
         let control = self.directory().control_file().map_err(failed)?;
         let (method, new) = match (method, replace::fetch(source, method).await) {
             (Method::Rewind, Err(error)) => {
-                pointsman_log::warn!(%error, "the rewind has failed, so the server gets a new copy");
+                pointsman_log::warn!(
+                    %error,
+                    "the rewind has failed, so the server gets a new copy"
+                );
                 self.directory().remove_scratch().await;
                 (Method::Copy, replace::fetch(source, Method::Copy).await)
             }
@@ -222,33 +306,59 @@ impl<'a> Attempt<'a> {
     }
 
     async fn install(&mut self, plan: Replacement) -> CallResult<()> {
-        self.terms.recheck(&mut self.survey, &[self.id], self.writer).await?;
-        // Nothing holds the lock of a stopped server, so it may have been promoted and stopped again during a copy.
+        self.terms
+            .recheck(&mut self.survey, &[self.id], self.writer)
+            .await?;
+        // Nothing holds the lock of a stopped server, so it may have been promoted and stopped
+        // again during a copy.
         let now = self.directory().control_file().map_err(failed)?;
-        let Some((new, ..)) = self.fetched.as_ref().filter(|(.., control)| *control == now) else {
-            return Err(not_applied("the server was started meanwhile", RetryAdvice::Backoff));
+        let Some((new, ..)) = self
+            .fetched
+            .as_ref()
+            .filter(|(.., control)| *control == now)
+        else {
+            return Err(not_applied(
+                "the server was started meanwhile",
+                RetryAdvice::Backoff,
+            ));
         };
         let inventory = [plan.inventory(), self.inventory.clone()].concat();
-        let compared_with = self.survey.snapshot().state(self.writer).and_then(|state| state.promotion());
-        let note = CopyNote { inventory, compared_with, ..CopyNote::default() };
+        let compared_with = self
+            .survey
+            .snapshot()
+            .state(self.writer)
+            .and_then(|state| state.promotion());
+        let note = CopyNote {
+            inventory,
+            compared_with,
+            ..CopyNote::default()
+        };
         // A diverged standby still has its source, whose log would overwrite the saved data.
         if self.task.op.have_diverged(self.id, self.writer) {
             replace::detach(&self.host.data).map_err(failed)?;
         }
-        self.directory().install(new, self.terms.execution(), &note).map_err(failed)?;
+        self.directory()
+            .install(new, self.terms.execution(), &note)
+            .map_err(failed)?;
         self.directory()
             .note_rebuilt(self.terms.execution(), self.task.op, (self.id, self.writer))
             .map_err(failed)
     }
 
-    /// Covers all standbys, because the consumer of a slot may rejoin later than the server that has it.
+    /// Covers all standbys, because the consumer of a slot may rejoin later than the server that
+    /// has it.
     async fn drop_superseded_slots(&mut self, summary: &mut host::Summary) {
         self.survey.read_profiles().await;
         for (id, slot) in superseded_slots(self.survey.snapshot(), self.writer) {
-            let server = Source { address: &self.task.op.nodes[id].target.address, ..self.source() };
+            let server = Source {
+                address: &self.task.op.nodes[id].target.address,
+                ..self.source()
+            };
             let name = self.terms.name(id);
             summary.say(match server.drop_slot(slot).await {
-                Ok(()) => format!("the slot {slot} was dropped on {name}, because its consumer has moved"),
+                Ok(()) => {
+                    format!("the slot {slot} was dropped on {name}, because its consumer has moved")
+                }
                 Err(error) => format!("the slot {slot} could not be dropped on {name}: {error}"),
             });
         }
@@ -267,9 +377,14 @@ pub(super) async fn start_as_standby(
     execution: &str,
     task: Task<'_>,
 ) -> CallResult<()> {
-    aside::keep(Directory::of(host), execution, task.deadline).await.map_err(|error| {
-        stopped(&format!("{name} stays stopped, because what only it has cannot be set aside"), &error)
-    })?;
+    aside::keep(Directory::of(host), execution, task.deadline)
+        .await
+        .map_err(|error| {
+            stopped(
+                &format!("{name} stays stopped, because what only it has cannot be set aside"),
+                &error,
+            )
+        })?;
     replace::stay_if_diverged(Directory::of(host)).map_err(failed)?;
     host::start(host, name, task.deadline).await
 }
@@ -284,7 +399,12 @@ impl Procedure for Attempt<'_> {
     async fn decide(&mut self, course: &Course<Step>, _: Mono) -> CallResult<Turn<Step>> {
         self.writer = self.terms.writer(self.survey.snapshot(), &[self.id])?;
         let installation = self.directory().installation();
-        let mut facts = Facts { installation, is_locked: false, is_delayed: false, is_awaited: false };
+        let mut facts = Facts {
+            installation,
+            is_locked: false,
+            is_delayed: false,
+            is_awaited: false,
+        };
         if self.survey.snapshot().state(self.id).is_some() {
             let settings = self.settings().await?;
             facts.is_locked = self.locked_by == Some(settings.backend);
@@ -293,7 +413,13 @@ impl Procedure for Attempt<'_> {
         }
         let snapshot = self.survey.snapshot();
         let request = self.terms.request();
-        Ok(wal::assess(snapshot, &request, (self.id, self.writer), facts, (course.done(), &mut self.goal)))
+        Ok(wal::assess(
+            snapshot,
+            &request,
+            (self.id, self.writer),
+            facts,
+            (course.done(), &mut self.goal),
+        ))
     }
 
     async fn perform(&mut self, step: Step, done: &[Step]) -> CallResult<Option<Turn<Step>>> {
@@ -333,17 +459,26 @@ impl Procedure for Attempt<'_> {
             None => (self.terms.unchanged(), "follows"),
         };
         let mut summary = host::Summary::new(&self.name(), method, &self.terms.name(self.writer));
-        summary.kept(self.directory(), self.terms.execution(), self.survey.snapshot().state(self.writer))?;
+        summary.kept(
+            self.directory(),
+            self.terms.execution(),
+            self.survey.snapshot().state(self.writer),
+        )?;
         self.drop_superseded_slots(&mut summary).await;
         if let Ok(node) = self.survey.session(self.id) {
-            if facts::settings(node, self.task).await.is_ok_and(|settings| settings.is_delaying) {
+            if facts::settings(node, self.task)
+                .await
+                .is_ok_and(|settings| settings.is_delaying)
+            {
                 summary.say(
-                    "it delays its replay, and streams once it has replayed the log that it has".to_owned(),
+                    "it delays its replay, and streams once it has replayed the log that it has"
+                        .to_owned(),
                 );
             }
             if let Ok(Some(slots)) = facts::unused_slots(node, self.task).await {
-                summary
-                    .say(format!("its unused replication slots keep log files until you drop them: {slots}"));
+                summary.say(format!(
+                    "its unused replication slots keep log files until you drop them: {slots}"
+                ));
             }
         }
         Ok(summary.outcome())

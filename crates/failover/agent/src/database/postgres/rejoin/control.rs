@@ -7,28 +7,49 @@ const RECOVERY_END: usize = 136;
 const RECOVERY_END_TIMELINE: usize = 144;
 
 fn small(control: &[u8], at: usize) -> Option<u32> {
-    control.get(at..)?.first_chunk().copied().map(u32::from_ne_bytes)
+    control
+        .get(at..)?
+        .first_chunk()
+        .copied()
+        .map(u32::from_ne_bytes)
 }
 
 fn large(control: &[u8], at: usize) -> Option<u64> {
-    control.get(at..)?.first_chunk().copied().map(u64::from_ne_bytes)
+    control
+        .get(at..)?
+        .first_chunk()
+        .copied()
+        .map(u64::from_ne_bytes)
 }
 
 /// The position of the last record of a primary that has shut down cleanly.
 pub(super) fn last_record(control: &[u8]) -> Option<u64> {
     const SHUT_DOWN: u32 = 1;
-    if small(control, STATE) == Some(SHUT_DOWN) { large(control, CHECKPOINT) } else { None }
+    if small(control, STATE) == Some(SHUT_DOWN) {
+        large(control, CHECKPOINT)
+    } else {
+        None
+    }
 }
 
 /// Whether the server last ran as a standby.
 pub(super) fn is_of_standby(control: &[u8]) -> bool {
     const SHUT_DOWN_IN_RECOVERY: u32 = 2;
     const IN_ARCHIVE_RECOVERY: u32 = 5;
-    matches!(small(control, STATE), Some(SHUT_DOWN_IN_RECOVERY | IN_ARCHIVE_RECOVERY))
+    matches!(
+        small(control, STATE),
+        Some(SHUT_DOWN_IN_RECOVERY | IN_ARCHIVE_RECOVERY)
+    )
 }
 
 /// The timeline and the position up to which a standby must replay before its data is consistent.
 pub(super) fn recovery_end(control: &[u8]) -> Option<(u32, u64)> {
-    let checkpoint = (small(control, CHECKPOINT_TIMELINE)?, large(control, CHECKPOINT)?.saturating_add(1));
-    Some(checkpoint.max((small(control, RECOVERY_END_TIMELINE)?, large(control, RECOVERY_END)?)))
+    let checkpoint = (
+        small(control, CHECKPOINT_TIMELINE)?,
+        large(control, CHECKPOINT)?.saturating_add(1),
+    );
+    Some(checkpoint.max((
+        small(control, RECOVERY_END_TIMELINE)?,
+        large(control, RECOVERY_END)?,
+    )))
 }

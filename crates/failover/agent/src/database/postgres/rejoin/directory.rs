@@ -1,7 +1,7 @@
 //! What is particular to PostgreSQL's data directory.
 //!
-//! A rewind works on a copy in a scratch directory: if the writer is lost in the middle of it, the old data may be the
-//! only data.
+//! A rewind works on a copy in a scratch directory: if the writer is lost in the middle of it, the
+//! old data may be the only data.
 
 use std::fs;
 use std::io;
@@ -11,7 +11,9 @@ use std::path::Path;
 use pointsman_promotion::rejoin::Installation;
 
 use crate::database::host::directory::{self, Layout};
-pub(super) use crate::database::host::directory::{at, has_process, read_start, readable, size, write};
+pub(super) use crate::database::host::directory::{
+    at, has_process, read_start, readable, size, write,
+};
 
 const STANDBY_SIGNAL: &str = "standby.signal";
 const SETTINGS: &str = "postgresql.auto.conf";
@@ -44,7 +46,10 @@ impl Layout for Postgres {
 
 impl Directory<'_> {
     pub(super) fn installation(self) -> Installation {
-        match (is_in_use(self.data), self.data.join(STANDBY_SIGNAL).exists()) {
+        match (
+            is_in_use(self.data),
+            self.data.join(STANDBY_SIGNAL).exists(),
+        ) {
             (true, _) => Installation::Running,
             (false, true) => Installation::StoppedStandby,
             (false, false) => Installation::StoppedPrimary,
@@ -66,7 +71,13 @@ impl Directory<'_> {
 
 /// Whether an entry of a data directory is not part of the database.
 fn is_local(name: &str) -> bool {
-    const DATA: [&str; 5] = ["pg_", "postmaster.", "backup_", "tablespace_map", "current_logfiles"];
+    const DATA: [&str; 5] = [
+        "pg_",
+        "postmaster.",
+        "backup_",
+        "tablespace_map",
+        "current_logfiles",
+    ];
     let is_data = ["base", "global", "log", "PG_VERSION"].contains(&name)
         || name.ends_with(".signal")
         || DATA.iter().any(|start| name.starts_with(start));
@@ -76,7 +87,12 @@ fn is_local(name: &str) -> bool {
 fn is_in_use(data: &Path) -> bool {
     let file = fs::read_to_string(data.join("postmaster.pid")).unwrap_or_default();
     // A server in single-user mode writes a negative number.
-    let Some(pid) = file.lines().next().and_then(|pid| pid.parse().ok()).map(i32::saturating_abs) else {
+    let Some(pid) = file
+        .lines()
+        .next()
+        .and_then(|pid| pid.parse().ok())
+        .map(i32::saturating_abs)
+    else {
         return false;
     };
     has_process(data, pid).unwrap_or_else(|why| {
@@ -96,12 +112,16 @@ pub(super) fn make_standby(data: &Path, settings: &[(&str, &str)]) -> io::Result
 
 /// Makes a data directory start as a standby, and leaves its source as it is.
 ///
-/// A point-in-time restore leaves its recovery target behind. A primary ignores it, but a standby would promote itself
-/// there, and archive a timeline that every later restore follows. The target is removed instead of emptied, because an
-/// empty value would override that of a later restore. For a target in another file, the server pauses.
+/// A point-in-time restore leaves its recovery target behind. A primary ignores it, but a standby
+/// would promote itself there, and archive a timeline that every later restore follows. The target
+/// is removed instead of emptied, because an empty value would override that of a later restore.
+/// For a target in another file, the server pauses.
 pub(super) fn forbid_primary(data: &Path) -> io::Result<()> {
     edit(data, |old| {
-        with_settings(&without(old, &RECOVERY_TARGETS), &[("recovery_target_action", "pause")])
+        with_settings(
+            &without(old, &RECOVERY_TARGETS),
+            &[("recovery_target_action", "pause")],
+        )
     })?;
     write(&data.join(STANDBY_SIGNAL), "")
 }
@@ -130,15 +150,31 @@ fn edit(data: &Path, change: impl FnOnce(&str) -> String) -> io::Result<()> {
 
 fn without(old: &str, names: &[&str]) -> String {
     let is_kept = |line: &&str| {
-        let name = line.trim_start().split(['=', ' ', '\t']).next().unwrap_or_default();
-        !names.iter().any(|removed| removed.eq_ignore_ascii_case(name))
+        let name = line
+            .trim_start()
+            .split(['=', ' ', '\t'])
+            .next()
+            .unwrap_or_default();
+        !names
+            .iter()
+            .any(|removed| removed.eq_ignore_ascii_case(name))
     };
-    old.lines().filter(is_kept).map(|line| format!("{line}\n")).collect()
+    old.lines()
+        .filter(is_kept)
+        .map(|line| format!("{line}\n"))
+        .collect()
 }
 
 fn with_settings(old: &str, settings: &[(&str, &str)]) -> String {
-    let quoted = |value: &str| value.replace('\\', "\\\\").replace('\'', "''").replace('\n', "\\n");
-    let new = settings.iter().map(|(name, value)| format!("{name} = '{}'\n", quoted(value)));
+    let quoted = |value: &str| {
+        value
+            .replace('\\', "\\\\")
+            .replace('\'', "''")
+            .replace('\n', "\\n")
+    };
+    let new = settings
+        .iter()
+        .map(|(name, value)| format!("{name} = '{}'\n", quoted(value)));
     without(old, &Vec::from_iter(settings.iter().map(|(name, _)| *name))) + &String::from_iter(new)
 }
 
@@ -151,7 +187,8 @@ mod tests {
         let old = "# comment\nPrimary_Conninfo='old'\nprimary_conninfo_2 = 'kept'\nport 5433";
         assert_eq!(
             with_settings(old, &[("primary_conninfo", "host='a\\'\nfsync = off")]),
-            "# comment\nprimary_conninfo_2 = 'kept'\nport 5433\nprimary_conninfo = 'host=''a\\\\''\\nfsync = off'\n"
+            "# comment\nprimary_conninfo_2 = 'kept'\nport 5433\n\
+             primary_conninfo = 'host=''a\\\\''\\nfsync = off'\n"
         );
     }
 
@@ -160,8 +197,14 @@ mod tests {
         for name in ["postgresql.conf", "pg_hba.conf", "conf.d", "server.key"] {
             assert!(is_local(name), "{name}");
         }
-        for name in ["base", "pg_wal", "backup_label.old", "postmaster.pid", "recovery.signal", "PG_VERSION"]
-        {
+        for name in [
+            "base",
+            "pg_wal",
+            "backup_label.old",
+            "postmaster.pid",
+            "recovery.signal",
+            "PG_VERSION",
+        ] {
             assert!(!is_local(name), "{name}");
         }
     }

@@ -1,4 +1,5 @@
-//! Reads what a rejoin needs to know beyond a snapshot: settings, sizes, and how two logs are related.
+//! Reads what a rejoin needs to know beyond a snapshot: settings, sizes, and how two logs are
+//! related.
 
 use std::io;
 use std::path::Path;
@@ -36,7 +37,8 @@ impl Settings {
     pub fn can_follow(&self, name: &str) -> Result<(), String> {
         self.recovery_target.as_ref().map_or(Ok(()), |target| {
             Err(format!(
-                "as a standby, {name} stops at a recovery target: remove {target}, and restart the server"
+                "as a standby, {name} stops at a recovery target: remove {target}, and restart the \
+                 server"
             ))
         })
     }
@@ -115,11 +117,23 @@ pub(super) async fn unused_slots(node: &Node, task: Task<'_>) -> io::Result<Opti
 
 /// Takes the lock that a promotion needs, if it is free. It ends when the server stops.
 ///
-/// The session's name has no token. A promotion therefore waits for it, whereas it would end an older attempt.
+/// The session's name has no token. A promotion therefore waits for it, whereas it would end an
+/// older attempt.
 pub(super) async fn try_lock(node: &Node, task: Task<'_>) -> io::Result<bool> {
-    row(node, task, &format!("SELECT set_config('application_name', '{NAME}', false)")).await?;
+    row(
+        node,
+        task,
+        &format!("SELECT set_config('application_name', '{NAME}', false)"),
+    )
+    .await?;
     let key = lock::lock_key(&task.op.cluster);
-    Ok(row(node, task, &format!("SELECT pg_try_advisory_lock('{key}'::bigint)")).await?.get(0))
+    Ok(row(
+        node,
+        task,
+        &format!("SELECT pg_try_advisory_lock('{key}'::bigint)"),
+    )
+    .await?
+    .get(0))
 }
 
 pub(super) async fn writer_timelines(source: Source<'_>, timeline: u32) -> io::Result<Timelines> {
@@ -128,23 +142,38 @@ pub(super) async fn writer_timelines(source: Source<'_>, timeline: u32) -> io::R
         None => String::new(),
     };
     Timelines::parse(timeline, &history).ok_or_else(|| {
-        io::Error::other(format!("the history file of the writer's timeline {timeline} is invalid"))
+        io::Error::other(format!(
+            "the history file of the writer's timeline {timeline} is invalid"
+        ))
     })
 }
 
 /// The history of the server's timeline; `None` if its file is missing or invalid.
 pub(super) fn own_timelines(data: &Path, timeline: u32) -> io::Result<Option<Timelines>> {
     let read = |name: String| directory::read_start(&data.join("pg_wal").join(name), u64::MAX);
-    let history = Timelines::history_file(timeline).map(read).transpose()?.flatten();
-    Ok(Timelines::parse(timeline, &String::from_utf8_lossy(&history.unwrap_or_default())))
+    let history = Timelines::history_file(timeline)
+        .map(read)
+        .transpose()?
+        .flatten();
+    Ok(Timelines::parse(
+        timeline,
+        &String::from_utf8_lossy(&history.unwrap_or_default()),
+    ))
 }
 
-/// The record at which a standby's replay waits although it has received more; `None` if there is none.
-pub(super) fn awaited_record(data: &Path, node: &Node, segment_size: u64) -> io::Result<Option<NextRecord>> {
+/// The record at which a standby's replay waits although it has received more; `None` if there is
+/// none.
+pub(super) fn awaited_record(
+    data: &Path,
+    node: &Node,
+    segment_size: u64,
+) -> io::Result<Option<NextRecord>> {
     let facts = &node.facts;
     let replayed = u64::from(node.facts.replayed);
     let is_waiting = facts.starved && facts.received > facts.replayed;
-    let Some(own) = own_timelines(data, facts.timeline)? else { return Ok(None) };
+    let Some(own) = own_timelines(data, facts.timeline)? else {
+        return Ok(None);
+    };
     if !is_waiting {
         return Ok(None);
     }
@@ -161,20 +190,29 @@ pub(super) async fn lineage(
     (source, theirs): (Source<'_>, &Timelines),
 ) -> io::Result<Lineage> {
     let read = |name: &str, length| directory::read_start(&data.join("pg_wal").join(name), length);
-    let Some(own) = own_timelines(data, timeline)? else { return Ok(Lineage::Unknown) };
-    let Some(kinship) = own.within(theirs) else { return Ok(Lineage::Differs) };
+    let Some(own) = own_timelines(data, timeline)? else {
+        return Ok(Lineage::Unknown);
+    };
+    let Some(kinship) = own.within(theirs) else {
+        return Ok(Lineage::Differs);
+    };
     let shared = match kinship {
         Kinship::Same => end,
         Kinship::ForkedAt(fork) => end.min(fork),
     };
     let (own_file, length) = own.segment(shared, segment_size);
     let (their_file, _) = theirs.segment(shared, segment_size);
-    let Some((bytes, digest)) = read(&own_file, length)?.zip(source.digest(&their_file, length).await?)
+    let Some((bytes, digest)) =
+        read(&own_file, length)?.zip(source.digest(&their_file, length).await?)
     else {
         return Ok(Lineage::Unknown);
     };
     let own_digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
-    let own_digest: String = own_digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    let own_digest: String = own_digest
+        .as_ref()
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
     if own_digest != digest {
         return Ok(Lineage::Differs);
     }

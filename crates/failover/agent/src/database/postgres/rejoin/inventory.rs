@@ -15,8 +15,9 @@ use crate::database::postgres::node::Node;
 use crate::database::postgres::notes;
 use crate::database::task::Task;
 
-/// The identifiers of the transactions that a standby has prepared beyond `cut`; `None` if that is unknown. A standby
-/// does not list its prepared transactions, so they are read from its log. `files`: its programs and its data.
+/// The identifiers of the transactions that a standby has prepared beyond `cut`; `None` if that is
+/// unknown. A standby does not list its prepared transactions, so they are read from its log.
+/// `files`: its programs and its data.
 pub(super) async fn prepared(
     node: &Node,
     task: Task<'_>,
@@ -24,26 +25,39 @@ pub(super) async fn prepared(
     cut: &TookOver,
 ) -> Option<Vec<String>> {
     const ALLOWS: &str = "SELECT current_setting('max_prepared_transactions')::int > 0";
-    let allows: bool = node.session.row(ALLOWS, &[], task.statement()).await.ok()?.get(0);
+    let allows: bool = node
+        .session
+        .row(ALLOWS, &[], task.statement())
+        .await
+        .ok()?
+        .get(0);
     // The count of a primary includes them.
     if !allows || !node.facts.in_recovery || u64::from(node.facts.replayed) <= cut.position {
         return Some(Vec::new());
     }
-    Some(unfinished(&analyze::dump(node, task, files?, cut, &["--rmgr=Transaction"]).await?))
+    Some(unfinished(
+        &analyze::dump(node, task, files?, cut, &["--rmgr=Transaction"]).await?,
+    ))
 }
 
-/// The prepared transactions in the output of `pg_waldump` that are neither committed nor rolled back there.
+/// The prepared transactions in the output of `pg_waldump` that are neither committed nor rolled
+/// back there.
 fn unfinished(dump: &str) -> Vec<String> {
     let mut open = BTreeMap::new();
-    for (head, description) in
-        dump.lines().filter_map(|line| line.strip_prefix("rmgr: ")?.split_once(", desc: "))
+    for (head, description) in dump
+        .lines()
+        .filter_map(|line| line.strip_prefix("rmgr: ")?.split_once(", desc: "))
     {
-        let transaction = head.split_once(" tx: ").and_then(|(_, rest)| rest.split(',').next());
+        let transaction = head
+            .split_once(" tx: ")
+            .and_then(|(_, rest)| rest.split(',').next());
         let transaction = transaction.unwrap_or_default().trim();
         match description.split_once(' ').unwrap_or((description, "")) {
             // PostgreSQL 12 does not print the identifier.
             ("PREPARE", rest) => {
-                let name = rest.strip_prefix("gid ").and_then(|rest| rest.split(": ").next());
+                let name = rest
+                    .strip_prefix("gid ")
+                    .and_then(|rest| rest.split(": ").next());
                 open.insert(transaction, name.unwrap_or(transaction).to_owned());
             }
             ("COMMIT_PREPARED" | "ABORT_PREPARED", rest) => {
@@ -63,8 +77,8 @@ pub(super) async fn logical_slots(node: &Node, task: Task<'_>) -> Result<Vec<Str
     Ok(node.session.row(SLOTS, &[], task.statement()).await?.get(0))
 }
 
-/// The logical slots of a server that have not passed `position`. `writers`: the slots of the writer, of which only those
-/// count that PostgreSQL has kept in step with this server's.
+/// The logical slots of a server that have not passed `position`. `writers`: the slots of the
+/// writer, of which only those count that PostgreSQL has kept in step with this server's.
 pub(super) async fn unread_slots(
     node: &Node,
     task: Task<'_>,
@@ -78,8 +92,14 @@ pub(super) async fn unread_slots(
                         AND NOT (slot_name = ANY ($2::text[]) AND to_jsonb(slot) ->> 'failover' IS NOT DISTINCT FROM 'true')
                       ORDER BY 1)";
     let position = position.map(u64::cast_signed);
-    match node.session.row(UNREAD, &[&position, &writers], task.statement()).await {
-        Ok(row) => Some(row.get(0)).filter(|names: &Vec<String>| !names.is_empty()).map(Unique::UnreadSlots),
+    match node
+        .session
+        .row(UNREAD, &[&position, &writers], task.statement())
+        .await
+    {
+        Ok(row) => Some(row.get(0))
+            .filter(|names: &Vec<String>| !names.is_empty())
+            .map(Unique::UnreadSlots),
         Err(_) => Some(Unique::Unknown("unread logical slots".to_owned())),
     }
 }
@@ -102,10 +122,16 @@ pub(super) async fn beyond_backup(node: &Node, task: Task<'_>) -> Vec<Unique> {
 
 /// The names of the files in `pg_wal` that wait for the archiver, in order.
 pub(super) fn unarchived(data: &Path) -> io::Result<Vec<String>> {
-    let names = entries(&data.join("pg_wal/archive_status"))?.into_iter().filter_map(|status| {
-        let name = status.file_name()?.to_str()?.strip_suffix(".ready")?.to_owned();
-        data.join("pg_wal").join(&name).exists().then_some(name)
-    });
+    let names = entries(&data.join("pg_wal/archive_status"))?
+        .into_iter()
+        .filter_map(|status| {
+            let name = status
+                .file_name()?
+                .to_str()?
+                .strip_suffix(".ready")?
+                .to_owned();
+            data.join("pg_wal").join(&name).exists().then_some(name)
+        });
     let mut names: Vec<String> = names.collect();
     names.sort();
     Ok(names)
@@ -113,11 +139,14 @@ pub(super) fn unarchived(data: &Path) -> io::Result<Vec<String>> {
 
 /// The gap that these files leave in the archive.
 pub(super) fn gap(unarchived: &[String]) -> Option<Unique> {
-    Some(Unique::UnarchivedLog { first: unarchived.first()?.clone(), last: unarchived.last()?.clone() })
+    Some(Unique::UnarchivedLog {
+        first: unarchived.first()?.clone(),
+        last: unarchived.last()?.clone(),
+    })
 }
 
-/// The number of unlogged tables that are not empty. The `_init` fork of a table is empty, and that of an index or a
-/// sequence is not.
+/// The number of unlogged tables that are not empty. The `_init` fork of a table is empty, and that
+/// of an index or a sequence is not.
 pub(super) fn unlogged_tables(data: &Path) -> io::Result<usize> {
     let mut databases = entries(&data.join("base"))?;
     for tablespace in entries(&data.join("pg_tblspc"))? {
@@ -130,7 +159,10 @@ pub(super) fn unlogged_tables(data: &Path) -> io::Result<usize> {
         let table = fork.to_str().and_then(|fork| fork.strip_suffix("_init"));
         table.is_some_and(|table| size(fork) == 0 && size(Path::new(table)) > 0)
     };
-    databases.iter().map(|database| Ok(entries(database)?.into_iter().filter(has_rows).count())).sum()
+    databases
+        .iter()
+        .map(|database| Ok(entries(database)?.into_iter().filter(has_rows).count()))
+        .sum()
 }
 
 /// The paths in a directory; none if it is not one.
@@ -138,7 +170,10 @@ pub(super) fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     if !directory.is_dir() {
         return Ok(Vec::new());
     }
-    at(directory, fs::read_dir(directory).and_then(|all| all.map(|entry| Ok(entry?.path())).collect()))
+    at(
+        directory,
+        fs::read_dir(directory).and_then(|all| all.map(|entry| Ok(entry?.path())).collect()),
+    )
 }
 
 #[cfg(test)]
@@ -156,7 +191,8 @@ mod tests {
         ];
         let line = |(transaction, description)| {
             format!(
-                "rmgr: Transaction len (rec/tot): 9/ 9, tx:   {transaction}, lsn: 0/2, prev 0/1, desc: {description}\n"
+                "rmgr: Transaction len (rec/tot): 9/ 9, tx:   {transaction}, lsn: 0/2, prev 0/1, \
+                 desc: {description}\n"
             )
         };
         assert_eq!(unfinished(&records.map(line).concat()), ["pay 2", "702"]);

@@ -16,7 +16,9 @@ use pointsman_cluster::Branches;
 use pointsman_config::{DatabaseHost, HostProduct, PostgresHost};
 use pointsman_io::Deadline;
 use pointsman_promotion::{Counted, ServerId, Unique};
-use pointsman_workflow::{Call, DatabaseOp, Outcome, ReadinessFinding, RejoinOp, RetryAdvice, TookOver};
+use pointsman_workflow::{
+    Call, DatabaseOp, Outcome, ReadinessFinding, RejoinOp, RetryAdvice, TookOver,
+};
 
 use self::attempt::Attempt;
 use self::directory::Directory;
@@ -32,7 +34,12 @@ use crate::{Agents, CallResult, not_applied};
 
 type Host = DatabaseHost<PostgresHost>;
 
-pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadline: Deadline) -> Outcome {
+pub(crate) async fn perform(
+    agents: &Agents,
+    call: &Call,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Outcome {
     let attempt = async {
         let (host, id) = local_server(agents, &op.database)?;
         let directory = Directory::of(&host);
@@ -49,7 +56,12 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
         }
         let deadline = deadline.less(RESERVE);
         let observing = inspection("rejoin", &op.database, deadline);
-        let task = Task { agents, call: &observing, op: &op.database, deadline };
+        let task = Task {
+            agents,
+            call: &observing,
+            op: &op.database,
+            deadline,
+        };
         let terms = Terms::new(call, &op);
         match &op.database.patroni {
             Some(rest) => patroni::perform(task, terms, rest, (host, id)).await,
@@ -60,32 +72,52 @@ pub(crate) async fn perform(agents: &Agents, call: &Call, op: &RejoinOp, deadlin
 }
 
 /// Tests the agent's configuration and login. Changes nothing.
-pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) -> Vec<ReadinessFinding> {
+pub(crate) async fn ready(
+    agents: &Agents,
+    op: &RejoinOp,
+    deadline: Deadline,
+) -> Vec<ReadinessFinding> {
     let (host, id) = match local_server(agents, &op.database) {
         Ok(found) => found,
         Err(outcome) => return vec![ReadinessFinding::stops(outcome.kind_and_text().1)],
     };
     let host = &host;
-    let mut found: Vec<ReadinessFinding> =
-        obstacles(host, &op.database).into_iter().map(ReadinessFinding::stops).collect();
+    let mut found: Vec<ReadinessFinding> = obstacles(host, &op.database)
+        .into_iter()
+        .map(ReadinessFinding::stops)
+        .collect();
     if found.is_empty() {
-        found = host::findings(Directory::of(host), op.database.name_of(&op.database.nodes[id])).await;
+        found = host::findings(
+            Directory::of(host),
+            op.database.name_of(&op.database.nodes[id]),
+        )
+        .await;
     }
     if Directory::of(host).has_outside_parts() {
-        let what =
-            "has tablespaces or a link `pg_wal`, so the server can be repointed, but not rewound or copied";
-        found.push(ReadinessFinding::advice(format!("{} {what}", host.data.display())));
+        let what = "has tablespaces or a link `pg_wal`, so the server can be repointed, but not \
+                    rewound or copied";
+        found.push(ReadinessFinding::advice(format!(
+            "{} {what}",
+            host.data.display()
+        )));
     }
     let observing = inspection("ready", &op.database, deadline);
-    let task = Task { agents, call: &observing, op: &op.database, deadline };
+    let task = Task {
+        agents,
+        call: &observing,
+        op: &op.database,
+        deadline,
+    };
     if let Some(rest) = &op.database.patroni {
         found.extend(patroni::ready(task, rest, id).await);
     }
     let own = async {
-        let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2).await.ok()?;
+        let node = Node::connect(task, &op.database.nodes[id], deadline.left() / 2)
+            .await
+            .ok()?;
         let settings = facts::settings(&node, task).await.ok()?;
-        if let Err(why) =
-            is_local(host, &settings).and_then(|()| settings.can_follow(&op.database.name_of(&node.spec)))
+        if let Err(why) = is_local(host, &settings)
+            .and_then(|()| settings.can_follow(&op.database.name_of(&node.spec)))
         {
             return Some(ReadinessFinding::stops(why));
         }
@@ -95,40 +127,71 @@ pub(crate) async fn ready(agents: &Agents, op: &RejoinOp, deadline: Deadline) ->
             return None;
         }
         Some(ReadinessFinding::advice(format!(
-            "unused replication slots keep log files on the standby {} until its disk is full: {slots}. Drop them there \
-             with pg_drop_replication_slot()",
+            "unused replication slots keep log files on the standby {} until its disk is full: \
+             {slots}. Drop them there with pg_drop_replication_slot()",
             op.database.name_of(&node.spec)
         )))
     };
-    let others = op.database.nodes.iter().enumerate().filter(|(other, _)| *other != id);
+    let others = op
+        .database
+        .nodes
+        .iter()
+        .enumerate()
+        .filter(|(other, _)| *other != id);
     let logins = others.map(|(_, node)| async move {
-        (node, Source { host, address: &node.target.address, deadline }.missing_privileges().await)
+        (
+            node,
+            Source {
+                host,
+                address: &node.target.address,
+                deadline,
+            }
+            .missing_privileges()
+            .await,
+        )
     });
     let (own, logins) = tokio::join!(own, futures_util::future::join_all(logins));
     found.extend(own);
     // One server may be down, which does not prevent a rejoin with another writer.
     let has_login = logins.iter().any(|(_, statements)| statements.is_ok());
-    found.extend(logins.into_iter().filter_map(|(node, statements)| match statements {
-        Ok(statements) => {
-            (!statements.is_empty()).then(|| ReadinessFinding::stops(lacks_privileges(&statements)))
-        }
-        Err(why) => {
-            let what =
-                format!("the agent of {} cannot log in at {}: {why}", host.server, op.database.name_of(node));
-            Some(if has_login { ReadinessFinding::advice(what) } else { ReadinessFinding::stops(what) })
-        }
-    }));
+    found.extend(
+        logins
+            .into_iter()
+            .filter_map(|(node, statements)| match statements {
+                Ok(statements) => (!statements.is_empty())
+                    .then(|| ReadinessFinding::stops(lacks_privileges(&statements))),
+                Err(why) => {
+                    let what = format!(
+                        "the agent of {} cannot log in at {}: {why}",
+                        host.server,
+                        op.database.name_of(node)
+                    );
+                    Some(if has_login {
+                        ReadinessFinding::advice(what)
+                    } else {
+                        ReadinessFinding::stops(what)
+                    })
+                }
+            }),
+    );
     found
 }
 
 /// The faults of the agent's file that would stop a rejoin halfway.
 fn obstacles(host: &Host, op: &DatabaseOp) -> Vec<String> {
     if op.patroni.is_some() != host.stop.is_empty() {
-        let fix =
-            if op.patroni.is_some() { "runs the server: remove" } else { "does not run the server: set" };
-        return vec![format!("Patroni {fix} `stop` and `start` in the agent's file")];
+        let fix = if op.patroni.is_some() {
+            "runs the server: remove"
+        } else {
+            "does not run the server: set"
+        };
+        return vec![format!(
+            "Patroni {fix} `stop` and `start` in the agent's file"
+        )];
     }
-    let tools = tools::PROGRAMS.into_iter().chain(op.patroni.as_ref().map(|_| "pg_ctl"));
+    let tools = tools::PROGRAMS
+        .into_iter()
+        .chain(op.patroni.as_ref().map(|_| "pg_ctl"));
     let tools = tools.map(|name| ("programs", host.product.programs.join(name)));
     host::obstacles(host, Directory::of(host), tools)
 }
@@ -142,15 +205,15 @@ fn is_local(host: &Host, settings: &Settings) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "the server at {} is not seen to run on {}: correct `server` and `data` in the agent's file, and run the agent \
-         on the server's host, with its user and group",
+        "the server at {} is not seen to run on {}: correct `server` and `data` in the agent's \
+         file, and run the agent on the server's host, with its user and group",
         host.server,
         host.data.display()
     ))
 }
 
-/// Counts the commits of a server beyond the cut, if there is one, and finds what else the writer lacks. `host`: the
-/// server's own, if it is this one.
+/// Counts the commits of a server beyond the cut, if there is one, and finds what else the writer
+/// lacks. `host`: the server's own, if it is this one.
 async fn inspect(
     survey: &mut Survey<'_, Node>,
     task: Task<'_>,
@@ -158,13 +221,25 @@ async fn inspect(
     (id, writer): (ServerId, ServerId),
     cut: Option<&TookOver>,
 ) -> CallResult<(Option<Counted>, Vec<Unique>)> {
-    let writers = inventory::logical_slots(survey.session(writer)?, task).await.unwrap_or_default();
+    let writers = inventory::logical_slots(survey.session(writer)?, task)
+        .await
+        .unwrap_or_default();
     let node = survey.session(id)?;
-    let mut found =
-        Vec::from_iter(inventory::unread_slots(node, task, cut.map(|cut| cut.position), &writers).await);
-    let Some(cut) = cut else { return Ok((None, found)) };
-    let uncounted =
-        |error| stopped(&format!("the commits of {} cannot be counted", task.op.name_of(&node.spec)), &error);
+    let mut found = Vec::from_iter(
+        inventory::unread_slots(node, task, cut.map(|cut| cut.position), &writers).await,
+    );
+    let Some(cut) = cut else {
+        return Ok((None, found));
+    };
+    let uncounted = |error| {
+        stopped(
+            &format!(
+                "the commits of {} cannot be counted",
+                task.op.name_of(&node.spec)
+            ),
+            &error,
+        )
+    };
     let mut lost = commits::beyond(node, task, cut).await.map_err(uncounted)?;
     let files = host.map(|host| (&*host.product.programs, &*host.data));
     if let Some(files) = files

@@ -17,7 +17,8 @@ use crate::database::host::command;
 use crate::database::host::progress::{SILENT_MAX, while_writing};
 use crate::database::postgres::profile;
 
-/// How the server connects to its source. This is kept in the work directory, because a detached server has no source.
+/// How the server connects to its source. This is kept in the work directory, because a detached
+/// server has no source.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Connection {
     conninfo: String,
@@ -29,8 +30,13 @@ impl Connection {
 
     fn read(directory: Directory<'_>) -> io::Result<Self> {
         let path = directory.work.join(Self::FILE);
-        let Some(bytes) = directory::read_start(&path, u64::MAX)? else { return Ok(Self::default()) };
-        at(&path, serde_json::from_slice(&bytes).map_err(io::Error::from))
+        let Some(bytes) = directory::read_start(&path, u64::MAX)? else {
+            return Ok(Self::default());
+        };
+        at(
+            &path,
+            serde_json::from_slice(&bytes).map_err(io::Error::from),
+        )
     }
 
     /// Keeps the settings of the running server.
@@ -40,18 +46,36 @@ impl Connection {
         } else {
             settings.primary_conninfo.clone()
         };
-        let kept = Self { conninfo, slot: settings.primary_slot_name.clone() };
-        directory::write(&directory.work.join(Self::FILE), &serde_json::to_string(&kept)?)
+        let kept = Self {
+            conninfo,
+            slot: settings.primary_slot_name.clone(),
+        };
+        directory::write(
+            &directory.work.join(Self::FILE),
+            &serde_json::to_string(&kept)?,
+        )
     }
 
-    /// The settings with which the server follows the writer. Tests them, and creates the slot that they name.
+    /// The settings with which the server follows the writer. Tests them, and creates the slot that
+    /// they name.
     pub async fn to(source: Source<'_>, settings: &Settings) -> io::Result<Self> {
         let Self { conninfo, slot } = Self::read(Directory::of(source.host))?;
-        let own = if conninfo.is_empty() { None } else { Conninfo::parse(&conninfo) };
-        let origin = if own.is_some() { "the server's primary_conninfo" } else { "the agent's `login`" };
-        let mut login = own.unwrap_or_else(|| source.host.product.login.clone()).at(source.address);
+        let own = if conninfo.is_empty() {
+            None
+        } else {
+            Conninfo::parse(&conninfo)
+        };
+        let origin = if own.is_some() {
+            "the server's primary_conninfo"
+        } else {
+            "the agent's `login`"
+        };
+        let mut login = own
+            .unwrap_or_else(|| source.host.product.login.clone())
+            .at(source.address);
         if let Err(why) = source.try_replication(&login).await {
-            // A writer does not use its `primary_conninfo`, so nobody notices when the password there becomes invalid.
+            // A writer does not use its `primary_conninfo`, so nobody notices when the password
+            // there becomes invalid.
             login = with_credentials(login, source.host.product.login.clone());
             source.try_replication(&login).await.map_err(|_| {
                 io::Error::other(format!(
@@ -59,36 +83,52 @@ impl Connection {
                     source.address
                 ))
             })?;
-            pointsman_log::warn!(%why, "the server's primary_conninfo gets the credentials of the agent's `login`");
+            pointsman_log::warn!(
+                %why,
+                "the server's primary_conninfo gets the credentials of the agent's `login`"
+            );
         }
         if settings.syncs_slots && !login.has("dbname") {
             login = login.with("dbname", "postgres");
         }
-        let slot = Some(slot).filter(|slot| !slot.is_empty()).or_else(|| source.host.product.slot.clone());
+        let slot = Some(slot)
+            .filter(|slot| !slot.is_empty())
+            .or_else(|| source.host.product.slot.clone());
         if let Some(slot) = &slot {
             source.create_slot(slot).await?;
         }
-        Ok(Self { conninfo: login.reveal(), slot: slot.unwrap_or_default() })
+        Ok(Self {
+            conninfo: login.reveal(),
+            slot: slot.unwrap_or_default(),
+        })
     }
 
     /// The name under which the server connects to the writer after a rejoin.
     pub fn standby_name(host: &Host, settings: &Settings) -> String {
-        profile::standby_name(Self::login(host, &settings.primary_conninfo), &settings.cluster_name)
+        profile::standby_name(
+            Self::login(host, &settings.primary_conninfo),
+            &settings.cluster_name,
+        )
     }
 
     /// The login that [`Self::to`] would use for a server with this `primary_conninfo`.
     fn login(host: &Host, current: &str) -> Conninfo {
         let kept = Self::read(Directory::of(host)).unwrap_or_default().conninfo;
-        let own = [current, &kept].into_iter().find(|conninfo| !conninfo.is_empty());
-        own.and_then(Conninfo::parse).unwrap_or_else(|| host.product.login.clone())
+        let own = [current, &kept]
+            .into_iter()
+            .find(|conninfo| !conninfo.is_empty());
+        own.and_then(Conninfo::parse)
+            .unwrap_or_else(|| host.product.login.clone())
     }
 
     /// Makes the data in a directory follow the writer.
     pub fn apply(&self, data: &Path, writer: &Timelines) -> io::Result<()> {
-        // Without these, the server would replay what is left of the old timeline before it learns of the fork.
+        // Without these, the server would replay what is left of the old timeline before it learns
+        // of the fork.
         for (name, content) in writer.history_files_after(1) {
             let path = data.join("pg_wal").join(name);
-            let is_same = |old: &str| Timelines::parse(u32::MAX, old) == Timelines::parse(u32::MAX, &content);
+            let is_same =
+                |old: &str| Timelines::parse(u32::MAX, old) == Timelines::parse(u32::MAX, &content);
             if !fs::read_to_string(&path).is_ok_and(|old| is_same(&old)) {
                 directory::write(&path, &content)?;
             }
@@ -115,7 +155,13 @@ fn with_credentials(mut own: Conninfo, mut other: Conninfo) -> Conninfo {
 
 /// Makes the server start as a standby of no server.
 pub(super) fn detach(data: &Path) -> io::Result<()> {
-    directory::make_standby(data, &[("primary_conninfo", ""), ("recovery_target_timeline", "current")])
+    directory::make_standby(
+        data,
+        &[
+            ("primary_conninfo", ""),
+            ("recovery_target_timeline", "current"),
+        ],
+    )
 }
 
 /// Makes a stopped standby stay on its timeline if it could not start otherwise.
@@ -129,11 +175,16 @@ pub(super) fn stay_if_diverged(directory: Directory<'_>) -> io::Result<()> {
 
 /// The history file that keeps a standby from starting, if there is one.
 ///
-/// A standby that has diverged still fetches the writer's history file, and PostgreSQL refuses to start with it.
+/// A standby that has diverged still fetches the writer's history file, and PostgreSQL refuses to
+/// start with it.
 pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<PathBuf>> {
     let data = directory.data;
     let control = directory.control_file()?;
-    let end = if control::is_of_standby(&control) { control::recovery_end(&control) } else { None };
+    let end = if control::is_of_standby(&control) {
+        control::recovery_end(&control)
+    } else {
+        None
+    };
     // The control file of a new copy does not describe its data.
     let Some((timeline, position)) = end else {
         return Ok(None);
@@ -143,15 +194,25 @@ pub(super) fn foreign_history(directory: Directory<'_>) -> io::Result<Option<Pat
     }
     // PostgreSQL's search for the latest timeline ends at the first missing file too.
     let history = |number: u32| {
-        Some((number, data.join("pg_wal").join(Timelines::history_file(number)?))).filter(|it| it.1.exists())
+        Some((
+            number,
+            data.join("pg_wal").join(Timelines::history_file(number)?),
+        ))
+        .filter(|it| it.1.exists())
     };
-    let Some((latest, file)) = (timeline.saturating_add(1)..u32::MAX).map_while(history).last() else {
+    let Some((latest, file)) = (timeline.saturating_add(1)..u32::MAX)
+        .map_while(history)
+        .last()
+    else {
         return Ok(None);
     };
-    Ok(own_timelines(data, latest)?.filter(|latest| !latest.continues(timeline, position)).map(|_| file))
+    Ok(own_timelines(data, latest)?
+        .filter(|latest| !latest.continues(timeline, position))
+        .map(|_| file))
 }
 
-/// Tests whether the files and the free space allow a replacement. `aside`: the space for what is set aside before.
+/// Tests whether the files and the free space allow a replacement. `aside`: the space for what is
+/// set aside before.
 pub(super) async fn check(
     directory: Directory<'_>,
     method: Method,
@@ -160,12 +221,16 @@ pub(super) async fn check(
 ) -> io::Result<()> {
     if directory.has_outside_parts() || writer.has_tablespaces {
         return Err(io::Error::other(
-            "data in tablespaces or behind a link `pg_wal` cannot be replaced atomically: rebuild this server by hand",
+            "data in tablespaces or behind a link `pg_wal` cannot be replaced atomically: rebuild \
+             this server by hand",
         ));
     }
-    let own = directory.blocking(|own| directory::readable(own.data).map(|()| directory::size(own.data)));
+    let own =
+        directory.blocking(|own| directory::readable(own.data).map(|()| directory::size(own.data)));
     let own = own.await??;
-    directory.check_space(space(method, own, writer) + aside).await
+    directory
+        .check_space(space(method, own, writer) + aside)
+        .await
 }
 
 /// The disk space for the data that replaces `own` bytes.
@@ -176,7 +241,8 @@ fn space(method: Method, own: u64, writer: WriterFiles) -> u64 {
     }
 }
 
-/// Makes the writer's data in a new scratch directory, and returns that. The stopped server's data is only read.
+/// Makes the writer's data in a new scratch directory, and returns that. The stopped server's data
+/// is only read.
 pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<PathBuf> {
     let directory = Directory::of(source.host);
     let new = directory.scratch();
@@ -197,14 +263,21 @@ pub(super) async fn fetch(source: Source<'_>, method: Method) -> io::Result<Path
     directory.copy_local_files(&new).map(|()| new)
 }
 
-/// Whether rewound data has the log file at which its recovery begins. `pg_rewind` does not check that.
+/// Whether rewound data has the log file at which its recovery begins. `pg_rewind` does not check
+/// that.
 fn has_first_log_file(data: &Path) -> io::Result<bool> {
     // There is no label if there was nothing to rewind.
-    let Some(label) = directory::read_start(&data.join("backup_label"), u64::MAX)? else { return Ok(true) };
+    let Some(label) = directory::read_start(&data.join("backup_label"), u64::MAX)? else {
+        return Ok(true);
+    };
     let label = String::from_utf8_lossy(&label);
-    // `START WAL LOCATION: 0/2000028 (file 000000010000000000000002)`. A later timeline's copy of that file is as good.
-    let number = label.split_once("(file ").and_then(|(_, name)| name.get(8..24));
+    // `START WAL LOCATION: 0/2000028 (file 000000010000000000000002)`. A later timeline's copy of
+    // that file is as good.
+    let number = label
+        .split_once("(file ")
+        .and_then(|(_, name)| name.get(8..24));
     let mut files = at(data, fs::read_dir(data.join("pg_wal")))?.flatten();
-    Ok(number
-        .is_some_and(|number| files.any(|file| file.file_name().to_string_lossy().get(8..) == Some(number))))
+    Ok(number.is_some_and(|number| {
+        files.any(|file| file.file_name().to_string_lossy().get(8..) == Some(number))
+    }))
 }

@@ -1,12 +1,14 @@
-//! Shuts the fenced writer of a planned move down before the promotion, so that its log ends where the new writer's begins.
+//! Shuts the fenced writer of a planned move down before the promotion, so that its log ends where
+//! the new writer's begins.
 //!
 //! ```text
 //!  fenced ──retire──► standby.signal, stopped ──another server is the writer──► started as a standby of no server
 //!     ▲                         │
 //!     └─────────resume──────────┘
 //! ```
-//! The server stays stopped until the promotion is seen, because a start as a standby empties its unlogged tables. The
-//! agent then starts it without any call, so that a daemon which fails after the promotion does not leave it down.
+//! The server stays stopped until the promotion is seen, because a start as a standby empties its
+//! unlogged tables. The agent then starts it without any call, so that a daemon which fails after
+//! the promotion does not leave it down.
 
 use std::fs::File;
 use std::io;
@@ -58,8 +60,13 @@ struct Retirement {
 impl Marker {
     fn read(directory: Directory<'_>) -> io::Result<Self> {
         let path = directory.work.join(FILE);
-        let Some(bytes) = directory::read_start(&path, u64::MAX)? else { return Ok(Self::default()) };
-        at(&path, serde_json::from_slice(&bytes).map_err(io::Error::from))
+        let Some(bytes) = directory::read_start(&path, u64::MAX)? else {
+            return Ok(Self::default());
+        };
+        at(
+            &path,
+            serde_json::from_slice(&bytes).map_err(io::Error::from),
+        )
     }
 
     fn write(&self, directory: Directory<'_>) -> io::Result<()> {
@@ -68,7 +75,10 @@ impl Marker {
 }
 
 fn failure(why: &impl ToString, may_take_effect: bool) -> HostFailure {
-    HostFailure { why: why.to_string(), may_take_effect }
+    HostFailure {
+        why: why.to_string(),
+        may_take_effect,
+    }
 }
 
 fn text(outcome: &Outcome) -> &str {
@@ -96,9 +106,15 @@ pub(crate) async fn serve(agents: &Agents, order: &HostOrder) -> Result<HostAnsw
     if let Some(why) = obstacles(&host, op).into_iter().next() {
         return Err(failure(&why, false));
     }
-    let deadline = Clock.deadline(Duration::try_from_secs_f64(order.timeout_seconds).unwrap_or_default());
+    let deadline =
+        Clock.deadline(Duration::try_from_secs_f64(order.timeout_seconds).unwrap_or_default());
     let observing = inspection("retire", op, deadline);
-    let task = Task { agents, call: &observing, op, deadline };
+    let task = Task {
+        agents,
+        call: &observing,
+        op,
+        deadline,
+    };
     let host = &host;
     match order.request {
         HostRequest::Describe => {
@@ -113,17 +129,30 @@ pub(crate) async fn serve(agents: &Agents, order: &HostOrder) -> Result<HostAnsw
             }))
         }
         HostRequest::Checkpoint => {
-            let checkpoint = Source { host, address: &host.server, deadline }.checkpoint().await;
-            checkpoint.map(|()| HostAnswer::Done).map_err(|why| failure(&why, false))
+            let checkpoint = Source {
+                host,
+                address: &host.server,
+                deadline,
+            }
+            .checkpoint()
+            .await;
+            checkpoint
+                .map(|()| HostAnswer::Done)
+                .map_err(|why| failure(&why, false))
         }
         HostRequest::Retire => retire(task, host, id, order).await.map(HostAnswer::Retired),
-        HostRequest::Resume => {
-            resume(task, host, id, order).await.map(|()| HostAnswer::Done).map_err(|why| failure(&why, true))
-        }
+        HostRequest::Resume => resume(task, host, id, order)
+            .await
+            .map(|()| HostAnswer::Done)
+            .map_err(|why| failure(&why, true)),
     }
 }
 
-async fn own_server(task: Task<'_>, host: &Host, id: ServerId) -> io::Result<(Node, facts::Settings)> {
+async fn own_server(
+    task: Task<'_>,
+    host: &Host,
+    id: ServerId,
+) -> io::Result<(Node, facts::Settings)> {
     let node = Node::connect(task, &task.op.nodes[id], task.deadline.left()).await;
     let node = node.map_err(|error| io::Error::other(error.to_string()))?;
     let settings = facts::settings(&node, task).await?;
@@ -131,21 +160,33 @@ async fn own_server(task: Task<'_>, host: &Host, id: ServerId) -> io::Result<(No
     Ok((node, settings))
 }
 
-async fn retire(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) -> Result<u64, HostFailure> {
+async fn retire(
+    task: Task<'_>,
+    host: &Host,
+    id: ServerId,
+    order: &HostOrder,
+) -> Result<u64, HostFailure> {
     let directory = Directory::of(host);
     let name = task.op.name_of(&task.op.nodes[id]);
     let prepared = async {
         let alone = lock(directory, task.deadline.within(Duration::from_secs(1))).await?;
         let (mut node, settings) = own_server(task, host, id).await?;
-        let (state, _) =
-            node.read_state(task).await.map_err(|error| io::Error::other(error.failure.description))?;
+        let (state, _) = node
+            .read_state(task)
+            .await
+            .map_err(|error| io::Error::other(error.failure.description))?;
         let is_own = |key: &str| pointsman_promotion::execution_of(key) == order.execution;
         let is_fenced = state.role == WriteRole::Fenced
-            && state.record.is_some_and(|it| is_own(&it.key) && it.token <= order.token);
-        // Tokens start again if the daemon has lost its state, but then another execution has written the fence.
+            && state
+                .record
+                .is_some_and(|it| is_own(&it.key) && it.token <= order.token);
+        // Tokens start again if the daemon has lost its state, but then another execution has
+        // written the fence.
         let marker = Marker::read(directory)?;
         if !is_fenced || marker.spent == order.token {
-            return Err(io::Error::other(format!("this attempt has not fenced {name}")));
+            return Err(io::Error::other(format!(
+                "this attempt has not fenced {name}"
+            )));
         }
         settings.can_follow(&name).map_err(io::Error::other)?;
         directory.check_space(aside::space(&host.data)?).await?;
@@ -153,10 +194,18 @@ async fn retire(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) ->
         Ok(alone)
     };
     let _alone = prepared.await.map_err(|why| failure(&why, false))?;
-    let retirement =
-        Retirement { execution: order.execution.clone(), since: Clock.now().wall, op: order.op.clone() };
+    let retirement = Retirement {
+        execution: order.execution.clone(),
+        since: Clock.now().wall,
+        op: order.op.clone(),
+    };
     let changed = |why: io::Error| failure(&why, true);
-    Marker { spent: order.token, retirement: Some(retirement) }.write(directory).map_err(changed)?;
+    Marker {
+        spent: order.token,
+        retirement: Some(retirement),
+    }
+    .write(directory)
+    .map_err(changed)?;
     directory::forbid_primary(&host.data).map_err(changed)?;
     let stopped = host::stop(host, directory, &name, Clock.deadline(CHANGE_TIME_MAX)).await;
     stopped.map_err(|outcome| failure(&text(&outcome), true))?;
@@ -170,27 +219,43 @@ async fn resume(task: Task<'_>, host: &Host, id: ServerId, order: &HostOrder) ->
     let _alone = lock(directory, task.deadline).await?;
     let failed = |outcome: Outcome| io::Error::other(text(&outcome).to_owned());
     let retirement = Marker::read(directory)?.retirement;
-    if retirement.as_ref().is_some_and(|retirement| retirement.execution != order.execution) {
-        return Err(io::Error::other(format!("another execution has shut {name} down")));
+    if retirement
+        .as_ref()
+        .is_some_and(|retirement| retirement.execution != order.execution)
+    {
+        return Err(io::Error::other(format!(
+            "another execution has shut {name} down"
+        )));
     }
     if retirement.is_some() {
-        let is_primary = own_server(task, host, id).await.is_ok_and(|(node, _)| !node.facts.in_recovery);
+        let is_primary = own_server(task, host, id)
+            .await
+            .is_ok_and(|(node, _)| !node.facts.in_recovery);
         let deadline = Clock.deadline(CHANGE_TIME_MAX);
         if directory.is_in_use() && !is_primary {
-            host::stop(host, directory, &name, deadline).await.map_err(failed)?;
+            host::stop(host, directory, &name, deadline)
+                .await
+                .map_err(failed)?;
         }
         directory::make_primary(&host.data, &[])?;
         if !is_primary {
             host::start(host, &name, deadline).await.map_err(failed)?;
         }
     }
-    Marker { spent: order.token, retirement: None }.write(directory)
+    Marker {
+        spent: order.token,
+        retirement: None,
+    }
+    .write(directory)
 }
 
-/// Starts a retired server as a standby once another server is the writer. Returns when to check again; `None` if there
-/// is no hurry.
+/// Starts a retired server as a standby once another server is the writer. Returns when to check
+/// again; `None` if there is no hurry.
 pub(crate) async fn tend(agents: &Agents) -> Option<Duration> {
-    let any = agents.host.as_deref().filter(|host| matches!(host.product, HostProduct::Postgres(_)))?;
+    let any = agents
+        .host
+        .as_deref()
+        .filter(|host| matches!(host.product, HostProduct::Postgres(_)))?;
     let Retirement { op, since, .. } = Marker::read(Directory::of(any)).ok()?.retirement?;
     let (host, id) = local_server(agents, &op).ok()?;
     if let Err(error) = settle(agents, &host, id, &op).await {
@@ -205,19 +270,36 @@ async fn settle(agents: &Agents, host: &Host, id: ServerId, op: &DatabaseOp) -> 
     let directory = Directory::of(host);
     let deadline = Clock.deadline(CHANGE_TIME_MAX);
     let observing = inspection("retire", op, deadline);
-    let task = Task { agents, call: &observing, op, deadline };
-    // A login to a distant successor can take longer than a quick try, and this server would then stay down.
-    let snapshot = Survey::<Node>::open(task, |other| other != id).await.snapshot().clone();
-    let has_successor =
-        snapshot.reachable().any(|(other, state)| other != id && state.role == WriteRole::Writer);
+    let task = Task {
+        agents,
+        call: &observing,
+        op,
+        deadline,
+    };
+    // A login to a distant successor can take longer than a quick try, and this server would then
+    // stay down.
+    let snapshot = Survey::<Node>::open(task, |other| other != id)
+        .await
+        .snapshot()
+        .clone();
+    let has_successor = snapshot
+        .reachable()
+        .any(|(other, state)| other != id && state.role == WriteRole::Writer);
     let own = snapshot.state(id).map(|state| state.role);
     if !has_successor && own != Some(WriteRole::Writer) {
         return Ok(());
     }
-    let Some(_alone) = host::directory::lock(directory.work)? else { return Ok(()) };
+    let Some(_alone) = host::directory::lock(directory.work)? else {
+        return Ok(());
+    };
     let marker = Marker::read(directory)?;
-    let Some(Retirement { execution, .. }) = &marker.retirement else { return Ok(()) };
-    let done = Marker { spent: marker.spent, retirement: None };
+    let Some(Retirement { execution, .. }) = &marker.retirement else {
+        return Ok(());
+    };
+    let done = Marker {
+        spent: marker.spent,
+        retirement: None,
+    };
     match (own, directory.installation()) {
         // It is still shutting down.
         (None, Installation::Running) => Ok(()),
@@ -225,7 +307,8 @@ async fn settle(agents: &Agents, host: &Host, id: ServerId, op: &DatabaseOp) -> 
             replace::detach(&host.data)?;
             let started = start_as_standby(host, &op.name_of(&op.nodes[id]), execution, task).await;
             // After a failure it is left to a rejoin, which reports the reason.
-            done.write(directory).and(started.map_err(|outcome| io::Error::other(text(&outcome).to_owned())))
+            done.write(directory)
+                .and(started.map_err(|outcome| io::Error::other(text(&outcome).to_owned())))
         }
         // The shutdown has failed, and an operator has let applications in again.
         (Some(WriteRole::Writer), _) if !has_successor => {
@@ -239,7 +322,9 @@ async fn settle(agents: &Agents, host: &Host, id: ServerId, op: &DatabaseOp) -> 
 /// Lets the start of a retired server end before a rejoin begins.
 pub(super) async fn await_start(directory: Directory<'_>, deadline: Deadline) {
     let until = deadline.within(deadline.left().min(EAGER_FOR) / 2);
-    while Marker::read(directory).is_ok_and(|marker| marker.retirement.is_some()) && pause(until).await {}
+    while Marker::read(directory).is_ok_and(|marker| marker.retirement.is_some())
+        && pause(until).await
+    {}
     // The marker is removed just before the lock is released.
     let _ = lock(directory, until.within(Duration::from_secs(1))).await;
 }

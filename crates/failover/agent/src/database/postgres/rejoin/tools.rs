@@ -34,7 +34,12 @@ pub(super) struct Source<'a> {
 
 impl Source<'_> {
     async fn run(self, name: &str, arguments: &[&str], login_option: &str) -> io::Result<String> {
-        let login = self.host.product.login.clone().with("application_name", NAME);
+        let login = self
+            .host
+            .product
+            .login
+            .clone()
+            .with("application_name", NAME);
         self.run_as(login, name, arguments, login_option).await
     }
 
@@ -47,7 +52,9 @@ impl Source<'_> {
     ) -> io::Result<String> {
         let mut login = login.at(self.address);
         // Other users can read the arguments of a program.
-        let password = login.take("password").map(|password| ("PGPASSWORD".to_owned(), password));
+        let password = login
+            .take("password")
+            .map(|password| ("PGPASSWORD".to_owned(), password));
         // Without these, a connection to a lost writer would hang until the end of the attempt.
         let defaults = [
             ("dbname", "postgres"),
@@ -60,16 +67,33 @@ impl Source<'_> {
                 login = login.with(keyword, value);
             }
         }
-        let program = self.host.product.programs.join(name).to_string_lossy().into_owned();
+        let program = self
+            .host
+            .product
+            .programs
+            .join(name)
+            .to_string_lossy()
+            .into_owned();
         let arguments = arguments.iter().map(|argument| (*argument).to_owned());
-        let command =
-            [program].into_iter().chain(arguments).chain([format!("{login_option}={}", login.reveal())]);
+        let command = [program]
+            .into_iter()
+            .chain(arguments)
+            .chain([format!("{login_option}={}", login.reveal())]);
         run(&command.collect::<Vec<_>>(), password, self.deadline).await
     }
 
     async fn ask(self, sql: &str) -> io::Result<String> {
-        let briefly = Self { deadline: self.deadline.within(QUESTION_TIME_MAX), ..self };
-        briefly.run("psql", &["-XAtqw", "-c", "SET search_path = pg_catalog", "-c", sql], "--dbname").await
+        let briefly = Self {
+            deadline: self.deadline.within(QUESTION_TIME_MAX),
+            ..self
+        };
+        briefly
+            .run(
+                "psql",
+                &["-XAtqw", "-c", "SET search_path = pg_catalog", "-c", sql],
+                "--dbname",
+            )
+            .await
     }
 
     /// The statements that give the login the privileges that it lacks.
@@ -88,13 +112,18 @@ impl Source<'_> {
 
     /// The content of a history file.
     pub async fn history(self, name: &str) -> io::Result<String> {
-        self.ask(&format!("SELECT encode(pg_read_binary_file('pg_wal/{name}'), 'escape')")).await
+        self.ask(&format!(
+            "SELECT encode(pg_read_binary_file('pg_wal/{name}'), 'escape')"
+        ))
+        .await
     }
 
-    /// The SHA-256 of the first bytes of a log file, in hexadecimal; `None` if there is no such file.
+    /// The SHA-256 of the first bytes of a log file, in hexadecimal; `None` if there is no such
+    /// file.
     pub async fn digest(self, name: &str, length: u64) -> io::Result<Option<String>> {
-        let sql =
-            format!("SELECT encode(sha256(pg_read_binary_file('pg_wal/{name}', 0, {length}, true)), 'hex')");
+        let sql = format!(
+            "SELECT encode(sha256(pg_read_binary_file('pg_wal/{name}', 0, {length}, true)), 'hex')"
+        );
         Ok(Some(self.ask(&sql).await?).filter(|digest| !digest.is_empty()))
     }
 
@@ -105,13 +134,16 @@ impl Source<'_> {
 
     pub async fn create_slot(self, slot: &str) -> io::Result<()> {
         let arguments = ["-w", "--create-slot", "--if-not-exists", "--slot", slot];
-        self.run("pg_receivewal", &arguments, "--dbname").await.map(drop)
+        self.run("pg_receivewal", &arguments, "--dbname")
+            .await
+            .map(drop)
     }
 
     /// Drops a slot, unless it is in use or the server has been promoted.
     pub async fn drop_slot(self, slot: &str) -> io::Result<()> {
         let sql = format!(
-            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = {} AND pg_is_in_recovery()",
+            "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name \
+             = {} AND pg_is_in_recovery()",
             literal(slot)
         );
         self.ask(&sql).await.map(drop)
@@ -123,17 +155,40 @@ impl Source<'_> {
         if login.has("sslpassword") {
             return Ok(());
         }
-        let login = login.clone().with("replication", "true").with("application_name", NAME);
-        let briefly = Self { deadline: self.deadline.within(QUESTION_TIME_MAX), ..self };
-        briefly.run_as(login, "psql", &["-Xw", "-c", "IDENTIFY_SYSTEM"], "--dbname").await.map(drop)
+        let login = login
+            .clone()
+            .with("replication", "true")
+            .with("application_name", NAME);
+        let briefly = Self {
+            deadline: self.deadline.within(QUESTION_TIME_MAX),
+            ..self
+        };
+        briefly
+            .run_as(login, "psql", &["-Xw", "-c", "IDENTIFY_SYSTEM"], "--dbname")
+            .await
+            .map(drop)
     }
 
     pub async fn rewind(self, data: &Path) -> io::Result<()> {
-        self.run("pg_rewind", &["-D", &data.to_string_lossy()], "--source-server").await.map(drop)
+        self.run(
+            "pg_rewind",
+            &["-D", &data.to_string_lossy()],
+            "--source-server",
+        )
+        .await
+        .map(drop)
     }
 
     pub async fn copy(self, to: &Path) -> io::Result<()> {
-        let arguments = ["-w", "--checkpoint=fast", "--wal-method=stream", "-D", &to.to_string_lossy()];
-        self.run("pg_basebackup", &arguments, "--dbname").await.map(drop)
+        let arguments = [
+            "-w",
+            "--checkpoint=fast",
+            "--wal-method=stream",
+            "-D",
+            &to.to_string_lossy(),
+        ];
+        self.run("pg_basebackup", &arguments, "--dbname")
+            .await
+            .map(drop)
     }
 }

@@ -31,7 +31,8 @@ impl Api {
         let address = listener.local_addr().unwrap();
         tokio::spawn(serve(listener, replies.to_vec()));
 
-        let kubeconfig = std::env::temp_dir().join(format!("pointsman-kubeconfig-{}", address.port()));
+        let kubeconfig =
+            std::env::temp_dir().join(format!("pointsman-kubeconfig-{}", address.port()));
         let text = json!({
             "current-context": "c",
             "contexts": [{"name": "c", "context": {"cluster": "k", "user": "u"}}],
@@ -49,13 +50,25 @@ impl Api {
     }
 
     async fn observe(&self) -> Result<Declaration, String> {
-        observe(&Net::new(), &self.object, Clock.deadline(Duration::from_secs(30))).await
+        observe(
+            &Net::new(),
+            &self.object,
+            Clock.deadline(Duration::from_secs(30)),
+        )
+        .await
     }
 
     async fn request(&self) -> CallResult<()> {
         let seen = object::declaration(&cluster()).unwrap();
         let change = ProviderChange::Rejoin("us".to_owned());
-        request(&Net::new(), &self.object, &seen, &change, Clock.deadline(Duration::from_secs(30))).await
+        request(
+            &Net::new(),
+            &self.object,
+            &seen,
+            &change,
+            Clock.deadline(Duration::from_secs(30)),
+        )
+        .await
     }
 }
 
@@ -77,9 +90,13 @@ async fn serve(listener: TcpListener, replies: Vec<Reply>) {
             match reply {
                 Reply::Status(status) => {
                     let body = cluster().to_string();
-                    let head =
-                        format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}", body.len());
-                    let _ = stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await;
+                    let head = format!(
+                        "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}",
+                        body.len()
+                    );
+                    let _ = stream
+                        .write_all(format!("{head}\r\n\r\n{body}").as_bytes())
+                        .await;
                 }
                 Reply::Close => return,
                 Reply::Hang => {}
@@ -101,15 +118,33 @@ async fn an_observation_survives_the_failure_of_either_request() {
 
 #[tokio::test]
 async fn an_observation_reports_a_rejection_and_a_lasting_failure() {
-    assert!(Api::start(&[Reply::Status(503); 2]).await.observe().await.is_err());
-    assert!(Api::start(&[OK, Reply::Status(403)]).await.observe().await.unwrap().unchangeable.is_some());
+    assert!(
+        Api::start(&[Reply::Status(503); 2])
+            .await
+            .observe()
+            .await
+            .is_err()
+    );
+    assert!(
+        Api::start(&[OK, Reply::Status(403)])
+            .await
+            .observe()
+            .await
+            .unwrap()
+            .unchangeable
+            .is_some()
+    );
 }
 
 #[tokio::test]
 async fn a_change_survives_the_failure_of_either_request() {
     for fault in [Reply::Status(503), Reply::Close] {
         for replies in [[fault, OK], [OK, fault]] {
-            assert_eq!(Api::start(&replies).await.request().await, Ok(()), "{replies:?}");
+            assert_eq!(
+                Api::start(&replies).await.request().await,
+                Ok(()),
+                "{replies:?}"
+            );
         }
     }
 }
@@ -117,7 +152,13 @@ async fn a_change_survives_the_failure_of_either_request() {
 #[tokio::test]
 async fn a_change_stays_unknown_if_its_reply_is_lost_and_its_repetition_is_rejected() {
     for status in [403, 409] {
-        let outcome = Api::start(&[OK, Reply::Close, Reply::Status(status)]).await.request().await;
-        assert!(matches!(outcome, Err(Outcome::Unknown { .. })), "{status}: {outcome:?}");
+        let outcome = Api::start(&[OK, Reply::Close, Reply::Status(status)])
+            .await
+            .request()
+            .await;
+        assert!(
+            matches!(outcome, Err(Outcome::Unknown { .. })),
+            "{status}: {outcome:?}"
+        );
     }
 }

@@ -17,7 +17,8 @@ use crate::database::task::{Task, pause};
 /// How long a server may take to notice that a Sentinel has disconnected.
 const DISCONNECTS_WITHIN: Duration = Duration::from_millis(500);
 
-/// The number of Sentinels that are connected to a server. Each subscribes to this channel on primaries and replicas.
+/// The number of Sentinels that are connected to a server. Each subscribes to this channel on
+/// primaries and replicas.
 async fn connections(node: &mut Node, task: Task<'_>) -> Result<usize, Failure> {
     let command = ["PUBSUB", "NUMSUB", "__sentinel__:hello"];
     let Reply::Array(counts) = node.run(task, &[&command]).await? else {
@@ -30,7 +31,11 @@ async fn connections(node: &mut Node, task: Task<'_>) -> Result<usize, Failure> 
 }
 
 /// Whether more than this many Sentinels are connected to a server.
-pub(super) async fn has_more_than(node: &mut Node, task: Task<'_>, known: usize) -> Result<bool, Failure> {
+pub(super) async fn has_more_than(
+    node: &mut Node,
+    task: Task<'_>,
+    known: usize,
+) -> Result<bool, Failure> {
     let until = task.deadline.within(DISCONNECTS_WITHIN);
     while connections(node, task).await? > known {
         if task.op.sentinels.is_none() || !pause(until).await {
@@ -40,9 +45,14 @@ pub(super) async fn has_more_than(node: &mut Node, task: Task<'_>, known: usize)
     Ok(false)
 }
 
-/// A server's region. An obligation renames the region of a server that is in the new writer's region.
+/// A server's region. An obligation renames the region of a server that is in the new writer's
+/// region.
 pub(super) fn region_of<'a>(task: Task<'a>, spec: &'a DatabaseNode) -> &'a str {
-    let within = task.op.owed.as_ref().and_then(|owed| owed.within.as_deref());
+    let within = task
+        .op
+        .owed
+        .as_ref()
+        .and_then(|owed| owed.within.as_deref());
     match within {
         Some(within) if spec.region == task.op.region => within,
         _ => &spec.region,
@@ -74,12 +84,13 @@ pub(in crate::database::redis) async fn defects(
     if has_more_than(node, task, known).await? {
         let what = match op.sentinels {
             None => format!(
-                "Sentinels monitor {name}, and would undo a change of its role or start a failover of their own: list \
-                 them under `sentinels`, or run SENTINEL REMOVE on each of them"
+                "Sentinels monitor {name}, and would undo a change of its role or start a failover \
+                 of their own: list them under `sentinels`, or run SENTINEL REMOVE on each of them"
             ),
             Some(_) => format!(
-                "Sentinels monitor {name} that `sentinels` does not list for its region and this `master`: list them, \
-                 run SENTINEL REMOVE on them or, if they are in another region, remove their login from {name}"
+                "Sentinels monitor {name} that `sentinels` does not list for its region and this \
+                 `master`: list them, run SENTINEL REMOVE on them or, if they are in another \
+                 region, remove their login from {name}"
             ),
         };
         return Ok([Concern::Cluster, Concern::Fence]
@@ -94,27 +105,39 @@ pub(in crate::database::redis) async fn defects(
 
 /// Tests that only the Sentinels of a server's own region can log in there.
 ///
-/// Sentinels also monitor their master's replicas in other regions. If they are lost with their region and return before
-/// Pointsman reaches them, only a refused login keeps them from making the new primary a replica of the old one.
+/// Sentinels also monitor their master's replicas in other regions. If they are lost with their
+/// region and return before Pointsman reaches them, only a refused login keeps them from making the
+/// new primary a replica of the old one.
 async fn logins(spec: &DatabaseNode, task: Task<'_>, role: WriteRole) -> Vec<Defect> {
-    let Some(all) = task.op.sentinels.as_deref() else { return Vec::new() };
+    let Some(all) = task.op.sentinels.as_deref() else {
+        return Vec::new();
+    };
     let name = &task.op.name_of(spec);
     let own = region_of(task, spec);
-    let concern = if role == WriteRole::Writer { Concern::Handover } else { Concern::Promotion };
+    let concern = if role == WriteRole::Writer {
+        Concern::Handover
+    } else {
+        Concern::Promotion
+    };
     let tests = all.groups.iter().map(|(region, group)| async move {
         let user = group.auth.user.as_deref().unwrap_or("default");
         let what = match (can_log_in(spec, task, &group.auth).await, region == own) {
             (Ok(true), true) | (Ok(false), false) => return None,
             (Ok(false), true) => {
                 let what = format!("the Sentinels of {region} cannot log in at {name} as {user}");
-                return Some(Defect::new(Concern::Handover, format!("{what}: correct `auth_user` and `auth_pass`")));
+                return Some(Defect::new(
+                    Concern::Handover,
+                    format!("{what}: correct `auth_user` and `auth_pass`"),
+                ));
             }
             (Ok(true), false) => format!(
-                "the Sentinels of {region} can log in at {name} as {user}, and could undo a promotion: remove that \
-                 user there, or change its password"
+                "the Sentinels of {region} can log in at {name} as {user}, and could undo a \
+                 promotion: remove that user there, or change its password"
             ),
             (Err(failure), _) => {
-                let what = format!("the login of the Sentinels of {region} cannot be tested at {name}: {failure}");
+                let what = format!(
+                    "the login of the Sentinels of {region} cannot be tested at {name}: {failure}"
+                );
                 return Some(Defect::new(Concern::Handover, what));
             }
         };
@@ -126,14 +149,19 @@ async fn logins(spec: &DatabaseNode, task: Task<'_>, role: WriteRole) -> Vec<Def
     let is_open = all.groups.keys().any(|region| region != own) && anonymous.is_ok_and(|can| can);
     let open = is_open.then(|| {
         let what = format!(
-            "{name} needs no password, so the Sentinels of other regions could undo a promotion: set `requirepass`"
+            "{name} needs no password, so the Sentinels of other regions could undo a promotion: \
+             set `requirepass`"
         );
         Defect::new(concern, what)
     });
     tests.into_iter().flatten().chain(open).collect()
 }
 
-async fn can_log_in(spec: &DatabaseNode, task: Task<'_>, login: &RedisLogin) -> Result<bool, Failure> {
+async fn can_log_in(
+    spec: &DatabaseNode,
+    task: Task<'_>,
+    login: &RedisLogin,
+) -> Result<bool, Failure> {
     let mut contact = Contact::new(task.deadline.left().min(TIME_MAX));
     let login = (login.user.as_deref(), login.password.as_ref());
     let tried = match open(task, &mut contact, &spec.target.address, login).await {

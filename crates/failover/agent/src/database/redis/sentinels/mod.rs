@@ -1,6 +1,8 @@
-//! Stops and starts the Sentinels of each region as the writer moves; [`pointsman_promotion::sentinels`] has the rules.
+//! Stops and starts the Sentinels of each region as the writer moves;
+//! [`pointsman_promotion::sentinels`] has the rules.
 //!
-//! The Sentinels themselves are the only state. Each step reads them again, so an attempt can end anywhere.
+//! The Sentinels themselves are the only state. Each step reads them again, so an attempt can end
+//! anywhere.
 
 mod group;
 mod inspect;
@@ -21,7 +23,8 @@ use crate::database::survey::Survey;
 use crate::database::task::Task;
 use crate::{CallResult, not_applied};
 
-/// The part of an attempt's time that is kept for [`settle`], unless a quarter of that time is less.
+/// The part of an attempt's time that is kept for [`settle`], unless a quarter of that time is
+/// less.
 const SETTLE_TIME: Duration = Duration::from_secs(6);
 
 /// Stops the Sentinels of a region that answer.
@@ -32,7 +35,8 @@ pub(super) async fn stop(task: Task<'_>, region: &str) -> Stopped {
     }
 }
 
-/// Stops the Sentinels of a region whose writer does not answer, so that they promote no second writer there.
+/// Stops the Sentinels of a region whose writer does not answer, so that they promote no second
+/// writer there.
 pub(super) async fn bar(task: Task<'_>, region: &str) -> CallResult<()> {
     undisturbed(region, &stop(task, region).await)
 }
@@ -51,21 +55,29 @@ pub(super) fn undisturbed(region: &str, stopped: &Stopped) -> CallResult<()> {
 
 /// Stops all Sentinels of a working writer before its fence, or refuses.
 pub(super) async fn hand_over(node: &Node, task: Task<'_>) -> CallResult<()> {
-    let Some(group) = Group::of(task, &node.spec.region) else { return Ok(()) };
+    let Some(group) = Group::of(task, &node.spec.region) else {
+        return Ok(());
+    };
     let sentinels = group.read().await;
-    let mut defects = group.monitoring(&sentinels, node).defects(WriteRole::Writer).into_iter();
+    let mut defects = group
+        .monitoring(&sentinels, node)
+        .defects(WriteRole::Writer)
+        .into_iter();
     if let Some(defect) = defects.find(|defect| defect.concern == Concern::Handover) {
         return Err(not_applied(defect.what, RetryAdvice::Backoff));
     }
     let stopped = group.stop().await;
     undisturbed(group.region, &stopped)?;
-    stopped.failure.map_or(Ok(()), |why| Err(not_applied(why, RetryAdvice::Backoff)))
+    stopped
+        .failure
+        .map_or(Ok(()), |why| Err(not_applied(why, RetryAdvice::Backoff)))
 }
 
-/// Makes sure that no Sentinel monitors a server that is to follow the writer. Returns why one still may.
+/// Makes sure that no Sentinel monitors a server that is to follow the writer. Returns why one
+/// still may.
 ///
-/// Sentinels find each other by messages that are replicated. Through such a replica, a Sentinel of another region would
-/// join the writer's group, and could impose its own master on that group.
+/// Sentinels find each other by messages that are replicated. Through such a replica, a Sentinel of
+/// another region would join the writer's group, and could impose its own master on that group.
 pub(super) async fn release(
     node: &mut Node,
     task: Task<'_>,
@@ -77,12 +89,16 @@ pub(super) async fn release(
     {
         return Ok(Some(why));
     }
-    Ok(has_more_than(node, task, 0).await?.then(|| "Sentinels monitor it".to_owned()))
+    Ok(has_more_than(node, task, 0)
+        .await?
+        .then(|| "Sentinels monitor it".to_owned()))
 }
 
-/// Makes the Sentinels of the writer's region monitor it. Returns a description, if the region has Sentinels.
+/// Makes the Sentinels of the writer's region monitor it. Returns a description, if the region has
+/// Sentinels.
 ///
-/// A failure does not fail the stage, because clients wait for the next one. A readiness test reports it.
+/// A failure does not fail the stage, because clients wait for the next one. A readiness test
+/// reports it.
 pub(super) async fn resume(node: &mut Node, task: Task<'_>) -> Option<String> {
     let group = Group::of(task, &node.spec.region)?;
     let sentinels = group.read().await;
@@ -97,14 +113,21 @@ pub(super) async fn resume(node: &mut Node, task: Task<'_>) -> Option<String> {
         Err(failure) => Some(failure.description),
     };
     if let Some(why) = obstacle {
-        return Some(format!("the Sentinels of {region} were not started for {name}, because {why}"));
+        return Some(format!(
+            "the Sentinels of {region} were not started for {name}, because {why}"
+        ));
     }
     let failed = group.start(&sentinels, &node.spec.target.address).await;
-    pointsman_log::info!(region, failed = failed.len(), "started the Sentinels' monitoring");
+    pointsman_log::info!(
+        region,
+        failed = failed.len(),
+        "started the Sentinels' monitoring"
+    );
     Some(match failed.as_slice() {
         [] => format!("the Sentinels of {region} monitor {name}"),
         failed => format!(
-            "{name} is not monitored by {}: after the repair, run a `role: writer` stage for {region} again",
+            "{name} is not monitored by {}: after the repair, run a `role: writer` stage for \
+             {region} again",
             failed.join(" or ")
         ),
     })
@@ -118,8 +141,8 @@ pub(super) fn steps_deadline(task: Task<'_>) -> Deadline {
     }
 }
 
-/// Completes an attempt. A move that failed leaves the writer monitored, whichever attempt stopped its Sentinels. A
-/// fence is not done while a Sentinel of its region may monitor.
+/// Completes an attempt. A move that failed leaves the writer monitored, whichever attempt stopped
+/// its Sentinels. A fence is not done while a Sentinel of its region may monitor.
 pub(super) async fn settle(task: Task<'_>, mut outcome: Outcome) -> Outcome {
     if task.op.sentinels.is_none() {
         return outcome;
@@ -128,7 +151,8 @@ pub(super) async fn settle(task: Task<'_>, mut outcome: Outcome) -> Outcome {
         (DatabaseRole::Reader, Outcome::Applied { detail, .. }) => {
             if let Some(why) = stop_fenced(task, true).await {
                 let why = format!(
-                    "{why}: start that Sentinel, or stop it for good and resolve this step. {detail}"
+                    "{why}: start that Sentinel, or stop it for good and resolve this step. \
+                     {detail}"
                 );
                 return not_applied(why, RetryAdvice::Backoff);
             }
@@ -150,17 +174,29 @@ pub(super) async fn settle(task: Task<'_>, mut outcome: Outcome) -> Outcome {
     outcome
 }
 
-/// Stops the Sentinels of the call's region, unless it has the writer. Returns why one may still monitor.
+/// Stops the Sentinels of the call's region, unless it has the writer. Returns why one may still
+/// monitor.
 async fn stop_fenced(task: Task<'_>, is_fenced: bool) -> Option<String> {
     let group = Group::of(task, &task.op.region)?;
-    if !must_stop(Survey::<Node>::open(task, |_| false).await.snapshot(), task.op, is_fenced) {
+    if !must_stop(
+        Survey::<Node>::open(task, |_| false).await.snapshot(),
+        task.op,
+        is_fenced,
+    ) {
         return None;
     }
     if task.call.act == Act::Apply {
         return group.stop().await.failure;
     }
-    let sentinel = group.read().await.into_iter().find(|sentinel| sentinel.watch != Ok(None))?;
-    Some(format!("the Sentinel {} in {} may still monitor", sentinel.address, group.region))
+    let sentinel = group
+        .read()
+        .await
+        .into_iter()
+        .find(|sentinel| sentinel.watch != Ok(None))?;
+    Some(format!(
+        "the Sentinel {} in {} may still monitor",
+        sentinel.address, group.region
+    ))
 }
 
 /// Starts the writer's Sentinels if any of them is stopped. Returns a description.
@@ -172,9 +208,15 @@ async fn keep_monitored(task: Task<'_>) -> Option<String> {
     let mut survey = Survey::<Node>::open(task, |_| false).await;
     let id = master(survey.snapshot(), task.op)?;
     let sentinels = Group::of(task, &task.op.nodes[id].region)?.read().await;
-    sentinels.iter().find(|sentinel| sentinel.watch == Ok(None))?;
+    sentinels
+        .iter()
+        .find(|sentinel| sentinel.watch == Ok(None))?;
     // Taking the lock reads the server again, and fails while a later attempt runs.
     survey.locked(id).await.ok()?;
-    survey.read_state(id).await.ok().filter(|state| state.role == WriteRole::Writer)?;
+    survey
+        .read_state(id)
+        .await
+        .ok()
+        .filter(|state| state.role == WriteRole::Writer)?;
     resume(survey.session(id).ok()?, task).await
 }

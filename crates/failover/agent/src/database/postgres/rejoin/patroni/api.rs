@@ -14,7 +14,8 @@ use crate::database::patroni::{self, REJOIN_KEY};
 use crate::database::task::Task;
 use crate::{CallResult, not_applied};
 
-/// A `restore_command` that finds no file. With it alone, `standby_cluster` has no source, and Patroni rewinds nothing.
+/// A `restore_command` that finds no file. With it alone, `standby_cluster` has no source, and
+/// Patroni rewinds nothing.
 const NO_ARCHIVE: &str = "false";
 
 #[derive(Clone, Copy)]
@@ -53,12 +54,18 @@ impl Cluster {
         let source = &self.configuration["standby_cluster"];
         let leads = |member: &Member| matches!(member.role.as_str(), "leader" | "standby_leader");
         Patroni {
-            leader: self.members.iter().find(|(_, member)| leads(member)).map(|(id, _)| *id),
+            leader: self
+                .members
+                .iter()
+                .find(|(_, member)| leads(member))
+                .map(|(id, _)| *id),
             is_paused: is_true_in_python(&self.configuration["pause"]),
             is_standby_cluster: ["host", "port", "restore_command"]
                 .iter()
                 .any(|key| is_true_in_python(&source[key])),
-            names_writer: source["host"].as_str().and_then(|hosts| hosts.split(',').next())
+            names_writer: source["host"]
+                .as_str()
+                .and_then(|hosts| hosts.split(',').next())
                 == Some(&writer.host),
             phase: self.phase,
         }
@@ -71,13 +78,21 @@ impl Cluster {
 
     /// A setting with which Patroni discards the commits of a former leader.
     pub fn destructive_setting(&self) -> Option<&'static str> {
-        let settings = ["use_pg_rewind", "remove_data_directory_on_diverged_timelines"];
-        settings.into_iter().find(|name| is_true_in_python(&self.configuration["postgresql"][name]))
+        let settings = [
+            "use_pg_rewind",
+            "remove_data_directory_on_diverged_timelines",
+        ];
+        settings
+            .into_iter()
+            .find(|name| is_true_in_python(&self.configuration["postgresql"][name]))
     }
 
     /// The time that Patroni gets to act: a change takes several runs of its loop, and a restart.
     pub fn patience(&self) -> Duration {
-        let loop_wait = self.configuration["loop_wait"].as_u64().unwrap_or(10).min(60);
+        let loop_wait = self.configuration["loop_wait"]
+            .as_u64()
+            .unwrap_or(10)
+            .min(60);
         Duration::from_secs(5 * loop_wait + 15)
     }
 
@@ -115,7 +130,9 @@ impl Cluster {
 
     /// The slot that the cluster uses at the writer.
     pub fn slot<'a>(&'a self, default: Option<&'a str>) -> Option<&'a str> {
-        self.configuration["standby_cluster"]["primary_slot_name"].as_str().or(default)
+        self.configuration["standby_cluster"]["primary_slot_name"]
+            .as_str()
+            .or(default)
     }
 
     pub fn entering(&self, phase: Phase) -> Value {
@@ -128,10 +145,12 @@ impl Cluster {
         change
     }
 
-    /// Leaves out the removal of keys that are not set. In a new section Patroni would store the null, and then connect
-    /// to libpq's default host.
+    /// Leaves out the removal of keys that are not set. In a new section Patroni would store the
+    /// null, and then connect to libpq's default host.
     fn source(&self, wanted: Value) -> Value {
-        let Value::Object(wanted) = wanted else { return wanted };
+        let Value::Object(wanted) = wanted else {
+            return wanted;
+        };
         let is_set = |key: &str| self.configuration["standby_cluster"].get(key).is_some();
         wanted
             .into_iter()
@@ -149,80 +168,138 @@ impl Api<'_> {
     pub async fn cluster(self) -> CallResult<Cluster> {
         let op = self.task.op;
         let name = self.name(self.local);
-        let refuse = |why: String| not_applied(format!("Patroni at {name}: {why}"), RetryAdvice::Backoff);
+        let refuse =
+            |why: String| not_applied(format!("Patroni at {name}: {why}"), RetryAdvice::Backoff);
         // `GET /config` may answer from a cache.
         let configuration = self.change(&json!({"pointsman": null})).await?;
-        let phase = Option::<Phase>::deserialize(&configuration[REJOIN_KEY])
-            .map_err(|why| refuse(format!("`{REJOIN_KEY}` in its configuration is invalid: {why}")))?;
-        let listing =
-            patroni::ask(self.task, self.rest, &op.nodes[self.local], Method::GET, "/cluster", "").await;
+        let phase = Option::<Phase>::deserialize(&configuration[REJOIN_KEY]).map_err(|why| {
+            refuse(format!(
+                "`{REJOIN_KEY}` in its configuration is invalid: {why}"
+            ))
+        })?;
+        let listing = patroni::ask(
+            self.task,
+            self.rest,
+            &op.nodes[self.local],
+            Method::GET,
+            "/cluster",
+            "",
+        )
+        .await;
         let listing = listing.map_err(|failure| refuse(failure.description))?;
         let listing: Listing = serde_json::from_slice(&listing.body)
             .map_err(|why| refuse(format!("cannot read its members: {why}")))?;
         let mut members = Vec::new();
         for member in listing.members {
-            let place = HostPort { host: member.host.clone(), port: member.port };
-            match op.nodes.iter().position(|node| node.target.address == place) {
+            let place = HostPort {
+                host: member.host.clone(),
+                port: member.port,
+            };
+            match op
+                .nodes
+                .iter()
+                .position(|node| node.target.address == place)
+            {
                 Some(id) => members.push((id, member)),
                 None if self.rest.spans_regions => {}
                 // Patroni would rewind it too, uncounted.
                 None => {
                     return Err(refuse(format!(
-                        "its member {} ({place}) is not a server of `{}`: list all members, with hosts and ports as \
-                         `patronictl list` shows them",
+                        "its member {} ({place}) is not a server of `{}`: list all members, with \
+                         hosts and ports as `patronictl list` shows them",
                         member.name, op.cluster
                     )));
                 }
             }
         }
-        Ok(Cluster { configuration, phase, members })
+        Ok(Cluster {
+            configuration,
+            phase,
+            members,
+        })
     }
 
-    /// Changes the dynamic configuration, and returns it. The next attempt finds out whether a failed change was made.
+    /// Changes the dynamic configuration, and returns it. The next attempt finds out whether a
+    /// failed change was made.
     pub async fn change(self, change: &Value) -> CallResult<Value> {
         let node = &self.task.op.nodes[self.local];
         let answer = patroni::change(self.task, self.rest, node, &change.to_string()).await;
-        let answer =
-            answer.map_err(|outcome| not_applied(outcome.kind_and_text().1, RetryAdvice::Backoff))?;
+        let answer = answer
+            .map_err(|outcome| not_applied(outcome.kind_and_text().1, RetryAdvice::Backoff))?;
         serde_json::from_slice(&answer.body).map_err(|why| {
-            not_applied(format!("cannot read Patroni's configuration: {why}"), RetryAdvice::Backoff)
+            not_applied(
+                format!("cannot read Patroni's configuration: {why}"),
+                RetryAdvice::Backoff,
+            )
         })
     }
 
     /// Whether a member's Patroni has noticed the pause.
     pub async fn is_paused(self, id: ServerId) -> bool {
-        let answer =
-            patroni::ask(self.task, self.rest, &self.task.op.nodes[id], Method::GET, "/patroni", "").await;
-        let status = answer.ok().and_then(|answer| serde_json::from_slice::<Value>(&answer.body).ok());
+        let answer = patroni::ask(
+            self.task,
+            self.rest,
+            &self.task.op.nodes[id],
+            Method::GET,
+            "/patroni",
+            "",
+        )
+        .await;
+        let status = answer
+            .ok()
+            .and_then(|answer| serde_json::from_slice::<Value>(&answer.body).ok());
         status.is_some_and(|status| status["pause"] == true)
     }
 
-    /// Starts the agent's server. Patroni answers only when it runs, so the caller observes the result instead.
+    /// Starts the agent's server. Patroni answers only when it runs, so the caller observes the
+    /// result instead.
     pub async fn start(self) {
         let _ = self.post(self.local, "/restart", &json!({})).await;
     }
 
-    /// Gives the agent's server the leader key. As for [`Self::start`], an error does not prove a failure.
+    /// Gives the agent's server the leader key. As for [`Self::start`], an error does not prove a
+    /// failure.
     pub async fn lead(self, cluster: &Cluster) -> Result<(), String> {
         let own = cluster.members.iter().find(|(id, _)| *id == self.local);
         let (_, own) = own.ok_or("Patroni does not list it")?;
-        self.post(self.local, "/failover", &json!({"candidate": own.name})).await
+        self.post(self.local, "/failover", &json!({"candidate": own.name}))
+            .await
     }
 
     /// Has a member discard its data and copy the leader's. Patroni refuses that for a leader.
     pub async fn reinitialize(self, id: ServerId, force: bool) -> CallResult<()> {
-        pointsman_log::info!(server = self.name(id), "asking Patroni to reinitialize a member");
+        pointsman_log::info!(
+            server = self.name(id),
+            "asking Patroni to reinitialize a member"
+        );
         let refused = |why| {
-            not_applied(format!("{} was not reinitialized: {why}", self.name(id)), RetryAdvice::Backoff)
+            not_applied(
+                format!("{} was not reinitialized: {why}", self.name(id)),
+                RetryAdvice::Backoff,
+            )
         };
-        self.post(id, "/reinitialize", &json!({"force": force})).await.map_err(refused)
+        self.post(id, "/reinitialize", &json!({"force": force}))
+            .await
+            .map_err(refused)
     }
 
     async fn post(self, id: ServerId, path: &str, body: &Value) -> Result<(), String> {
         let node = &self.task.op.nodes[id];
-        match patroni::ask(self.task, self.rest, node, Method::POST, path, &body.to_string()).await {
+        match patroni::ask(
+            self.task,
+            self.rest,
+            node,
+            Method::POST,
+            path,
+            &body.to_string(),
+        )
+        .await
+        {
             Ok(answer) if answer.status == StatusCode::OK => Ok(()),
-            Ok(answer) => Err(format!("Patroni answers: {}", String::from_utf8_lossy(&answer.body).trim())),
+            Ok(answer) => Err(format!(
+                "Patroni answers: {}",
+                String::from_utf8_lossy(&answer.body).trim()
+            )),
             Err(failure) => Err(failure.description),
         }
     }
@@ -234,7 +311,11 @@ mod tests {
 
     fn cluster(configuration: Value) -> Cluster {
         let phase = Option::deserialize(&configuration[REJOIN_KEY]).unwrap();
-        Cluster { configuration, phase, members: Vec::new() }
+        Cluster {
+            configuration,
+            phase,
+            members: Vec::new(),
+        }
     }
 
     #[test]
@@ -244,9 +325,12 @@ mod tests {
             json!({"restore_command": "false"})
         );
 
-        let change =
-            cluster(json!({"standby_cluster": {"host": "old", "restore_command": "get"}})).detaching(true);
-        assert_eq!(change["standby_cluster"], json!({"host": null, "restore_command": "false"}));
+        let change = cluster(json!({"standby_cluster": {"host": "old", "restore_command": "get"}}))
+            .detaching(true);
+        assert_eq!(
+            change["standby_cluster"],
+            json!({"host": null, "restore_command": "false"})
+        );
         assert_eq!(
             cluster(change).attaching(&["a", "b"], 5432, Some("east"))["standby_cluster"],
             json!({"host": "a,b", "port": 5432, "restore_command": "get", "primary_slot_name": "east"})
@@ -255,8 +339,12 @@ mod tests {
 
     #[test]
     fn only_the_pause_of_a_copy_is_ended() {
-        let pause =
-            |phase| cluster(json!({REJOIN_KEY: phase})).entering(Phase::Attached).get("pause").cloned();
+        let pause = |phase| {
+            cluster(json!({REJOIN_KEY: phase}))
+                .entering(Phase::Attached)
+                .get("pause")
+                .cloned()
+        };
         assert_eq!(pause(Phase::Copying { copy: 1 }), Some(Value::Null));
         assert_eq!(pause(Phase::Detached { may_rewind: true }), None);
     }

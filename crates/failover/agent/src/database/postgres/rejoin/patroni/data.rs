@@ -1,4 +1,5 @@
-//! Compares and saves the data of members. A member may be on another host, so it is read through the agent's login.
+//! Compares and saves the data of members. A member may be on another host, so it is read through
+//! the agent's login.
 
 use std::fs;
 use std::io;
@@ -32,7 +33,9 @@ impl LogOf<'_> {
     pub async fn lineage(self, other: Self) -> io::Result<Lineage> {
         let own = facts::writer_timelines(self.server, self.timeline).await?;
         let theirs = facts::writer_timelines(other.server, other.timeline).await?;
-        let Some(kinship) = own.within(&theirs) else { return Ok(Lineage::Differs) };
+        let Some(kinship) = own.within(&theirs) else {
+            return Ok(Lineage::Differs);
+        };
         let shared = match kinship {
             Kinship::Same => self.end,
             Kinship::ForkedAt(fork) => self.end.min(fork),
@@ -63,8 +66,12 @@ impl LogOf<'_> {
     /// Whether a data directory has the end of this log.
     async fn ends_in(self, data: &Path) -> io::Result<bool> {
         let timelines = facts::writer_timelines(self.server, self.timeline).await?;
-        let lineage =
-            facts::lineage(data, (self.timeline, self.end), self.segment_size, (self.server, &timelines));
+        let lineage = facts::lineage(
+            data,
+            (self.timeline, self.end),
+            self.segment_size,
+            (self.server, &timelines),
+        );
         Ok(lineage.await? == Lineage::Shared(Kinship::Same))
     }
 
@@ -83,7 +90,8 @@ impl LogOf<'_> {
         let directory = Directory::of(self.server.host);
         let backup = directory.scratch();
         self.server.copy(&backup).await?;
-        // The backup of a standby ends at its minimum recovery point, which can be before its last commit.
+        // The backup of a standby ends at its minimum recovery point, which can be before its last
+        // commit.
         if !self.ends_in(&backup).await? {
             return Err(io::Error::other(format!(
                 "the backup of {} lacks the end of its log",
@@ -105,32 +113,42 @@ impl LogOf<'_> {
 /// Tests whether the layout and the free space allow a base backup of a server with these files.
 pub(super) async fn check_backup(directory: Directory<'_>, files: WriterFiles) -> io::Result<()> {
     if files.has_tablespaces {
-        return Err(io::Error::other("data in tablespaces cannot be saved: rebuild this server by hand"));
+        return Err(io::Error::other(
+            "data in tablespaces cannot be saved: rebuild this server by hand",
+        ));
     }
-    directory.check_space(files.data_bytes + files.log_bytes).await
+    directory
+        .check_space(files.data_bytes + files.log_bytes)
+        .await
 }
 
 /// Records what no backup has, for the report of this attempt or a later one.
 pub(super) fn note_not_kept(directory: Directory<'_>, inventory: &[Unique]) -> io::Result<()> {
-    directory::write(&directory.work.join(NOT_KEPT), &serde_json::to_string(inventory)?)
+    directory::write(
+        &directory.work.join(NOT_KEPT),
+        &serde_json::to_string(inventory)?,
+    )
 }
 
 /// Returns and forgets what [`note_not_kept`] has recorded.
 pub(super) fn take_not_kept(directory: Directory<'_>) -> Vec<Unique> {
     let path = directory.work.join(NOT_KEPT);
-    let inventory = fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let inventory = fs::read(&path)
+        .ok()
+        .and_then(|bytes| serde_json::from_slice(&bytes).ok());
     // There is no such file unless a leader was demoted.
     let _ = fs::remove_file(path);
     inventory.unwrap_or_default()
 }
 
-/// Whether Patroni cannot start the server because of another timeline's history file. A rewind that is still running
-/// leaves the directory in the same state, and needs that file.
+/// Whether Patroni cannot start the server because of another timeline's history file. A rewind
+/// that is still running leaves the directory in the same state, and needs that file.
 pub(super) fn has_foreign_history(directory: Directory<'_>) -> bool {
     let is_rewind = |process: fs::DirEntry| {
         let command = fs::read_to_string(process.path().join("cmdline")).unwrap_or_default();
-        let is_ours =
-            |argument: &str| fs::canonicalize(argument).ok() == fs::canonicalize(directory.data).ok();
+        let is_ours = |argument: &str| {
+            fs::canonicalize(argument).ok() == fs::canonicalize(directory.data).ok()
+        };
         command.contains("pg_rewind\0") && command.split('\0').any(is_ours)
     };
     foreign_history(directory).is_ok_and(|file| file.is_some())
@@ -142,7 +160,10 @@ pub(super) fn hide_foreign_history(directory: Directory<'_>) -> io::Result<()> {
     while has_foreign_history(directory)
         && let Some(file) = foreign_history(directory)?
     {
-        pointsman_log::info!(file = %file.display(), "renaming a history file that keeps the server from starting");
+        pointsman_log::info!(
+            file = %file.display(),
+            "renaming a history file that keeps the server from starting"
+        );
         directory::at(&file, fs::rename(&file, file.with_extension("foreign")))?;
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! Makes servers that Patroni runs follow the writer: observes, asks [`pointsman_promotion::patroni_rejoin`] for the
-//! next step, and has Patroni perform it.
+//! Makes servers that Patroni runs follow the writer: observes, asks
+//! [`pointsman_promotion::patroni_rejoin`] for the next step, and has Patroni perform it.
 
 mod api;
 mod data;
@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use pointsman_base::{Mono, stable_hash};
 use pointsman_config::PatroniRest;
-use pointsman_promotion::patroni_rejoin::{Awaited, Next, Phase, Situation, Standing, seems_to_follow};
+use pointsman_promotion::patroni_rejoin::{
+    Awaited, Next, Phase, Situation, Standing, seems_to_follow,
+};
 use pointsman_promotion::rejoin::{Course, Installation, Lineage, STARTED_WITHIN};
 use pointsman_promotion::{Kinship, Log, ReportedState, ServerId, Unique};
 use pointsman_workflow::{DatabaseOp, Outcome, ReadinessFinding, RetryAdvice};
@@ -43,10 +45,17 @@ pub(super) async fn perform(
     (host, local): (&Host, ServerId),
 ) -> CallResult<Outcome> {
     // Every server is observed, not only the leaders.
-    let plain = DatabaseOp { patroni: None, ..terms.op.clone() };
+    let plain = DatabaseOp {
+        patroni: None,
+        ..terms.op.clone()
+    };
     let task = Task { op: &plain, ..task };
     let is_member = |id: &ServerId| {
-        if rest.spans_regions { *id == local } else { plain.nodes[*id].region == plain.nodes[local].region }
+        if rest.spans_regions {
+            *id == local
+        } else {
+            plain.nodes[*id].region == plain.nodes[local].region
+        }
     };
     let attempt = Attempt {
         task,
@@ -63,26 +72,38 @@ pub(super) async fn perform(
         inventory: Vec::new(),
         wait: (0, Duration::ZERO),
     };
-    let missing = attempt.source(attempt.writer()?).missing_privileges().await.map_err(failed)?;
+    let missing = attempt
+        .source(attempt.writer()?)
+        .missing_privileges()
+        .await
+        .map_err(failed)?;
     if !missing.is_empty() {
-        return Err(not_applied(lacks_privileges(&missing), RetryAdvice::Backoff));
+        return Err(not_applied(
+            lacks_privileges(&missing),
+            RetryAdvice::Backoff,
+        ));
     }
     Box::pin(drive(attempt, task.deadline)).await
 }
 
 /// Tests the access to Patroni. Changes nothing.
-pub(super) async fn ready(task: Task<'_>, rest: &PatroniRest, local: ServerId) -> Option<ReadinessFinding> {
+pub(super) async fn ready(
+    task: Task<'_>,
+    rest: &PatroniRest,
+    local: ServerId,
+) -> Option<ReadinessFinding> {
     match (Api { task, rest, local }).cluster().await {
         Err(outcome) => Some(ReadinessFinding::stops(outcome.kind_and_text().1)),
         Ok(cluster) if rest.spans_regions => cluster.destructive_setting().map(|name| {
             ReadinessFinding::advice(format!(
-                "Patroni discards the commits of a former leader before a rejoin can count and save them: \
-                 patronictl edit-config --set postgresql.{name}=false"
+                "Patroni discards the commits of a former leader before a rejoin can count and \
+                 save them: patronictl edit-config --set postgresql.{name}=false"
             ))
         }),
         Ok(cluster) => (!cluster.uses_rewind()).then(|| {
             ReadinessFinding::advice(
-                "Patroni's dynamic configuration lacks `use_pg_rewind`, so a rejoin copies all data",
+                "Patroni's dynamic configuration lacks `use_pg_rewind`, so a rejoin copies all \
+                 data",
             )
         }),
     }
@@ -149,18 +170,34 @@ impl<'a> Attempt<'a> {
 
     /// The timeline and the replayed position of a server.
     fn position(&self, id: ServerId) -> Option<(u32, u64)> {
-        self.survey.snapshot().state(id).map(|state| (state.timeline(), replayed(state)))
+        self.survey
+            .snapshot()
+            .state(id)
+            .map(|state| (state.timeline(), replayed(state)))
     }
 
     /// The log that a server has replayed.
     async fn log(&mut self, id: ServerId) -> CallResult<LogOf<'a>> {
         let server = self.source(id);
         let node = self.survey.session(id)?;
-        let segment_size = facts::settings(node, self.task).await.map_err(failed)?.segment_size;
-        Ok(LogOf { server, timeline: node.facts.timeline, end: node.facts.replayed.into(), segment_size })
+        let segment_size = facts::settings(node, self.task)
+            .await
+            .map_err(failed)?
+            .segment_size;
+        Ok(LogOf {
+            server,
+            timeline: node.facts.timeline,
+            end: node.facts.replayed.into(),
+            segment_size,
+        })
     }
 
-    async fn situation(&mut self, writer: ServerId, cluster: &Cluster, is_stalled: bool) -> Situation {
+    async fn situation(
+        &mut self,
+        writer: ServerId,
+        cluster: &Cluster,
+        is_stalled: bool,
+    ) -> Situation {
         let mut members = Vec::new();
         for id in self.members.clone() {
             let standing = self.standing(id, writer, is_stalled).await;
@@ -200,7 +237,13 @@ impl<'a> Attempt<'a> {
         if !has_reached_goal && !is_stalled {
             return Standing::Behind;
         }
-        let lineage = async { self.log(id).await?.lineage(self.log(writer).await?).await.map_err(failed) };
+        let lineage = async {
+            self.log(id)
+                .await?
+                .lineage(self.log(writer).await?)
+                .await
+                .map_err(failed)
+        };
         match lineage.await {
             Ok(Lineage::Shared(Kinship::Same)) if has_reached_goal => Standing::CaughtUp,
             Ok(Lineage::Shared(_)) => Standing::Behind,
@@ -211,7 +254,11 @@ impl<'a> Attempt<'a> {
 
     /// A wait for Patroni, which ends when Patroni's time is over.
     fn waiting(&self, why: String) -> Turn {
-        Turn::Wait { why, progress: self.wait.0, limit: self.wait.1 }
+        Turn::Wait {
+            why,
+            progress: self.wait.0,
+            limit: self.wait.1,
+        }
     }
 
     fn awaiting(&self, awaited: Awaited) -> Turn {
@@ -219,28 +266,48 @@ impl<'a> Attempt<'a> {
         self.waiting(match awaited {
             Awaited::Resumption => format!("Patroni is paused in {region}: patronictl resume"),
             Awaited::Leader if self.api.rest.spans_regions => {
-                "Patroni's leader is not the writer: write hosts and ports as `patronictl list` shows them"
+                "Patroni's leader is not the writer: write hosts and ports as `patronictl list` \
+                 shows them"
                     .to_owned()
             }
             Awaited::Leader => format!("Patroni has no leader in {region}"),
             Awaited::Role(id) => {
-                format!("Patroni has yet to change the role of {}: see its log", self.name(id))
+                format!(
+                    "Patroni has yet to change the role of {}: see its log",
+                    self.name(id)
+                )
             }
-            Awaited::Stream(id) => format!("{} does not replicate: see its log and Patroni's", self.name(id)),
-            Awaited::Replay(id) => format!("{} follows the writer, but has not caught up", self.name(id)),
+            Awaited::Stream(id) => format!(
+                "{} does not replicate: see its log and Patroni's",
+                self.name(id)
+            ),
+            Awaited::Replay(id) => format!(
+                "{} follows the writer, but has not caught up",
+                self.name(id)
+            ),
             Awaited::Answer(id) => {
-                let absence = self.survey.snapshot().absent().find(|(absent, _)| *absent == id);
+                let absence = self
+                    .survey
+                    .snapshot()
+                    .absent()
+                    .find(|(absent, _)| *absent == id);
                 let why = absence.map_or("", |(_, absence)| &absence.why);
                 // A server that is down may be rewinding or copying.
                 let why = format!("{} does not answer: {why}", self.name(id));
-                return Turn::Wait { why, progress: self.wait.0, limit: STARTED_WITHIN };
+                return Turn::Wait {
+                    why,
+                    progress: self.wait.0,
+                    limit: STARTED_WITHIN,
+                };
             }
         })
     }
 
     /// Makes sure that the agent's file describes the server on this host.
     async fn check_local(&mut self) -> CallResult<()> {
-        let settings = facts::settings(self.survey.session(self.local)?, self.task).await.map_err(failed)?;
+        let settings = facts::settings(self.survey.session(self.local)?, self.task)
+            .await
+            .map_err(failed)?;
         is_local(self.host, &settings).map_err(|why| not_applied(why, RetryAdvice::Backoff))
     }
 }
@@ -260,25 +327,46 @@ impl Procedure for Attempt<'_> {
     async fn decide(&mut self, course: &Course<Step>, now: Mono) -> CallResult<Turn> {
         let writer = self.writer()?;
         let cluster = self.api.cluster().await?;
-        let pending = self.members.iter().filter(|id| !self.caught_up.contains(id));
+        let pending = self
+            .members
+            .iter()
+            .filter(|id| !self.caught_up.contains(id));
         let positions: Vec<_> = pending.map(|id| self.position(*id)).collect();
-        self.wait = (stable_hash(format!("{positions:?}").as_bytes()), cluster.patience());
-        let situation =
-            self.situation(writer, &cluster, course.waited(self.wait.0, now) >= self.wait.1).await;
+        self.wait = (
+            stable_hash(format!("{positions:?}").as_bytes()),
+            cluster.patience(),
+        );
+        let situation = self
+            .situation(
+                writer,
+                &cluster,
+                course.waited(self.wait.0, now) >= self.wait.1,
+            )
+            .await;
         Ok(match situation.next() {
             Next::Done => Turn::Done,
             Next::Wait(awaited) => self.awaiting(awaited),
-            next => Turn::step(Step { next, situation, cluster }),
+            next => Turn::step(Step {
+                next,
+                situation,
+                cluster,
+            }),
         })
     }
 
     async fn perform(
         &mut self,
-        Step { next, situation, cluster }: Step,
+        Step {
+            next,
+            situation,
+            cluster,
+        }: Step,
         _: &[Step],
     ) -> CallResult<Option<Turn>> {
         match next {
-            Next::ExamineLeader(leader) => return self.examine_leader(leader, &situation, &cluster).await,
+            Next::ExamineLeader(leader) => {
+                return self.examine_leader(leader, &situation, &cluster).await;
+            }
             Next::ExamineMember(id) => return self.examine_member(id, &situation).await,
             Next::Lead => return Ok(self.lead(&cluster).await),
             Next::Start => {
@@ -300,7 +388,11 @@ impl Procedure for Attempt<'_> {
     }
 
     fn explain(&self) -> String {
-        if self.caught_up.contains(&self.local) { String::new() } else { log::explanation(self.host) }
+        if self.caught_up.contains(&self.local) {
+            String::new()
+        } else {
+            log::explanation(self.host)
+        }
     }
 
     async fn finish(&mut self, _: &[Step]) -> CallResult<Outcome> {
@@ -312,7 +404,11 @@ impl Procedure for Attempt<'_> {
             self.terms.op.nodes[self.local].region.clone()
         };
         let mut summary = Summary::new(&name, (method, "follows"), &self.name(writer));
-        summary.kept(self.directory(), self.terms.execution(), self.survey.snapshot().state(writer))?;
+        summary.kept(
+            self.directory(),
+            self.terms.execution(),
+            self.survey.snapshot().state(writer),
+        )?;
         summary.not_kept(data::take_not_kept(self.directory()));
         Ok(summary.outcome())
     }

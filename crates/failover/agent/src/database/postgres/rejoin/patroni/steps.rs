@@ -16,42 +16,79 @@ use crate::database::patroni::REJOIN_KEY;
 use crate::{CallResult, not_applied};
 
 impl Attempt<'_> {
-    /// Takes the lock that a promotion needs, and reads the server again. `Some`: the attempt must wait.
+    /// Takes the lock that a promotion needs, and reads the server again. `Some`: the attempt must
+    /// wait.
     async fn lock(&mut self, id: ServerId) -> CallResult<Option<Turn>> {
         self.check_local().await?;
-        if !facts::try_lock(self.survey.session(id)?, self.task).await.map_err(failed)? {
-            return Ok(Some(self.waiting(format!("another stage is acting on {}", self.name(id)))));
+        if !facts::try_lock(self.survey.session(id)?, self.task)
+            .await
+            .map_err(failed)?
+        {
+            return Ok(Some(
+                self.waiting(format!("another stage is acting on {}", self.name(id))),
+            ));
         }
         self.survey.read_state(id).await?;
         let facts = &self.survey.session(id)?.facts;
         // Neither the count nor a backup covers what is not replayed.
         let is_replayed = facts.replayed >= facts.received || facts.starved;
-        Ok((!is_replayed).then(|| self.waiting(format!("{} has not replayed all of its log", self.name(id)))))
+        Ok((!is_replayed)
+            .then(|| self.waiting(format!("{} has not replayed all of its log", self.name(id)))))
     }
 
     async fn has_no_source(&mut self, id: ServerId) -> CallResult<bool> {
-        // A receiver that has reached the end of its timeline stays, but is not used again without `primary_conninfo`.
+        // A receiver that has reached the end of its timeline stays, but is not used again without
+        // `primary_conninfo`.
         const HAS_NO_SOURCE: &str = "
             SELECT pg_is_in_recovery() AND current_setting('primary_conninfo') = ''
                    AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status IS DISTINCT FROM 'waiting')";
-        let row = self.survey.session(id)?.session.row(HAS_NO_SOURCE, &[], self.task.statement()).await;
-        Ok(row.map_err(|why| not_applied(format!("{}: {why}", self.name(id)), RetryAdvice::Backoff))?.get(0))
+        let row = self
+            .survey
+            .session(id)?
+            .session
+            .row(HAS_NO_SOURCE, &[], self.task.statement())
+            .await;
+        Ok(row
+            .map_err(|why| not_applied(format!("{}: {why}", self.name(id)), RetryAdvice::Backoff))?
+            .get(0))
     }
 
     /// Counts and compares, and asks the rules for the method.
-    async fn method(&mut self, id: ServerId, writer: ServerId, may_rewind: bool) -> CallResult<rejoin::Next> {
+    async fn method(
+        &mut self,
+        id: ServerId,
+        writer: ServerId,
+        may_rewind: bool,
+    ) -> CallResult<rejoin::Next> {
         let task = self.task;
-        let host = if id == self.local { Some(self.host) } else { None };
+        let host = if id == self.local {
+            Some(self.host)
+        } else {
+            None
+        };
         let cut = rejoin::cut(self.survey.snapshot(), &self.terms.request(), id, writer);
         let counted;
-        (counted, self.inventory) = inspect(&mut self.survey, task, host, (id, writer), cut.as_ref()).await?;
+        (counted, self.inventory) =
+            inspect(&mut self.survey, task, host, (id, writer), cut.as_ref()).await?;
         let node = self.survey.session(id)?;
-        let can_rewind = may_rewind && facts::settings(node, task).await.map_err(failed)?.can_rewind;
+        let can_rewind = may_rewind
+            && facts::settings(node, task)
+                .await
+                .map_err(failed)?
+                .can_rewind;
         let end = node.facts.received.into();
-        let own = LogOf { end, ..self.log(id).await? };
+        let own = LogOf {
+            end,
+            ..self.log(id).await?
+        };
         let lineage = own.lineage(self.log(writer).await?).await.map_err(failed)?;
         // The callers make sure that the log does not change.
-        let comparison = Comparison { lineage, counted, is_detached: true, can_rewind };
+        let comparison = Comparison {
+            lineage,
+            counted,
+            is_detached: true,
+            can_rewind,
+        };
         rejoin::method(
             self.survey.snapshot(),
             &self.terms.request(),
@@ -73,7 +110,13 @@ impl Attempt<'_> {
         }
         let writer = situation.writer;
         let has_no_source = self.has_no_source(leader).await?;
-        let method = self.method(leader, writer, situation.may_rewind() && cluster.uses_rewind()).await?;
+        let method = self
+            .method(
+                leader,
+                writer,
+                situation.may_rewind() && cluster.uses_rewind(),
+            )
+            .await?;
         let step = for_leader(situation, leader, method, has_no_source);
         if !matches!(step, LeaderStep::Wait(_) | LeaderStep::Detach(_))
             && situation.patroni.phase != Some(Phase::Gathered)
@@ -84,10 +127,17 @@ impl Attempt<'_> {
         match step {
             LeaderStep::Wait(awaited) => return Ok(Some(self.awaiting(awaited))),
             LeaderStep::Gather => {
-                if !self.log(leader).await?.is_within(self.log(self.local).await?).await.map_err(failed)? {
-                    return Ok(Some(
-                        self.waiting(format!("{} lacks log of its leader", self.name(self.local))),
-                    ));
+                if !self
+                    .log(leader)
+                    .await?
+                    .is_within(self.log(self.local).await?)
+                    .await
+                    .map_err(failed)?
+                {
+                    return Ok(Some(self.waiting(format!(
+                        "{} lacks log of its leader",
+                        self.name(self.local)
+                    ))));
                 }
                 self.api.change(&cluster.entering(Phase::Gathered)).await?;
             }
@@ -99,18 +149,27 @@ impl Attempt<'_> {
                     data::note_not_kept(self.directory(), &not_kept).map_err(failed)?;
                 }
                 self.recheck(situation, &[]).await?;
-                pointsman_log::info!(server = self.name(leader), "asking Patroni to detach its cluster");
-                self.api.change(&cluster.detaching(situation.may_rewind())).await?;
+                pointsman_log::info!(
+                    server = self.name(leader),
+                    "asking Patroni to detach its cluster"
+                );
+                self.api
+                    .change(&cluster.detaching(situation.may_rewind()))
+                    .await?;
             }
             LeaderStep::Attach(plan) => {
                 self.check(leader, writer, plan, cluster).await?;
-                let files =
-                    facts::writer_files(self.survey.session(writer)?, self.task).await.map_err(failed)?;
-                if plan.is_some() && !files.is_checkpointed && self.source(writer).checkpoint().await.is_err()
+                let files = facts::writer_files(self.survey.session(writer)?, self.task)
+                    .await
+                    .map_err(failed)?;
+                if plan.is_some()
+                    && !files.is_checkpointed
+                    && self.source(writer).checkpoint().await.is_err()
                 {
-                    return Ok(Some(
-                        self.waiting(format!("a rewind needs a checkpoint on {}", self.name(writer))),
-                    ));
+                    return Ok(Some(self.waiting(format!(
+                        "a rewind needs a checkpoint on {}",
+                        self.name(writer)
+                    ))));
                 }
                 self.save((leader, writer), plan).await?;
                 self.recheck(situation, &[leader]).await?;
@@ -154,7 +213,11 @@ impl Attempt<'_> {
 
     /// The note for the data of the member that was examined last.
     fn note_for(&self, plan: Replacement, writer: ServerId) -> CopyNote {
-        let compared_with = self.survey.snapshot().state(writer).and_then(|state| state.promotion());
+        let compared_with = self
+            .survey
+            .snapshot()
+            .state(writer)
+            .and_then(|state| state.promotion());
         CopyNote {
             inventory: [plan.inventory(), self.inventory.clone()].concat(),
             compared_with,
@@ -162,8 +225,13 @@ impl Attempt<'_> {
         }
     }
 
-    /// Finds a member with log that neither the leader nor the writer has. Only the leader is counted and saved.
-    async fn find_uncounted(&mut self, leader: ServerId, writer: ServerId) -> CallResult<Option<Turn>> {
+    /// Finds a member with log that neither the leader nor the writer has. Only the leader is
+    /// counted and saved.
+    async fn find_uncounted(
+        &mut self,
+        leader: ServerId,
+        writer: ServerId,
+    ) -> CallResult<Option<Turn>> {
         let leaders = self.log(leader).await?;
         let writers = self.log(writer).await?;
         for id in self.members.clone().into_iter().filter(|id| *id != leader) {
@@ -172,7 +240,8 @@ impl Attempt<'_> {
                 && !own.is_within(writers).await.map_err(failed)?
             {
                 return Ok(Some(self.waiting(format!(
-                    "{} may have commits that its leader lacks: save what you need, and run `patronictl reinit` for it",
+                    "{} may have commits that its leader lacks: save what you need, and run \
+                     `patronictl reinit` for it",
                     self.name(id)
                 ))));
             }
@@ -188,20 +257,33 @@ impl Attempt<'_> {
         plan: Option<Replacement>,
         cluster: &Cluster,
     ) -> CallResult<()> {
-        const HAS_SLOT: &str = "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
+        const HAS_SLOT: &str =
+            "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = $1)";
         let task = self.task;
         let refuse = |why: String| Err(not_applied(why, RetryAdvice::Backoff));
         if let Some(slot) = cluster.slot(self.host.product.slot.as_deref()) {
-            let row = self.survey.session(writer)?.session.row(HAS_SLOT, &[&slot], task.statement()).await;
-            if !row.map_err(|why| not_applied(why.to_string(), RetryAdvice::Backoff))?.get::<_, bool>(0) {
+            let row = self
+                .survey
+                .session(writer)?
+                .session
+                .row(HAS_SLOT, &[&slot], task.statement())
+                .await;
+            if !row
+                .map_err(|why| not_applied(why.to_string(), RetryAdvice::Backoff))?
+                .get::<_, bool>(0)
+            {
                 let name = self.name(writer);
                 return refuse(format!(
-                    "{name} has no slot `{slot}`: add it to `slots` in Patroni's configuration there"
+                    "{name} has no slot `{slot}`: add it to `slots` in Patroni's configuration \
+                     there"
                 ));
             }
         }
         match plan {
-            Some(Replacement { method: Method::Copy, .. }) => {
+            Some(Replacement {
+                method: Method::Copy,
+                ..
+            }) => {
                 if let Some(member) = cluster.clone_source(self.local)
                     && self.members.len() > 2
                 {
@@ -209,8 +291,12 @@ impl Attempt<'_> {
                         "members would copy the old data of {member}: remove its tag `clonefrom`"
                     ));
                 }
-                let files = facts::writer_files(self.survey.session(writer)?, task).await.map_err(failed)?;
-                replace::check(self.directory(), Method::Copy, files, 0).await.map_err(failed)
+                let files = facts::writer_files(self.survey.session(writer)?, task)
+                    .await
+                    .map_err(failed)?;
+                replace::check(self.directory(), Method::Copy, files, 0)
+                    .await
+                    .map_err(failed)
             }
             Some(plan) => self.needs_backup(leader, plan).await.map(drop),
             None => Ok(()),
@@ -219,14 +305,25 @@ impl Attempt<'_> {
 
     /// Whether a member's data is yet to be saved. Fails if it cannot be.
     async fn needs_backup(&mut self, id: ServerId, plan: Replacement) -> CallResult<bool> {
-        let files = facts::writer_files(self.survey.session(id)?, self.task).await.map_err(failed)?;
-        // A backup cannot hold tablespaces, and their servers must still be able to rejoin after a planned move.
+        let files = facts::writer_files(self.survey.session(id)?, self.task)
+            .await
+            .map_err(failed)?;
+        // A backup cannot hold tablespaces, and their servers must still be able to rejoin after a
+        // planned move.
         if (files.has_tablespaces && plan.inventory().is_empty())
-            || self.log(id).await?.is_saved(self.terms.execution()).await.map_err(failed)?
+            || self
+                .log(id)
+                .await?
+                .is_saved(self.terms.execution())
+                .await
+                .map_err(failed)?
         {
             return Ok(false);
         }
-        data::check_backup(self.directory(), files).await.map(|()| true).map_err(failed)
+        data::check_backup(self.directory(), files)
+            .await
+            .map(|()| true)
+            .map_err(failed)
     }
 
     /// Saves a member's data before a replacement, unless an earlier step has.
@@ -240,42 +337,74 @@ impl Attempt<'_> {
             return Ok(());
         }
         let note = self.note_for(plan, writer);
-        let saved = self.log(id).await?.save(self.terms.execution(), &note).await;
+        let saved = self
+            .log(id)
+            .await?
+            .save(self.terms.execution(), &note)
+            .await;
         self.directory().remove_scratch().await;
         saved.map_err(failed)
     }
 
-    /// Asks the rules again, immediately before a change. The logs of the servers in `counted` must not have grown.
+    /// Asks the rules again, immediately before a change. The logs of the servers in `counted` must
+    /// not have grown.
     async fn recheck(&mut self, situation: &Situation, counted: &[ServerId]) -> CallResult<()> {
-        let logs = |attempt: &Self| counted.iter().map(|id| attempt.position(*id)).collect::<Vec<_>>();
+        let logs = |attempt: &Self| {
+            counted
+                .iter()
+                .map(|id| attempt.position(*id))
+                .collect::<Vec<_>>()
+        };
         let before = logs(self);
         self.recheck_writer(situation.writer).await?;
-        let patroni = self.api.cluster().await?.report(self.source(situation.writer).address);
+        let patroni = self
+            .api
+            .cluster()
+            .await?
+            .report(self.source(situation.writer).address);
         if patroni != situation.patroni || logs(self) != before {
-            return Err(not_applied("Patroni's cluster has changed meanwhile", RetryAdvice::Backoff));
+            return Err(not_applied(
+                "Patroni's cluster has changed meanwhile",
+                RetryAdvice::Backoff,
+            ));
         }
         Ok(())
     }
 
     async fn recheck_writer(&mut self, writer: ServerId) -> CallResult<()> {
-        self.terms.recheck(&mut self.survey, &self.members, writer).await
+        self.terms
+            .recheck(&mut self.survey, &self.members, writer)
+            .await
     }
 
-    /// Names the writer, and then the other servers of its region, so that the cluster follows a failover there.
+    /// Names the writer, and then the other servers of its region, so that the cluster follows a
+    /// failover there.
     async fn attach(&self, writer: ServerId, cluster: &Cluster) -> CallResult<()> {
         let port = self.terms.op.nodes[writer].target.address.port;
         let writer = &self.terms.op.nodes[writer];
         let others = self.terms.op.nodes.iter().filter(|node| {
             *node != writer && node.region == writer.region && node.target.address.port == port
         });
-        let hosts: Vec<&str> =
-            [writer].into_iter().chain(others).map(|node| &*node.target.address.host).collect();
-        pointsman_log::info!(hosts = hosts.join(","), "asking Patroni to follow the writer");
-        self.api.change(&cluster.attaching(&hosts, port, self.host.product.slot.as_deref())).await.map(drop)
+        let hosts: Vec<&str> = [writer]
+            .into_iter()
+            .chain(others)
+            .map(|node| &*node.target.address.host)
+            .collect();
+        pointsman_log::info!(
+            hosts = hosts.join(","),
+            "asking Patroni to follow the writer"
+        );
+        self.api
+            .change(&cluster.attaching(&hosts, port, self.host.product.slot.as_deref()))
+            .await
+            .map(drop)
     }
 
     pub(super) async fn lead(&mut self, cluster: &Cluster) -> Option<Turn> {
-        let why = format!("{} has not become the standby leader", self.name(self.local));
+        let why = format!(
+            "{} has not become the standby leader",
+            self.name(self.local)
+        );
         if self.has_asked_to_lead {
             return Some(self.waiting(format!("{why}: see Patroni's log")));
         }
@@ -286,31 +415,47 @@ impl Attempt<'_> {
         None
     }
 
-    /// Replaces the data of the agent's server, which is the leader. Patroni is paused for the exchange, so that it
-    /// neither starts the server in the middle of it nor elects a member that has the old data.
-    async fn copy(&mut self, plan: Replacement, situation: &Situation, cluster: &Cluster) -> CallResult<()> {
+    /// Replaces the data of the agent's server, which is the leader. Patroni is paused for the
+    /// exchange, so that it neither starts the server in the middle of it nor elects a member that
+    /// has the old data.
+    async fn copy(
+        &mut self,
+        plan: Replacement,
+        situation: &Situation,
+        cluster: &Cluster,
+    ) -> CallResult<()> {
         let writer = situation.writer;
         let execution = self.terms.execution();
         let copy = fastrand::u32(..);
         let note = self.note_for(plan, writer);
-        let new = replace::fetch(self.source(writer), Method::Copy).await.map_err(failed)?;
+        let new = replace::fetch(self.source(writer), Method::Copy)
+            .await
+            .map_err(failed)?;
         data::prepare_copy(&new, copy).map_err(failed)?;
         self.recheck(situation, &[self.local]).await?;
         self.check_local().await?;
-        self.api.change(&cluster.entering(Phase::Copying { copy })).await?;
+        self.api
+            .change(&cluster.entering(Phase::Copying { copy }))
+            .await?;
         let exchanged = async {
             self.stop(cluster).await?;
             self.recheck_writer(writer).await?;
-            // The saved data must not try to follow the writer's timeline when an operator starts it.
+            // The saved data must not try to follow the writer's timeline when an operator starts
+            // it.
             replace::detach(&self.host.data).map_err(failed)?;
-            self.directory().install(&new, execution, &note).map_err(failed)
+            self.directory()
+                .install(&new, execution, &note)
+                .map_err(failed)
         };
         let exchanged = exchanged.await;
         if exchanged.is_ok() {
             self.api.start().await;
         } else if data::copy_in(&self.host.data) != Some(copy) {
-            // The old data is intact, and is needed if the writer has failed. Patroni starts the server once it resumes.
-            self.api.change(&self.api.cluster().await?.entering(Phase::Gathered)).await?;
+            // The old data is intact, and is needed if the writer has failed. Patroni starts the
+            // server once it resumes.
+            self.api
+                .change(&self.api.cluster().await?.entering(Phase::Gathered))
+                .await?;
         }
         exchanged
     }
@@ -321,19 +466,39 @@ impl Attempt<'_> {
         for id in &self.members {
             while !self.api.is_paused(*id).await {
                 let why = || format!("Patroni at {} has not paused", self.name(*id));
-                until.sleep(OBSERVE_EVERY / 4).await.map_err(|_| not_applied(why(), RetryAdvice::Backoff))?;
+                until
+                    .sleep(OBSERVE_EVERY / 4)
+                    .await
+                    .map_err(|_| not_applied(why(), RetryAdvice::Backoff))?;
             }
         }
         pointsman_log::info!(server = %self.host.server, "stopping the database server");
         let program = self.host.product.programs.join("pg_ctl");
         let data = self.host.data.to_string_lossy();
-        let command =
-            [&*program.to_string_lossy(), "-D", &data, "-m", "fast", "-t", "600", "stop"].map(str::to_owned);
-        command::run(&command, None, self.task.deadline).await.map(drop).map_err(failed)
+        let command = [
+            &*program.to_string_lossy(),
+            "-D",
+            &data,
+            "-m",
+            "fast",
+            "-t",
+            "600",
+            "stop",
+        ]
+        .map(str::to_owned);
+        command::run(&command, None, self.task.deadline)
+            .await
+            .map(drop)
+            .map_err(failed)
     }
 
-    /// Reinitialises the other members however sound they look, before Patroni could rewind them by timeline numbers.
-    pub(super) async fn spread(&mut self, situation: &Situation, cluster: &Cluster) -> CallResult<()> {
+    /// Reinitialises the other members however sound they look, before Patroni could rewind them by
+    /// timeline numbers.
+    pub(super) async fn spread(
+        &mut self,
+        situation: &Situation,
+        cluster: &Cluster,
+    ) -> CallResult<()> {
         self.recheck(situation, &[]).await?;
         for id in self.members.iter().filter(|id| **id != self.local) {
             self.api.reinitialize(*id, true).await?;
